@@ -26,41 +26,21 @@ import { lease } from "./transactions/lease.ts";
 import { txn } from "./transactions/txn.ts";
 import { data } from "./data/data-commands.ts";
 
-const WITHOUT_COMPLETION: readonly (Command | CommandGroup)[] = [
-  get,
-  ls,
-  set,
-  mk,
-  update,
-  rm,
-  mkdir,
-  setdir,
-  updatedir,
-  rmdir,
-  watch,
-  execWatch,
-  txn,
-  lease,
-  lock,
-  register,
-  exportCommand,
-  importCommand,
-  diff,
-  apply,
-  cluster,
-  clusterHealth,
-  member,
-  user,
-  role,
-  auth,
-  tls,
-  backup,
-  restore,
-  data,
-  gateway,
-];
+/** The commands by job, keyed by their heading in help. */
+export const SECTIONS: Readonly<Record<string, readonly (Command | CommandGroup)[]>> = {
+  "Read and write keys": [get, ls, set, mk, update, rm, mkdir, setdir, updatedir, rmdir, watch, txn, lease],
 
-export const COMMANDS: readonly (Command | CommandGroup)[] = [
-  ...WITHOUT_COMPLETION,
-  completionOf(WITHOUT_COMPLETION),
-];
+  "Manage configuration": [apply, diff, exportCommand, importCommand],
+
+  "Run programs": [lock, register, execWatch],
+
+  "Operate a cluster": [cluster, clusterHealth, member],
+
+  "Control access": [user, role, auth, tls],
+
+  "Back up, recover and migrate": [backup, restore, data, gateway],
+
+  "Other commands": [completionOf(() => COMMANDS)],
+};
+
+export const COMMANDS: readonly (Command | CommandGroup)[] = Object.values(SECTIONS).flat();

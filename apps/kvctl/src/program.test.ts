@@ -179,9 +179,9 @@ describe("usage errors", () => {
     [["set", "/a", "v", "--ttl"], "flag --ttl needs a value\nSee kvctl set --help.\n"],
     [
       ["set", "/a", "v", "--ttl", "soon"],
-      'flag --ttl must be an integer, got "soon"\nSee kvctl set --help.\n',
+      'flag --ttl must be whole seconds, such as 30, 30s or 5m, got "soon"\nSee kvctl set --help.\n',
     ],
-    [["--timeout", "abc", "get", "/a"], 'such as 300ms or 1m30s, got "abc"\nSee kvctl --help.\n'],
+    [["--timeout", "abc", "get", "/a"], 'such as 30, 300ms or 1m30s, got "abc"\nSee kvctl --help.\n'],
     [
       ["-o", "yaml", "get", "/a"],
       "unsupported output format 'yaml' (allowed: simple, extended, json, table)\nSee kvctl --help.\n",
@@ -492,15 +492,17 @@ test("warns on a terminal if a variable overrides a flag", async () => {
   expect(await run(argv, environment)).toEqual({ exitCode: 0, stdout: "v\n", stderr: "" });
 });
 
-test("warns on a terminal about a misplaced condition flag", async () => {
+test("warns about a misplaced condition flag", async () => {
   await using server = await serve((response) => response.end(JSON.stringify(KEY)));
   const set = ["--no-sync", "--endpoints", server.url, "set", "--ttl", "5", "/a", "v"];
 
   expect(await stderrOnTerminal([...set, "--swap-with-index", "3"])).toMatch(
     /^Warning: {2}--swap-with-index is treated as an argument here; /,
   );
-  expect(await stderrOnTerminal([...set, "--", "--ttl"])).toBe("");
-  expect((await run([...set, "--swap-with-index", "3"])).stderr).toBe("");
+  expect(await stderrOnTerminal([...set, "--", "--ttl"])).toMatch(
+    /^Warning: {2}extra arguments are ignored: --ttl /,
+  );
+  expect((await run([...set, "--swap-with-index", "3"])).stderr).toContain("ignored: --swap-with-index 3");
 });
 
 test.each([

@@ -1,6 +1,6 @@
 // Parses the command line, dispatches to a command and reports its errors.
 
-import { COMMANDS } from "./commands.ts";
+import { COMMANDS, SECTIONS } from "./commands.ts";
 import { backup } from "./commands/backup.ts";
 import { execWatch } from "./commands/exec-watch.ts";
 import type { Command, CommandTree, Confirm } from "./commands/command.ts";
@@ -15,6 +15,7 @@ import type { Flag, Level } from "./cli/flags.ts";
 import { GLOBAL_FLAGS, VERSION_FLAG, parseGlobals } from "./cli/global-flags.ts";
 import { commandHelp, groupHelp } from "./cli/help.ts";
 import { CERTIFICATE_HINT, hintFor, NO_QUORUM_HINT } from "./cli/hints.ts";
+import { warnAboutIgnoredInput } from "./cli/ignored-input.ts";
 import { equivalentOf } from "./cli/equivalents.ts";
 import { nearest } from "./cli/suggest.ts";
 import type { Printer } from "./io/print.ts";
@@ -33,6 +34,7 @@ const PROGRAM: CommandTree = {
   name: "kvctl",
   summary: "command-line client for the etcd v2 API",
   commands: COMMANDS,
+  sections: SECTIONS,
 };
 const PROGRAM_FLAGS = [...GLOBAL_FLAGS, VERSION_FLAG];
 const GLOBAL_LEVEL: Level = { path: PROGRAM.name, flags: GLOBAL_FLAGS };
@@ -116,6 +118,12 @@ async function runCommand(
   let pendingCredentials: Promise<Credentials | undefined> | null = null;
   const credentials = (): Promise<Credentials | undefined> =>
     (pendingCredentials ??= credentialsOf(globals, printer));
+  // A command validates its arguments before it connects. Warn only then, so that no warning precedes a rejection.
+  let isAccepted = false;
+  const accept = (): void => {
+    if (!isAccepted) warnAboutIgnoredInput(command, path, { words, flags, globals, printer });
+    isAccepted = true;
+  };
   try {
     const exitCode = await command.run({
       // Keys and values may contain any bytes, but user and member names must be text.
@@ -126,6 +134,7 @@ async function runCommand(
       confirm,
       credentials,
       connect: async (options = {}) => {
+        accept();
         if (overridden !== null) {
           const { flag, variable } = overridden;
           const used = environment[variable] ?? "";
@@ -149,6 +158,7 @@ async function runCommand(
         return session;
       },
     });
+    accept();
     return exitCode ?? ExitCode.Success;
   } catch (error) {
     const failure = describeFailure(error, style);

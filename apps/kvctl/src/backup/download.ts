@@ -35,6 +35,7 @@ export async function downloadBackup(call: Call, options: DownloadOptions): Prom
   const { directory, isStale } = options;
   if (directory === "-") {
     if (isTerminal(STDOUT)) throw usageError("--to - requires a pipe or a redirection", "kvctl backup");
+    if (globals.output === "json") printer.warn("-o json is ignored with --to -");
     printer.keepPromptsOffStdout();
   }
   await using session = await call.connect({ lists: true, writes: !isStale });
@@ -43,7 +44,7 @@ export async function downloadBackup(call: Call, options: DownloadOptions): Prom
   const signal = globals.listing.totalTimeoutMs === globals.totalTimeoutMs ? session.signal : undefined;
   const chunks = verified(client.download(`/kv/backup?record=false&stale=${isStale}`, { signal }), printer);
   try {
-    await (directory === "-" ? writeToStdout(chunks) : saveAndRotate(chunks, options, printer));
+    await (directory === "-" ? writeToStdout(chunks) : saveAndRotate(chunks, options, call));
   } catch (cause) {
     if (!(cause instanceof BackupError || (cause instanceof Error && "syscall" in cause))) throw cause;
     const isFull = codeOf(cause) === "ENOSPC" && directory !== "-";
@@ -88,12 +89,13 @@ async function writeToStdout(chunks: Download): Promise<void> {
 async function saveAndRotate(
   chunks: Download,
   { directory, keep }: DownloadOptions,
-  printer: Printer,
+  { globals, printer }: Call,
 ): Promise<void> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
   await removeAbandoned(directory);
   const name = await save(chunks, directory);
-  printer.line(join(directory, name));
+  if (globals.output === "json") printer.json({ file: join(directory, name) });
+  else printer.line(join(directory, name));
   const ahead = aheadOf(name, await listBackups(directory)).at(-1);
   if (ahead !== undefined)
     printer.warn(`${ahead} has a higher index and is kept: did the cluster lose data?`);

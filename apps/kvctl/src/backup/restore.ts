@@ -5,13 +5,17 @@ import { dirname, join, resolve } from "node:path";
 import { BackupError, restoreBackup, type RestoreOptions } from "@kv/server/stored";
 import { pathsOf, WalError } from "@kv/wal";
 import { KvctlError, messageOf } from "../errors.ts";
-import type { Printer } from "../io/print.ts";
+import type { Call } from "../commands/command.ts";
 import { Progress } from "../io/progress.ts";
 import { aheadOf, listBackups } from "./directory.ts";
 import { readBackup, sourceName } from "./source.ts";
 
 /** Restores `source`: a backup file, `-` for stdin, or a directory, whose newest backup is used. */
-export async function restoreFrom(source: string, options: RestoreOptions, printer: Printer): Promise<void> {
+export async function restoreFrom(
+  source: string,
+  options: RestoreOptions,
+  { globals, printer }: Call,
+): Promise<void> {
   let file = source;
   try {
     if (source !== "-" && (await stat(source)).isDirectory()) file = await newestIn(source);
@@ -19,15 +23,17 @@ export async function restoreFrom(source: string, options: RestoreOptions, print
     const parents = await Promise.all([member, wal].map(nearestExistingParent));
     using progress = new Progress(printer);
     const restored = await restoreBackup(read(file, progress), options);
-    const { backup, memberId, clusterId, level, index } = restored;
+    const { backup, memberId, clusterId, level, index, isAuthEnabled } = restored;
     if (process.geteuid?.() === 0) {
       await inheritOwner(member, parents[0] ?? "/");
       if (options.walDir !== undefined) await inheritOwner(wal, parents[1] ?? "/");
     }
     progress.end();
+    if (globals.output === "json")
+      return printer.json({ file, time: backup.time, clusterId, memberId, level, index, isAuthEnabled });
     printer.line(`Restored ${sourceName(file)}, taken at ${backup.time}, into ${options.dataDir}`);
     printer.line(
-      `cluster=${clusterId} member=${memberId} level=${level} index=${index} auth=${restored.isAuthEnabled ? "on" : "off"}`,
+      `cluster=${clusterId} member=${memberId} level=${level} index=${index} auth=${isAuthEnabled ? "on" : "off"}`,
     );
   } catch (cause) {
     throw new KvctlError("E_FILE", `restore failed: ${describe(cause, sourceName(file))}`, { cause });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { FlagValues, parseCommandFlags, parseDurationMs, parseFlags } from "./flags.ts";
+import { FlagValues, parseCommandFlags, parseDurationMs, parseFlags, parseSeconds } from "./flags.ts";
 import type { Flag, Level, ParsedFlags } from "./flags.ts";
 
 const FLAGS: readonly Flag[] = [
@@ -143,12 +143,26 @@ test.each([
   ["+2s", 2_000],
   ["500us", 0.5],
   ["-1s", null],
-  ["5", null],
+  ["5", 5_000],
+  ["0.5", 500],
+  ["1m5", null],
   ["1x", null],
   ["", null],
   ["1s ", null],
 ])("parses the duration %j as %j ms", (text, durationMs) => {
   expect(parseDurationMs(text)).toBe(durationMs);
+});
+
+test.each([
+  ["30", 30],
+  ["30s", 30],
+  ["1.1h", 3_960],
+  ["-1", -1],
+  ["500ms", null],
+  ["1.5", null],
+  ["", null],
+])("parses the TTL %j as %j seconds", (text, seconds) => {
+  expect(parseSeconds(text)).toBe(seconds);
 });
 
 test.each([

@@ -80,8 +80,8 @@ export function parseFlags(argv: readonly string[], level: Level): ParsedFlags {
     }
     const value = attached ?? argv[++at];
     if (value === undefined) throw usageError(`flag ${dashed(name)} needs a value`, level.path);
-    if (kind === "texts") lists.set(name, [...(lists.get(name) ?? []), value]);
-    else values.set(name, value);
+    lists.set(name, [...(lists.get(name) ?? []), value]);
+    if (kind !== "texts") values.set(name, value);
   }
   const words = argv.slice(argv[at] === "--" ? at + 1 : at);
   return { flags: new FlagValues(values, lists, level.path), words, globalArgv };
@@ -198,8 +198,8 @@ export class FlagValues {
   readonly #path: string;
 
   /**
-   * `values` is keyed by long name, with "true" for boolean flags that are set. `lists` holds repeatable
-   * flags. `path` is the command name to use in errors.
+   * `values` is keyed by long name, with "true" for boolean flags that are set. `lists` holds every value
+   * of each flag. `path` is the command name to use in errors.
    */
   constructor(
     values: ReadonlyMap<string, string>,
@@ -247,7 +247,21 @@ export class FlagValues {
     if (text === undefined) return undefined;
     const value = parseDurationMs(text);
     if (value !== null) return value;
-    const problem = `flag ${dashed(name)} must be a duration such as 300ms or 1m30s, got "${text}"`;
+    const problem = `flag ${dashed(name)} must be a duration such as 30, 300ms or 1m30s, got "${text}"`;
+    throw usageError(problem, this.#path);
+  }
+
+  /**
+   * Returns the flag's duration in whole seconds, as a TTL requires, or undefined if it is not set.
+   *
+   * @throws {KvctlError} E_USAGE
+   */
+  seconds(name: string): number | undefined {
+    const text = this.#values.get(name);
+    if (text === undefined) return undefined;
+    const value = parseSeconds(text);
+    if (value !== null) return value;
+    const problem = `flag ${dashed(name)} must be whole seconds, such as 30, 30s or 5m, got "${text}"`;
     throw usageError(problem, this.#path);
   }
 }
@@ -263,9 +277,18 @@ const UNIT_MS: Readonly<Record<string, number>> = {
   h: 36e5,
 };
 
-/** Parses a Go duration such as `1m30s` into milliseconds. Returns null if it is invalid or negative. */
+/** Parses a duration of whole seconds, or returns null. As in etcdctl, a bare integer may be negative. */
+export function parseSeconds(text: string): number | null {
+  // Round to microseconds, because 1.1h is not exact in floating point.
+  const seconds = /^[+-]?\d+$/.test(text)
+    ? Number(text)
+    : Math.round((parseDurationMs(text) ?? Number.NaN) * 1e3) / 1e6;
+  return Number.isSafeInteger(seconds) ? seconds : null;
+}
+
+/** Parses seconds, or a Go duration such as `1m30s`, into milliseconds. Returns null if it is invalid or negative. */
 export function parseDurationMs(text: string): number | null {
-  if (text === "0") return 0;
+  if (/^\+?(?:\d+\.?\d*|\.\d+)$/.test(text)) return Number(text) * 1e3;
   const parts = /^\+?((?:(?:\d+\.?\d*|\.\d+)(?:ns|us|µs|μs|ms|s|m|h))+)$/.exec(text)?.[1];
   if (parts === undefined) return null;
   let durationMs = 0;

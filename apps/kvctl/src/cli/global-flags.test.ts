@@ -107,7 +107,7 @@ test.each([
   ],
   [
     { timeout: "abc" },
-    'Error:  flag --timeout must be a duration such as 300ms or 1m30s, got "abc"\nSee kvctl --help.',
+    'Error:  flag --timeout must be a duration such as 30, 300ms or 1m30s, got "abc"\nSee kvctl --help.',
   ],
 ])("rejects %j as a usage error", (flags, message) => {
   expect(() => parse(flags)).toThrow(expect.objectContaining({ code: "E_USAGE", message }));

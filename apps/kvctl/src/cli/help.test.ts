@@ -9,6 +9,7 @@ const COMMAND: Command = {
   name: "add",
   usage: "NAME",
   summary: "add something, and say at some length what it was that has been added to all the rest",
+  example: "kvctl thing add one",
   flags: [
     { name: "ttl", kind: "integer", help: "seconds" },
     {
@@ -24,7 +25,7 @@ const COMMAND: Command = {
   run: () => Promise.resolve(ExitCode.Success),
 };
 
-test("command help shows the usage, summary and flags", () => {
+test("command help shows the usage, summary, flags and example", () => {
   expect(commandHelp("kvctl thing add", COMMAND)).toBe(`Usage: kvctl thing add [flags] NAME
 
 Add something, and say at some length what it was that has been added to all the
@@ -36,6 +37,9 @@ Flags:
                       they wrap
   -p                  short
   -h, --help          show help
+
+Example:
+  kvctl thing add one
 `);
 });
 

@@ -7,15 +7,19 @@ import type { Flag } from "./flags.ts";
 /** The column at which help text wraps. */
 const WIDTH = 80;
 
+const HELP_ROW: Row = ["help", "show help for a command"];
+
 /** Renders help for the program or a command group. `path` is its full name, such as `kvctl member`. */
 export function groupHelp(path: string, group: CommandTree, globalFlags: readonly Flag[] = []): string {
   const usage = globalFlags.length > 0 ? "[global flags] COMMAND [flags] [arguments]" : "COMMAND";
+  const sections = Object.entries(group.sections ?? { Commands: group.commands });
+  const nameWidth = Math.max(...group.commands.map(({ name }) => name.length));
   return [
     ...opening(`${path} ${usage}`, group.summary),
-    ...section("Commands", [
-      ...group.commands.map(({ name, summary }): Row => [name, summary]),
-      ["help", "show help for a command"],
-    ]),
+    ...sections.flatMap(([heading, commands], at) => {
+      const rows = commands.map(({ name, summary }): Row => [name, summary]);
+      return section(heading, at === sections.length - 1 ? [...rows, HELP_ROW] : rows, nameWidth);
+    }),
     ...section(globalFlags.length > 0 ? "Global flags" : "Flags", [...globalFlags, HELP_FLAG].map(flagRow)),
     "",
     `Run '${path} help COMMAND' for the flags and arguments of a command.`,
@@ -24,10 +28,13 @@ export function groupHelp(path: string, group: CommandTree, globalFlags: readonl
 }
 
 /** Renders help for a command. `path` is its full name, such as `kvctl member add`. */
-export function commandHelp(path: string, { usage, summary, flags }: Command): string {
+export function commandHelp(path: string, { usage, summary, example, flags }: Command): string {
   return [
     ...opening(`${path} [flags] ${usage}`.trimEnd(), summary),
     ...section("Flags", [...flags, HELP_FLAG].map(flagRow)),
+    "",
+    "Example:",
+    `  ${example}`,
     "",
   ].join("\n");
 }
@@ -46,8 +53,8 @@ function opening(usage: string, summary: string): readonly string[] {
 }
 
 /** Renders a heading followed by two aligned columns. */
-function section(heading: string, rows: readonly Row[]): readonly string[] {
-  const width = Math.max(...rows.map(([term]) => term.length)) + 4;
+function section(heading: string, rows: readonly Row[], termWidthMin = 0): readonly string[] {
+  const width = Math.max(termWidthMin, ...rows.map(([term]) => term.length)) + 4;
   const lines = rows.flatMap(([term, explanation]) => {
     const [first = "", ...others] = wrap(explanation, WIDTH - width);
     return [`  ${term}`.padEnd(width) + first, ...others.map((line) => " ".repeat(width) + line)];

@@ -8,6 +8,7 @@ export const promote: Command = {
   name: "promote",
   usage: "ID|NAME",
   summary: "make a learner a voter; fails unless it has caught up",
+  example: "kvctl member promote d",
   flags: [],
   style: "members",
   run: async ({ words, printer, connect }) => {

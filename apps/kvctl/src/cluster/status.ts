@@ -23,6 +23,8 @@ export const status: Command = {
   name: "status",
   usage: "",
   summary: "show each member's role, version, lag and health; fails unless all are healthy",
+  example: "kvctl cluster status",
+  hasJson: true,
   flags: [],
   hasTable: true,
   run: printStatus,

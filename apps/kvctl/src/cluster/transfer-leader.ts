@@ -13,12 +13,14 @@ export const transferLeader: Command = {
   name: "transfer-leader",
   usage: "[ID|NAME]",
   summary: "transfer leadership to a member (default: the most up-to-date one)",
+  example: "kvctl member transfer-leader b",
+  hasJson: true,
   flags: [],
   style: "members",
   run: transfer,
 };
 
-async function transfer({ words, printer, connect }: Call): Promise<void> {
+async function transfer({ words, globals, printer, connect }: Call): Promise<void> {
   const [target] = words;
   if (words.length > 1) throw new KvctlError("E_ARGUMENT", "Provide at most one member ID or name");
   // The server responds within two election timeouts, which can exceed the default --timeout.
@@ -31,7 +33,9 @@ async function transfer({ words, printer, connect }: Call): Promise<void> {
   for (let redirects = 0; ; redirects++) {
     try {
       const leader = await requestTransfer(client, id, { endpoint, signal });
-      printer.line(`The leader is now ${members.find((member) => member.id === leader)?.name} (${leader})`);
+      const name = members.find((member) => member.id === leader)?.name;
+      if (globals.output === "json") printer.json({ id: leader, name });
+      else printer.line(`The leader is now ${name} (${leader})`);
       return;
     } catch (error) {
       const isRedirect = error instanceof EtcdError && error.errorCode === EtcdErrorCode.NotLeader;

@@ -14,6 +14,7 @@ export const upgrade: Command = {
   name: "upgrade",
   usage: "",
   summary: "permanently raise the feature level to 1, which enables transactions, leases and learners",
+  example: "kvctl cluster upgrade --yes",
   flags: [{ name: "yes", kind: "boolean", help: "do not ask for confirmation" }],
   style: "members",
   run: async (call) => {

@@ -11,6 +11,8 @@ export const verify: Command = {
   name: "verify",
   usage: "",
   summary: "compare the members' state hashes; fails unless all are known and equal",
+  example: "kvctl cluster verify",
+  hasJson: true,
   flags: [],
   hasTable: true,
   run: verifyCluster,

@@ -8,6 +8,7 @@ export const apply: Command = {
   name: "apply",
   usage: "DIR",
   summary: "make a directory match a YAML, JSON, .env or export file, in one transaction",
+  example: "kvctl apply /config --file base.yaml --prune",
   flags: [
     { name: "file", kind: "text", help: "the file to apply; - reads standard input" },
     { name: "format", kind: "text", help: "yaml, json, env or jsonl (default: from the file name)" },

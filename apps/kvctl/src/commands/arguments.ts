@@ -10,8 +10,8 @@ const STDIN = 0;
 
 export const TTL_FLAG: Flag = {
   name: "ttl",
-  kind: "integer",
-  help: "time to live in seconds; 0 or less means no expiry",
+  kind: "duration",
+  help: "time to live, such as 30 (seconds) or 5m; 0 or less means no expiry",
 };
 
 /** Returns the key argument. Throws E_ARGUMENT if it is missing. */
@@ -21,7 +21,7 @@ export function keyArgument({ words }: Call): string {
   return key;
 }
 
-/** Returns the second argument, or reads stdin if there is none. Like etcdctl, ignores extra arguments. */
+/** Returns the second argument, or reads stdin if there is none. */
 export async function valueArgument({ words, credentials, printer }: Call): Promise<string | Uint8Array> {
   if (words[1] !== undefined) return words[1];
   await credentials();
@@ -32,7 +32,7 @@ export async function valueArgument({ words, credentials, printer }: Call): Prom
 
 /** Returns the TTL in seconds, or undefined for no TTL. */
 export function ttlFlag({ flags }: Call): number | undefined {
-  return positive(flags.integer("ttl"));
+  return positive(flags.seconds("ttl"));
 }
 
 /** Returns the compare conditions. As in etcdctl, an empty value or index 0 means no condition. */

@@ -9,12 +9,18 @@ import { readPassword } from "../io/stdin.ts";
 import type { Session } from "../connection/session.ts";
 import type { Call, Command } from "./command.ts";
 
-export interface AuthCommand<T> extends Pick<Command, "name" | "usage" | "summary"> {
+export interface AuthCommand<T> extends Pick<Command, "name" | "usage" | "summary" | "example" | "hasJson"> {
   readonly flags?: readonly Flag[];
   /** Parses the arguments. It runs before connecting, and throws if they are invalid. */
   readonly read: (call: Call) => T;
-  /** Executes the command and returns the lines to print. */
-  readonly run: (session: Session, input: T, printer: Printer) => Promise<readonly string[]>;
+  /** Executes the command and returns the lines to print, or a report if it has JSON output. */
+  readonly run: (session: Session, input: T, printer: Printer) => Promise<readonly string[] | Report>;
+}
+
+/** The same data in both output formats. */
+interface Report {
+  readonly lines: readonly string[];
+  readonly json: object;
 }
 
 export function authCommand<T>({ read, run, flags = [], ...about }: AuthCommand<T>): Command {
@@ -25,7 +31,9 @@ export function authCommand<T>({ read, run, flags = [], ...about }: AuthCommand<
     run: async (call) => {
       const input = read(call);
       await using session = await call.connect({ writes: true });
-      for (const line of await run(session, input, call.printer)) call.printer.line(line);
+      const output = await run(session, input, call.printer);
+      if ("json" in output && call.globals.output === "json") return call.printer.json(output.json);
+      for (const line of "json" in output ? output.lines : output) call.printer.line(line);
     },
   };
 }

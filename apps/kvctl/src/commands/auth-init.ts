@@ -12,6 +12,7 @@ export const init: Command = {
   name: "init",
   usage: "",
   summary: "create the root user and an empty guest role, and enable authentication",
+  example: "kvctl auth init --password-file root.password",
   flags: [],
   style: "members",
   run: async (call) => {

@@ -10,6 +10,7 @@ const enable = authCommand({
   name: "enable",
   usage: "",
   summary: "enable authentication; requires the root user",
+  example: "kvctl auth enable",
   read: noArguments,
   run: async (session, _input, printer) => {
     const { client, signal } = session;
@@ -29,6 +30,7 @@ const disable = authCommand({
   name: "disable",
   usage: "",
   summary: "disable authentication",
+  example: "kvctl auth disable -u root",
   read: noArguments,
   run: async ({ client, signal }) => {
     await client.auth.disable({ signal });

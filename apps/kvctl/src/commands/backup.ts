@@ -32,6 +32,8 @@ export const backup: Command = {
   name: "backup",
   usage: "",
   summary: "download a backup of the cluster, or copy a data directory",
+  example: "kvctl backup --to /var/backups/kv --keep 14",
+  hasJson: true,
   flags: [...DOWNLOAD_FLAGS, ...COPY_FLAGS],
   sync: false,
   style: "members",
@@ -61,6 +63,8 @@ export const restore: Command = {
   name: "restore",
   usage: "FILE",
   summary: "create a data directory from a backup file, a directory's newest backup, or - (stdin)",
+  example: "kvctl restore /var/backups/kv --data-dir /var/lib/kv",
+  hasJson: true,
   flags: [
     { name: "data-dir", kind: "text", help: "the data directory to create; it must not contain data" },
     { name: "wal-dir", kind: "text", help: "the member's dedicated WAL directory, if any" },
@@ -88,7 +92,8 @@ export const restore: Command = {
   ],
   style: "members",
   takesFiles: true,
-  run: async ({ words, flags, printer }) => {
+  run: async (call) => {
+    const { words, flags } = call;
     const [source] = words;
     const dataDir = flags.text("data-dir") ?? "";
     if (source === undefined || words.length > 1)
@@ -108,7 +113,7 @@ export const restore: Command = {
       level: flags.integer("level"),
     };
     const { restoreFrom } = await import("../data/lazy.ts");
-    await restoreFrom(source, options, printer);
+    await restoreFrom(source, options, call);
   },
 };
 

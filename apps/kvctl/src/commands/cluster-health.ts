@@ -17,6 +17,9 @@ export const clusterHealth: Command = {
   name: "cluster-health",
   usage: "",
   summary: "check the health of each member",
+  example: "kvctl cluster-health --watch --interval 5s",
+  hasJson: true,
+  hidesSurplus: true,
   flags: [
     {
       name: "forever",
@@ -35,6 +38,7 @@ export const clusterHealth: Command = {
   sync: false,
   hasTable: true,
   run: async (call) => {
+    if (call.globals.output === "json") return printJson(call);
     if (call.flags.has("watch")) return watchMembers(call);
     // the exit code matters even if stdout is closed
     if (!call.flags.has("forever")) call.printer.outliveReader();
@@ -65,6 +69,29 @@ async function check(
   }
   printer.line(healthyCount > 0 ? "cluster is healthy" : "cluster is unhealthy");
   return { members, exitCode: statusFor(healthyCount) };
+}
+
+/** Prints one object per check. If it cannot list the members, a repeating check probes the previous ones. */
+async function printJson(call: Call): Promise<ExitCode> {
+  const { flags, printer } = call;
+  const { allMembers, probeMembers } = await import("./member-health.ts");
+  const intervalMs = intervalFlag(
+    call,
+    flags.has("watch") ? WATCH_INTERVAL_MS : CHECK_INTERVAL_SECONDS * 1_000,
+  );
+  const stop = flags.has("watch") || flags.has("forever") ? interrupt(call) : null;
+  if (stop === null) printer.outliveReader();
+  for (let known: readonly Member[] = []; ;) {
+    await using session = await call.connect();
+    const { client, signal } = session;
+    known = await (known.length > 0 ? listMembers(session, printer, known) : allMembers(client, signal));
+    const healths = await probeMembers(client, known, { signal: undefined, now: () => performance.now() });
+    const exitCode = statusFor(healths.filter(({ state }) => state === "healthy").length);
+    const members = healths.map(({ member, state, ...probe }) => ({ ...member, health: state, ...probe }));
+    printer.json({ healthy: exitCode === ExitCode.Success, members });
+    if (stop !== null) await pause(intervalMs, stop);
+    if (stop === null || stop.aborted) return exitCode;
+  }
 }
 
 async function printTable({ printer, connect }: Call): Promise<ExitCode> {

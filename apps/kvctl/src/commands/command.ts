@@ -10,9 +10,11 @@ import type { Session } from "../connection/session.ts";
 
 export interface Command {
   readonly name: string;
-  /** The argument synopsis shown in help. */
+  /** The argument synopsis shown in help. Arguments beyond it cause a warning, unless `run` rejects them. */
   readonly usage: string;
   readonly summary: string;
+  /** A complete command line, shown in help. */
+  readonly example?: string;
   readonly flags: readonly Flag[];
   /** Default: `keys`. */
   readonly style?: FailureStyle;
@@ -20,6 +22,10 @@ export interface Command {
   readonly sync?: boolean;
   /** Whether the command supports `-o table`. Default: false. */
   readonly hasTable?: true;
+  /** Whether the command supports `-o json`, as it must if it prints data. Otherwise the flag causes a warning. */
+  readonly hasJson?: true;
+  /** Whether only a terminal gets the warning about surplus arguments, to match etcdctl's recorded stderr. */
+  readonly hidesSurplus?: true;
   /** Whether shell completion offers file names as arguments. Default: false. */
   readonly takesFiles?: true;
   /**
@@ -42,6 +48,8 @@ export interface CommandTree {
   readonly name: string;
   readonly summary: string;
   readonly commands: readonly (Command | CommandGroup)[];
+  /** The same commands by job, keyed by their heading in help. Default: one list. */
+  readonly sections?: Readonly<Record<string, readonly (Command | CommandGroup)[]>>;
 }
 
 /** Connection options that deviate from etcdctl's behavior. */

@@ -5,12 +5,13 @@ import { KvctlError } from "../errors.ts";
 import { GLOBAL_FLAGS } from "../cli/global-flags.ts";
 import type { Command, CommandGroup } from "./command.ts";
 
-/** Builds the completion command, which covers `others` and itself. */
-export function completionOf(others: readonly (Command | CommandGroup)[]): Command {
-  const completion: Command = {
+/** Builds the completion command. `commands` is a function, because the table includes this command. */
+export function completionOf(commands: () => readonly (Command | CommandGroup)[]): Command {
+  return {
     name: "completion",
     usage: SHELLS.join("|"),
     summary: "print a completion script for a shell",
+    example: "kvctl completion bash",
     flags: [],
     run: async ({ words, printer }) => {
       const [name, ...more] = words;
@@ -20,10 +21,7 @@ export function completionOf(others: readonly (Command | CommandGroup)[]): Comma
       }
       // Loaded lazily to keep other commands fast.
       const { COMPLETION_SCRIPTS } = await import("../completion/scripts.ts");
-      printer.text(
-        COMPLETION_SCRIPTS[shell]({ globalFlags: GLOBAL_FLAGS, commands: [...others, completion] }),
-      );
+      printer.text(COMPLETION_SCRIPTS[shell]({ globalFlags: GLOBAL_FLAGS, commands: commands() }));
     },
   };
-  return completion;
 }

@@ -13,6 +13,7 @@ export const diff: Command = {
   name: "diff",
   usage: "KEY [OTHERKEY]",
   summary: "compare the keys and values of two subtrees, ignoring TTLs; exit with 6 if they differ",
+  example: "kvctl diff /config/staging /config/production",
   flags: [
     {
       name: "file",

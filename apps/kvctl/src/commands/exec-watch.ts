@@ -12,6 +12,7 @@ export const execWatch: Command = {
   name: "exec-watch",
   usage: "KEY -- PROGRAM [ARGUMENTS…]",
   summary: "run a program for each change of a key, until interrupted",
+  example: "kvctl exec-watch /config/color -- printenv ETCD_WATCH_VALUE",
   flags: WATCH_FLAGS,
   literalCount: Infinity,
   run: async (call) => {

@@ -10,6 +10,8 @@ export const exportCommand: Command = {
   name: "export",
   usage: "[KEY]",
   summary: "print a subtree as JSON lines, with TTLs and without hidden keys",
+  example: "kvctl export --format yaml /config",
+  hasJson: true,
   flags: [
     { name: "format", kind: "text", help: "jsonl (default), or yaml, json or env without expiring keys" },
     { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },

@@ -19,6 +19,7 @@ const toV3: Command = {
   name: "to-v3",
   usage: "",
   summary: "copy v2 keys to v3, verify the copy, and switch gateways to v3",
+  example: "kvctl gateway to-v3 --data-dir /var/lib/etcd",
   flags: [
     ...COMMON,
     { name: "from", kind: "text", help: "comma-separated client URLs of another cluster to copy from" },
@@ -45,6 +46,7 @@ const toV2: Command = {
   name: "to-v2",
   usage: "",
   summary: "copy migrated keys back to v2, and switch gateways to forward requests to the v2 API",
+  example: "kvctl gateway to-v2 --data-dir /var/lib/etcd",
   flags: [
     ...COMMON,
     {
@@ -69,6 +71,7 @@ const clearV2: Command = {
   name: "clear-v2",
   usage: "",
   summary: "delete the remaining v2 data after migrating to v3, as etcd 3.6 requires",
+  example: "kvctl gateway clear-v2 --data-dir /var/lib/etcd",
   flags: [
     ...COMMON,
     { name: "no-gateway", kind: "boolean", help: "proceed even if no gateway is running" },

@@ -11,6 +11,9 @@ export const get: Command = {
   name: "get",
   usage: "KEY",
   summary: "print the value of a key",
+  example: "kvctl get /config/color",
+  hasJson: true,
+  hidesSurplus: true,
   flags: [
     { name: "sort", kind: "boolean", help: "ignored; accepted for compatibility with etcdctl" },
     { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },

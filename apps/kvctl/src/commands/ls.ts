@@ -9,6 +9,8 @@ export const ls: Command = {
   name: "ls",
   usage: "[KEY]",
   summary: "list the keys of a directory",
+  example: "kvctl ls --recursive --sort /config",
+  hasJson: true,
   flags: [
     { name: "sort", kind: "boolean", help: "sort by key" },
     { name: "recursive", short: "r", kind: "boolean", help: "list subdirectories recursively" },
@@ -28,9 +30,11 @@ export const ls: Command = {
       quorum: flags.has("quorum"),
       signal: session.signal,
     });
+    if (globals.output === "json")
+      return printer.json({ nodes: Array.from(nodesOf(node), jsonOf), more: false });
     if (globals.table) {
       const { formatTable } = await import("../io/table.ts");
-      printer.text(formatTable(HEADINGS, [...rowsOf(node)]));
+      printer.text(formatTable(HEADINGS, Array.from(nodesOf(node), rowOf)));
       return;
     }
     const slash = flags.has("p") ? "/" : "";
@@ -43,23 +47,25 @@ async function listPage({ words, flags, globals, printer, connect }: Call): Prom
   const limit = flags.integer("limit");
   if (limit !== undefined && limit < 1) throw argumentError("--limit must be at least 1");
   await using session = await connect({ lists: true });
+  const hasDetails = globals.table || globals.output === "json";
   const page = session.client.keys.list(words[0] ?? "/", {
     recursive: flags.has("recursive"),
     limit,
     after: flags.text("after") || undefined,
-    values: globals.table,
+    values: hasDetails,
     stale: !flags.has("quorum"),
     signal: session.signal,
   });
   printer.neverBlock(); // the server closes a listing that waits too long for its reader
-  const rows: (readonly string[])[] = [];
+  const nodes: Node[] = [];
   let last = "";
   for await (const node of page) {
     last = node.key;
-    if (globals.table) rows.push(rowOf(node));
+    if (hasDetails) nodes.push(node);
     else printer.line(node.dir && flags.has("p") ? `${node.key}/` : node.key);
   }
-  if (globals.table) printer.text((await import("../io/table.ts")).formatTable(HEADINGS, rows));
+  if (globals.table) printer.text((await import("../io/table.ts")).formatTable(HEADINGS, nodes.map(rowOf)));
+  else if (hasDetails) printer.json({ nodes: nodes.map(jsonOf), more: page.more });
   if (page.more) printer.hint(`More keys follow. Continue with --after ${shellWord(last)}`);
 }
 
@@ -72,12 +78,23 @@ function* keysBelow(directory: Node, slash: string): Generator<string> {
 
 const HEADINGS = ["KEY", "TYPE", "VALUE", "TTL", "CREATED", "MODIFIED"];
 
-function* rowsOf(listed: Node): Generator<readonly string[]> {
-  if (!listed.dir) yield rowOf(listed);
+function* nodesOf(listed: Node): Generator<Node> {
+  if (!listed.dir) yield listed;
   for (const child of listed.nodes ?? []) {
-    if (child.dir) yield rowOf(child);
-    yield* rowsOf(child);
+    if (child.dir) yield child;
+    yield* nodesOf(child);
   }
+}
+
+function jsonOf({ key, value, dir, ttl, createdIndex, modifiedIndex }: Node): object {
+  return {
+    key: key.toWellFormed(),
+    dir,
+    value: dir ? null : (value ?? "").toWellFormed(),
+    ttl,
+    createdIndex,
+    modifiedIndex,
+  };
 }
 
 /** Builds a table row. Directories get a trailing slash, as with -p. */

@@ -18,6 +18,8 @@ const list: Command = {
   name: "list",
   usage: "",
   summary: "list the members",
+  example: "kvctl member list -o table",
+  hasJson: true,
   flags: [],
   style: "members",
   sync: true,
@@ -44,6 +46,10 @@ async function printMembers(
   leaderId: string | null,
   { globals, printer }: Pick<Call, "globals" | "printer">,
 ): Promise<void> {
+  if (globals.output === "json")
+    return printer.json({
+      members: members.map((member) => ({ ...member, isLeader: member.id === leaderId })),
+    });
   if (globals.table) {
     const { formatTable } = await import("../io/table.ts");
     const rows = members.map((member) => memberRow(member, leaderId));
@@ -71,13 +77,15 @@ const add: Command = {
   name: "add",
   usage: "NAME PEERURL",
   summary: "add a member, and print its startup settings",
+  example: "kvctl member add --learner d http://10.0.0.4:2380",
+  hasJson: true,
   flags: [
     { name: "learner", kind: "boolean", help: "add it without a vote, and promote it once it has caught up" },
     { name: "no-promote", kind: "boolean", help: "with --learner, keep it as a read replica" },
   ],
   style: "members",
   sync: true,
-  run: async ({ words, flags, printer, confirm, connect }) => {
+  run: async ({ words, flags, globals, printer, confirm, connect }) => {
     const [name, peerUrl] = words;
     const isLearner = flags.has("learner");
     if (flags.has("no-promote") && !isLearner) throw wrongArguments("--no-promote requires --learner");
@@ -101,7 +109,7 @@ const add: Command = {
       printer.error(
         `This member was already added with ID ${waiting.id} and has not started yet. Start it with:`,
       );
-      printSettings(printer, { id: waiting.id, name }, present);
+      printSettings({ globals, printer }, { id: waiting.id, name }, present);
       return ExitCode.Success;
     }
     const prompt = isLearner ? null : confirm(); // a learner cannot cost quorum
@@ -116,11 +124,14 @@ const add: Command = {
       ? (await import("../cluster/responses.ts")).addLearner(client, learner, limit)
       : client.members.add([peerUrl], limit);
     const added = await changed(change, printer);
-    printer.line(`Added ${isLearner ? "learner" : "member"} named ${name} with ID ${added.id} to cluster`);
+    // Report the ID before the next request, which may fail.
+    const message = `Added ${isLearner ? "learner" : "member"} named ${name} with ID ${added.id} to cluster`;
+    if (globals.output === "json") printer.error(message);
+    else printer.line(message);
     const listed = await client.members.list(limit);
     // Behind a load balancer, the list may come from a member that has not applied the change yet.
     const members = listed.some(({ id }) => id === added.id) ? listed : [...listed, added];
-    printSettings(printer, { id: added.id, name }, members);
+    printSettings({ globals, printer }, { id: added.id, name }, members);
     const startedCount = members.filter(({ clientURLs }) => clientURLs.length > 0).length;
     // The new member already counts toward quorum. If its URL is wrong, it can neither start nor be removed.
     if (!isLearner && startedCount <= members.length / 2 && printer.isStderrTerminal) {
@@ -133,10 +144,16 @@ const add: Command = {
 };
 
 /** Prints the environment variables that the new member needs to start. */
-function printSettings(printer: Printer, added: Added, members: readonly Member[]): void {
+function printSettings(
+  { globals, printer }: Pick<Call, "globals" | "printer">,
+  added: Added,
+  members: readonly Member[],
+): void {
   const cluster = members.flatMap((member) =>
     member.peerURLs.map((url) => `${labelOf(member, members, added)}=${url}`),
   );
+  if (globals.output === "json")
+    return printer.json({ ...added, initialCluster: cluster.join(","), initialClusterState: "existing" });
   printer.line("");
   printer.line(`ETCD_NAME=${JSON.stringify(added.name)}`);
   printer.line(`ETCD_INITIAL_CLUSTER=${JSON.stringify(cluster.join(","))}`);
@@ -163,6 +180,7 @@ const remove: Command = {
   name: "remove",
   usage: "ID",
   summary: "permanently remove a member; prompts for confirmation on a terminal",
+  example: "kvctl member remove 8e9e05c52164694d",
   flags: [{ name: "yes", kind: "boolean", help: "skip the confirmation prompt" }],
   style: "members",
   sync: true,
@@ -218,6 +236,7 @@ const update: Command = {
   name: "update",
   usage: "ID PEERURLS",
   summary: "replace the peer URLs of a member with a comma-separated list",
+  example: "kvctl member update 8e9e05c52164694d http://10.0.0.5:2380",
   flags: [],
   style: "members",
   sync: true,

@@ -9,6 +9,8 @@ export const rm: Command = {
   name: "rm",
   usage: "KEY",
   summary: "remove a key",
+  example: "kvctl rm --recursive /config/old",
+  hasJson: true,
   flags: [
     { name: "dir", kind: "boolean", help: "also remove an empty directory" },
     {
@@ -48,6 +50,8 @@ export const rmdir: Command = {
   name: "rmdir",
   usage: "KEY",
   summary: "remove an empty directory, or a key",
+  example: "kvctl rmdir /config/old",
+  hasJson: true,
   flags: [],
   run: async (call) => {
     const key = keyArgument(call);

@@ -20,6 +20,7 @@ const add = authCommand({
   name: "add",
   usage: "NAME",
   summary: "create a role with no permissions",
+  example: "kvctl role add readers",
   read: roleName,
   run: async ({ client, signal }, name) => {
     if (!(await isCreated(client.auth.createRole(name, { read: [], write: [] }, { signal }))))
@@ -32,10 +33,13 @@ const get = authCommand({
   name: "get",
   usage: "NAME",
   summary: "print the permissions of a role",
+  example: "kvctl role get readers",
+  hasJson: true,
   read: roleName,
   run: async ({ client, signal }, name) => {
     const { read, write } = (await client.auth.role(name, { signal })).permissions;
-    return [`Role: ${name}`, "KV Read:", ...indented(read), "KV Write:", ...indented(write)];
+    const lines = [`Role: ${name}`, "KV Read:", ...indented(read), "KV Write:", ...indented(write)];
+    return { lines, json: { name, permissions: { read, write } } };
   },
 });
 
@@ -43,14 +47,20 @@ const list = authCommand({
   name: "list",
   usage: "",
   summary: "list the roles",
+  example: "kvctl role list",
+  hasJson: true,
   read: noArguments,
-  run: async ({ client, signal }) => (await client.auth.roles({ signal })).map(({ name }) => name),
+  run: async ({ client, signal }) => {
+    const roles = await client.auth.roles({ signal });
+    return { lines: roles.map(({ name }) => name), json: { roles } };
+  },
 });
 
 const remove = authCommand({
   name: "remove",
   usage: "NAME",
   summary: "remove a role",
+  example: "kvctl role remove readers",
   read: roleName,
   run: async ({ client, signal }, name) => {
     await client.auth.removeRole(name, { signal });
@@ -62,6 +72,7 @@ const grant = authCommand({
   name: "grant",
   usage: "NAME",
   summary: "grant permissions to a role",
+  example: "kvctl role grant readers --path '/config/*' --read",
   flags: PERMISSION_FLAGS,
   read: (call) => permissionsOfRole(call, { isNew: true }),
   run: async ({ client, signal }, { name, permissions }, printer) => {
@@ -81,6 +92,7 @@ const revoke = authCommand({
   name: "revoke",
   usage: "NAME",
   summary: "revoke permissions from a role",
+  example: "kvctl role revoke readers --path '/config/*' --read",
   flags: PERMISSION_FLAGS,
   read: (call) => permissionsOfRole(call, { isNew: false }),
   run: async ({ client, signal }, { name, permissions }) => {

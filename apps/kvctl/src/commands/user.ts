@@ -20,6 +20,7 @@ const add = authCommand({
   name: "add",
   usage: "NAME[:PASSWORD]",
   summary: "create a user; prompts for the password if it is omitted",
+  example: "kvctl user add web --readwrite /web",
   flags: [
     { name: "readwrite", kind: "texts", help: "directory that the user may read and write; may be repeated" },
     { name: "read", kind: "texts", help: "directory that the user may read; may be repeated" },
@@ -51,10 +52,12 @@ const get = authCommand({
   name: "get",
   usage: "NAME",
   summary: "print the roles of a user",
+  example: "kvctl user get web",
+  hasJson: true,
   read: userName,
   run: async ({ client, signal }, name) => {
     const user = await client.auth.user(name, { signal });
-    return [`User: ${user.name}`, `Roles: ${user.roles.join(" ")}`];
+    return { lines: [`User: ${user.name}`, `Roles: ${user.roles.join(" ")}`], json: user };
   },
 });
 
@@ -62,14 +65,20 @@ const list = authCommand({
   name: "list",
   usage: "",
   summary: "list the users",
+  example: "kvctl user list",
+  hasJson: true,
   read: noArguments,
-  run: async ({ client, signal }) => (await client.auth.users({ signal })).map(({ name }) => name),
+  run: async ({ client, signal }) => {
+    const users = await client.auth.users({ signal });
+    return { lines: users.map(({ name }) => name), json: { users } };
+  },
 });
 
 const remove = authCommand({
   name: "remove",
   usage: "NAME",
   summary: "remove a user",
+  example: "kvctl user remove web",
   read: userName,
   run: async ({ client, signal }, name) => {
     await client.auth.removeUser(name, { signal });
@@ -81,6 +90,7 @@ const grant = authCommand({
   name: "grant",
   usage: "NAME",
   summary: "grant roles to a user",
+  example: "kvctl user grant web --roles readers",
   flags: [ROLES_FLAG],
   read: rolesOfUser,
   run: async (session, { name, roles }) => {
@@ -95,6 +105,7 @@ const revoke = authCommand({
   name: "revoke",
   usage: "NAME",
   summary: "revoke roles from a user",
+  example: "kvctl user revoke web --roles readers",
   flags: [ROLES_FLAG],
   read: rolesOfUser,
   run: async ({ client, signal }, { name, roles }) => {
@@ -107,6 +118,7 @@ const passwd = authCommand({
   name: "passwd",
   usage: "NAME",
   summary: "change the password of a user",
+  example: "kvctl user passwd web",
   read: userName,
   run: async ({ client, signal }, name, printer) => {
     // If the user does not exist, the request would create it.

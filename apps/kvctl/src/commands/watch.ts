@@ -11,6 +11,8 @@ export const watch: Command = {
   name: "watch",
   usage: "KEY",
   summary: "wait for a change of a key and print it",
+  example: "kvctl watch --recursive --forever --resume /config",
+  hasJson: true,
   flags: [
     { name: "forever", short: "f", kind: "boolean", help: "keep watching until interrupted" },
     { name: "count", kind: "integer", help: "exit after this many changes (default: 1)" },
@@ -23,6 +25,8 @@ export const watch: Command = {
     const limit = countFlag(call);
     let count = 0;
     if (globals.table) printer.line(tableLine(HEADINGS));
+    if (globals.output === "json" && flags.has("recursive"))
+      printer.warn("as in etcdctl, a line that is not JSON precedes each event; filter with grep '^{'");
     for await (const event of watchedEvents(call)) {
       if (globals.table) printer.line(tableLine(rowOf(event)));
       else {

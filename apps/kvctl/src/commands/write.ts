@@ -9,6 +9,7 @@ import type { Call, Command } from "./command.ts";
 export const set = valueCommand({
   name: "set",
   summary: "set the value of a key; reads standard input if VALUE is omitted",
+  example: 'kvctl set --ttl 10m /config/banner "Back soon"',
   flags: [
     { name: "swap-with-value", kind: "text", help: "set only if the current value matches" },
     { name: "swap-with-index", kind: "integer", help: "set only if the modified index matches" },
@@ -29,6 +30,7 @@ export const set = valueCommand({
 export const mk = valueCommand({
   name: "mk",
   summary: "create a key; fail if it exists",
+  example: "kvctl mk --in-order /jobs resize",
   flags: [{ name: "in-order", kind: "boolean", help: "create an in-order key in the directory KEY" }],
   prepare:
     ({ flags }) =>
@@ -39,6 +41,7 @@ export const mk = valueCommand({
 export const update = valueCommand({
   name: "update",
   summary: "update a key; fail if it does not exist",
+  example: "kvctl update /config/color blue",
   flags: [],
   prepare:
     () =>
@@ -56,16 +59,16 @@ export const updatedir = directoryCommand("updatedir", "set or remove the TTL of
 
 type WriteValue = (client: Client, key: string, value: Value, options: WriteOptions) => Promise<KeyResult>;
 
-interface ValueCommand extends Pick<Command, "name" | "summary" | "flags"> {
+interface ValueCommand extends Pick<Command, "name" | "summary" | "example" | "flags"> {
   /** Validates the command's own flags, before kvctl waits for a value on stdin. */
   readonly prepare: (call: Call) => WriteValue;
 }
 
-function valueCommand({ name, summary, flags, prepare }: ValueCommand): Command {
+function valueCommand({ flags, prepare, ...about }: ValueCommand): Command {
   return {
-    name,
+    ...about,
     usage: "KEY [VALUE]",
-    summary,
+    hasJson: true,
     flags: [TTL_FLAG, ...flags],
     literalCount: 2,
     run: async (call) => {
@@ -86,6 +89,8 @@ function directoryCommand(name: string, summary: string, method: "mkdir" | "setD
     name,
     usage: "KEY",
     summary,
+    example: `kvctl ${name} --ttl 1h /sessions/42`,
+    hasJson: true,
     flags: [TTL_FLAG],
     run: async (call) => {
       const key = keyArgument(call);

@@ -10,6 +10,8 @@ const inspect: Command = {
   name: "inspect",
   usage: "DIR|FILE...",
   summary: "check etcd or kvd data directories, or backup files (read-only)",
+  example: "kvctl data inspect /var/lib/kv",
+  hasJson: true,
   flags: [{ name: "log", kind: "boolean", help: "list the WAL entries instead" }, WAL_DIR],
   style: "keys",
   sync: false,
@@ -29,6 +31,7 @@ const cut: Command = {
   name: "cut",
   usage: "DIR --at SEGMENT:OFFSET",
   summary: "truncate a corrupt WAL, keeping a copy of the removed data",
+  example: "kvctl data cut data --at 0000000000000000-0000000000000000.wal:4096",
   flags: [
     { name: "at", kind: "text", help: "position to truncate at, as SEGMENT:OFFSET from 'data inspect'" },
     { name: "alone", kind: "boolean", help: "confirm that all other members are permanently lost" },

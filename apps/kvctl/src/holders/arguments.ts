@@ -26,7 +26,7 @@ export function holderArguments({ words, flags, globals }: Call, defaultTtl: num
   const [key = "", ...rest] = end < 0 ? words : words.slice(0, end);
   // An unset shell variable must not turn into the root directory.
   if (posix.join("/", key) === "/") throw argumentError("key required");
-  const ttl = flags.integer("ttl") ?? defaultTtl;
+  const ttl = flags.seconds("ttl") ?? defaultTtl;
   if (ttl < 1 || ttl > TTL_MAX_SECONDS) throw argumentError(`--ttl must be 1 to ${TTL_MAX_SECONDS} seconds`);
   if (end < 0) return { key, rest, ttl, argv: null };
 

@@ -6,8 +6,9 @@ export const lock: Command = {
   name: "lock",
   usage: "DIR -- COMMAND [ARGUMENTS…]",
   summary: "run a command while holding a lock",
+  example: "kvctl lock --wait 0 /locks/report -- ./report.sh",
   flags: [
-    { name: "ttl", kind: "integer", help: "seconds until a crashed holder's lock expires (default: 15)" },
+    { name: "ttl", kind: "duration", help: "time until a crashed holder's lock expires (default: 15s)" },
     {
       name: "wait",
       kind: "duration",
@@ -23,8 +24,9 @@ export const register: Command = {
   name: "register",
   usage: "KEY VALUE [-- COMMAND [ARGUMENTS…]]",
   summary: "keep a key while a service runs and is healthy",
+  example: "kvctl register /services/web/a 10.0.0.1:8000 -- gunicorn app:app",
   flags: [
-    { name: "ttl", kind: "integer", help: "seconds until the key expires if kvctl crashes (default: 10)" },
+    { name: "ttl", kind: "duration", help: "time until the key expires if kvctl crashes (default: 10s)" },
     { name: "check-http", kind: "text", help: "health check: a GET of this URL returns 2xx or 3xx" },
     { name: "check-tcp", kind: "text", help: "health check: this HOST:PORT accepts a connection" },
     { name: "check-cmd", kind: "text", help: "health check: this shell command exits with 0" },

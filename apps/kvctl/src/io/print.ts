@@ -81,6 +81,12 @@ export class Printer {
     this.#stdout.write(`${visible(text, this.#stdout)}\n`);
   }
 
+  /** Prints a value as one line of JSON. */
+  json(value: unknown): void {
+    // JSON.stringify leaves DEL and the C1 controls, which a terminal may interpret.
+    this.line(JSON.stringify(value).replaceAll(/\p{Cc}/gu, unicodeEscape));
+  }
+
   /** Writes text to stdout without escaping. */
   text(text: string): void {
     this.#stdout.write(text);

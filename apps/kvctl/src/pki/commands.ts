@@ -12,6 +12,7 @@ export const init: Command = {
   name: "init",
   usage: "NAME=HOST[,HOST...]...",
   summary: "write the certificates and configuration files for a new cluster with mTLS",
+  example: "kvctl cluster init --dir pki a=10.0.0.1 b=10.0.0.2 c=10.0.0.3",
   flags: [
     ...COMMON_FLAGS,
     { name: "client-port", kind: "integer", help: "port for clients (default: 2379)" },
@@ -26,6 +27,7 @@ const issue: Command = {
   name: "issue",
   usage: "NAME[=HOST,...]...",
   summary: "add or renew the certificates of members or clients",
+  example: "kvctl tls issue --dir pki --client web",
   flags: [
     ...COMMON_FLAGS,
     { name: "client", kind: "boolean", help: "the names are clients instead of members" },

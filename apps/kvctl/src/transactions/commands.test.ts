@@ -101,7 +101,7 @@ describe("lease", () => {
   test.each([
     ["set", "--lease", "", "/a", "1"],
     ["set", "--lease", "0123456789abcdef", "--ttl", "5", "/a", "1"],
-    ["lease", "grant", "1m"],
+    ["lease", "grant", "500ms"],
     ["lease", "revoke", "../txn"],
   ])("rejects %s %s %s", async (...argv) => {
     expect((await run(...argv)).exitCode).toBe(1);

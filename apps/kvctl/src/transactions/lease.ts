@@ -2,6 +2,7 @@
 
 import { EtcdErrorCode } from "@kv/client";
 import type { Client, KeyResult, RequestOptions, Value } from "@kv/client";
+import { parseSeconds } from "../cli/flags.ts";
 import { argumentError, failure } from "../errors.ts";
 import type { Call, Command, CommandGroup } from "../commands/command.ts";
 import { createRetrier } from "../dump/bulk.ts";
@@ -12,15 +13,18 @@ const DEADLINE_FRACTION = 0.8;
 const grant: Command = {
   name: "grant",
   usage: "TTL",
-  summary: "create a lease that expires after TTL seconds, and print its ID",
+  summary: "create a lease that expires after TTL, and print its ID",
+  example: "kvctl lease grant 30s",
+  hasJson: true,
   flags: [],
   run: async (call) => {
-    const [ttl = ""] = call.words;
-    if (call.words.length !== 1 || !/^\d+$/.test(ttl)) throw argumentError("expected a TTL in seconds");
+    const ttl = parseSeconds(call.words[0] ?? "");
+    if (call.words.length !== 1 || ttl === null || ttl < 0)
+      throw argumentError("expected a TTL in seconds, such as 30, 30s or 5m");
     call.printer.keepPromptsOffStdout();
     await using session = await call.connect({ writes: true });
     // A retry may grant a second lease, which has no keys and expires.
-    const options = { json: { ttl: Number(ttl) }, idempotent: true, signal: session.signal };
+    const options = { json: { ttl }, idempotent: true, signal: session.signal };
     const lease = await session.client.request("POST", "/kv/leases", options);
     print(call, lease, cell(lease, "id"));
   },
@@ -30,6 +34,8 @@ const renew: Command = {
   name: "renew",
   usage: "ID",
   summary: "restart the TTL of a lease",
+  example: "kvctl lease renew --forever 00000000000004d2",
+  hasJson: true,
   flags: [
     { name: "forever", short: "f", kind: "boolean", help: "renew three times per TTL until interrupted" },
   ],
@@ -71,6 +77,8 @@ const revoke: Command = {
   name: "revoke",
   usage: "ID",
   summary: "delete a lease and its keys",
+  example: "kvctl lease revoke 00000000000004d2",
+  hasJson: true,
   flags: [],
   run: async (call) => {
     const id = idArgument(call);
@@ -84,6 +92,8 @@ const list: Command = {
   name: "list",
   usage: "[ID]",
   summary: "list all leases, or the keys of one lease",
+  example: "kvctl lease list",
+  hasJson: true,
   flags: [],
   hasTable: true,
   run: async (call) => {

@@ -10,6 +10,8 @@ export const txn: Command = {
   name: "txn",
   usage: "",
   summary: "apply a JSON transaction from standard input, all or nothing",
+  example: "kvctl txn --file transfer.json",
+  hasJson: true,
   flags: [{ name: "file", kind: "text", help: "read from this file (default: -, standard input)" }],
   run: async (call) => {
     if (call.words.length > 0) throw argumentError("txn takes no arguments; use --file to read from a file");
