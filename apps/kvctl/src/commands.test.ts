@@ -150,15 +150,23 @@ describe("diff --file", () => {
     expect(different).toEqual({ exitCode: 6, stdout: '- /a "2"\n+ /a "1"\n', stderr: "" });
   });
 
-  test("warns if values may differ in non-UTF-8 bytes", async () => {
-    await server.client.keys.set("/d/a", Uint8Array.of(0xff));
-    const exported = await file("d.jsonl", '{"key":"","dir":true}\n{"key":"/a","value":"\ufffd"}\n');
+  test.each(["import", "apply"])("compares the exact bytes that export and %s copy", async (command) => {
+    const { keys } = server.client;
+    await keys.set("/d/a", Uint8Array.of(0xff));
+    await keys.set("/d/caf\udce9", "\ufffd");
+    await keys.set("/copy/a", Uint8Array.of(0xfe));
+    const { stdout, stderr } = await run(["export", "/d"]);
+    expect([stdout, stderr]).toEqual([expect.stringContaining('{"key":"/a","valueBase64":"/w=="}'), ""]);
+    const exported = await file("d.jsonl", stdout);
+    expect((await run(["diff", "/copy", "--file", exported])).stdout).toContain('+ /a "\\udcff"');
 
-    expect(await run(["diff", "/d", "--file", exported])).toEqual({
-      exitCode: 0,
-      stdout: "",
-      stderr: "Warning:  /a: the values may differ in non-UTF-8 bytes, which the server does not return\n",
-    });
+    await run([command, "/copy", "--file", exported]);
+
+    expect(await keys.getMany(["/copy/a", "/copy/caf\udce9"])).toMatchObject([
+      { value: "\udcff" },
+      { value: "\ufffd" },
+    ]);
+    expect(await run(["diff", "/d", "/copy"])).toEqual({ exitCode: 0, stdout: "", stderr: "" });
   });
 
   test.each([

@@ -1,51 +1,13 @@
-// Makes a directory match a file: reads the directory, plans the changes and writes them by compare-and-swap.
-//
-// Checking the changed keys is not enough: two runs that change different keys would both succeed and leave a
-// mixture of their files. Every run that writes therefore also swaps a hidden version key, which it read before
-// the directory. The run that loses compares again.
+// Reads the file of `apply`, and makes a directory match it.
 
-import { posix } from "node:path";
-import { EtcdError, EtcdErrorCode } from "@kv/client";
-import type { Client, Node, Txn } from "@kv/client";
+import type { Node } from "@kv/client";
 import type { Call } from "../commands/command.ts";
-import { printDifference } from "../commands/diff.ts";
-import { pluralize } from "../data/pluralize.ts";
-import { BATCH_KEYS_MAX } from "../dump/batches.ts";
 import type { Entry, FileFormat } from "../dump/format.ts";
 import { readInput } from "../dump/read.ts";
-import { argumentError, failure } from "../errors.ts";
-import type { Printer } from "../io/print.ts";
+import { argumentError } from "../errors.ts";
 import { detectFormat, parseFile } from "./formats.ts";
-import { expires, isHidden, planChanges } from "./plan.ts";
-import type { Change } from "./plan.ts";
-
-const VERSION_KEY = "/_apply";
-
-/** Each failed attempt means that another writer made progress. */
-const ATTEMPTS_MAX = 10;
-
-/** The server's limits on a transaction, less what the version key needs. */
-const TXN_CHANGES_MAX = BATCH_KEYS_MAX - 1;
-const TXN_BYTES_MAX = 1024 * 1024 - 4096;
-const TXN_RECURSIVE_DELETES_MAX = 8;
-
-/** An upper bound on the JSON of one check and one write, apart from the key and the value. */
-const CHANGE_OVERHEAD_BYTES = 128;
-
-interface Target {
-  readonly client: Client;
-  readonly signal: AbortSignal | undefined;
-  /** The directory's path without a trailing slash: "" for the root. */
-  readonly root: string;
-  /** Whether the server has listings and read-only transactions. Only those report leases. */
-  readonly hasKvApi: boolean;
-}
-
-/** Changes that are written in one request. */
-interface Batch {
-  readonly changes: Change[];
-  readonly isTxn: boolean;
-}
+import { planChanges } from "./plan.ts";
+import { VERSION_KEY, reconcile } from "./reconcile.ts";
 
 /** Runs `kvctl apply`. Without a `format`, it is detected. */
 export async function applyFile(
@@ -68,178 +30,24 @@ export async function applyFile(
     throw argumentError("the file has no keys, so --prune would delete everything; use rm --recursive");
 
   await using session = await call.connect({ lists: true, writes: true });
-  const { client, signal } = session;
-  const { level, features } = await client.features({ signal });
-  const root = posix.join("/", directory, "/").slice(0, -1);
-  const target = { client, signal, root, hasKvApi: features.includes("list") };
-  let count = 0;
-  const report = (changes: readonly Change[]): void => {
-    for (const change of changes) printChange(change, printer);
-    count += changes.length;
-  };
-  try {
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-      const [version = null] = await readKeys(target, [VERSION_KEY]);
-      const changes = planChanges(await readDirectory(target, entries), entries, { prune });
-      const batches = splitIntoBatches(changes, root, level);
-      const obstacle = obstacleToTxn(batches, level);
-      if (flags.has("dry-run")) for (const change of changes) printChange(change, printer);
-      if (obstacle !== null && !flags.has("batches"))
-        throw failure(`nothing was written: ${obstacle}; pass --batches to write in several steps`);
-      if (flags.has("dry-run")) return printer.error(`dry run: ${pluralize(changes.length, "change")}`);
-      if (changes.length === 0 || (await write(target, batches, version, obstacle === null, report)))
-        return printer.error(count === 0 ? "no changes" : `applied ${pluralize(count, "change")}`);
-    }
-    throw failure(`other clients changed ${root || "/"} during each of ${ATTEMPTS_MAX} attempts`);
-  } catch (error) {
-    if (count > 0) printer.error(`applied only ${pluralize(count, "change")}; run the command again`);
-    throw error;
-  }
+  await reconcile(call, session, {
+    directory,
+    entries,
+    plan: (live) => planChanges(asInFile(live, entries), entries, { prune }),
+  });
 }
 
-function printChange({ key, before, after }: Change, printer: Printer): void {
-  const value = before?.dir === false ? (before.value ?? "") : null;
-  const removed = before === null ? undefined : { key, value, ttl: expires(before) ? 1 : null };
-  printDifference(removed, after ?? undefined, printer, { marksTtls: true });
-}
-
-async function readKeys(target: Target, keys: readonly string[]): Promise<(Node | null)[]> {
-  const { client, signal, root, hasKvApi } = target;
-  const options = { stale: false, signal };
-  const paths = keys.map((key) => root + key);
-  const nodes: (Node | null)[] = [];
-  while (paths.length > 0) {
-    const chunk = paths.splice(0, BATCH_KEYS_MAX);
-    if (hasKvApi) nodes.push(...(await client.keys.getMany(chunk, options)));
-    else for (const path of chunk) nodes.push((await client.keys.find(path, options))?.node ?? null);
+/**
+ * Returns the live nodes with U+FFFD in place of non-UTF-8 bytes wherever the file has them so. Text formats and the
+ * exports of earlier releases replace such bytes, and must not overwrite the originals.
+ */
+function asInFile(live: ReadonlyMap<string, Node>, entries: ReadonlyMap<string, Entry>): Map<string, Node> {
+  const nodes = new Map<string, Node>();
+  for (const [exact, node] of live) {
+    const text = exact.toWellFormed();
+    const key = entries.has(text) && !entries.has(exact) && !live.has(text) ? text : exact;
+    const value = node.value?.toWellFormed() ?? null;
+    nodes.set(key, value === entries.get(key)?.value ? { ...node, value } : node);
   }
   return nodes;
-}
-
-/** Returns the nodes below the root by relative key, including the hidden ones that `wanted` names. */
-async function readDirectory(target: Target, wanted: ReadonlyMap<string, Entry>): Promise<Map<string, Node>> {
-  const { client, signal, root, hasKvApi } = target;
-  const live = new Map<string, Node>();
-  const add = (node: Node): void => {
-    if (node.key.length > root.length) live.set(node.key.slice(root.length).toWellFormed(), node);
-    else if (!node.dir) throw failure(`${root} is not a directory`);
-    for (const child of node.nodes ?? []) add(child);
-  };
-  // With the trailing slash, a permission for DIR/* is sufficient on /v2.
-  const options = { recursive: true, stale: false, signal };
-  try {
-    if (hasKvApi) for await (const node of client.keys.list(`${root}/`, options)) add(node);
-    else add((await client.keys.get(`${root}/`, { ...options, sorted: true })).node);
-  } catch (error) {
-    if (!hasCode(error, EtcdErrorCode.KeyNotFound)) throw error;
-  }
-  for (const node of await readKeys(target, [...wanted.keys()].filter(isHidden)))
-    if (node !== null) add({ ...node, nodes: null });
-  return live;
-}
-
-/** A transaction can neither create an empty directory nor delete a directory only if it is empty. */
-function isDirectory({ before, after }: Change): boolean {
-  return before?.dir === true || after?.value === null;
-}
-
-function splitIntoBatches(changes: readonly Change[], root: string, level: number): Batch[] {
-  const batches: Batch[] = [];
-  let [bytes, recursiveDeletes] = [0, 0];
-  for (const change of changes) {
-    const path = root + change.key;
-    const size = Buffer.byteLength(JSON.stringify([path, path, change.after?.value])) + CHANGE_OVERHEAD_BYTES;
-    const isTxn = level >= 1 && !isDirectory(change) && size <= TXN_BYTES_MAX;
-    const batch = batches.at(-1);
-    bytes += size;
-    recursiveDeletes += Number(change.isReplaced === true);
-    const fits = bytes <= TXN_BYTES_MAX && recursiveDeletes <= TXN_RECURSIVE_DELETES_MAX;
-    if (isTxn && fits && batch?.isTxn === true && batch.changes.length < TXN_CHANGES_MAX) {
-      batch.changes.push(change);
-      continue;
-    }
-    batches.push({ changes: [change], isTxn });
-    [bytes, recursiveDeletes] = [size, Number(change.isReplaced === true)];
-  }
-  return batches;
-}
-
-/** Returns why the values cannot be written in one transaction, or null if they can. */
-function obstacleToTxn(batches: readonly Batch[], level: number): string | null {
-  if (batches.length > 0 && level < 1) return "transactions require feature level 1";
-  const replaced = batches.flatMap(({ changes }) => changes).findLast(({ isReplaced }) => isReplaced);
-  if (replaced?.before?.dir === true)
-    return `a transaction cannot replace the directory ${replaced.before.key} with a key`;
-  const [first, second] = batches.filter(({ changes }) => !changes.every(isDirectory));
-  if (second === undefined && first?.isTxn !== false) return null;
-  return `the change exceeds one transaction (${TXN_CHANGES_MAX} keys, 1 MiB, ${TXN_RECURSIVE_DELETES_MAX} keys that become directories)`;
-}
-
-/** Writes the batches and reports each. Returns false if another client interfered. */
-async function write(
-  target: Target,
-  batches: readonly Batch[],
-  version: Node | null,
-  isAtomic: boolean,
-  report: (changes: readonly Change[]) => void,
-): Promise<boolean> {
-  try {
-    // A run in several steps swaps the version before and after them, so that it notices any overlapping run.
-    const claimed = isAtomic ? null : await writeOne(target, swap(version));
-    for (const { changes, isTxn } of batches) {
-      if (isTxn) {
-        const txn = target.client.txn();
-        for (const change of isAtomic ? [...changes, swap(version)] : changes) addTo(txn, target, change);
-        if (!(await txn.commit({ signal: target.signal })).ok) return false;
-        report(changes);
-      } else for (const change of changes) if ((await writeOne(target, change)) !== null) report([change]);
-    }
-    if (!isAtomic) await writeOne(target, swap(claimed));
-    return true;
-  } catch (error) {
-    const { CompareFailed, KeyExists, KeyNotFound } = EtcdErrorCode;
-    if (hasCode(error, CompareFailed, KeyExists, KeyNotFound)) return false;
-    throw error;
-  }
-}
-
-/** Returns the write of the version key. Only its index matters. */
-function swap(before: Node | null): Change {
-  return { key: VERSION_KEY, before, after: { key: VERSION_KEY, value: "", ttl: null } };
-}
-
-function addTo(txn: Txn, { root }: Target, { key, before, after, isReplaced }: Change): void {
-  const path = before?.key ?? root + key;
-  txn.check(before ?? { key: path, exists: false });
-  // Only a recursive delete may precede a write below the same key. The check ensures that it is a file.
-  if (after === null) txn.delete(path, { recursive: isReplaced });
-  else txn.set(path, after.value ?? "", { ttl: after.ttl ?? undefined });
-}
-
-/** Writes through /v2. Returns null if a directory was kept because it has hidden or new keys. */
-async function writeOne(target: Target, { key, before, after, isReplaced }: Change): Promise<Node | null> {
-  const { client, signal, root } = target;
-  const path = before?.key ?? root + key;
-  if (after !== null) {
-    const condition = before === null ? { prevExist: false } : { prevIndex: before.modifiedIndex };
-    const options = {
-      ...condition,
-      dir: after.value === null || undefined,
-      ttl: after.ttl ?? undefined,
-      signal,
-    };
-    return (await client.keys.set(path, after.value ?? "", options)).node;
-  }
-  try {
-    const condition = before?.dir === true ? { dir: true } : { prevIndex: before?.modifiedIndex };
-    return (await client.keys.delete(path, { ...condition, signal })).node;
-  } catch (error) {
-    if (!hasCode(error, EtcdErrorCode.DirectoryNotEmpty)) throw error;
-    if (isReplaced === true) throw failure(`cannot replace ${path}, which has hidden or new keys`, error);
-    return null;
-  }
-}
-
-function hasCode(error: unknown, ...codes: readonly number[]): boolean {
-  return error instanceof EtcdError && codes.some((code) => code === error.errorCode);
 }

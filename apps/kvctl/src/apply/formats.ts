@@ -84,5 +84,13 @@ export async function formatFile(
   });
   if (kept.length < entries.length)
     warn(`${pluralize(entries.length - kept.length, "key")} with a TTL or lease omitted`);
-  return format === "env" ? formatEnv(kept) : [(await import("./yaml.ts")).formatDocument(kept, format)];
+  const texts = kept.map((entry) => asText(entry, warn));
+  return format === "env" ? formatEnv(texts) : [(await import("./yaml.ts")).formatDocument(texts, format)];
+}
+
+function asText({ key, value, ttl }: Entry, warn: (text: string) => void): Entry {
+  const text = { key: key.toWellFormed(), value: value?.toWellFormed() ?? null, ttl };
+  if (text.key !== key || text.value !== value)
+    warn(`${text.key}: non-UTF-8 bytes are exported as U+FFFD; --format jsonl keeps them`);
+  return text;
 }

@@ -78,7 +78,6 @@ export function planChanges(
   return [...first, ...sets, ...deletions, ...last];
 }
 
-/** An export has U+FFFD in place of non-UTF-8 bytes, which must not overwrite the original value. */
 function matches(node: Node, { value, ttl }: Entry): boolean {
-  return node.dir || (node.value?.toWellFormed() === value && expires(node) === (ttl !== null));
+  return node.dir || (node.value === value && expires(node) === (ttl !== null));
 }

@@ -6,6 +6,9 @@ import type { Entry } from "../dump/format.ts";
 /** The most levels of nesting, which bounds the recursion over a file and stops circular YAML aliases. */
 export const DEPTH_MAX = 64;
 
+/** Matches an unpaired surrogate, except those that represent non-UTF-8 bytes. */
+const INVALID_SURROGATE = /[\u{d800}-\u{dc7f}\u{dd00}-\u{dfff}]/u;
+
 /** Returns the directories above a relative key, outermost first and without the root. */
 export function parentsOf(key: string): string[] {
   const parents: string[] = [];
@@ -28,7 +31,8 @@ export class Tree {
     const fail = (problem: string): Error =>
       lineError(lineOf(), `${JSON.stringify(key.slice(1))} ${problem}`);
     if (/\/\.{0,2}(?:\/|$)/.test(key)) throw fail('has an empty, "." or ".." path component');
-    if (!key.isWellFormed() || value?.isWellFormed() === false) throw fail("has an unpaired surrogate");
+    if (INVALID_SURROGATE.test(key) || INVALID_SURROGATE.test(value ?? ""))
+      throw fail("has an unpaired surrogate");
     const parents = parentsOf(key);
     if (parents.length >= DEPTH_MAX) throw fail(`is nested more than ${DEPTH_MAX} levels deep`);
     for (const parent of parents) {

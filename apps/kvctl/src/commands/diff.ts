@@ -5,7 +5,7 @@ import { ExitCode } from "../cli/exit-codes.ts";
 import { argumentError } from "../errors.ts";
 import type { Printer } from "../io/print.ts";
 import { readEntries } from "../dump/read.ts";
-import { REPLACEMENT_CHARACTER, readSubtree } from "../dump/format.ts";
+import { exportSubtree, mayBeInexact, readSubtree } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
 import type { Command } from "./command.ts";
 
@@ -33,14 +33,25 @@ export const diff: Command = {
     await using session = await connect({ lists: true });
     const { client, signal } = session;
     const options = { quorum: flags.has("quorum"), signal };
+    const inexact = new Set<string>();
+    const read = async (root: string): Promise<readonly Entry[]> => {
+      const entries = await readSubtree(client, root, options);
+      if (!entries.some(mayBeInexact)) return entries;
+      return exportSubtree(client, root, { ...options, onInexact: (key) => inexact.add(key) });
+    };
     // Treat a missing subtree as empty, so that a backup can be compared after a deletion. If the file is
     // empty too, fail instead of reporting a match.
-    const before = await readSubtree(client, left, options).catch((error: unknown) => {
+    const before = await read(left).catch((error: unknown) => {
       const isGone = error instanceof EtcdError && error.errorCode === EtcdErrorCode.KeyNotFound;
       if (isGone && exported !== null && exported.length > 0) return [];
       throw error;
     });
-    const after = exported ?? (await readSubtree(client, right, options));
+    const after = exported ?? (await read(right));
+    // The user may delete the original after a clean diff.
+    for (const key of inexact)
+      printer.warn(
+        `${key || "."}: the values may differ in non-UTF-8 bytes, which the server does not return`,
+      );
     return printDifferences(before, after, printer) ? ExitCode.Different : ExitCode.Success;
   },
 };
@@ -70,14 +81,7 @@ function printDifferences(before: readonly Entry[], after: readonly Entry[], pri
   for (const key of [...new Set([...left.keys(), ...right.keys()])].toSorted()) {
     const removed = left.get(key);
     const added = right.get(key);
-    if (removed !== undefined && added !== undefined && removed.value === added.value) {
-      // Export and import lose non-UTF-8 bytes, and the user may delete the original after a clean diff.
-      if (removed.value?.includes(REPLACEMENT_CHARACTER) === true) {
-        const name = key === "" ? "." : key;
-        printer.warn(`${name}: the values may differ in non-UTF-8 bytes, which the server does not return`);
-      }
-      continue;
-    }
+    if (removed !== undefined && added !== undefined && removed.value === added.value) continue;
     isDifferent = true;
     printDifference(removed, added, printer);
   }

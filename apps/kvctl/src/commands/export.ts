@@ -3,7 +3,7 @@
 
 import { argumentError } from "../errors.ts";
 import { ExitCode } from "../cli/exit-codes.ts";
-import { REPLACEMENT_CHARACTER, exportSubtree, fileFormatOf, formatEntry } from "../dump/format.ts";
+import { exportSubtree, fileFormatOf, formatEntry } from "../dump/format.ts";
 import type { Command } from "./command.ts";
 
 export const exportCommand: Command = {
@@ -44,11 +44,14 @@ export const exportCommand: Command = {
     printer.keepPromptsOffStdout();
     await using session = await connect({ lists: true });
     const { client, signal } = session;
+    const above = root.replace(/\/+$/, "");
     const shortened = new Set<string>();
     const entries = await exportSubtree(client, root, {
       quorum: flags.has("quorum"),
       signal,
       onUnknownLease: (key) => shortened.add(key),
+      onInexact: (key) =>
+        printer.warn(`${above}${key}: may contain non-UTF-8 bytes, which the server replaces with U+FFFD`),
     });
     if (format === "jsonl")
       for (const key of shortened)
@@ -58,15 +61,7 @@ export const exportCommand: Command = {
     if (format !== "jsonl") {
       const { formatFile } = await import("../data/lazy.ts");
       for (const line of await formatFile(entries, format, (text) => printer.warn(text))) printer.line(line);
-    }
-    for (const entry of entries) {
-      if (format === "jsonl") printer.line(formatEntry(entry));
-      if (`${entry.key}${entry.value ?? ""}`.includes(REPLACEMENT_CHARACTER)) {
-        printer.warn(
-          `${root.replace(/\/+$/, "")}${entry.key}: may contain non-UTF-8 bytes, which the server replaces with U+FFFD`,
-        );
-      }
-    }
+    } else for (const entry of entries) printer.line(formatEntry(entry));
     return ExitCode.Success;
   },
 };

@@ -43,15 +43,10 @@ export async function exportDirectory({ words, flags, printer }: Call): Promise<
     }
     const entry = {
       key: node.path.slice(root.length),
-      value: node.value?.toWellFormed() ?? null,
+      value: node.value,
       ttl: node.expiration === null ? null : secondsUntil(node.expiration, now),
     };
     lines.add(formatEntry(entry));
-    if (entry.value !== node.value) {
-      printer.warn(
-        `${node.path.slice(NAMESPACE.length)}: contains non-UTF-8 bytes, which are exported as U+FFFD`,
-      );
-    }
   }
   lines.end();
   if (hiddenCount > 0)

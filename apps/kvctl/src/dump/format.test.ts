@@ -25,6 +25,8 @@ test("any entry round-trips through a single line", () => {
 });
 
 test.each([
+  ['{"key":"/a","valueBase64":"/w=!"}', '"valueBase64" must be standard, padded base64'],
+  ['{"key":"/a","value":"v","valueBase64":"/w=="}', '"value" and "valueBase64" cannot be combined'],
   ["null", "not a JSON object"],
   ['"text"', "not a JSON object"],
   ['{"key":"a","value":"v"}', '"key" must be empty or begin with a slash'],

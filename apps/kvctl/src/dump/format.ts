@@ -3,10 +3,11 @@
 
 import { ClientError, EtcdError } from "@kv/client";
 import type { Client, Node } from "@kv/client";
+import { bytesToText, textToBytes } from "@kv/store";
 import { KvctlError, argumentError } from "../errors.ts";
 import type { JsonPath } from "./json-scanner.ts";
 
-/** The character that servers return in place of non-UTF-8 bytes. */
+/** The character that the v2 API returns in place of non-UTF-8 bytes. */
 export const REPLACEMENT_CHARACTER = "\ufffd";
 
 const LISTING_ATTEMPTS = 3;
@@ -23,7 +24,7 @@ export function fileFormatOf(name: string | undefined): FileFormat | undefined {
   return format;
 }
 
-/** A key or directory. A directory precedes its contents. */
+/** A key or directory. A directory precedes its contents. Non-UTF-8 bytes are lone surrogates, as in the client. */
 export interface Entry {
   /** The path relative to the subtree's root: "" for the root itself, otherwise with a leading slash. */
   readonly key: string;
@@ -43,6 +44,7 @@ export interface NodeSource {
 export const NODE_FIELDS: ReadonlySet<string> = new Set([
   "key",
   "value",
+  "valueBase64",
   "dir",
   "ttl",
   "expiration",
@@ -59,6 +61,8 @@ export interface ReadSubtreeOptions {
 export interface ExportOptions extends ReadSubtreeOptions {
   /** Called for each key whose lease has expired or belongs to another user. Its TTL is exported as 1. */
   readonly onUnknownLease?: (key: string) => void;
+  /** Called for each relative key whose name or value a server without listings may have altered. */
+  readonly onInexact?: (key: string) => void;
 }
 
 /**
@@ -77,7 +81,8 @@ export async function readSubtree(
 
 /**
  * Returns the entries of {@link readSubtree}, from a listing if the server offers them, so that leased keys get
- * a TTL. The result is complete or an error: a truncated export would look valid to `import`.
+ * a TTL and all bytes are exact. The result is complete or an error: a truncated export
+ * would look valid to `import`.
  *
  * @throws any error of the client
  */
@@ -98,8 +103,15 @@ export async function exportSubtree(
       if (entries.length > 0) throw error;
     }
     // The v2 read reports any error that is not specific to /kv/, in etcdctl's words.
-    return readSubtree(client, key, options);
+    const read = await readSubtree(client, key, options);
+    for (const entry of read) if (mayBeInexact(entry)) options.onInexact?.(entry.key);
+    return read;
   }
+}
+
+/** Reports whether the v2 API may have replaced bytes in an entry that it returned. */
+export function mayBeInexact({ key, value }: Entry): boolean {
+  return key.includes(REPLACEMENT_CHARACTER) || value?.includes(REPLACEMENT_CHARACTER) === true;
 }
 
 /** Yields nothing if the server has no listings, or if `key` is missing or an empty directory. */
@@ -123,8 +135,8 @@ async function* listSubtree(
       leaseTtls.set(lease, await leaseTtl(client, lease, signal));
     if (lease !== undefined && leaseTtls.get(lease) === null) onUnknownLease?.(node.key);
     yield {
-      key: node.key.slice(root.key.length).toWellFormed(),
-      value: node.dir ? null : (node.value ?? "").toWellFormed(),
+      key: node.key.slice(root.key.length),
+      value: node.dir ? null : (node.value ?? ""),
       // Without a TTL, an import would make a leased key permanent.
       ttl: lease === undefined ? secondsLeft(node) : (leaseTtls.get(lease) ?? 1),
     };
@@ -155,10 +167,17 @@ function secondsLeft({ expiration, ttl }: Node): number | null {
   return expiration === null ? ttl : Math.max(1, ttl ?? 1);
 }
 
-/** Formats an entry as one JSON line with `key`, then `value` or `dir`, then `ttl` if set. */
+/** Formats an entry as one JSON line with `key`, then `value`, `valueBase64` or `dir`, then `ttl` if set. */
 export function formatEntry({ key, value, ttl }: Entry): string {
-  const content = value === null ? { dir: true } : { value };
-  return JSON.stringify({ key, ...content, ...(ttl === null ? {} : { ttl }) });
+  return JSON.stringify({ key, ...contentField(value), ...(ttl === null ? {} : { ttl }) });
+}
+
+/** Returns the JSON field for a value, or for a directory if it is null. */
+export function contentField(value: string | null): object {
+  if (value === null) return { dir: true };
+  return value.isWellFormed()
+    ? { value }
+    : { valueBase64: Buffer.from(textToBytes(value)).toString("base64") };
 }
 
 /**
@@ -176,7 +195,8 @@ export function* parseNode(
   for (const name of Object.keys(parsed)) {
     if (!NODE_FIELDS.has(name)) source.onUnknownField?.(name, () => source.lineOf([...path, name]));
   }
-  const { key: given, value, dir, ttl, expiration, nodes }: Readonly<Record<string, unknown>> = { ...parsed };
+  const fields: Readonly<Record<string, unknown>> = { ...parsed };
+  const { key: given, dir, ttl, expiration, nodes } = fields;
   const children = nodes ?? [];
   if (!Array.isArray(children)) throw fail('"nodes" must be an array');
   // The root node in a server response has no key.
@@ -185,8 +205,20 @@ export function* parseNode(
     throw fail('"key" must be empty or begin with a slash');
   // The server would resolve these segments, which could escape the subtree.
   if (/\/\.\.?(?:\/|$)/.test(key)) throw fail('"key" must not contain . or .. segments');
-  yield { key, value: contentOf(value, dir, fail), ttl: ttlOf(ttl, expiration, fail) };
+  yield { key, value: contentOf(valueOf(fields, fail), dir, fail), ttl: ttlOf(ttl, expiration, fail) };
   for (const [i, child] of children.entries()) yield* parseNode(child, source, [...path, "nodes", i]);
+}
+
+function valueOf(
+  { value, valueBase64 }: Readonly<Record<string, unknown>>,
+  fail: (problem: string) => KvctlError,
+): unknown {
+  if (valueBase64 === undefined || valueBase64 === null) return value;
+  if (value !== undefined && value !== null) throw fail('"value" and "valueBase64" cannot be combined');
+  // Buffer.from skips invalid characters, so compare the result with the input.
+  const bytes = Buffer.from(typeof valueBase64 === "string" ? valueBase64 : "", "base64");
+  if (bytes.toString("base64") !== valueBase64) throw fail('"valueBase64" must be standard, padded base64');
+  return bytesToText(bytes);
 }
 
 /** Returns the value, or null for a directory. Some tools write directories with an empty value. */
