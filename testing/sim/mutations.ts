@@ -142,7 +142,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "0cff997c",
     name: "a holder with a lease does not notice that its key is gone",
-    edits: [["client/src/recipes/leased-key.ts", "held.#verify(limits, confirm)", "Promise.resolve()"]],
+    edits: [["client/src/recipes/lease-monitor.ts", "this.#checkAll(limits)", "Promise.resolve()"]],
     client: true,
     seed: 23,
   },

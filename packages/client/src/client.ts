@@ -212,6 +212,11 @@ export class Client {
     return this.#closed.signal;
   }
 
+  /** @internal The store index at which the cluster continued after its latest recovery, or 0 if none is known. */
+  get recoveryEpoch(): number {
+    return this.#requester.recoveryEpoch;
+  }
+
   /** The current endpoints, in canonical form. */
   get endpoints(): readonly string[] {
     return this.#endpoints.all;

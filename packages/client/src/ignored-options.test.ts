@@ -22,7 +22,6 @@ test.for<[string, (client: Client) => unknown]>([
   ["prev_value", (client) => client.keys.delete("/a", untyped({ prev_value: "1" }))],
   ["TTL", (client) => client.keys.create("/a", "1", untyped({ TTL: 5 }))],
   ["Lease", (client) => client.txn().set("/a", "1", untyped({ Lease: "1f" }))],
-  ["waitIndex", (client) => client.watch("/a", untyped({ waitIndex: 7 }))],
 ])("rejects %s before sending a request (%#)", async ([name, call]) => {
   const send = vi.fn(() => Promise.reject(new Error("unexpected request")));
   await using client = new Client({ transport: { send, close: () => Promise.resolve() } });
@@ -68,6 +67,24 @@ test("warns once per call about a lease that has no effect", async () => {
   expect(warn.mock.calls).toEqual(
     calls.map((call) => [expect.stringContaining(`${call} does not support lease`)]),
   );
+});
+
+test("accepts extra fields that take no condition, lease or TTL from a write", async () => {
+  using warn = vi.spyOn(console, "warn").mockReturnValue();
+  await using server = await startTestServer();
+  const { client } = server;
+  const lease = await client.lease({ ttl: 600 });
+
+  await client
+    .txn()
+    .set("/a", "1", untyped({ dir: "/srv", refresh: 10 }))
+    .commit(untyped({ TTL: 5 }));
+  await client.keys.getMany(["/a"], untyped({ TTL: 5, prevIndex: 1, prev_value: "x" }));
+  await client.keys.delete("/a", untyped({ TTL: 5, Lease: "1f" }));
+  await lock(client, "/l", untyped({ lease, TTL: 5 }));
+  client.watch("/a", untyped({ waitIndex: 7, TTL: 5 }));
+
+  expect(warn.mock.calls).toEqual([["a watch does not support waitIndex; use from"]]);
 });
 
 test("warns once about an unknown option of the client", async () => {

@@ -1,5 +1,6 @@
 // Reports options that other calls accept but this call cannot honour. Types catch them only in an object literal.
-// Unknown names pass unless they misspell such an option, because programs keep their own fields in option objects.
+// Unknown names pass unless they misspell a write's condition, lease or TTL, because programs keep their own fields in
+// option objects.
 
 import { ClientError } from "./errors.ts";
 
@@ -10,6 +11,8 @@ type OptionName = Condition | "lease" | "ttl" | "timeoutMs" | "dir" | "refresh" 
 export const CONDITIONS: readonly Condition[] = ["prevExist", "prevValue", "prevIndex"];
 /** The options other than conditions that a call lacks if it takes only `signal`. */
 export const LIMITS: readonly OptionName[] = ["lease", "ttl", "timeoutMs"];
+
+const WRITE_OPTIONS: readonly OptionName[] = [...CONDITIONS, "lease", "ttl"];
 
 const USE_CHECK = "use a transaction's check() with exists, value or modifiedIndex";
 const HINTS: Record<OptionName, string> = {
@@ -26,7 +29,7 @@ const HINTS: Record<OptionName, string> = {
 
 /** Variants that leave a write unconditional or a key permanent, such as `prevExists`, `prev_value` and `TTL`. */
 const SPELLINGS = new Map<string, OptionName>([
-  ...[...CONDITIONS, "lease" as const, "ttl" as const].map((name) => [name.toLowerCase(), name] as const),
+  ...WRITE_OPTIONS.map((name) => [name.toLowerCase(), name] as const),
   ["prevexists", "prevExist"],
 ]);
 
@@ -44,17 +47,28 @@ export function checkOptions(
   rejected: readonly OptionName[] = [],
   unused: readonly OptionName[] = [],
 ): void {
-  for (const given of Object.keys(options)) {
-    const name = SPELLINGS.get(given.toLowerCase().replace(/[_-]/, ""));
-    if (name !== undefined && Reflect.get(options, name) === undefined && isSet(options, given))
-      throw new ClientError("E_CONFIG", `${call} does not support ${given}; did you mean ${name}?`);
-  }
+  checkSpelling(call, options, rejected);
   for (const name of [...rejected, ...unused]) {
     const value: unknown = Reflect.get(options, name) ?? null;
     if (value === null || (value === false && name !== "prevExist")) continue;
+    if ((name === "dir" || name === "refresh") && value !== true) continue; // The field is the program's own.
     const message = `${call} does not support ${name}; ${HINTS[name]}`;
     if (rejected.includes(name)) throw new ClientError("E_CONFIG", message);
     warnOnce(message);
+  }
+}
+
+/** @throws {ClientError} E_CONFIG if a misspelling would drop one of `names` from a write */
+export function checkSpelling(
+  call: string,
+  options: object,
+  names: readonly OptionName[] = WRITE_OPTIONS,
+): void {
+  for (const given of Object.keys(options)) {
+    const name = SPELLINGS.get(given.toLowerCase().replace(/[_-]/, ""));
+    if (name === undefined || !names.includes(name) || (name === "ttl" && isSet(options, "lease"))) continue;
+    if (Reflect.get(options, name) === undefined && isSet(options, given))
+      throw new ClientError("E_CONFIG", `${call} does not support ${given}; did you mean ${name}?`);
   }
 }
 
@@ -70,7 +84,8 @@ function isSet(options: object, name: string): boolean {
   return (Reflect.get(options, name) ?? null) !== null;
 }
 
-function warnOnce(message: string): void {
+/** Logs a warning unless this process has already logged it. */
+export function warnOnce(message: string): void {
   // oxlint-disable-next-line no-console -- the client has no logger
   if (!warned.has(message)) console.warn(message);
   warned.add(message);

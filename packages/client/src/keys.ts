@@ -1,7 +1,7 @@
 // The keys API. Each method sends one request. Only `getMany`, `getBytes`, `list` and leases need more than the v2 API.
 
 import { ClientError, EtcdErrorCode, isCode } from "./errors.ts";
-import { CONDITIONS, checkOptions } from "./ignored-options.ts";
+import { CONDITIONS, checkOptions, checkSpelling, warnOnce } from "./ignored-options.ts";
 import { writeLeased } from "./kv/leased-write.ts";
 import { Listing } from "./kv/listing.ts";
 import type { ListOptions } from "./kv/listing.ts";
@@ -124,7 +124,7 @@ export class Keys {
   get(key: string, options: GetOptions = {}): Promise<KeyResult> {
     const { recursive, sorted, stale = this.#stale } = options;
     if (options.stale !== undefined && options.stale === options.quorum)
-      return Promise.reject(new ClientError("E_CONFIG", "stale and quorum contradict each other", { key }));
+      warnOnce("keys.get ignores stale, because quorum contradicts it");
     const quorum = options.quorum ?? (stale === false ? true : undefined);
     return this.#send({
       method: "GET",
@@ -170,7 +170,7 @@ export class Keys {
 
   /** Creates or overwrites a file. If `options` has conditions, writes only if they hold. */
   async set(key: string, value: Value, options: SetOptions = {}): Promise<KeyResult> {
-    checkOptions("keys.set", options);
+    checkSpelling("keys.set", options);
     const { prevExist, dir, refresh, ttl } = options;
     const { prevValue, prevIndex } = compareQuery(options);
     if (refresh !== true && dir !== true) checkValue(key, value);
@@ -198,6 +198,7 @@ export class Keys {
    */
   async createInOrder(directory: string, value: Value, options: InOrderOptions = {}): Promise<KeyResult> {
     checkOptions("createInOrder", options, CONDITIONS, ["refresh"]);
+    checkSpelling("createInOrder", options);
     const { dir, ttl } = options;
     if (dir !== true) checkValue(directory, value);
     if ((options.lease ?? null) !== null)
@@ -283,7 +284,7 @@ export class Keys {
   }
 
   #remove(key: string, query: Parameters, options: WriteOptions): Promise<KeyResult> {
-    checkOptions("keys.delete", options);
+    checkSpelling("keys.delete", options, ["prevValue", "prevIndex"]);
     return this.#send({
       method: "DELETE",
       path: keysUrl(this.#prefix, key, query),

@@ -18,8 +18,7 @@ import { Job, isTermination, trapSignals } from "./job.ts";
 import { monotonicMs } from "./watchdog.ts";
 
 const DEFAULT_TTL_SECONDS = 15;
-/** The schedule above, as fractions of the TTL. */
-const KILL_AFTER = 0.8;
+/** The time between SIGTERM and SIGKILL, as a fraction of the TTL. */
 const GRACE = 0.1;
 /** An outage must not block the exit. A lock that is not released expires. */
 const RELEASE_TIMEOUT_MS = 3_000;
@@ -44,11 +43,6 @@ async function holdLock(call: Call, received: Set<NodeJS.Signals>): Promise<Exit
   await using session = await call.connect({ failsOver: true, writes: true });
 
   let job: Job | null = null;
-  let deadlineMs = 0;
-  onHeartbeat(session.client, (sentAtMs) => {
-    deadlineMs = Math.max(deadlineMs, sentAtMs + ttl * 1_000 * KILL_AFTER);
-    job?.send({ type: "extend", deadlineMs });
-  });
   const interrupt = new AbortController();
   trapSignals((name) => {
     received.add(name);
@@ -67,6 +61,12 @@ async function holdLock(call: Call, received: Set<NodeJS.Signals>): Promise<Exit
       return ExitCode.Locked;
     }
     const variables = { KV_FENCING_TOKEN: String(held.fencingIndex) };
+    let deadlineMs = 0;
+    held.onDeadline((localMs) => {
+      // Convert from this process's clock to the one that the watchdog shares.
+      deadlineMs = monotonicMs() - performance.now() + localMs;
+      job?.send({ type: "extend", deadlineMs });
+    });
     const lost = held.signal;
     if (!lost.aborted) {
       job = new Job({ argv, variables, deadlineMs, graceMs: ttl * 1_000 * GRACE }, printer);
@@ -117,7 +117,7 @@ async function acquire(
 
 /** The recipe takes every key for a contender, so an ordinary permanent key would block the lock forever. */
 async function rejectForeignKeys(client: Client, directory: string, signal: AbortSignal): Promise<void> {
-  const listing = await client.keys.get(directory, { signal }).catch(nullOnFailure);
+  const listing = await client.keys.get(`${directory}/`, { signal }).catch(nullOnFailure);
   const foreign = listing?.node.nodes?.find(
     ({ key, dir, expiration }) => !dir && expiration === null && !IN_ORDER_KEY.test(key),
   );
@@ -125,18 +125,4 @@ async function rejectForeignKeys(client: Client, directory: string, signal: Abor
     throw argumentError(
       `${JSON.stringify(foreign.key)} is not a lock entry; give the lock a directory of its own`,
     );
-}
-
-/**
- * Reports the send time of each acknowledged TTL refresh. The recipe only signals that its deadline has passed,
- * but the watchdog needs the deadline in advance.
- */
-function onHeartbeat({ keys }: Client, listener: (sentAtMs: number) => void): void {
-  const set = keys.set.bind(keys);
-  keys.set = async (key, value, options) => {
-    const sentAtMs = monotonicMs();
-    const result = await set(key, value, options);
-    if (options?.refresh === true) listener(sentAtMs);
-    return result;
-  };
 }

@@ -88,7 +88,7 @@ const gapDecoder = decoder(() => z.object({ from: z.int(), through: z.int() }));
 /** Returns the cursor at the start of a watch. `from` is taken to refer to the cluster that responded last. */
 export function cursorOf(options: ChangesOptions, { requester }: WatchDeps): Cursor {
   const { from, seen } = options;
-  if (from === undefined) checkOptions("a watch", options, ["waitIndex"]);
+  if (from === undefined) checkOptions("a watch", options, [], ["waitIndex"]);
   // The server treats 0 as "now", which would skip events if it were resent after a reconnect.
   const next = from === 0 ? null : (from ?? null);
   return { next, clusterId: next === null ? null : requester.clusterId, isSeen: seen === true, failures: 0 };

@@ -5,7 +5,7 @@ import type { Client } from "../client.ts";
 import { decode, decoder } from "../decoder.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { linkSignals } from "../link-signals.ts";
-import { KeepAlive, checkTtl } from "../recipes/keep-alive.ts";
+import { KeepAlive, checkTtl, tryCleanup } from "../recipes/keep-alive.ts";
 import { lazyAbortController } from "../recipes/lazy-abort.ts";
 import { rethrowAsOutage } from "../recipes/leased-key.ts";
 import type { RequestOptions, Requester } from "../transport/requester.ts";
@@ -97,5 +97,10 @@ export async function grantLease(
     refresh: (limits: RequestOptions) => send("POST", `/kv/leases/${id}/renew`, limits),
     remove: (limits: RequestOptions) => send("DELETE", `/kv/leases/${id}`, limits),
   };
-  return new Lease(id, ttl, await KeepAlive.start(client, heartbeat, signal));
+  try {
+    return new Lease(id, ttl, await KeepAlive.start(client, heartbeat, signal));
+  } catch (error) {
+    if (signal?.aborted === true) await tryCleanup(heartbeat.remove);
+    throw error;
+  }
 }

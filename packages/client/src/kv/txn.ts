@@ -3,7 +3,7 @@
 import * as z from "zod/mini";
 import { decode, decoder, parseJson } from "../decoder.ts";
 import { ClientError } from "../errors.ts";
-import { CONDITIONS, checkOptions } from "../ignored-options.ts";
+import { CONDITIONS, checkOptions, checkSpelling } from "../ignored-options.ts";
 import { checkValue } from "../percent-encoding.ts";
 import type { Value } from "../percent-encoding.ts";
 import type { Node } from "../schemas.ts";
@@ -66,7 +66,8 @@ export interface TxnResult {
 }
 
 const CHECK_FAILED_STATUS = 412;
-const UNSUPPORTED_IN_WRITE = [...CONDITIONS, "dir", "refresh"] as const;
+/** A refresh is conditional on the key's existence. Ignoring it would also empty the value. */
+const UNSUPPORTED_IN_WRITE = [...CONDITIONS, "refresh"] as const;
 
 const resultDecoder = decoder(() =>
   z.object({
@@ -167,7 +168,7 @@ export class Txn {
    */
   async commit(options: CommitOptions = {}): Promise<TxnResult> {
     const { stale, timeoutMs, signal } = options;
-    checkOptions("Txn.commit", options, CONDITIONS);
+    if (this.#writes.length > 0) checkOptions("Txn.commit", options, CONDITIONS);
     // A program may pass one options object to a write and to `commit`.
     for (const name of ["lease", "ttl"] as const) {
       if (
@@ -201,7 +202,8 @@ export class Txn {
   }
 
   #write(op: "set" | "append", key: string, value: Value, options: TxnWriteOptions): this {
-    checkOptions(`Txn.${op}`, options, UNSUPPORTED_IN_WRITE);
+    checkOptions(`Txn.${op}`, options, UNSUPPORTED_IN_WRITE, ["dir"]);
+    checkSpelling(`Txn.${op}`, options);
     const { ttl, lease } = options;
     const id = typeof lease === "object" ? lease?.id : lease;
     // A promise that was not awaited has no ID, and would make the key permanent.

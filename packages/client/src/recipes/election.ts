@@ -81,8 +81,20 @@ async function* eachLeader(
   }
 }
 
+/**
+ * Returns whether a key was recreated after a later candidate had joined. A key without a TTL cannot be judged,
+ * because attaching a lease also resets createdIndex. Neither can a directory that was copied as a whole.
+ */
+function isRecreated(entry: Node, successors: readonly Node[]): boolean {
+  return isCopy(entry) && successors.some((next) => !isCopy(next) && next.createdIndex < entry.createdIndex);
+}
+
+function isCopy(entry: Node): boolean {
+  return entry.expiration !== null && entry.createdIndex !== creationIndex(entry);
+}
+
 function leaderOf(entries: readonly Node[]): Leader | null {
-  const [lowest] = entries;
+  const lowest = entries.find((entry, position) => !isRecreated(entry, entries.slice(position + 1)));
   if (lowest === undefined) return null;
   const label = lowest.value ?? "";
   return {

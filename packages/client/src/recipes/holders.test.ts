@@ -48,22 +48,19 @@ describe.each(["ttl", "lease"])("with a %s", (kind) => {
     const { client, time, options } = setup;
     const previous = await lock(client, "/lock", options);
     await previous.release();
-    // Shift the indexes that the holder sees before the restore.
-    const get = client.keys.get.bind(client.keys);
-    const shifted = vi.spyOn(client.keys, "get").mockImplementation(async (...args) => {
-      const result = await get(...args);
-      const nodes = result.node.nodes?.map((node) => ({
-        ...node,
-        createdIndex: node.createdIndex + Math.max(0, -jump),
-      }));
-      return {
-        ...result,
-        node: { ...result.node, nodes: nodes ?? null },
-        etcdIndex: result.etcdIndex - jump,
-      };
-    });
     const held = await lock(client, "/lock", options);
-    shifted.mockRestore();
+    // Shift the indexes that the heartbeats see after the restore.
+    const [set, txn] = [client.keys.set.bind(client.keys), client.txn.bind(client)];
+    vi.spyOn(client.keys, "set").mockImplementation(async (...args) => {
+      const result = await set(...args);
+      return { ...result, node: { ...result.node, modifiedIndex: result.node.modifiedIndex + jump } };
+    });
+    vi.spyOn(client, "txn").mockImplementation(() => {
+      const built = txn();
+      const commit = built.commit.bind(built);
+      built.commit = (limits) => commit(limits).then((result) => ({ ...result, index: result.index + jump }));
+      return built;
+    });
     await client.keys.set(previous.key, "restored");
     await time.run(time.delay(20_001));
     await expect.poll(() => client.keys.find(held.key), { timeout: 10_000 }).toBeNull();

@@ -14,6 +14,8 @@ import type { Client } from "../client.ts";
 import { ClientError, EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
 import { fitsUrl } from "../keys.ts";
+import { removeListenerLimit } from "../listener-limit.ts";
+import type { Node } from "../schemas.ts";
 import { markHedged } from "../transport/failover.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { backoffMs, retry, isRetryable } from "../transport/retry.ts";
@@ -81,6 +83,7 @@ export class KeepAlive {
   readonly #rounds: AbortController[] = [];
   #cancelLease: () => void;
   #deadlineMs = Infinity;
+  #onDeadline: ((deadlineMs: number) => void) | null = null;
   #isRemoved = false;
   #isRemoving = false;
   #isStopped = false;
@@ -123,6 +126,12 @@ export class KeepAlive {
   /** A signal that aborts with the ClientError E_LOST once the key may be gone. `stop` does not abort it. */
   get lost(): AbortSignal {
     return this.#lost.signal;
+  }
+
+  /** @internal See {@link Lock.onDeadline}. */
+  onDeadline(listener: (deadlineMs: number) => void): void {
+    this.#onDeadline = listener;
+    if (this.#deadlineMs < Infinity) listener(this.#deadlineMs);
   }
 
   /** Stops the heartbeat and lets the key expire. Idempotent. */
@@ -189,6 +198,7 @@ export class KeepAlive {
     const ttlMs = this.#heartbeat.ttl * 1_000;
     for (let isFirst = true; !this.#ended.signal.aborted; isFirst = false) {
       const round = new AbortController();
+      removeListenerLimit(round.signal);
       // The caller waits for the first round, which must fail over sooner than the hedge of a long TTL would.
       if (!isFirst) markHedged(round.signal);
       this.#rounds.push(round);
@@ -217,6 +227,7 @@ export class KeepAlive {
         this.#deadlineMs = deadlineMs;
         for (const done of this.#rounds.splice(0, this.#rounds.indexOf(round) + 1)) done.abort();
         this.#confirmed.resolve();
+        this.#onDeadline?.(deadlineMs);
         return;
       } catch (error) {
         cancelLease();
@@ -250,24 +261,32 @@ export class KeepAlive {
   #lose(cause: unknown): void {
     this.#endLease(); // Clear the deadline first, because reading the signal checks it.
     if (this.#lost.signal.aborted) return;
-    const { name, ttl } = this.#heartbeat;
-    const reason = cause instanceof Error ? cause.message : `not refreshed within its TTL of ${ttl} s`;
-    const error = new ClientError("E_LOST", `${name} is lost: ${reason}`, { cause });
+    const error = lostError(this.#heartbeat.name, this.#heartbeat.ttl, cause);
     this.#lost.abort(error);
     this.#ended.abort();
     this.#confirmed.reject(error);
   }
 }
 
-/** Returns the requests that refresh and delete a key with a TTL. */
-export function keyHeartbeat(client: Client, own: OwnKey, confirm?: Confirm): Heartbeat {
+/** Returns the E_LOST error for a key or lease. `cause` is null if its deadline has passed. */
+export function lostError(name: string, ttl: number, cause: unknown): ClientError {
+  const reason = cause instanceof Error ? cause.message : `not refreshed within its TTL of ${ttl} s`;
+  return new ClientError("E_LOST", `${name} is lost: ${reason}`, { cause });
+}
+
+/** Returns the requests that refresh and delete a key with a TTL. If `verify` throws, the refresh fails. */
+export function keyHeartbeat(
+  client: Client,
+  own: OwnKey,
+  verify?: (node: Node, limits: RequestOptions) => Promise<void>,
+): Heartbeat {
   const { key, ttl } = own;
   const refreshKey = keyRefresher(client, own);
   const refresh = async (limits: RequestOptions): Promise<void> => {
     const node = await refreshKey(limits);
     // Recipes never write empty values. If the server emptied the key, the next heartbeat's comparison would
     // fail.
-    if (node.value !== "") return confirm?.(node.modifiedIndex, limits);
+    if (node.value !== "") return verify?.(node, limits);
     const message = "the server empties keys that are refreshed: it is older than etcd 2.3.7";
     throw new ClientError("E_BAD_RESPONSE", message);
   };

@@ -1,5 +1,4 @@
-// A recipe's key that a lease keeps alive, in place of its own heartbeat. Renewing the lease does not show
-// that the key still exists, so the holder also reads the key three times per TTL.
+// A recipe's key that a lease keeps alive, in place of its own heartbeat. lease-monitor.ts checks that it exists.
 //
 // The key lives as long as the lease, so a failed deletion cannot be left to a TTL. Deletion therefore
 // continues in the background until it succeeds or the lease is gone.
@@ -7,15 +6,22 @@
 import type { Client } from "../client.ts";
 import { pause } from "../clock.ts";
 import { ClientError, EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
-import { CONDITIONS, checkOptions } from "../ignored-options.ts";
+import { CONDITIONS, checkOptions, checkSpelling } from "../ignored-options.ts";
 import type { Lease } from "../kv/lease.ts";
-import type { TxnResult } from "../kv/txn.ts";
+import type { Txn, TxnResult } from "../kv/txn.ts";
 import { linkSignals } from "../link-signals.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
 import { lazyAbortController } from "./lazy-abort.ts";
-import { KeepAlive, checkTtl, removeLost, removeOwn } from "./keep-alive.ts";
+import type { Node } from "../schemas.ts";
+import { RECREATED, forfeit } from "./exclusive-key.ts";
+import { finishWrite } from "./finish-write.ts";
+import { LeaseMonitor } from "./lease-monitor.ts";
+import type { MonitoredKey } from "./lease-monitor.ts";
+import { checkTtl, lostError, removeLost, removeOwn, tryCleanup } from "./keep-alive.ts";
 import type { Confirm, HeldKey, OwnKey } from "./keep-alive.ts";
+
+export { rethrowAsOutage } from "./lease-monitor.ts";
 
 /** A recipe's options with a lease in place of `ttl`. The lease's renewals then keep the recipe's key alive. */
 export type WithLease<Options> = Omit<Options, "ttl"> & {
@@ -36,69 +42,96 @@ export function lifetimeOf(options: { readonly ttl?: number; readonly lease?: Le
 } {
   const { lease = null, ttl = lease?.ttl } = options;
   checkOptions("a lock or registration", options, CONDITIONS, lease === null ? [] : ["ttl"]);
+  checkSpelling("a lock or registration", options, ["lease", "ttl"]);
   checkTtl(ttl);
   return { lease, ttl };
+}
+
+const OVERWRITTEN = "the key was deleted or overwritten";
+
+/** The existing key of a lock, which has a unique value. */
+interface LockEntry {
+  readonly createdIndex: number;
+  readonly confirm: Confirm;
 }
 
 /** Holds one key under a lease. */
 export class LeasedKey implements HeldKey {
   readonly #client: Client;
   readonly #lease: Lease;
-  readonly #lost = lazyAbortController(() => this.#lease.ended.aborted || this.#monitor?.lost.aborted);
+  readonly #lost = lazyAbortController(() => this.#lease.ended.aborted || this.#monitor?.checkDeadline());
   readonly #unlink: () => void;
   #own: Omit<OwnKey, "ttl">;
-  #monitor: KeepAlive | null = null;
+  readonly #monitored: MonitoredKey;
+  #monitor: LeaseMonitor | null = null;
+  #createdIndex = 0;
   /** The value that an update in progress may have written. */
   #nextValue: string | null = null;
 
-  private constructor(client: Client, lease: Lease, own: Omit<OwnKey, "ttl">) {
+  private constructor(client: Client, lease: Lease, own: Omit<OwnKey, "ttl">, entry?: LockEntry) {
     this.#client = client;
     this.#lease = lease;
     this.#own = own;
     this.#unlink = linkSignals(this.#lost, lease.ended);
-    this.#lost.signal.addEventListener("abort", () => void this.#monitor?.stop());
+    this.#monitored = {
+      key: own.key,
+      verify: async (node, etcdIndex, limits) => {
+        if (entry === undefined) return this.#verifyRegistration(node);
+        if (node?.value !== own.value) throw new Error(OVERWRITTEN);
+        if (node.createdIndex !== this.#createdIndex) forfeit(client, own, RECREATED);
+        await entry.confirm(etcdIndex, limits);
+      },
+      onLost: (cause) => this.#lost.abort(lostError(own.key, lease.ttl, cause)),
+    };
+    this.#lost.signal.addEventListener("abort", () => this.#monitor?.remove(this.#monitored));
   }
 
   /**
-   * Writes the key with the lease. With `mustExist`, it only attaches a key that already has this value.
+   * Writes the key with the lease. With `entry`, it only attaches that existing key.
    *
    * @throws {ClientError} E_LOST if the lease or the required key is gone
    * @throws signal.reason
    */
   static async start(
     client: Client,
-    { key, value, lease, mustExist }: Pick<OwnKey, "key" | "value"> & { lease: Lease; mustExist: boolean },
+    { key, value, lease }: Pick<OwnKey, "key" | "value"> & { lease: Lease },
     { timeoutMs, signal }: RequestOptions,
-    confirm?: Confirm,
+    entry?: LockEntry,
   ): Promise<LeasedKey> {
     lease.ended.throwIfAborted();
     const txn = client.txn().set(key, value, { lease });
-    if (mustExist) txn.check({ key, value });
+    // If the response is lost, the retry fails this check and the waiter rejoins the line.
+    if (entry !== undefined) txn.check({ key, value, createdIndex: entry.createdIndex });
     const scope = new AbortController();
     const release = linkSignals(scope, signal, lease.ended);
     const commit = (): Promise<TxnResult> =>
-      txn.commit({ idempotent: true, timeoutMs, signal: scope.signal });
-    const held = new LeasedKey(client, lease, { key, value });
+      finishWrite(scope.signal, (grace) => txn.commit({ idempotent: true, timeoutMs, signal: grace }));
+    const held = new LeasedKey(client, lease, { key, value }, entry);
     try {
       const createdIndex = (await retry(client, scope.signal, commit)).writes[0]?.modifiedIndex ?? null;
       if (createdIndex === null) throw new ClientError("E_LOST", `${key} is lost: the key no longer exists`);
       // Another process may register the same value, so only the index identifies this write.
-      if (!mustExist) held.#own = { key, value, createdIndex };
-      const refresh = (limits: RequestOptions): Promise<void> => held.#verify(limits, confirm);
-      const monitor = { name: key, ttl: lease.ttl, refresh, remove: () => held.#remove() };
-      held.#monitor = await KeepAlive.start(client, monitor, scope.signal);
-      linkSignals(held.#lost, held.#monitor.lost);
-      lease.ended.throwIfAborted();
+      if (entry === undefined) held.#own = { key, value, createdIndex };
+      held.#createdIndex = createdIndex;
+      held.lost.throwIfAborted();
+      held.#monitor = LeaseMonitor.add(client, lease, held.#monitored);
+      await pause(client.clock, Infinity, scope.signal, held.#monitor.started);
+      held.lost.throwIfAborted();
       return held;
     } catch (cause) {
       // After a rejection nothing was written, and a key with the same value belongs to another process.
-      if (cause instanceof EtcdError) held.#unlink();
-      else await held.stop();
+      if (cause instanceof EtcdError && !scope.signal.aborted) held.#unlink();
+      else await tryCleanup((limits) => held.remove(limits));
       if (!isCode(cause, EtcdErrorCode.LeaseNotFound)) throw cause;
       throw new ClientError("E_LOST", `lease ${lease.id} is lost: ${cause.message}`, { cause });
     } finally {
       release();
     }
+  }
+
+  /** The key's createdIndex after `start`. Attaching a key to a lease resets it. */
+  get createdIndex(): number {
+    return this.#createdIndex;
   }
 
   get lost(): AbortSignal {
@@ -113,7 +146,7 @@ export class LeasedKey implements HeldKey {
 
   async remove({ signal }: Pick<RequestOptions, "signal"> = {}): Promise<void> {
     this.#unlink();
-    await this.#monitor?.stop();
+    this.#monitor?.remove(this.#monitored);
     const removed = this.#remove();
     await pause(this.#client.clock, Infinity, signal ?? [], removed);
     await removed;
@@ -122,46 +155,32 @@ export class LeasedKey implements HeldKey {
   /** Replaces the value if this holder still owns the key. Otherwise marks the key as lost and throws E_LOST. */
   async update(value: string, options: RequestOptions): Promise<void> {
     const { key } = this.#own;
-    const txn = this.#client.txn().check({ key, value: this.#own.value }).get(key);
-    txn.set(key, value, { lease: this.#lease });
     this.#nextValue = value;
-    const { ok, index, reads } = await retry(this.#client, options.signal, () =>
-      txn.commit({ ...options, idempotent: true }),
-    );
-    // The check also fails if an attempt with a lost response has written the value.
-    if (ok) this.#own = { key, value, createdIndex: index };
-    else if (reads[0]?.value?.toWellFormed() === value.toWellFormed())
-      this.#own = { key, value, createdIndex: reads[0].createdIndex };
-    else this.#lost.abort(new ClientError("E_LOST", `${key} is lost: the key was deleted or overwritten`));
+    for (let expected: string | null = this.#own.value; expected !== null;) {
+      const txn: Txn = this.#client.txn().check({ key, value: expected }).get(key);
+      txn.set(key, value, { lease: this.#lease });
+      const {
+        ok,
+        index,
+        reads: [node],
+      } = await retry(this.#client, options.signal, () => txn.commit({ ...options, idempotent: true }));
+      expected = null;
+      // The check also fails if an attempt with a lost response has written the value.
+      if (ok) this.#own = { key, value, createdIndex: index };
+      else if (node?.value?.toWellFormed() === value.toWellFormed())
+        this.#own = { key, value, createdIndex: node.createdIndex };
+      else if (node?.lease === this.#lease.id) expected = node.value;
+      else this.#monitored.onLost(new Error(OVERWRITTEN));
+    }
     this.#nextValue = null;
     this.lost.throwIfAborted();
   }
 
-  /** Throws if the key was deleted or overwritten. */
-  async #verify(limits: RequestOptions, confirm: Confirm | undefined): Promise<void> {
-    const own = this.#own;
-    const { keys } = this.#client;
-    try {
-      const read = this.#client.txn().get(own.key);
-      const { index, reads } = await read.commit({ ...limits, stale: false }).catch(rethrowAsOutage);
-      const values = [own.value.toWellFormed(), this.#nextValue?.toWellFormed()];
-      // If an update completed during the read, it has verified ownership.
-      if (own !== this.#own) return;
-      if (values.includes(reads[0]?.value?.toWellFormed() ?? "")) return await confirm?.(index, limits);
-      throw new Error("the key was deleted or overwritten");
-    } catch (error) {
-      if (!isCode(error, EtcdErrorCode.Unauthorized)) throw error;
-    }
-    try {
-      // Without read permission, a comparison that cannot match still shows whether the key exists.
-      await keys.compareAndDelete(own.key, {
-        prevIndex: Number.MAX_SAFE_INTEGER,
-        idempotent: true,
-        ...limits,
-      });
-    } catch (error) {
-      if (!isCode(error, EtcdErrorCode.CompareFailed)) throw error;
-    }
+  /** Accepts any value on this lease, which the owner has written, and the same value from a successor. */
+  #verifyRegistration(node: Node | null): void {
+    if (node?.lease === this.#lease.id || node?.value?.toWellFormed() === this.#own.value.toWellFormed())
+      return;
+    throw new Error(OVERWRITTEN);
   }
 
   async #remove(): Promise<void> {
@@ -179,13 +198,4 @@ export class LeasedKey implements HeldKey {
       if (lost.aborted) await removeLost(this.#client, remove);
     }
   }
-}
-
-/**
- * Rethrows an error of a cluster that has granted a lease. A missing feature becomes retryable, because it comes
- * from a proxy without a backend or from a lagging member.
- */
-export function rethrowAsOutage(cause: unknown): never {
-  if (!isCode(cause, EtcdErrorCode.NotImplemented, EtcdErrorCode.FeatureLevelTooLow)) throw cause;
-  throw new ClientError("E_UNREACHABLE", cause.etcdCause, { cause, attempts: cause.attempts });
 }

@@ -7,7 +7,9 @@
 // Mutual exclusion holds because the creation index totally orders the keys, and a new key never sorts before
 // an existing one. A client that sees its key as the lowest in a quorum read therefore holds the lock until
 // that key is deleted. The same order makes the creation index a fencing token, which increases with each
-// holder. Only a disaster recovery can bring a lower key back, so a holder checks its position again after one.
+// holder. A recreated key would break that order, so its owner treats it as lost (exclusive-key.ts).
+//
+// A disaster recovery can bring a lower key back unchanged, so a holder checks its position again after one.
 // A waiter rejoins the queue after one, because a restored key's token can be lower than an earlier holder's.
 //
 // With a lease, the key is still created with a TTL and attached afterwards. A create request that is applied
@@ -17,31 +19,24 @@ import { pause } from "../clock.ts";
 import type { Client } from "../client.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
+import type { KeyResult } from "../keys.ts";
+import type { KeyState } from "../follow.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { backoffMs, retry, isRetryable } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
-import {
-  KeepAlive,
-  tryCleanup,
-  isLost,
-  keyHeartbeat,
-  permanentCause,
-  removeLost,
-  removeOwn,
-} from "./keep-alive.ts";
+import { KeepAlive, tryCleanup, isLost, permanentCause, removeOwn } from "./keep-alive.ts";
 import type { Confirm, HeldKey, OwnKey } from "./keep-alive.ts";
 import { LeasedKey, lifetimeOf } from "./leased-key.ts";
 import type { WithLease } from "./leased-key.ts";
 import type { TxnCheck } from "../kv/txn.ts";
 import { nextChange } from "./next-change.ts";
 import { linkSignals } from "../link-signals.ts";
+import { inDirectory } from "../directory-access.ts";
+import { removeListenerLimit } from "../listener-limit.ts";
+import { RECREATED, exclusiveHeartbeat, forfeit } from "./exclusive-key.ts";
+import { finishWrite } from "./finish-write.ts";
+import { maySpanRecovery, recoveryDetector } from "./recovery-detector.ts";
 import { randomUuid } from "./uuid.ts";
-
-/**
- * A holder suspects a recovery if the store index goes back or advances this far. A recovery at level 1 adds a
- * million per second since the previous one. If ordinary writes add as much, the holder only sends one more read.
- */
-const RECOVERY_INDEX_JUMP = 100_000;
 
 /** Options for {@link lock}. */
 export interface LockOptions {
@@ -57,8 +52,8 @@ export interface LockOptions {
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * Cancels waiting. `lock` then deletes its key and rejects with `signal.reason`. If the create request was
-   * still in flight, the key may remain until its TTL expires.
+   * Cancels waiting. `lock` then deletes its key and rejects with `signal.reason`. If the cluster does not
+   * respond within a second, the key may remain until its TTL expires.
    */
   readonly signal?: AbortSignal | undefined;
 }
@@ -87,8 +82,8 @@ export class Lock implements AsyncDisposable {
 
   /** Use {@link lock} to acquire a lock. */
   constructor(entry: InOrderKey & { readonly value?: string | null }, keepAlive: HeldKey) {
-    // The value is unique, whereas a cluster restored from backup can reuse keys and indexes.
-    this.check = { key: entry.key, exists: true, value: entry.value ?? undefined };
+    const { key, value, createdIndex } = entry;
+    this.check = { key, exists: true, value: value ?? undefined, createdIndex };
     this.key = entry.key;
     this.fencingIndex = creationIndex(entry);
     this.#keepAlive = keepAlive;
@@ -100,6 +95,16 @@ export class Lock implements AsyncDisposable {
    */
   get signal(): AbortSignal {
     return this.#keepAlive.lost;
+  }
+
+  /**
+   * @internal Reports the time at which `signal` will abort, on the client's monotonic clock: immediately, and after
+   * each heartbeat. The lock must have its own TTL, and has one listener.
+   */
+  onDeadline(listener: (deadlineMs: number) => void): void {
+    if (!(this.#keepAlive instanceof KeepAlive))
+      throw new ClientError("E_CONFIG", "a leased lock has no deadline of its own");
+    this.#keepAlive.onDeadline(listener);
   }
 
   /**
@@ -165,7 +170,7 @@ export async function tryLock(
     scope.abort(new ClientError("E_TIMEOUT", `could not acquire ${directory} within its TTL of ${ttl} s`)),
   );
   try {
-    const { node } = await readState(client, directory, { timeoutMs: options.timeoutMs, signal });
+    const { node } = await readDirectory(client, directory, { timeoutMs: options.timeoutMs, signal });
     if (oldestFirst(node).length > 0) return null;
     return await acquire(client, directory, { ...options, signal }, () => Promise.reject(taken));
   } catch (error) {
@@ -188,35 +193,43 @@ async function acquire(
   const { lease, ttl } = lifetimeOf(options);
   // Servers return well-formed strings, so a label with a lone surrogate would never match the stored value.
   const value = `${randomUuid()}/${label.toWellFormed()}`;
+  removeListenerLimit(signal);
+  signal?.throwIfAborted();
+  lease?.ended.throwIfAborted();
   for (;;) {
-    signal?.throwIfAborted();
-    lease?.ended.throwIfAborted();
     let keepAlive: HeldKey | null = null;
     let release: (() => void) | null = null;
     try {
+      lease?.ended.throwIfAborted();
       const entry = await createEntry(client, directory, { value, ttl, signal, timeoutMs });
-      const { key, modifiedIndex } = entry;
-      const own = { key, value };
+      const { key, createdIndex, modifiedIndex } = entry;
+      const own = { key, value, createdIndex };
       let firstAtIndex: number | null = null;
-      const spansRecovery = recoveryDetector(client, entry.createdIndex, ttl);
+      const spansRecovery = recoveryDetector(client, createdIndex, ttl);
       const confirm: Confirm = async (index, limits) => {
         spansRecovery(index);
-        if (firstAtIndex !== null && (index < firstAtIndex || index >= firstAtIndex + RECOVERY_INDEX_JUMP))
+        if (firstAtIndex !== null && maySpanRecovery(client, firstAtIndex, index))
           firstAtIndex = await checkStillFirst(client, directory, own, limits);
       };
       keepAlive =
         lease === null
           ? await KeepAlive.start(
               client,
-              keyHeartbeat(client, { ...own, ttl, modifiedIndex }, confirm),
+              exclusiveHeartbeat(client, { ...own, ttl, modifiedIndex }, confirm),
               signal,
             )
-          : await LeasedKey.start(client, { ...own, lease, mustExist: true }, { timeoutMs, signal }, confirm);
+          : await LeasedKey.start(
+              client,
+              { key, value, lease },
+              { timeoutMs, signal },
+              { createdIndex, confirm },
+            );
+      if (keepAlive instanceof LeasedKey) own.createdIndex = keepAlive.createdIndex;
       const scope = new AbortController();
       release = linkSignals(scope, keepAlive.lost, signal);
       firstAtIndex = await waitUntilFirst(client, directory, own, { signal: scope.signal, timeoutMs }, wait);
       keepAlive.lost.throwIfAborted();
-      if (!spansRecovery(firstAtIndex)) return new Lock(entry, keepAlive);
+      if (!spansRecovery(firstAtIndex)) return new Lock(own, keepAlive);
       await keepAlive.remove({ signal });
     } catch (error) {
       const isLeaseGone =
@@ -235,21 +248,12 @@ async function acquire(
   }
 }
 
-/**
- * Returns a function that records a store index, and returns whether the index has ever jumped since `createdIndex`.
- * The threshold applies per second between observations, so that ordinary writes do not cost a waiter its position.
- */
-function recoveryDetector({ clock }: Client, createdIndex: number, ttl: number): (index: number) => boolean {
-  const nowMs = (): number => clock.monotonicMs?.() ?? 0;
-  let last = { index: createdIndex, atMs: nowMs() };
-  let hasJumped = false;
-  return (index) => {
-    const seconds = Math.min(Math.max((nowMs() - last.atMs) / 1_000, 1), ttl);
-    hasJumped ||= index - last.index >= RECOVERY_INDEX_JUMP * seconds;
-    // Concurrent responses can arrive out of order.
-    if (index >= last.index) last = { index, atMs: nowMs() };
-    return hasJumped;
-  };
+function readDirectory(
+  client: Client,
+  directory: string,
+  { timeoutMs, signal }: RequestOptions,
+): Promise<KeyState> {
+  return inDirectory(directory, (path) => readState(client, path, { timeoutMs, signal }));
 }
 
 /** Reads the keys of the holder and the waiters, oldest first. */
@@ -259,7 +263,7 @@ export async function readEntries(
   options: RequestOptions,
 ): Promise<{ readonly entries: readonly Node[]; readonly etcdIndex: number }> {
   const { node, etcdIndex } = await retry(client, options.signal, () =>
-    readState(client, directory, options),
+    readDirectory(client, directory, options),
   );
   return { entries: oldestFirst(node), etcdIndex };
 }
@@ -303,16 +307,26 @@ async function createEntry(
 ): Promise<Node> {
   const { signal } = options;
   for (let failures = 1; ; failures++) {
+    let created: Node | undefined;
     try {
-      await client.keys.createInOrder(directory, value, { ttl, ...options });
+      const create = (path: string): Promise<KeyResult> =>
+        finishWrite(signal, (grace) =>
+          client.keys.createInOrder(path, value, { ttl, ...options, signal: grace }),
+        );
+      created = (await inDirectory(directory, create)).node;
     } catch (error) {
       if (!isRetryable(error)) throw error;
       const ended = signal === undefined ? client.closed : [signal, client.closed];
       await pause(client.clock, backoffMs(failures, client.random), ended);
     }
     const { entries } = await readEntries(client, directory, options);
-    const [own, ...others] = entries.filter((entry) => entry.value === value);
-    for (const { key } of others) {
+    const candidates = entries.filter((entry) => entry.value === value);
+    // Never adopt a recreated key. On a gateway, only the response shows the original createdIndex.
+    const own = candidates.find(
+      (entry) =>
+        entry.createdIndex === (entry.key === created?.key ? created.createdIndex : creationIndex(entry)),
+    );
+    for (const { key } of candidates.filter((entry) => entry !== own)) {
       await removeOwn(client, { key, value }, options).catch((error: unknown) => {
         if (!isRetryable(error)) throw error;
       });
@@ -329,7 +343,7 @@ async function createEntry(
 async function waitUntilFirst(
   client: Client,
   directory: string,
-  own: Pick<OwnKey, "key" | "value">,
+  own: Pick<OwnKey, "key" | "value" | "createdIndex">,
   options: RequestOptions,
   wait: typeof nextChange,
 ): Promise<number> {
@@ -337,7 +351,10 @@ async function waitUntilFirst(
     const { entries, etcdIndex } = await readEntries(client, directory, options);
     // Compare the value too, because a cluster restored from backup reuses in-order keys.
     const position = entries.findIndex(({ key, value }) => key === own.key && value === own.value);
-    if (position === 0) return etcdIndex;
+    if (position === 0) {
+      if (entries[0]?.createdIndex === own.createdIndex) return etcdIndex;
+      throw new ClientError("E_LOST", `${own.key} is lost: ${RECREATED}`);
+    }
     const before = entries[position - 1];
     if (before === undefined) throw new ClientError("E_LOST", `${own.key} is lost: the key no longer exists`);
     // Check again after any event on the preceding key, or after a gap.
@@ -352,11 +369,10 @@ async function checkStillFirst(
   own: Pick<OwnKey, "key" | "value">,
   options: RequestOptions,
 ): Promise<number> {
-  const { node, etcdIndex } = await readState(client, directory, options);
+  const { node, etcdIndex } = await readDirectory(client, directory, options);
   if (oldestFirst(node)[0]?.key === own.key) return etcdIndex;
   // Delete the key, because the lock's transaction check passes for as long as it exists.
-  void removeLost(client, (limits) => removeOwn(client, own, limits));
-  throw new Error("the key is no longer first in line");
+  return forfeit(client, own, "the key is no longer first in line");
 }
 
 /**

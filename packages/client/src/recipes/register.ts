@@ -13,6 +13,8 @@ import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
 import { KeepAlive, tryCleanup, isGone, isLost, removeOwn } from "./keep-alive.ts";
+import { removeListenerLimit } from "../listener-limit.ts";
+import { finishWrite } from "./finish-write.ts";
 import { keyRefresher } from "./key-refresher.ts";
 import { lazyAbortController } from "./lazy-abort.ts";
 import { linkSignals } from "../link-signals.ts";
@@ -152,7 +154,7 @@ export class Registration implements AsyncDisposable {
     let written: OwnKey | null = null;
     try {
       const { node } = await retry(this.#client, options.signal, () =>
-        this.#client.keys.set(key, value, swap),
+        finishWrite(options.signal, (signal) => this.#client.keys.set(key, value, { ...swap, signal })),
       );
       written = writtenAs(own, node);
     } catch (error) {
@@ -209,19 +211,19 @@ export async function register(
     console.warn(
       `registration ${JSON.stringify(key)} is hidden from listings and watches: its name starts with "_"`,
     );
-  const options = { ttl, idempotent: true, timeoutMs, signal };
+  removeListenerLimit(signal); // A process may register all its services with one shutdown signal.
   const own = { key, value, ttl };
   signal?.throwIfAborted(); // Check before the cleanup scope: any existing key belongs to another process.
   if (lease !== null) {
-    const held = await LeasedKey.start(
-      client,
-      { key, value, lease, mustExist: false },
-      { timeoutMs, signal },
-    );
+    const held = await LeasedKey.start(client, { key, value, lease }, { timeoutMs, signal });
     return new Registration(client, own, held, timeoutMs);
   }
   try {
-    const { node } = await retry(client, signal, () => client.keys.set(key, value, options));
+    const { node } = await retry(client, signal, () =>
+      finishWrite(signal, (grace) =>
+        client.keys.set(key, value, { ttl, idempotent: true, timeoutMs, signal: grace }),
+      ),
+    );
     const written = writtenAs(own, node);
     return new Registration(client, own, await startFirst(client, written, { timeoutMs, signal }), timeoutMs);
   } catch (error) {
@@ -264,7 +266,9 @@ async function createAgain(
 ): Promise<OwnKey> {
   const { signal } = options;
   const create = (): Promise<KeyResult> =>
-    client.keys.create(key, value, { ttl, idempotent: true, ...options });
+    finishWrite(signal, (grace) =>
+      client.keys.create(key, value, { ttl, idempotent: true, ...options, signal: grace }),
+    );
   let others: Node | null = null;
   for (;;) {
     try {

@@ -154,6 +154,7 @@ export class Requester {
   /** The endpoints that have returned a cluster ID. */
   readonly #members = new Set<string>();
   #clusterId: string | null = null;
+  #recoveryEpoch = 0;
 
   constructor(options: RequesterOptions) {
     this.#options = options;
@@ -166,6 +167,7 @@ export class Requester {
       if (clusterId === null) return;
       this.#members.add(endpoint);
       this.#clusterId = clusterId;
+      this.#recoveryEpoch = Number(header("x-kv-recovery-epoch") ?? this.#recoveryEpoch);
     });
   }
 
@@ -177,6 +179,11 @@ export class Requester {
   /** The cluster ID in the latest response that had one. Read it as soon as a request settles. */
   get clusterId(): string | null {
     return this.#clusterId;
+  }
+
+  /** @internal The recovery epoch in the latest response that had one, or 0. */
+  get recoveryEpoch(): number {
+    return this.#recoveryEpoch;
   }
 
   /** The pinned endpoint if it has responded as a cluster member, otherwise null. */
