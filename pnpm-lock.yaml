@@ -9,6 +9,12 @@ catalogs:
     '@node-rs/bcrypt':
       specifier: 2.0.0
       version: 2.0.0
+    '@types/damerau-levenshtein':
+      specifier: 1.0.0
+      version: 1.0.0
+    damerau-levenshtein:
+      specifier: 1.0.8
+      version: 1.0.8
     undici:
       specifier: 7.30.5
       version: 7.30.5
@@ -127,6 +133,12 @@ importers:
       '@peculiar/x509':
         specifier: 2.2.0
         version: 2.2.0
+      '@types/damerau-levenshtein':
+        specifier: 'catalog:'
+        version: 1.0.0
+      damerau-levenshtein:
+        specifier: 'catalog:'
+        version: 1.0.8
       reflect-metadata:
         specifier: 0.2.2
         version: 0.2.2
@@ -163,6 +175,12 @@ importers:
       '@kv/wal':
         specifier: workspace:^
         version: link:../../packages/wal
+      '@types/damerau-levenshtein':
+        specifier: 'catalog:'
+        version: 1.0.0
+      damerau-levenshtein:
+        specifier: 'catalog:'
+        version: 1.0.8
       kv-console:
         specifier: workspace:^
         version: link:../console
@@ -312,6 +330,9 @@ importers:
       '@kv/wal':
         specifier: workspace:^
         version: link:../packages/wal
+      tinypool:
+        specifier: 2.2.0
+        version: 2.2.0
       zod:
         specifier: 'catalog:'
         version: 4.6.7
@@ -1487,6 +1508,9 @@ packages:
   '@types/chai@5.2.3':
     resolution: {integrity: sha512-Mw558oeA9fFbv65/y4mHtXDs9bPnFMZAL/jxdPFUpOHHIXX91mcgEHbS5Lahr+pwZFR8A7GQleRWeI6cGFC2UA==}
 
+  '@types/damerau-levenshtein@1.0.0':
+    resolution: {integrity: sha512-8XQ1jJHlOl6HjZ3/fU9Yrm/14jxM4gXVezPWiwkyiG0GnYROsI6wdh8DwKccAFGDNiNYBooTZkRXVe4du6plKA==}
+
   '@types/deep-eql@4.0.2':
     resolution: {integrity: sha512-c9h9dVVMigMPc4bwTvC5dxqtqJZwQPePsWjPlpSOnojbor6pGqdk541lfA7AqFQr5pB1BRdq0juY9db81BwyFw==}
 
@@ -1765,6 +1789,9 @@ packages:
   commander@10.0.1:
     resolution: {integrity: sha512-y4Mg2tXshplEbSGzx7amzPwKKOCGuoSRP/CjEdwwk0FOGlUbq6lKuoyDZTNZkmxHdJtp54hdfY/JUrdL7Xfdug==}
     engines: {node: '>=14'}
+
+  damerau-levenshtein@1.0.8:
+    resolution: {integrity: sha512-sdQSFB7+llfUcQHUQO3+B8ERRj0Oa4w9POWMI/puGtuf7gFywGmkaLCElnudfTiKZV+NvHqL0ifzdrI8Ro7ESA==}
 
   detect-libc@2.1.2:
     resolution: {integrity: sha512-Btj2BOOO83o3WyH59e8MgXsxEQVcarkUOpEYrubB0urwnN10yQ364rsiByU11nZlqWYZm05i/of7io4mzihBtQ==}
@@ -3498,6 +3525,8 @@ snapshots:
       '@types/deep-eql': 4.0.2
       assertion-error: 2.0.1
 
+  '@types/damerau-levenshtein@1.0.0': {}
+
   '@types/deep-eql@4.0.2': {}
 
   '@types/estree@1.0.10': {}
@@ -3694,6 +3723,8 @@ snapshots:
   color-name@1.1.4: {}
 
   commander@10.0.1: {}
+
+  damerau-levenshtein@1.0.8: {}
 
   detect-libc@2.1.2: {}
 

@@ -4,6 +4,7 @@
 //
 //   node scripts/bootstrap.mjs serve [kvd flags]   install, build and run the server
 //   node scripts/bootstrap.mjs test  [filters]     install, build and run the quick tests
+//   node scripts/bootstrap.mjs build               install and build
 //   node scripts/bootstrap.mjs pack                install, build and pack the programs and libraries
 //   node scripts/bootstrap.mjs prepare             build into release/ when npm installs from a git URL
 //   node scripts/bootstrap.mjs executable [FILE]   build a single executable that needs no Node
@@ -62,6 +63,8 @@ if (command === "serve") {
 } else if (command === "test") {
   run("pnpm", ["exec", "turbo", "run", "build", "--output-logs=errors-only"]);
   run("pnpm", ["--silent", "run", "test:quick", ...args]);
+} else if (command === "build") {
+  run("pnpm", ["exec", "turbo", "run", "build", "--output-logs=errors-only"]);
 } else if (command === "pack") {
   run("pnpm", ["exec", "turbo", "run", "build", "--output-logs=errors-only"]);
   run("node", [join(ROOT, "scripts", "release", "tarballs.mjs"), ROOT]);
@@ -73,7 +76,7 @@ if (command === "serve") {
   run("node", [join(ROOT, "scripts", "release", "release-tree.mjs"), join(ROOT, "release")]);
 } else {
   fail(
-    `unknown command ${JSON.stringify(command)}; expected "serve", "test", "pack", "executable" or "prepare"`,
+    `unknown command ${JSON.stringify(command)}; expected "serve", "test", "build", "pack", "executable" or "prepare"`,
   );
 }
 

@@ -15,7 +15,10 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 45
+    strategy:
+      matrix:
+        stage: [static, quick, process, simulation, install]
     container:
       # .ci/run needs Debian 12's packages, and Node.js 20 as the oldest supported version.
       image: node:20-bookworm
@@ -28,4 +31,4 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: git config --global --add safe.directory '*'
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.stage }}

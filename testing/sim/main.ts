@@ -3,7 +3,7 @@
 //
 //   --from N       first seed (default 1)
 //   --seeds N      number of seeds (default 1000)
-//   --minutes N    start no further seed after this time
+//   --minutes N    queue no further seed after this time
 //   --seed N       run one seed and print its trace
 //   --keep N,N     run only these actions of the plan
 //   --client       add applications that use @kv/client, and run at feature level 1
@@ -18,6 +18,8 @@ import { z } from "zod";
 import { CLIENT_COVERED, COVERED, type Covered } from "./coverage.ts";
 import { isLifecycleSeed } from "./lifecycle-plan.ts";
 import { shrink, simulate, type SimulationResult } from "./simulation.ts";
+import type { SeedResult } from "./seed-worker.ts";
+import { runSeeds } from "../support/seed-pool.mjs";
 
 /** A run of this many seeds must reach every counter. */
 const COVERAGE_SEEDS = 300;
@@ -76,17 +78,11 @@ async function runOne(seed: number): Promise<boolean> {
 }
 
 async function runMany(): Promise<boolean> {
-  Error.stackTraceLimit = 0; // every refused dial creates an error; `--seed` shows stack traces
-  // Every member polls this ten times per second, which took 8 % of the CPU time.
-  process.memoryUsage.rss = () => 0;
   const hash = createHash("sha256");
   const coverage = new Map<Covered, number>();
   const recoveryTimesMs: number[] = [];
   let [passed, failed, stepCount, simulatedMs] = [0, 0, 0, 0];
-  for (let seed = options.from; seed < options.from + options.seeds && failed < options.failures; seed++) {
-    if (process.uptime() >= options.minutes * 60) break;
-    if (options.lifecycle && !isLifecycleSeed(seed)) continue;
-    const result = await simulate({ seed, client });
+  for await (const result of runSeeds<SeedResult>(new URL("seed-worker.ts", import.meta.url), tasks())) {
     hash.update(result.digest);
     for (const [kind, times] of result.coverage) coverage.set(kind, (coverage.get(kind) ?? 0) + times);
     if (result.recoveryMs !== null) recoveryTimesMs.push(result.recoveryMs);
@@ -95,7 +91,8 @@ async function runMany(): Promise<boolean> {
     if (result.violation === null) passed++;
     else {
       failed++;
-      await report(seed, result);
+      await report(result.seed, result);
+      if (failed >= options.failures) break;
     }
     if ((passed + failed) % 1_000 === 0) print(`${passed + failed} seeds after ${cpuSeconds()} s of CPU`);
   }
@@ -113,6 +110,12 @@ async function runMany(): Promise<boolean> {
   for (const kind of missing) print(`FAILED: ${kind} never happened`);
   print(`${passed} passed, ${failed + missing.length} failed`);
   return passed > 0 && failed + missing.length === 0;
+}
+
+function* tasks(): Generator<{ seed: number; client: boolean }> {
+  const end = options.from + options.seeds;
+  for (let seed = options.from; seed < end && process.uptime() < options.minutes * 60; seed++)
+    if (!options.lifecycle || isLifecycleSeed(seed)) yield { seed, client };
 }
 
 async function report(seed: number, result: SimulationResult): Promise<void> {

@@ -2,6 +2,7 @@
 // A worker thread applies the edits as it loads the sources, so no file changes.
 //
 //   run-mutations.ts [COMMIT...]   try only the bugs that these commits fixed
+//   --client                       try only the bugs that need applications
 //   --seeds N                      seeds per bug (default 2000)
 
 import { readFileSync } from "node:fs";
@@ -27,10 +28,13 @@ else parentPort.postMessage(await search(workerData));
 
 async function main(): Promise<void> {
   const { values, positionals } = parseArgs({
-    options: { seeds: { type: "string", default: "2000" } },
+    options: { seeds: { type: "string", default: "2000" }, client: { type: "boolean", default: false } },
     allowPositionals: true,
   });
-  const chosen = MUTATIONS.filter(({ commit }) => positionals.length === 0 || positionals.includes(commit));
+  const chosen = MUTATIONS.filter(
+    ({ commit, client }) =>
+      (positionals.length === 0 || positionals.includes(commit)) && (client || !values.client),
+  );
   let passed = 0;
   let missed = 0;
   for (const { commit, name, edits, client, seed } of chosen) {

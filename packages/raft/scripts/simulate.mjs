@@ -12,6 +12,7 @@ import { parseArgs } from "node:util";
 import { Coverage, shrink, SIM_PROFILES, simulate } from "../src/sim/index.ts";
 import { FAULTS_END_MS } from "../src/sim/plan.ts";
 import { withTimeouts } from "../src/sim/unequal-timeouts.test.support.ts";
+import { runSeeds } from "../../../testing/support/seed-pool.mjs";
 
 const MAX_FAILURES = 5;
 
@@ -26,7 +27,8 @@ const { values } = parseArgs({
   },
 });
 const keep = values.keep?.split(",").filter(Boolean).map(Number);
-const wrap = values.ticks === undefined ? undefined : withTimeouts(values.ticks.split(",").map(Number));
+const ticks = values.ticks?.split(",").map(Number);
+const wrap = ticks && withTimeouts(ticks);
 const print = (line) => process.stdout.write(`${line}\n`);
 
 /** Assigns profiles to seeds round-robin. */
@@ -58,13 +60,19 @@ async function runOne(seed) {
 }
 
 async function runMany(first, count) {
-  const coverage = new Coverage();
+  const coverage = new Coverage().toRecord();
   const recoveryTimesMs = [];
   const startMs = performance.now();
   let [passed, failed, steps, simulatedMs] = [0, 0, 0, 0];
-  for (let seed = first; seed < first + count && failed < MAX_FAILURES; seed++) {
-    const { options, result } = await runSeed(seed);
-    coverage.add(result.coverage);
+  const tasks = Array.from({ length: count }, (_, i) => ({
+    seed: first + i,
+    profile: profileOf(first + i),
+    keep,
+    ticks,
+  }));
+  for await (const result of runSeeds(new URL("seed-worker.mjs", import.meta.url), tasks)) {
+    if (failed === MAX_FAILURES) break;
+    for (const [kind, times] of Object.entries(result.counts)) coverage[kind] += times;
     steps += result.stepCount;
     simulatedMs += result.simulatedMs;
     if (result.violation === null) {
@@ -73,14 +81,15 @@ async function runMany(first, count) {
       continue;
     }
     failed++;
-    const short = await shrink(options, result);
+    const { options, result: whole } = await runSeed(result.seed);
+    const short = await shrink(options, whole);
     print(
       `FAILED ${result.violation.invariant}: ${result.violation.text}; reproduce: ${command(options, short.keep)}`,
     );
   }
   const seconds = (performance.now() - startMs) / 1000;
   print(
-    Object.entries(coverage.toRecord())
+    Object.entries(coverage)
       .map(([kind, times]) => `${kind} ${times}`)
       .join(", "),
   );
@@ -90,7 +99,10 @@ async function runMany(first, count) {
   );
   if (passed > 0) print(`convergence time after the last fault: ${spreadOf(recoveryTimesMs)}`);
   // A fault that was never injected finds no bugs, so count it as a failure of the simulator.
-  const missing = values.profile === undefined && count >= 1000 ? coverage.missing() : [];
+  const missing =
+    values.profile === undefined && count >= 1000
+      ? Object.keys(coverage).filter((kind) => coverage[kind] === 0)
+      : [];
   for (const kind of missing) print(`FAILED: ${kind} never happened`);
   print(`${passed} passed, ${failed + missing.length} failed`);
   return failed === 0 && missing.length === 0;
