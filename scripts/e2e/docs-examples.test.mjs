@@ -7,6 +7,7 @@ import process from "node:process";
 import { expect, test } from "vitest";
 import { documentPaths, readDocument } from "../checks/documents.mjs";
 import { Terminal } from "./terminal.mjs";
+import { hasPrerequisite } from "../../testing/support/prerequisites.mjs";
 
 /** A page normally takes seconds. The margin is for loaded machines. */
 const PAGE_TIMEOUT_MS = 300_000;
@@ -44,17 +45,13 @@ const pages = documentPaths()
   .map((path) => ({ path, blocks: examplesOf(path) }))
   .filter(({ blocks }) => blocks.length > 0);
 
-const isRequired = process.env.KV_REQUIRE_PEERS === "1";
 const missing = ["curl", "openssl", "etcd", "etcdctl"].filter(
-  (program) => spawnSync(program, ["--version"]).error !== undefined,
+  (program) => !hasPrerequisite(program, spawnSync(program, ["--version"]).error === undefined),
 );
+const isLinux = hasPrerequisite("Linux", process.platform === "linux");
 const isSkipped = ({ blocks }) =>
-  process.platform !== "linux" ||
-  missing.some((program) => blocks.some(({ content }) => content.includes(`$ ${program} `)));
-if (!isRequired && pages.some(isSkipped)) {
-  process.stderr.write(`SKIPPED: examples of documents, which need Linux and ${missing.join(", ")}\n`);
-}
-const tried = pages.filter((page) => isRequired || !isSkipped(page));
+  !isLinux || missing.some((program) => blocks.some(({ content }) => content.includes(`$ ${program} `)));
+const tried = pages.filter((page) => !isSkipped(page));
 
 /** Runs each page's first program, as plain JavaScript. In CI, it follows the toolchain's Node.js in PATH. */
 const node20 = process.env.PATH.split(delimiter)

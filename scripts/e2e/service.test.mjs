@@ -10,6 +10,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { validate } from "dockerfile-utils";
 import { expect, test } from "vitest";
+import { isInstalled } from "../../testing/support/prerequisites.mjs";
 
 const ROOT = join(import.meta.dirname, "../..");
 const UNIT = readFileSync(join(ROOT, "contrib/systemd/kvd.service"), "utf8");
@@ -17,8 +18,7 @@ const SETTINGS = readFileSync(join(ROOT, "contrib/systemd/kvd.default"), "utf8")
 const IN_PLACE = readFileSync(join(ROOT, "contrib/systemd/etcd-as-kvd.conf"), "utf8");
 const CONTAINER = readFileSync(join(ROOT, "contrib/container/Containerfile"), "utf8");
 
-const hasSystemd = spawnSync("systemd-analyze", ["--version"]).status === 0;
-if (!hasSystemd) process.stderr.write("SKIPPED: systemd-analyze is not there to check the unit\n");
+const hasSystemd = isInstalled("systemd-analyze");
 
 test.skipIf(!hasSystemd)("the unit passes systemd-analyze verify", () => {
   const directory = mkdtempSync(join(tmpdir(), "kv-unit-"));

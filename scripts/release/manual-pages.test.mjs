@@ -3,20 +3,12 @@
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import process from "node:process";
 import { expect, test } from "vitest";
+import { isInstalled } from "../../testing/support/prerequisites.mjs";
 
 const APPS = join(import.meta.dirname, "../../apps");
 
-/** Reports whether a program is installed. A missing one skips its tests, or fails them in CI. */
-function isThere(program) {
-  if (spawnSync(program, ["--version"]).status === 0) return true;
-  if (process.env.KV_REQUIRE_PEERS === "1") throw new Error(`${program} does not run on this machine`);
-  process.stderr.write(`SKIPPED: ${program} is not there\n`);
-  return false;
-}
-
-test.skipIf(!isThere("groff"))("the man pages render with every flag", () => {
+test.skipIf(!isInstalled("groff"))("the man pages render with every flag", () => {
   for (const program of ["kvd", "kvctl"]) {
     const page = join(APPS, program, "dist", `${program}.1`);
     const { status, stderr, stdout } = spawnSync("groff", ["-man", "-ww", "-Tutf8", "-P-cbou", page], {
@@ -33,14 +25,14 @@ test.skipIf(!isThere("groff"))("the man pages render with every flag", () => {
   }
 });
 
-test.skipIf(!isThere("bash"))("bash completes the flags of kvd", () => {
+test.skipIf(!isInstalled("bash"))("bash completes the flags of kvd", () => {
   const script = `source "$1"; COMP_WORDS=(kvd --wal); COMP_CWORD=1; eval "$(complete -p kvd | sed 's/^complete/compgen/; s/ kvd$//')" -- --wal`;
   const file = join(APPS, "kvd/dist/completion/kvd.bash");
 
   expect(spawnSync("bash", ["-c", script, "bash", file], { encoding: "utf8" }).stdout).toBe("--wal-dir\n");
 });
 
-test.each(["zsh", "fish"].filter(isThere))("%s parses the completions of both programs", (shell) => {
+test.each(["zsh", "fish"].filter(isInstalled))("%s parses the completions of both programs", (shell) => {
   for (const program of ["kvd", "kvctl"]) {
     const file = join(APPS, program, "dist/completion", `${program}.${shell}`);
     const { status, stderr } = spawnSync(shell, ["-n", file], { encoding: "utf8" });

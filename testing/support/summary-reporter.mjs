@@ -1,8 +1,12 @@
-// A vitest reporter that prints one line per package, details for failures only, and finally
+// A vitest reporter that prints one line per package, details for failures only, the slowest files, and finally
 // `N passed, N failed`, which .ci/run adds up.
 
 import { relative } from "node:path";
 import process from "node:process";
+import { maySkip } from "./allowed-skips.mjs";
+import { arePrerequisitesRequired } from "./prerequisites.mjs";
+
+const SLOWEST_COUNT = process.env.CI ? 25 : 5;
 
 // oxlint-disable-next-line import/no-default-export -- vitest loads a reporter from the default export
 export default class SummaryReporter {
@@ -32,11 +36,23 @@ export default class SummaryReporter {
   }
 
   onTestRunEnd(modules, unhandledErrors, reason) {
+    this.#printSlowest(modules);
+    const skips = arePrerequisitesRequired() ? modules.flatMap(unlistedSkipsIn) : [];
+    for (const { module, fullName } of skips)
+      this.#print(`\nFAIL ${module.relativeModuleId} > ${fullName}: skipped, but not in allowed-skips.mjs`);
     for (const failure of modules.flatMap(failuresIn)) this.#printFailure(failure);
     if (unhandledErrors.length > 0) this.#vitest.logger.printUnhandledErrors(unhandledErrors);
     // An interrupted or empty run must not look like a success.
     const isIncomplete = reason === "interrupted" || modules.length === 0;
-    this.#print(`\n${summarize(modules, unhandledErrors.length + Number(isIncomplete))}`);
+    this.#print(`\n${summarize(modules, unhandledErrors.length + skips.length + Number(isIncomplete))}`);
+    if (skips.length > 0) process.exitCode = 1;
+  }
+
+  #printSlowest(modules) {
+    const total = modules.reduce((sum, module) => sum + secondsOf(module), 0);
+    this.#print(`\nSlowest files, of ${total.toFixed(0)} s in all:`);
+    for (const module of modules.toSorted((a, b) => secondsOf(b) - secondsOf(a)).slice(0, SLOWEST_COUNT))
+      this.#print(`${secondsOf(module).toFixed(1).padStart(7)} s  ${module.relativeModuleId}`);
   }
 
   #printFailure(task) {
@@ -61,6 +77,17 @@ export default class SummaryReporter {
 function failuresIn(module) {
   const containers = [module, ...module.children.allSuites()];
   return [...containers.filter((task) => task.errors().length > 0), ...module.children.allTests("failed")];
+}
+
+/** A failed hook also skips tests, but its file already counts as a failure. */
+function unlistedSkipsIn(module) {
+  if (maySkip(module.relativeModuleId) || failuresIn(module).length > 0) return [];
+  return [...module.children.allTests("skipped")];
+}
+
+function secondsOf(module) {
+  const { collectDuration, duration } = module.diagnostic();
+  return (collectDuration + duration) / 1000;
 }
 
 function summarize(modules, otherFailures = 0) {

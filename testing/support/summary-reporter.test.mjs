@@ -8,14 +8,18 @@ import { expect, test } from "vitest";
 const VITEST = join(import.meta.dirname, "../../node_modules/vitest/vitest.mjs");
 const REPORTER = join(import.meta.dirname, "summary-reporter.mjs");
 
-function run(files) {
+function run(files, KV_REQUIRE_PEERS = "0") {
   using root = mkdtempDisposableSync(join(tmpdir(), "reporter-"));
   for (const [path, source] of Object.entries(files)) {
     mkdirSync(dirname(join(root.path, path)), { recursive: true });
     writeFileSync(join(root.path, path), source);
   }
   const args = [VITEST, "run", "--globals", "--no-isolate", "--maxWorkers=1", `--reporter=${REPORTER}`];
-  return spawnSync(process.execPath, args, { cwd: root.path, encoding: "utf8" });
+  return spawnSync(process.execPath, args, {
+    cwd: root.path,
+    env: { ...process.env, KV_REQUIRE_PEERS },
+    encoding: "utf8",
+  });
 }
 
 test("prints a line per package, details for every kind of failure, and the total", () => {
@@ -30,9 +34,21 @@ test("prints a line per package, details for every kind of failure, and the tota
   expect(stdout).toMatch(/^packages\/a +2 passed, 0 failed, 1 skipped$/m);
   expect(stdout).toMatch(/^apps\/b +1 passed, 3 failed$/m);
   expect(stdout).toContain("FAIL apps/b/assertion.test.js > fails\na clue");
+  expect(stdout).toMatch(/^ +\d+\.\d s {2}packages\/a\/one.test.js$/m);
   expect(stdout).not.toContain("noise");
   for (const text of ["expected 1 to be 2", "broken import", "broken hook", "unhandled"])
     expect(stderr).toContain(text);
   expect(stdout).toMatch(/\n3 passed, 4 failed, 1 skipped\n$/);
+  expect(status).toBe(1);
+});
+
+test("fails on an unlisted skip if prerequisites are required", () => {
+  const { stdout, status } = run(
+    { "a.test.js": `test("passes", () => {}); test.runIf(false)("b", () => {});` },
+    "1",
+  );
+
+  expect(stdout).toContain("FAIL a.test.js > b: skipped");
+  expect(stdout).toMatch(/\n1 passed, 1 failed, 1 skipped\n$/);
   expect(status).toBe(1);
 });

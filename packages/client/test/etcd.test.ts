@@ -1,7 +1,7 @@
 // Tests the client against a real etcd, started on a free port with a temporary data directory. Requires etcd
-// 3.x with --enable-v2 on PATH. If it is missing, the tests are skipped, or fail with KV_REQUIRE_PEERS=1.
+// 3.x with --enable-v2 on PATH.
 
-import { spawn, spawnSync } from "node:child_process";
+import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -11,16 +11,10 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { freePort } from "../../../testing/support/free-port.mjs";
 import { Client } from "../src/client.ts";
 import { keyRefresher } from "../src/recipes/key-refresher.ts";
+import { isInstalled } from "../../../testing/support/prerequisites.mjs";
 
 const START_TIMEOUT_MS = 20_000;
-const isPresent = spawnSync("etcd", ["--version"]).status === 0;
-if (!isPresent) {
-  if (process.env["KV_REQUIRE_PEERS"] === "1")
-    throw new Error("KV_REQUIRE_PEERS=1, and there is no etcd on PATH");
-  process.stderr.write(
-    "\n*** NOT TESTED: the client against a real etcd, because there is no etcd on PATH ***\n\n",
-  );
-}
+const isPresent = isInstalled("etcd");
 
 describe.runIf(isPresent)("against a real etcd", () => {
   let directory = "";

@@ -11,6 +11,7 @@ import { nodeFileSystem } from "./file-system.ts";
 import type { FileHandle, FileSystem } from "./file-system.ts";
 import { BEGINNING, entryOf, METADATA, stateOf } from "./log.test.support.ts";
 import { Wal } from "./wal.ts";
+import { hasPrerequisite } from "../../../testing/support/prerequisites.mjs";
 
 let directory = "";
 let children: ChildProcess[] = [];
@@ -190,13 +191,9 @@ function program(work: string): string {
 
 /** The unshare flags that create a network namespace, or undefined if this machine does not allow it. */
 const OWN_NETWORK = [["-n"], ["-rn"]].find((flags) => spawnSync("unshare", [...flags, "true"]).status === 0);
-if (OWN_NETWORK === undefined) {
-  process.stderr.write(
-    "NOT TESTED: two servers in two containers. This machine allows no network namespaces.\n",
-  );
-}
+const hasNamespaces = hasPrerequisite("a network namespace", OWN_NETWORK !== undefined);
 
-describe.runIf(OWN_NETWORK !== undefined)("two servers in two network namespaces", () => {
+describe.runIf(hasNamespaces)("two servers in two network namespaces", () => {
   test(
     "exclude each other, and the second reads all data after the first is killed",
     { timeout: 60_000 },

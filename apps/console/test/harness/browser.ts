@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import process from "node:process";
 import { chromium, type BrowserContext, type Page } from "playwright-core";
+import { hasPrerequisite } from "../../../../testing/support/prerequisites.mjs";
 
 const NAMES = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
 
@@ -18,15 +19,12 @@ const QUIET = [
   "--disable-sync",
 ];
 
-/** Returns the browser's path. If there is none, warns and returns null, or throws if KV_REQUIRE_PEERS=1. */
+/** Returns the browser's path, or null if there is none. */
 export function findBrowser(): string | null {
   const folders = (process.env["PATH"] ?? "").split(delimiter);
   const paths = folders.flatMap((folder) => NAMES.map((name) => join(folder, name)));
   const found = process.env["KV_BROWSER"] ?? paths.find(isProgram) ?? null;
-  if (found !== null) return found;
-  if (process.env["KV_REQUIRE_PEERS"] === "1") throw new Error("there is no chromium on the path");
-  process.stderr.write("SKIPPED: the console in a browser, because no chromium is on the path\n");
-  return null;
+  return hasPrerequisite("Chromium", found !== null) ? found : null;
 }
 
 function isProgram(path: string): boolean {

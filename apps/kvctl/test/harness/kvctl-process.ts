@@ -1,12 +1,13 @@
 // Helpers that run the built kvctl as a child process against mock servers.
 
-import { spawn, spawnSync } from "node:child_process";
+import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { fileURLToPath } from "node:url";
 import { afterEach } from "vitest";
+import { isInstalled } from "../../../../testing/support/prerequisites.mjs";
 
 export const KVCTL: string = fileURLToPath(new URL("../../dist/main.js", import.meta.url));
 /** Disables the compile cache. Tests of the cache use their own HOME. */
@@ -91,14 +92,7 @@ export async function onTerminal(
   return { code, screen };
 }
 
-/**
- * Reports whether util-linux's `script` is available. If not, prints a notice, or throws with
- * KV_REQUIRE_PEERS=1.
- */
+/** Reports whether util-linux's `script` is available. */
 export function hasTerminal(): boolean {
-  const { status } = spawnSync("script", ["-qec", "true", "/dev/null"], { stdio: "ignore" });
-  if (status === 0) return true;
-  if (process.env["KV_REQUIRE_PEERS"] === "1") throw new Error("util-linux's script is not on PATH");
-  process.stderr.write("\n*** NOT TESTED: kvctl on a terminal, because there is no script on PATH ***\n\n");
-  return false;
+  return isInstalled("script", ["-qec", "true", "/dev/null"]);
 }

@@ -9,6 +9,7 @@ import { afterAll, afterEach, describe, expect, test } from "vitest";
 import { COMMANDS } from "../../src/commands.ts";
 import { COMPLETION_SCRIPTS } from "../../src/completion/scripts.ts";
 import { GLOBAL_FLAGS } from "../../src/cli/global-flags.ts";
+import { isInstalled } from "../../../../testing/support/prerequisites.mjs";
 
 /** The words after `kvctl`, the last of them partial, and the expected completions. */
 type Completed = readonly [words: readonly string[], expected: readonly string[]];
@@ -295,15 +296,6 @@ describe.runIf(exists("fish"))("fish", () => {
   });
 });
 
-/** Reports whether the programs are on PATH. If not, prints a notice, or throws with KV_REQUIRE_PEERS=1. */
 function exists(...programs: readonly string[]): boolean {
-  const missing = programs.find(
-    (program) => spawnSync(program, ["--version"], { stdio: "ignore" }).status !== 0,
-  );
-  if (missing === undefined) return true;
-  if (process.env["KV_REQUIRE_PEERS"] === "1") throw new Error(`there is no ${missing} on PATH`);
-  process.stderr.write(
-    `\n*** NOT TESTED: completion in ${programs[0]}, because there is no ${missing} ***\n\n`,
-  );
-  return false;
+  return programs.every((program) => isInstalled(program));
 }

@@ -1,6 +1,6 @@
 // Tests kvd as a service: systemd notifications, stalled log readers, signals and failed starts.
 
-import { spawn, spawnSync } from "node:child_process";
+import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { chmod, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
@@ -15,6 +15,7 @@ import { initialCluster, newMember } from "../../../../testing/harness/member.ts
 import type { Member } from "../../../../testing/harness/member.ts";
 import { ServerProcess, serverCommand } from "../../../../testing/harness/server-process.ts";
 import { until } from "../../../../testing/harness/until.ts";
+import { isInstalled } from "../../../../testing/support/prerequisites.mjs";
 
 let dir: string;
 beforeAll(async () => {
@@ -90,7 +91,7 @@ test("logs an error and serves if systemd-notify is missing", async () => {
 /** The unshare flags that run a program as PID 1. */
 const CONTAINER = ["--user", "--map-root-user", "--pid", "--fork", "--kill-child"];
 
-test.skipIf(spawnSync("unshare", [...CONTAINER, "true"]).status !== 0)(
+test.runIf(isInstalled("unshare", [...CONTAINER, "true"]))(
   "exits on SIGTERM during startup when running as PID 1",
   async () => {
     // Nothing listens on this port, so discovery retries forever.

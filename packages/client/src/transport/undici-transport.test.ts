@@ -1,4 +1,4 @@
-import { execFileSync, spawnSync } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { createSecureServer as createHttp2Server } from "node:http2";
@@ -8,7 +8,6 @@ import { createServer as createTcpServer } from "node:net";
 import type { Server as TcpServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import process from "node:process";
 import { TLSSocket } from "node:tls";
 import { Agent } from "undici";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
@@ -16,15 +15,12 @@ import { Client } from "../client.ts";
 import { FrozenServer } from "../frozen-server.test.support.ts";
 import { ScriptedServer, json, setEvent } from "../scripted-server.test.support.ts";
 import type { Step } from "../scripted-server.test.support.ts";
+import { isInstalled } from "../../../../testing/support/prerequisites.mjs";
 
 const EVENT = setEvent("/a", "v", 7);
 
 /** Node.js can parse certificates but cannot generate them. */
-const hasOpenssl = spawnSync("openssl", ["version"]).status === 0;
-if (!hasOpenssl) {
-  if (process.env["KV_REQUIRE_PEERS"] === "1") throw new Error("there is no openssl on PATH");
-  process.stderr.write("SKIPPED: https, because no openssl is on the path\n");
-}
+const hasOpenssl = isInstalled("openssl", ["version"]);
 
 interface Identity {
   readonly cert: Buffer;

@@ -1,7 +1,7 @@
 // Tests the linearizability checker on small example histories, on generated histories (compared with a
 // brute-force search), and on published Jepsen histories if they are available outside the repository.
 
-import { existsSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { describe, expect, test } from "vitest";
@@ -18,10 +18,8 @@ type Row = [
   out: RegisterOperation["out"],
 ];
 
-const JEPSEN_HISTORIES = join(
-  import.meta.dirname,
-  "../../../../../shared/external/linearizability/register-histories.json.gz",
-);
+const EXTERNAL_DATA = process.env["KV_EXTERNAL_DATA"] ?? "";
+const JEPSEN_HISTORIES = join(EXTERNAL_DATA, "linearizability/register-histories.json.gz");
 
 function history(rows: readonly Row[], key = 0): RegisterOperation[] {
   return rows.map(([client, f, arg, call, end, out]) => ({ client, key, f, arg, call, return: end, out }));
@@ -34,7 +32,7 @@ const isLinearizable = (operations: readonly RegisterOperation[]): boolean => {
 };
 
 test("agrees with the published verdicts on Jepsen histories of etcd", ({ skip }) => {
-  skip(!existsSync(JEPSEN_HISTORIES), "../shared/external/linearizability is not present");
+  skip(EXTERNAL_DATA === "", "KV_EXTERNAL_DATA is not set");
   const { histories } = JSON.parse(gunzipSync(readFileSync(JEPSEN_HISTORIES)).toString()) as {
     histories: { name: string; linearizable: boolean; ops: Row[] }[];
   };
