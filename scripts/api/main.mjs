@@ -1,14 +1,15 @@
 // Checks the public API of the built packages. See api/README.md.
 //
-//   main.mjs check            fails if api/current is stale or a released API is broken
+//   main.mjs check            fails if api/current is stale, a released API is broken, or a new export is in no guide
 //   main.mjs update           rewrites api/current
 //   main.mjs release NAME     stores the current API in api/releases/NAME
 
-import { readdirSync, readFileSync } from "node:fs";
+import { globSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { findBreaks } from "./compatibility.mjs";
 import { generateReports, readReports, writeReports } from "./reports.mjs";
+import { findUnmentionedExports } from "./unmentioned-exports.mjs";
 
 const ROOT = join(import.meta.dirname, "../..");
 const CURRENT = join(ROOT, "api/current");
@@ -24,7 +25,7 @@ if (command === "update") writeReports(CURRENT, await generate());
 else if (command === "release" && name !== undefined) writeReports(join(RELEASES, name), await generate());
 else if (command === "check") {
   const reports = await generate();
-  const problems = [...staleReports(reports), ...breaks(reports)];
+  const problems = [...staleReports(reports), ...breaks(reports), ...unmentioned(reports)];
   console.log(problems.join("\n") || `${reports.size} entry points match their reports and all releases`);
   if (problems.length > 0) process.exitCode = 1;
 } else {
@@ -50,4 +51,11 @@ function* breaks(reports) {
     for (const [subject, explanation] of findBreaks(released, reports))
       if (!accepted.has(subject)) yield `${subject}: breaks release ${release}\n  ${explanation}`;
   }
+}
+
+function* unmentioned(reports) {
+  const patterns = ["docs/*/*.md", "packages/*/README.md", "packages/*/guide/*.md"];
+  const guides = globSync(patterns, { cwd: ROOT }).map((file) => readFileSync(join(ROOT, file), "utf8"));
+  for (const [specifier, exported] of findUnmentionedExports(reports, [...releases.values()], guides))
+    yield `${specifier}: no guide mentions the new export ${exported}; document it, or move it to /internal`;
 }
