@@ -39,7 +39,7 @@ const TABLE = {
     // DNS lookup time does not count towards etcd's timeout.
     node: ["crypto", "dns", "http2", "net", "timers/promises", "tls"],
   },
-  // From @kv/server it uses only the HTTP engine and the default logger.
+  // From @kv/server it uses only the HTTP engine, the message gate and the default logger.
   "@kv/replica": {
     kv: ["@kv/raft", "@kv/rafthttp", "@kv/server", "@kv/wal"],
     npm: ["zod"],
@@ -60,7 +60,16 @@ const TABLE = {
     kv: ["@kv/client", "@kv/gateway", "@kv/rafthttp", "@kv/server"],
     // The native modules belong to @kv/wal and @kv/server. They are listed here because kvd's bundle loads
     // them.
-    npm: ["@node-rs/bcrypt", "@node-rs/crc32", "pino", "prom-client", "undici", "yaml", "zod"],
+    npm: [
+      "@node-rs/bcrypt",
+      "@node-rs/crc32",
+      "damerau-levenshtein",
+      "pino",
+      "prom-client",
+      "undici",
+      "yaml",
+      "zod",
+    ],
     node: ANY,
   },
   // The console runs in a browser. Its npm packages are bundled, so they are all devDependencies.
@@ -69,7 +78,15 @@ const TABLE = {
     // Online commands use only the client. Offline commands read data directories with the server's code, and
     // migration commands write v3 keys with the gateway's code.
     kv: ["@kv/client", "@kv/gateway", "@kv/raft", "@kv/server", "@kv/store", "@kv/wal"],
-    npm: ["@node-rs/crc32", "@peculiar/x509", "reflect-metadata", "string-width", "yaml", "zod"],
+    npm: [
+      "@node-rs/crc32",
+      "@peculiar/x509",
+      "damerau-levenshtein",
+      "reflect-metadata",
+      "string-width",
+      "yaml",
+      "zod",
+    ],
     node: ANY,
   },
 };

@@ -2,7 +2,7 @@
 
 import { asTyped } from "./cli/raw-argv.ts";
 import { ExitCode } from "./cli/exit-codes.ts";
-import { isHangupIgnored } from "./cli/nohup.ts";
+import { isHangupIgnored } from "@kv/server/internal";
 import { Printer } from "./io/print.ts";
 import { runProgram } from "./program.ts";
 import { confirmOnTerminal } from "./io/stdin.ts";

@@ -5,12 +5,10 @@
 // The member creates that record only after it has durably left this phase. kvd follows the same rule.
 
 import type { Message, NodeId } from "@kv/raft";
+import { MessageGate } from "@kv/server/internal";
 import { earlierRunError } from "./first-start.ts";
 import { writeIdentity, type Identity } from "./identity.ts";
 import type { PeerDirectory } from "./peer-directory.ts";
-
-/** The messages held for one peer. Raft resends the others. */
-const MAX_HELD = 64;
 
 export interface BootstrapGuardDeps {
   readonly dir: string;
@@ -24,56 +22,49 @@ export class BootstrapGuard {
   /** Resolves once the confirmation is durable. Rejects if this member has run before. */
   readonly confirmed: Promise<void>;
   readonly #deps: BootstrapGuardDeps;
-  readonly #clearedTerms = new Map<NodeId, number>();
-  readonly #held = new Map<NodeId, Message[]>();
-  #state: "checking" | "confirmed" | "closed" = "checking";
+  readonly #gate: MessageGate;
   #settle: (result: Promise<void>) => void = () => {};
 
   constructor(deps: BootstrapGuardDeps) {
     this.#deps = deps;
+    this.#gate = new MessageGate({
+      check: (sender) => this.#checkSender(sender),
+      deliver: deps.step,
+      onError: (error) => this.#fail(error),
+    });
     this.confirmed = new Promise((resolve) => void (this.#settle = resolve));
   }
 
   /** Passes a message on, immediately or once its sender has been queried in the message's term. Hot path. */
   step(message: Message): void {
-    if (this.#state === "closed") return;
-    const { from, term } = message;
-    if (this.#state === "confirmed" || term <= (this.#clearedTerms.get(from) ?? -1)) {
-      this.#deps.step(message);
-      return;
-    }
-    const held = this.#held.get(from);
-    if (held === undefined) void this.#checkSender(message);
-    else if (held.length < MAX_HELD) held.push(message);
+    if (!this.#gate.holds(message)) this.#deps.step(message);
   }
 
   /** Ends the checks, because a leader has every committed record. */
   onLeader(): void {
-    if (this.#state !== "checking") return;
-    this.#state = "confirmed";
+    if (this.#gate.state !== "checking") return;
+    this.#gate.open();
     this.#settle(writeIdentity(this.#deps.dir, { ...this.#deps.identity, isUnconfirmed: undefined }));
   }
 
   /** Waits for the write in progress, so that the directory can be unlocked. The replica reports its failure. */
   async close(): Promise<void> {
-    if (this.#state === "confirmed") await Promise.allSettled([this.confirmed]);
-    this.#state = "closed";
+    if (this.#gate.state === "open") await Promise.allSettled([this.confirmed]);
+    this.#gate.close();
   }
 
-  async #checkSender(first: Message): Promise<void> {
+  async #checkSender(sender: NodeId): Promise<boolean> {
     const { peers, identity } = this.#deps;
-    const held = [first];
-    this.#held.set(first.from, held);
-    const status = await peers.query(first.from, identity.nodeId);
-    this.#held.delete(first.from);
-    if (status === null) return;
-    const error = this.#state === "checking" ? earlierRunError(identity.id, status) : null;
-    if (error !== null) {
-      this.#state = "closed";
-      this.#settle(Promise.reject(error));
-      return;
-    }
-    this.#clearedTerms.set(first.from, first.term);
-    for (const message of held) this.step(message);
+    const status = await peers.query(sender, identity.nodeId);
+    if (status === null || this.#gate.state !== "checking") return false;
+    const error = earlierRunError(identity.id, status);
+    if (error === null) return true;
+    this.#fail(error);
+    return false;
+  }
+
+  #fail(error: unknown): void {
+    this.#gate.close();
+    this.#settle(Promise.reject(error));
   }
 }

@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { ExitCode } from "../cli/exit-codes.ts";
-import { isHangupIgnored } from "../cli/nohup.ts";
+import { isHangupIgnored } from "@kv/server/internal";
 import { KvctlError } from "../errors.ts";
 import type { Printer } from "../io/print.ts";
 import { groupExit, signalGroup } from "./process-group.ts";

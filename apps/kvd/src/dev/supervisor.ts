@@ -11,7 +11,7 @@ import { etcdVariables } from "../config/environment.ts";
 import type { FlagSet } from "../config/flag-set.ts";
 import { addressOf } from "../config/listen-url.ts";
 import { KvdError } from "../errors.ts";
-import { isHangupIgnored } from "../process/nohup.ts";
+import { isHangupIgnored } from "@kv/server/internal";
 import { ignoreSignals } from "../process/signals.ts";
 import { DEV_DIR_VARIABLE, memberReport, removeDevDir } from "./channel.ts";
 import type { MemberReport } from "./channel.ts";

@@ -4,7 +4,7 @@
 import process from "node:process";
 import type { StderrWriter } from "../log/stderr-writer.ts";
 import type { Logger } from "../log/logger.ts";
-import { isHangupIgnored } from "./nohup.ts";
+import { isHangupIgnored } from "@kv/server/internal";
 
 const GO_NAMES = { SIGTERM: "terminated", SIGINT: "interrupt" } as const;
 const STOP_SIGNALS = ["SIGTERM", "SIGINT"] as const;

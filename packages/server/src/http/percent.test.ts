@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { decodeFormText, decodePath } from "./percent.ts";
+import { decodeFormText } from "./percent.ts";
+import { decodePath } from "./url-escapes.ts";
 
 /** Returns the wire form of a string, with one character per byte. */
 const raw = (text: string): string => Buffer.from(text).toString("latin1");

@@ -1,20 +1,10 @@
-// Percent-decoding of paths, queries and forms, compatible with Go. Input has one character per byte. In the
+// Percent-decoding of queries and forms, compatible with Go. Input has one character per byte. In the
 // output, bytes that are not valid UTF-8 become lone surrogates. Hot path.
 
 import { isUtf8 } from "node:buffer";
 import { bytesToText } from "@kv/store";
 import { SLICE_UNITS } from "../scheduling/time-slicing.ts";
-
-const PERCENT = 0x25;
-const PLUS = 0x2b;
-
-/** Returns the index of the first `%` that is not followed by two hex digits, or -1. */
-export function findBadEscape(raw: string): number {
-  for (let at = raw.indexOf("%"); at >= 0; at = raw.indexOf("%", at + 3)) {
-    if (hexValue(raw.charCodeAt(at + 1)) < 0 || hexValue(raw.charCodeAt(at + 2)) < 0) return at;
-  }
-  return -1;
-}
+import { decodeInto, findBadEscape, isPlain, PERCENT } from "./url-escapes.ts";
 
 /** Like `findBadEscape`, but yields after each slice. */
 export function* findBadEscapeInSlices(raw: string): Generator<void, number, void> {
@@ -32,14 +22,9 @@ export function describeBadEscape(raw: string, at: number): string {
   return `invalid URL escape ${quoteGo(raw.slice(at, at + 3))}`;
 }
 
-/** Decodes a path that has passed `findBadEscape`. A plus stays a plus. */
-export function decodePath(raw: string): string {
-  return isPlain(raw, false) ? raw : decode(raw, false);
-}
-
 /** Decodes query or form text that has passed `findBadEscape`. A plus becomes a space. */
 export function decodeFormText(raw: string): string {
-  return isPlain(raw, true) ? raw : decode(raw, true);
+  return isPlain(raw, true) ? raw : decode(raw);
 }
 
 /** Like `decodeFormText`, but yields after each slice. Also returns the bytes if decoding produced them. */
@@ -94,45 +79,10 @@ function endOfCharacters(bytes: Uint8Array, end: number): number {
   return end;
 }
 
-/** From this length, native string searches beat a regular expression. */
-const LONG_TEXT = 256;
-const NOT_PLAIN_IN_PATH = /[%\x80-\uffff]/;
-const NOT_PLAIN_IN_FORM = /[%+\x80-\uffff]/;
-
-function isPlain(raw: string, plusIsBlank: boolean): boolean {
-  if (raw.length < LONG_TEXT) return !(plusIsBlank ? NOT_PLAIN_IN_FORM : NOT_PLAIN_IN_PATH).test(raw);
-  const isEscaped = raw.includes("%") || (plusIsBlank && raw.includes("+"));
-  return !isEscaped && Buffer.byteLength(raw) === raw.length;
-}
-
-function decode(raw: string, plusIsBlank: boolean): string {
-  if (!raw.includes("%") && !(plusIsBlank && raw.includes("+")))
-    return bytesToText(Buffer.from(raw, "latin1"));
+function decode(raw: string): string {
+  if (!raw.includes("%") && !raw.includes("+")) return bytesToText(Buffer.from(raw, "latin1"));
   const bytes = Buffer.allocUnsafe(raw.length);
-  return bytesToText(bytes.subarray(0, decodeInto(bytes, raw, plusIsBlank)));
-}
-
-/** Returns the number of bytes written, which is at most `raw.length`. */
-function decodeInto(bytes: Uint8Array, raw: string, plusIsBlank: boolean): number {
-  let end = 0;
-  for (let at = 0; at < raw.length; at++) {
-    const unit = raw.charCodeAt(at);
-    if (unit === PERCENT) {
-      bytes[end++] = (hexValue(raw.charCodeAt(at + 1)) << 4) | hexValue(raw.charCodeAt(at + 2));
-      at += 2;
-    } else {
-      bytes[end++] = plusIsBlank && unit === PLUS ? 0x20 : unit;
-    }
-  }
-  return end;
-}
-
-/** Returns -1 for anything but a hex digit, including NaN from `charCodeAt` past the end. */
-export function hexValue(unit: number): number {
-  if (unit >= 0x30 && unit <= 0x39) return unit - 0x30;
-  if (unit >= 0x41 && unit <= 0x46) return unit - 0x41 + 10;
-  if (unit >= 0x61 && unit <= 0x66) return unit - 0x61 + 10;
-  return -1;
+  return bytesToText(bytes.subarray(0, decodeInto(bytes, raw, true)));
 }
 
 /** Quotes a latin1 string as a Go string literal. */

@@ -3,3 +3,5 @@
 
 export { listenKv as kvEngine } from "../http/engine/kv/kv.ts";
 export { warningsOnly } from "../runtime/logger.ts";
+export { isHangupIgnored } from "../runtime/nohup.ts";
+export { MessageGate } from "../start/checks/message-gate.ts";

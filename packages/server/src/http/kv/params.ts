@@ -3,7 +3,8 @@
 import { isUtf8 } from "node:buffer";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
-import { decodeFormText, describeBadEscape, findBadEscape } from "../percent.ts";
+import { decodeFormText, describeBadEscape } from "../percent.ts";
+import { findBadEscape } from "../url-escapes.ts";
 
 /** Causes quote the client's input, so they are truncated. */
 const CAUSE_MAX_UNITS = 200;

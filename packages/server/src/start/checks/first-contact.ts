@@ -26,9 +26,9 @@ import { StateFile } from "../state-file.ts";
 import { waitLogger } from "../waiting.ts";
 import { decideStart, hasStarted } from "./decide-start.ts";
 import type { RaftStack } from "../../replication/raft-stack.ts";
+import { MessageGate } from "./message-gate.ts";
+import type { SenderCheck } from "../../replication/raft-stack-deps.ts";
 
-/** The messages that are held per sender. Raft treats the older ones as lost. */
-const HELD_MESSAGES_MAX = 64;
 /** Caps the senders, and the URLs of each, that request headers can register. */
 const REPORTED_MAX = 64;
 const POLL_INTERVAL_MS = 1_000;
@@ -77,85 +77,68 @@ export function startFirstContact(
 }
 
 /** Holds raft messages until their sender has been checked. */
-export class FirstContact {
+export class FirstContact implements SenderCheck {
   readonly #deps: FirstContactDeps;
   readonly #log: ReturnType<typeof waitLogger>;
-  readonly #held = new Map<NodeId, Message[]>();
-  /** A check covers one term, because the peer's raft log may have grown by the next election. */
-  readonly #checkedTerms = new Map<NodeId, number>();
+  readonly #gate: MessageGate;
   /** The peer URLs in each sender's requests. A sender may have been added or moved since the bootstrap. */
   readonly #reportedUrls = new Map<string, readonly string[]>();
-  #state: "checking" | "passed" | "stopped";
   #waitUntilMs = Number.NEGATIVE_INFINITY;
   #finished: Promise<void> | null = null;
 
   constructor(deps: FirstContactDeps) {
     this.#deps = deps;
     this.#log = waitLogger(deps);
+    this.#gate = new MessageGate({
+      check: (sender) => this.#checkSender(sender),
+      deliver: deps.deliver,
+      onError: (error) => this.#fail(error),
+    });
     // With `auto`, no two data directories have the same ID.
-    this.#state = deps.mode === "auto" || deps.hasPublished ? "passed" : "checking";
+    if (deps.mode === "auto" || deps.hasPublished) this.#gate.open();
     for (const url of otherInitialUrls(deps.config)) this.#poll(url);
   }
 
-  /** Whether the member must serve nothing, because a listed peer belongs to another running cluster. */
   get isWaiting(): boolean {
-    return this.#state !== "passed" && this.#deps.clock.now() < this.#waitUntilMs;
+    return this.#gate.state !== "open" && this.#deps.clock.now() < this.#waitUntilMs;
   }
 
-  /** Records where the sender of a transport request can be queried. */
   observe(request: HttpRequest): void {
-    if (this.#state !== "checking" || request.header("x-etcd-cluster-id") !== this.#deps.clusterId) return;
+    if (this.#gate.state !== "checking" || request.header("x-etcd-cluster-id") !== this.#deps.clusterId)
+      return;
     const [from, urls] = [request.header("x-server-from"), request.header("x-peerurls")];
     if (from !== undefined && urls !== undefined && this.#reportedUrls.size < REPORTED_MAX)
       this.#reportedUrls.set(from, urls.split(",", REPORTED_MAX));
   }
 
-  /** Returns false if raft may receive the message now. Otherwise it is delivered later or dropped. Hot path. */
   holds(message: Message): boolean {
-    if (this.#state === "passed") return false;
-    if (this.#state === "stopped" || this.isWaiting) return true;
-    const held = this.#held.get(message.from);
-    if (held !== undefined) {
-      if (held.push(message) > HELD_MESSAGES_MAX) held.shift();
-      return true;
-    }
-    if (message.term <= (this.#checkedTerms.get(message.from) ?? -1)) return false;
-    this.#held.set(message.from, [message]);
-    this.#checkSender(message).catch((error: unknown) => this.#fail(error));
-    return true;
+    return this.isWaiting || this.#gate.holds(message);
   }
 
-  /** Ends the check once a leader is known. Await it before publishing. Never rejects. */
   async finish(): Promise<void> {
-    if (this.#state !== "stopped")
+    if (this.#gate.state !== "closed")
       this.#finished ??= this.#pass().catch((error: unknown) => this.#fail(error));
     await this.#finished;
   }
 
-  /** Stops querying peers, and resolves when the data directory is no longer in use. */
   async stop(): Promise<void> {
-    if (this.#state === "checking") this.#state = "stopped";
+    if (this.#gate.state === "checking") this.#gate.close();
     await this.#finished;
   }
 
   async #pass(): Promise<void> {
-    this.#state = "passed";
-    for (const from of this.#held.keys()) this.#release(from);
+    this.#gate.open();
     await this.#deps.removeMarker();
   }
 
-  async #checkSender({ from, term }: Message): Promise<void> {
+  async #checkSender(from: NodeId): Promise<boolean> {
     const { members, clusterId } = this.#deps;
     const known = members().find(({ id }) => id === from)?.peerUrls ?? [];
     const peerUrls = [...new Set([...known, ...(this.#reportedUrls.get(from) ?? [])])];
     const { cluster, error } = await this.#query(peerUrls);
-    if (this.#state !== "checking") return;
-    if (error === undefined && (cluster?.clusterId ?? clusterId) === clusterId && !this.isWaiting) {
-      this.#checkedTerms.set(from, term);
-      this.#release(from);
-      return;
-    }
-    this.#held.delete(from);
+    if (this.#gate.state !== "checking") return false;
+    if (error === undefined && (cluster?.clusterId ?? clusterId) === clusterId && !this.isWaiting)
+      return true;
     const reason =
       peerUrls.length === 0 ? "its peer URL is unknown" : (error ?? "another cluster is running");
     this.#log("ignoring a peer until it confirms that this member is new", {
@@ -163,18 +146,13 @@ export class FirstContact {
       peer: from,
       reason,
     });
-  }
-
-  #release(from: NodeId): void {
-    const held = this.#held.get(from) ?? [];
-    this.#held.delete(from);
-    for (const message of held) this.#deps.deliver(message);
+    return false;
   }
 
   /** Keeps querying a listed peer, because a member of another cluster sends no messages. */
   #poll(url: string): void {
     this.#deps.clock.after(POLL_INTERVAL_MS, () => {
-      if (this.#state === "checking") void this.#query([url]).then(() => this.#poll(url));
+      if (this.#gate.state === "checking") void this.#query([url]).then(() => this.#poll(url));
     });
   }
 
@@ -183,7 +161,7 @@ export class FirstContact {
     const { id, clusterId, mode, config, clock, members } = this.#deps;
     const timeoutMs = requestTimeoutMs(config);
     const probe = await probePeer({ peerUrls }, "logged", { ...config, timeoutMs });
-    if (this.#state !== "checking") return probe;
+    if (this.#gate.state !== "checking") return probe;
     const decision = decideStart(mode === "new" ? mode : "contact", { id, clusterId, members: members() }, [
       probe,
     ]);
@@ -197,7 +175,7 @@ export class FirstContact {
   }
 
   #fail(error: unknown): void {
-    this.#state = "stopped";
+    this.#gate.close();
     this.#deps.onFatal(error);
   }
 }

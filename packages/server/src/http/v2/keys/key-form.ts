@@ -6,11 +6,11 @@ import {
   decodeFormText,
   decodeFormTextInSlices,
   describeBadEscape,
-  findBadEscape,
   findBadEscapeInSlices,
 } from "../../percent.ts";
 import { flatCopy } from "./flat-string.ts";
 import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
+import { findBadEscape } from "../../url-escapes.ts";
 
 /** Maximum parameters in query and body combined. Clients send at most a dozen; etcd has no limit. */
 const PARAMETERS_MAX = 10_000;

@@ -1,0 +1,74 @@
+// Holds each peer's raft messages until that peer has passed a check. kvd and `@kv/replica` use it while a member
+// that started without data cannot yet tell whether it has run before.
+
+import type { Message, NodeId } from "@kv/raft";
+
+/** The messages that are held per sender. Raft treats the older ones as lost. */
+const HELD_MESSAGES_MAX = 64;
+
+export interface MessageGateDeps {
+  /** Resolves with false to drop the sender's held messages. Its next message starts another check. */
+  readonly check: (sender: NodeId) => Promise<boolean>;
+  /** Passes a message that was held to raft. */
+  readonly deliver: (message: Message) => void;
+  /** Receives an exception from `check` or from the delivery that follows it. */
+  readonly onError: (error: unknown) => void;
+}
+
+/** Checks each sender once per term, because its raft log may have grown by the next election. */
+export class MessageGate {
+  readonly #deps: MessageGateDeps;
+  readonly #held = new Map<NodeId, Message[]>();
+  readonly #checkedTerms = new Map<NodeId, number>();
+  #state: "checking" | "open" | "closed" = "checking";
+
+  constructor(deps: MessageGateDeps) {
+    this.#deps = deps;
+  }
+
+  get state(): "checking" | "open" | "closed" {
+    return this.#state;
+  }
+
+  /** Returns false if raft may receive the message now. Otherwise it is delivered later or dropped. Hot path. */
+  holds(message: Message): boolean {
+    if (this.#state !== "checking") return this.#state === "closed";
+    const held = this.#held.get(message.from);
+    if (held !== undefined) {
+      if (held.push(message) > HELD_MESSAGES_MAX) held.shift();
+      return true;
+    }
+    if (message.term <= (this.#checkedTerms.get(message.from) ?? -1)) return false;
+    this.#held.set(message.from, [message]);
+    this.#checkSender(message).catch(this.#deps.onError);
+    return true;
+  }
+
+  /** Ends the checks and delivers the held messages, unless the gate is closed. */
+  open(): void {
+    if (this.#state !== "checking") return;
+    this.#state = "open";
+    for (const sender of this.#held.keys()) this.#release(sender);
+  }
+
+  /** Drops the held messages and all later ones. */
+  close(): void {
+    this.#state = "closed";
+    this.#held.clear();
+  }
+
+  async #checkSender({ from, term }: Message): Promise<void> {
+    if (await this.#deps.check(from)) {
+      this.#checkedTerms.set(from, term);
+      this.#release(from);
+    } else {
+      this.#held.delete(from);
+    }
+  }
+
+  #release(sender: NodeId): void {
+    const held = this.#held.get(sender) ?? [];
+    this.#held.delete(sender);
+    for (const message of held) if (!this.holds(message)) this.#deps.deliver(message);
+  }
+}
