@@ -235,7 +235,7 @@ importers:
   packages/gateway:
     dependencies:
       '@kv/server':
-        specifier: workspace:^
+        specifier: workspace:*
         version: link:../server
       '@kv/store':
         specifier: workspace:^

@@ -28,6 +28,7 @@ export async function checkConfig(config: KvdConfig, logger: Logger): Promise<vo
   }
   await checkListeners("client", config.clientTls, config.listenClientUrls, logger);
   if (gateway !== null) {
+    if (config.auditLog.path !== "") await AuditWriter.check(config.auditLog.path);
     await readPassword(gateway.passwordFile, "gateway-password-file");
     return checkListeners("gateway", gateway.tls, [], logger);
   }
@@ -36,7 +37,7 @@ export async function checkConfig(config: KvdConfig, logger: Logger): Promise<vo
   const isProxy = kind === "proxy" || (kind === "empty" && config.proxy.mode !== "off");
   await checkListeners("peer", config.peerTls, isProxy ? [] : config.listenPeerUrls, logger);
   if (kind !== "proxy") checkInitialCluster(server.initialCluster);
-  if (isProxy) return checkProxyConfig(config);
+  if (isProxy) return checkProxyConfig(config, logger);
   await readPassword(config.rootPasswordFile, "root-password-file");
   if (config.auditLog.path !== "") await AuditWriter.check(config.auditLog.path);
   const usesDiscovery = config.discovery.url !== "" || config.discoverySrv !== "";

@@ -5,7 +5,7 @@
 //                 ▲                                │ one watch
 //                 └── RevisionWaiter ◄── Mirror ◄── MirrorWatcher
 
-import { setImmediate as nextIteration, setTimeout as delay } from "node:timers/promises";
+import { setTimeout as delay } from "node:timers/promises";
 import {
   validateRequest,
   memberId,
@@ -34,6 +34,7 @@ import {
   type Store,
   type StoreEvent,
   type StoreStats,
+  type TxnResult,
 } from "@kv/store";
 import { CALL_TIMEOUT_MS, EtcdClient, type EtcdUser } from "./etcd/client.ts";
 import type { EtcdHosts, EtcdTls } from "./etcd/connection.ts";
@@ -56,6 +57,9 @@ import { EtcdErrorLog } from "./checks/write-errors.ts";
 import { Registry } from "./registry.ts";
 import { PauseDetector } from "./write/pause-detector.ts";
 import { KeyMutex } from "./write/key-mutex.ts";
+import type { KvTxn } from "./write/kv-txn-planner.ts";
+import { KvTxnWriter } from "./write/kv-txn-writer.ts";
+import { assertConnected, cancellationCheck } from "./write/disconnects.ts";
 import { Writer } from "./write/writer.ts";
 
 /** The configuration of a {@link Gateway}. */
@@ -97,9 +101,6 @@ export interface GatewayOptions {
 
 const START_RETRY_MS = 500;
 
-/** An upper bound on the normal write latency. */
-const DISCONNECT_GRACE_MS = 200;
-
 /** Longer than the 5 s for which a killed migration's hold persists. */
 const HELD_MAX_MS = 9_000;
 
@@ -116,9 +117,10 @@ export class Gateway implements Server, AsyncDisposable {
   readonly clusterId: string;
   readonly readiness: Readiness;
   readonly localState: LocalState;
-  /** Read-only transactions, evaluated on the mirror. */
+  /** Transactions. All writes of one share an index, and none can have a lease. */
   readonly txn: TxnService = {
     read: (txn) => this.#servingStore().transact({ ...txn, writes: [], time: 0n }),
+    commit: (txn, context) => this.#commit(txn, context),
   };
   /** Resolves when the gateway is ready or closed. Rejects if it can never start. */
   readonly started: Promise<void>;
@@ -131,6 +133,7 @@ export class Gateway implements Server, AsyncDisposable {
   readonly #mirror: Mirror;
   readonly #quorumReader: QuorumReader;
   readonly #writer: Writer;
+  readonly #txnWriter: KvTxnWriter;
   readonly #mirrorWatcher: MirrorWatcher;
   readonly #expiry: Expiry;
   readonly #registry: Registry;
@@ -191,6 +194,14 @@ export class Gateway implements Server, AsyncDisposable {
       isFollowing: () => this.#mirrorWatcher.isFollowing,
     });
     this.#writer = new Writer({ ...deps, planner, leases });
+    this.#txnWriter = new KvTxnWriter({
+      ...deps,
+      planner,
+      leases,
+      mirror: this.#mirror,
+      writer: this.#writer,
+      postMutex: this.#postMutex,
+    });
     this.#registry = new Registry(
       { client: this.#client, layout, controlKeys: () => this.#mirror.controlKeys },
       options,
@@ -455,17 +466,21 @@ export class Gateway implements Server, AsyncDisposable {
     });
   }
 
-  /**
-   * Drops the write if its client has disconnected. Node reads the disconnect one event-loop iteration after
-   * the request.
-   */
   async #changeIfConnected(request: Request, context: RequestContext): Promise<Result> {
-    const { signal } = context;
-    await nextIteration();
-    await nextIteration();
-    if (signal.aborted)
-      throw raftError("etcdserver: the client disconnected before its request was sent to etcd");
+    await assertConnected(context);
     return this.#change(request, context);
+  }
+
+  async #commit(txn: KvTxn, context?: RequestContext): Promise<TxnResult> {
+    if (!this.#readiness.isReady) await waitUntilReady(this.#readiness, context);
+    this.#servingStore();
+    if (context !== undefined && this.#pauseDetector.isRecent) await assertConnected(context);
+    try {
+      return await this.#txnWriter.execute(txn, cancellationCheck(context));
+    } catch (error) {
+      this.#errorLog.report(error);
+      throw etcdErrorOf(error);
+    }
   }
 
   async #resultOf(operation: Promise<StoreEvent | Listing>): Promise<Result> {
@@ -476,16 +491,6 @@ export class Gateway implements Server, AsyncDisposable {
       throw etcdErrorOf(error);
     }
   }
-}
-
-/**
- * Returns a check for whether the client has abandoned a write, which could then overwrite the client's newer
- * value. A TCP half-close looks like a disconnect but still expects a response, so the check applies only
- * after a grace period.
- */
-function cancellationCheck(context: RequestContext | undefined): () => boolean {
-  const graceEndMs = performance.now() + DISCONNECT_GRACE_MS;
-  return () => context !== undefined && performance.now() > graceEndMs && context.signal.aborted;
 }
 
 /** Validates and copies a request before it is sent to etcd. */

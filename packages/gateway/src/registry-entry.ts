@@ -25,6 +25,11 @@ export function parseEntry(text: string): RegistryEntry | null {
   return { name, clientUrls: urls, heldAt: typeof heldAt === "number" ? heldAt : 0 };
 }
 
+/** Reports whether an entry's gateway understands the operation records of a transaction. */
+export function replaysTransactions(text: string): boolean {
+  return parseFields(text)["txn"] === true;
+}
+
 /** Returns a random, nonzero lease ID. */
 export function randomLease(): bigint {
   return BigInt.asUintN(LEASE_BITS, randomBytes(8).readBigUInt64BE()) | 1n;

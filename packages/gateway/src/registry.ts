@@ -138,7 +138,7 @@ export class Registry {
   #entry(lease: bigint): Change {
     const { name, clientUrls } = this.self;
     const held = this.#heldAt === 0 ? {} : { heldAt: this.#heldAt };
-    const value = Buffer.from(JSON.stringify({ name, clientUrls, ...held }));
+    const value = Buffer.from(JSON.stringify({ name, clientUrls, txn: true, ...held }));
     return { key: this.#deps.layout.gateway(this.#entryId), value, lease };
   }
 

@@ -8,7 +8,6 @@ test.each([
   ["--audit-log-prefixes=/a", "requires --audit-log"],
   ["--audit-log=- --audit-log-prefixes=/a,b", "expected key prefixes"],
   ["--audit-log=- --audit-log-prefixes=/a/*", "expected key prefixes"],
-  ["--audit-log=- --gateway=http://127.0.0.1:1", "cannot be used with -gateway"],
   [`--client-cert-user --client-cert-auth ${HTTPS}`, "--client-cert-user requires"],
   [`--client-cert-user --trusted-ca-file=ca ${HTTPS}`, "--client-cert-user requires"],
   ["--client-cert-user --client-cert-auth --trusted-ca-file=ca", "--client-cert-user requires"],

@@ -68,6 +68,7 @@ test("uses etcd's defaults without flags", () => {
     gateway: null,
     isDefaultDataDir: true,
     isClusterNamed: false,
+    proxyWarnings: [],
     warnings: [],
   });
 });

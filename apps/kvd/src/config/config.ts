@@ -2,12 +2,13 @@
 // two errors reports the same one as etcd.
 
 import { FEATURE_LEVELS, UrlError, parseInitialCluster } from "@kv/server";
-import type { ServerConfig } from "@kv/server";
+import type { Logger, ServerConfig } from "@kv/server";
 import { KvdError } from "../errors.ts";
 import { quote } from "./flag-set.ts";
 import type { FlagSet } from "./flag-set.ts";
 import { FLAGS } from "./flags.ts";
 import type { FlagName } from "./flags.ts";
+import { modeWarnings } from "./mode-flags.ts";
 import type { ConfigWarning, ConsoleMode, EngineName, TlsFiles, UpstreamTimeouts } from "./types.ts";
 
 export interface DiscoveryConfig {
@@ -77,6 +78,8 @@ export interface KvdConfig {
   readonly isClusterNamed: boolean;
   /** Warnings about ineffective or suspicious flags, for the caller to log. */
   readonly warnings: readonly ConfigWarning[];
+  /** Further warnings to log if the process runs as a proxy. */
+  readonly proxyWarnings: readonly ConfigWarning[];
 }
 
 /** The address flags of etcd 0.4, by the URL flag that replaced them. */
@@ -91,11 +94,6 @@ const ADDRESS_FLAGS = {
 type FlagPrefix = "" | "peer-";
 
 const BOOTSTRAP_FLAGS = ["initial-cluster", "discovery", "discovery-srv"] as const;
-const DATA_DIR_WARNING: ConfigWarning = {
-  message: "flag ignored: a gateway stores no data",
-  code: "flag-ignored",
-  flag: "--data-dir",
-};
 const V3_WARNING: ConfigWarning = {
   message: "flag ignored: kvd has no v3 API",
   code: "flag-ignored",
@@ -201,10 +199,11 @@ export function configFrom(flags: FlagSet): KvdConfig {
     gateway: gatewayOf(flags),
     isDefaultDataDir: flags.get("data-dir") === "",
     isClusterNamed: BOOTSTRAP_FLAGS.some((flag) => flags.isSet(flag)),
+    proxyWarnings: modeWarnings(flags, "proxy"),
     warnings: [
       ...flags.warnings,
       ...(flags.get("experimental-v3demo") ? [V3_WARNING] : []),
-      ...(flags.isSet("gateway") && flags.isSet("data-dir") ? [DATA_DIR_WARNING] : []),
+      ...(flags.get("gateway").length > 0 ? modeWarnings(flags, "gateway") : []),
       ...originWarnings(flags.get("cors")),
     ],
   });
@@ -241,7 +240,6 @@ const NON_GATEWAY_FLAGS: readonly FlagName[] = [
   "etcd3-peers",
   "feature-level",
   "root-password-file",
-  "audit-log",
   "client-cert-user",
 ];
 
@@ -300,12 +298,16 @@ function clientCertUserOf(flags: FlagSet, listenUrls: readonly string[]): boolea
 }
 
 /**
- * Rejects the settings that need the users' records, which a proxy lacks. The data directory or discovery can
- * select proxy mode, so `configFrom` cannot check this.
+ * Warns about ignored flags, and rejects the settings that need the users' records, which a proxy lacks. The data
+ * directory or discovery can select proxy mode, so `configFrom` cannot check this.
  *
  * @throws {KvdError} `E_VERIFY`
  */
-export function checkProxyConfig({ auditLog, clientCertUser }: KvdConfig): void {
+export function checkProxyConfig(
+  { auditLog, clientCertUser, proxyWarnings }: KvdConfig,
+  logger: Logger,
+): void {
+  for (const { message, ...fields } of proxyWarnings) logger.warn(message, fields);
   if (auditLog.path === "" && !clientCertUser) return;
   const flag = clientCertUser ? "--client-cert-user" : "--audit-log";
   throw verifyError(`${flag} cannot be used in proxy mode; set it on the members`);

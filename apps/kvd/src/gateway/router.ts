@@ -19,6 +19,15 @@ const FAILED_MS = 5_000;
 
 const KEYS_OR_USERS = /^\/v2\/(?:keys|auth)(?:\/|$)/;
 
+/** The routes outside /v2 that use keys or users. etcd has none of them, so they cannot be forwarded. */
+const LOCAL_ONLY = /^\/(?:kv\/|v1\/kv(?:\/|$)|ui\/api\/)/;
+
+const NOT_MIGRATED: HttpResponse = {
+  status: 503,
+  headers: [["Content-Type", "application/json"]],
+  body: `{"message":"the keys are still in etcd's v2 store; this route works once they are migrated"}\n`,
+};
+
 const NOT_FOUND: HttpResponse = {
   status: 404,
   headers: [["Content-Type", "text/plain; charset=utf-8"]],
@@ -38,7 +47,8 @@ export function throughGate(
   const dispatch = async (api: Api | null, request: HttpRequest): Promise<HttpResponse> => {
     if (api === null) return errorResponse("keys are being migrated, or the gateway cannot reach etcd");
     try {
-      return await (api === "v3" ? local : forward)(request);
+      if (api === "v3") return await local(request);
+      return LOCAL_ONLY.test(request.path) ? notMigrated(request) : await forward(request);
     } finally {
       gate.leave();
     }
@@ -54,13 +64,15 @@ export function throughGate(
     return errorResponse("client disconnected during key migration");
   };
 
+  const gated: HttpHandler = (request) => {
+    const api = gate.enter();
+    return api instanceof Promise
+      ? api.then((later) => dispatchHeld(later, request))
+      : dispatch(api, request);
+  };
+
   const route: HttpHandler = (request) => {
-    if (needsGate(request)) {
-      const api = gate.enter();
-      return api instanceof Promise
-        ? api.then((later) => dispatchHeld(later, request))
-        : dispatch(api, request);
-    }
+    if (needsGate(request)) return gated(request);
     // A forwarded watch ends at cutover, so that the client reissues it against the migrated keys.
     if (gate.api === "v2")
       return WAIT.test(request.query) ? forwardWatch(forward, request, gate.switched) : forward(request);
@@ -68,8 +80,10 @@ export function throughGate(
     return response instanceof Promise ? response : guardFastPath(response);
   };
 
-  /** Until the keys are migrated, the gateway lacks the /kv/ API, as etcd does. Clients then use v2. */
-  const routeKv: HttpHandler = (request) => (gate.api === "v2" ? NOT_FOUND : local(request));
+  const routeLocal: HttpHandler = (request) => {
+    if (gate.api === "v2") return notMigrated(request);
+    return mayWrite(request) ? gated(request) : local(request);
+  };
 
   /** Disables the GET fast path, which bypasses this router, once the keys move back to v2. */
   const guardFastPath = (response: HttpResponse): HttpResponse => {
@@ -79,7 +93,11 @@ export function throughGate(
   };
 
   return (request) => {
-    const serve = KEYS_OR_USERS.test(request.path) ? route : request.path.startsWith("/kv/") ? routeKv : null;
+    const serve = KEYS_OR_USERS.test(request.path)
+      ? route
+      : LOCAL_ONLY.test(request.path)
+        ? routeLocal
+        : null;
     if (serve === null || request.method === "OPTIONS") return local(request);
     if (readiness.isReady) return serve(request);
     return readiness
@@ -162,6 +180,16 @@ function isNonV2NotFound({ status, headers, body }: HttpResponse): boolean {
 function needsGate({ method, query }: HttpRequest): boolean {
   if (method === "GET") return query !== "" && QUORUM.test(query);
   return method !== "HEAD";
+}
+
+/** Reports whether a request outside /v2 may write. A stale transaction can only read. */
+function mayWrite({ method, path, query }: HttpRequest): boolean {
+  return method !== "GET" && method !== "HEAD" && !(path === "/kv/txn" && query === "stale=true");
+}
+
+/** Responds to /kv/ as etcd does, so that clients use v2. Consul's clients would read a 404 as "no keys". */
+function notMigrated({ path }: HttpRequest): HttpResponse {
+  return path.startsWith("/kv/") ? NOT_FOUND : NOT_MIGRATED;
 }
 
 function errorResponse(reason: string): HttpResponse {

@@ -13,6 +13,8 @@ import { GatewayMetricsPage } from "../metrics/gateway.ts";
 import { EtcdEndpoints, requireV2Api, throughGate, withClusterId } from "./router.ts";
 import { unauthenticatedUrls } from "../diagnostics/auth-warnings.ts";
 import { DRAIN_MS, FLUSH_MS, serveClients } from "../http/serve-clients.ts";
+import { AuditWriter } from "../log/audit-writer.ts";
+import { findConsoleFiles } from "../member/console-files.ts";
 import type { RootLogger } from "../log/logger.ts";
 import { readPassword } from "../config/password-file.ts";
 import { adminHooks } from "../http/admin-hooks.ts";
@@ -56,6 +58,7 @@ export async function startGateway(
   maybeTrustSystem(config.clientTls, endpoints.some(isSecure) ? tls : null, log);
   const clientTls = await Certificates.open("client", config.clientTls, config.listenClientUrls, deps);
   const etcdTls = await Certificates.open("gateway", tls, [], deps);
+  const auditLog = config.auditLog.path === "" ? null : await AuditWriter.open(config.auditLog.path, log);
   const gateway = new Gateway({
     endpoints,
     prefix,
@@ -72,13 +75,16 @@ export async function startGateway(
   });
   const metrics = new KeyMetrics();
   const shutdown = new AbortController();
+  const load = config.ui === "off" ? null : findConsoleFiles();
   const local = clientHandler(gateway, {
     shutdown: shutdown.signal,
     getFastPath: true,
     now: () => systemClock.unixNanos(),
     logger: logger.child({ pkg: "etcdhttp" }),
-    process: adminHooks(logger, new GatewayMetricsPage(gateway, metrics, [clientTls, etcdTls])),
+    process: adminHooks(logger, new GatewayMetricsPage(gateway, metrics, [clientTls, etcdTls], auditLog)),
     metrics,
+    consulApi: config.consulApi,
+    ...(load === null ? {} : { console: { isReadOnly: config.ui === "read-only", load } }),
   });
   const upstream = new Upstream(UPSTREAM_TIMEOUTS, etcdTls.dial);
   const forward = proxyHandler({
@@ -94,6 +100,7 @@ export async function startGateway(
     logger: log,
     requestLogger: logger.child({ pkg: "etcdhttp" }),
     waitsForWrites: true,
+    audit: auditLog === null ? undefined : { write: auditLog.write, prefixes: config.auditLog.prefixes },
   });
   etcdTls.watch();
   const stopped = Promise.withResolvers<StopReason>();
@@ -125,7 +132,7 @@ export async function startGateway(
       const closed = clients.close(FLUSH_MS);
       await gateway.close();
       await closed;
-      await upstream.close();
+      await Promise.all([upstream.close(), auditLog?.flush()]);
     },
   };
 }

@@ -5,8 +5,8 @@ import type { Gateway } from "@kv/gateway";
 import { heapLimitBytes } from "@kv/server";
 import type { KeyMetrics } from "@kv/server";
 import { addKeyMetrics, byAction, writesOf } from "./keys.ts";
-import { addCertificateExpiry } from "./gauges.ts";
-import type { CertificateExpiry } from "./gauges.ts";
+import { addAuditDrops, addCertificateExpiry } from "./gauges.ts";
+import type { CertificateExpiry, Observed } from "./gauges.ts";
 import { addProcessMetrics } from "./process.ts";
 import { MirrorRegistry } from "./prometheus.ts";
 
@@ -14,7 +14,12 @@ import { MirrorRegistry } from "./prometheus.ts";
 export class GatewayMetricsPage {
   readonly #registry = new MirrorRegistry();
 
-  constructor(gateway: Gateway, keys: KeyMetrics, certificates: readonly CertificateExpiry[]) {
+  constructor(
+    gateway: Gateway,
+    keys: KeyMetrics,
+    certificates: readonly CertificateExpiry[],
+    auditLog?: Observed["auditLog"],
+  ) {
     const registry = this.#registry;
     addKeyMetrics(registry, keys);
     registry.counter(
@@ -41,6 +46,7 @@ export class GatewayMetricsPage {
       heapLimitBytes,
     );
     addCertificateExpiry(registry, certificates);
+    addAuditDrops(registry, auditLog);
     addProcessMetrics(registry);
   }
 

@@ -33,14 +33,19 @@ export interface State {
   readonly disk: DiskUsage;
 }
 
-export function addStateMetrics(registry: MirrorRegistry, observed: Observed, now: () => State): void {
-  const { server, clients, certificates } = observed;
-  addVersions(registry, server);
+/** Adds the counter of dropped audit records, which stays 0 without an audit log. */
+export function addAuditDrops(registry: MirrorRegistry, auditLog: Observed["auditLog"]): void {
   registry.counter(
     "kv_audit_records_dropped_total",
     "Audit records that were dropped because their destination was slow or failed.",
-    () => observed.auditLog?.droppedCount ?? 0,
+    () => auditLog?.droppedCount ?? 0,
   );
+}
+
+export function addStateMetrics(registry: MirrorRegistry, observed: Observed, now: () => State): void {
+  const { server, clients, certificates } = observed;
+  addVersions(registry, server);
+  addAuditDrops(registry, observed.auditLog);
   registry.gauge(
     "kv_feature_level",
     "The feature level that this member has applied.",

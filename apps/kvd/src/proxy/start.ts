@@ -30,7 +30,7 @@ const MEMBERS_TIMEOUT_MS = 10_000;
  * @throws {KvdError} if it cannot start. The process must then exit to release its resources.
  */
 export async function startProxy(config: KvdConfig, logger: Logger): Promise<Running> {
-  checkProxyConfig(config);
+  checkProxyConfig(config, logger.child({ pkg: "etcdmain" }));
   const { proxy } = config;
   const file = new ClusterFile(config.server.dataDir);
   const peerUrls = await peerUrlsOf(file, config, logger);

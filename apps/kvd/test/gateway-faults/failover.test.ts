@@ -2,6 +2,7 @@
 // watch that stays open must deliver it exactly once.
 
 import process from "node:process";
+import { Client } from "@kv/client";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { EventStream } from "../../../../testing/harness/event-stream.ts";
 import { startEtcd, TestGateway } from "../../../../testing/harness/gateway.ts";
@@ -82,6 +83,46 @@ describe.runIf(hasEtcd)("gateway failover", () => {
       }
     });
   });
+
+  test(
+    "transfers through two gateways keep their sum while etcd's leader is killed",
+    { timeout: TIMEOUT_MS },
+    async () => {
+      const { etcd, gateways } = await start();
+      const clients = gateways.map(({ clientUrl }) => stack.use(new Client({ endpoints: [clientUrl] })));
+      const accounts = ["/bank/a", "/bank/b", "/bank/c"];
+      for (const key of accounts) await clients[0]!.keys.set(key, "100");
+      const sums = new Set<number>();
+      const progress = { committed: 0, goal: Infinity };
+      const transfer = async (client: Client, position: number): Promise<void> => {
+        const nodes = await client.keys.getMany(accounts, { stale: position % 2 === 0 });
+        sums.add(nodes.reduce((sum, node) => sum + Number(node?.value), 0));
+        const [from, to] = [nodes[position % 3]!, nodes[(position + 1) % 3]!];
+        const txn = client.txn().check(from).check(to);
+        txn.set(from.key, String(Number(from.value) - 1)).set(to.key, String(Number(to.value) + 1));
+        if ((await txn.commit()).ok) progress.committed++;
+      };
+      const workers = [...clients, ...clients].map(async (client, first) => {
+        for (let position = first; progress.committed < progress.goal; position++)
+          await transfer(client, position).catch((error: { outcomeUnknown?: boolean }) => {
+            if (error.outcomeUnknown !== true) throw error;
+          });
+      });
+
+      await until("transfers", () => (progress.committed >= 30 ? true : null));
+      const leader = await until("etcd's leader", async () => {
+        for (const member of etcd)
+          if (/^etcd_server_is_leader 1/m.test(await (await fetch(`${member.clientUrl}/metrics`)).text()))
+            return member;
+        return null;
+      });
+      await leader.crash();
+      progress.goal = progress.committed + 30;
+      await Promise.all(workers);
+
+      expect([...sums]).toEqual([300]);
+    },
+  );
 
   test.runIf(NEWER_ETCD.length > 0)(
     "loses and duplicates no writes during a rolling upgrade of etcd",

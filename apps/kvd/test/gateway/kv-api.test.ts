@@ -5,6 +5,7 @@ import { startEtcd, TestGateway } from "../../../../testing/harness/gateway.ts";
 import { getJson, put } from "../../../../testing/harness/keys.ts";
 import { isInstalled, outputOf } from "../../../../testing/harness/programs.ts";
 
+const LEASE = "0123456789abcdef";
 const hasEtcd = isInstalled("etcd", ["--version"]) && isInstalled("etcdctl", ["version"]);
 
 describe.skipIf(!hasEtcd)("the /kv/ API of a gateway", () => {
@@ -57,9 +58,10 @@ describe.skipIf(!hasEtcd)("the /kv/ API of a gateway", () => {
     expect(await read.json()).toMatchObject({ reads: [{ key: "/read/a", value: "1" }], writes: [] });
   });
 
-  test("returns error 605 for writing transactions and leases", async () => {
+  test("returns error 605 for leases", async () => {
     const responses = [
-      await post("/kv/txn", { writes: [{ op: "set", key: "/a", value: "1" }] }),
+      await post("/kv/txn", { writes: [{ op: "set", key: "/a", value: "1", lease: LEASE }] }),
+      await fetch(`${url}/kv/raw/a?lease=${LEASE}`, { method: "PUT", body: "1" }),
       await post("/kv/leases", { ttl: 10 }),
     ];
 
@@ -67,16 +69,18 @@ describe.skipIf(!hasEtcd)("the /kv/ API of a gateway", () => {
       expect([response.status, await response.json()]).toMatchObject([501, { errorCode: 605 }]);
     expect(await getJson(`${url}/kv/features`)).toEqual({
       level: 0,
-      features: ["watch", "list", "txn", "raw", "targets"],
+      features: ["watch", "list", "txn", "raw", "targets", "txn-write"],
     });
   });
 
-  test("serves raw values and Prometheus targets, and rejects raw writes", async () => {
+  test("serves raw values and Prometheus targets", async () => {
     const key = `${url}/kv/raw/web/a`;
-    await put(url, "/web/a", "10.0.0.1:80");
+    const create = { method: "PUT", body: "10.0.0.1:80", headers: { "if-none-match": "*" } };
 
-    expect(await (await fetch(key, { method: "PUT", body: "v" })).json()).toMatchObject({ errorCode: 605 });
+    expect((await fetch(`${key}?ttl=600`, create)).status).toBe(201);
+    expect((await fetch(key, create)).status).toBe(412);
     expect(await (await fetch(key)).text()).toBe("10.0.0.1:80");
     expect(await getJson(`${url}/kv/targets/web`)).toMatchObject([{ targets: ["10.0.0.1:80"] }]);
+    expect((await fetch(key, { method: "DELETE" })).status).toBe(204);
   });
 });

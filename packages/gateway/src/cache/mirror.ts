@@ -28,7 +28,7 @@ import {
   type RevisionSnapshot,
 } from "./revision-snapshot.ts";
 import type { RevisionWaiter } from "./revision-waiter.ts";
-import { decodeRecord, type OperationRecord } from "../write/operation-record.ts";
+import { decodeRecords, type OperationRecord } from "../write/operation-record.ts";
 
 interface Step {
   readonly parsed: ParsedKey;
@@ -154,12 +154,14 @@ export class Mirror {
       parsed: this.#layout.parseKey(kv.key),
     }));
     const steps = this.#conflicts.size === 0 ? all : this.#withoutConflictDeletes(all);
-    const record = recordIn(steps);
+    const records = recordsIn(steps);
     const marked = new Set<string>();
     for (const { parsed, isDelete } of steps)
       if (parsed.kind === "directory" && !isDelete) marked.add(parsed.path);
-    const event =
-      record === null ? this.#infer(steps, marked, index) : this.#replay(record, steps, marked, index);
+    let event = records.length === 0 ? this.#infer(steps, marked, index) : null;
+    // Each record searches the steps for its put, and a recursive delete can add very many.
+    const searched = records.length > 1 ? steps.filter(({ isDelete }) => !isDelete) : steps;
+    for (const record of records) event = this.#replay(record, searched, marked, index) ?? event;
     for (const path of marked) this.#unmarked.delete(path);
     for (const { parsed, isDelete, kv } of steps) {
       if (parsed.kind === "offset" || parsed.kind === "serves") this.isOutdated = true;
@@ -334,9 +336,10 @@ export class Mirror {
   }
 }
 
-/** Returns the operation record that a gateway wrote in this revision, if any. */
-function recordIn(steps: readonly Step[]): OperationRecord | null {
+/** Returns the operation records that a gateway wrote in this revision. */
+function recordsIn(steps: readonly Step[]): readonly OperationRecord[] {
   for (const { parsed, isDelete, kv } of steps)
-    if (!isDelete && (parsed.kind === "operation" || parsed.kind === "change")) return decodeRecord(kv.value);
-  return null;
+    if (!isDelete && (parsed.kind === "operation" || parsed.kind === "change"))
+      return decodeRecords(kv.value);
+  return [];
 }

@@ -6,7 +6,7 @@ import { NAMESPACES, type Layout } from "../layout.ts";
 import { expirationOf } from "../write/lease-ids.ts";
 import { ConflictingKeys, type ConflictingKey } from "./conflicting-keys.ts";
 import { ControlKeys } from "./control-keys.ts";
-import { decodeRecord } from "../write/operation-record.ts";
+import { decodeRecords } from "../write/operation-record.ts";
 
 /** A file and its create revision. */
 interface PrefixCandidate {
@@ -54,7 +54,7 @@ export class RevisionSnapshot {
         return;
       }
       case "change": {
-        const created = decodeRecord(kv.value)?.created ?? 0;
+        const created = decodeRecords(kv.value)[0]?.created ?? 0;
         this.#changes.set(parsed.path, { revision: kv.modRevision, created });
         return;
       }

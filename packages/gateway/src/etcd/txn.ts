@@ -27,6 +27,20 @@ export function remove(keys: Uint8Array | KeyRange): Change {
   return { key: keyOf(keys), end: endOf(keys), value: null };
 }
 
+/** Deletes a key or a range, apart from the sorted keys in `kept`. etcd rejects a put and a delete of the same key. */
+export function removeExcept(keys: Uint8Array | KeyRange, kept: readonly Uint8Array[]): Change[] {
+  let key = keyOf(keys);
+  const end = endOf(keys);
+  if (end === null) return kept.some((one) => Buffer.compare(one, key) === 0) ? [] : [remove(key)];
+  const parts: Change[] = [];
+  for (const one of kept) {
+    if (Buffer.compare(one, key) < 0 || Buffer.compare(one, end) >= 0) continue;
+    if (Buffer.compare(one, key) > 0) parts.push(remove({ key, end: one }));
+    key = Buffer.concat([one, Buffer.alloc(1)]);
+  }
+  return [...parts, remove({ key, end })];
+}
+
 const keyOf = (keys: Uint8Array | KeyRange): Uint8Array => (keys instanceof Uint8Array ? keys : keys.key);
 const endOf = (keys: Uint8Array | KeyRange): Uint8Array | null =>
   keys instanceof Uint8Array ? null : keys.end;

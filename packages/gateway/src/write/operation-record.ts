@@ -26,22 +26,35 @@ const ACTIONS = [
   "expire",
 ] as const;
 
-export function encodeRecord({ action, path, dir, refresh, created }: OperationRecord): Uint8Array {
+export function encodeRecord(record: OperationRecord): Uint8Array {
+  return Buffer.from(JSON.stringify(fieldsOf(record)));
+}
+
+/** Encodes the writes of a transaction. Gateways before 1.1 ignore the list, and infer the operations. */
+export function encodeRecords(records: readonly OperationRecord[]): Uint8Array {
+  return Buffer.from(JSON.stringify({ writes: records.map(fieldsOf) }));
+}
+
+function fieldsOf({ action, path, dir, refresh, created }: OperationRecord): object {
   // Omit default values to keep these frequent records small.
-  const fields = {
+  return {
     action,
     path,
     ...(dir && { dir }),
     ...(refresh && { refresh }),
     ...(created > 0 && { created }),
   };
-  return Buffer.from(JSON.stringify(fields));
 }
 
-/** Returns null for a malformed record. Any v3 client could have written the key. */
-export function decodeRecord(value: Uint8Array): OperationRecord | null {
-  const text = Buffer.from(value.buffer, value.byteOffset, value.length).toString();
-  const { action: name, path, dir, refresh, created } = parseFields(text);
+/** Decodes one record or a list, and omits malformed ones. Any v3 client could have written the key. */
+export function decodeRecords(value: Uint8Array): readonly OperationRecord[] {
+  const fields = parseFields(Buffer.from(value.buffer, value.byteOffset, value.length).toString());
+  const { writes } = fields;
+  return (Array.isArray(writes) ? writes : [fields]).flatMap((one) => recordOf(Object(one)) ?? []);
+}
+
+function recordOf(fields: Partial<Record<string, unknown>>): OperationRecord | null {
+  const { action: name, path, dir, refresh, created } = fields;
   const action = ACTIONS.find((known) => known === name);
   if (action === undefined || typeof path !== "string") return null;
   return {

@@ -63,7 +63,7 @@ export class Planner {
    */
   comparesFor({ errorCode, etcdCause }: EtcdError, path: string): readonly Compare[] {
     if (errorCode === ErrorCode.KeyNotFound)
-      return [absent(this.#layout.file(etcdCause)), ...this.#nothingFrom(etcdCause)];
+      return [absent(this.#layout.file(etcdCause)), ...this.nothingFrom(etcdCause)];
     if (errorCode === ErrorCode.NotADirectory) return this.unchanged(etcdCause);
     if (errorCode === ErrorCode.DirectoryNotEmpty) return [this.#someBelow(path)];
     return NODE_ERRORS.has(errorCode) ? this.unchanged(path) : [];
@@ -138,7 +138,7 @@ export class Planner {
     draft: Draft,
   ): void {
     const { dir, value, lease, action } = what;
-    draft.compares.push(absent(this.#layout.file(path)), ...this.#nothingFrom(path));
+    draft.compares.push(absent(this.#layout.file(path)), ...this.nothingFrom(path));
     this.#addParents(path, draft);
     if (dir) draft.changes.push(put(this.#layout.directory(path), directoryMark(lease)));
     else draft.changes.push(put(this.#layout.file(path), textToBytes(value), lease));
@@ -188,8 +188,7 @@ export class Planner {
    * concurrent POSTs, because a range compare would get slower as the queue grows.
    */
   #post(directory: string, request: Request, lease: bigint, revision: number, draft: Draft): void {
-    const name = String(revision + this.#mirror.offset + 1).padStart(IN_ORDER_DIGITS, "0");
-    const path = `${directory}/${name}`;
+    const path = inOrderPath(directory, revision + this.#mirror.offset + 1);
     this.#mirror.store.rules.checkCreate(path);
     const order = this.#layout.order(directory);
     draft.compares.push(notModifiedAfter(order, revision));
@@ -264,7 +263,7 @@ export class Planner {
   }
 
   /** Returns compares that hold if no directory exists at `path`. */
-  #nothingFrom(path: string): readonly Compare[] {
+  nothingFrom(path: string): readonly Compare[] {
     return [this.#noFilesBelow(path), absent(this.#layout.directoriesFrom(path))];
   }
 
@@ -300,6 +299,11 @@ export class Planner {
     } while (this.#mirror.isUnmarked(at));
     return exists(node?.children === null ? this.#layout.file(at) : this.#layout.directory(at));
   }
+}
+
+/** Returns the path of the in-order key that is named after `index`. */
+export function inOrderPath(directory: string, index: number): string {
+  return `${directory}/${String(index).padStart(IN_ORDER_DIGITS, "0")}`;
 }
 
 interface Draft {

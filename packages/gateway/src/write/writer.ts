@@ -48,7 +48,7 @@ export class Writer {
         continue;
       }
       if (plan.rejection === null) {
-        const event = await this.#commit(plan, isCancelled);
+        const event = await this.commit(plan, isCancelled);
         if (event !== null) return event;
       } else if (await this.#comparesHold(plan)) {
         if (lease !== null && lease !== 0n) void this.#deps.leases.release(lease);
@@ -65,7 +65,7 @@ export class Writer {
   }
 
   /** Commits a transaction and returns its event, or null if a compare failed. */
-  async #commit({ compares, changes }: TxnRequest, isCancelled?: () => boolean): Promise<StoreEvent | null> {
+  async commit({ compares, changes }: TxnRequest, isCancelled?: () => boolean): Promise<StoreEvent | null> {
     const inflight = this.#deps.revisions.beginWrite();
     try {
       const request = { compares: [this.#servesV3, ...compares], changes };
@@ -81,7 +81,7 @@ export class Writer {
     const plan = this.#deps.planner.planExpiry(node);
     if (plan === null) return;
     try {
-      await this.#commit(plan);
+      await this.commit(plan);
     } catch (error) {
       // The node is still overdue, so the next scan retries it.
       if (!(error instanceof RpcError) && !(error instanceof EtcdError)) throw error;

@@ -8,7 +8,7 @@ export interface TxnService {
   /** Evaluates checks and reads on the local store. Await `Server.readBarrier` first for a linearizable result. */
   read(txn: Pick<Transaction, "checks" | "reads">): TxnResult;
   /**
-   * Commits a transaction through raft. A failed check or write is part of the result. Absent on a gateway.
+   * Commits a transaction. A failed check or write is part of the result.
    *
    * @throws An error with an `errorCode`: 209 or 602 for an invalid transaction, 600 at feature level 0, or 300 on
    * timeout, shutdown or a full memory budget. After a timeout the transaction may still be applied, but only once.

@@ -4,6 +4,7 @@
 
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
+import { checkReadable } from "../../api/local-state.ts";
 import { WATCHER_BYTES } from "../../memory/memory-holder.ts";
 import { textBody, valueBody, type LocalReads } from "../../streams/read-body.ts";
 import { discard } from "../engine/response-body.ts";
@@ -168,6 +169,7 @@ class ConsulReader {
   async #read(call: KvCall, query: ConsulQuery, selection: Selection, isRaw: boolean): Promise<Result> {
     const reads = this.#reads;
     const { store } = reads.local;
+    checkReadable(reads.local);
     try {
       if (isRaw) {
         await reads.pacer.wait();

@@ -6,6 +6,7 @@ import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { bytesToText, ErrorCode, EtcdError, Listing, MAX_PATH_DEPTH, type StoreEvent } from "@kv/store";
 import { z } from "zod";
 import { assert } from "../../errors/assert.ts";
+import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { LEASE_ID } from "../../entries/txn/txn-limits.ts";
 import { KEY_TTL_MAX } from "../../entries/txn/txn-request.ts";
 import { newRequest, type Request } from "../../entries/v2/request.ts";
@@ -76,8 +77,9 @@ export function rawRoutes(deps: KvDeps, reads: LocalReads | undefined): Route[] 
   const common = { path: "/kv/raw/*", feature: "raw", access: "caller", audit: null } as const;
   const reading = { ...common, headers: CONDITION_HEADERS, query: z.strictObject({ stale: staleFlag }) };
   const writing = { ...common, headers: CONDITION_HEADERS, authorize: requireWrite };
-  // A gateway has no writes and no fast path under /kv/, because both would bypass its cutover gate.
-  const isMember = server.txn?.commit !== undefined;
+  const isWritable = server.txn?.commit !== undefined;
+  // A gateway has no fast path under /kv/, because that would bypass its cutover gate.
+  const isMember = isWritable && server.featureLevel !== undefined;
   const again = isMember && deps.getFastPath === true ? staleFastPath(deps) : null;
   const getDeps = reads && { ...reads, clusterId: server.clusterId, isMember, again };
   const handle = getDeps
@@ -108,7 +110,7 @@ export function rawRoutes(deps: KvDeps, reads: LocalReads | undefined): Route[] 
       query: putQuery,
       body: RAW_BODY,
       responses: () => ({ 201: null, 204: null }),
-      handle: isMember ? (call, { query, body }) => put(call, query, body, deps) : null,
+      handle: isWritable ? (call, { query, body }) => put(call, query, body, deps) : null,
     }),
     route({
       ...writing,
@@ -116,7 +118,7 @@ export function rawRoutes(deps: KvDeps, reads: LocalReads | undefined): Route[] 
       id: "deleteValue",
       summary: "Delete a value",
       responses: () => ({ 204: null }),
-      handle: isMember ? (call) => remove(call, deps) : null,
+      handle: isWritable ? (call) => remove(call, deps) : null,
     }),
   ];
 }
@@ -230,7 +232,8 @@ async function attach(
   lease: string,
   { txn, leases }: KvDeps["server"],
 ): Promise<Written> {
-  assert(txn?.commit !== undefined && leases !== undefined, "a writable server has transactions and leases");
+  if (txn?.commit === undefined || leases === undefined)
+    throw new KvError(KvErrorCode.Unsupported, "leases; use a ttl");
   const owner = leaseUserOf(call.caller.identity);
   if (owner !== null) {
     await authorizeAttach(call, leases, new Set([lease]));

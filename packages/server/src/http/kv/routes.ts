@@ -36,6 +36,9 @@ export function routeTable(deps: KvDeps): readonly Route[] {
   const reads = local && { local, slots: new ListingSlots(local.clock, metrics), pacer: new Pacer() };
   const routes = FEATURES.flatMap((routesOf) => routesOf(deps, reads));
   const features = [...new Set(routes.flatMap(({ feature, handle }) => (handle && feature) ?? []))];
+  // A gateway reports level 0, because released clients take level 1 to mean leases and a member's limits.
+  if (deps.server.featureLevel === undefined && deps.server.txn?.commit !== undefined)
+    features.push("txn-write");
   let description: string | null = null;
   routes.push(
     route({

@@ -1,0 +1,4 @@
+// `@kv/server/internal/txn`: what the gateway needs to validate and reject transactions as a member does.
+
+export { checkTxnLimits } from "../../entries/txn/txn-limits.ts";
+export { KvError, KvErrorCode } from "../../errors/kv-error.ts";
