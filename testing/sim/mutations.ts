@@ -121,14 +121,20 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "21cf9dec",
     name: "a view shows half of a transaction",
-    edits: [["client/src/recipes/cache.ts", "if (isGroupIncomplete(change)) continue;", ""]],
+    edits: [
+      [
+        "client/src/recipes/cache.ts",
+        "item.events) this.#apply(event);",
+        "item.events) this.#apply(event), this.#publish();",
+      ],
+    ],
     client: true,
     seed: 2,
   },
   {
     commit: "21cf9dec",
     name: "an outage downgrades a view to long polls",
-    edits: [["client/src/kv/changes.ts", "(view.hasStreamed || isDeclined)", "false"]],
+    edits: [["client/src/feed/feed.ts", "if (this.#hasStreamed) return true;", ""]],
     client: true,
     seed: 3,
   },

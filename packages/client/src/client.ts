@@ -16,7 +16,10 @@ import type { ChangeGroup, ChangesOptions } from "./kv/changes.ts";
 import { grantLease } from "./kv/lease.ts";
 import type { Lease, LeaseOptions } from "./kv/lease.ts";
 import { Txn } from "./kv/txn.ts";
-import { StreamSupport } from "./kv/watch-stream.ts";
+import { Feed } from "./feed/feed.ts";
+import type { FeedOptions } from "./feed/feed.ts";
+import type { FeedItem } from "./feed/items.ts";
+import { StreamSupport } from "./feed/stream-support.ts";
 import { readFeatures } from "./kv/features.ts";
 import type { Features } from "./kv/features.ts";
 import { readChunks, sendJson } from "./kv/request.ts";
@@ -192,7 +195,9 @@ export class Client {
       closed: this.#closed.signal,
     });
     const prefix = cleanKey(options.prefix ?? "");
+    this.keys = new Keys(this.#requester, prefix, isStale(options.consistency));
     this.#watchDeps = {
+      keys: this.keys,
       requester: this.#requester,
       prefix,
       clock,
@@ -200,7 +205,6 @@ export class Client {
       closed: this.#closed.signal,
       streamSupport: new StreamSupport(this.#requester),
     };
-    this.keys = new Keys(this.#requester, prefix, isStale(options.consistency));
     this.members = new Members(this.#requester);
     this.stats = new Stats(this.#requester);
     this.auth = new Auth(this.#requester);
@@ -301,10 +305,15 @@ export class Client {
     keys: string | readonly string[],
     options: ChangesOptions = {},
   ): AsyncGenerator<ChangeGroup, never, void> {
-    const state = streamStateOf(cursorOf(options, this.#watchDeps), false);
+    const state = streamStateOf(cursorOf(options, this.#watchDeps));
     return cancellable(options.signal, (signal) =>
       changes(this.#watchDeps, [keys].flat(), { ...options, signal }, state),
     );
+  }
+
+  /** @internal Yields the states, changes and status from which `follow` and caches are built. */
+  feed(key: string, options: FeedOptions): AsyncGenerator<FeedItem, never, void> {
+    return new Feed(this.#watchDeps, key, options).items();
   }
 
   /** Starts a transaction. Writes need feature level 1. */

@@ -29,6 +29,11 @@ export const systemClock: Clock = {
   },
 };
 
+/** Returns the clock's monotonic time, or the system's if a custom clock has none. */
+export function monotonicMs(clock: Clock): number {
+  return clock.monotonicMs?.() ?? performance.now();
+}
+
 /**
  * Waits until `delayMs` has elapsed or `until` settles.
  *

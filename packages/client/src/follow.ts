@@ -6,12 +6,11 @@
 //        └──────────────────── gap ◄─────────────────────┘
 
 import type { Client } from "./client.ts";
-import { ClientError, EtcdErrorCode, isCode } from "./errors.ts";
+import { EtcdErrorCode, isCode } from "./errors.ts";
+import { eventsOf } from "./feed/items.ts";
 import type { KeyResult } from "./keys.ts";
 import type { RequestOptions } from "./transport/requester.ts";
-import { isRetryable, retry } from "./transport/retry.ts";
 import type { Node } from "./schemas.ts";
-import type { WithView } from "./view-link.ts";
 
 /** The state of a key at one store index. */
 export interface KeyState {
@@ -20,6 +19,8 @@ export interface KeyState {
   readonly node: Node | null;
   /** The state includes every change up to this store index and none after it. */
   readonly etcdIndex: number;
+  /** True if the state was read without a quorum. See {@link FollowOptions.allowStaleStart}. */
+  readonly stale?: boolean;
 }
 
 /**
@@ -36,48 +37,39 @@ export interface FollowOptions {
    * 0 disables it. Default: the client's timeout.
    */
   readonly timeoutMs?: number | undefined;
+  /**
+   * Returns bytes that are not valid UTF-8 as lone surrogates, like {@link Keys.list}, instead of as U+FFFD. On a
+   * server without listings, such a value causes error 605. Default: false.
+   */
+  readonly preserveBytes?: boolean | undefined;
+  /**
+   * If the first quorum read fails or takes 2 s, starts with one member's local state, marked as `stale`. A current
+   * state follows when a quorum responds. Default: false.
+   */
+  readonly allowStaleStart?: boolean | undefined;
   /** Cancels the iteration, which then throws `signal.reason`. */
   readonly signal?: AbortSignal | undefined;
 }
-
-/** A view reports a read that takes this long. Timing out on every endpoint in every round can take minutes. */
-const SLOW_READ_MS = 15_000;
 
 /** See {@link Client.follow}. */
 export async function* follow(
   client: Client,
   key: string,
-  { recursive, timeoutMs, signal, view }: WithView<FollowOptions>,
+  { recursive, preserveBytes, allowStaleStart, timeoutMs, signal }: FollowOptions,
 ): AsyncGenerator<FollowEvent, never, void> {
-  const options = { recursive, timeoutMs, signal, view };
-  const reportDelay = (): void => {
-    const error = new ClientError("E_TIMEOUT", `the read has not finished in ${SLOW_READ_MS} ms`, { key });
-    view?.report({ type: "disconnected", error });
-  };
-  const read = async (): Promise<KeyState> => {
-    const cancel = view && client.clock.after(SLOW_READ_MS, reportDelay);
-    try {
-      return await readState(client, key, options);
-    } catch (error) {
-      if (isRetryable(error)) view?.report({ type: "disconnected", error });
-      throw error;
-    } finally {
-      cancel?.();
-    }
-  };
-  for (;;) {
-    const state = await retry(client, signal, read);
-    // Create the watch before yielding, which ties it to the cluster that served the read.
-    const events = client.watch(key, { ...options, from: state.etcdIndex + 1, seen: true });
-    yield state;
-    for await (const event of events) {
-      if (event.type === "gap") {
-        view?.report({ type: "gap", error: event.error });
-        break;
-      }
-      yield event;
-    }
+  const options = {
+    consumer: "follow",
+    recursive,
+    preserveBytes,
+    allowStaleStart,
+    timeoutMs,
+    signal,
+  } as const;
+  for await (const item of client.feed(key, options)) {
+    if (item.type === "state") yield item.state;
+    else if (item.type === "changes") yield* eventsOf(item, signal);
   }
+  throw new Error("unreachable: a feed stops only by throwing");
 }
 
 /** Reads a key with a quorum read. A missing key is returned as a state with a null node. */

@@ -39,7 +39,7 @@ export type { FollowEvent, FollowOptions, KeyState } from "./follow.ts";
 // Recipes
 export { Cache } from "./recipes/cache.ts";
 export type { CacheChange, CachedFile, CacheOptions } from "./recipes/cache.ts";
-export type { ViewStatus } from "./view-link.ts";
+export type { ViewStatus } from "./feed/items.ts";
 export { Counter } from "./recipes/counter.ts";
 export { campaign, leader, leaders } from "./recipes/election.ts";
 export type { Leader } from "./recipes/election.ts";

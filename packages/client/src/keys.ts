@@ -1,7 +1,7 @@
 // The keys API. Each method sends one request. Only `getMany`, `getBytes`, `list` and leases need more than the v2 API.
 
 import { ClientError, EtcdErrorCode, isCode } from "./errors.ts";
-import { CONDITIONS, checkOptions, checkSpelling, warnOnce } from "./ignored-options.ts";
+import { CONDITIONS, checkOptions, checkSpelling } from "./ignored-options.ts";
 import { writeLeased } from "./kv/leased-write.ts";
 import { Listing } from "./kv/listing.ts";
 import type { ListOptions } from "./kv/listing.ts";
@@ -124,7 +124,7 @@ export class Keys {
   get(key: string, options: GetOptions = {}): Promise<KeyResult> {
     const { recursive, sorted, stale = this.#stale } = options;
     if (options.stale !== undefined && options.stale === options.quorum)
-      warnOnce("keys.get ignores stale, because quorum contradicts it");
+      return Promise.reject(new ClientError("E_CONFIG", "stale and quorum contradict each other", { key }));
     const quorum = options.quorum ?? (stale === false ? true : undefined);
     return this.#send({
       method: "GET",

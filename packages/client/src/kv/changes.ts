@@ -17,7 +17,6 @@ import { actionDecoder } from "../schemas.ts";
 import type { KeyEvent } from "../schemas.ts";
 import type { OpenResponse } from "../transport/requester.ts";
 import { backoffMs, isRetryable } from "../transport/retry.ts";
-import type { ViewLink, WithView } from "../view-link.ts";
 import type { WatchDeps, WatchEvent, WatchOptions } from "../watch.ts";
 import { absoluteKey, nodeOf, wireNodeDecoder } from "./coding.ts";
 import { readChunks, readLines } from "./request.ts";
@@ -33,6 +32,12 @@ export type ChangeGroup =
       readonly events: readonly KeyEvent[];
     }
   | Extract<WatchEvent, { readonly type: "gap" }>;
+
+/** What one connection yields. `other` is a comment, `closed`, or an event type that was added later. */
+type StreamItem =
+  | ChangeGroup
+  | { readonly type: "progress"; readonly index: number }
+  | { readonly type: "other" };
 
 /** Options for {@link Client.changes}. */
 export type ChangesOptions = Omit<WatchOptions, "stream">;
@@ -52,8 +57,6 @@ export interface Cursor {
 /** One watch, across all its connections. */
 export interface StreamState {
   readonly cursor: Cursor;
-  /** True if the caller can use long polls instead, and wants the errors that suggest doing so. */
-  readonly hasFallback: boolean;
   /** The store index when the server accepted the current connection. */
   acceptedIndex: number;
   /** The number of Server-Sent Events received, not counting `closed`. */
@@ -64,8 +67,6 @@ export interface StreamState {
 
 /** Three missed `progress` events mean that the member or the connection is dead. */
 const IDLE_TIMEOUT_MS = 15_000;
-/** How long a view waits for a connection's first event, on all endpoints together. It allows for one timeout. */
-const FIRST_EVENT_TIMEOUT_MS = 12_000;
 /**
  * How long the consumer may hold an event before the connection closes. An abandoned iterator would otherwise
  * keep the process alive.
@@ -95,55 +96,43 @@ export function cursorOf(options: ChangesOptions, { requester }: WatchDeps): Cur
 }
 
 /** Returns the state before the first connection. */
-export function streamStateOf(cursor: Cursor, hasFallback: boolean): StreamState {
-  return { cursor, hasFallback, acceptedIndex: 0, received: 0, isDeclined: false };
+export function streamStateOf(cursor: Cursor): StreamState {
+  return { cursor, acceptedIndex: 0, received: 0, isDeclined: false };
 }
 
 /** See {@link Client.changes}. */
 export async function* changes(
   deps: WatchDeps,
   keys: readonly string[],
-  options: WithView<ChangesOptions>,
+  options: ChangesOptions,
   state: StreamState,
 ): AsyncGenerator<ChangeGroup, never, void> {
-  const { reconnectLimit = Infinity, signal, view } = options;
+  const { reconnectLimit = Infinity, signal } = options;
   const ended = signal === undefined ? [deps.closed] : [signal, deps.closed];
   for (let retries = 1; ; retries++) {
     const { received } = state;
     try {
-      yield* readStream(deps, keys, options, state);
+      for await (const item of readStream(deps, keys, options, state))
+        if (item.type === "changes" || item.type === "gap") yield item;
     } catch (error) {
-      if (isRetryable(error)) view?.report({ type: "disconnected", error });
-      if (!shouldReconnect(error, state, view) || ++state.cursor.failures > reconnectLimit) throw error;
+      // After a stream has worked, a 404 comes from a proxy without a backend, or from a member not yet upgraded.
+      const isTransient = isCode(error, EtcdErrorCode.NotImplemented)
+        ? state.received > 0
+        : isRetryable(error);
+      if (!isTransient || ++state.cursor.failures > reconnectLimit) throw error;
       if (state.received > received) retries = 1;
       await pause(deps.clock, backoffMs(retries, deps.random), ended);
     }
   }
 }
 
-function shouldReconnect(
-  error: unknown,
-  { hasFallback, received, isDeclined }: StreamState,
-  view: ViewLink | undefined,
-): boolean {
-  // A view waits for the outage to end, because only a stream delivers a transaction's events together.
-  if (view !== undefined && (view.hasStreamed || isDeclined) && isRetryable(error)) return true;
-  // After a stream has worked, a 404 comes from a proxy without a backend, or from a member not yet upgraded.
-  if (isCode(error, EtcdErrorCode.NotImplemented)) return !hasFallback && received > 0;
-  // A member without a leader still serves long polls from its history.
-  if (!isRetryable(error) || (hasFallback && isDeclined)) return false;
-  // A timeout or a 5xx before the first event may come from a proxy that buffers or blocks streams.
-  const isDown = error instanceof ClientError && ["E_UNREACHABLE", "E_CONNECTION"].includes(error.code);
-  return !hasFallback || received > 0 || isDown;
-}
-
 /** Reads one connection. Returns if the client closed it and can reconnect immediately; otherwise throws. */
-async function* readStream(
+export async function* readStream(
   deps: WatchDeps,
   keys: readonly string[],
-  { recursive, timeoutMs = deps.requester.options.timeoutMs, signal, view }: WithView<ChangesOptions>,
+  { recursive, timeoutMs = deps.requester.options.timeoutMs, signal }: ChangesOptions,
   state: StreamState,
-): AsyncGenerator<ChangeGroup, void, void> {
+): AsyncGenerator<StreamItem, void, void> {
   const { clock, closed, prefix, requester } = deps;
   const { cursor, received } = state;
   state.isDeclined = false;
@@ -166,14 +155,6 @@ async function* readStream(
     found.rollback = await detectRollback(deps, { key, recursive, from, timeoutMs, signal: scope.signal });
     if (found.rollback !== null) scope.abort();
   };
-  const reportDelay = (): void => {
-    const message = `the watch stream has sent no event in ${FIRST_EVENT_TIMEOUT_MS} ms`;
-    const error = new ClientError("E_TIMEOUT", message, { key });
-    view?.report({ type: "disconnected", error });
-    // If a proxy buffers streams, every endpoint would time out in turn before the view could fall back to polls.
-    if (view?.hasStreamed === false) scope.abort(error);
-  };
-  const cancelReport = view && clock.after(FIRST_EVENT_TIMEOUT_MS, reportDelay);
   const query = keys.map((one) => encodeParameters({ key: absoluteKey(prefix, one) }));
   query.push(encodeParameters({ recursive: recursive === true, from: cursor.next ?? undefined }));
   const chunks = readChunks(requester, {
@@ -189,9 +170,10 @@ async function* readStream(
       readLines(chunks, requester.options.responseLimitBytes),
     )) {
       if (found.rollback !== null) throw found.rollback; // Drops the events that arrived with the headers.
-      if (view !== undefined) view.hasStreamed = true;
-      if (event === COMMENT) continue;
-      cancelReport?.();
+      if (event === COMMENT) {
+        yield { type: "other" };
+        continue;
+      }
       // The member is stopping or has no leader, so fail over. The next read then throws.
       if (event === "closed") found.open?.abandon();
       else state.received++;
@@ -202,11 +184,10 @@ async function* readStream(
         { endpoint: found.open?.endpoint ?? "", body: data },
         { key, prefix },
       );
-      if (event === "progress") {
-        view?.advance((cursor.next ?? 0) - 1);
-        view?.report({ type: "connected" });
+      if (group === null) {
+        yield event === "progress" ? { type: "progress", index: (cursor.next ?? 0) - 1 } : { type: "other" };
+        continue;
       }
-      if (group === null) continue;
       cursor.failures = 0;
       const cancelHold = clock.after(HOLD_LIMIT_MS, () => scope.abort());
       try {
@@ -214,7 +195,6 @@ async function* readStream(
       } finally {
         cancelHold();
       }
-      if (group.type === "changes") view?.advance(group.index);
       signal?.throwIfAborted();
       closed.throwIfAborted();
     }
@@ -223,9 +203,8 @@ async function* readStream(
     const attempts = [{ endpoint, code: "E_CONNECTION", message, status: null } as const];
     throw new ClientError("E_CONNECTION", message, { key, attempts });
   } catch (error) {
-    if (!scope.signal.aborted || signal?.aborted === true || isRetryable(scope.signal.reason)) throw error;
+    if (!scope.signal.aborted || signal?.aborted === true) throw error;
   } finally {
-    cancelReport?.();
     release();
     scope.abort();
   }

@@ -1,12 +1,10 @@
-// A local cache of the files under a key, kept current by follow.ts. Despite any failures, it always matches
+// A local cache of the files under a key, kept current by a feed. Despite any failures, it always matches
 // the server's state at some store index, and that index increases unless the server is rolled back.
 
 import type { Client } from "../client.ts";
-import type { FollowEvent, FollowOptions } from "../follow.ts";
-import { isGroupIncomplete } from "../kv/watch-stream.ts";
+import type { FeedItem, ViewStatus } from "../feed/items.ts";
 import { cleanKey } from "../percent-encoding.ts";
 import type { KeyEvent, Node } from "../schemas.ts";
-import type { ViewStatus, WithView } from "../view-link.ts";
 import { withResolvers } from "../with-resolvers.ts";
 
 /** A file in a {@link Cache}. */
@@ -33,6 +31,10 @@ export interface CacheOptions {
    * failing initial read is logged once with `console.error`.
    */
   readonly onStatus?: ((status: ViewStatus) => void) | undefined;
+  /** See {@link FollowOptions.preserveBytes}. */
+  readonly preserveBytes?: boolean | undefined;
+  /** See {@link FollowOptions.allowStaleStart} and {@link Cache.stale}. */
+  readonly allowStaleStart?: boolean | undefined;
 }
 
 /** The difference between two consecutive states of a cache. The first update has all files. */
@@ -42,9 +44,11 @@ export interface CacheUpdate {
   readonly isDirectory: boolean;
 }
 
-/** Adds the internal option with which a live value opens its cache. */
-export interface ObservedCacheOptions extends CacheOptions {
-  readonly onUpdate?: (update: CacheUpdate) => void;
+/** The live value that a cache feeds. */
+export interface CacheObserver {
+  /** True if the value needs only the cache's root. */
+  readonly isSingleKey: boolean;
+  readonly onUpdate: (update: CacheUpdate) => void;
 }
 
 /**
@@ -62,15 +66,17 @@ export class Cache implements AsyncDisposable {
   readonly #waiting = new Set<() => void>();
   readonly #listeners = new Set<(change: CacheChange) => void>();
   readonly #running: Promise<void>;
-  readonly #options: ObservedCacheOptions;
+  readonly #options: CacheOptions;
+  readonly #observer: CacheObserver | null;
   /** The net changes of the update that is being applied. */
   readonly #changes = new Map<string, CacheChange>();
   #etcdIndex = -1;
   #isDirectory = false;
   #status: ViewStatus["type"] | null = null;
-  #suspectedGap: ViewStatus | null = null;
+  #isStale = false;
 
-  private constructor(client: Client, key: string, options: ObservedCacheOptions) {
+  private constructor(client: Client, key: string, options: CacheOptions, observer: CacheObserver | null) {
+    this.#observer = observer;
     this.#options = options;
     this.#root = cleanKey(key);
     this.#running = this.#run(client, key);
@@ -82,8 +88,18 @@ export class Cache implements AsyncDisposable {
    * @throws {EtcdError} if the server rejects the read
    * @throws signal.reason
    */
-  static async open(client: Client, key: string, options: CacheOptions = {}): Promise<Cache> {
-    const cache = new Cache(client, key, options);
+  static open(client: Client, key: string, options: CacheOptions = {}): Promise<Cache> {
+    return Cache.openObserved(client, key, options, null);
+  }
+
+  /** @internal Like {@link open}, and passes each update to `observer`. */
+  static async openObserved(
+    client: Client,
+    key: string,
+    options: CacheOptions,
+    observer: CacheObserver | null,
+  ): Promise<Cache> {
+    const cache = new Cache(client, key, options, observer);
     try {
       await cache.atLeast(0, options);
       return cache;
@@ -120,6 +136,11 @@ export class Cache implements AsyncDisposable {
   /** False while the contents may be stale: during an outage, after a gap, and once the cache has stopped. */
   get connected(): boolean {
     return this.#status === "connected" && !this.#stopped.signal.aborted;
+  }
+
+  /** True if `allowStaleStart` took effect and no quorum has responded yet. The contents can be of any age. */
+  get stale(): boolean {
+    return this.#isStale;
   }
 
   /** A signal that aborts when the cache stops updating, because it was closed or hit an error. */
@@ -162,30 +183,17 @@ export class Cache implements AsyncDisposable {
   }
 
   async #run(client: Client, key: string): Promise<void> {
-    const options: WithView<FollowOptions> = {
-      recursive: true,
-      signal: this.#closed.signal,
-      view: {
-        hasStreamed: false,
-        streamTimeouts: 0,
-        pausedUntilMs: 0,
-        report: (status) => this.#report(status),
-        suspectGap: (error) => (this.#suspectedGap = { type: "gap", error }),
-        advance: (etcdIndex) => {
-          this.#etcdIndex = etcdIndex;
-          this.#wake();
-        },
-      },
-    };
+    const { preserveBytes, allowStaleStart } = this.#options;
     try {
-      // Apply a transaction's events in one step, so that no reader sees only some of them.
-      const group: FollowEvent[] = [];
-      for await (const change of client.follow(key, options)) {
-        group.push(change);
-        if (isGroupIncomplete(change)) continue;
-        for (const one of group.splice(0)) this.#take(one);
-        this.#publish();
-      }
+      const items = client.feed(key, {
+        consumer: "view",
+        recursive: true,
+        isSingleKey: this.#observer?.isSingleKey,
+        preserveBytes,
+        allowStaleStart,
+        signal: this.#closed.signal,
+      });
+      for await (const item of items) this.#take(item);
     } catch (error) {
       // Callers receive the error through `stopped` and `atLeast`.
       this.#stopped.abort(error);
@@ -204,21 +212,37 @@ export class Cache implements AsyncDisposable {
     }
   }
 
-  #take(change: FollowEvent): void {
-    if (change.type === "state") {
-      const gone = new Set(this.#files.keys());
-      if (change.node !== null) this.#addAll(change.node, gone);
-      for (const key of gone) this.#delete(key);
-      const hasMissed = this.#changes.size > 0 || change.etcdIndex < this.#etcdIndex;
-      if (hasMissed && this.#suspectedGap !== null) this.#report(this.#suspectedGap);
-      this.#suspectedGap = null;
-      this.#etcdIndex = change.etcdIndex;
-      this.#isDirectory = change.node?.dir === true;
-      this.#report({ type: "connected" });
-    } else {
-      this.#apply(change);
-      this.#etcdIndex = change.node.modifiedIndex;
+  #take(item: FeedItem): void {
+    switch (item.type) {
+      case "state":
+        this.#replace(item);
+        return this.#publish();
+      case "changes":
+        // Apply a transaction's events in one step, so that no reader sees only some of them.
+        for (const event of item.events) this.#apply(event);
+        this.#etcdIndex = item.index;
+        return this.#publish();
+      case "progress":
+        this.#etcdIndex = item.index;
+        this.#report({ type: "connected" });
+        return this.#wake();
+      case "gap":
+        return this.#report({ type: "gap", error: item.error });
+      case "status":
+        return this.#report(item.status);
     }
+  }
+
+  #replace({ state, suspectedGap }: Extract<FeedItem, { type: "state" }>): void {
+    const gone = new Set(this.#files.keys());
+    if (state.node !== null) this.#addAll(state.node, gone);
+    for (const key of gone) this.#delete(key);
+    const hasMissed = this.#changes.size > 0 || state.etcdIndex < this.#etcdIndex;
+    if (hasMissed && suspectedGap !== null) this.#report({ type: "gap", error: suspectedGap });
+    this.#etcdIndex = state.etcdIndex;
+    this.#isDirectory = state.node?.dir === true;
+    this.#isStale = state.stale === true;
+    if (!this.#isStale) this.#report({ type: "connected" });
   }
 
   /** Adds a tree to the cache and removes each of its keys from `gone`. */
@@ -285,7 +309,7 @@ export class Cache implements AsyncDisposable {
     this.#changes.clear();
     for (const change of changes)
       for (const listener of this.#listeners) queueMicrotask(() => listener(change));
-    this.#options.onUpdate?.({ changes, isDirectory: this.#isDirectory });
+    this.#observer?.onUpdate({ changes, isDirectory: this.#isDirectory });
     this.#wake();
   }
 

@@ -2,12 +2,15 @@
 
 import type { Client } from "../client.ts";
 import { Cache } from "../recipes/cache.ts";
-import type { CacheOptions, CacheUpdate, ObservedCacheOptions } from "../recipes/cache.ts";
+import type { CacheOptions, CacheUpdate } from "../recipes/cache.ts";
 import { withResolvers } from "../with-resolvers.ts";
 
 /** Options for {@link TypedKey.live} and {@link TypedDirectory.live}. */
 export interface LiveOptions<T> extends CacheOptions {
-  /** Called after each later change of the value, once per transaction. A directory passes a new `Map`. */
+  /**
+   * Called after each later change of the value, once per transaction. A directory passes a new `Map`. Above 1,000
+   * keys it is filled on demand, so pass `new Map(value)` to `structuredClone` or `postMessage`.
+   */
   readonly onChange?: ((value: T) => void) | undefined;
   /**
    * Called with E_INVALID_VALUE for each invalid value, and with the reason if updates stop permanently, for
@@ -40,9 +43,9 @@ export interface LiveState<T> {
 /** Starts a {@link Live}. `load` builds the state from the first update, and `report` receives invalid values. */
 export async function startLive<T>(
   client: Client,
-  key: string,
+  { key, isSingleKey }: { readonly key: string; readonly isSingleKey: boolean },
   load: (first: CacheUpdate, report: (error: unknown) => void) => Promise<LiveState<T>>,
-  { onChange, onError = logError, onStatus, signal }: LiveOptions<T>,
+  { onChange, onError = logError, ...options }: LiveOptions<T>,
 ): Promise<Live<T>> {
   let isClosed = false;
   // Listeners run in microtasks, so that one that throws does not stop the updates.
@@ -66,8 +69,7 @@ export async function startLive<T>(
       return state;
     });
   };
-  const options: ObservedCacheOptions = { signal, onStatus, onUpdate };
-  const cache = await Cache.open(client, key, options);
+  const cache = await Cache.openObserved(client, key, options, { isSingleKey, onUpdate });
   const close = (): Promise<void> => {
     isClosed = true;
     return cache.close();

@@ -1,6 +1,7 @@
 // A view of a directory whose files are all validated by one schema.
 
 import type { Client } from "../client.ts";
+import { inDirectory } from "../directory-access.ts";
 import { ClientError } from "../errors.ts";
 import type { GetOptions } from "../keys.ts";
 import { cleanKey } from "../percent-encoding.ts";
@@ -13,6 +14,7 @@ import type { TypedEvent, TypedNode } from "./events.ts";
 import { startLive } from "./live.ts";
 import type { Live, LiveOptions, LiveState } from "./live.ts";
 import { TypedKey } from "./typed-key.ts";
+import { VersionedMap } from "./versioned-map.ts";
 
 /** The result of {@link TypedDirectory.list}. */
 export interface TypedListing<T> {
@@ -56,7 +58,9 @@ export class TypedDirectory<Input, Output = Input> {
 
   /** Reads all files. A missing directory is empty. */
   async list(options: Omit<GetOptions, "recursive" | "sorted"> = {}): Promise<TypedListing<Output>> {
-    const result = await this.#client.keys.find(this.key, { ...options, recursive: true, sorted: true });
+    const result = await inDirectory(this.key, (path) =>
+      this.#client.keys.find(path, { ...options, recursive: true, sorted: true }),
+    );
     const nodes: TypedNode<Output>[] = [];
     const errors: ClientError[] = [];
     const pending = result === null ? [] : [result.node];
@@ -72,7 +76,8 @@ export class TypedDirectory<Input, Output = Input> {
 
   /** Like a recursive {@link Client.watch}. An invalid value is an `invalid` event, and the watch continues. */
   watch(options: Omit<WatchOptions, "recursive"> = {}): AsyncGenerator<TypedEvent<Output>, void, void> {
-    return typedWatch(this.#client, this.key, this.#codec, { ...options, recursive: true });
+    // With the trailing slash, a grant on the contents suffices.
+    return typedWatch(this.#client, `${this.key}/`, this.#codec, { ...options, recursive: true });
   }
 
   /**
@@ -84,7 +89,7 @@ export class TypedDirectory<Input, Output = Input> {
   async live(
     options: LiveOptions<ReadonlyMap<string, Output>> = {},
   ): Promise<Live<ReadonlyMap<string, Output>>> {
-    const values = new Map<string, Output>();
+    const values = new VersionedMap<Output>();
     const load = async (
       first: CacheUpdate,
       report: (error: unknown) => void,
@@ -103,8 +108,8 @@ export class TypedDirectory<Input, Output = Input> {
         return isChanged;
       };
       await apply(first);
-      return { value: values, snapshot: () => new Map(values), apply };
+      return { value: values.current, snapshot: () => values.snapshot(), apply };
     };
-    return startLive(this.#client, this.key, load, options);
+    return startLive(this.#client, { key: this.key, isSingleKey: false }, load, options);
   }
 }

@@ -97,7 +97,7 @@ export class TypedKey<Input, Output = Input> {
       };
       return state;
     };
-    return startLive(this.#client, this.key, load, options);
+    return startLive(this.#client, { key: this.key, isSingleKey: true }, load, options);
   }
 
   #decodeUpdate({ changes, isDirectory }: CacheUpdate): Promise<Decoded<Output>> {
