@@ -1,6 +1,5 @@
 // Namespaces are read-only directories that exist from a store's creation.
 
-import { newDirectory } from "./node.ts";
 import { canonicalPath } from "./path.ts";
 import type { Tree } from "./tree.ts";
 
@@ -19,10 +18,6 @@ export function namespacePaths(namespaces: readonly string[] = []): ReadonlySet<
 
 /** Creates the directories returned by `namespacePaths` in an empty tree. */
 export function addNamespaces(tree: Tree, paths: ReadonlySet<string>): void {
-  for (const path of paths) {
-    const { directory, start } = tree.locate(path, 0);
-    const namespace = newDirectory(path.slice(start), directory, 0);
-    directory.children?.add(namespace);
-    tree.placed(namespace);
-  }
+  for (const path of paths)
+    tree.add(tree.locate(path, 0), path, { dir: true, value: "", expiration: null }, 0);
 }

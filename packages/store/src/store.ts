@@ -35,6 +35,7 @@ import type { StoreStats } from "./stats.ts";
 import type { UnixNanos } from "./timestamp.ts";
 import { Leases } from "./txn/leases.ts";
 import type { Transaction, TxnResult } from "./txn/transaction.ts";
+import { StoreUsage } from "./usage.ts";
 import { walk, type WalkedNode } from "./walk.ts";
 import type { Watcher } from "./watcher.ts";
 import { Journal } from "./journal.ts";
@@ -65,6 +66,8 @@ export class Store {
   featureLevel = 0;
   /** The v2 history, extended by older events if it is given a limit. */
   readonly changes: ChangeLog;
+  /** @internal */
+  readonly usage: StoreUsage = new StoreUsage(() => this.rules.tree);
   readonly #now: Now;
   readonly #journal: Journal;
   readonly #writer: TreeWriter;

@@ -4,6 +4,7 @@ import { literal, type JsonReader } from "./json-reader.ts";
 import { newChildMap, StoreNode } from "./node.ts";
 import { parseTimestamp, ZERO_TIME, type UnixNanos } from "./timestamp.ts";
 import { Tree } from "./tree.ts";
+import { addToAncestors, subtreeBytes, subtreeFiles } from "./usage.ts";
 
 /** The number of steps per slice, which takes 2 to 4 ms. A file takes one step. */
 const SLICE_STEPS = 2_048;
@@ -89,7 +90,11 @@ export class TreeReader {
   #add(child: StoreNode, parent: StoreNode): void {
     // Names that differ only in invalid UTF-8 collide in etcd's snapshots. The last one wins, as in etcd.
     const twin = parent.children?.get(child.name);
-    if (twin !== undefined) this.tree.remove(twin);
+    if (twin !== undefined) {
+      // So far only the parent counts the twin, but a removal subtracts it from all ancestors.
+      addToAncestors(parent, subtreeBytes(twin), subtreeFiles(twin));
+      this.tree.remove(twin);
+    }
     parent.children?.add(child);
     this.#node = child;
     this.#isAmongChildren = false;

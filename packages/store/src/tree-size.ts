@@ -37,10 +37,12 @@ export class TreeSize {
     this.#valueChars += node.value.length;
   }
 
-  /** Records a change to a file's value. */
-  rewritten(previous: string, value: string): void {
+  /** Records a change to a file's value, and returns the bytes by which it grew. */
+  rewritten(previous: string, value: string): number {
+    const growthBytes = stringBytes(value) - stringBytes(previous);
     this.#valueChars += value.length - previous.length;
-    this.#sizeBytes += stringBytes(value) - stringBytes(previous);
+    this.#sizeBytes += growthBytes;
+    return growthBytes;
   }
 
   /** Records the removal of a node and its descendants, and subtracts up to `nodeCount` nodes now. */

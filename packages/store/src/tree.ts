@@ -8,6 +8,7 @@ import type { UnixNanos } from "./timestamp.ts";
 import { TreeSize } from "./tree-size.ts";
 import { TtlHeap } from "./ttl-heap.ts";
 import { LeaseTable } from "./txn/lease-table.ts";
+import { addToAncestors, addToParent, subtreeBytes, subtreeFiles } from "./usage.ts";
 
 /** Is notified of every change to a node. */
 export interface ChangeListener {
@@ -56,10 +57,12 @@ export class Tree {
   }
 
   /**
-   * Registers a node that the caller has added to its parent. Its value and expiration must already be set.
+   * Registers a node that the caller has added to its parent. Its value and expiration must already be set,
+   * and its children must have been registered.
    */
   placed(node: StoreNode): void {
     this.size.added(node);
+    addToParent(node);
     if (node.expiration !== null) this.expiring.add(node);
     if (node.lease !== undefined) this.leases.attach(node, node.lease);
   }
@@ -152,6 +155,9 @@ export class Tree {
     putInto(parent, node);
     for (const listener of this.listeners) listener.added(node);
     this.size.added(node);
+    let top = node;
+    for (; top.parent !== place.directory && top.parent !== null; top = top.parent) addToParent(top);
+    addToAncestors(top, subtreeBytes(top), subtreeFiles(top));
     this.#renew(node, content.expiration);
     return node;
   }
@@ -164,7 +170,8 @@ export class Tree {
     if (node.children === null) {
       this.leases.forget(node);
       node.lease = undefined;
-      this.size.rewritten(node.value, value);
+      const growthBytes = this.size.rewritten(node.value, value);
+      if (growthBytes !== 0) addToAncestors(node, growthBytes, 0);
       node.value = value;
       node.modifiedIndex = index;
     }
@@ -184,6 +191,7 @@ export class Tree {
     for (const listener of this.listeners) listener.beforeRemove(node);
     node.parent.children?.delete(node.name);
     this.#forgetExpirations(node);
+    addToAncestors(node, -subtreeBytes(node), 0 - subtreeFiles(node)); // -0 would make the field a double
     this.size.removed(node);
   }
 
@@ -206,9 +214,13 @@ export class Tree {
         "exactly the nodes with a TTL are in the heap",
       );
       assert(node.createdIndex <= node.modifiedIndex, "a node is not modified before it is created");
+      let { totalBytes = 0, totalFiles = 0 } = node.children ?? {};
       for (const [name, child] of node.children ?? []) {
         assert(child.name === name && child.parent === node, "a child knows its name and its parent");
+        totalBytes -= subtreeBytes(child);
+        totalFiles -= subtreeFiles(child);
       }
+      assert(totalBytes === 0 && totalFiles === 0, "a directory's totals are the sums over its children");
     }
     assert(expiringCount === this.expiring.size, "the heap holds no node that is gone");
     this.size.settle(Number.POSITIVE_INFINITY);

@@ -25,7 +25,12 @@ export class LeaseTable {
   readonly #leases = new Map<string, Lease>();
   /** The files of each lease that has any. */
   readonly #files = new Map<string, Set<StoreNode>>();
+  readonly #countByOwner = new Map<string | null, number>();
   #sizeBytes = 0;
+
+  get countByOwner(): ReadonlyMap<string | null, number> {
+    return this.#countByOwner;
+  }
 
   get leases(): ReadonlyMap<string, Lease> {
     return this.#leases;
@@ -50,7 +55,7 @@ export class LeaseTable {
 
   /** Adds a lease, or replaces its record. */
   put(lease: Lease): void {
-    if (!this.#leases.has(lease.id)) this.#sizeBytes += leaseBytes(lease);
+    if (!this.#leases.has(lease.id)) this.#count(lease, 1);
     this.#leases.set(lease.id, lease);
   }
 
@@ -58,7 +63,14 @@ export class LeaseTable {
   delete(lease: Lease): void {
     assert(!this.#files.has(lease.id), "a lease is removed after its files");
     this.#leases.delete(lease.id);
-    this.#sizeBytes -= leaseBytes(lease);
+    this.#count(lease, -1);
+  }
+
+  #count(lease: Lease, change: 1 | -1): void {
+    this.#sizeBytes += change * leaseBytes(lease);
+    const count = (this.#countByOwner.get(lease.owner) ?? 0) + change;
+    if (count === 0) this.#countByOwner.delete(lease.owner);
+    else this.#countByOwner.set(lease.owner, count);
   }
 
   /** Returns the live set of a lease's files. */

@@ -1,0 +1,71 @@
+// The memory and key count of each subtree. Every directory holds the totals of its descendants, so reading them takes
+// constant time and a write updates one pair of numbers per ancestor. Hot path.
+
+import { nodeBytes } from "./memory-cost.ts";
+import type { StoreNode } from "./node.ts";
+import type { Tree } from "./tree.ts";
+
+/** A file, or a directory with all its descendants. */
+interface Subtree {
+  readonly name: string;
+  /** Null for a directory. */
+  readonly value: string | null;
+  readonly sizeBytes: number;
+  readonly fileCount: number;
+}
+
+/** Reads what the directories and the lease owners of a store use. Paths must be clean. */
+export class StoreUsage {
+  readonly #tree: () => Tree;
+
+  constructor(tree: () => Tree) {
+    this.#tree = tree;
+  }
+
+  /** The live number of leases of each owner that has any. */
+  get leasesByOwner(): ReadonlyMap<string | null, number> {
+    return this.#tree().leases.countByOwner;
+  }
+
+  /** Returns null if the path does not exist. */
+  at(path: string): Subtree | null {
+    const node = this.#tree().look(path);
+    return node === null ? null : subtreeOf(node);
+  }
+
+  /** Yields a directory's children, including hidden ones. The store may change during the iteration. */
+  *children(path: string): Generator<Subtree, void, void> {
+    for (const child of this.#tree().look(path)?.children?.values() ?? []) yield subtreeOf(child);
+  }
+}
+
+/** Returns the cost of a node and its descendants. */
+export function subtreeBytes(node: StoreNode): number {
+  return nodeBytes(node) + (node.children?.totalBytes ?? 0);
+}
+
+/** Returns the number of files at or below a node. */
+export function subtreeFiles(node: StoreNode): number {
+  return node.children?.totalFiles ?? 1;
+}
+
+/** Adds a subtree to its parent's totals only, for building a tree from the bottom up. */
+export function addToParent(node: StoreNode): void {
+  const siblings = node.parent?.children;
+  if (!siblings) return;
+  siblings.totalBytes += subtreeBytes(node);
+  siblings.totalFiles += subtreeFiles(node);
+}
+
+/** Changes the totals of all ancestors of a node. */
+export function addToAncestors(node: StoreNode, sizeBytes: number, fileCount: number): void {
+  for (let at = node.parent; at?.children; at = at.parent) {
+    at.children.totalBytes += sizeBytes;
+    at.children.totalFiles += fileCount;
+  }
+}
+
+function subtreeOf(node: StoreNode): Subtree {
+  const value = node.children === null ? node.value : null;
+  return { name: node.name, value, sizeBytes: subtreeBytes(node), fileCount: subtreeFiles(node) };
+}
