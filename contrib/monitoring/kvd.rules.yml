@@ -111,6 +111,36 @@ groups:
           description: "{{ $labels.instance }} rejected writes in the last 10 minutes because they exceed the memory budget."
           runbook_url: "docs/operate/alerts.md#kvdwritesrejected"
 
+      - alert: KvdLeaseLimit
+        expr: max without (instance) (kv_leases{job="kvd"} / kv_leases_limit{job="kvd"}) >= 0.8
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Lease limit is nearly reached"
+          description: "{{ $value | humanizePercentage }} of the cluster's leases are in use. Grants are rejected at 100%."
+          runbook_url: "docs/operate/alerts.md#kvdleaselimit"
+
+      - alert: KvdQuota
+        expr: max without (instance) (kv_quota_max_used_ratio{job="kvd"}) >= 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A quota is nearly used up"
+          description: "{{ $value | humanizePercentage }} of a quota is in use. kvctl quota list names it."
+          runbook_url: "docs/operate/alerts.md#kvdquota"
+
+      - alert: KvdRequestsFail
+        # Omits 501, with which clients detect features, and health checks, which have their own alerts.
+        expr: >
+          sum without (code) (rate(kv_http_requests_total{job="kvd", code=~"50[03]", route!~"/health|probe"}[5m]))
+          / sum without (code) (rate(kv_http_requests_total{job="kvd"}[5m])) > 0.05
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Requests are failing"
+          description: "{{ $value | humanizePercentage }} of the requests to {{ $labels.route }} on {{ $labels.instance }} fail."
+          runbook_url: "docs/operate/alerts.md#kvdrequestsfail"
+
       - alert: KvdHeapFull
         # Covers gateways, older members, and memory outside the budget, such as connections.
         # Older members report only the heap limit, which includes the young generation.

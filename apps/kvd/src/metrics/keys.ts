@@ -21,7 +21,20 @@ export function addKeyMetrics(registry: MirrorRegistry, keys: KeyMetrics): void 
     "Latency of key requests, including consensus.",
     () => byMethod(({ durations }) => durations),
   );
-  const { streams } = keys;
+  const { streams, routes } = keys;
+  registry.counter("kv_http_requests_total", "Responses to clients, by route and HTTP status.", () =>
+    [...routes.byRoute].flatMap(([route, { byStatus }]) =>
+      [...byStatus].map(([code, { count }]) => ({ labels: { code: String(code), route }, value: count })),
+    ),
+  );
+  registry.histogram(
+    "kv_http_request_duration_seconds",
+    "Time until a response under /kv/ or /v1/ starts.",
+    () =>
+      [...routes.byRoute]
+        .filter(([, { durations }]) => durations.counts.some((count) => count > 0))
+        .map(([route, { durations }]) => ({ labels: { route }, value: durations })),
+  );
   registry.gauge("kv_watch_streams", "Open /kv/watch streams.", () => streams.streams);
   registry.counter("kv_watch_gaps_total", "Times that a watch stream lost events.", () => streams.gaps);
   registry.gauge("kv_listings", "Large listings that are being sent.", () => streams.listings);

@@ -1,4 +1,4 @@
-// Metrics of transactions and leases. The lease counters have the names of etcd 3's.
+// Metrics of transactions, leases and quotas. The lease counters have the names of etcd 3's.
 
 import type { ServerMetrics } from "@kv/server";
 import type { MirrorRegistry } from "./prometheus.ts";
@@ -10,7 +10,7 @@ const LEASE_COUNTERS = [
   ["etcd_debugging_server_lease_expired_total", "Leases that expired.", "expired"],
 ] as const;
 
-/** Registers the number of leases, and the counts of transactions and lease operations that the member has applied. */
+/** Registers the use of leases and quotas, and the counts of applied transactions and lease operations. */
 export function addTxnMetrics(registry: MirrorRegistry, read: () => ServerMetrics): void {
   registry.counter("kv_txn_total", "Transactions with writes that were applied, by result.", () =>
     (["committed", "rejected"] as const).map((result) => ({
@@ -19,6 +19,17 @@ export function addTxnMetrics(registry: MirrorRegistry, read: () => ServerMetric
     })),
   );
   registry.gauge("kv_leases", "Number of leases.", () => read().leaseCount ?? 0);
+  registry.gauge("kv_leases_limit", "The most leases that a cluster can have.", () => read().leaseLimit ?? 0);
+  registry.gauge(
+    "kv_quota_max_used_ratio",
+    "Used fraction of the fullest quota.",
+    () => read().quotas?.maxUsedRatio ?? 0,
+  );
+  registry.counter(
+    "kv_quota_rejected_total",
+    "Writes and lease grants rejected by a quota.",
+    () => read().quotas?.rejected ?? 0,
+  );
   for (const [name, help, field] of LEASE_COUNTERS)
     registry.counter(name, help, () => read().txns?.[field] ?? 0);
 }

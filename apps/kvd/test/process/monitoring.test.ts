@@ -33,6 +33,7 @@ async function recordQuorumLoss(): Promise<{ readonly healthy: Page; readonly fa
     await put(leader.clientUrl, "/key", "value");
     await keys("GET", leader.clientUrl, "/key");
     await keys("GET", leader.clientUrl, "/missing");
+    await (await fetch(`${leader.clientUrl}/kv/raw/key`)).text();
     const page = await scrape(leader.clientUrl);
     const count = (series: string): number =>
       [...page.keys()].filter((name) => name.startsWith(series)).length;
@@ -125,6 +126,8 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
     ["KvdStateMismatch", (name) => (name === "kv_state_mismatch" ? 1 : undefined)],
     ["KvdDiskFull", (name) => (name === "kv_disk_free_bytes" ? 1e8 : undefined)],
     ["KvdMemoryBudget", (name) => (name === 'kv_memory_used_bytes{area="keys"}' ? 1e12 : undefined)],
+    ["KvdLeaseLimit", (name) => (name === "kv_leases" ? 60_000 : undefined)],
+    ["KvdQuota", (name) => (name === "kv_quota_max_used_ratio" ? 0.8 : undefined)],
     ["KvdAuditRecordsDropped", (name, n) => (name === "kv_audit_records_dropped_total" ? n : undefined)],
     ["KvdWritesRejected", (name, n) => (name === "kv_memory_rejected_writes_total" ? n : undefined)],
     [
@@ -305,6 +308,26 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
       [
         { expr: FIRING, minute: FAULT_AT, samples: {} },
         { expr: FIRING, minute: END, samples: firing("KvdGatewayRefuses") },
+      ],
+    );
+  });
+
+  test("fires for a route that fails, but not for one that is unsupported", async () => {
+    const pages = minutes(0, 0).map(
+      (_, minute): Page =>
+        new Map([
+          ['kv_http_requests_total{code="501",route="POST /kv/leases"}', minute],
+          ['kv_http_requests_total{code="500",route="GET /kv/raw/*"}', Math.max(0, minute - FAULT_AT)],
+        ]),
+    );
+
+    await checkRules(
+      dir,
+      RULES,
+      [{ instance: "a", pages }],
+      [
+        { expr: FIRING, minute: FAULT_AT, samples: {} },
+        { expr: FIRING, minute: END, samples: firing("KvdRequestsFail") },
       ],
     );
   });

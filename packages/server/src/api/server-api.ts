@@ -6,6 +6,7 @@ import type { MemberStatus } from "./status-api.ts";
 import type { Maintenance } from "./maintenance-api.ts";
 import type { Request } from "../entries/v2/request.ts";
 import type { LeaseService, TxnService } from "./txn-api.ts";
+import type { UsageService } from "./usage-api.ts";
 import type { LocalState } from "./local-state.ts";
 import type { Result } from "../entries/v2/result.ts";
 
@@ -149,6 +150,12 @@ export interface Server {
   readonly leases?: LeaseService;
   /** Enables `/kv/watch` and `/kv/list`. */
   readonly localState?: LocalState;
+  /**
+   * Usage reports and quotas. Absent on a gateway.
+   *
+   * @internal
+   */
+  readonly usage?: UsageService;
   /** Backups, state comparison, leader transfer and learners. Absent on a gateway. */
   readonly maintenance?: Maintenance;
   /** Returns the members, sorted by numeric ID. */

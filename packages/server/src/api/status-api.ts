@@ -13,6 +13,12 @@ export interface MemberStatus {
   readonly memoryBytes: number;
   /** The memory budget that peers must respect. Reported only on the peer port, and not by older releases. */
   readonly memoryBudgetBytes?: number;
+  /**
+   * Reported only on the peer port, and not by releases that ignore quotas.
+   *
+   * @internal
+   */
+  readonly enforcesQuotas?: boolean;
   readonly version: string;
   /** kvd's own version. Older releases do not report it. */
   readonly programVersion?: string | undefined;

@@ -33,7 +33,8 @@ import {
 } from "./user.ts";
 
 const ROOT = "/2";
-const USERS = "/2/users";
+/** The store directory of the users. */
+export const USERS = "/2/users";
 const ROLES = "/2/roles";
 
 /** The directories as etcd requests them. The trailing slashes appear in the raft log. */

@@ -19,6 +19,7 @@ const statusSchema: z.ZodType<MemberStatus> = z.object({
   uptimeMs: count,
   memoryBytes: count,
   memoryBudgetBytes: count.exactOptional(),
+  enforcesQuotas: z.boolean().exactOptional(),
   version: z.string(),
   programVersion: z.string().optional(),
   leadingMs: count.nullable(),

@@ -15,6 +15,8 @@ const WATCHED_CODES = ["peer-url-mismatch", "not-a-member"];
 export interface HealthMonitorDeps {
   readonly logger: Logger;
   readonly clock: Pick<Clock, "now" | "unixMs">;
+  /** The checks of components that `MemberState` does not expose. */
+  readonly builtInChecks?: readonly Check<MemberState>[];
   /** Additional checks. Each replaces the built-in check with the same code. */
   readonly checks?: readonly Check<MemberState>[];
   readonly isWatched?: boolean;
@@ -29,9 +31,9 @@ export class HealthMonitor {
   #leaderLost: { readonly atMs: number; readonly since: string } | null = null;
 
   constructor(member: Pick<MemberState, "server" | "config">, deps: HealthMonitorDeps) {
-    const { logger, clock, checks = [], isWatched = false } = deps;
+    const { logger, clock, builtInChecks = [], checks = [], isWatched = false } = deps;
     const replaced = [...checks.map(({ code }) => code), ...(isWatched ? WATCHED_CODES : [])];
-    const builtIn = memberChecks().filter(({ code }) => !replaced.includes(code));
+    const builtIn = [...memberChecks(), ...builtInChecks].filter(({ code }) => !replaced.includes(code));
     this.#member = member;
     this.#deps = deps;
     this.#diagnostics = new Diagnostics([...builtIn, ...checks], logger, clock);

@@ -12,6 +12,8 @@ import { warningsOnly, type Logger } from "../runtime/logger.ts";
 import { readerLimitBytes } from "../memory/allocation.ts";
 import { processLimits } from "../memory/process-limits.ts";
 import { ReaderBudget } from "./reader-budget.ts";
+import { RequestMeter } from "./request-meter.ts";
+import { RouteMetrics } from "../stats/route-metrics.ts";
 import { StreamMetrics } from "../streams/metrics.ts";
 import type { Server } from "../api/server-api.ts";
 import { AuthHandler } from "./v2/auth.ts";
@@ -72,9 +74,11 @@ const KV = "/kv";
 const CONSUL = "/v1";
 const UI = "/ui";
 /** These routes reject a key with dot components instead of redirecting to another key. */
-const KEY_ROUTES = /^\/kv\/(?:list|raw|targets)\//;
+const KEY_ROUTES = /^\/kv\/(?:list|raw|targets|usage|quotas)\//;
 /** The path prefix of peer traffic. */
 const RAFT = "/raft";
+/** The metrics count all paths under each of these as one route. */
+const RESOURCES = [KEYS, MEMBERS, AUTH, UI];
 
 /**
  * Creates the client port handler. By default it uses the system clock and logs warnings and errors to
@@ -107,6 +111,18 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     logger,
     metrics: deps.metrics?.streams ?? new StreamMetrics(),
   });
+  const meter = new RequestMeter(
+    deps.metrics?.routes ?? new RouteMetrics(),
+    server.usage?.clients,
+    (path) => {
+      for (const resource of RESOURCES) if (isAtOrBelow(path, resource)) return resource;
+      return exact.has(path) ? path : isProbePath(path) ? "probe" : "other";
+    },
+  );
+  const reserve: ReaderBudget["reserve"] = (request, reservedBytes) => {
+    meter.blocked(request, reservedBytes);
+    return readers.reserve(request, reservedBytes);
+  };
   const keys = new KeysHandler(server, deps, authorizer, readers);
   const members = new MembersHandler(server, { logger, authorizer });
   const auth = new AuthHandler(server, { store: authStore, authorizer, logger });
@@ -118,7 +134,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     shutdown: deps.shutdown,
     streamMetrics: deps.metrics?.streams,
     getFastPath: deps.getFastPath,
-    consul: deps.consulApi === true ? readers : undefined,
+    consul: deps.consulApi === true ? { reserve } : undefined,
   };
   const kv = kvRouter(routeTable(kvDeps), kvDeps);
   const checks = serverChecks(server);
@@ -162,11 +178,18 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     if (isAtOrBelow(path, RAFT)) return wrongPort;
     return exact.get(path)?.(request) ?? probeResponse(request, checks) ?? notFound();
   };
+  const count = (request: HttpRequest, response: ReturnType<HttpHandler>): ReturnType<HttpHandler> =>
+    response instanceof Promise
+      ? response.then((late) => meter.count(request, late))
+      : meter.count(request, response);
   const track = (request: HttpRequest, response: HttpResponse): ReturnType<HttpHandler> => {
-    if (readers.track(request, response)) return response;
+    if (readers.track(request, response)) return meter.count(request, response);
     discard(response);
     const cause = "the memory budget for readers is full; retry later or on another member";
-    return keyErrorResponse(rejection("overloaded", cause, server.etcdIndex), server.clusterId);
+    return count(
+      request,
+      keyErrorResponse(rejection("overloaded", cause, server.etcdIndex), server.clusterId),
+    );
   };
   const handle: HttpHandler = (request) => {
     const response = dispatch(request);
@@ -176,10 +199,12 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   };
   const { readiness } = server;
   if (readiness === undefined) return handle;
-  const handleWhenReady = whenReady(readiness, handle, ({ path }, cause) =>
+  const notReady = ({ path }: HttpRequest, cause: string) =>
     isAtOrBelow(path, KEYS) || isAtOrBelow(path, KV)
       ? keyErrorResponse(rejection("unavailable", cause), server.clusterId)
-      : messageResponse(503, cause, [clusterIdHeader(server.clusterId), [REJECTION_HEADER, "unavailable"]]),
+      : messageResponse(503, cause, [clusterIdHeader(server.clusterId), [REJECTION_HEADER, "unavailable"]]);
+  const handleWhenReady = whenReady(readiness, handle, (request, cause) =>
+    count(request, notReady(request, cause)),
   );
   return (request) =>
     readiness.isReady ||

@@ -16,6 +16,7 @@ import { encodeMemberContext } from "../cluster/member.ts";
 import type { MemberStatus } from "../api/status-api.ts";
 import type { HashReport } from "../maintenance/state-verifier.ts";
 import type { Member, Readiness, Server } from "../api/server-api.ts";
+import { CLIENTS_PATH } from "../usage/client-rows.ts";
 import { withAuditLog, type AuditLogOptions } from "./audit-log.ts";
 import { clusterIdHeader, JSON_TYPE, messageResponse, methodNotAllowed } from "./responses.ts";
 import { versionHandler } from "./version.ts";
@@ -45,6 +46,8 @@ export interface PeerHandlerOptions {
   readonly clusterVersion?: () => string | null;
   /** Returns the members according to the whole raft log, or null if they are unknown for now. */
   readonly loggedMembers?: () => readonly Member[] | null;
+  /** Returns this member's ID and its heaviest clients. */
+  readonly clients?: () => object;
   readonly joins?: JoinService;
   /** Receives the join requests that change the membership or are denied. */
   readonly auditLog?: AuditLogOptions | undefined;
@@ -63,6 +66,7 @@ export function peerHandler(
     past,
     hash,
     loggedMembers,
+    clients,
     joins,
     auditLog,
     clusterVersion = () => server.clusterVersion,
@@ -94,6 +98,7 @@ export function peerHandler(
   const reports = new Map<string, ((query: string) => unknown) | null | undefined>([
     ["/kv/status", status],
     ["/kv/past", past],
+    [CLIENTS_PATH, clients],
     [JOIN_PATH, joins && (() => joins.report())],
     [LOGGED_MEMBERS_PATH, loggedMembers && (() => clusterReport(server.clusterId, loggedMembers()))],
     ["/kv/hash", hash && ((query) => hash(Number(new URLSearchParams(query).get("index"))))],

@@ -1,6 +1,7 @@
 // Collects a member's metrics from its components.
 
 import { NONE, type NodeId } from "@kv/raft";
+import { LEASE_LIMITS } from "@kv/store";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import type { ServerMetrics } from "../stats/metrics.ts";
 import type { Stats } from "../stats/stats.ts";
@@ -49,6 +50,8 @@ export function collectMetrics(stack: RaftStack, stats: Stats, counts: Counts): 
     })),
     txns: stack.applier.txns.counts(),
     leaseCount: store.leases.size,
+    leaseLimit: LEASE_LIMITS.count,
+    quotas: stack.quotas.metrics(),
     keyCount: store.fileCount,
     valueChars: store.valueChars,
     store: store.stats(),

@@ -47,6 +47,9 @@ import type { LeaseService, TxnService } from "../api/txn-api.ts";
 import { TxnProposer } from "../propose/txn-proposer.ts";
 import { applyStallDetector } from "../streams/apply-stall.ts";
 import type { LocalState } from "../api/local-state.ts";
+import type { UsageService } from "../api/usage-api.ts";
+import { capacityChecks } from "../usage/capacity-checks.ts";
+import { MemberUsage } from "../usage/member-usage.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import type { ServerDeps } from "./server-deps.ts";
 import { Shutdown, type StopReason } from "./shutdown.ts";
@@ -67,6 +70,8 @@ export class EtcdServer implements Server, AsyncDisposable {
   readonly txn: Required<TxnService>;
   readonly leases: LeaseService;
   readonly localState: LocalState;
+  /** @internal */
+  readonly usage: UsageService;
 
   readonly #config: ServerConfig;
   readonly #clock: Clock;
@@ -157,8 +162,10 @@ export class EtcdServer implements Server, AsyncDisposable {
       isClosing: () => this.#shutdown.isClosing,
       isRemoved: () => this.#shutdown.isRemoved,
     });
-    const { store, proposals } = this.#stack;
+    const { store, proposals, memory, quotas } = this.#stack;
     this.txn = this.leases = new TxnProposer({ server: this, store, proposals, clock, random });
+    const usage = new MemberUsage({ server: this, stack: this.#stack, config, clock, random });
+    this.usage = usage;
     const isStalled = applyStallDetector({
       electionMs: config.electionMs,
       now: () => clock.now(),
@@ -182,8 +189,10 @@ export class EtcdServer implements Server, AsyncDisposable {
       readiness: started.peers === null ? this.#readiness : null,
       status: () => ({
         ...memberStatus(this, clock.unixMs()),
-        memoryBudgetBytes: this.#stack.memory.budget.advertisedBytes,
+        memoryBudgetBytes: memory.budget.advertisedBytes,
+        enforcesQuotas: true,
       }),
+      clients: () => ({ id: this.id, clients: usage.clients.report() }),
       past: this.#digest,
       loggedMembers: () => this.#stack.loggedMembers(),
       joins: new JoinCoordinator({ server: this, config, clock, logger, stack: this.#stack }),
@@ -199,12 +208,13 @@ export class EtcdServer implements Server, AsyncDisposable {
       config,
       inactiveSince: (id) => this.#stack.transport.inactiveSince(id),
     });
+    const builtInChecks = capacityChecks(store, memory.budget, quotas.table);
     this.#tasks = new BackgroundTasks({
       config,
       clock,
       logger,
       stack: this.#stack,
-      health: new HealthMonitor({ server: this, config }, { ...deps, logger }),
+      health: new HealthMonitor({ server: this, config }, { ...deps, logger, builtInChecks }),
       onPublished: () => this.#readiness.becomeReady(),
     });
     const isCancelled = (): boolean => this.#shutdown.isClosing;

@@ -28,6 +28,7 @@ import { Wait, type Delivery, type Sent, type Waiters } from "./wait.ts";
 import { isV2Request, kindOf, type Applied, type Proposal } from "../entries/kinds.ts";
 import { isClusterMetadata } from "../entries/v2/v2-kind.ts";
 import { rejection } from "../errors/rejection.ts";
+import type { Quotas } from "../memory/quotas.ts";
 
 /** Maximum pending requests. It bounds memory, and further requests would time out anyway. */
 const PENDING_LIMIT = 65_536;
@@ -71,6 +72,8 @@ export interface ProposalsDeps {
   readonly defer: (callback: () => void) => void;
   /** Returns etcd's timeout message for a request that started at `startMs`. */
   readonly timeoutCause: (startMs: number) => string;
+  /** If omitted, no quota applies. */
+  readonly quotas?: Pick<Quotas, "check" | "reserve">;
   /** Reserves memory for a write, as `MemoryBudget.admit` does. If omitted, every write is admitted. */
   readonly admit?: (request: Proposal) => number | null;
   /** Whether `admit` rejected a write only because of other writes in flight. */
@@ -136,7 +139,7 @@ export class Proposals {
    */
   propose<P extends Proposal>(request: P, caller?: RequestContext | null): Promise<Applied<P>>;
   propose(request: Proposal, caller: RequestContext | null = null): Promise<Applied> {
-    const { ids, admit } = this.#deps;
+    const { ids, admit, quotas } = this.#deps;
     if (this.#stopped) return Promise.reject(rejection("unavailable", STOPPED));
     if (this.waiting.size >= PENDING_LIMIT) {
       return Promise.reject(overloadedError());
@@ -144,7 +147,10 @@ export class Proposals {
     const isRead = request.method === "QGET";
     const kind = kindOf(request);
     const own = kind.prepare(request);
-    const reservedBytes = admit !== undefined && kind.isBudgeted(own) ? admit(own) : 0;
+    const isBudgeted = kind.isBudgeted(own);
+    const charges = quotas !== undefined && isBudgeted ? quotas.check(own) : null;
+    if (typeof charges === "string") return Promise.reject(rejection("quota", charges));
+    const reservedBytes = admit !== undefined && isBudgeted ? admit(own) : 0;
     if (reservedBytes === null) return Promise.reject(fullError(this.#deps.fitsWhenIdle?.(own) === true));
     // If the process was paused, the shared entry may have timed out within its iteration.
     if (isRead && this.waiting.has(this.#sharedSuffix))
@@ -157,6 +163,7 @@ export class Proposals {
     // it.
     const result = this.waiting.register(suffix, own, this.#deps.now(), isRead ? null : caller);
     if (reservedBytes > 0) this.#releaseWhenSettled(result, reservedBytes);
+    if (charges !== null) quotas?.reserve(charges, result);
     if (isRead) this.#share(suffix, own);
     else if (caller !== null && (this.#wasPaused || this.#isSweepOverdue()))
       this.#submitIfWanted(suffix, own, caller);

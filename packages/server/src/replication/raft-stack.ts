@@ -26,6 +26,7 @@ import {
 } from "../config/config.ts";
 import { MemberMemory } from "../memory/member-memory.ts";
 import { processLimits } from "../memory/process-limits.ts";
+import { Quotas } from "../memory/quotas.ts";
 import { TimedSaves } from "./disk-stall.ts";
 import { FloorAgreement } from "./floor-agreement.ts";
 import { FormatGuard } from "./format-guard.ts";
@@ -68,6 +69,7 @@ export class RaftStack {
   readonly compatMode: CompatMode;
   readonly snapshots: Snapshots;
   readonly memory: MemberMemory;
+  readonly quotas: Quotas;
   readonly floorAgreement: FloorAgreement;
   readonly formatGuard: FormatGuard;
   readonly replay: Replay;
@@ -130,6 +132,7 @@ export class RaftStack {
       activeSince: (id) => this.transport.activeSince(id),
       peers: () => this.#others().map((member) => member.id),
     });
+    this.quotas = new Quotas(this.store);
     this.proposals = new Proposals({
       ids,
       timeoutMs,
@@ -142,6 +145,7 @@ export class RaftStack {
       leaderChecksTerm: () => this.transport.checksProposalTerm(this.leadership.leader),
       defer: (callback) => clock.defer(callback),
       timeoutCause: (startMs) => this.leadership.timeoutCause(startMs),
+      quotas: this.quotas,
       admit: (request) => this.memory.budget.admit(request),
       fitsWhenIdle: (request) => this.memory.budget.fitsWhenIdle(request),
       release: (reservedBytes) => this.memory.budget.release(reservedBytes),

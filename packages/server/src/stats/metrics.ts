@@ -5,6 +5,7 @@ import type { NodeId } from "@kv/raft";
 import type { SendingType } from "@kv/rafthttp";
 import type { StoreStats } from "@kv/store";
 import type { MemoryMetrics } from "../memory/budget.ts";
+import type { QuotaMetrics } from "../memory/quotas.ts";
 
 /** Bucket bounds in seconds: 1 ms, doubled 13 times. */
 const SLOW_BOUNDS: readonly number[] = doubled(0.001, 14);
@@ -126,6 +127,10 @@ export interface ServerMetrics {
   readonly txns?: TxnCounts;
   /** The number of leases. `EtcdServer` always reports it. */
   readonly leaseCount?: number;
+  /** @internal */
+  readonly leaseLimit?: number;
+  /** @internal */
+  readonly quotas?: QuotaMetrics;
   /** The time of the cluster's last successful backup in Unix milliseconds, or null if there was none. */
   readonly lastBackupMs?: number | null;
   /** Whether the last conclusive state comparison found that members differ. */

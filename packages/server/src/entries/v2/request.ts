@@ -82,3 +82,8 @@ export function newRequest(method: RequestMethod, path: string): Request {
     refresh: null,
   };
 }
+
+/** Returns the store path of a clean key. */
+export function storePath(key: string): string {
+  return key === "/" ? KEYS_NAMESPACE : KEYS_NAMESPACE + key;
+}

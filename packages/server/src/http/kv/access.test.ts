@@ -56,7 +56,9 @@ test("every root route that changes state or exports data logs its user", async 
   const notice = vi.fn<typeof silentLogger.notice>();
   const deps = { ...kvDepsOf(api.server), logger: { ...silentLogger, notice } };
   const unlogged: string[] = [];
-  for (const { body: _, ...route } of routeTable(deps).filter(({ access }) => access === "root")) {
+  for (const { body: _, query: _query, ...route } of routeTable(deps).filter(
+    ({ access }) => access === "root",
+  )) {
     const router = kvRouter([{ ...route, handle: (call) => call.json({}) }], deps);
     notice.mockClear();
     const request = fakeRequest(route.method, route.path);
@@ -64,7 +66,13 @@ test("every root route that changes state or exports data logs its user", async 
     await router(request);
     if (notice.mock.lastCall?.[1]?.["by"] !== "root") unlogged.push(lineOf(route));
   }
-  expect(unlogged).toEqual(["GET /kv/leases", "POST /kv/verify"]);
+  expect(unlogged).toEqual([
+    "GET /kv/leases",
+    "POST /kv/verify",
+    "GET /kv/top",
+    "GET /kv/usage/*",
+    "GET /kv/quotas",
+  ]);
 });
 
 test(

@@ -7,6 +7,8 @@ import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { invalidField } from "./params.ts";
 import { clientKey } from "../../streams/node-json.ts";
 
+export { storePath } from "../../entries/v2/request.ts";
+
 type OptionalText = z.ZodOptional<z.ZodType<string, string>>;
 
 /** Rejects lone surrogates, which the store would mistake for raw bytes. */
@@ -67,9 +69,4 @@ export function cleanKey(key: string): string {
   if (/(?:^|\/)\.\.?(?:\/|$)/.test(key)) throw invalidField(`key has a . or .. component: ${key}`);
   // The namespace counts towards the depth limit, which a short key cannot reach.
   return key.length < MAX_PATH_DEPTH ? cleanPath(key) : clientKey(cleanPath(`${KEYS_NAMESPACE}/${key}`));
-}
-
-/** Returns the store path of a clean key. */
-export function storePath(key: string): string {
-  return key === "/" ? KEYS_NAMESPACE : KEYS_NAMESPACE + key;
 }

@@ -8,6 +8,7 @@ import { isPermitted, type Identity } from "../../auth/authorizer.ts";
 import { requireFeatureLevel } from "../../config/feature-level.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
 import type { LeaseService } from "../../api/txn-api.ts";
+import type { UsageService } from "../../api/usage-api.ts";
 import { nextIteration } from "../../scheduling/time-slicing.ts";
 import type { KvCall } from "./call.ts";
 import type { Caller } from "./caller.ts";
@@ -26,7 +27,7 @@ const readQuery = z.strictObject({ stale: staleFlag });
 
 /** Returns the routes of leases. */
 export function leaseRoutes(deps: KvDeps): Route[] {
-  const { leases } = deps.server;
+  const { leases, usage } = deps.server;
   return [
     route({
       method: "POST",
@@ -92,6 +93,18 @@ export function leaseRoutes(deps: KvDeps): Route[] {
       responses: () => ({ 201: leaseSchema() }),
       handle: leases ? (call, { body }) => grant(call, leases, body.ttl) : null,
     }),
+    route({
+      method: "DELETE",
+      path: "/kv/leases",
+      id: "revokeUserLeases",
+      summary: "Revoke all leases of a user and delete their keys; requires root",
+      feature: "lease",
+      access: "root",
+      audit: "deleted",
+      query: z.strictObject({ user: z.string("expected one user name").min(1) }),
+      responses: () => ({ 200: z.object({ revoked: z.int() }) }),
+      handle: usage ? (call, { query }) => revokeAll(call, usage, query.user) : null,
+    }),
   ];
 }
 
@@ -154,6 +167,14 @@ async function revoke(call: KvCall, leases: LeaseService, deps: KvDeps): Promise
   if (record !== undefined) Object.assign(record, { index, keys: paths?.map(clientKey) ?? record.keys });
   call.isAudited = lease.owner !== null && lease.owner !== caller.identity.name;
   return call.json({ id: lease.id, index });
+}
+
+async function revokeAll(call: KvCall, usage: UsageService, user: string): Promise<HttpResponse> {
+  audit(call.request, { details: { user } });
+  await call.prepareRead(false, (caller) => caller.requireRoot());
+  const revoked = await usage.revokeLeasesOf(user);
+  audit(call.request, { details: { user, revoked } });
+  return call.json({ revoked });
 }
 
 /** Requires write permission for a lease's keys, because a renewal refreshes them and a revocation deletes them. */

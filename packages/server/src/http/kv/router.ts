@@ -7,6 +7,7 @@ import { auditOf } from "../../auth/audit-record.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { logAction } from "../audit-log.ts";
 import { hasBody } from "../drain-body.ts";
+import { markRoute } from "../request-meter.ts";
 import { clusterIdHeader, internalError, methodNotAllowed, notFound } from "../responses.ts";
 import { mayBeLarge, Upload } from "../upload.ts";
 import { KvCall } from "./call.ts";
@@ -19,17 +20,20 @@ const EMPTY_BODY = jsonBody(NO_PARAMETERS);
 export function kvRouter(routes: readonly Route[], deps: KvDeps): HttpHandler {
   const table = routes.map((route) => ({
     route,
+    name: `${route.method} ${route.path}`,
     prefix: route.path.replace(/\/[*:].*/, ""),
     pattern: patternOf(route),
     parseQuery: queryParser(route.query ?? NO_PARAMETERS),
   }));
   return (request) => {
     const allowed: string[] = [];
-    for (const { route, prefix, pattern, parseQuery } of table) {
+    for (const { route, name, prefix, pattern, parseQuery } of table) {
       const match = request.path.startsWith(prefix) ? pattern.exec(request.path) : null;
       if (match === null) continue;
-      if (route.method === request.method)
+      if (route.method === request.method) {
+        markRoute(request, name);
         return serve(route, parseQuery, new KvCall(request, match[1] ?? "", deps, route.dialect), deps);
+      }
       allowed.push(route.method);
     }
     return allowed.length === 0 ? notFound() : methodNotAllowed(allowed.join(","));

@@ -14,6 +14,7 @@ import { rawRoutes } from "./raw.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
 import { targetRoutes } from "./targets.ts";
 import { txnRoutes } from "./txn.ts";
+import { quotaRoutes, usageRoutes } from "./usage.ts";
 import { streamRoutes } from "./stream-routes.ts";
 
 /** Each entry creates the routes of one feature. `GET /kv/features` lists the features in this order. */
@@ -26,6 +27,8 @@ const FEATURES: readonly ((deps: KvDeps, reads: LocalReads | undefined) => reado
   maintenanceRoutes,
   rawRoutes,
   targetRoutes,
+  usageRoutes,
+  quotaRoutes,
   consulRoutes,
 ];
 

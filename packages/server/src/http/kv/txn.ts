@@ -12,6 +12,7 @@ import { leaseError } from "../../propose/lease-errors.ts";
 import type { LeaseService, TxnService } from "../../api/txn-api.ts";
 import { TXN_MAX_BYTES } from "../../entries/txn/txn-limits.ts";
 import { nextIteration, SLICE_UNITS } from "../../scheduling/time-slicing.ts";
+import { markRead } from "../request-meter.ts";
 import type { KvCall } from "./call.ts";
 import type { Caller } from "./caller.ts";
 import { clientKey, nodeJson, textJson } from "../../streams/node-json.ts";
@@ -55,6 +56,7 @@ async function serve(
     record.deletes = record.keys.filter((_, at) => txn.writes[at]?.op === "delete");
   }
   if (txn.writes.length === 0) {
+    markRead(call.request);
     await call.prepareRead(stale, (caller) => authorize(caller, txn));
     return respond(call, txn, service.read(txn));
   }

@@ -7,6 +7,7 @@ import { namedSchemas, type Schemas } from "./schemas.ts";
 
 const PATH_PARAMETERS: Readonly<Record<string, string>> = {
   key: "The key without its leading slash. Slashes may be percent-encoded. Empty for the root.",
+  user: "A user name.",
   id: "The lease ID.",
 };
 

@@ -29,7 +29,7 @@ test("every JSON response matches its schema and has no undescribed field", asyn
     const [method = "", path = ""] = line.split(" ");
     const text = typeof body === "object" ? JSON.stringify(body) : body;
     const response = await handler(
-      fakeRequest(method, path.replace(/\{\w+\}/, value), text ? { body: text } : {}),
+      fakeRequest(method, path.replace(/\{\w+\}|$/, value), text ? { body: text } : {}),
     );
     const { responses } = described[line]!;
     const schema = response.status >= 400 ? (responses.default ?? schemas.Error) : responses[response.status];
@@ -52,12 +52,15 @@ test("every JSON response matches its schema and has no undescribed field", asyn
   expect(await call("POST /kv/txn", "", { reads, checks: [{ key: "/a", exists: false }] })).toHaveProperty(
     "failed",
   );
-  for (const line of [
-    "GET /kv/leases/{id}",
-    "GET /kv/leases",
-    "POST /kv/leases/{id}/renew",
-    "DELETE /kv/leases/{id}",
-  ])
+  await handler(fakeRequest("PUT", "/v2/auth/users/app", { body: '{"user":"app","password":"secret"}' }));
+  await call("PUT /kv/quotas/bytes/{key}", "d", { limit: 1 });
+  await call("PUT /kv/quotas/leases/{user}", "app", { limit: 1 });
+  for (const line of ["GET /kv/leases", "GET /kv/top", "GET /kv/usage/{key}", "GET /kv/quotas"])
+    await call(line);
+  await call("DELETE /kv/quotas/bytes/{key}", "d");
+  await call("DELETE /kv/quotas/leases/{user}", "app");
+  await call("DELETE /kv/leases", "?user=app");
+  for (const line of ["GET /kv/leases/{id}", "POST /kv/leases/{id}/renew", "DELETE /kv/leases/{id}"])
     await call(line, id);
   for (const form of ["value=1&ttl=60", "value=2", "prevValue=x"])
     await call("PUT /v2/keys/{key}", "d/b", form);

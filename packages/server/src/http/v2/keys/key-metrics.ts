@@ -2,6 +2,7 @@
 // path.
 
 import { fastHistogram, type DurationHistogram } from "../../../stats/metrics.ts";
+import { RouteMetrics } from "../../../stats/route-metrics.ts";
 import { StreamMetrics } from "../../../streams/metrics.ts";
 
 /** Method labels. Quorum reads are counted separately as QGET. */
@@ -25,6 +26,8 @@ export class KeyMethodMetrics {
 export class KeyMetrics {
   /** Watch streams and listings under `/kv/`. */
   readonly streams: StreamMetrics = new StreamMetrics();
+  /** @internal */
+  readonly routes: RouteMetrics = new RouteMetrics();
   readonly byMethod: Readonly<Record<CountedMethod, KeyMethodMetrics>> = {
     GET: new KeyMethodMetrics(),
     QGET: new KeyMethodMetrics(),

@@ -1,0 +1,145 @@
+// The routes that show who uses what: /kv/top, /kv/usage and /kv/quotas. All of them require root.
+
+import { z } from "zod";
+import type { QuotaKind, UsageService } from "../../api/usage-api.ts";
+import { audit } from "../../auth/audit-record.ts";
+import { USERS } from "../../auth/auth-store.ts";
+import { clientRowsSchema } from "../../usage/client-rows.ts";
+import type { KvCall } from "./call.ts";
+import { cleanKey } from "./coding.ts";
+import { invalidField, jsonBody, staleFlag } from "./params.ts";
+import { route, type KvDeps, type Route } from "./route.ts";
+
+/** Bounds the memory of the quota table. */
+const NAME_MAX_UNITS = 512;
+
+const readQuery = z.strictObject({ stale: staleFlag });
+const quotaBody = z.strictObject({ limit: z.int().nonnegative() });
+
+const QUOTA_RESOURCES = [
+  { kind: "bytes", path: "/kv/quotas/bytes/*", noun: "DirectoryQuota", what: "the bytes of a directory" },
+  { kind: "leases", path: "/kv/quotas/leases/:user", noun: "LeaseQuota", what: "the leases of a user" },
+] as const;
+
+/** Creates the routes of usage reports. */
+export function usageRoutes({ server: { usage } }: KvDeps): Route[] {
+  const common = { method: "GET", feature: "usage", access: "root", audit: null } as const;
+  return [
+    route({
+      ...common,
+      path: "/kv/top",
+      id: "listTopClients",
+      summary: "List the heaviest clients of all members; requires root",
+      responses: () => ({
+        200: z.object({
+          clients: clientRowsSchema(),
+          missing: z.array(z.string()).describe("The members that did not report."),
+        }),
+      }),
+      handle: usage ? async (call) => call.json(await usage.top()) : null,
+    }),
+    route({
+      ...common,
+      path: "/kv/usage/*",
+      id: "getUsage",
+      summary: "Get the memory use of a directory and its 100 largest children; requires root",
+      query: readQuery,
+      responses() {
+        const counts = { keys: z.int(), bytes: z.int(), quotaBytes: z.int().optional() };
+        const node = z.object({ key: z.string(), dir: z.boolean(), ...counts });
+        return { 200: node.extend({ budgetBytes: z.int(), childCount: z.int(), children: z.array(node) }) };
+      },
+      handle: usage ? (call, { query }) => showDirectory(call, usage, query.stale) : null,
+    }),
+  ];
+}
+
+/** Creates the routes of quotas. */
+export function quotaRoutes({ server: { usage } }: KvDeps): Route[] {
+  const common = { feature: "quotas", access: "root" } as const;
+  return [
+    route({
+      ...common,
+      method: "GET",
+      path: "/kv/quotas",
+      id: "listQuotas",
+      summary: "List the quotas and their use; requires root",
+      audit: null,
+      query: readQuery,
+      responses: () => ({ 200: enforcementSchema().extend({ quotas: z.array(quotaSchema()) }) }),
+      handle: usage ? (call, { query }) => listQuotas(call, usage, query.stale) : null,
+    }),
+    ...QUOTA_RESOURCES.flatMap(({ kind, path, noun, what }) => [
+      route({
+        ...common,
+        method: "PUT",
+        path,
+        id: `set${noun}`,
+        summary: `Limit ${what}; requires root and feature level 1`,
+        audit: "changed",
+        body: jsonBody(quotaBody),
+        responses: () => ({ 200: enforcementSchema().extend({ quota: quotaSchema() }) }),
+        handle: usage ? (call, { body }) => setQuota(call, usage, kind, body.limit) : null,
+      }),
+      route({
+        ...common,
+        method: "DELETE",
+        path,
+        id: `remove${noun}`,
+        summary: `Remove the limit on ${what}; requires root and feature level 1`,
+        audit: "deleted",
+        responses: () => ({ 200: z.object({}) }),
+        handle: usage ? (call) => removeQuota(call, usage, kind) : null,
+      }),
+    ]),
+  ];
+}
+
+async function showDirectory(call: KvCall, usage: UsageService, stale: boolean) {
+  const key = cleanKey(call.param || "/");
+  await prepareRead(call, stale);
+  return call.json(await usage.directory(key));
+}
+
+async function listQuotas(call: KvCall, usage: UsageService, stale: boolean) {
+  await prepareRead(call, stale);
+  const quotas = usage.quotas();
+  return call.json({ quotas, unenforcedBy: quotas.length === 0 ? [] : await usage.unenforcedBy() });
+}
+
+async function setQuota(call: KvCall, usage: UsageService, kind: QuotaKind, limit: number) {
+  audit(call.request, { keys: null, details: { limit } }); // the request writes no key
+  const name = quotaName(call, kind);
+  await prepareRead(call, false);
+  // A quota for a misspelled name would protect nothing.
+  if (kind === "leases" && call.store?.peekNode(`${USERS}/${name}`) === null)
+    throw invalidField(`user ${name} does not exist`);
+  const quota = await usage.setQuota(kind, name, limit);
+  return call.json({ quota, unenforcedBy: await usage.unenforcedBy() });
+}
+
+async function removeQuota(call: KvCall, usage: UsageService, kind: QuotaKind) {
+  audit(call.request, { keys: null });
+  await usage.removeQuota(kind, quotaName(call, kind));
+  return call.json({});
+}
+
+function quotaName({ param }: KvCall, kind: QuotaKind): string {
+  if (param.length > NAME_MAX_UNITS || !param.isWellFormed())
+    throw invalidField(`the name of a quota must be valid UTF-8 of at most ${NAME_MAX_UNITS} characters`);
+  return kind === "bytes" ? cleanKey(param) : param;
+}
+
+function prepareRead(call: KvCall, stale: boolean): Promise<unknown> {
+  return call.prepareRead(stale, (caller) => caller.requireRoot());
+}
+
+function quotaSchema(): z.ZodObject {
+  return z.object({ kind: z.enum(["bytes", "leases"]), name: z.string(), limit: z.int(), used: z.int() });
+}
+
+function enforcementSchema(): z.ZodObject {
+  return z.object({
+    unenforcedBy: z.array(z.string()).describe("The members whose release ignores quotas."),
+  });
+}

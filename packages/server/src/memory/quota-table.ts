@@ -1,0 +1,109 @@
+// Stores quotas as ordinary keys in the cluster's namespace, so that every release replicates, hashes and restores them:
+//
+//   /0/quotas/bytes/NAME, /0/quotas/leases/NAME    the limit; NAME is the directory or user in base64url
+//   /0/quotas/revision                             changes with each of them, to invalidate the parsed table
+//
+// Hot path: `refresh`, `covering`.
+
+import type { Store, TxnWrite } from "@kv/store";
+import type { QuotaKind, QuotaStatus } from "../api/usage-api.ts";
+import { storePath } from "../entries/v2/request.ts";
+
+const ROOT = "/0/quotas";
+const REVISION_PATH = `${ROOT}/revision`;
+
+/** A quota, and the part of it that this member's proposals in flight have reserved. */
+export interface Quota {
+  readonly kind: QuotaKind;
+  readonly name: string;
+  /** The store path of the directory, or "" for a lease quota. */
+  readonly path: string;
+  limit: number;
+  reserved: number;
+}
+
+/** The parsed quotas of a store. Call `refresh` before a lookup. */
+export class QuotaTable {
+  readonly #store: Store;
+  #revision: string | null = null;
+  #byPath = new Map<string, Quota>();
+  #byUser = new Map<string, Quota>();
+  #longestPath = 0;
+
+  constructor(store: Store) {
+    this.#store = store;
+  }
+
+  /** Follows the store, and reports whether there is any quota. A backup that is restored at level 0 has none. */
+  refresh(): boolean {
+    const revision = this.#store.featureLevel > 0 ? this.#store.peek(REVISION_PATH) : null;
+    if (revision !== this.#revision) {
+      this.#revision = revision;
+      this.#byPath = this.#load("bytes", this.#byPath);
+      this.#byUser = this.#load("leases", this.#byUser);
+      this.#longestPath = [...this.#byPath.keys()].reduce((most, { length }) => Math.max(most, length), 0);
+    }
+    return this.#byPath.size + this.#byUser.size > 0;
+  }
+
+  find(kind: QuotaKind, name: string): Quota | undefined {
+    return kind === "bytes" ? this.#byPath.get(storePath(name)) : this.#byUser.get(name);
+  }
+
+  /** Adds the quotas of a clean store path and of its ancestors to `found`, without duplicates. */
+  covering(path: string, found: Quota[]): void {
+    for (let end = 0; end < path.length;) {
+      end = path.indexOf("/", end + 1);
+      if (end === -1) end = path.length;
+      if (end > this.#longestPath) return;
+      const quota = this.#byPath.get(path.slice(0, end));
+      if (quota !== undefined && !found.includes(quota)) found.push(quota);
+    }
+  }
+
+  used({ kind, name, path }: Pick<Quota, "kind" | "name" | "path">): number {
+    const { usage } = this.#store;
+    return (kind === "bytes" ? usage.at(path)?.sizeBytes : usage.leasesByOwner.get(name)) ?? 0;
+  }
+
+  /** Returns all current quotas, sorted by kind and name. */
+  statuses(): QuotaStatus[] {
+    this.refresh();
+    return [...this.#byPath.values(), ...this.#byUser.values()].map((quota) => {
+      const { kind, name, limit } = quota;
+      return { kind, name, limit, used: this.used(quota) };
+    });
+  }
+
+  /** Reuses the previous records, because proposals in flight hold reservations in them. */
+  #load(kind: QuotaKind, previous: ReadonlyMap<string, Quota>): Map<string, Quota> {
+    const entries = Array.from(this.#store.usage.children(`${ROOT}/${kind}`), (stored) => {
+      const name = Buffer.from(stored.name, "base64url").toString();
+      const path = kind === "bytes" ? storePath(name) : "";
+      const quota = previous.get(path || name) ?? { kind, name, path, limit: 0, reserved: 0 };
+      quota.limit = Number(stored.value);
+      return [path || name, quota] as const;
+    });
+    return new Map(entries.toSorted(([a], [b]) => (a < b ? -1 : 1)));
+  }
+}
+
+/** Returns the writes that set a quota, or remove it if `limit` is null. `revision` must be unique. */
+export function quotaWrites(
+  kind: QuotaKind,
+  name: string,
+  limit: number | null,
+  revision: string,
+): TxnWrite[] {
+  const common = { ttl: 0, lease: null, owner: null, recursive: false };
+  const path = `${ROOT}/${kind}/${Buffer.from(name).toString("base64url")}`;
+  return [
+    { ...common, op: limit === null ? "delete" : "set", path, value: String(limit ?? "") },
+    { ...common, op: "set", path: REVISION_PATH, value: revision },
+  ];
+}
+
+/** Returns the used fraction of a quota. An unused quota of 0 counts as empty. */
+export function usedRatio({ used, limit }: QuotaStatus): number {
+  return used / Math.max(1, limit);
+}

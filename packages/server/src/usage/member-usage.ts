@@ -1,0 +1,163 @@
+// A member's usage reports and quota changes.
+
+import { fetchPeerRoute } from "@kv/rafthttp";
+import { ErrorCode, EtcdError, LEASE_LIMITS } from "@kv/store";
+import type { Member, Server } from "../api/server-api.ts";
+import type { ClientRow, DirectoryUsage, QuotaKind, QuotaStatus, UsageService } from "../api/usage-api.ts";
+import { parseJsonObject } from "../cluster/member.ts";
+import { dialOptions, type ServerConfig } from "../config/config.ts";
+import { requireFeatureLevel } from "../config/feature-level.ts";
+import { newTxnRequest, type LeaseOp } from "../entries/txn/txn-request.ts";
+import { storePath } from "../entries/v2/request.ts";
+import { assert } from "../errors/assert.ts";
+import { KvError, KvErrorCode } from "../errors/kv-error.ts";
+import { quotaWrites, type QuotaTable } from "../memory/quota-table.ts";
+import type { RaftStack } from "../replication/raft-stack.ts";
+import type { Clock } from "../runtime/clock.ts";
+import { runSliced } from "../scheduling/time-slicing.ts";
+import { ClientActivity } from "./client-activity.ts";
+import { ClientRows, CLIENTS_PATH, clientRowsSchema } from "./client-rows.ts";
+import { childKey, largestChildren } from "./largest-children.ts";
+
+/** Quotas are exempt from the memory budget, and are parsed and listed in one step. */
+const QUOTAS_MAX = 1_000;
+
+/** An overloaded member is slow, and its report matters most. */
+const PEER_TIMEOUT_MS = 2_000;
+
+export interface MemberUsageDeps {
+  readonly server: Pick<Server, "id" | "members" | "memberStatuses" | "featureLevel" | "etcdIndex">;
+  readonly stack: Pick<RaftStack, "store" | "proposals" | "memory" | "quotas">;
+  readonly config: ServerConfig;
+  readonly clock: Clock;
+  /** Returns a random integer in [0, n). */
+  readonly random: (n: number) => number;
+}
+
+/** Implements `Server.usage`. */
+export class MemberUsage implements UsageService {
+  readonly clients: ClientActivity;
+  readonly #deps: MemberUsageDeps;
+  readonly #table: QuotaTable;
+
+  constructor(deps: MemberUsageDeps) {
+    this.#deps = deps;
+    this.#table = deps.stack.quotas.table;
+    this.clients = new ClientActivity(deps.clock);
+  }
+
+  async top(): ReturnType<UsageService["top"]> {
+    const { server, stack } = this.#deps;
+    const peers = server.members().filter(({ id }) => id !== server.id);
+    const reports = await Promise.all(peers.map((peer) => this.#reportOf(peer)));
+    const rows = new ClientRows();
+    for (const report of [this.clients.report(), ...reports]) rows.add(report ?? []);
+    for (const [owner, count] of stack.store.usage.leasesByOwner)
+      rows.row(owner === null ? "guest" : "user", owner ?? "").leases = count;
+    const clients = rows.heaviest();
+    for (const row of clients)
+      for (const rate of ["requests", "writes", "errors"] as const)
+        row[rate] = Math.round(row[rate] * 10) / 10;
+    return { clients, missing: peers.filter((_, at) => reports[at] === null).map(nameOf) };
+  }
+
+  async directory(key: string): Promise<DirectoryUsage> {
+    const { store, memory } = this.#deps.stack;
+    const total = store.usage.at(storePath(key));
+    if (total === null) throw new EtcdError(ErrorCode.KeyNotFound, storePath(key), store.index);
+    const { largest, childCount } = await runSliced(largestChildren(store.usage, key));
+    this.#table.refresh();
+    const usageOf = (name: string, { fileCount, sizeBytes, value }: typeof total) => ({
+      key: name,
+      dir: value === null,
+      keys: fileCount,
+      bytes: sizeBytes,
+      quotaBytes: this.#table.find("bytes", name)?.limit,
+    });
+    const children = largest.map((child) => usageOf(childKey(key, child.name), child));
+    const budgetBytes = memory.budget.limit.keysBytes;
+    return { ...usageOf(key.toWellFormed(), total), budgetBytes, childCount, children };
+  }
+
+  quotas(): readonly QuotaStatus[] {
+    return this.#table.statuses();
+  }
+
+  async unenforcedBy(): Promise<readonly string[]> {
+    const { server } = this.#deps;
+    const probes = await server.memberStatuses?.();
+    const ignoresQuotas = ({ id }: Member): boolean => {
+      const probe = probes?.get(id);
+      return id !== server.id && probe?.isReachable === true && probe.status?.enforcesQuotas !== true;
+    };
+    return server.members().filter(ignoresQuotas).map(nameOf);
+  }
+
+  async setQuota(kind: QuotaKind, name: string, limit: number): Promise<QuotaStatus> {
+    if (this.quotas().length >= QUOTAS_MAX && this.#table.find(kind, name) === undefined)
+      throw new KvError(KvErrorCode.LimitExceeded, `a cluster can have at most ${QUOTAS_MAX} quotas`);
+    await this.#writeQuota(kind, name, limit);
+    return { kind, name, limit, used: this.#table.used({ kind, name, path: storePath(name) }) };
+  }
+
+  async removeQuota(kind: QuotaKind, name: string): Promise<void> {
+    if (!(await this.#writeQuota(kind, name, null)))
+      throw new EtcdError(ErrorCode.KeyNotFound, `no quota is set for ${name}`, this.#deps.server.etcdIndex);
+  }
+
+  async revokeLeasesOf(user: string): Promise<number> {
+    const { store, proposals } = this.#deps.stack;
+    requireFeatureLevel(this.#deps.server, 1);
+    const owned = store.leases.all().filter(({ owner }) => owner === user);
+    let leaseOps: LeaseOp[] = [];
+    let [revoked, batchSize] = [0, 0];
+    for (const [position, { id }] of owned.entries()) {
+      leaseOps.push({ op: "revoke", lease: id, ttl: 0, owner: null });
+      // An entry removes about as much as one full lease, so that it applies quickly and watchers keep up.
+      batchSize += 1 + store.leases.keyCountOf(id);
+      if (batchSize < LEASE_LIMITS.keys && position < owned.length - 1) continue;
+      const { leases } = await proposals.propose(newTxnRequest({ leaseOps })).catch(failAfter(revoked));
+      revoked += leases.filter((result) => typeof result !== "string").length;
+      [leaseOps, batchSize] = [[], 0];
+    }
+    return revoked;
+  }
+
+  /** Returns false if there was no quota to remove. */
+  async #writeQuota(kind: QuotaKind, name: string, limit: number | null): Promise<boolean> {
+    const { server, stack, random } = this.#deps;
+    requireFeatureLevel(server, 1);
+    const writes = quotaWrites(kind, name, limit, String(random(2 ** 47)));
+    const { txn } = await stack.proposals.propose(newTxnRequest({ writes }));
+    assert(txn.failure === null, "a quota is written unconditionally");
+    return txn.writes[0]?.modifiedIndex !== null;
+  }
+
+  /** Returns null if the peer is unreachable or lacks the route, or if another process responds at its URL. */
+  #reportOf({ id, peerUrls }: Member): Promise<ClientRow[] | null> {
+    const options = { ...dialOptions(this.#deps.config), timeoutMs: PEER_TIMEOUT_MS };
+    return Promise.any(peerUrls.map((url) => fetchPeerRoute(url, CLIENTS_PATH, options))).then(
+      (text) => {
+        const report = parseJsonObject(text ?? "");
+        return report?.["id"] === id ? (clientRowsSchema().safeParse(report["clients"]).data ?? null) : null;
+      },
+      () => null,
+    );
+  }
+}
+
+/** If a later batch is rejected, the request has had an effect, so its error must not be marked as a rejection. */
+function failAfter(revoked: number): (error: unknown) => never {
+  return (error) => {
+    if (revoked === 0 || !(error instanceof EtcdError)) throw error;
+    throw new EtcdError(
+      error.errorCode,
+      `${error.etcdCause}, after ${revoked} leases were revoked`,
+      error.index,
+    );
+  };
+}
+
+function nameOf({ name, id }: Member): string {
+  return name || id;
+}
