@@ -20,6 +20,7 @@ import { role } from "./commands/role.ts";
 import { user } from "./commands/user.ts";
 import { watch } from "./commands/watch.ts";
 import { mk, mkdir, set, setdir, update, updatedir } from "./commands/write.ts";
+import { du, quota, top } from "./usage/commands.ts";
 import { tls } from "./pki/commands.ts";
 import { lock, register } from "./holders/commands.ts";
 import { lease } from "./transactions/lease.ts";
@@ -34,7 +35,7 @@ export const SECTIONS: Readonly<Record<string, readonly (Command | CommandGroup)
 
   "Run programs": [lock, register, execWatch],
 
-  "Operate a cluster": [cluster, clusterHealth, member],
+  "Operate a cluster": [cluster, clusterHealth, member, top, du, quota],
 
   "Control access": [user, role, auth, tls],
 

@@ -5,6 +5,9 @@ import { nullOnFailure } from "../cli/format-error.ts";
 
 const MIB = 1024 * 1024;
 
+/** The used fraction of a limit at which the members log a warning too. */
+const WARNING_RATIO = 0.8;
+
 /** A field is null if the member is unreachable or does not report it. */
 export interface MemberMetrics {
   /** The program and its version, such as `kvd 1.2.0` or `etcd 2.3.8`. */
@@ -18,11 +21,17 @@ export interface MemberMetrics {
   } | null;
 }
 
+/** A member's metrics, with the used fractions of the lease limit and of the fullest quota. */
+interface MemberReport extends MemberMetrics {
+  readonly leaseRatio: number;
+  readonly quotaRatio: number;
+}
+
 /** Reads a member's metrics at the first of its client URLs that responds. */
 export async function readMemberMetrics(
   client: Client,
   { clientURLs }: Member,
-): Promise<MemberMetrics | null> {
+): Promise<MemberReport | null> {
   for (const endpoint of clientURLs) {
     const reported = await client.version({ endpoint }).catch(nullOnFailure);
     if (reported === null) continue;
@@ -34,6 +43,8 @@ export async function readMemberMetrics(
       version: versionIn(text, reported.etcdserver),
       featureLevel: sample(text, "kv_feature_level"),
       memory: usedBytes === null || budgetBytes === null ? null : { usedBytes, budgetBytes, full },
+      leaseRatio: (sample(text, "kv_leases") ?? 0) / (sample(text, "kv_leases_limit") ?? Infinity),
+      quotaRatio: sample(text, "kv_quota_max_used_ratio") ?? 0,
     };
   }
   return null;
@@ -55,6 +66,23 @@ export function summarizeMetrics(members: readonly MemberMetrics[]): string[] {
       "The memory budget is full and is rejecting writes. Delete keys or give the members more memory.",
     );
   return lines;
+}
+
+/** Returns a warning for each shared limit that is nearly reached on any member. */
+export function capacityWarnings(members: readonly (MemberReport | null)[]): string[] {
+  const warning = (limit: string, command: string, ratioOf: (member: MemberReport) => number): string[] => {
+    const ratio = Math.max(...members.map((member) => (member === null ? 0 : ratioOf(member))));
+    return ratio >= WARNING_RATIO
+      ? [`${Math.round(100 * ratio)}% of ${limit} is in use. See kvctl ${command}.`]
+      : [];
+  };
+  return [
+    ...warning("the memory for keys", "du", ({ memory }) =>
+      memory ? memory.usedBytes / memory.budgetBytes : 0,
+    ),
+    ...warning("the limit on leases", "top", ({ leaseRatio }) => leaseRatio),
+    ...warning("a quota", "quota list", ({ quotaRatio }) => quotaRatio),
+  ];
 }
 
 async function readText(chunks: AsyncIterable<Uint8Array>): Promise<string> {

@@ -61,7 +61,8 @@ export async function compareStates(
   return parse(comparison, await client.request("POST", "/kv/verify", { ...options, idempotent: true }));
 }
 
-function parse<T>(schema: z.ZodMiniType<T>, response: unknown): T {
+/** @throws {ClientError} E_BAD_RESPONSE unless the response matches the schema. */
+export function parse<T>(schema: z.ZodMiniType<T>, response: unknown): T {
   const result = schema.safeParse(response);
   if (result.success) return result.data;
   throw new ClientError("E_BAD_RESPONSE", "the server's response has an unknown format", {

@@ -37,7 +37,7 @@ async function printStatus({ words, printer, globals, connect }: Call): Promise<
   const { client, signal } = session;
   const { allMembers, probeMembers } = await import("../commands/member-health.ts");
   const { listMemberDetails } = await import("./responses.ts");
-  const { readMemberMetrics, summarizeMetrics } = await import("./member-metrics.ts");
+  const { capacityWarnings, readMemberMetrics, summarizeMetrics } = await import("./member-metrics.ts");
   const { describeSplit } = await import("./split.ts");
   const members = await allMembers(client, signal);
   // Each probe has its own --timeout. With the total timeout, one hung member would hide all the others.
@@ -55,7 +55,8 @@ async function printStatus({ words, printer, globals, connect }: Call): Promise<
     })
     .toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
   const healthy = split === null && rows.length > 0 && rows.every(({ health }) => health === "healthy");
-  if (globals.output === "json") printer.line(JSON.stringify({ healthy, members: rows }));
+  const warnings = capacityWarnings(metrics);
+  if (globals.output === "json") printer.line(JSON.stringify({ healthy, members: rows, warnings }));
   else {
     const cells = rows.map(({ name, id, role, version, lag, health }) =>
       [name === "" ? null : name, id, role, version, lag, health].map((cell) => String(cell ?? "-")),
@@ -63,6 +64,7 @@ async function printStatus({ words, printer, globals, connect }: Call): Promise<
     const { formatTable } = await import("../io/table.ts");
     printer.text(formatTable(["NAME", "ID", "ROLE", "VERSION", "LAG", "HEALTH"], cells));
     for (const line of summarizeMetrics(rows)) printer.line(line);
+    for (const warning of warnings) printer.line(`Warning: ${warning}`);
   }
   if (split !== null) printer.error(split);
   return healthy ? ExitCode.Success : ExitCode.Unhealthy;

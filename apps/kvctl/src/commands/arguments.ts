@@ -21,6 +21,15 @@ export function keyArgument({ words }: Call): string {
   return key;
 }
 
+/** Returns the owner of leases from --user. etcdctl 3 takes credentials there, which must not reach a URL or a log. */
+export function ownerFlag({ flags }: Call): string | undefined {
+  const user = flags.text("user");
+  if (user === undefined || (/^[^:/]+$/.test(user) && user.isWellFormed())) return user;
+  throw argumentError(
+    "--user takes the name of the leases' owner; pass your own credentials with --username",
+  );
+}
+
 /** Returns the second argument, or reads stdin if there is none. */
 export async function valueArgument({ words, credentials, printer }: Call): Promise<string | Uint8Array> {
   if (words[1] !== undefined) return words[1];

@@ -49,7 +49,7 @@ export class Printer {
 
   /** Redraws the screen with `lines`, or appends them if stdout does not support cursor movement. */
   screen(lines: readonly string[]): void {
-    if (this.#stdout.isScreen?.() !== true) {
+    if (!this.isScreen) {
       for (const text of lines) this.text(`${text}\n`);
       return;
     }
@@ -57,6 +57,11 @@ export class Printer {
     const start = this.#hasScreen ? CURSOR_HOME : CLEAR_SCREEN + CURSOR_HOME;
     this.#hasScreen = true;
     this.text(start + lines.map((text) => `${text}${CLEAR_LINE}\n`).join("") + CLEAR_BELOW);
+  }
+
+  /** Whether `screen` redraws. */
+  get isScreen(): boolean {
+    return this.#stdout.isScreen?.() === true;
   }
 
   get isStderrTerminal(): boolean {

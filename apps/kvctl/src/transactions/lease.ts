@@ -4,6 +4,7 @@ import { EtcdErrorCode } from "@kv/client";
 import type { Client, KeyResult, RequestOptions, Value } from "@kv/client";
 import { parseSeconds } from "../cli/flags.ts";
 import { argumentError, failure } from "../errors.ts";
+import { ownerFlag } from "../commands/arguments.ts";
 import type { Call, Command, CommandGroup } from "../commands/command.ts";
 import { createRetrier } from "../dump/bulk.ts";
 
@@ -75,18 +76,30 @@ const renew: Command = {
 
 const revoke: Command = {
   name: "revoke",
-  usage: "ID",
-  summary: "delete a lease and its keys",
+  usage: "[ID]",
+  summary: "delete a lease, or all leases of --user, and their keys",
   example: "kvctl lease revoke 00000000000004d2",
   hasJson: true,
-  flags: [],
+  flags: [{ name: "user", kind: "text", help: "revoke all leases of this user; requires root" }],
   run: async (call) => {
+    const user = ownerFlag(call);
+    if (user !== undefined) return revokeAll(call, user);
     const id = idArgument(call);
     await using session = await call.connect({ writes: true });
     const response = await session.client.request("DELETE", `/kv/leases/${id}`, { signal: session.signal });
     print(call, response, `lease ${id} revoked`);
   },
 };
+
+async function revokeAll(call: Call, user: string): Promise<void> {
+  if (call.words.length > 0) throw argumentError("expected either a lease ID or --user");
+  // Like a listing, this takes longer the more there is.
+  await using session = await call.connect({ writes: true, lists: true });
+  const path = `/kv/leases?user=${encodeURIComponent(user)}`;
+  const response = await session.client.request("DELETE", path, { signal: session.signal });
+  const count = cell(response, "revoked");
+  print(call, response, `${count} ${count === "1" ? "lease" : "leases"} of ${user} revoked`);
+}
 
 const list: Command = {
   name: "list",

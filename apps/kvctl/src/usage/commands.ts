@@ -1,0 +1,65 @@
+// Declares `top`, `du` and `quota`. Their code is loaded on demand.
+
+import type { Flag } from "../cli/flags.ts";
+import type { Command, CommandGroup } from "../commands/command.ts";
+
+const USER_FLAG: Flag = { name: "user", kind: "text", help: "the user whose leases are limited" };
+
+export const top: Command = {
+  name: "top",
+  usage: "",
+  summary: "show each user's requests, connections, watches and leases",
+  example: "kvctl top",
+  flags: [{ name: "once", kind: "boolean", help: "print once, even on a terminal" }],
+  hasJson: true,
+  hasTable: true,
+  run: async (call) => (await import("./reports.ts")).printTop(call),
+};
+
+export const du: Command = {
+  name: "du",
+  usage: "[DIR]",
+  summary: "show the keys and memory under each child of a directory",
+  example: "kvctl du /app",
+  flags: [],
+  hasJson: true,
+  hasTable: true,
+  run: async (call) => (await import("./reports.ts")).printDirectory(call),
+};
+
+export const quota: CommandGroup = {
+  name: "quota",
+  summary: "limit a directory's memory or a user's leases",
+  commands: [
+    {
+      name: "set",
+      usage: "[DIR SIZE]",
+      summary: "limit DIR to SIZE, or --user to a number of --leases",
+      example: "kvctl quota set /app 50MiB",
+      flags: [USER_FLAG, { name: "leases", kind: "integer", help: "the most leases that --user may hold" }],
+      literalCount: 0,
+      hasJson: true,
+      run: async (call) => (await import("./quotas.ts")).setQuota(call),
+    },
+    {
+      name: "list",
+      usage: "",
+      summary: "list the quotas and their use",
+      example: "kvctl quota list",
+      flags: [],
+      hasJson: true,
+      hasTable: true,
+      run: async (call) => (await import("./quotas.ts")).listQuotas(call),
+    },
+    {
+      name: "remove",
+      usage: "[DIR]",
+      summary: "remove the quota of DIR or of --user",
+      example: "kvctl quota remove /app",
+      flags: [USER_FLAG],
+      literalCount: 0,
+      hasJson: true,
+      run: async (call) => (await import("./quotas.ts")).removeQuota(call),
+    },
+  ],
+};

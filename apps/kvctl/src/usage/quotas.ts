@@ -1,0 +1,85 @@
+// Runs `quota set`, `quota list` and `quota remove`. Import this file lazily.
+
+import * as z from "zod/mini";
+import { usageError } from "../cli/flags.ts";
+import { parse } from "../cluster/responses.ts";
+import { ownerFlag } from "../commands/arguments.ts";
+import type { Call } from "../commands/command.ts";
+import { argumentError } from "../errors.ts";
+import { formatTable } from "../io/table.ts";
+import { directoryPath, slowRequest } from "./requests.ts";
+import { formatShare, formatSize, parseSize } from "./sizes.ts";
+
+const quotaSchema = z.object({ kind: z.string(), name: z.string(), limit: z.number(), used: z.number() });
+const unenforcedBy = z.array(z.string());
+
+export async function setQuota(call: Call): Promise<void> {
+  const { words, flags, globals, printer } = call;
+  const [user, leases] = [ownerFlag(call), flags.integer("leases")];
+  if ((user === undefined) !== (leases === undefined) || words.length !== (user === undefined ? 2 : 0))
+    throw usageError("expected either DIR SIZE, or --user NAME --leases N", "kvctl quota set");
+  const [path, limit] = [quotaPath(call), leases ?? parseSize(words[1] ?? "")];
+  if (limit < 0) throw argumentError("--leases must not be negative");
+  await using session = await call.connect({ writes: true });
+  const { client, signal } = session;
+  if (user !== undefined && !(await client.auth.isEnabled({ signal })))
+    printer.warn("a user's quota has no effect until authentication is enabled");
+  const response = parse(
+    z.object({ quota: quotaSchema, unenforcedBy }),
+    await client.request("PUT", path, { ...slowRequest(call, signal), json: { limit }, idempotent: true }),
+  );
+  const { kind, name, used } = response.quota;
+  const usage = `${amountOf(kind, used)} of ${amountOf(kind, limit)}${user === undefined ? "" : " leases"}`;
+  if (globals.output === "json") printer.json(response);
+  else printer.line(`Set the quota of ${name}, which uses ${usage}`);
+  if (used > limit) printer.warn(`${name} already exceeds this quota, and cannot grow`);
+  warnIfUnenforced(call, response.unenforcedBy);
+}
+
+export async function listQuotas(call: Call): Promise<void> {
+  if (call.words.length > 0) throw usageError("no arguments accepted", "kvctl quota list");
+  await using session = await call.connect();
+  const response = parse(
+    z.object({ quotas: z.array(quotaSchema), unenforcedBy }),
+    await session.client.request("GET", "/kv/quotas", slowRequest(call, session.signal)),
+  );
+  const rows = response.quotas.map(({ kind, name, used, limit }) => [
+    kind,
+    name,
+    amountOf(kind, used),
+    amountOf(kind, limit),
+    formatShare(used, limit),
+  ]);
+  if (call.globals.output === "json") call.printer.json(response);
+  else call.printer.text(formatTable(["KIND", "NAME", "USED", "LIMIT", "USE%"], rows));
+  warnIfUnenforced(call, response.unenforcedBy);
+}
+
+export async function removeQuota(call: Call): Promise<void> {
+  const user = ownerFlag(call);
+  if (call.words.length !== (user === undefined ? 1 : 0))
+    throw usageError("expected either DIR or --user NAME", "kvctl quota remove");
+  const [path, name] = [quotaPath(call), user ?? call.words[0]];
+  await using session = await call.connect({ writes: true });
+  await session.client.request("DELETE", path, { signal: session.signal });
+  if (call.globals.output === "json")
+    call.printer.json({ kind: user === undefined ? "bytes" : "leases", name });
+  else call.printer.line(`Removed the quota of ${name}`);
+}
+
+function quotaPath(call: Call): string {
+  const [user, directory = ""] = [ownerFlag(call), call.words[0]];
+  if (user !== undefined) return `/kv/quotas/leases/${encodeURIComponent(user)}`;
+  // A role's pattern would name a directory that no application writes.
+  if (directory.endsWith("*")) throw argumentError("a quota takes a directory, not a pattern; omit the *");
+  return `/kv/quotas/bytes${directoryPath(directory)}`;
+}
+
+function amountOf(kind: string, amount: number): string {
+  return kind === "bytes" ? formatSize(amount) : String(amount);
+}
+
+function warnIfUnenforced({ printer }: Call, members: readonly string[]): void {
+  for (const name of members)
+    printer.warn(`member ${name} runs an older release and does not enforce quotas; upgrade it`);
+}

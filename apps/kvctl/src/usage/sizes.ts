@@ -1,0 +1,29 @@
+// Parses and formats sizes such as 50MiB.
+
+import { argumentError } from "../errors.ts";
+
+const PREFIXES = ["", "K", "M", "G", "T"];
+
+/** Parses bytes with an optional unit. KiB and Ki mean 1,024 bytes, and kB and k mean 1,000. */
+export function parseSize(text: string): number {
+  const [, amount, prefix = "", binary] =
+    /^(\d+(?:\.\d+(?= ?[KMGT]))?) ?(?:([KMGT])(i)?)?B?$/i.exec(text) ?? [];
+  const sizeBytes = Math.round(
+    Number(amount) * (binary ? 1_024 : 1_000) ** PREFIXES.indexOf(prefix.toUpperCase()),
+  );
+  if (Number.isSafeInteger(sizeBytes)) return sizeBytes;
+  throw argumentError(`expected a size such as 50MiB, 1GB or 4096, got '${text}'`);
+}
+
+/** Formats bytes as one word that `parseSize` accepts. */
+export function formatSize(sizeBytes: number): string {
+  const power = PREFIXES.findLastIndex((_, exponent) => sizeBytes >= 1_024 ** exponent);
+  return power < 1
+    ? `${sizeBytes}B`
+    : `${Number((sizeBytes / 1_024 ** power).toFixed(1))}${PREFIXES[power]}iB`;
+}
+
+/** Formats the used part of a limit as a percentage. */
+export function formatShare(used: number, limit: number): string {
+  return limit === 0 ? "-" : `${Math.floor((100 * used) / limit)}%`;
+}
