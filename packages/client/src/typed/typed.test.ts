@@ -194,8 +194,8 @@ test("reports a permanent error of a live value, but not its closing", async () 
   const onError = vi.fn();
   await (await key.live({ onError })).close();
   const denied = Promise.withResolvers<never>();
-  vi.spyOn(client, "follow").mockImplementation(async function* () {
-    yield { type: "state", node: null, etcdIndex: 1 };
+  vi.spyOn(client, "feed").mockImplementation(async function* () {
+    yield { type: "state", state: { type: "state", node: null, etcdIndex: 1 }, suspectedGap: null };
     return denied.promise;
   });
   const live = await key.live({ onError });
