@@ -145,6 +145,9 @@ importers:
       string-width:
         specifier: 4.2.3
         version: 4.2.3
+      strip-json-comments:
+        specifier: 5.0.3
+        version: 5.0.3
       yaml:
         specifier: 2.9.1
         version: 2.9.1

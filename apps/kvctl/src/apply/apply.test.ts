@@ -74,7 +74,12 @@ function beforeNextWrite(interfere: () => Promise<unknown>): void {
 
 test("prints and writes only the difference from the live state", async () => {
   const file = "a: 1\nb: {c: 2}\n_hidden: {d: 3}\nempty: {}";
-  expect(await apply(file)).toMatchObject({ exitCode: 0, stderr: "applied 4 changes\n" });
+  expect(await apply(file)).toMatchObject({
+    exitCode: 0,
+    stderr: expect.stringMatching(
+      /\/empty: an empty mapping.*--lists keys\n.*\/_hidden.*\napplied 4 changes\n$/,
+    ),
+  });
   await server.client.keys.set("/app/a", "edited");
   await server.client.keys.set("/app/extra", "kept");
   const [untouched] = await server.client.keys.getMany(["/app/b/c"]);
@@ -89,7 +94,11 @@ test("prints and writes only the difference from the live state", async () => {
 
   const applied = await storeIndex();
   const utf16 = Buffer.from(`\ufeff${file.replaceAll("\n", "\r\n")}`, "utf16le");
-  expect(await apply(utf16)).toEqual({ exitCode: 0, stdout: "", stderr: "no changes\n" });
+  expect(await apply(utf16)).toEqual({
+    exitCode: 0,
+    stdout: "",
+    stderr: expect.stringMatching(/\nno changes\n$/),
+  });
   expect(await storeIndex()).toBe(applied);
 });
 
@@ -122,7 +131,7 @@ test("prunes by path component, and spares hidden and expiring keys", async () =
   expect((await apply("a: 1", "--prune", "--dry-run")).stdout).toBe("");
   expect(await apply("up: 1", "--prune", "--batches")).toMatchObject(failed(4, "keeps hidden and expiring"));
   expect(await run("export", "/app", "--format", "yaml")).toMatchObject({
-    stdout: 'a: "1"\nprivate: {}\nup: {}\n',
+    stdout: "a: 1\nprivate: {}\nup: {}\n",
     stderr: "Warning:  4 keys with a TTL or lease omitted\n",
   });
   expect((await apply("ttl: 1")).stdout).toBe('- /ttl "1" (expires)\n+ /ttl "1"\n');

@@ -1,39 +1,42 @@
-// Reads the file of `apply`, and makes a directory match it.
+// Reads the files of `apply`, and makes a directory match them.
 
 import type { Node } from "@kv/client";
 import type { Call } from "../commands/command.ts";
-import type { Entry, FileFormat } from "../dump/format.ts";
-import { readInput } from "../dump/read.ts";
+import type { Entry } from "../dump/format.ts";
 import { argumentError } from "../errors.ts";
-import { detectFormat, parseFile } from "./formats.ts";
-import { planChanges } from "./plan.ts";
-import { VERSION_KEY, reconcile } from "./reconcile.ts";
+import { readTree } from "./layers.ts";
+import { isHidden, planChanges } from "./plan.ts";
+import { HAS_HIDDEN_KEYS, VERSION_KEY, reconcile } from "./reconcile.ts";
+import { nameSome } from "./tree.ts";
 
-/** Runs `kvctl apply`. Without a `format`, it is detected. */
-export async function applyFile(
-  call: Call,
-  { directory, file, format }: { directory: string; file: string; format: FileFormat | undefined },
-): Promise<void> {
+/** Runs `kvctl apply`. */
+export async function applyFile(call: Call, directory: string): Promise<void> {
   const { flags, printer } = call;
   const prune = flags.has("prune");
   printer.keepPromptsOffStdout();
   printer.outliveReader();
-  const input = await readInput(file, call, "the file");
-  const { entries } = await parseFile(input, format ?? detectFormat(file, input), (text) =>
-    printer.warn(text),
-  );
-  // `export --hidden` includes the version key, which is always empty.
+  const tree = await readTree(call);
+  const { entries } = tree;
+  // `export --hidden` includes the version key.
   const own = entries.get(VERSION_KEY);
-  if (own !== undefined && own.value !== "") throw argumentError("the key _apply is reserved; rename it");
+  if (own !== undefined && own.value !== "" && own.value !== HAS_HIDDEN_KEYS)
+    throw argumentError("the key _apply is reserved; rename it");
   entries.delete(VERSION_KEY);
-  if (prune && [...entries.values()].every(({ value }) => value === null))
+  if (prune && [...entries.values()].every(({ key, value }) => value === null || tree.collections.has(key)))
     throw argumentError("the file has no keys, so --prune would delete everything; use rm --recursive");
+  const hidden = [...entries.keys()].filter(isHidden);
+  if (hidden.length > 0)
+    printer.warn(
+      `${nameSome(hidden)}: a name that starts with _ is hidden from ls and export; rename it, or read it with get`,
+    );
+  // A list is one setting, so it replaces all of its previous items.
+  const replaces = (key: string): boolean => tree.isInList(key);
 
   await using session = await call.connect({ lists: true, writes: true });
   await reconcile(call, session, {
     directory,
     entries,
-    plan: (live) => planChanges(asInFile(live, entries), entries, { prune }),
+    plan: (live) => planChanges(asInFile(live, entries), entries, { prune, replaces }),
   });
 }
 

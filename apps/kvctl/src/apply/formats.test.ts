@@ -1,23 +1,33 @@
 import { execFileSync } from "node:child_process";
+import { parseEnv } from "node:util";
 import * as fc from "fast-check";
-import { describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import type { Entry, FileFormat } from "../dump/format.ts";
+import type { ParseOptions } from "./file-flags.ts";
 import { detectFormat, formatFile, parseFile } from "./formats.ts";
 
 type Keys = Readonly<Record<string, string | null>>;
 
-async function parse(text: string, format: FileFormat): Promise<Keys> {
-  const { entries } = await parseFile(text, format, expect.unreachable);
+let warnings: string[] = [];
+const warn = (text: string): void => void warnings.push(text);
+beforeEach(() => void (warnings = []));
+
+async function parse(text: string, format: FileFormat, options?: ParseOptions): Promise<Keys> {
+  const { entries } = await parseFile(text, format, warn, options);
   return Object.fromEntries([...entries].map(([key, { value }]) => [key, value]));
 }
 
-async function print(keys: Keys, format: "yaml" | "json" | "env"): Promise<string> {
+async function print(
+  keys: Keys,
+  format: "yaml" | "json" | "env",
+  options?: Parameters<typeof formatFile>[3],
+): Promise<string> {
   const entries = Object.entries({ "": null, ...keys }).map(([key, value]): Entry => ({
     key,
     value,
     ttl: null,
   }));
-  return (await formatFile(entries, format, expect.unreachable)).map((line) => `${line}\n`).join("");
+  return (await formatFile(entries, format, warn, options)).map((line) => `${line}\n`).join("");
 }
 
 test.each<[string, FileFormat, string, Keys]>([
@@ -30,7 +40,7 @@ test.each<[string, FileFormat, string, Keys]>([
       "/b": "007",
       "/c": "no",
       "/d": "12345678901234567890",
-      "/e": "null",
+      "/e": "",
       "/f": "",
       "/010": "0x1F",
     },
@@ -45,7 +55,7 @@ test.each<[string, FileFormat, string, Keys]>([
     "stores a list as JSON",
     "yaml",
     "a:\n- 1.10\n- 007\n- '1'\n- no\n- ~\n- {b: [true]}",
-    { "/a": '[1.10,"007","1","no",null,{"b":[true]}]' },
+    { "/a": '[1.10,7,"1","no",null,{"b":[true]}]' },
   ],
   [
     "expands aliases, merges and paths",
@@ -60,9 +70,74 @@ test.each<[string, FileFormat, string, Keys]>([
     `# c\r\nexport\tA = x y # c\r\n  B="a\\n\\"\\$b # c" # c\nC='$x\r\n\\n'\nD=\nE=a#b=c\nF= # c`,
     { "/A": "x y", "/B": 'a\n"$b # c', "/C": "$x\n\\n", "/D": "", "/E": "a#b=c", "/F": "" },
   ],
+  [
+    "stores null as an empty value",
+    "yaml",
+    "a: ~\nb: Null\nc: !!null NULL\nd: 'null'\ne: !!str ~",
+    { "/a": "", "/b": "", "/c": "", "/d": "null", "/e": "~" },
+  ],
+  [
+    "keeps YAML 1.2 types in a list",
+    "yaml",
+    "a: [True, NULL, 0x1F, 0o17, +1, -.5, 1., 1e3, !!int '2', !!str 3, 1_0, .]",
+    { "/a": '[true,null,31,15,1,-0.5,1.0,1e3,2,"3","1_0","."]' },
+  ],
+  ["ignores empty documents", "yaml", "---\n# c\n---\na: ${B}\n---\n", { "/a": "${B}" }],
+  [
+    "accepts comments and trailing commas",
+    "json",
+    '// c\n{"a": "//x/*", /* " */ "b": [1,], "c": null, // c\n} // c',
+    { "/a": "//x/*", "/b": "[1]", "/c": "" },
+  ],
   ["adds missing directories", "jsonl", '{"key":"/a//b/","value":"1"}', { "/a": null, "/a/b": "1" }],
 ])("%s (%s)", async (_name, format, text, keys) => {
   expect(await parse(text, format)).toEqual(keys);
+});
+
+test("merges the selected documents in order", async () => {
+  const text = "a: 1\nb: 1\n---\nb: 2\nc: 2\n---\nb: 3";
+  expect(await parse(text, "yaml", { documents: "all" })).toEqual({ "/a": "1", "/b": "3", "/c": "2" });
+  expect(await parse(text, "yaml", { documents: [1, 3] })).toEqual({ "/a": "1", "/b": "3" });
+});
+
+describe("variables", () => {
+  const environment: Record<string, string> = { A: "x: '$B", EMPTY: "" };
+  const options = { variables: (name: string) => environment[name] };
+
+  test("expand in a .env file as in sh", async () => {
+    const forms = ["A", "EMPTY", "UNSET"].flatMap((name) =>
+      ["-", ":-", "+", ":+"].map((operator) => `\${${name}${operator}<\${OWN}>}`),
+    );
+    const text = `OWN=$A.1\nV="${forms.join("|")} \\$A $OWN"'$A'\n`;
+    const expected = execFileSync("/bin/sh", {
+      input: `${text}printf %s "$V"`,
+      env: environment,
+      encoding: "utf8",
+    });
+    expect(await parse(text, "env", options)).toMatchObject({ "/V": expected });
+  });
+
+  test("expand in YAML values, without changing the structure", async () => {
+    const text = "a: ${A}\nb: $A $${A} ${a.b} ${1}\nc:\n- ${PORT:80}\n- '${PORT:80}' # ${UNSET}";
+    expect(await parse(text, "yaml", options)).toEqual({
+      "/a": "x: '$B",
+      "/b": "$A ${A} ${a.b} ${1}",
+      "/c": '[80,"80"]',
+    });
+  });
+
+  test("can be kept as text", async () => {
+    expect(await parse('A="${B}/$(c)"', "env", { variables: "keep" })).toEqual({ "/A": "${B}/$(c)" });
+  });
+
+  test.each([
+    ["$UNSET", "UNSET is not set"],
+    ["${EMPTY:?}", "EMPTY is not set"],
+    ["$(id)", "cannot expand"],
+    ["${A:-", "${A:- has no closing brace"],
+  ])("rejects %s", async (value, message) => {
+    await expect(parse(`\nV=${value}`, "env", options)).rejects.toThrow(`line 2: ${message}`);
+  });
 });
 
 const ALIAS_BOMB = Array.from({ length: 12 }, (_, i) => `a${i + 1}: &a${i + 1} [${`*a${i},`.repeat(9)}]`);
@@ -75,7 +150,7 @@ test.each<[FileFormat, string, string | RegExp]>([
   ["yaml", "/a: 1", 'line 1: "/a" has an empty'],
   ["yaml", "a:\n\tb: 1", "line 2: invalid YAML"],
   ["yaml", "a:\n\u00a0\u00a0b: 1", "line 2: indent with ordinary spaces"],
-  ["yaml", "a: 1\n---\nb: 2", "line 2: invalid YAML: more than one document"],
+  ["yaml", "a: 1\n---\nb: 2", "line 2: the file has 2 YAML documents; pass --documents"],
   ["yaml", "a: !secret x", "line 1: unsupported tag"],
   ["yaml", "a: *.example.com", "line 1: unknown alias"],
   ["yaml", "a: {{ name }}", "line 1: a key must be text"],
@@ -88,15 +163,15 @@ test.each<[FileFormat, string, string | RegExp]>([
     /line \d+: too large after expanding/,
   ],
   ["json", '{"a":1,\n"a":2}', 'line 2: "a" is a duplicate key'],
-  ["json", '{"a":1,\n}', "line 2, column 1: invalid JSON"],
+  ["json", '{"a":1, /* c */\nb}', "line 2, column 1: invalid JSON"],
   ["json", '{"a":"\\ud800"}', "unpaired surrogate"],
   ["json", `{"a":${"[".repeat(5_000)}${"]".repeat(5_000)}}`, "line 1: "],
   ["env", "A=1\n\nA=2", 'line 3: "A" is a duplicate key'],
   ["env", "A=1\nB", "line 2: expected NAME=value"],
   ["env", "..=1", 'line 1: ".." has an empty'],
   ["env", 'A=1\nB="x\nC=2', "line 2: unclosed quote"],
-  ["env", 'A="${B}/x"', "line 1: variables and commands are not expanded"],
-  ["env", "A=$B", "line 1: variables and commands are not expanded"],
+  ["env", 'A="${B}/x"', /line 1: .* pass --variables expand/],
+  ["env", "A=$B", /line 1: .* pass --variables expand/],
   ["jsonl", '{"key":"/a","value":"1"}\n{"key":"/a","value":"2"}', 'line 2: "a" is a duplicate key'],
   ["jsonl", '{"key":"/a","dir":true,"ttl":5}', "line 1: apply cannot set the TTL"],
 ])("rejects invalid %s (%#)", async (format, text, message) => {
@@ -155,6 +230,50 @@ describe("export", () => {
     );
   });
 
+  test.each([
+    ["yaml", "json"],
+    ["json", "json"],
+    ["yaml", "keys"],
+    ["json", "keys"],
+  ] as const)("as %s with --lists %s returns the lists that apply stored", async (format, lists) => {
+    const scalar = fc.oneof(text, fc.double(), fc.constantFrom(true, null, "80", "null", "[1]", "[1, 2]"));
+    const item = fc.oneof(scalar, fc.array(scalar), fc.dictionary(name, scalar, { maxKeys: 2 }));
+    const property = fc.asyncProperty(
+      fc.array(item, { maxLength: 12, size: "max" }),
+      scalar,
+      async (list, other) => {
+        const keys = await parse(JSON.stringify({ list, other }), "json", { lists });
+        const file = await print(keys, format, { lists });
+        expect(file).toMatch(/list"?:\s+[-[]/);
+        expect(await parse(file, format, { lists })).toEqual(keys);
+      },
+    );
+    await fc.assert(property, { numRuns: 30 });
+  });
+
+  test.each([
+    ["yaml", 'a: false\nb: 80\nc: "null"\nd: "007"\ne:\n  - 1.10\n  - "1"\n'],
+    ["json", `${JSON.stringify({ a: false, b: 80, c: "null", d: "1.10", e: [1, "1"] }, null, 2)}\n`],
+  ] as const)("as %s quotes only what needs quotes", async (format, file) => {
+    expect(await print(await parse(file, format), format)).toBe(file);
+  });
+
+  test("as env gives Node.js the exact values, or warns", async () => {
+    for (const value of fc.sample(text, 500)) {
+      warnings = [];
+      const parsed = parseEnv(await print({ "/A": value, "/B": "it's" }, "env"));
+      expect(warnings.length > 0 || (parsed["A"] === value && parsed["B"] === "it's"), value).toBe(true);
+    }
+  });
+
+  test("as env warns about a variable that loads code, unless it is allowed", async () => {
+    const keys = { "/ENV": "production", "/NODE_OPTIONS": "-r x", "/PATH": "/bin", "/A": "it's" };
+    expect(await print(keys, "env", { allowedVariables: ["PATH"] })).toBe(
+      `ENV=production\nNODE_OPTIONS='-r x'\nPATH=/bin\nA="it's"\n`,
+    );
+    expect(warnings).toEqual([expect.stringContaining("--allow-env NODE_OPTIONS")]);
+  });
+
   test("as env gives a shell the exact values, whatever the keys", async () => {
     const samples = fc.sample(fc.tuple(text, text), 100);
     const file = await print(
@@ -170,6 +289,7 @@ describe("export", () => {
   test.each<[Keys, string]>([
     [{ "/a/b": "1", "/a-b": "2" }, "/a/b and /a-b both map to the variable a_b"],
     [{ "/OPTIND": "a[$(id)]" }, "controls the shell"],
+    [{ "/ENV": "$(id)" }, "--allow-env ENV"],
     [{ "/a": "\0" }, "NUL byte"],
   ])("as env rejects %j", async (keys, message) => {
     await expect(print(keys, "env")).rejects.toThrow(message);

@@ -1,12 +1,14 @@
 // Reads the file of `apply`, and writes its inverse for `export --format`.
 
 import { basename } from "node:path";
+import stripJsonComments from "strip-json-comments";
 import { pluralize } from "../data/pluralize.ts";
 import { lineError } from "../dump/format.ts";
 import type { Entry, FileFormat } from "../dump/format.ts";
 import { checkJson, locatedEntries } from "../dump/read.ts";
 import { argumentError } from "../errors.ts";
 import { formatEnv, parseEnv } from "./env.ts";
+import type { ParseOptions } from "./file-flags.ts";
 import { DEPTH_MAX, Tree, parentsOf } from "./tree.ts";
 
 /** The YAML parser needs up to a hundred times the size of its input in memory. */
@@ -15,18 +17,23 @@ const FILE_UNITS_MAX = 16 * 1024 * 1024;
 /** Matches the start of an export, of an array of its lines, or of a server's response to a GET. */
 const EXPORT_START = /^\s*(?:\[\s*)?\{(?:"key": ?"["/]|"action":"get","node":)|^\s*\[\s*\{\s*"key"/;
 
-/**
- * Returns the format that a file's name indicates. An export is recognized by its content.
- *
- * @throws {KvctlError} E_ARGUMENT if the format is unknown
- */
-export function detectFormat(file: string, text: string): FileFormat {
+/** Returns the format that a file's name indicates, or null. An export is recognized by its content. */
+export function guessFormat(file: string, text: string): FileFormat | null {
   const name = basename(file).toLowerCase();
   if (EXPORT_START.test(text) || /\.(?:jsonl|ndjson)$/.test(name)) return "jsonl";
   if (/\.ya?ml$/.test(name)) return "yaml";
-  if (name.endsWith(".json")) return "json";
-  if (/\.env(?:\.|$)/.test(name)) return "env";
-  throw argumentError("cannot tell the format from the file name; pass --format yaml, json, env or jsonl");
+  if (/\.jsonc?$/.test(name)) return "json";
+  return /\.env(?:\.|$)/.test(name) ? "env" : null;
+}
+
+/** Like {@link guessFormat}, but throws E_ARGUMENT if the format is unknown. */
+export function detectFormat(file: string, text: string): FileFormat {
+  const format = guessFormat(file, text);
+  if (format !== null) return format;
+  throw argumentError(
+    "cannot tell the format from the file name; pass --format yaml, json, env or jsonl. " +
+      "Convert any other format, or store it whole with kvctl set KEY < FILE",
+  );
 }
 
 /**
@@ -38,13 +45,18 @@ export async function parseFile(
   input: string,
   format: FileFormat,
   warn: (text: string) => void,
+  options: ParseOptions = {},
 ): Promise<Tree> {
   if (input.length > FILE_UNITS_MAX) throw argumentError("the file is larger than 16 MiB");
   const text = input.replaceAll(/\r\n?/g, "\n");
-  if (format === "env") return parseEnv(text);
+  if (format === "env") return parseEnv(text, options);
   if (format === "jsonl") return parseExport(text, warn);
-  if (format === "json") checkJson(text);
-  return (await import("./yaml.ts")).parseYaml(format === "json" ? text.replace(/^\s+/, linesOnly) : text);
+  const { parseYaml } = await import("./yaml.ts");
+  if (format === "yaml") return parseYaml(text, warn, options);
+  // Comments become spaces, so errors keep their positions.
+  const json = stripJsonComments(text, { trailingCommas: true });
+  checkJson(json);
+  return parseYaml(json.replace(/^\s+/, linesOnly).trimEnd(), warn, { ...options, documents: undefined });
 }
 
 /** Drops indentation, because YAML does not allow a tab before the opening brace. */
@@ -74,6 +86,10 @@ export async function formatFile(
   [root, ...entries]: readonly Entry[],
   format: Exclude<FileFormat, "jsonl">,
   warn: (text: string) => void,
+  {
+    lists,
+    allowedVariables = [],
+  }: Pick<ParseOptions, "lists"> & { readonly allowedVariables?: readonly string[] } = {},
 ): Promise<string[]> {
   if (root?.value !== null) throw argumentError(`--format ${format} requires a directory`);
   const expiring = new Set(entries.filter(({ ttl }) => ttl !== null).map(({ key }) => key));
@@ -85,7 +101,8 @@ export async function formatFile(
   if (kept.length < entries.length)
     warn(`${pluralize(entries.length - kept.length, "key")} with a TTL or lease omitted`);
   const texts = kept.map((entry) => asText(entry, warn));
-  return format === "env" ? formatEnv(texts) : [(await import("./yaml.ts")).formatDocument(texts, format)];
+  if (format === "env") return formatEnv(texts, warn, allowedVariables);
+  return [(await import("./yaml-output.ts")).formatDocument(texts, format, lists)];
 }
 
 function asText({ key, value, ttl }: Entry, warn: (text: string) => void): Entry {

@@ -29,15 +29,16 @@ export function isHidden(key: string): boolean {
 
 /**
  * Returns the changes in an order in which they can be written one by one. Both maps have relative keys, and
- * list a directory before its contents.
+ * list a directory before its contents. `replaces` selects keys that are pruned even without `prune`.
  *
  * @throws {KvctlError} if a key that must be kept is in the way
  */
 export function planChanges(
   live: ReadonlyMap<string, Node>,
   wanted: ReadonlyMap<string, Entry>,
-  { prune }: { readonly prune: boolean },
+  { prune, replaces }: { readonly prune: boolean; readonly replaces?: (key: string) => boolean },
 ): Change[] {
+  const isPruned = (key: string): boolean => prune || replaces?.(key) === true;
   const first: Change[] = [];
   const sets: Change[] = [];
   const deletions: Change[] = [];
@@ -53,7 +54,7 @@ export function planChanges(
     const isReplaced = before !== null && before.dir !== (after.value === null);
     if (before !== null && isReplaced) {
       const problem = `${before.key} is ${before.dir ? "a directory" : "a key"}, but not in the file`;
-      if (!prune) throw failure(`${problem}; pass --prune to replace it`);
+      if (!isPruned(key)) throw failure(`${problem}; pass --prune to replace it`);
       if (occupied.has(key)) throw failure(`${problem}, and --prune keeps hidden and expiring keys`);
       if (before.dir) replacedDirectories.add(key);
       else first.push({ key, before, after: null, isReplaced });
@@ -62,10 +63,10 @@ export function planChanges(
     if (before === null ? filled.has(key) : matches(before, after)) continue;
     (after.value === null || isReplaced ? last : sets).push({ key, before, after });
   }
-  if (!prune) return [...sets, ...last];
 
   for (const [key, before] of live)
-    if (!before.dir && !wanted.has(key) && !occupied.has(key)) deletions.push({ key, before, after: null });
+    if (!before.dir && !wanted.has(key) && !occupied.has(key) && isPruned(key))
+      deletions.push({ key, before, after: null });
   // A directory that looks empty may have hidden keys, so it would be reported as a difference on every run.
   // Remove only those that this run empties.
   const emptied = new Set(deletions.flatMap(({ key }) => parentsOf(key)));

@@ -15,12 +15,14 @@ import { pluralize } from "../data/pluralize.ts";
 import { BATCH_KEYS_MAX } from "../dump/batches.ts";
 import type { Entry } from "../dump/format.ts";
 import { failure } from "../errors.ts";
-import type { Printer } from "../io/print.ts";
 import { expires, isHidden } from "./plan.ts";
 import type { Change } from "./plan.ts";
 
 /** The relative key that every run swaps. */
 export const VERSION_KEY = "/_apply";
+
+/** The version key's value once a run has stored hidden keys, so that `export` can warn. Otherwise it is empty. */
+export const HAS_HIDDEN_KEYS = "hidden";
 
 /** Each failed attempt means that another writer made progress. */
 const ATTEMPTS_MAX = 10;
@@ -59,16 +61,17 @@ export interface Goal {
 
 /** Prints and writes the changes, as --dry-run and --batches allow. Returns the number that were written. */
 export async function reconcile(
-  { flags, printer }: Call,
+  call: Call,
   { client, signal }: Pick<Session, "client" | "signal">,
   { directory, entries, plan }: Goal,
 ): Promise<number> {
+  const { flags, printer } = call;
   const { level, features } = await client.features({ signal });
   const root = posix.join("/", directory, "/").slice(0, -1);
   const target = { client, signal, root, hasKvApi: features.includes("list") };
   let count = 0;
   const report = (changes: readonly Change[]): void => {
-    for (const change of changes) printChange(change, printer);
+    for (const change of changes) printChange(change, call);
     count += changes.length;
   };
   try {
@@ -77,7 +80,7 @@ export async function reconcile(
       const changes = plan(await readDirectory(target, entries));
       const batches = splitIntoBatches(changes, root, level);
       const obstacle = obstacleToTxn(batches, level);
-      if (flags.has("dry-run")) for (const change of changes) printChange(change, printer);
+      if (flags.has("dry-run")) for (const change of changes) printChange(change, call);
       if (obstacle !== null && !flags.has("batches"))
         throw failure(`nothing was written: ${obstacle}; pass --batches to write in several steps`);
       if (flags.has("dry-run")) {
@@ -96,15 +99,36 @@ export async function reconcile(
   }
 }
 
-function printChange({ key, before, after }: Change, printer: Printer): void {
+function printChange({ key, before, after }: Change, call: Call): void {
   const value = before?.dir === false ? (before.value ?? "") : null;
   const removed = before === null ? undefined : { key, value, ttl: expires(before) ? 1 : null };
-  printDifference(removed, after ?? undefined, printer, { marksTtls: true });
+  printDifference(removed, after ?? undefined, call, { marksTtls: true });
 }
 
-async function readKeys(target: Target, keys: readonly string[]): Promise<(Node | null)[]> {
+/** Returns the live state of the hidden keys among `entries`, which a listing of `directory` omits. */
+export async function readHiddenKeys(
+  { client, signal }: Session,
+  directory: string,
+  entries: readonly Entry[],
+  { quorum }: { readonly quorum: boolean },
+): Promise<Entry[]> {
+  const keys = entries.map(({ key }) => key).filter(isHidden);
+  if (keys.length === 0) return [];
+  const root = posix.join("/", directory, "/").slice(0, -1);
+  const hasKvApi = (await client.features({ signal })).features.includes("list");
+  const nodes = await readKeys({ client, signal, root, hasKvApi }, keys, !quorum);
+  return nodes
+    .filter((node) => node !== null)
+    .map(({ key, dir, value, ttl }) => ({
+      key: key.slice(root.length),
+      value: dir ? null : (value ?? ""),
+      ttl,
+    }));
+}
+
+async function readKeys(target: Target, keys: readonly string[], stale = false): Promise<(Node | null)[]> {
   const { client, signal, root, hasKvApi } = target;
-  const options = { stale: false, signal };
+  const options = { stale, signal };
   const paths = keys.map((key) => root + key);
   const nodes: (Node | null)[] = [];
   while (paths.length > 0) {
@@ -182,18 +206,23 @@ async function write(
   isAtomic: boolean,
   report: (changes: readonly Change[]) => void,
 ): Promise<boolean> {
+  const storesHidden = batches.some(({ changes }) =>
+    changes.some(({ key, after }) => after !== null && isHidden(key)),
+  );
+  const value = storesHidden || version?.value === HAS_HIDDEN_KEYS ? HAS_HIDDEN_KEYS : "";
   try {
     // A run in several steps swaps the version before and after them, so that it notices any overlapping run.
-    const claimed = isAtomic ? null : await writeOne(target, swap(version));
+    const claimed = isAtomic ? null : await writeOne(target, swap(version, value));
     for (const { changes, isTxn } of batches) {
       if (isTxn) {
         const txn = target.client.txn();
-        for (const change of isAtomic ? [...changes, swap(version)] : changes) addTo(txn, target, change);
+        for (const change of isAtomic ? [...changes, swap(version, value)] : changes)
+          addTo(txn, target, change);
         if (!(await txn.commit({ signal: target.signal })).ok) return false;
         report(changes);
       } else for (const change of changes) if ((await writeOne(target, change)) !== null) report([change]);
     }
-    if (!isAtomic) await writeOne(target, swap(claimed));
+    if (!isAtomic) await writeOne(target, swap(claimed, value));
     return true;
   } catch (error) {
     const { CompareFailed, KeyExists, KeyNotFound } = EtcdErrorCode;
@@ -202,9 +231,9 @@ async function write(
   }
 }
 
-/** Returns the write of the version key. Only its index matters. */
-function swap(before: Node | null): Change {
-  return { key: VERSION_KEY, before, after: { key: VERSION_KEY, value: "", ttl: null } };
+/** Returns the write of the version key. */
+function swap(before: Node | null, value: string): Change {
+  return { key: VERSION_KEY, before, after: { key: VERSION_KEY, value, ttl: null } };
 }
 
 function addTo(txn: Txn, { root }: Target, { key, before, after, isReplaced }: Change): void {

@@ -1,14 +1,14 @@
-// Converts between keys and YAML or JSON documents. JSON also goes through the YAML parser, because JSON.parse
+// Converts YAML or JSON documents to keys. JSON also goes through the YAML parser, because JSON.parse
 // rounds numbers and accepts duplicate keys. Import this file lazily: the library is slow to load.
 
-import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseDocument, Scalar } from "yaml";
-import { stringify, visit } from "yaml";
-import type { YAMLMap } from "yaml";
+import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments, Scalar, visit } from "yaml";
+import type { Document, YAMLMap } from "yaml";
 import { lineError } from "../dump/format.ts";
-import type { Entry } from "../dump/format.ts";
-import { scanJson } from "../dump/json-scanner.ts";
-import { unicodeEscape } from "../io/escape.ts";
-import { DEPTH_MAX, Tree } from "./tree.ts";
+import { argumentError } from "../errors.ts";
+import type { ParseOptions } from "./file-flags.ts";
+import { expandReferences } from "./references.ts";
+import { DEPTH_MAX, Tree, itemName, nameSome } from "./tree.ts";
+import { NON_FINITE, NULL, plainToJson } from "./yaml-scalars.ts";
 
 /** The most nodes and characters after alias expansion, which can grow exponentially. */
 const NODES_MAX = 1_000_000;
@@ -18,25 +18,63 @@ const CORE_TAG = /^tag:yaml\.org,2002:(?:str|int|float|bool|null|map|seq)$/;
 
 /** Replaces the library's messages that do not help the author of a file. */
 const REASONS: Readonly<Record<string, string>> = {
-  MULTIPLE_DOCS: "more than one document",
+  BAD_SCALAR_START: "quote a value that starts with a reserved character, such as @ or %",
   MULTILINE_IMPLICIT_KEY: 'expected "key: value", with a space after the colon',
 };
 
+/** The state that the documents of one file share. */
+interface Source extends ParseOptions {
+  readonly lineCounter: LineCounter;
+  readonly warn: (text: string) => void;
+  readonly size: { nodes: number; units: number };
+}
+
 /**
- * Parses a mapping. Scalars keep their text, and a list becomes one JSON value.
+ * Parses and merges the selected documents, each of which is a mapping. Scalars keep their text, except that null
+ * is empty.
  *
  * @throws {KvctlError} E_ARGUMENT with the line number
  */
-export function parseYaml(text: string): Tree {
+export function parseYaml(text: string, warn: (text: string) => void, options: ParseOptions): Tree {
   const lineCounter = new LineCounter();
+  const fail = (offset: number, problem: string): Error =>
+    lineError(lineCounter.linePos(offset).line, problem);
   // The library's own check for duplicates takes quadratic time.
-  const options = { schema: "failsafe", uniqueKeys: false, prettyErrors: false, lineCounter };
-  const document = parseDocument(text, options);
-  const [error] = document.errors;
+  const parsed = parseAllDocuments(text, {
+    schema: "failsafe",
+    uniqueKeys: false,
+    prettyErrors: false,
+    lineCounter,
+  });
+  const [error] = "empty" in parsed ? parsed.errors : parsed.flatMap(({ errors }) => errors);
   if (error !== undefined) {
-    const { line } = lineCounter.linePos(error.pos[0]);
-    throw lineError(line, `invalid YAML: ${REASONS[error.code] ?? error.message}`);
+    const hint = /<%|\{[{%]/.test(text) ? "; if the file is a template, render it first" : "";
+    throw fail(error.pos[0], `invalid YAML: ${REASONS[error.code] ?? error.message}${hint}`);
   }
+  const documents = parsed.filter(({ contents }) => !isNull(contents));
+  const [, second] = documents;
+  if (second !== undefined && options.documents === undefined) {
+    const remedy = "pass --documents all to merge them, or select some, as in --documents 1,2";
+    throw fail(second.range[0], `the file has ${documents.length} YAML documents; ${remedy}`);
+  }
+  let numbers: readonly number[] = documents.map((_, at) => at + 1);
+  if (typeof options.documents === "object") {
+    // Another layer may be the file that the numbers are for.
+    if (second !== undefined) numbers = options.documents;
+    else if (options.documents.join() !== "1") warn("--documents is ignored for a file with one document");
+  }
+  const source = { ...options, lineCounter, warn, size: { nodes: 0, units: 0 } };
+  const tree = new Tree();
+  for (const number of numbers) {
+    const document = documents[number - 1];
+    if (document === undefined)
+      throw argumentError(`--documents ${number}: the file has only ${documents.length} documents`);
+    tree.overlay(treeOf(document, source), warn);
+  }
+  return tree;
+}
+
+function treeOf(document: Document, { lineCounter, warn, size, lists, variables }: Source): Tree {
   const lineOf = (node: unknown): number =>
     lineCounter.linePos(isNode(node) ? (node.range?.[0] ?? 0) : 0).line;
   const fail = (node: unknown, problem: string): Error => lineError(lineOf(node), problem);
@@ -55,12 +93,12 @@ export function parseYaml(text: string): Tree {
     },
   });
 
-  let [nodeCount, units] = [0, 0];
   const resolve = (node: unknown, depth: number): unknown => {
     const target = targets.get(node) ?? node;
-    units += textOf(target).length;
+    size.units += textOf(target).length;
     if (depth > DEPTH_MAX) throw fail(node, `nested more than ${DEPTH_MAX} levels deep`);
-    if (++nodeCount > NODES_MAX || units > UNITS_MAX) throw fail(node, "too large after expanding aliases");
+    if (++size.nodes > NODES_MAX || size.units > UNITS_MAX)
+      throw fail(node, "too large after expanding aliases");
     return target;
   };
 
@@ -72,7 +110,8 @@ export function parseYaml(text: string): Tree {
       const key = resolve(pair.key, depth);
       if (!isScalar(key)) throw fail(pair.key ?? map, "a key must be text; quote a value that starts with {");
       const name = textOf(key);
-      if (pairs.has(name)) throw fail(pair.key, `${JSON.stringify(name)} is a duplicate key`);
+      if (pairs.has(name))
+        throw fail(pair.key, `${JSON.stringify(name)} is a duplicate key; remove one of them`);
       // YAML does not count a no-break space as indentation, so the key would land in the wrong directory.
       if (isPlain(key) && /^\s/.test(name)) throw fail(key, "indent with ordinary spaces");
       if (name === "<<" && isPlain(key)) merged.push(pair.value);
@@ -86,6 +125,18 @@ export function parseYaml(text: string): Tree {
     return pairs;
   };
 
+  const valueOf = (node: unknown): string => {
+    if (isNull(node)) return "";
+    if (typeof variables !== "function") return textOf(node);
+    const value = expandReferences(textOf(node), {
+      lookup: variables,
+      isShell: false,
+      fail: (problem) => fail(node, problem),
+    });
+    size.units += value.length;
+    return value;
+  };
+
   const jsonOf = (node: unknown, depth: number): string => {
     const nested = (item: unknown): string => jsonOf(resolve(item, depth + 1), depth + 1);
     if (isSeq(node)) return `[${node.items.map(nested).join(",")}]`;
@@ -93,30 +144,45 @@ export function parseYaml(text: string): Tree {
       const pairs = [...pairsOf(node, depth + 1)];
       return `{${pairs.map(([name, { value }]) => `${JSON.stringify(name)}:${nested(value)}`).join(",")}}`;
     }
-    const scalar = textOf(node);
-    if (isScalar(node) && (!isPlain(node) || node.tag?.endsWith(":str") === true))
-      return JSON.stringify(scalar);
-    if (scalar === "" || scalar === "~") return "null";
-    const { isValid, offset } = scanJson(scalar, 0);
-    return isValid && offset === scalar.length ? scalar : JSON.stringify(scalar);
+    const scalar = valueOf(node);
+    if (!isTyped(node)) return JSON.stringify(scalar);
+    if (NON_FINITE.test(scalar))
+      warn(`line ${lineOf(node)}: JSON has no ${scalar}, so the list holds it as a string`);
+    return plainToJson(scalar);
   };
 
   const tree = new Tree();
+  const paths: string[] = [];
+  const add = (key: string, item: unknown, position: unknown, depth: number): void => {
+    size.units += key.length;
+    const node = resolve(item, depth);
+    const isDirectory = isMap(node) || (isSeq(node) && lists === "keys");
+    const value = isDirectory ? null : isSeq(node) ? jsonOf(node, depth) : valueOf(node);
+    tree.add({ key, value, ttl: null }, () => lineOf(position));
+    if (!isDirectory) return;
+    tree.collections.set(key, isMap(node) ? "mapping" : "list");
+    if (isMap(node)) return addAll(node, key, depth + 1);
+    for (const [at, child] of node.items.entries())
+      add(`${key}/${itemName(at, node.items.length)}`, child, child, depth + 1);
+  };
   const addAll = (map: YAMLMap, directory: string, depth: number): void => {
     for (const [name, pair] of pairsOf(map, depth)) {
-      const key = `${directory}/${name}`;
-      units += key.length;
-      const node = resolve(pair.value, depth);
-      const value = isMap(node) ? null : isSeq(node) ? jsonOf(node, depth) : textOf(node);
-      tree.add({ key, value, ttl: null }, () => lineOf(pair.key));
-      if (isMap(node)) addAll(node, key, depth + 1);
+      if (name.includes("/")) paths.push(JSON.stringify(name));
+      add(`${directory}/${name}`, pair.value, pair.key, depth);
     }
   };
   const { contents } = document;
-  if (isMap(contents)) addAll(contents, "", 1);
-  else if (isSeq(contents) || textOf(contents) !== "")
-    throw fail(contents, 'expected a mapping of the form "key: value"');
+  if (!isMap(contents)) throw fail(contents, 'expected a mapping of the form "key: value"');
+  addAll(contents, "", 1);
+  if (paths.length > 0)
+    warn(
+      `${nameSome(paths)}: a name with / is stored and exported as nested keys; to keep it, quote its mapping as one value`,
+    );
   return tree;
+}
+
+function isNull(node: unknown): boolean {
+  return !isMap(node) && !isSeq(node) && !isAlias(node) && isTyped(node) && NULL.test(textOf(node));
 }
 
 function textOf(node: unknown): string {
@@ -127,48 +193,7 @@ function isPlain(node: Scalar): boolean {
   return node.type === Scalar.PLAIN;
 }
 
-/** Nested maps rather than objects, which reorder numeric names and treat `__proto__` specially. */
-type Directory = Map<string, Directory | string>;
-
-/** Formats the entries below a root as a document. A directory must precede its contents. */
-export function formatDocument(entries: readonly Entry[], format: "yaml" | "json"): string {
-  const root: Directory = new Map();
-  const directories = new Map([["", root]]);
-  for (const { key, value } of entries) {
-    const slash = key.lastIndexOf("/");
-    const content: Directory | string = value ?? new Map();
-    directories.get(key.slice(0, slash))?.set(key.slice(slash + 1), content);
-    if (typeof content !== "string") directories.set(key, content);
-  }
-  if (format === "json") return formatJson(root, "");
-  // Quote what YAML 1.1 parsers would take for another type, such as `no`.
-  const options = {
-    compat: "yaml-1.1",
-    lineWidth: 0,
-    doubleQuotedAsJSON: true,
-    blockQuote: "literal",
-  } as const;
-  return stringify(yamlOf(root), options).slice(0, -1).replaceAll(UNPRINTABLE, unicodeEscape);
-}
-
-/** The characters that YAML allows only as escapes and that JSON.stringify leaves as they are. */
-const UNPRINTABLE = /[\u007f-\u009f\u2028\u2029\ufeff\ufffe\uffff]/g;
-
-/** Forces double quotes on a merge key and on text with unusual whitespace, which other styles can lose. */
-function yamlOf(content: Directory | string): unknown {
-  if (typeof content !== "string")
-    return new Map([...content].map(([name, child]) => [yamlOf(name), yamlOf(child)]));
-  const scalar = new Scalar(content);
-  if (/^<<$|^\s|[^\S \n]|\s\n| $/.test(content) || content.search(UNPRINTABLE) >= 0)
-    scalar.type = Scalar.QUOTE_DOUBLE;
-  return scalar;
-}
-
-function formatJson(content: Directory | string, indent: string): string {
-  if (typeof content === "string") return JSON.stringify(content);
-  const inner = `${indent}  `;
-  const lines = [...content].map(
-    ([name, child]) => inner + `${JSON.stringify(name)}: ${formatJson(child, inner)}`,
-  );
-  return lines.length === 0 ? "{}" : `{\n${lines.join(",\n")}\n${indent}}`;
+/** Reports whether a scalar's text decides its type. Quotes and the tag !!str make it a string. */
+function isTyped(node: unknown): boolean {
+  return !isScalar(node) || (node.tag === undefined ? isPlain(node) : !node.tag.endsWith(":str"));
 }

@@ -225,6 +225,18 @@ export class FlagValues {
   }
 
   /**
+   * Returns the flag's value, or undefined if it is not set.
+   *
+   * @throws {KvctlError} E_USAGE unless it is one of `choices`
+   */
+  choice<const T extends string>(name: string, choices: readonly T[]): T | undefined {
+    const text = this.#values.get(name);
+    const value = choices.find((choice) => choice === text);
+    if (value === text) return value;
+    throw usageError(`flag ${dashed(name)} must be ${choices.join(" or ")}, got "${text}"`, this.#path);
+  }
+
+  /**
    * Returns the flag's value as an integer, or undefined if it is not set.
    *
    * @throws {KvctlError} E_USAGE

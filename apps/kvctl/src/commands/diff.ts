@@ -1,35 +1,37 @@
-// `diff` compares a subtree with another subtree or with an export file.
+// `diff` compares a subtree with another subtree or with the files that `apply` and `import` read.
 
 import { EtcdError, EtcdErrorCode } from "@kv/client";
+import { FILE_FLAGS } from "../apply/file-flags.ts";
 import { ExitCode } from "../cli/exit-codes.ts";
 import { argumentError } from "../errors.ts";
-import type { Printer } from "../io/print.ts";
-import { readEntries } from "../dump/read.ts";
-import { exportSubtree, mayBeInexact, readSubtree } from "../dump/format.ts";
+import { exportSubtree, formatEntry, mayBeInexact, readSubtree } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
-import type { Command } from "./command.ts";
+import type { Call, Command } from "./command.ts";
 
 export const diff: Command = {
   name: "diff",
   usage: "KEY [OTHERKEY]",
-  summary: "compare the keys and values of two subtrees, ignoring TTLs; exit with 6 if they differ",
+  summary: "compare a subtree with another one or a file, ignoring TTLs; exit with 6 if they differ",
   example: "kvctl diff /config/staging /config/production",
+  hasJson: true,
+  literalCount: 0,
   flags: [
-    {
-      name: "file",
-      kind: "text",
-      help: "compare with this export file; - reads standard input",
-    },
+    ...FILE_FLAGS,
     { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },
   ],
   run: async (call) => {
     const { words, flags, printer, connect } = call;
     const [left, right = ""] = words;
-    const file = flags.text("file");
+    const [file] = flags.texts("file");
     if (left === undefined || words.length !== (file === undefined ? 2 : 1))
       throw argumentError("expected two keys, or one key and --file");
+    const misplaced = FILE_FLAGS.find(({ name }) => file === undefined && flags.has(name));
+    if (misplaced !== undefined) throw argumentError(`--${misplaced.name} requires --file`);
     printer.outliveReader();
-    const exported = file === undefined ? null : withDirectories(await readEntries(file, call));
+    const exported =
+      file === undefined
+        ? null
+        : withDirectories(await (await import("../data/lazy.ts")).readComparable(call));
     await using session = await connect({ lists: true });
     const { client, signal } = session;
     const options = { quorum: flags.has("quorum"), signal };
@@ -46,13 +48,17 @@ export const diff: Command = {
       if (isGone && exported !== null && exported.length > 0) return [];
       throw error;
     });
+    const hidden =
+      exported === null
+        ? []
+        : await (await import("../data/lazy.ts")).readHiddenKeys(session, left, exported, options);
     const after = exported ?? (await read(right));
     // The user may delete the original after a clean diff.
     for (const key of inexact)
       printer.warn(
         `${key || "."}: the values may differ in non-UTF-8 bytes, which the server does not return`,
       );
-    return printDifferences(before, after, printer) ? ExitCode.Different : ExitCode.Success;
+    return printDifferences([...before, ...hidden], after, call) ? ExitCode.Different : ExitCode.Success;
   },
 };
 
@@ -74,7 +80,7 @@ function withDirectories(entries: readonly Entry[]): readonly Entry[] {
 /**
  * Prints `-` for entries only in `before` and `+` for entries only in `after`. Returns true if any differ.
  */
-function printDifferences(before: readonly Entry[], after: readonly Entry[], printer: Printer): boolean {
+function printDifferences(before: readonly Entry[], after: readonly Entry[], call: Call): boolean {
   const left = new Map(before.map((entry) => [entry.key, entry]));
   const right = new Map(after.map((entry) => [entry.key, entry]));
   let isDifferent = false;
@@ -83,7 +89,7 @@ function printDifferences(before: readonly Entry[], after: readonly Entry[], pri
     const added = right.get(key);
     if (removed !== undefined && added !== undefined && removed.value === added.value) continue;
     isDifferent = true;
-    printDifference(removed, added, printer);
+    printDifference(removed, added, call);
   }
   return isDifferent;
 }
@@ -92,15 +98,22 @@ function printDifferences(before: readonly Entry[], after: readonly Entry[], pri
 export function printDifference(
   removed: Entry | undefined,
   added: Entry | undefined,
-  printer: Printer,
+  { globals, printer }: Pick<Call, "globals" | "printer">,
   { marksTtls = false }: { readonly marksTtls?: boolean } = {},
 ): void {
+  if (globals.output === "json")
+    return printer.json({ key: (removed ?? added)?.key, before: stateOf(removed), after: stateOf(added) });
   const print = (sign: string, entry: Entry, color: "red" | "green"): void => {
     const mark = marksTtls && entry.ttl !== null ? " (expires)" : "";
     printer.text(`${printer.colorize(`${sign} ${describe(entry)}${mark}`, color)}\n`);
   };
   if (removed !== undefined) print("-", removed, "red");
   if (added !== undefined) print("+", added, "green");
+}
+
+/** Returns an entry's `value`, `valueBase64` or `dir`, as in an export. */
+function stateOf(entry: Entry | undefined): object | null {
+  return entry === undefined ? null : { ...JSON.parse(formatEntry(entry)), key: undefined, ttl: undefined };
 }
 
 /** Formats an entry. The root of the subtree is shown as `.`, or as `/` if it is a directory. */

@@ -14,6 +14,16 @@ export const exportCommand: Command = {
   hasJson: true,
   flags: [
     { name: "format", kind: "text", help: "jsonl (default), or yaml, json or env without expiring keys" },
+    {
+      name: "lists",
+      kind: "text",
+      help: "with yaml or json: how apply stored lists, json (default) or keys",
+    },
+    {
+      name: "allow-env",
+      kind: "texts",
+      help: "with env: allow this variable although it can load code; may be repeated",
+    },
     { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },
     { name: "data-dir", kind: "text", help: "read from this data directory instead of a server" },
     { name: "wal-dir", kind: "text", help: "with --data-dir: the dedicated WAL directory, if any" },
@@ -29,6 +39,12 @@ export const exportCommand: Command = {
     const { words, flags, printer, connect } = call;
     if (words.length > 1) throw argumentError("expected at most one key");
     const format = fileFormatOf(flags.text("format")) ?? "jsonl";
+    if (flags.has("lists") && format !== "yaml" && format !== "json")
+      throw argumentError("--lists requires --format yaml or json");
+    if (flags.texts("allow-env").length > 0 && format !== "env")
+      throw argumentError("--allow-env requires --format env");
+    if (call.globals.output === "json" && !format.startsWith("json"))
+      call.printer.warn(`-o json is ignored with --format ${format}`);
     if (flags.text("data-dir") !== undefined) {
       if (format !== "jsonl") throw argumentError(`--format ${format} cannot be used with --data-dir`);
       if (flags.has("quorum")) throw argumentError("--quorum cannot be used with --data-dir");
@@ -59,8 +75,9 @@ export const exportCommand: Command = {
           `${key}: exported with a TTL of 1 s, because its lease expired or belongs to another user`,
         );
     if (format !== "jsonl") {
-      const { formatFile } = await import("../data/lazy.ts");
-      for (const line of await formatFile(entries, format, (text) => printer.warn(text))) printer.line(line);
+      const { printFile, warnAboutHiddenKeys } = await import("../data/lazy.ts");
+      await printFile(call, entries, format);
+      await warnAboutHiddenKeys(call, session, root);
     } else for (const entry of entries) printer.line(formatEntry(entry));
     return ExitCode.Success;
   },

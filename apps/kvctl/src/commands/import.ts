@@ -22,7 +22,7 @@ const CONCURRENCY = 10;
 export const importCommand: Command = {
   name: "import",
   usage: "[KEY]",
-  summary: "import the output of export under KEY; safe to run again",
+  summary: "import the output of export or consul kv export under KEY; safe to run again",
   example: "kvctl import --file config.jsonl /config",
   flags: [
     { name: "file", kind: "text", help: "read from this file (default: -, standard input)" },

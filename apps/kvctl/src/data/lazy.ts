@@ -3,7 +3,9 @@
 // the same reason, these modules import session.ts only with `import()`.
 
 export { applyFile } from "../apply/apply.ts";
-export { formatFile } from "../apply/formats.ts";
+export { readComparable } from "../apply/layers.ts";
+export { printFile, warnAboutHiddenKeys } from "../apply/print-file.ts";
+export { readHiddenKeys } from "../apply/reconcile.ts";
 export { downloadBackup } from "../backup/download.ts";
 export { restoreFrom } from "../backup/restore.ts";
 export { cutDirectory } from "./cut.ts";

@@ -1,13 +1,15 @@
-// Reads the input of `import` and `diff --file`. These formats are accepted:
+// Reads the input of `import`. These formats are accepted:
 //
 //   {"key":"/a","value":"1"}                 JSON lines as exported, or pretty-printed by jq
 //   [{"key":"/a","value":"1"}, …]            an array, as produced by `jq -s`
 //   {"action":"get","node":{"key":"/a",…}}   a server's response to a recursive GET
+//   [{"key":"a","flags":0,"value":"MQ=="}]   the output of `consul kv export`
 
 import { readFileSync } from "node:fs";
 import { KvctlError } from "../errors.ts";
 import type { Call } from "../commands/command.ts";
 import { PASSWORD_PROMPT, standardInput } from "../io/stdin.ts";
+import { ConsulConverter, isConsulPair } from "./consul.ts";
 import { NODE_FIELDS, lineError, parseNode } from "./format.ts";
 import type { Entry, NodeSource } from "./format.ts";
 import { offsetOf, scanJson } from "./json-scanner.ts";
@@ -81,12 +83,16 @@ export function* locatedEntries(
   const exported = input.startsWith(PASSWORD_PROMPT) ? input.slice(PASSWORD_PROMPT.length) : input;
   const text = exported.replaceAll(/\r\n?/g, "\n"); // JSON strings cannot contain raw line breaks
   const onUnknownField = unknownFieldWarner(warn);
+  const consul = new ConsulConverter();
   for (const { value, start } of valuesIn(text)) {
     const lineOf = (path: JsonPath): number => positionOf(text, offsetOf(text, start, path)).line;
     const items: readonly unknown[] = Array.isArray(value) ? value : [value];
     for (const [i, item] of items.entries()) {
       const path = Array.isArray(value) ? [i] : [];
-      for (const entry of entriesOf(item, { lineOf, onUnknownField }, path))
+      const node = isConsulPair(item)
+        ? consul.convert(item, (problem) => lineError(lineOf(path), problem))
+        : item;
+      for (const entry of entriesOf(node, { lineOf, onUnknownField }, path))
         yield { entry, lineOf: () => lineOf(path) };
     }
   }
