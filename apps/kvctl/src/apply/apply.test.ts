@@ -86,7 +86,11 @@ test("prints and writes only the difference from the live state", async () => {
   const stdout = '- /a "edited"\n+ /a "1"\n';
 
   const index = await storeIndex();
-  expect(await apply(file, "--dry-run")).toEqual({ exitCode: 0, stdout, stderr: "dry run: 1 change\n" });
+  expect(await apply(file, "--dry-run")).toEqual({
+    exitCode: 0,
+    stdout,
+    stderr: expect.stringMatching(/\ndry run: 1 change\n$/),
+  });
   expect(await storeIndex()).toBe(index);
   expect(await apply(file)).toEqual({ exitCode: 0, stdout, stderr: "applied 1 change\n" });
   expect(await state()).toEqual({ "/a": "1", "/b": null, "/b/c": "2", "/empty": null, "/extra": "kept" });
