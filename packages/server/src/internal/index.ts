@@ -1,5 +1,10 @@
-// `@kv/server/internal`: wiring for kv's own packages, outside the compatibility policy. `@kv/replica` imports it,
-// so it must not load the store.
+/**
+ * `@kv/server/internal`: wiring for kv's own packages, outside the compatibility policy. `@kv/replica` imports it,
+ * so it must not load the store.
+ *
+ * @internal
+ * @module
+ */
 
 export { listenKv as kvEngine } from "../http/engine/kv/kv.ts";
 export { warningsOnly } from "../runtime/logger.ts";
