@@ -118,7 +118,7 @@ async function run(config: KvdConfig, logger: RootLogger): Promise<void> {
   const manager = new ServiceManager(process.env, { logger: log, clock: systemClock });
   manager.starting();
   // A script that waits for readiness may have to start the other members next.
-  const running = await start(config, logger, () => manager.ready());
+  let running = await start(config, logger, () => manager.ready());
   reportToSupervisor(running);
   void running.ready.then(() => manager.ready());
   const state = (): Readonly<Record<string, unknown>> => ({
@@ -134,6 +134,10 @@ async function run(config: KvdConfig, logger: RootLogger): Promise<void> {
     output.flush();
   };
   stopOnSignals(stop, logger);
+  while ((await running.stopped) === "replaced") {
+    await running.close();
+    running = await start(config, logger, () => manager.ready());
+  }
   if ((await running.stopped) === "removed") {
     manager.stopping();
     await running.close();

@@ -6,8 +6,8 @@ import type { StopReason } from "@kv/server";
 export interface Running {
   /** Resolves when it serves requests, or is only waiting for other members or for etcd. */
   readonly ready: Promise<void>;
-  /** Resolves if it stops on its own. A proxy never does. */
-  readonly stopped: Promise<StopReason>;
+  /** Resolves if it stops on its own. A proxy never does. After `replaced`, a new start rejoins the cluster. */
+  readonly stopped: Promise<StopReason | "replaced">;
   /** The state that SIGQUIT prints. */
   state(): Readonly<Record<string, unknown>>;
   /** Shuts down gracefully. Idempotent. */

@@ -22,7 +22,7 @@ const PROBE_FILE = ".touch";
 export async function inspectDataDir(dir: string, logger: Logger): Promise<"member" | "proxy" | "empty"> {
   const names = await listDataDir(dir);
   for (const name of names) {
-    if (name === "member" || name === "proxy") continue;
+    if (name === "member" || name === "proxy" || name.startsWith("replaced-")) continue;
     logger.warn(
       `found invalid file/dir ${name} under data dir ${dir} (Ignore this if you are upgrading etcd)`,
       { code: "data-dir-unknown-entry" },

@@ -169,7 +169,7 @@ export async function startMember(
     if (config.server.forceNewCluster) void logRestoredAuthState(server, log);
     return {
       ready: untilServing(server),
-      stopped: server.stopped,
+      stopped: server.stopped.then((reason) => (server.mayRejoin ? "replaced" : reason)),
       state() {
         const { id, leader, raftTerm, raftIndex, etcdIndex, featureLevel } = server;
         return {

@@ -1,14 +1,16 @@
 // Members with --initial-cluster-state auto, whose flags never change.
 
-import { readFile, rm } from "node:fs/promises";
+import { globSync } from "node:fs";
+import { readFile, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { TestCluster } from "../../../../testing/harness/cluster.ts";
 import { kvctl } from "../../../../testing/harness/kvctl.ts";
 import { initialCluster, newMember, startSingle, type Member } from "../../../../testing/harness/member.ts";
-import { memberIds } from "../../../../testing/harness/members.ts";
+import { memberIds, removeMember } from "../../../../testing/harness/members.ts";
 import { SteadyWriters, type WriteInOrder } from "../../../../testing/harness/steady-writers.ts";
 import { until } from "../../../../testing/harness/until.ts";
+import { keys, put } from "../../../../testing/harness/keys.ts";
 
 const AUTO = ["--initial-cluster-state=auto", "--feature-level=1"];
 
@@ -129,3 +131,35 @@ test("a waiting member is live, rejects clients and stops on SIGTERM", async () 
   expect(await statusOf(`${member.clientUrl}/v2/keys/a`)).toBe(503);
   expect(await member.process.kill("SIGTERM")).toMatchObject({ signal: "SIGTERM" });
 });
+
+test.each([false, true])(
+  "a returning volume is set aside, but a removed member stays out (--wal-dir: %s)",
+  async (hasWalDir) => {
+    await using cluster = new TestCluster(await Promise.all(["a", "b", "c"].map((name) => newMember(name))));
+    const [a, b, c] = cluster.members as [Member, Member, Member];
+    const shared = [...initialCluster(cluster.members), ...AUTO];
+    const [volume, unmounted] = [join(c.dir, "volume"), join(c.dir, "unmounted")];
+    const flags = [...shared, `--data-dir=${volume}/data`, ...(hasWalDir ? [`--wal-dir=${volume}/wal`] : [])];
+    await Promise.all([startVoter(a, shared), startVoter(b, shared), startVoter(c, flags)]);
+    await put(c.clientUrl, "/key", "kept");
+    await c.process.kill("SIGTERM");
+    await rename(volume, unmounted);
+    await startVoter(c, flags);
+    await c.process.kill("SIGTERM");
+    await rm(volume, { recursive: true });
+    await rename(unmounted, volume);
+
+    await startVoter(c, flags);
+
+    expect((await keys("GET", c.clientUrl, "/key")).body.node?.value).toBe("kept");
+    expect((await memberIds(c.clientUrl)).size).toBe(3);
+    const oldSegments = hasWalDir ? "wal/.replaced-*/*.wal" : "data/replaced-*/member/wal/*.wal";
+    expect(globSync(oldSegments, { cwd: volume })).toHaveLength(1);
+
+    const id = (await memberIds(c.clientUrl)).get("c")!;
+    await c.process.kill("SIGTERM");
+    await until("the removal", () => removeMember(a.clientUrl, id).then(() => true));
+    expect(await c.spawn(flags).exit).toMatchObject({ code: 0 });
+    expect(globSync(oldSegments, { cwd: volume })).toHaveLength(1);
+  },
+);

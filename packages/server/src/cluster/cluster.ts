@@ -41,6 +41,11 @@ export function autoPromotePath(id: NodeId): string {
   return `${MEMBERS}/${id}/autoPromote`;
 }
 
+/** The key at which a member with `auto` records a hash of its cluster token. */
+export function tokenProofPath(id: NodeId): string {
+  return `${MEMBERS}/${id}/tokenProof`;
+}
+
 /** The cluster version of an etcd 3.5 cluster. */
 export const ETCD_35 = "3.5.0";
 

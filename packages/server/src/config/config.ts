@@ -102,7 +102,7 @@ export function withDefaults({
   initialAdvertisePeerUrls = NO_PEER_URLS,
   initialCluster = initialAdvertisePeerUrls.map((url) => `${name}=${url}`).join(","),
   initialClusterState = "new",
-  initialClusterToken = "etcd-cluster",
+  initialClusterToken = DEFAULT_CLUSTER_TOKEN,
   advertiseClientUrls = [],
   peerTls = null,
   peerNetwork = null,
@@ -248,3 +248,6 @@ export function dialOptions(config: DialConfig): Pick<FetchOptions, "tls" | "net
 export function requestTimeoutMs(config: Pick<ServerConfig, "electionMs">): number {
   return 5_000 + 2 * config.electionMs;
 }
+
+/** The token of a member that was started without `--initial-cluster-token`. */
+export const DEFAULT_CLUSTER_TOKEN = "etcd-cluster";

@@ -25,6 +25,7 @@ import { LeaseTicker } from "../propose/lease-ticker.ts";
 import type { Member } from "../api/server-api.ts";
 import { VersionMonitor } from "./version-monitor.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
+import { hashToken, recordToken } from "../start/join-tokens.ts";
 
 const SWEEP_INTERVAL_MS = 100;
 /** The pause between lease ticks during a mass expiry. A full tick takes a few milliseconds to apply. */
@@ -113,7 +114,9 @@ export class BackgroundTasks {
       every(clock, PURGE_INTERVAL_MS, () => void this.#purge()),
       every(clock, REPUBLISH_INTERVAL_MS, () => this.#correctAttributes()),
       every(clock, ANNOUNCE_INTERVAL_MS, () => {
-        if (config.initialClusterState === "auto") void announceCluster(config, stack.cluster.members());
+        if (config.initialClusterState !== "auto") return;
+        void announceCluster(config, stack.cluster.members());
+        void this.#maybeRecordToken();
       }),
       every(clock, HEALTH_INTERVAL_MS, () => health.run("poll")),
     ];
@@ -169,6 +172,24 @@ export class BackgroundTasks {
       known,
       pause: () => new Promise((resolve) => clock.after(PUBLISH_RETRY_MS, resolve)),
     });
+    this.#isPublishing = false;
+  }
+
+  /** etcd rejects unknown keys of a member, so the record waits for feature level 1. */
+  async #maybeRecordToken(): Promise<void> {
+    const { config, logger, stack } = this.#deps;
+    const { cluster } = stack;
+    if (
+      this.#isPublishing ||
+      cluster.featureLevel === 0 ||
+      cluster.members().length < 2 ||
+      cluster.member(stack.id) === null
+    )
+      return;
+    this.#isPublishing = true;
+    await recordToken(stack, stack.id, hashToken(config)).catch((error: unknown) =>
+      logger.debug("failed to record the cluster token; retrying", { reason: reasonOf(error) }),
+    );
     this.#isPublishing = false;
   }
 

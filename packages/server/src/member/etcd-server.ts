@@ -4,6 +4,7 @@ import { randomInt } from "node:crypto";
 import { NONE, type NodeId } from "@kv/raft";
 import type { HttpHandler } from "@kv/rafthttp";
 import { ErrorCode, EtcdError, type NodeFields, type StoreStats } from "@kv/store";
+import { nodeFileSystem } from "@kv/wal";
 import { detectSplitBrain } from "../start/checks/force-new-cluster.ts";
 import type { Bootstrapped } from "../replication/bootstrapped.ts";
 import { knowsNoMembers, pollMembers } from "../start/fetch-members.ts";
@@ -54,6 +55,7 @@ import { Dispatcher } from "./dispatcher.ts";
 import type { ServerDeps } from "./server-deps.ts";
 import { Shutdown, type StopReason } from "./shutdown.ts";
 import { startFirstContact } from "../start/checks/first-contact.ts";
+import { setAsideIfReplaced } from "../start/replaced-data.ts";
 
 // A healthy cluster applies a SYNC entry every 500 ms. Missing three of them counts as unhealthy.
 const HEALTHY_WITHIN_MS = 1_500;
@@ -96,7 +98,7 @@ export class EtcdServer implements Server, AsyncDisposable {
    * @internal
    */
   constructor(config: ServerConfig, started: Bootstrapped, deps: ServerDeps & { readonly clock: Clock }) {
-    const { clock } = deps;
+    const { clock, fileSystem = nodeFileSystem } = deps;
     const logger = deps.logger.child({ pkg: "etcdserver" });
     this.id = started.id;
     this.clusterId = started.clusterId;
@@ -112,6 +114,16 @@ export class EtcdServer implements Server, AsyncDisposable {
         this.#maintenance.stop();
       },
       stopReadiness: () => this.#readiness.stop(),
+      setAsideIfReplaced: () =>
+        setAsideIfReplaced({
+          ...started,
+          members: this.members(),
+          config,
+          clock,
+          logger,
+          fileSystem,
+          random,
+        }),
     });
     this.stopped = this.#shutdown.stopped;
     this.#stats = new Stats(config.name, this.id, clock);
@@ -224,6 +236,11 @@ export class EtcdServer implements Server, AsyncDisposable {
     if (started.isRestart) void this.#checkDivergence();
     void detectSplitBrain(started.previousPeers ?? [], this.#probeContext, logger);
     if (knowsNoMembers(started)) void this.#discoverMembers();
+  }
+
+  /** @internal Whether the stopped member has moved its data aside, so that its next start rejoins. */
+  get mayRejoin(): boolean {
+    return this.#shutdown.mayRejoin;
   }
 
   get leader(): NodeId {

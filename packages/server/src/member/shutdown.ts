@@ -17,12 +17,16 @@ export interface ShutdownDeps {
   readonly stopTasks: () => void;
   /** Releases the requests that wait for the member to become ready. */
   readonly stopReadiness: () => void;
+  /** Called once a removed member has closed its storage. */
+  readonly setAsideIfReplaced: () => Promise<boolean>;
 }
 
 /** The shutdown state of one member. */
 export class Shutdown {
   /** Resolves when the member has stopped, or rejects with the fatal error. */
   readonly stopped: Promise<StopReason>;
+  /** Whether the member has moved its data aside after a removal, so that its next start rejoins. */
+  mayRejoin = false;
   readonly #deps: ShutdownDeps;
   readonly #stop: PromiseWithResolvers<StopReason> = withResolvers();
   #closing: Promise<void> | null = null;
@@ -83,6 +87,7 @@ export class Shutdown {
     stack.membership.stop();
     try {
       await stack.close();
+      if (reason === "removed") this.mayRejoin = await this.#deps.setAsideIfReplaced();
       this.#stop.resolve(reason);
     } catch (error) {
       this.#stop.reject(error);

@@ -3,7 +3,6 @@
 // The member's ID derives from a random nonce in its data directory. A crash keeps the ID, so every step can be
 // repeated. A lost disk changes it, so an empty member never runs under an ID that has voted before.
 
-import { createHash } from "node:crypto";
 import type { NodeId } from "@kv/raft";
 import { fetchPeerRoute, type HttpRequest, type HttpResponse } from "@kv/rafthttp";
 import { z } from "zod";
@@ -11,7 +10,7 @@ import { decideAuto } from "./checks/decide-auto.ts";
 import { memberId } from "../cluster/member.ts";
 import { formatInitialCluster, isPeerUrl, otherInitialUrls, parsePeerUrls } from "../cluster/urls.ts";
 import { dialOptions, requestTimeoutMs, type ServerConfig, NO_PEER_URLS } from "../config/config.ts";
-import { reasonOf } from "../errors/fatal-errors.ts";
+import { reasonOf, StartError } from "../errors/fatal-errors.ts";
 import { messageResponse, methodNotAllowed } from "../http/responses.ts";
 import type { Member } from "../api/server-api.ts";
 import type { StartContext } from "./bootstrap.ts";
@@ -27,6 +26,7 @@ import {
 import { probeUrls, slowLinkOptions, type PeerProbe } from "../cluster/probe-peers.ts";
 import { StateFile } from "./state-file.ts";
 import { pause, waitingHandler, waitLogger } from "./waiting.ts";
+import { hashToken } from "./join-tokens.ts";
 
 /**
  * How long a member listens before it proposes to bootstrap. If the cluster has grown beyond the list, the
@@ -46,7 +46,7 @@ interface JoinState {
 }
 
 /** Remove this file before raft starts. Otherwise a member that loses only its WAL would keep its ID. */
-export function joinStateFile(context: StartContext): StateFile<JoinState> {
+export function joinStateFile(context: Pick<StartContext, "fileSystem" | "paths">): StateFile<JoinState> {
   return new StateFile<JoinState>(
     context,
     "join-state",
@@ -54,16 +54,19 @@ export function joinStateFile(context: StartContext): StateFile<JoinState> {
   );
 }
 
-/** Hashes the cluster token, so that peers can compare it without disclosing it. */
-export function hashToken({ initialClusterToken }: ServerConfig): string {
-  return createHash("sha256").update(initialClusterToken).digest("hex");
-}
-
 /** Waits, without a time limit, until this member has a place in a cluster. @throws {StartError} */
 export async function planAuto(context: StartContext): Promise<StartPlan> {
-  await validateInitialCluster(context.config);
+  // The list is outdated if the member has moved. That prevents a bootstrap, but not a join.
+  const mismatch = await validateInitialCluster(context.config).then(
+    () => null,
+    (error: unknown) => {
+      if (error instanceof StartError && error.fields?.["code"] === "initial-cluster-url-mismatch")
+        return error;
+      throw error;
+    },
+  );
   const stored = await joinStateFile(context).read();
-  return new AutoStart(context, stored ?? { nonce: newNonce(context), contacts: [] }).run();
+  return new AutoStart(context, stored ?? { nonce: newNonce(context), contacts: [] }, mismatch).run();
 }
 
 /**
@@ -90,18 +93,22 @@ class AutoStart {
   readonly #settings: Omit<EmptyReport, "id" | "proposal">;
   /** The peer URLs of members that have dialled this one. */
   readonly #diallers = new Set<string>();
+  /** Set if --initial-cluster lists this member at other URLs than it advertises. */
+  readonly #mismatch: StartError | null;
   #state: JoinState;
   #proposal: NodeId | null = null;
 
-  constructor(context: StartContext, state: JoinState) {
+  constructor(context: StartContext, state: JoinState, mismatch: StartError | null) {
     const { config } = context;
     const listed = readInitialCluster(config);
     this.#context = context;
     this.#state = state;
+    this.#mismatch = mismatch;
+    const listedUrls = mismatch === null ? listed.get(config.name) : undefined;
     this.#settings = {
       state: "empty",
       name: config.name,
-      peerUrls: listed.get(config.name) ?? parsePeerUrls(config.initialAdvertisePeerUrls),
+      peerUrls: listedUrls ?? parsePeerUrls(config.initialAdvertisePeerUrls),
       initialCluster: formatInitialCluster(listed),
       tokenHash: hashToken(config),
     };
@@ -117,7 +124,9 @@ class AutoStart {
     });
     const log = waitLogger(this.#context);
     for (const startMs = clock.now(); ; await pause(this.#context)) {
-      const result = await this.#round(clock.now() - startMs >= LISTEN_MS);
+      const hasListened = clock.now() - startMs >= LISTEN_MS;
+      const result = await this.#round(hasListened);
+      if (this.#mismatch !== null && hasListened && this.#state.contacts.length === 0) throw this.#mismatch;
       if (typeof result === "string")
         log("waiting to bootstrap or join a cluster", { code: "waiting-for-cluster", reason: result });
       else if (result !== null) return result;
@@ -216,6 +225,7 @@ class AutoStart {
   }
 }
 
-function newNonce({ random }: StartContext): string {
+/** Returns the nonce from which an empty member derives its ID. */
+export function newNonce({ random }: Pick<StartContext, "random">): string {
   return `${random(NONCE_RANGE)}-${random(NONCE_RANGE)}`;
 }

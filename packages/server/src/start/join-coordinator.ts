@@ -11,7 +11,7 @@ import type { Logger } from "../runtime/logger.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import { newRequest } from "../entries/v2/request.ts";
 import type { Server } from "../api/server-api.ts";
-import { hashToken } from "./auto.ts";
+import { hashToken, isKnownToken, recordToken } from "./join-tokens.ts";
 import type { Admission, EmptyReport, MemberReport } from "../cluster/peer-reports.ts";
 import { probePeer, probePeers, slowLinkOptions } from "../cluster/probe-peers.ts";
 import { autoPromotePath } from "../cluster/cluster.ts";
@@ -68,7 +68,7 @@ export class JoinCoordinator {
     );
     if (join?.state !== "empty" || join.id !== id || join.peerUrls.join() !== peerUrls.join())
       return wait(`the leader cannot reach this member at its peer URL: ${error}`);
-    if (join.tokenHash !== hashToken(config)) {
+    if (!isKnownToken(stack, config, join)) {
       audit(request, { isDenied: true, details: { name: join.name, peerURLs: peerUrls } });
       return wait("the leader has a different --initial-cluster-token");
     }
@@ -106,7 +106,8 @@ export class JoinCoordinator {
     audit(request, { isRecorded: true, isUnknown: true, details });
     const isReadReplica =
       replaces !== null && cluster.learner(replaces) !== null && !cluster.awaitsPromotion(replaces);
-    // The record outlasts a failover between the removal and the addition.
+    // These records outlast a failure between the removal and the addition.
+    if (joiner.tokenHash !== hashToken(config)) await recordToken(stack, id, joiner.tokenHash);
     if (isReadReplica) await this.#recordAutoPromote(id, false);
     if (replaces !== null) {
       await server.removeMember(replaces);

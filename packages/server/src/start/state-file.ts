@@ -13,7 +13,11 @@ export class StateFile<T> {
   readonly #path: string;
   readonly #schema: z.ZodType<T>;
 
-  constructor({ fileSystem, paths }: StartContext, name: string, schema: z.ZodType<T>) {
+  constructor(
+    { fileSystem, paths }: Pick<StartContext, "fileSystem" | "paths">,
+    name: string,
+    schema: z.ZodType<T>,
+  ) {
     this.#fileSystem = fileSystem;
     this.#directory = paths.member;
     this.#path = join(paths.member, name);

@@ -1,5 +1,5 @@
-// The decision tables of --initial-cluster-state auto: one for a member without data, and one for the leader
-// that it asks for admission. Both are pure.
+// The decision tables of --initial-cluster-state auto: for a member without data, for the leader that it asks for
+// admission, and for a member that was removed. All are pure.
 
 import { compareNodeIds, type NodeId } from "@kv/raft";
 import { clusterId, newMember } from "../../cluster/member.ts";
@@ -60,6 +60,8 @@ function enter({ clusterId: id, members }: MemberReport): AutoStep {
 function decideBootstrap(self: EmptyReport, probes: readonly PeerProbe[]): AutoStep {
   const listed = parseInitialCluster(self.initialCluster);
   if (!listed.has(self.name)) return wait("this member is not listed, and no listed peer reports a cluster");
+  if (listed.get(self.name)?.join() !== self.peerUrls.join())
+    return wait("this member is listed at another peer URL, and no listed peer reports a cluster");
   const empty = probes.flatMap(({ join }) => (join?.state === "empty" ? [join] : []));
   const listedUrls = [...listed.values()].flat();
   for (const { peer, join, error } of probes) {
@@ -108,4 +110,25 @@ export function decideAdmission(
   const learner = members.find((member) => member !== previous && member.isCatchingUp);
   if (learner !== undefined) return wait(`learner ${learner.id} is joining first`);
   return { action: "add", replaces: previous?.id ?? null };
+}
+
+/**
+ * Returns the member that the cluster expects in the place of a removed one. Returns null if the place is vacant,
+ * because the operator then wants the member to stay out. A follower may lag, so without the leader all must agree.
+ */
+export function findSuccessor(
+  removed: Pick<Member, "id" | "name" | "peerUrls">,
+  reports: readonly MemberReport[],
+): NodeId | null {
+  const isSuccessor = ({ id, name, peerUrls }: Member): boolean =>
+    id !== removed.id &&
+    (name === removed.name || name === "") &&
+    peerUrls.some((url) => removed.peerUrls.includes(url));
+  const leaders = reports.filter(({ isLeader }) => isLeader);
+  // A peer that still lists the removed member knows nothing about its successor.
+  const informed = (leaders.length > 0 ? leaders : reports).filter(({ members }) =>
+    members.every(({ id }) => id !== removed.id),
+  );
+  const successors = informed.map(({ members }) => members.find(isSuccessor));
+  return successors.includes(undefined) ? null : (successors[0]?.id ?? null);
 }
