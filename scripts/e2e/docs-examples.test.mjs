@@ -35,7 +35,8 @@ $ export ETCDCTL_ENDPOINTS=http://10.0.0.1:2379,http://10.0.0.2:2379,http://10.0
 a$ export ETCDCTL_ENDPOINTS=http://10.0.0.1:2379
 abc$ kvd
 $ for n in 1 2 3; do until curl -s http://10.0.0.$n:2379/kv/features | grep -q '"level":1'; do sleep 0.2; done; done`;
-const NEEDS_CLUSTER = /^docs\/operate\/(membership|rolling-upgrade|backup-restore|disaster-recovery)\.md$/;
+const NEEDS_CLUSTER =
+  /^docs\/operate\/(membership|rolling-upgrade|backup-restore|undo|disaster-recovery)\.md$/;
 
 /** Pages whose cluster runs with `auto`. */
 const NEEDS_AUTO = /^docs\/operate\/(membership|disaster-recovery)\.md$/;

@@ -21,6 +21,7 @@ import { user } from "./commands/user.ts";
 import { watch } from "./commands/watch.ts";
 import { mk, mkdir, set, setdir, update, updatedir } from "./commands/write.ts";
 import { du, quota, top } from "./usage/commands.ts";
+import { history, rollback } from "./history/commands.ts";
 import { tls } from "./pki/commands.ts";
 import { lock, register } from "./holders/commands.ts";
 import { lease } from "./transactions/lease.ts";
@@ -31,7 +32,7 @@ import { data } from "./data/data-commands.ts";
 export const SECTIONS: Readonly<Record<string, readonly (Command | CommandGroup)[]>> = {
   "Read and write keys": [get, ls, set, mk, update, rm, mkdir, setdir, updatedir, rmdir, watch, txn, lease],
 
-  "Manage configuration": [apply, diff, exportCommand, importCommand],
+  "Manage configuration": [apply, diff, exportCommand, importCommand, history, rollback],
 
   "Run programs": [lock, register, execWatch],
 

@@ -11,7 +11,7 @@ import { ClientError } from "./errors.ts";
 import { follow } from "./follow.ts";
 import type { FollowEvent, FollowOptions } from "./follow.ts";
 import { Keys } from "./keys.ts";
-import { changes, cursorOf, streamStateOf } from "./kv/changes.ts";
+import { changes, changesThrough, cursorOf, streamStateOf } from "./kv/changes.ts";
 import type { ChangeGroup, ChangesOptions } from "./kv/changes.ts";
 import { grantLease } from "./kv/lease.ts";
 import type { Lease, LeaseOptions } from "./kv/lease.ts";
@@ -314,6 +314,19 @@ export class Client {
   /** @internal Yields the states, changes and status from which `follow` and caches are built. */
   feed(key: string, options: FeedOptions): AsyncGenerator<FeedItem, never, void> {
     return new Feed(this.#watchDeps, key, options).items();
+  }
+
+  /**
+   * Like `changes`, but finishes once the server has sent every change up to `through`, and does not retry.
+   *
+   * @internal
+   */
+  changesThrough(
+    key: string,
+    through: number,
+    options: ChangesOptions,
+  ): AsyncGenerator<ChangeGroup, void, void> {
+    return changesThrough(this.#watchDeps, key, through, options);
   }
 
   /** Starts a transaction. Writes need feature level 1. */

@@ -28,6 +28,12 @@ export interface LogVisitor {
   onEntry?(entry: Entry, at: FramePosition): void;
   /** Called with consecutive entries after the snapshot, once they can no longer be overwritten. */
   onSettled?(entries: readonly Entry[]): void;
+  /**
+   * Makes the scan partial: it skips the segments before the snapshot, and those after this returns true.
+   *
+   * @internal
+   */
+  isDone?(): boolean;
 }
 
 /** Describes one segment file. */
@@ -96,6 +102,7 @@ export async function scanLog(
   const readAll = async (part: readonly Segment[], record: Recorder): Promise<LogTail | null> => {
     let tail: LogTail | null = null;
     for (const [i, segment] of part.entries()) {
+      if (visitor.isDone?.() === true) break;
       const bytes = await readFile(fileSystem, path.join(directory, segment.name));
       const crc: number | null = tail?.crc ?? (segment.sequence === 0 ? 0 : null);
       try {
@@ -118,7 +125,7 @@ export async function scanLog(
     // The WAL cannot be replayed without its first segment, but its content is still reported.
     if (missing.code === "E_NO_SEGMENT") needed = [];
   }
-  const old = segments.slice(0, segments.length - needed.length);
+  const old = visitor.isDone === undefined ? segments.slice(0, segments.length - needed.length) : [];
   const covered = new Replay(END);
   const isOld = missing === null;
   const oldError = await readAll(old, new Recorder(covered, visitor, isOld)).then(() => null, asCorruption);

@@ -274,6 +274,15 @@ export class Wal implements AsyncDisposable {
   }
 
   /**
+   * The first raft index of each segment, oldest first.
+   *
+   * @internal
+   */
+  get segmentIndexes(): readonly number[] {
+    return this.#segments.map(({ index }) => index);
+  }
+
+  /**
    * Waits for the running operation, fsyncs, closes the WAL and releases its locks. It is safe to call this
    * twice.
    */

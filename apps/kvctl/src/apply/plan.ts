@@ -17,6 +17,16 @@ export interface Change {
   readonly isReplaced?: boolean;
 }
 
+export interface PlanOptions {
+  readonly prune: boolean;
+  /** Selects keys that are pruned even without `prune`. */
+  readonly replaces?: (key: string) => boolean;
+  /** Whether to prune directories that already look empty. Default: false. */
+  readonly prunesEmpty?: boolean;
+  /** Selects keys that are never pruned, in addition to hidden and expiring ones. */
+  readonly keeps?: (key: string) => boolean;
+}
+
 /** Reports whether a node has a TTL or a lease. */
 export function expires(node: Node | undefined): boolean {
   return node !== undefined && (node.expiration !== null || node.lease !== undefined);
@@ -36,7 +46,7 @@ export function isHidden(key: string): boolean {
 export function planChanges(
   live: ReadonlyMap<string, Node>,
   wanted: ReadonlyMap<string, Entry>,
-  { prune, replaces }: { readonly prune: boolean; readonly replaces?: (key: string) => boolean },
+  { prune, replaces, prunesEmpty = false, keeps }: PlanOptions,
 ): Change[] {
   const isPruned = (key: string): boolean => prune || replaces?.(key) === true;
   const first: Change[] = [];
@@ -45,7 +55,9 @@ export function planChanges(
   const last: Change[] = [];
   const filled = new Set([...wanted.keys()].flatMap(parentsOf));
   const isSpared = (key: string): boolean =>
-    isHidden(key) || [...parentsOf(key), key].some((path) => expires(live.get(path)));
+    isHidden(key) ||
+    keeps?.(key) === true ||
+    [...parentsOf(key), key].some((path) => expires(live.get(path)));
   const occupied = new Set([...live.keys()].filter(isSpared).flatMap((key) => [...parentsOf(key), key]));
   const replacedDirectories = new Set<string>();
 
@@ -68,12 +80,12 @@ export function planChanges(
     if (!before.dir && !wanted.has(key) && !occupied.has(key) && isPruned(key))
       deletions.push({ key, before, after: null });
   // A directory that looks empty may have hidden keys, so it would be reported as a difference on every run.
-  // Remove only those that this run empties.
+  // By default, remove only those that this run empties.
   const emptied = new Set(deletions.flatMap(({ key }) => parentsOf(key)));
   for (const [key, before] of [...live].toReversed()) {
     if (!before.dir || occupied.has(key)) continue;
     const isReplaced = [...parentsOf(key), key].some((path) => replacedDirectories.has(path));
-    if (isReplaced || (emptied.has(key) && !wanted.has(key)))
+    if (isReplaced || ((prunesEmpty || emptied.has(key)) && !wanted.has(key)))
       deletions.push({ key, before, after: null, isReplaced });
   }
   return [...first, ...sets, ...deletions, ...last];

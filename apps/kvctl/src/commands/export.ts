@@ -4,6 +4,8 @@
 import { argumentError } from "../errors.ts";
 import { ExitCode } from "../cli/exit-codes.ts";
 import { exportSubtree, fileFormatOf, formatEntry } from "../dump/format.ts";
+import type { Entry } from "../dump/format.ts";
+import { SOURCE_FLAGS } from "../history/commands.ts";
 import type { Command } from "./command.ts";
 
 export const exportCommand: Command = {
@@ -12,6 +14,7 @@ export const exportCommand: Command = {
   summary: "print a subtree as JSON lines, with TTLs and without hidden keys",
   example: "kvctl export --format yaml /config",
   hasJson: true,
+  literalCount: 0,
   flags: [
     { name: "format", kind: "text", help: "jsonl (default), or yaml, json or env without expiring keys" },
     {
@@ -25,9 +28,12 @@ export const exportCommand: Command = {
       help: "with env: allow this variable although it can load code; may be repeated",
     },
     { name: "quorum", short: "q", kind: "boolean", help: "use a linearizable (quorum) read" },
-    { name: "data-dir", kind: "text", help: "read from this data directory instead of a server" },
-    { name: "wal-dir", kind: "text", help: "with --data-dir: the dedicated WAL directory, if any" },
-    { name: "hidden", kind: "boolean", help: "with --data-dir: include hidden keys" },
+    {
+      name: "at",
+      kind: "text",
+      help: "print the state after this index, or at a time or an age such as 90m",
+    },
+    ...SOURCE_FLAGS,
     {
       name: "without-log",
       kind: "boolean",
@@ -45,6 +51,13 @@ export const exportCommand: Command = {
       throw argumentError("--allow-env requires --format env");
     if (call.globals.output === "json" && !format.startsWith("json"))
       call.printer.warn(`-o json is ignored with --format ${format}`);
+    const print = async (entries: readonly Entry[]): Promise<ExitCode> => {
+      if (format === "jsonl") for (const entry of entries) printer.line(formatEntry(entry));
+      else await (await import("../data/lazy.ts")).printFile(call, entries, format);
+      return ExitCode.Success;
+    };
+    if ((flags.text("at") ?? flags.text("backup")) !== undefined)
+      return print(await (await import("../data/lazy.ts")).exportPast(call));
     if (flags.text("data-dir") !== undefined) {
       if (format !== "jsonl") throw argumentError(`--format ${format} cannot be used with --data-dir`);
       if (flags.has("quorum")) throw argumentError("--quorum cannot be used with --data-dir");
@@ -74,11 +87,8 @@ export const exportCommand: Command = {
         printer.warn(
           `${key}: exported with a TTL of 1 s, because its lease expired or belongs to another user`,
         );
-    if (format !== "jsonl") {
-      const { printFile, warnAboutHiddenKeys } = await import("../data/lazy.ts");
-      await printFile(call, entries, format);
-      await warnAboutHiddenKeys(call, session, root);
-    } else for (const entry of entries) printer.line(formatEntry(entry));
+    await print(entries);
+    if (format !== "jsonl") await (await import("../data/lazy.ts")).warnAboutHiddenKeys(call, session, root);
     return ExitCode.Success;
   },
 };

@@ -6,9 +6,6 @@ import type { FramePosition } from "@kv/wal";
 import { onOneLine } from "../io/escape.ts";
 import { pluralize } from "./pluralize.ts";
 
-/** The number of a transaction's operations that fit on a line. */
-const OPERATIONS_SHOWN = 4;
-
 /** Formats the index, term, position and summary, separated by tabs. `mark` prefixes the summary. */
 export function lineOf(entry: Entry, at: FramePosition, mark = ""): string {
   return `${entry.index}\t${entry.term}\t${formatPosition(at)}\t${mark}${wordsOf(entry)}`;
@@ -38,8 +35,7 @@ function requestWords(request: RequestSummary): string {
 function txnWords({ checkCount, operations }: TxnSummary): string {
   const parts = [
     ...(checkCount === 0 ? [] : [pluralize(checkCount, "check")]),
-    ...operations.slice(0, OPERATIONS_SHOWN).map(({ op, target }) => `${op} ${onOneLine(target)}`),
-    ...(operations.length > OPERATIONS_SHOWN ? [`${operations.length - OPERATIONS_SHOWN} more`] : []),
+    ...operations.map(({ op, target }) => `${op} ${onOneLine(target)}`),
   ];
   return parts.join(", ");
 }

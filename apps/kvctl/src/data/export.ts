@@ -26,6 +26,10 @@ export async function exportDirectory({ words, flags, printer }: Call): Promise<
   const data = await readMember(place, before === null ? Infinity : before - 1);
   if (before !== null) checkStateIndex(data, before);
   const { store } = data.state;
+  if (before !== null)
+    printer.error(
+      `stopped before WAL entry ${before}, at index ${store.index}; for an index from history or the audit log, use --at`,
+    );
   const now = BigInt(Date.now()) * 1_000_000n;
   const root = (NAMESPACE + cleanPath(`/${key}`)).replace(/\/$/, "");
   const count = countAt(store, root);

@@ -34,12 +34,8 @@ export function isBackupSource(path: string): boolean {
 
 /** @throws {DataError} if the file cannot be read or is not a backup */
 export async function inspectBackup(file: string, printer: Printer): Promise<BackupReport> {
-  using progress = new Progress(printer);
   try {
-    const decoder = new BackupDecoder();
-    const snapshot: Uint8Array[] = [];
-    for await (const chunk of readBackup(file, progress)) snapshot.push(decoder.push(chunk));
-    const header = decoder.end();
+    const { header, snapshot } = await decodeBackup(file, printer);
     const { store } = new StoredState(() => 0n);
     await store.recoverInSlices(Readable.from(snapshot), { pause: setImmediate });
     const backup = { ...header, isAuthEnabled: store.peek("/2/enabled") === "true" };
@@ -53,6 +49,18 @@ export async function inspectBackup(file: string, printer: Printer): Promise<Bac
     const status = code === "E_TRUNCATED" ? "incomplete" : "damaged";
     return { directory: file, status, problem: cause.message };
   }
+}
+
+/** Reads a backup into memory. @throws {BackupError} unless its checksum matches */
+export async function decodeBackup(
+  file: string,
+  printer: Printer,
+): Promise<{ header: BackupHeader & { readonly sha256: string }; snapshot: readonly Uint8Array[] }> {
+  using progress = new Progress(printer);
+  const decoder = new BackupDecoder();
+  const snapshot: Uint8Array[] = [];
+  for await (const chunk of readBackup(file, progress)) snapshot.push(decoder.push(chunk));
+  return { header: decoder.end(), snapshot };
 }
 
 /** Returns the lines of the text report. */

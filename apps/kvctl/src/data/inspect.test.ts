@@ -278,7 +278,7 @@ test("--before recovers a deleted key despite newer snapshots", async () => {
   expect(await valueBefore(removed)).toEqual({
     exitCode: 0,
     stdout: '{"key":"","value":"value-449-b"}\n',
-    stderr: "",
+    stderr: expect.stringMatching(/^stopped before WAL entry 509, at index \d+; .* use --at\n$/),
   });
   expect((await valueBefore(510)).stderr).toMatch(/^Error: {2}100: Key not found/);
   expect((await valueBefore(99_999)).stderr).toMatch("--before 99999: the WAL ends at entry ");

@@ -29,6 +29,7 @@ test("uses etcd's defaults without flags", () => {
       heartbeatMs: 100,
       electionMs: 1_000,
       maxSnapshots: 5,
+      keepsHistory: true,
       maxWals: 5,
       watchHistoryBytes: 33_554_432,
       initialCluster: "default=http://localhost:2380,default=http://localhost:7001",

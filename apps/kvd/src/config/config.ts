@@ -149,6 +149,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
     heartbeatMs: flags.get("heartbeat-interval"),
     electionMs: flags.get("election-timeout"),
     maxSnapshots: flags.get("max-snapshots"),
+    keepsHistory: !flags.isSet("max-snapshots"),
     maxWals: flags.get("max-wals"),
     watchHistoryBytes: flags.get("watch-history-bytes"),
     initialCluster,

@@ -126,6 +126,22 @@ export async function* changes(
   }
 }
 
+/** See `Client.changesThrough`. */
+export async function* changesThrough(
+  deps: WatchDeps,
+  key: string,
+  through: number,
+  options: ChangesOptions,
+): AsyncGenerator<ChangeGroup, void, void> {
+  const state = streamStateOf(cursorOf(options, deps));
+  for (;;) {
+    for await (const item of readStream(deps, [key], options, state)) {
+      if (item.type === "changes" || item.type === "gap") yield item;
+      else if (item.type === "progress" && item.index >= through) return;
+    }
+  }
+}
+
 /** Reads one connection. Returns if the client closed it and can reconnect immediately; otherwise throws. */
 export async function* readStream(
   deps: WatchDeps,

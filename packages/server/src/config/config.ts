@@ -29,8 +29,17 @@ export interface ServerConfig {
   readonly watchHistoryBytes?: number;
   readonly heartbeatMs: number;
   readonly electionMs: number;
-  /** The number of snapshot files to retain; 0 retains all. Default: 5. */
+  /**
+   * The number of snapshot files to retain; 0 retains all. Default: 5, and at feature level 1 also one per WAL
+   * segment, within 256 MB.
+   */
   readonly maxSnapshots: number;
+  /**
+   * Whether level 1 retains a snapshot per WAL segment. Default: true unless `maxSnapshots` is set.
+   *
+   * @internal
+   */
+  readonly keepsHistory?: boolean;
   /**
    * The number of WAL segments to retain; 0 retains all. A segment that is still needed is kept. Default: 5.
    */
@@ -98,6 +107,8 @@ export function withDefaults({
   heartbeatMs = 100,
   electionMs = 1_000,
   maxSnapshots = 5,
+  maxSnapshots: explicitMaxSnapshots,
+  keepsHistory = explicitMaxSnapshots === undefined,
   maxWals = 5,
   initialAdvertisePeerUrls = NO_PEER_URLS,
   initialCluster = initialAdvertisePeerUrls.map((url) => `${name}=${url}`).join(","),
@@ -167,6 +178,7 @@ export function withDefaults({
     heartbeatMs,
     electionMs,
     maxSnapshots,
+    keepsHistory,
     maxWals,
     initialCluster,
     initialClusterState,

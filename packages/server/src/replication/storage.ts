@@ -5,6 +5,9 @@ import type { DiskStorage } from "@kv/wal";
 import type { ServerConfig } from "../config/config.ts";
 import type { DurationHistogram } from "../stats/metrics.ts";
 
+/** The space for old snapshots, from which `kvctl rollback` replays the WAL. */
+export const HISTORY_SNAPSHOT_BYTES = 256_000_000;
+
 /** Holds a member's WAL and snapshots. A failed save is fatal: the raft node stops the member. */
 export interface MemberStorage extends StableStorage {
   readonly fsyncDurations: DurationHistogram;
@@ -12,7 +15,10 @@ export interface MemberStorage extends StableStorage {
   /** Durably marks the WAL as a data format that older programs reject. */
   readonly raiseFormat: DiskStorage["raiseFormat"];
   /** Deletes WAL segments and snapshots that are no longer needed, and returns their names. */
-  purge(limits: Pick<ServerConfig, "maxSnapshots" | "maxWals">): Promise<readonly string[]>;
+  purge(
+    limits: Pick<ServerConfig, "maxSnapshots" | "maxWals">,
+    historyBytes?: number,
+  ): Promise<readonly string[]>;
   /** Whether a restart would find the WAL. Writes to a deleted file succeed, so they do not reveal this. */
   hasLog(): Promise<boolean>;
 }
@@ -31,7 +37,7 @@ export function diskStorage(
     saveSnapshot: (snapshot) => disk.saveSnapshot(snapshot),
     raiseFormat: (format) => disk.raiseFormat(format),
     close: () => disk.close(),
-    purge: ({ maxSnapshots, maxWals }) =>
-      disk.purge({ maxSnapshots, maxSegments: maxWals }, { isSlow: true }),
+    purge: ({ maxSnapshots, maxWals }, historyBytes = 0) =>
+      disk.purge({ maxSnapshots, maxSegments: maxWals, historyBytes }, { isSlow: true }),
   };
 }

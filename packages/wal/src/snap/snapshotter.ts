@@ -21,6 +21,7 @@ import {
   HEAD_BYTES,
   wasSyncedFirst,
 } from "./snapshot-file.ts";
+import { selectForHistory, type HistoryRetention } from "./history-retention.ts";
 import { IncrementalDeleter } from "./incremental-delete.ts";
 import { checkStateFile, readState, type StoredSnapshot } from "./state-reader.ts";
 
@@ -143,6 +144,25 @@ export class Snapshotter {
     const names = await this.#names(true);
     const remover = options.isSlow === true ? this.#deleter : this.#fileSystem;
     return purgeOldest(this.#directory, names, options.maxSnapshots, () => true, remover);
+  }
+
+  /**
+   * Like a slow `purge`, but also keeps the snapshots that `history` selects.
+   *
+   * @internal
+   */
+  async purgeKeeping(maxSnapshots: number, history: HistoryRetention): Promise<string[]> {
+    const names = await this.#names(true);
+    const sizeOf = async (name: string): Promise<number> =>
+      (await this.#fileSystem.status(path.join(this.#directory, name)))?.sizeBytes ?? Infinity;
+    const kept = await selectForHistory(names.slice(0, -maxSnapshots), history, sizeOf);
+    return purgeOldest(
+      this.#directory,
+      names.filter((name) => !kept.has(name)),
+      maxSnapshots,
+      () => true,
+      this.#deleter,
+    );
   }
 
   /** Makes a throttled `purge` finish at full speed. Call it before shutting down. */

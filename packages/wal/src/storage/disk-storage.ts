@@ -21,6 +21,12 @@ type Batch = Omit<SaveBatch, "isLone"> & SaveOptions;
 export interface Retention {
   readonly maxSnapshots: number;
   readonly maxSegments: number;
+  /**
+   * The space for one more snapshot per segment, from which past states can be replayed. Default: 0.
+   *
+   * @internal
+   */
+  readonly historyBytes?: number;
 }
 
 /** The components of a `DiskStorage`, which takes ownership of them. */
@@ -91,11 +97,19 @@ export class DiskStorage implements StableStorage {
    * @throws {WalError} `E_IO`
    */
   async purge(
-    { maxSnapshots, maxSegments }: Retention,
+    retention: Retention,
     { isSlow = false }: { readonly isSlow?: boolean } = {},
   ): Promise<readonly string[]> {
     const { wal, snapshotter } = this.#parts;
-    return [...(await snapshotter.purge({ maxSnapshots, isSlow })), ...(await wal.purge({ maxSegments }))];
+    const { maxSnapshots, maxSegments, historyBytes = 0 } = retention;
+    const snapshots =
+      historyBytes > 0
+        ? await snapshotter.purgeKeeping(maxSnapshots, {
+            segmentIndexes: wal.segmentIndexes,
+            limitBytes: historyBytes,
+          })
+        : await snapshotter.purge({ maxSnapshots, isSlow });
+    return [...snapshots, ...(await wal.purge({ maxSegments }))];
   }
 
   /** Closes the WAL cleanly and unlocks the directory. */

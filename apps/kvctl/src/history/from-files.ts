@@ -1,0 +1,227 @@
+// Reads history from a backup, or by replaying a member's WAL. It reports the events of the replay, because the
+// WAL also holds requests that were rejected.
+//
+// The leader logs its clock in a SYNC entry twice a second. The time of a change is that of the next SYNC.
+
+import type { Entry } from "@kv/raft";
+import type { StoredState } from "@kv/server/stored";
+import type { NodeExtern, Store, StoreEvent } from "@kv/store";
+import type { LogScan } from "@kv/wal";
+import { VERSION_KEY } from "../apply/reconcile.ts";
+import { failure } from "../errors.ts";
+import { formatTime } from "./moment.ts";
+import type { Moment } from "./moment.ts";
+import { checkNotInside, isRemoval } from "./past.ts";
+import type { HistoryVisitor, KeyChange, PastState, Revision, Subtree, Version } from "./past.ts";
+import { readCommitted, timeOf } from "./timeline.ts";
+import type { Backup, Base, Timeline } from "./timeline.ts";
+
+/** The store path that holds client keys. */
+const NAMESPACE = "/1";
+
+const OLDER_SOURCE = "add --backup with a backup from before that moment, or try another member";
+const OTHER_SOURCE = "try another member's --data-dir, or --backup alone";
+
+/** Visits the revisions among the last 1,000 events, which a backup includes. */
+export async function historyFromBackup(
+  backup: Backup,
+  subtree: Subtree,
+  visitor: HistoryVisitor,
+): Promise<void> {
+  const { store } = await backup.load();
+  const start = store.changes.startIndex - 1;
+  visitor.onStart(start);
+  for (const revision of revisionsAfter(store, start, subtree)) visitor.onRevision(revision, null);
+}
+
+/** @throws {KvctlError} if `moment` is not that of the backup */
+export async function stateFromBackup(
+  backup: Backup,
+  subtree: Subtree,
+  moment: Moment | null,
+): Promise<PastState> {
+  const { index, time, clusterId } = backup.header;
+  if (moment !== null && ("index" in moment ? moment.index !== index : moment.unixMs !== Date.parse(time)))
+    throw failure(
+      `the backup holds only the state at index ${index} (${time}); add --data-dir for other moments`,
+    );
+  return pastStateOf(await backup.load(), subtree, clusterId);
+}
+
+/** @throws {KvctlError} after the last readable revision, if the WAL is corrupt */
+export async function historyFromWal(
+  timeline: Timeline,
+  subtree: Subtree,
+  visitor: HistoryVisitor,
+): Promise<void> {
+  let reached = -1;
+  let error: Error | null = null;
+  for (const base of timeline.bases) {
+    if (base.position.index <= reached) continue;
+    const state = await base.load();
+    const untimed: Revision[] = [];
+    const flush = (unixMs: number | null): void => {
+      for (const revision of untimed.splice(0)) visitor.onRevision(revision, unixMs);
+    };
+    ({ error } = await replay(timeline, base, state, (entry) => {
+      if (state.index === base.position.index) visitor.onStart(state.store.index);
+      for (const revision of applyEntry(state, entry, subtree)) untimed.push(revision);
+      const unixMs = untimed.length > 0 ? timeOf(entry) : null;
+      if (unixMs !== null) flush(unixMs);
+      return true;
+    }));
+    if (error === null && state.index === base.position.index) visitor.onStart(state.store.index);
+    flush(null);
+    reached = state.index;
+  }
+  if (error !== null) throw failure(`the history is incomplete: ${error.message}; ${OTHER_SOURCE}`, error);
+}
+
+/** @throws {KvctlError} if the files do not determine the state */
+export async function stateFromWal(timeline: Timeline, subtree: Subtree, moment: Moment): Promise<PastState> {
+  if ("unixMs" in moment) return stateAfterEntry(timeline, subtree, await entryAt(timeline, moment.unixMs));
+  const { index } = moment;
+  let nextStart: number | null = null;
+  for (const base of timeline.bases.toReversed()) {
+    const state = await base.load();
+    const { store } = state;
+    if (store.index > index) {
+      nextStart = store.index;
+      continue;
+    }
+    const { error, metadata } = await replay(timeline, base, state, (entry) => {
+      if (store.index >= index) return false;
+      for (const revision of applyEntry(state, entry, subtree)) checkNotInside(revision, index);
+      return true;
+    });
+    if (store.index === index) return pastStateOf(state, subtree, metadata?.clusterId ?? null);
+    // The index is within an entry, before its first change to a permanent key of the subtree.
+    if (store.index > index) return { ...(await stateAfterEntry(timeline, subtree, state.index - 1)), index };
+    if (error?.code === "E_NO_SEGMENT") break;
+    throw walEnds(`index ${store.index}`, error);
+  }
+  const next = nextStart === null ? "" : `, and its next snapshot is at index ${nextStart}`;
+  throw failure(`this member no longer has the state at index ${index}${next}; ${OLDER_SOURCE}`);
+}
+
+/** Returns the raft index of the last SYNC before the first one after `unixMs`. A clock can step back. */
+async function entryAt(timeline: Timeline, unixMs: number): Promise<number> {
+  let reached = -1;
+  let end = "its first entry";
+  let error: Error | null = null;
+  for (const base of timeline.bases) {
+    if (base.position.index <= reached) continue;
+    const found = { raftIndex: 0, unixMs: 0 };
+    ({ error } = await readCommitted(timeline, base, (entry) => {
+      reached = entry.index;
+      const time = timeOf(entry);
+      if (time === null) return true;
+      found.unixMs = time;
+      if (time <= unixMs) found.raftIndex = entry.index;
+      return time <= unixMs;
+    }));
+    if (found.unixMs > 0) end = formatTime(found.unixMs);
+    if (found.unixMs < unixMs || found.unixMs === 0) continue;
+    if (found.raftIndex > 0) return found.raftIndex;
+    throw failure(`this member has no state between ${formatTime(unixMs)} and ${end}; ${OLDER_SOURCE}`);
+  }
+  throw walEnds(end, error);
+}
+
+async function stateAfterEntry(timeline: Timeline, subtree: Subtree, raftIndex: number): Promise<PastState> {
+  // The first base is at index 0.
+  const base = timeline.bases.findLast(({ position }) => position.index <= raftIndex)!;
+  const state = await base.load();
+  const { error, metadata } = await replay(timeline, base, state, (entry) => {
+    if (entry.index <= raftIndex) state.apply(entry);
+    return entry.index < raftIndex;
+  });
+  if (state.index < raftIndex) throw walEnds(`index ${state.store.index}`, error);
+  return pastStateOf(state, subtree, metadata?.clusterId ?? null);
+}
+
+/** Like `readCommitted`, for a `visit` that applies the entries to `state`. */
+async function replay(
+  timeline: Timeline,
+  base: Base,
+  state: StoredState,
+  visit: (entry: Entry) => boolean,
+): Promise<LogScan> {
+  const log = await readCommitted(timeline, base, visit);
+  // The WAL records a commit only with a later write, but every entry of a sole voter is committed.
+  for (const entry of log.error === null ? log.open : []) {
+    const isAlone = state.members.length === 1 && state.members[0]?.id === log.metadata?.nodeId;
+    if (isAlone && entry.index === state.index + 1) visit(entry);
+  }
+  if (state.revisedAt === null) return log;
+  throw failure("the upgrade to etcd 3.5 changed the effect of earlier entries; use export --before");
+}
+
+function walEnds(where: string, error: Error | null): Error {
+  if (error !== null)
+    return failure(`the WAL cannot be replayed after ${where}: ${error.message}; ${OTHER_SOURCE}`, error);
+  return failure(`the committed WAL ends at ${where}; choose an earlier moment, or try another member`);
+}
+
+function applyEntry(state: StoredState, entry: Entry, subtree: Subtree): Revision[] {
+  const { store } = state;
+  const { index } = store;
+  // One entry can delete more keys than the v2 history holds.
+  store.changes.limit(Infinity);
+  state.apply(entry);
+  const revisions = store.index === index ? [] : revisionsAfter(store, index, subtree);
+  store.changes.limit(0);
+  return revisions;
+}
+
+function revisionsAfter(
+  { changes: log }: Store,
+  index: number,
+  { root, includesHidden }: Subtree,
+): Revision[] {
+  const path = NAMESPACE + root;
+  const revisions: (Revision & { readonly changes: KeyChange[] })[] = [];
+  for (const event of log.from(index + 1)) {
+    const isIncluded = includesHidden && !event.refresh && event.node.key.startsWith(`${path}/`);
+    if (!isIncluded && !log.matches(event, path, true)) continue;
+    const last = revisions.at(-1);
+    if (last?.index === event.groupThrough) last.changes.push(changeOf(event));
+    else
+      revisions.push({
+        index: event.groupThrough,
+        undoIndex: event.etcdIndex - 1,
+        changes: [changeOf(event)],
+      });
+  }
+  return revisions;
+}
+
+function changeOf({ action, node, prevNode, etcdIndex }: StoreEvent): KeyChange {
+  return {
+    index: etcdIndex,
+    action,
+    key: node.key.slice(NAMESPACE.length),
+    before: prevNode === null ? null : versionOf(prevNode),
+    after: isRemoval(action) ? null : versionOf(node),
+  };
+}
+
+function versionOf({ dir, value, expiration, lease }: NodeExtern): Version {
+  return { value: dir ? null : (value ?? ""), expires: expiration !== null || lease !== undefined };
+}
+
+function pastStateOf(
+  { store }: StoredState,
+  { root, includesHidden }: Subtree,
+  clusterId: string | null,
+): PastState {
+  const top = NAMESPACE + root;
+  const nodes = new Map<string, Version>();
+  let hiddenCount = 0;
+  for (const { path, value, expiration, isHidden } of store.peekNode(top) === null ? [] : store.walk(top)) {
+    const expires = expiration !== null || store.peekNode(path)?.lease !== undefined;
+    if (includesHidden || !isHidden) nodes.set(path.slice(top.length), { value, expires });
+    else if (!path.endsWith(VERSION_KEY)) hiddenCount++;
+  }
+  return { index: store.index, clusterId, nodes, hiddenCount };
+}

@@ -1,0 +1,74 @@
+// Runs a single member with a data directory in the test's process.
+
+import { join } from "node:path";
+import { Client } from "@kv/client";
+import { clientHandler, createServer, kvEngine, systemClock } from "@kv/server";
+import type { Clock, Logger, ServerOptions } from "@kv/server";
+import { temporaryDirectory } from "../data/data.test.support.ts";
+import { kvctl } from "../run-program.test.support.ts";
+
+const ignore = (): void => {};
+const logger: Logger = {
+  debug: ignore,
+  info: ignore,
+  notice: ignore,
+  warn: ignore,
+  error: ignore,
+  child: () => logger,
+};
+
+/** Shortens the interval of SYNC entries, which give changes their time. */
+const clock: Clock = {
+  ...systemClock,
+  after: (delayMs, callback) => systemClock.after(delayMs === 500 ? 100 : delayMs, callback),
+};
+
+export class TestMember {
+  readonly #directory = temporaryDirectory();
+  readonly dataDir: string = join(this.#directory.path, "data");
+  client!: Client;
+  #stop = (): Promise<void> => Promise.resolve();
+
+  /** Starts or restarts the member, which then purges its old files. */
+  async start(options: Partial<ServerOptions> = {}): Promise<this> {
+    await this.stop();
+    const config = { name: "a", dataDir: this.dataDir, featureLevel: 1, ...options } as const;
+    const server = await createServer(config, { logger, clock });
+    const address = { host: "127.0.0.1", port: 0, tls: null, logger };
+    const listener = await kvEngine(clientHandler(server, { logger }), address);
+    this.client = new Client({ endpoints: [listener.url] });
+    this.#stop = async () => {
+      await this.client.close();
+      await listener.close();
+      await server.close();
+    };
+    do await this.index();
+    while (
+      server.clusterVersion === null ||
+      (config.featureLevel === 1 && (await this.client.features()).level < 1)
+    );
+    return this;
+  }
+
+  stop(): Promise<void> {
+    return this.#stop();
+  }
+
+  async index(): Promise<number> {
+    return (await this.client.keys.get("/", { quorum: true })).etcdIndex;
+  }
+
+  /** Takes a backup and returns its path. */
+  async backUp(): Promise<string> {
+    return (await this.run("backup", "--to", join(this.#directory.path, "backups"))).stdout.trim();
+  }
+
+  run(...argv: readonly (string | number)[]): ReturnType<typeof kvctl> {
+    return kvctl(["--no-sync", "--endpoints", this.client.endpoints.join(), ...argv.map(String)]);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.stop();
+    this.#directory[Symbol.dispose]();
+  }
+}

@@ -1,0 +1,82 @@
+// The types that all sources of history share.
+
+import { parentsOf } from "../apply/tree.ts";
+import type { Entry } from "../dump/format.ts";
+import { failure } from "../errors.ts";
+
+/** The content of a key at one time. */
+export interface Version {
+  /** Null for a directory. */
+  readonly value: string | null;
+  /** Whether the key has a TTL or a lease. */
+  readonly expires: boolean;
+}
+
+/** One applied write or expiration. A version is null if the key did not exist. */
+export interface KeyChange {
+  readonly index: number;
+  readonly action: string;
+  /** The absolute key. */
+  readonly key: string;
+  readonly before: Version | null;
+  readonly after: Version | null;
+}
+
+/** The changes that one write, transaction or ended lease made to a subtree. */
+export interface Revision {
+  /** The store index after the revision. */
+  readonly index: number;
+  /** The last store index at which the subtree had none of the changes. */
+  readonly undoIndex: number;
+  readonly changes: readonly KeyChange[];
+}
+
+/** Receives a history, oldest revision first. */
+export interface HistoryVisitor {
+  /** Called first, and after each gap: all changes after this store index follow. */
+  readonly onStart: (index: number) => void;
+  /** `unixMs` is null if the time is unknown. */
+  readonly onRevision: (revision: Revision, unixMs: number | null) => void;
+}
+
+/** The keys that a command reads. */
+export interface Subtree {
+  /** A clean key without a trailing slash: "" for the root. */
+  readonly root: string;
+  readonly includesHidden: boolean;
+}
+
+/** A subtree at a past store index. */
+export interface PastState {
+  readonly index: number;
+  /** The cluster of the files that were read, or null for a server. */
+  readonly clusterId: string | null;
+  /** The nodes by relative key, in the order of an export. Empty if the subtree did not exist. */
+  readonly nodes: ReadonlyMap<string, Version>;
+  /** The number of hidden keys that are known to be missing from `nodes`. */
+  readonly hiddenCount: number;
+}
+
+export function isRemoval(action: string): boolean {
+  return action === "delete" || action === "compareAndDelete" || action === "expire";
+}
+
+/** Reports whether a relative key or one of its directories had a TTL or a lease. */
+export function wasExpiring(nodes: PastState["nodes"], key: string): boolean {
+  return ["", ...parentsOf(key), key].some((path) => nodes.get(path)?.expires === true);
+}
+
+/** Returns the entries that may be restored. The owner of an expiring key may be gone. */
+export function permanentEntries({ nodes }: PastState): Entry[] {
+  return [...nodes]
+    .filter(([key]) => !wasExpiring(nodes, key))
+    .map(([key, { value }]) => ({ key, value, ttl: null }));
+}
+
+/** @throws {KvctlError} if `index` would show part of a revision, which no client has ever seen */
+export function checkNotInside(revision: Revision, index: number): void {
+  if (index <= revision.undoIndex || index >= revision.index) return;
+  throw failure(
+    `index ${index} is inside a transaction; use ${revision.undoIndex} for the state before it, or ${revision.index} for the state after it`,
+  );
+}

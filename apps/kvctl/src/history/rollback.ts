@@ -1,0 +1,62 @@
+// `rollback` applies a past state. Its writes are new events, so watches and fencing tokens stay valid.
+
+import { EtcdError, EtcdErrorCode } from "@kv/client";
+import type { Node } from "@kv/client";
+import { expires, planChanges } from "../apply/plan.ts";
+import type { Change } from "../apply/plan.ts";
+import { VERSION_KEY, reconcile } from "../apply/reconcile.ts";
+import { parentsOf } from "../apply/tree.ts";
+import type { Call } from "../commands/command.ts";
+import type { Session } from "../connection/session.ts";
+import { failure } from "../errors.ts";
+import { wasExpiring } from "./past.ts";
+import { readPast, subtreeOf } from "./sources.ts";
+
+/** Runs `kvctl rollback`. */
+export async function rollBack(call: Call): Promise<void> {
+  const { printer } = call;
+  const { root } = subtreeOf(call);
+  printer.outliveReader();
+  const past = await readPast(call, "to");
+  // A single key is restored within its directory, whose other keys are kept.
+  const isFile = typeof past.nodes.get("")?.value === "string";
+  const directory = isFile ? root.slice(0, root.lastIndexOf("/")) : root;
+  const name = root.slice(directory.length);
+  const entries = new Map(
+    past.entries.map((entry) => [name + entry.key, { ...entry, key: name + entry.key }]),
+  );
+  entries.delete("");
+  entries.delete(VERSION_KEY);
+  const keeps = (key: string): boolean =>
+    !`${key}/`.startsWith(`${name}/`) || wasExpiring(past.nodes, key.slice(name.length));
+
+  const plan = (live: ReadonlyMap<string, Node>): Change[] => {
+    if (past.nodes.size === 0 && live.size === 0)
+      throw failure(`${root} did not exist at index ${past.index}, and has no keys now`);
+    const wanted = new Map(entries);
+    for (const key of entries.keys()) {
+      if (expires(live.get(key)))
+        printer.warn(`${directory}${key} is not restored, because it now has a TTL or lease`);
+      if ([...parentsOf(key), key].some((path) => expires(live.get(path)))) wanted.delete(key);
+    }
+    return planChanges(live, wanted, { prune: true, prunesEmpty: true, keeps });
+  };
+
+  await using session = await call.connect({ lists: true, writes: true });
+  const undoIndex = await currentIndex(session, directory);
+  const [clusterId] = session.clusterIds.values();
+  if (past.clusterId !== null && clusterId !== undefined && past.clusterId !== clusterId)
+    printer.warn(`the files are of cluster ${past.clusterId}, but the endpoints belong to ${clusterId}`);
+  if ((await reconcile(call, session, { directory, entries, plan })) > 0)
+    printer.error(`undo with --to ${undoIndex}`);
+}
+
+async function currentIndex({ client, signal }: Session, directory: string): Promise<number> {
+  try {
+    return (await client.keys.get(directory + VERSION_KEY, { quorum: true, signal })).etcdIndex;
+  } catch (error) {
+    const isMissing = error instanceof EtcdError && error.errorCode === EtcdErrorCode.KeyNotFound;
+    if (isMissing && error.index !== null) return error.index;
+    throw error;
+  }
+}

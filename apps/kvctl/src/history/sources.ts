@@ -1,0 +1,92 @@
+// Reads history from the source that the flags select: a server, --data-dir, --backup, or both files.
+
+import { posix } from "node:path";
+import { StoreDataError } from "@kv/store";
+import { WalError } from "@kv/wal";
+import type { Call } from "../commands/command.ts";
+import { pluralize } from "../data/pluralize.ts";
+import type { Entry } from "../dump/format.ts";
+import { argumentError, failure } from "../errors.ts";
+import { historyFromBackup, historyFromWal, stateFromBackup, stateFromWal } from "./from-files.ts";
+import { historyFromServer, stateFromServer } from "./from-server.ts";
+import { parseMoment } from "./moment.ts";
+import { permanentEntries } from "./past.ts";
+import type { HistoryVisitor, PastState, Subtree } from "./past.ts";
+import { openBackup, openTimeline } from "./timeline.ts";
+import type { Backup, Timeline } from "./timeline.ts";
+
+/** Returns the subtree that the command's argument names. */
+export function subtreeOf({ words, flags }: Call): Subtree {
+  return { root: posix.join("/", words[0] ?? "", "/").slice(0, -1), includesHidden: flags.has("hidden") };
+}
+
+/** Visits every revision of the subtree that the source has. */
+export function readHistory(call: Call, visitor: HistoryVisitor): Promise<void> {
+  const subtree = subtreeOf(call);
+  return withFiles(call, async (timeline, backup) => {
+    if (timeline !== null) return historyFromWal(timeline, subtree, visitor);
+    if (backup !== null) return historyFromBackup(backup, subtree, visitor);
+    await using session = await call.connect({ lists: true });
+    return await historyFromServer(session, subtree.root, visitor);
+  });
+}
+
+/**
+ * Returns the subtree at the moment that `flag` gives, and reports the keys that `entries` omits.
+ *
+ * @throws {KvctlError} unless the state is complete, because a partial one would make a rollback delete keys
+ */
+export async function readPast(
+  call: Call,
+  flag: "at" | "to",
+): Promise<PastState & { readonly entries: readonly Entry[] }> {
+  const { flags, printer } = call;
+  const subtree = subtreeOf(call);
+  const text = flags.text(flag);
+  const moment = text === undefined ? null : parseMoment(flag, text, Date.now());
+  const past = await withFiles(call, async (timeline, backup) => {
+    if (timeline === null && backup !== null) return stateFromBackup(backup, subtree, moment);
+    if (moment === null) throw argumentError(`--${flag} is required, unless --backup is the only source`);
+    if (timeline !== null) return stateFromWal(timeline, subtree, moment);
+    await using session = await call.connect({ lists: true });
+    return await stateFromServer(session, subtree.root, moment);
+  });
+  if (past.nodes.get("")?.expires === true)
+    throw failure(`${subtree.root} had a TTL or lease at index ${past.index}; history shows its values`);
+  if (moment === null || "unixMs" in moment) printer.error(`using the state at index ${past.index}`);
+  const entries = permanentEntries(past);
+  if (entries.length < past.nodes.size)
+    printer.warn(`${pluralize(past.nodes.size - entries.length, "key")} with a TTL or lease omitted`);
+  if (past.hiddenCount > 0)
+    printer.warn(`${pluralize(past.hiddenCount, "hidden key")} omitted; pass --hidden to include them`);
+  return { ...past, entries };
+}
+
+/** Returns the entries for `export --at` and `export --backup`. */
+export async function exportPast(call: Call): Promise<readonly Entry[]> {
+  for (const name of ["before", "without-log", "quorum"])
+    if (call.flags.has(name)) throw argumentError(`--${name} cannot be used with --at or --backup`);
+  const { entries, index } = await readPast(call, "at");
+  if (entries.length === 0) throw failure(`${subtreeOf(call).root} did not exist at index ${index}`);
+  return entries;
+}
+
+async function withFiles<T>(
+  { flags, printer }: Call,
+  read: (timeline: Timeline | null, backup: Backup | null) => Promise<T>,
+): Promise<T> {
+  const [dataDir, file] = [flags.text("data-dir"), flags.text("backup")];
+  if (dataDir === undefined && flags.has("wal-dir")) throw argumentError("--wal-dir requires --data-dir");
+  if ((dataDir ?? file) === undefined && flags.has("hidden"))
+    throw argumentError("--hidden requires --data-dir or --backup");
+  printer.keepPromptsOffStdout();
+  try {
+    const backup = file === undefined ? null : await openBackup(file, printer);
+    const walDir = flags.text("wal-dir") ?? "";
+    return await read(dataDir === undefined ? null : await openTimeline(dataDir, walDir, backup), backup);
+  } catch (error) {
+    throw error instanceof WalError || error instanceof StoreDataError
+      ? failure(error.message, error)
+      : error;
+  }
+}

@@ -1,0 +1,140 @@
+// Finds the states from which a member's WAL can be replayed, and reads the committed entries after one of them.
+// It writes nothing and takes no lock, so the member may be running.
+//
+// A snapshot from the leader, or a recovery at level 1, leaves a gap in the raft log. A replay ends there.
+
+import { Readable } from "node:stream";
+import { setImmediate } from "node:timers/promises";
+import type { Entry, SnapshotMeta } from "@kv/raft";
+import { BackupError, StoredState, summarize } from "@kv/server/stored";
+import type { BackupHeader } from "@kv/server/stored";
+import { nodeFileSystem, scanLog } from "@kv/wal";
+import type { LogScan, LogVisitor, SnapshotPosition } from "@kv/wal";
+import { readSnapshots, Snapshotter } from "@kv/wal/snap";
+import { sourceName } from "../backup/source.ts";
+import { decodeBackup } from "../data/inspect-backup.ts";
+import { findMember, unreadable } from "../data/locate.ts";
+import { failure } from "../errors.ts";
+import type { Printer } from "../io/print.ts";
+
+/** A snapshot, a backup, or the empty state before the first entry. */
+export interface Base {
+  readonly position: SnapshotPosition;
+  /** Returns a new copy of the state. */
+  readonly load: () => Promise<StoredState>;
+}
+
+export interface Backup extends Base {
+  readonly header: BackupHeader;
+}
+
+/** A member's files. */
+export interface Timeline {
+  readonly walDir: string;
+  /** Oldest first. The WAL may no longer continue from the oldest ones. */
+  readonly bases: readonly Base[];
+}
+
+/** A SYNC entry is smaller than this, so larger entries need no decoding to find the time. */
+const SYNC_BYTES_MAX = 128;
+const NANOS_PER_MS = 1_000_000n;
+/** How far the leader's clock may be ahead of the member that took a backup. */
+const CLOCK_SKEW_MAX_MS = 60_000;
+
+const NO_MEMBERS = { voters: [], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false };
+
+/** @throws {KvctlError} if the file is not a complete backup */
+export async function openBackup(file: string, printer: Printer): Promise<Backup> {
+  const { header, snapshot } = await decodeBackup(file, printer).catch((error: unknown) => {
+    if (error instanceof BackupError) throw failure(`${sourceName(file)}: ${error.message}`, error);
+    throw error instanceof Error && "syscall" in error ? unreadable(file, file, error) : error;
+  });
+  const meta = { index: header.raftIndex, term: header.raftTerm, confState: NO_MEMBERS };
+  return { header, ...baseAt(meta, () => Readable.from(snapshot)) };
+}
+
+/** @throws {KvctlError} if the directory has no member, or its WAL does not continue from `backup` */
+export async function openTimeline(
+  dataDir: string,
+  walDir: string,
+  backup: Backup | null,
+): Promise<Timeline> {
+  const place = await findMember(dataDir, walDir);
+  const snapshotter = new Snapshotter(place.snap, { fileSystem: nodeFileSystem });
+  const bases: Base[] = [{ position: { index: 0, term: 0 }, load: () => Promise.resolve(emptyState()) }];
+  for await (const { snapshot } of readSnapshots(place.snap, nodeFileSystem)) {
+    if (snapshot === null) continue; // the replay from an older base covers a corrupt snapshot
+    const source = snapshotter.source(snapshot.meta, snapshot.data?.length ?? 0);
+    bases.push(baseAt(snapshot.meta, () => source.read()));
+  }
+  if (backup !== null) {
+    await checkContinues(place.wal, backup);
+    bases.push(backup);
+  }
+  return { walDir: place.wal, bases: bases.toSorted((a, b) => a.position.index - b.position.index) };
+}
+
+/** Passes each committed entry after `base` to `visit`, until it returns false or the WAL ends or breaks. */
+export async function readCommitted(
+  { walDir }: Timeline,
+  base: Base,
+  visit: (entry: Entry) => boolean,
+): Promise<LogScan> {
+  let isWanted = true;
+  const onSettled = (entries: readonly Entry[]): void => {
+    for (const entry of entries) isWanted &&= visit(entry);
+  };
+  const log = await scan(walDir, base, { onSettled, isDone: () => !isWanted });
+  // Before a gap, etcd 3 may record a commit index that does not refer to these entries.
+  if (log.error === null || !log.hasPadding)
+    onSettled(log.open.filter(({ index }) => index <= log.hardState.commit));
+  return log;
+}
+
+/** Returns the leader's clock in a SYNC entry, rounded up, or null if the entry has no time. */
+export function timeOf(entry: Entry): number | null {
+  if ((entry.data?.length ?? 0) > SYNC_BYTES_MAX) return null;
+  const summary = summarize(entry);
+  if (summary.kind !== "request" || summary.request.method !== "SYNC" || summary.request.time <= 0n)
+    return null;
+  return Number((summary.request.time + NANOS_PER_MS - 1n) / NANOS_PER_MS);
+}
+
+async function checkContinues(walDir: string, backup: Backup): Promise<void> {
+  const { clusterId, raftIndex, raftTerm, time } = backup.header;
+  const seen = { term: 0, unixMs: 0, isPast: false };
+  const { metadata, error, hasSnapshotRecord } = await scan(walDir, backup, {
+    onEntry: (entry) => {
+      if (entry.index === raftIndex) seen.term = entry.term;
+      if (entry.index <= raftIndex) seen.unixMs = timeOf(entry) ?? seen.unixMs;
+    },
+    onSettled: () => (seen.isPast = true),
+    isDone: () => seen.isPast,
+  });
+  const fail = (problem: string): Error =>
+    failure(`${problem}; pass another backup, or --backup without --data-dir`);
+  if (error?.code === "E_NO_SEGMENT") throw fail("the backup is older than the WAL");
+  if (metadata !== null && metadata.clusterId !== clusterId)
+    throw fail(`the backup is of cluster ${clusterId}, but the WAL is of ${metadata.clusterId}`);
+  // A cluster that was created again at the same addresses has the same ID, and often the same term.
+  const isLater = seen.unixMs > Date.parse(time) + CLOCK_SKEW_MAX_MS;
+  if (isLater || (seen.term !== raftTerm && !hasSnapshotRecord))
+    throw fail(`the WAL does not contain the backup's last entry (${raftIndex}, of term ${raftTerm})`);
+}
+
+function scan(walDir: string, { position }: Base, visitor: LogVisitor): Promise<LogScan> {
+  return scanLog(walDir, { at: position, fileSystem: nodeFileSystem, visitor });
+}
+
+function baseAt(meta: SnapshotMeta, read: () => AsyncIterable<Uint8Array>): Base {
+  const load = async (): Promise<StoredState> => {
+    const { store } = emptyState();
+    await store.recoverInSlices(read(), { pause: setImmediate });
+    return new StoredState(() => 0n, { from: { store, meta } });
+  };
+  return { position: meta, load };
+}
+
+function emptyState(): StoredState {
+  return new StoredState(() => 0n);
+}

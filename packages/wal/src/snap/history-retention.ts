@@ -1,0 +1,32 @@
+// Selects the old snapshots that make past states readable. A WAL can be replayed only from a snapshot, and the
+// newest few cover a small part of it.
+
+/** Keeps the first snapshot of each WAL segment, in addition to the newest snapshots. */
+export interface HistoryRetention {
+  /** The first raft index of each segment, oldest first. */
+  readonly segmentIndexes: readonly number[];
+  /** The limit on the total size of the additional snapshots. */
+  readonly limitBytes: number;
+}
+
+/** Returns the snapshots to keep. If not all fit, the oldest are preferred, because they reach furthest. */
+export async function selectForHistory(
+  oldestFirst: readonly string[],
+  { segmentIndexes, limitBytes }: HistoryRetention,
+  sizeOf: (name: string) => Promise<number>,
+): Promise<Set<string>> {
+  const kept = new Set<string>();
+  let coveredSegment = -1;
+  let freeBytes = limitBytes;
+  for (const name of oldestFirst) {
+    const index = Number.parseInt(name.slice(name.indexOf("-") + 1), 16);
+    const segment = segmentIndexes.findLastIndex((first) => first <= index);
+    if (segment <= coveredSegment) continue;
+    const sizeBytes = await sizeOf(name);
+    if (sizeBytes > freeBytes) continue;
+    kept.add(name);
+    coveredSegment = segment;
+    freeBytes -= sizeBytes;
+  }
+  return kept;
+}
