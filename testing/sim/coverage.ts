@@ -98,6 +98,8 @@ export const CLIENT_COVERED = [
   "blockEventLoop",
   "isolateClient",
   "evict",
+  "recreate",
+  "keyRecreated",
   "badGatewayReturned",
   "streamBuffered",
   "viewAdvanced",

@@ -114,7 +114,7 @@ export const MUTATIONS: readonly Mutation[] = [
     commit: "6f2b3dd9",
     name: "--force-new-cluster at level 1 continues at the survivor's index",
     edits: [
-      ["server/src/start/force-new-cluster.ts", "store.skipTo(recoveredIndex(", "void (recoveredIndex("],
+      ["server/src/start/force-new-cluster.ts", "startEpoch(store, recoveredIndex(", "void (recoveredIndex("],
     ],
     seed: 144,
   },
@@ -187,5 +187,19 @@ export const MUTATIONS: readonly Mutation[] = [
     edits: [["client/src/recipes/key-refresher.ts", "prevValue: value, prevIndex,", "prevValue: value,"]],
     client: true,
     seed: 5_546,
+  },
+  {
+    commit: "bf864371",
+    name: "a holder takes a recreated key for its own",
+    edits: [["client/src/recipes/exclusive-key.ts", "node.createdIndex !== original", "false"]],
+    client: true,
+    seed: 1,
+  },
+  {
+    commit: "bf864371",
+    name: "a holder with a lease takes a recreated key for its own",
+    edits: [["client/src/recipes/leased-key.ts", "node.createdIndex !== this.#createdIndex", "false"]],
+    client: true,
+    seed: 1,
   },
 ];

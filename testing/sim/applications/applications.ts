@@ -1,7 +1,7 @@
 // Runs applications that use the real @kv/client alongside the other workloads, and injects their faults.
 
 import type { Recoveries } from "../recoveries.ts";
-import { Fleet } from "./fleet.ts";
+import { Fleet, tolerateOutage } from "./fleet.ts";
 import { Holders, SKEW_LIMIT_MS } from "./holders.ts";
 import { isHarmless, type ClientAction, type ClientFault } from "./plan.ts";
 import { Views } from "./views.ts";
@@ -39,6 +39,8 @@ export class Applications {
         return http.slowDown(fault.durationMs, fault.delayMs);
       case "evict":
         return this.#holders.evict(fault.target);
+      case "recreate":
+        return void this.#holders.recreate(fault.delayMs).catch(tolerateOutage);
       case "blockEventLoop":
         world.trace(`${name} is blocked`);
         return process.pause(fault.durationMs);

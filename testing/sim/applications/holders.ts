@@ -2,7 +2,7 @@
 // holder's signal claims with the committed keys, in true time.
 
 import { tolerateOutage, type Application, type Fleet } from "./fleet.ts";
-import { campaign, lock, register, type Lease } from "./library.ts";
+import { campaign, lock, register, type Lease, type TxnCheck } from "./library.ts";
 
 const TTL = 3;
 export const TTL_MS = TTL * 1_000;
@@ -19,6 +19,7 @@ interface Held {
   readonly key: string;
   readonly signal: AbortSignal;
   readonly fencingIndex?: number;
+  readonly check?: TxnCheck;
   close(): Promise<void>;
 }
 
@@ -41,6 +42,8 @@ export class Holders {
   readonly #working = new Set<string>();
   readonly #tenures = new Set<Tenure>();
   readonly #evicted = new Set<string>();
+  /** The keys whose original is gone, with the generation of the cluster that deleted it. */
+  readonly #recreated = new Map<string, number>();
   /** The highest token of each index epoch. */
   readonly #fencingIndexes = new Map<number, number>();
   /** The last time at which the lock had at most one holder. */
@@ -66,6 +69,27 @@ export class Holders {
     const key = keys[target % keys.length]!;
     this.#evicted.add(key);
     void this.#operator.client.txn().delete(key).commit().catch(tolerateOutage);
+  }
+
+  /** Deletes the key of the lock's holder, writes it again, and checks that the copy fences no write. */
+  async recreate(delayMs: number): Promise<void> {
+    const { world, cluster } = this.#fleet;
+    const { client, sleep } = this.#operator;
+    const check = [...this.#tenures].find(({ held }) => held.check !== undefined)?.held.check;
+    if (check?.value === undefined) return;
+    const { key, value } = check;
+    this.#evicted.add(key);
+    await client.txn().delete(key).commit();
+    this.#recreated.set(key, cluster.generation);
+    await sleep(delayMs);
+    if (cluster !== this.#fleet.cluster) return;
+    await client
+      .txn()
+      .set(key, value, { ttl: 2 * TTL })
+      .commit();
+    world.count("keyRecreated");
+    if ((await client.txn().check(check).commit()).ok && cluster === this.#fleet.cluster)
+      world.violate("one-holder", `the check of the recreated ${key} passes`);
   }
 
   /** Reads each signal, also while its process is blocked, as the code that blocks the event loop would. */
@@ -95,7 +119,9 @@ export class Holders {
     return isSkewed || this.#evicted.has(held.key) || generation !== cluster.generation;
   }
 
+  /** Whether the original key exists. A recovery can bring it back after it was recreated. */
   #exists(key: string): boolean {
+    if (this.#recreated.get(key) === this.#fleet.cluster.generation) return false;
     return this.#fleet.committed(key) !== null;
   }
 

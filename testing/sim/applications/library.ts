@@ -14,6 +14,7 @@ export type {
   Lease,
   TransportRequest,
   TransportResponse,
+  TxnCheck,
   ViewStatus,
 } from "../../../packages/client/src/index.ts";
 export { isLost } from "../../../packages/client/src/recipes/keep-alive.ts";

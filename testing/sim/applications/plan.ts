@@ -19,7 +19,9 @@ export type ClientFault =
       readonly durationMs: number;
     }
   /** An operator deletes a holder's key. */
-  | { readonly kind: "evict"; readonly target: number };
+  | { readonly kind: "evict"; readonly target: number }
+  /** An operator deletes the key of the lock's holder, and undoes that after `delayMs`. */
+  | { readonly kind: "recreate"; readonly delayMs: number };
 
 type Step = { readonly atMs: number } & ({ readonly clientFault: ClientFault } | { readonly fault: Fault });
 
@@ -69,6 +71,11 @@ export function withClientFaults(
     ]);
     steps.push({ atMs, clientFault: scenario === "slow" ? slow : clientFault });
   }
+  if (scenario === "usual" && random.chance(0.5))
+    steps.push({
+      atMs: random.below(planEndMs),
+      clientFault: { kind: "recreate", delayMs: random.below(TTL_MS / 6) },
+    });
   const kept = scenario === "slow" ? plan.filter(isHarmless) : plan;
   const added = steps.map((step, i) => ({ ...step, number: plan.length + i }));
   return { shape: { ...shape, planEndMs }, plan: [...kept, ...added] };

@@ -1,7 +1,8 @@
-// Reads the fields of `cluster status` that a member reports only in its metrics. Import this file lazily.
+// Reads a member's version, feature level and memory use for `cluster status`. Import this file lazily.
 
 import type { Client, Member } from "@kv/client";
 import { nullOnFailure } from "../cli/format-error.ts";
+import type { MemberDetails } from "./responses.ts";
 
 const MIB = 1024 * 1024;
 
@@ -27,11 +28,33 @@ interface MemberReport extends MemberMetrics {
   readonly quotaRatio: number;
 }
 
-/** Reads a member's metrics at the first of its client URLs that responds. */
+/** Returns a member's fields from `/kv/members`. etcd and kvd 1.0 report them only in their metrics. */
 export async function readMemberMetrics(
   client: Client,
-  { clientURLs }: Member,
+  member: Member,
+  details: readonly MemberDetails[] | null,
 ): Promise<MemberReport | null> {
+  const {
+    version = null,
+    featureLevel = null,
+    memory = null,
+    leaseRatio,
+    quotaRatio,
+  } = details?.find(({ id }) => id === member.id) ?? {};
+  const listed = {
+    version: version === null ? "kvd" : `kvd ${version}`,
+    featureLevel,
+    memory,
+    leaseRatio: leaseRatio ?? 0,
+    quotaRatio: quotaRatio ?? 0,
+  };
+  if (featureLevel !== null) return listed;
+  const scraped = await scrapeMetrics(client, member);
+  return scraped?.version === null && version !== null ? listed : scraped;
+}
+
+/** Reads a member's metrics at the first of its client URLs that responds. */
+async function scrapeMetrics(client: Client, { clientURLs }: Member): Promise<MemberReport | null> {
   for (const endpoint of clientURLs) {
     const reported = await client.version({ endpoint }).catch(nullOnFailure);
     if (reported === null) continue;

@@ -14,6 +14,11 @@ const member = z.object({
   isLearner: z.boolean(),
   autoPromote: z.optional(z.boolean()),
   behind: z.nullable(z.number()),
+  version: z.nullish(z.string()),
+  featureLevel: z.nullish(z.number()),
+  leaseRatio: z.nullish(z.number()),
+  quotaRatio: z.nullish(z.number()),
+  memory: z.nullish(z.object({ usedBytes: z.number(), budgetBytes: z.number(), full: z.boolean() })),
 });
 
 /** A member as `/kv/members` describes it. */
@@ -28,6 +33,15 @@ export async function listMemberDetails(client: Client, timeoutMs: number = 0): 
     timeoutMs: Math.max(timeoutMs, LIST_TIMEOUT_MS),
   });
   return parse(z.object({ members: z.array(member) }), response).members;
+}
+
+/** Returns the store index after an endpoint's latest recovery, 0 if it has had none, or null for an older kvd. */
+export async function readRecoveryEpoch(
+  client: Client,
+  options: RequestOptions & { readonly endpoint: string },
+): Promise<number | null> {
+  const response = await client.request("GET", "/kv/members", options);
+  return parse(z.object({ recoveryEpoch: z.optional(z.number()) }), response).recoveryEpoch ?? null;
 }
 
 export async function addLearner(

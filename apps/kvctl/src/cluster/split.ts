@@ -4,12 +4,14 @@ import type { Member, SelfStats } from "@kv/client";
 import { nullOnFailure } from "../cli/format-error.ts";
 import type { Session } from "../connection/session.ts";
 import { onOneLine } from "../io/escape.ts";
+import { readRecoveryEpoch } from "./responses.ts";
 
 /** What one endpoint reports about itself and its cluster. */
 interface View {
   readonly endpoint: string;
   readonly clusterId: string | null;
   readonly members: readonly Member[];
+  readonly epoch: number | null;
   readonly self: SelfStats | null;
 }
 
@@ -19,13 +21,14 @@ export async function describeSplit(session: Session, timeoutMs: number): Promis
   if (configured.length < 2) return null;
   const responses = await Promise.all(
     configured.map(async (endpoint): Promise<View[]> => {
-      const [members, self] = await Promise.all([
+      const [members, self, epoch] = await Promise.all([
         client.members.list({ endpoint, timeoutMs }).catch(nullOnFailure),
         client.stats.self({ endpoint, timeoutMs }).catch(nullOnFailure),
+        readRecoveryEpoch(client, { endpoint, timeoutMs }).catch(nullOnFailure),
       ]);
       return members === null
         ? []
-        : [{ endpoint, clusterId: clusterIds.get(endpoint) ?? null, members, self }];
+        : [{ endpoint, clusterId: clusterIds.get(endpoint) ?? null, members, self, epoch }];
     }),
   );
   const views = responses.flat();
@@ -44,7 +47,10 @@ function areSeparate(a: View, b: View): boolean {
     return false;
   // Servers that bootstrap with the same settings, such as the defaults, get the same IDs.
   if (a.self.id === b.self.id) return a.self.startTime !== b.self.startTime;
-  // A forced new cluster can keep the cluster ID, but it has removed the other side's members.
   const { id, leaderInfo } = b.self;
-  return leaderInfo.leader !== a.self.leaderInfo.leader && !a.members.some((member) => member.id === id);
+  if (leaderInfo.leader === a.self.leaderInfo.leader) return false;
+  // A forced new cluster keeps the cluster ID, but starts a new epoch.
+  if (a.epoch !== null && b.epoch !== null && a.epoch !== b.epoch) return true;
+  // Level 0 and older servers have no epoch, but the forced side has removed the other side's members.
+  return !a.members.some((member) => member.id === id);
 }

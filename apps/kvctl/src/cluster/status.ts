@@ -40,11 +40,12 @@ async function printStatus({ words, printer, globals, connect }: Call): Promise<
   const { capacityWarnings, readMemberMetrics, summarizeMetrics } = await import("./member-metrics.ts");
   const { describeSplit } = await import("./split.ts");
   const members = await allMembers(client, signal);
+  const listing = listMemberDetails(client, globals.timeoutMs).catch(nullOnFailure);
   // Each probe has its own --timeout. With the total timeout, one hung member would hide all the others.
   const [healths, details, metrics, split] = await Promise.all([
     probeMembers(client, members, { signal: undefined, now: () => performance.now() }),
-    listMemberDetails(client, globals.timeoutMs).catch(nullOnFailure),
-    Promise.all(members.map((member) => readMemberMetrics(client, member))),
+    listing,
+    Promise.all(members.map(async (member) => readMemberMetrics(client, member, await listing))),
     describeSplit(session, globals.timeoutMs),
   ]);
   const leader = healths.find(({ isLeader }) => isLeader);

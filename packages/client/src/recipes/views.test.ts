@@ -150,3 +150,32 @@ test.for<[string, Step[], string[]]>([
 
   expect(statuses).toEqual(expected);
 });
+
+test("a cache preserves bytes in its first read and in events", async () => {
+  await using server = await startTestServer();
+  const { client } = server;
+  await client.txn().set("/d/\udcfe/a", "\udcff").set("/d/text", "\ufffd").set("/d/_hidden", "1").commit();
+  await using cache = await Cache.open(client, "/d", { preserveBytes: true });
+
+  await cache.atLeast((await client.keys.set("/d/b", Uint8Array.of(0x80))).etcdIndex);
+
+  const values = Object.fromEntries([...cache.files].map(([key, { value }]) => [key, value]));
+  expect(values).toEqual({ "/d/\udcfe/a": "\udcff", "/d/text": "\ufffd", "/d/b": "\udc80" });
+  const { value: state } = await client.follow("/d/b", { preserveBytes: true }).next();
+  expect(state.node).toMatchObject({ dir: false, value: "\udc80" });
+});
+
+test("a cache can start stale, and catches up when a quorum responds", async () => {
+  const quorum = Promise.withResolvers<void>();
+  const delayed: Step = (...args) => void quorum.promise.then(() => pair(9)(...args));
+  await using server = await ScriptedServer.start(BAD_GATEWAY, pair(7), delayed, LEVEL_1, () => undefined);
+  await using client = new Client({ endpoints: [server.url], rounds: 1, clock: instantClock(900) });
+  await using cache = await Cache.open(client, "/d", { allowStaleStart: true, onStatus: vi.fn() });
+  expect([cache.get("/d/a"), cache.stale, cache.connected]).toEqual(["7", true, false]);
+
+  quorum.resolve();
+  await cache.atLeast(9);
+
+  expect([cache.get("/d/a"), cache.stale, cache.connected]).toEqual(["9", false, true]);
+  expect(server.lines.slice(0, 3).map((line) => line.includes("quorum"))).toEqual([true, false, true]);
+});

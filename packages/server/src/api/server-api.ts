@@ -134,6 +134,10 @@ export interface Server {
   readonly clusterVersion: string | null;
   /** The feature level that this member has applied. Absent means 0. */
   readonly featureLevel?: number;
+  /** @internal The store index after the latest recorded recovery, sent as `X-Kv-Recovery-Epoch`. 0 means none. */
+  readonly recoveryEpoch?: number;
+  /** @internal The use of the shared limits. */
+  readonly capacity?: MemberStatus["capacity"];
   /**
    * How often all keys have been reloaded from an external source. A reload may restore an earlier state,
    * after which indexes can be reused. Absent if the server never reloads.

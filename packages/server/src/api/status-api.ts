@@ -22,6 +22,23 @@ export interface MemberStatus {
   readonly version: string;
   /** kvd's own version. Older releases do not report it. */
   readonly programVersion?: string | undefined;
+  /** @internal The applied feature level. Older releases do not report it. */
+  readonly featureLevel?: number | undefined;
+  /** @internal The use of the shared limits. Older releases do not report it. */
+  readonly capacity?:
+    | {
+        /** The memory budget for keys. */
+        readonly memory: {
+          readonly usedBytes: number;
+          readonly budgetBytes: number;
+          readonly full: boolean;
+        } | null;
+        /** The used fraction of the limit on leases. */
+        readonly leaseRatio: number;
+        /** The used fraction of the fullest quota. */
+        readonly quotaRatio: number;
+      }
+    | undefined;
   /** Time since it became the leader; null on other members. */
   readonly leadingMs: number | null;
   /** Replication status by member ID; null unless this member is the leader. */

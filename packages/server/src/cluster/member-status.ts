@@ -22,6 +22,15 @@ const statusSchema: z.ZodType<MemberStatus> = z.object({
   enforcesQuotas: z.boolean().exactOptional(),
   version: z.string(),
   programVersion: z.string().optional(),
+  featureLevel: count.optional(),
+  capacity: z
+    .object({
+      memory: z.object({ usedBytes: count, budgetBytes: count, full: z.boolean() }).nullable(),
+      leaseRatio: count,
+      quotaRatio: count,
+    })
+    .optional()
+    .catch(undefined),
   leadingMs: count.nullable(),
   followers: z.record(z.string(), z.object({ behind: count, latencyMs: count.nullable() })).nullable(),
 });
@@ -34,7 +43,16 @@ export function parseMemberStatus(text: string): MemberStatus | null {
 /** The part of a server that its status is built from. */
 export type StatusSource = Pick<
   Server,
-  "id" | "leader" | "etcdIndex" | "version" | "programVersion" | "raftStatus" | "selfStats" | "leaderStats"
+  | "id"
+  | "leader"
+  | "etcdIndex"
+  | "version"
+  | "programVersion"
+  | "featureLevel"
+  | "capacity"
+  | "raftStatus"
+  | "selfStats"
+  | "leaderStats"
 >;
 
 /** Returns this member's current status. */
@@ -53,6 +71,8 @@ export function memberStatus(server: StatusSource, nowMs: number): MemberStatus 
     memoryBytes: residentMemoryBytes(),
     version: server.version,
     programVersion: server.programVersion,
+    featureLevel: server.featureLevel,
+    capacity: server.capacity,
     leadingMs: isLeader ? Math.max(0, nowMs - leaderStartTimeMs) : null,
     followers: isLeader ? followersOf(server) : null,
   };

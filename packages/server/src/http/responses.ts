@@ -21,6 +21,11 @@ export function clusterIdHeader(clusterId: string): readonly [string, string] {
   return ["X-Etcd-Cluster-Id", clusterId];
 }
 
+/** Adds the recovery epoch, unless the cluster has none. */
+export function withRecoveryEpoch(headers: HttpHeaders, epoch: number = 0): HttpHeaders {
+  return epoch === 0 ? headers : [...headers, ["X-Kv-Recovery-Epoch", String(epoch)]];
+}
+
 /** Returns a plain text response. */
 export function textResponse(status: number, text: string): HttpResponse {
   return { status, headers: [TEXT_TYPE, NO_SNIFF], body: `${text}\n` };

@@ -19,6 +19,7 @@ import { compareBytewise, parseInitialCluster, UrlError } from "../cluster/urls.
 import { warningsOnly } from "../runtime/logger.ts";
 import { AGREEMENT_PATH } from "../replication/floor-agreement.ts";
 import { INDEX_BUMP, indexFloorAt, recoveredIndex } from "../replication/index-floor.ts";
+import { startEpoch } from "../replication/recovery-epoch.ts";
 import { BackupDecoder, BackupError, type BackupHeader } from "./backup-format.ts";
 import { LAST_BACKUP_PATH } from "./backups.ts";
 
@@ -135,7 +136,7 @@ export async function restoreWith(
   store.featureLevel = level;
   put(LAST_BACKUP_PATH, header.time);
   if (!hasFloor) store.skipTo(Math.max(store.index, header.index + bumpIndex));
-  else if (isSingle) store.skipTo(recoveredIndex(store.index, clock.unixMs(), warningsOnly));
+  else if (isSingle) startEpoch(store, recoveredIndex(store.index, clock.unixMs(), warningsOnly));
   else {
     // The bump serves an older kvd, which sets no floor. It must not overtake the clock, or each restore of
     // this backup would start at the same index.

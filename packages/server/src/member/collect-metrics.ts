@@ -1,5 +1,6 @@
 // Collects a member's metrics from its components.
 
+import type { MemberStatus } from "../api/status-api.ts";
 import { NONE, type NodeId } from "@kv/raft";
 import { LEASE_LIMITS } from "@kv/store";
 import type { RaftStack } from "../replication/raft-stack.ts";
@@ -56,5 +57,26 @@ export function collectMetrics(stack: RaftStack, stats: Stats, counts: Counts): 
     valueChars: store.valueChars,
     store: store.stats(),
     memory: stack.memory.budget.metrics(stack.raftLogBytes()),
+  };
+}
+
+/** Returns the part of the metrics that a member reports in its status. */
+export function capacityOf({
+  memory,
+  leaseCount = 0,
+  leaseLimit = Infinity,
+  quotas,
+}: ServerMetrics): MemberStatus["capacity"] {
+  return {
+    memory:
+      memory !== undefined && Number.isFinite(memory.limit.keysBytes)
+        ? {
+            usedBytes: memory.used.keysBytes,
+            budgetBytes: memory.limit.keysBytes,
+            full: memory.isFull === true,
+          }
+        : null,
+    leaseRatio: leaseCount / leaseLimit,
+    quotaRatio: quotas?.maxUsedRatio ?? 0,
   };
 }

@@ -19,7 +19,7 @@ import { HealthMonitor } from "../diagnostics/health-monitor.ts";
 import { peerHandler } from "../http/peer-handler.ts";
 import { MemberMaintenance } from "../maintenance/maintenance.ts";
 import type { Maintenance } from "../api/maintenance-api.ts";
-import { collectMetrics, type Counts } from "./collect-metrics.ts";
+import { capacityOf, collectMetrics, type Counts } from "./collect-metrics.ts";
 import type { ServerMetrics } from "../stats/metrics.ts";
 import { memberStatus } from "../cluster/member-status.ts";
 import { statusPoller } from "../cluster/status-poller.ts";
@@ -28,6 +28,7 @@ import { checkDivergence, digestLog } from "../start/checks/log-divergence.ts";
 import type { LogDigest } from "../cluster/peer-reports.ts";
 import { JoinCoordinator } from "../start/join-coordinator.ts";
 import { Reconfigurer } from "./reconfigurer.ts";
+import { recoveryEpochOf } from "../replication/recovery-epoch.ts";
 import { RaftStack } from "../replication/raft-stack.ts";
 import type { Request } from "../entries/v2/request.ts";
 import type {
@@ -270,6 +271,16 @@ export class EtcdServer implements Server, AsyncDisposable {
 
   get featureLevel(): number {
     return this.#stack.cluster.featureLevel;
+  }
+
+  /** @internal */
+  get recoveryEpoch(): number {
+    return recoveryEpochOf(this.#stack.store);
+  }
+
+  /** @internal */
+  get capacity(): Server["capacity"] {
+    return capacityOf(this.metrics());
   }
 
   get maintenance(): Maintenance {

@@ -26,7 +26,7 @@ async function run(dataDir: string, unixMs: number, options: Partial<ServerConfi
   const { server, lines } = await startSingle(memberConfig(dataDir, options), clock);
   await using _ = server;
   const watch = () => server.do({ ...newRequest("GET", "/1/a"), wait: true, since: 1_000 });
-  return { index: server.etcdIndex, output: lines.join("\n"), watch };
+  return { index: server.etcdIndex, epoch: server.recoveryEpoch, output: lines.join("\n"), watch };
 }
 
 test("restores of a backup that was taken just after a recovery start at different indexes", async () => {
@@ -44,7 +44,8 @@ test("restores of a backup that was taken just after a recovery start at differe
       { fileSystem: nodeFileSystem, clock, random: () => 0 },
     );
     expect((await run(directory.path, NOW_MS + seconds * 1_000)).index).toBe(FLOOR + seconds * 1e6 + 1);
-    expect((await run(directory.path, NOW_MS + 60_000)).index).toBe(FLOOR + seconds * 1e6 + 2);
+    const epoch = FLOOR + seconds * 1e6;
+    expect(await run(directory.path, NOW_MS + 60_000)).toMatchObject({ index: epoch + 2, epoch });
   }
 });
 

@@ -27,6 +27,7 @@ import { encodeMemberContext, encodePromotionContext } from "../cluster/member.t
 import { featureLevelOf } from "../config/feature-level.ts";
 import { StartError } from "../errors/fatal-errors.ts";
 import { recoveredIndex } from "../replication/index-floor.ts";
+import { startEpoch } from "../replication/recovery-epoch.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
 import { StoredState } from "../stored/stored-state.ts";
 import type { StartContext } from "./bootstrap.ts";
@@ -130,7 +131,7 @@ async function saveRaisedSnapshot(
     const message = "cannot force a new cluster from a member that was removed";
     throw new StartError("E_CLUSTER_CONFIG", message, { fields: { code: "force-removed-member" } });
   }
-  store.skipTo(recoveredIndex(store.index, Number(now() / 1_000_000n), logger));
+  startEpoch(store, recoveredIndex(store.index, Number(now() / 1_000_000n), logger));
   const meta = {
     index: Math.max(hardState.commit, log.entries.at(-1)?.index ?? 0) + 1,
     term: hardState.term,

@@ -7,7 +7,7 @@ import { OPEN } from "../../auth/authorizer.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import type { LocalState } from "../../api/local-state.ts";
-import { clusterIdHeader, JSON_TYPE } from "../responses.ts";
+import { clusterIdHeader, JSON_TYPE, withRecoveryEpoch } from "../responses.ts";
 import { Caller } from "./caller.ts";
 import { clientKey } from "../../streams/node-json.ts";
 import type { Dialect, KvDeps } from "./route.ts";
@@ -120,9 +120,12 @@ export class KvCall {
 
   /** Returns `constant`, the cluster ID and the index. The engine serializes a repeated header object only once. */
   headers(constant: HttpHeaders, etcdIndex: number): HttpHeaders {
-    const { clusterId } = this.#deps.server;
+    const { clusterId, recoveryEpoch } = this.#deps.server;
     if (lastClusterId[1] !== clusterId) lastClusterId = clusterIdHeader(clusterId);
-    return [...constant, lastClusterId, ["X-Etcd-Index", String(etcdIndex)]];
+    return withRecoveryEpoch(
+      [...constant, lastClusterId, ["X-Etcd-Index", String(etcdIndex)]],
+      recoveryEpoch,
+    );
   }
 }
 

@@ -83,6 +83,9 @@ test("POST /kv/members needs level 1, and admits any read replicas but one learn
     expect.objectContaining({ id: learner.id, isLearner: true, autoPromote: true, behind: null }),
   );
   expect(members).toContainEqual(expect.objectContaining({ id: server.id, isLearner: false, behind: 0 }));
+  const memory = { usedBytes: expect.any(Number), budgetBytes: expect.any(Number), full: false };
+  expect(members).toContainEqual(expect.objectContaining({ reachable: true, featureLevel: 1, memory }));
+  expect(members).toContainEqual(expect.objectContaining({ reachable: false, version: null, memory: null }));
   expect(await send(server, "POST", "/kv/leader", { id: learner.id })).toMatchObject([
     400,
     { errorCode: 209 },

@@ -103,7 +103,9 @@ export function maintenanceRoutes(deps: KvDeps): Route[] {
       feature: "members",
       access: "public",
       audit: null,
-      responses: (schemas) => ({ 200: z.object({ members: z.array(schemas.Member) }) }),
+      responses: (schemas) => ({
+        200: z.object({ members: z.array(schemas.Member), recoveryEpoch: z.int() }),
+      }),
       handle: maintenance ? (call) => listMembers(call, maintenance, deps) : null,
     }),
     route({
@@ -176,10 +178,19 @@ async function listMembers(
     // A leader counts its whole log as lag until the member first responds to it.
     return lag === leader.commit && statuses?.get(id)?.isReachable !== true ? null : lag;
   };
-  const members = server
-    .members()
-    .map((member) => ({ ...memberFields(member, maintenance), behind: lagOf(member.id) }));
-  return call.json({ members });
+  const members = server.members().map((member) => {
+    const probe = statuses?.get(member.id);
+    const status = member.id === server.id ? server : probe?.status;
+    return {
+      ...memberFields(member, maintenance),
+      behind: lagOf(member.id),
+      reachable: member.id === server.id || probe?.isReachable === true,
+      version: status?.programVersion ?? null,
+      featureLevel: status?.featureLevel ?? null,
+      ...(status?.capacity ?? { memory: null, leaseRatio: null, quotaRatio: null }),
+    };
+  });
+  return call.json({ members, recoveryEpoch: server.recoveryEpoch ?? 0 });
 }
 
 async function addLearner(

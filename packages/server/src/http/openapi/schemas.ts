@@ -64,6 +64,15 @@ export function namedSchemas(): Schemas {
       isLearner: z.boolean(),
       autoPromote: z.boolean().optional(),
       behind: index.nullable().describe("The lag in raft entries, or null if it is unknown."),
+      reachable: z.boolean().optional().describe("Whether the responding member can reach its peer URL."),
+      version: z.string().nullish().describe("The version of kvd."),
+      featureLevel: z.int().nullish(),
+      memory: z
+        .object({ usedBytes: z.number(), budgetBytes: z.number(), full: z.boolean() })
+        .nullish()
+        .describe("The memory budget for keys."),
+      leaseRatio: z.number().nullish().describe("The used fraction of the limit on leases."),
+      quotaRatio: z.number().nullish().describe("The used fraction of the fullest quota."),
     }),
   };
 }

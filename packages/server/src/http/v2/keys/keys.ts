@@ -15,6 +15,7 @@ import {
   JSON_TYPE,
   keyErrorResponse,
   methodNotAllowed,
+  withRecoveryEpoch,
 } from "../../responses.ts";
 import { hasBody, drainBody } from "../../drain-body.ts";
 import { mayBeLarge, Upload } from "../../upload.ts";
@@ -370,13 +371,16 @@ export class KeysHandler {
     if (etcdIndex === last.etcdIndex && raftIndex === last.raftIndex && raftTerm === last.raftTerm) {
       return last.headers;
     }
-    const headers: HttpHeaders = [
-      JSON_TYPE,
-      this.#clusterId,
-      ["X-Etcd-Index", String(etcdIndex)],
-      ["X-Raft-Index", String(raftIndex)],
-      ["X-Raft-Term", String(raftTerm)],
-    ];
+    const headers = withRecoveryEpoch(
+      [
+        JSON_TYPE,
+        this.#clusterId,
+        ["X-Etcd-Index", String(etcdIndex)],
+        ["X-Raft-Index", String(raftIndex)],
+        ["X-Raft-Term", String(raftTerm)],
+      ],
+      this.#server.recoveryEpoch,
+    );
     this.#lastHeaders = { etcdIndex, raftIndex, raftTerm, headers };
     return headers;
   }
