@@ -1,7 +1,7 @@
 // Logs a member's start, leader changes and removal. etcd's lines keep their text, because scripts wait for them.
 
 import { NONE, type NodeId } from "@kv/raft";
-import { featureLevelOf } from "../config/feature-level.ts";
+import { clusterVersionAt, featureLevelOf } from "../config/feature-level.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { Bootstrapped } from "../replication/bootstrapped.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
@@ -37,9 +37,14 @@ export class LifecycleLog {
   versionSet(version: string, previous: string | null): void {
     const now = release(version);
     const level = featureLevelOf(version);
+    // Scripts wait for this line. Above level 0, the stored version encodes the level and is not an etcd version.
+    if (previous === null)
+      this.#logger.notice(
+        `set the initial cluster version to ${level > 0 ? release(clusterVersionAt(0)) : now}`,
+      );
+    else if (level === 0)
+      this.#logger.notice(`updated the cluster version from ${release(previous)} to ${now}`);
     if (level > 0) this.#logger.notice("raised the feature level", { featureLevel: level });
-    else if (previous === null) this.#logger.notice(`set the initial cluster version to ${now}`);
-    else this.#logger.notice(`updated the cluster version from ${release(previous)} to ${now}`);
   }
 
   /** `by` is the source: this member's raft log, or a peer that rejected its connection. */
