@@ -10,7 +10,7 @@ import { readState } from "../follow.ts";
 import { CONDITIONS, LIMITS, checkOptions } from "../ignored-options.ts";
 import type { KeyResult } from "../keys.ts";
 import type { RequestOptions } from "../transport/requester.ts";
-import { retry } from "../transport/retry.ts";
+import { backoffMs, isOverLimit, retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
 import { KeepAlive, tryCleanup, isGone, isLost, removeOwn } from "./keep-alive.ts";
 import { removeListenerLimit } from "../listener-limit.ts";
@@ -171,7 +171,8 @@ export class Registration implements AsyncDisposable {
     const closed = this.#closed.signal;
     try {
       let held = written === null ? null : await startAgain(client, written, closed);
-      while (held === null) held = await startAgain(client, await createAgain(client, own, options), closed);
+      while (held === null)
+        held = await startAgain(client, await createWithinLimits(client, own, options), closed);
       this.#own = own;
       this.#keepAlive = held;
       this.#recreateOnLoss();
@@ -250,6 +251,19 @@ async function startFirst(client: Client, own: OwnKey, options: RequestOptions):
       if (error.cause !== null && !isCode(error.cause, EtcdErrorCode.KeyNotFound)) throw error;
     }
     written = await createAgain(client, own, options);
+  }
+}
+
+/** Waits for capacity in a full store or quota, because a registration must return without its owner's help. */
+async function createWithinLimits(client: Client, own: OwnKey, options: RequestOptions): Promise<OwnKey> {
+  const ended = options.signal === undefined ? client.closed : [options.signal, client.closed];
+  for (let failures = 1; ; failures++) {
+    try {
+      return await createAgain(client, own, options);
+    } catch (error) {
+      if (!isOverLimit(error)) throw error;
+    }
+    await pause(client.clock, backoffMs(failures, client.random), ended);
   }
 }
 

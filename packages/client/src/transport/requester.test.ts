@@ -31,6 +31,42 @@ function clientOf(endpoints: readonly string[], options: Partial<ClientOptions> 
   return new Client({ endpoints, endpointOrder: "given", probeAfterMs: 0, ...options });
 }
 
+function rejected(reason: string): typeof OK {
+  return (response, ...rest) => RAFT_TIMEOUT(response.setHeader("X-Kv-Rejected", reason), ...rest);
+}
+
+describe("a rejection", () => {
+  test.each(["memory", "quota", "a-future-limit"])("for %s fails without a retry", async (rejection) => {
+    await using member = await ScriptedServer.start(rejected(rejection));
+    await using client = clientOf([member.url, member.url]);
+
+    await expect(client.keys.set("/a", "v", { idempotent: true })).rejects.toMatchObject({
+      rejection,
+      outcomeUnknown: false,
+    });
+    expect(member.lines).toHaveLength(1);
+  });
+
+  test.each(["overloaded", "unavailable"])("as %s passes any write to the next endpoint", async (reason) => {
+    await using first = await ScriptedServer.start(rejected(reason));
+    await using second = await ScriptedServer.start(OK);
+    await using client = clientOf([first.url, second.url]);
+
+    expect((await client.keys.set("/a", "v")).node.value).toBe("v");
+  });
+
+  test("does not hide the unknown outcome of an earlier attempt", async () => {
+    await using first = await ScriptedServer.start(cut);
+    await using second = await ScriptedServer.start(rejected("memory"));
+    await using client = clientOf([first.url, second.url]);
+
+    await expect(client.keys.set("/a", "v", { idempotent: true })).rejects.toMatchObject({
+      rejection: "memory",
+      outcomeUnknown: true,
+    });
+  });
+});
+
 describe("a read-only proxy", () => {
   const REJECTED = text("", 501);
 
