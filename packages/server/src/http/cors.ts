@@ -20,7 +20,7 @@ const OF_CORS = /^access-control-allow-(?:methods|origin|headers)$/i;
  * The Accept value with which kv's client opts in to reading the index headers from another origin. etcd does
  * not expose them, and other requests get exactly etcd's response.
  */
-const ACCEPT_EXPOSED = "*/*; expose=etcd-headers";
+export const ACCEPT_EXPOSED = "*/*; expose=etcd-headers";
 const EXPOSE = [
   "Access-Control-Expose-Headers",
   "X-Etcd-Index, X-Etcd-Cluster-Id, X-Raft-Index, X-Raft-Term, X-Kv-Rejected, X-Kv-Recovery-Epoch",

@@ -12,6 +12,7 @@ import { Caller } from "./caller.ts";
 import { clientKey } from "../../streams/node-json.ts";
 import type { Dialect, KvDeps } from "./route.ts";
 import { withRejection } from "../../errors/rejection.ts";
+import { challengeFor } from "./challenge.ts";
 
 const JSON_HEADERS = [JSON_TYPE];
 let lastClusterId = clusterIdHeader("");
@@ -111,9 +112,11 @@ export class KvCall {
     const { errorCode, message, etcdCause, index } = error;
     const isPath = etcdCause === KEYS_NAMESPACE || etcdCause.startsWith(`${KEYS_NAMESPACE}/`);
     const cause = (isPath ? clientKey(etcdCause) : etcdCause).toWellFormed() || undefined;
+    const status = error instanceof KvError ? error.status : statusOf(error.errorCode);
+    const constant = status === 401 ? [JSON_TYPE, ...challengeFor(this.request)] : JSON_HEADERS;
     return {
-      status: error instanceof KvError ? error.status : statusOf(error.errorCode),
-      headers: withRejection(this.headers(JSON_HEADERS, index), error),
+      status,
+      headers: withRejection(this.headers(constant, index), error),
       body: `${JSON.stringify({ errorCode, message, cause, index, ...extra })}\n`,
     };
   }
