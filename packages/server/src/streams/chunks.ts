@@ -22,9 +22,13 @@ export function* nodeParts(node: NodeExtern): Generator<string, void, void> {
   const [head, tail] = nodeJson({ ...node, value: "" }).split(',"value":""');
   const isText = value.isWellFormed();
   yield `${head},"${isText ? "value" : "valueBase64"}":"`;
-  if (isText) for (const slice of slicesOf(value, PART_UNITS)) yield JSON.stringify(slice).slice(1, -1);
-  else yield* base64Parts(value);
+  yield* isText ? escapedParts(value) : base64Parts(value);
   yield `"${tail}`;
+}
+
+/** Yields a JSON string in parts, without its quotes. */
+export function* escapedParts(text: string): Generator<string, void, void> {
+  for (const slice of slicesOf(text, PART_UNITS)) yield JSON.stringify(slice).slice(1, -1);
 }
 
 /** Yields the base64 of a byte string in parts. */

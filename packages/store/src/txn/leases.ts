@@ -9,6 +9,9 @@ import { NANOS_PER_SECOND, type UnixNanos } from "../timestamp.ts";
 import type { Tree } from "../tree.ts";
 import type { Lease } from "./lease-table.ts";
 
+/** A path up to this length is built only once. */
+const KEPT_PATH_UNITS = 1_024;
+
 /** The limits of leases. They affect the result of applying an entry, so changing one needs a new feature level. */
 export const LEASE_LIMITS = {
   /** The most leases in a store. */
@@ -166,8 +169,28 @@ export class Leases {
     return files.length;
   }
 
+  /**
+   * Builds each path when it is needed. A new path shares the tree's names, but V8 copies them once it is read, and
+   * a copy of all of a lease's keys may not fit into the heap.
+   */
   #sortedFiles(id: string): readonly LeasedFile[] {
-    const files = Array.from(this.#tree().leases.filesOf(id), (node) => ({ node, path: pathOf(node) }));
-    return files.toSorted((a, b) => compareText(a.path, b.path));
+    return Array.from(this.#tree().leases.filesOf(id), (node) => new LazyFile(node)).toSorted((a, b) =>
+      a.node.parent === b.node.parent ? compareText(a.node.name, b.node.name) : compareText(a.path, b.path),
+    );
+  }
+}
+
+class LazyFile implements LeasedFile {
+  readonly node: LeasedFile["node"];
+  readonly #shortPath: string | null;
+
+  constructor(node: LeasedFile["node"]) {
+    const path = pathOf(node);
+    this.node = node;
+    this.#shortPath = path.length <= KEPT_PATH_UNITS ? path : null;
+  }
+
+  get path(): string {
+    return this.#shortPath ?? pathOf(this.node);
   }
 }

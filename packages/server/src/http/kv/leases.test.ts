@@ -197,3 +197,12 @@ describe("/kv/leases", () => {
     expect(txnBytes(newTxnRequest({ writes: [fenceWrite("set", UNKNOWN)] }))).toBe(0);
   });
 });
+
+test("streams a lease's long keys in byte order", async () => {
+  await using api = await TestApi.start();
+  const lease = await api.grant(60);
+  const keys = ["/a-b", "/a/b", "/a/c", "/b"].map((key) => key.padEnd(20_000, '"'));
+  await api.txn({ writes: keys.toReversed().map((key) => set(key, { lease })) });
+
+  expect(await api.send(`GET /kv/leases/${lease}`)).toMatchObject([200, { id: lease, keys }]);
+});

@@ -12,12 +12,16 @@ import type { UsageService } from "../../api/usage-api.ts";
 import { nextIteration } from "../../scheduling/time-slicing.ts";
 import type { KvCall } from "./call.ts";
 import type { Caller } from "./caller.ts";
-import { clientKey, toBase64 } from "../../streams/node-json.ts";
+import { flatCopy } from "../v2/keys/flat-string.ts";
 import { jsonBody, staleFlag } from "./params.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
+import { leaseBody, leasedKey } from "./lease-body.ts";
 
 /** The number of leases that a listing serializes per event-loop iteration, in about 2 ms. */
 const SLICE_LEASES = 2_048;
+
+/** More than an audit line shows of a key. */
+const AUDITED_KEY_UNITS = 2_048;
 
 /** The last component of a key that `append` created. */
 const IN_ORDER_NAME = /\/\d{20}$/;
@@ -162,9 +166,9 @@ async function revoke(call: KvCall, leases: LeaseService, deps: KvDeps): Promise
   authorize?.(leases.local.keysOf(call.param));
   const record = auditOf(call.request);
   // If the outcome is unknown, the keys that this member knows of are the best estimate.
-  if (record !== undefined) record.keys = leases.local.keysOf(call.param).map(clientKey);
+  if (record !== undefined) record.keys = leases.local.keysOf(call.param).map(auditedKey);
   const { lease, index, paths } = await leases.revoke(call.param, user, call.request, authorize);
-  if (record !== undefined) Object.assign(record, { index, keys: paths?.map(clientKey) ?? record.keys });
+  if (record !== undefined) Object.assign(record, { index, keys: paths?.map(auditedKey) ?? record.keys });
   call.isAudited = lease.owner !== null && lease.owner !== caller.identity.name;
   return call.json({ id: lease.id, index });
 }
@@ -177,10 +181,14 @@ async function revokeAll(call: KvCall, usage: UsageService, user: string): Promi
   return call.json({ revoked });
 }
 
+function auditedKey(path: string): string {
+  return flatCopy(leasedKey(path).slice(0, AUDITED_KEY_UNITS));
+}
+
 /** Requires write permission for a lease's keys, because a renewal refreshes them and a revocation deletes them. */
 function requireWrite(caller: Caller, { owner }: Lease, paths: readonly string[]): void {
   for (const path of paths) {
-    const access = { key: clientKey(path), isWrite: true, recursive: false };
+    const access = { key: leasedKey(path), isWrite: true, recursive: false };
     if (isPermitted(caller.identity, access)) continue;
     // Permission for a directory is enough to append a key, so it also lets the lease's owner keep that key.
     if (owner !== null) access.key = access.key.replace(IN_ORDER_NAME, "") || "/";
@@ -211,18 +219,9 @@ async function show(
 ): Promise<HttpResponse> {
   const { identity } = await call.prepareRead(stale, () => undefined);
   const lease = usableLease(call, local, deps);
-  const keys = local
-    .keysOf(lease.id)
-    .map(clientKey)
-    .filter((key) => isPermitted(identity, { key, isWrite: false, recursive: false }));
-  const binary = keys.filter((key) => !key.isWellFormed());
-  return call.json({
-    id: lease.id,
-    ttl: lease.ttl,
-    remaining: local.remainingSeconds(lease),
-    keys: keys.filter((key) => key.isWellFormed()),
-    keysBase64: binary.length === 0 ? undefined : binary.map(toBase64),
-  });
+  const paths = local.keysOf(lease.id).filter((path) => identity.isRoot || isPermitted(identity, { key: leasedKey(path), isWrite: false, recursive: false }));
+  const fields = { id: lease.id, ttl: lease.ttl, remaining: local.remainingSeconds(lease) };
+  return { ...call.json(fields), body: leaseBody(fields, paths) };
 }
 
 async function list(
