@@ -55,12 +55,19 @@ export function audit(request: object, fields: Partial<AuditRecord>): void {
   if (record !== undefined) Object.assign(record, fields);
 }
 
-/** Remembers the user whose password or certificate was verified. */
+/** Remembers the user whose password or certificate was verified, on the request and on its connection. */
 export function setVerifiedUser(request: object | null, name: string): void {
-  if (request !== null) Reflect.set(request, USER, name); // unlike an assignment, this accepts a frozen request
+  if (request === null) return;
+  if ("socket" in request && request.socket instanceof Object) Reflect.set(request.socket, USER, name);
+  Reflect.set(request, USER, name); // unlike an assignment, this accepts a frozen request
 }
 
 /** Returns the verified user, or null for a guest, for invalid credentials, and while authentication is disabled. */
 export function verifiedUser(request: object): string | null {
   return (request as Annotated)[USER] ?? null;
+}
+
+/** Returns the name under which shared limits count a request: its verified user, or the address of a guest. */
+export function callerOf(request: { readonly remote: { readonly address: string } }): string {
+  return verifiedUser(request) ?? request.remote.address;
 }

@@ -14,6 +14,8 @@ import { isStream, type WholeBody } from "./engine/response-body.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { MemoryHolder } from "../memory/memory-holder.ts";
 import type { StreamMetrics } from "../streams/metrics.ts";
+import { FairShare } from "../memory/fair-share.ts";
+import { callerOf } from "../auth/audit-record.ts";
 
 const SAMPLE_INTERVAL_MS = 100;
 
@@ -39,6 +41,9 @@ const SMALL_BODY_BYTES = 262_144;
 /** The fraction of the budget that open watches may reserve. */
 const RESERVED_RATIO = 0.5;
 
+/** A further fraction for callers that reserve at most `share`, so that leaked watches do not block theirs. */
+const FAIR_RATIOS = { reserve: 1 / 8, share: 1 / 32 };
+
 /** A buffer counts for at most this fraction of the unreserved budget, so that one response of any size fits. */
 const BUFFER_RATIO = 0.75;
 
@@ -60,6 +65,7 @@ export interface ReaderBudgetDeps {
 /** The latest tracked response of a connection, as of its last sample. */
 interface Reader {
   readonly socket: Socket;
+  readonly caller: string;
   readonly holder: MemoryHolder;
   /** Whether the response is over once the socket has drained. */
   readonly isWhole: boolean;
@@ -80,7 +86,7 @@ export class ReaderBudget {
   readonly #counted = new Set<Uint8Array>();
   /** The number of readers of each overwritten file, by modified index, in the current and the previous pass. */
   #sharers = { current: new Map<number, number>(), previous: new Map<number, number>() };
-  #reservedBytes = 0;
+  readonly #reserved: FairShare;
   #heldBytes = 0;
   /** Advances with each sample, so that a pause of the process does not make clients look slow. */
   #nowMs = 0;
@@ -88,7 +94,13 @@ export class ReaderBudget {
   #isLogMuted = false;
 
   constructor(deps: ReaderBudgetDeps) {
+    const { limitBytes } = deps;
     this.#deps = deps;
+    this.#reserved = new FairShare({
+      limit: limitBytes * RESERVED_RATIO,
+      reserve: limitBytes * FAIR_RATIOS.reserve,
+      share: limitBytes * FAIR_RATIOS.share,
+    });
     deps.metrics.readerLimitBytes = deps.limitBytes;
   }
 
@@ -125,11 +137,11 @@ export class ReaderBudget {
   }
 
   get #unreservedBytes(): number {
-    return this.#deps.limitBytes - Math.min(this.#reservedBytes, this.#deps.limitBytes * RESERVED_RATIO);
+    return this.#deps.limitBytes - Math.min(this.#reserved.total, this.#deps.limitBytes * RESERVED_RATIO);
   }
 
   #exceedsReservations(reader: Reader): boolean {
-    return reader.reservedBytes > 0 && this.#reservedBytes > this.#deps.limitBytes * RESERVED_RATIO;
+    return reader.reservedBytes > 0 && !this.#reserved.allows(reader.caller, 0);
   }
 
   #reject(reader: Reader): void {
@@ -144,6 +156,7 @@ export class ReaderBudget {
     if (!(socket instanceof Socket)) return null;
     const reader = {
       socket,
+      caller: callerOf(request),
       holder,
       isWhole,
       urlBytes: URL_COPIES * (request.rawPath.length + request.query.length),
@@ -168,11 +181,11 @@ export class ReaderBudget {
   }
 
   #charge(reader: Reader, reservedBytes: number, heldBytes: number): void {
-    this.#reservedBytes += reservedBytes - reader.reservedBytes;
+    this.#reserved.add(reader.caller, reservedBytes - reader.reservedBytes);
     this.#heldBytes += heldBytes - reader.heldBytes;
     reader.reservedBytes = reservedBytes;
     reader.heldBytes = heldBytes;
-    this.#deps.metrics.readerBytes = this.#reservedBytes + this.#heldBytes;
+    this.#deps.metrics.readerBytes = this.#reserved.total + this.#heldBytes;
   }
 
   readonly #tick = (): void => {

@@ -6,6 +6,7 @@ import { systemClock, type Clock } from "../runtime/clock.ts";
 import { budgetBytes } from "./allocation.ts";
 import { GcPacer } from "./gc-pacer.ts";
 import { processLimits } from "./process-limits.ts";
+import { FairShare } from "./fair-share.ts";
 
 /** Small, because a request holds about five copies of its body, from socket chunks to the raft entry. */
 const BUDGET_RATIO = 1 / 10;
@@ -124,3 +125,15 @@ export const uploadBudget: UploadBudget = new UploadBudget(
   budgetBytes(processLimits(), "clustered") * BUDGET_RATIO,
   new GcPacer(processLimits().residentBytes),
 );
+
+const BACKLOG_BYTES = Math.max(16 * 1024 * 1024, budgetBytes(processLimits(), "clustered") / 4);
+
+/**
+ * Counts the start of each body, which an engine has buffered before backpressure can take effect. Waiting would not
+ * free these bytes, so a body that does not fit is rejected.
+ */
+export const uploadBacklog: FairShare = new FairShare({
+  limit: BACKLOG_BYTES,
+  reserve: BACKLOG_BYTES / 2,
+  share: BACKLOG_BYTES / 8,
+});

@@ -12,6 +12,8 @@ type Chunk = string | Uint8Array;
 
 /** What a `ListingBody` reads, and how it serializes the result. */
 export interface ListingSource {
+  /** See `SlotHolder`. A file needs no slot, and so no caller. */
+  readonly caller?: string;
   read(): StoreEvent | Listing;
   /** Called at the index of `read`, as is the first step of the result. An empty string ends a slice of work. */
   chunks(read: StoreEvent | Listing): Iterator<Chunk, void>;
@@ -58,6 +60,10 @@ export class ListingBody implements AsyncIterableIterator<Chunk, undefined>, Slo
       signal.throwIfAborted();
     }
     return index;
+  }
+
+  get caller(): string {
+    return this.#source.caller ?? "";
   }
 
   /** Whether the body has no chunks. It is valid from `open` until the first `next`. */

@@ -3,27 +3,34 @@
 
 import type { LocalState } from "../api/local-state.ts";
 import type { StreamMetrics } from "./metrics.ts";
+import { FairShare } from "../memory/fair-share.ts";
 
-const SLOT_COUNT = 16;
+/** If 16 slots are taken, each further caller still gets 4, so stalled readers delay only their own listings. */
+const SLOTS = { limit: 16, share: 4, reserve: 48 };
 
 /** A listing whose reader takes nothing for this long is cancelled. */
 const UNREAD_MAX_MS = 60_000;
 
 /** The owner of a listing. */
 export interface SlotHolder {
+  /** Holders with the same caller share a queue. */
+  readonly caller: string;
   /** Called when a slot that `acquire` could not grant is granted. */
   granted(): void;
   /** Called if the reader has stalled. The holder must close its listing and `release` the slot. */
   timedOut(): void;
 }
 
-/** A FIFO semaphore with an idle timeout. */
+/** A semaphore with an idle timeout. It serves callers round-robin. */
 export class ListingSlots {
   readonly #clock: LocalState["clock"];
   readonly #metrics: StreamMetrics;
   /** The holders, each with the function that cancels its timeout. */
   readonly #active = new Map<SlotHolder, () => void>();
-  readonly #waiting = new Set<SlotHolder>();
+  readonly #taken = new FairShare(SLOTS);
+  /** The queues that are not empty, by caller. */
+  readonly #queues = new Map<string, Set<SlotHolder>>();
+  #waitingCount = 0;
 
   constructor(clock: LocalState["clock"], metrics: StreamMetrics) {
     this.#clock = clock;
@@ -32,14 +39,18 @@ export class ListingSlots {
 
   /** Returns true if the holder has a slot. Otherwise it is queued. */
   acquire(holder: SlotHolder): boolean {
-    if (this.#active.has(holder) || this.#active.size < SLOT_COUNT) this.#activate(holder);
-    else this.#waiting.add(holder);
+    const { caller } = holder;
+    if (this.#active.has(holder) || this.#taken.allows(caller, 1)) this.#activate(holder);
+    else if (!this.isWaiting(holder)) {
+      this.#queues.set(caller, (this.#queues.get(caller) ?? new Set<SlotHolder>()).add(holder));
+      this.#waitingCount++;
+    }
     this.#count();
     return this.#active.has(holder);
   }
 
   isWaiting(holder: SlotHolder): boolean {
-    return this.#waiting.has(holder);
+    return this.#queues.get(holder.caller)?.has(holder) === true;
   }
 
   /** Restarts the holder's timeout, if it has a slot. */
@@ -49,18 +60,35 @@ export class ListingSlots {
 
   /** Frees the holder's slot or leaves the queue. Idempotent. */
   release(holder: SlotHolder): void {
-    this.#waiting.delete(holder);
+    this.#dequeue(holder);
     this.#active.get(holder)?.();
-    const [next] = this.#waiting;
-    if (this.#active.delete(holder) && next !== undefined) {
-      this.#waiting.delete(next);
-      this.#activate(next);
-      next.granted();
+    if (this.#active.delete(holder)) {
+      this.#taken.add(holder.caller, -1);
+      this.#grantNext();
     }
     this.#count();
   }
 
+  #grantNext(): void {
+    for (const [caller, queue] of this.#queues) {
+      const [next] = queue;
+      if (next === undefined || !this.#taken.allows(caller, 1)) continue;
+      this.#dequeue(next);
+      if (this.#queues.delete(caller)) this.#queues.set(caller, queue);
+      this.#activate(next);
+      next.granted();
+      return;
+    }
+  }
+
+  #dequeue(holder: SlotHolder): void {
+    const queue = this.#queues.get(holder.caller);
+    if (queue?.delete(holder) === true) this.#waitingCount--;
+    if (queue?.size === 0) this.#queues.delete(holder.caller);
+  }
+
   #activate(holder: SlotHolder): void {
+    if (!this.#active.has(holder)) this.#taken.add(holder.caller, 1);
     this.#active.get(holder)?.();
     this.#active.set(
       holder,
@@ -70,6 +98,6 @@ export class ListingSlots {
 
   #count(): void {
     this.#metrics.listings = this.#active.size;
-    this.#metrics.listingsWaiting = this.#waiting.size;
+    this.#metrics.listingsWaiting = this.#waitingCount;
   }
 }

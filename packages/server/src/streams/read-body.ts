@@ -17,6 +17,8 @@ export interface LocalReads {
 
 /** A read and its serialization. Both functions may be called again for a later index. */
 export interface TextSource {
+  /** See `SlotHolder`. */
+  readonly caller: string;
   read(): StoreEvent | Listing;
   /** Yields the text in parts. Null marks the end of a slice of work. */
   parts(read: StoreEvent | Listing): Generator<string | null, void, void>;
@@ -31,7 +33,9 @@ export async function textBody(
   await pacer.wait();
   const whole = wholeText(source);
   if (whole !== null) return { index: store.index, body: whole };
-  const body = new ListingBody(slots, { ...source, chunks: (read) => chunksOf(source.parts(read)) });
+  // Service discovery has its own queue, because guests behind one proxy or NAT count as one caller.
+  const caller = `discovery:${source.caller}`;
+  const body = new ListingBody(slots, { ...source, caller, chunks: (read) => chunksOf(source.parts(read)) });
   try {
     const index = await body.open(store, source.read(), signal);
     if (!body.isEmpty) return { index, body };

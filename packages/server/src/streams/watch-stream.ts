@@ -24,6 +24,8 @@ const END: Next = { done: true, value: undefined };
 
 /** Where a stream starts, and what it sends. */
 export interface StreamOptions {
+  /** See `SlotHolder`. */
+  readonly caller?: string;
   /** The first index to send, or 0 for the next one. */
   readonly from: number;
   /** The ID of the last event that the client received, which overrides `from`, or "". */
@@ -89,6 +91,10 @@ export class WatchStream
     this.#progressAt = index;
     this.#cancelTimer = context.local.clock.after(PROGRESS_INTERVAL_MS, () => void this.#tick());
     this.#maybeRest();
+  }
+
+  get caller(): string {
+    return this.#options.caller ?? "";
   }
 
   get reservedBytes(): number {

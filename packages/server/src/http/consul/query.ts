@@ -64,6 +64,7 @@ export const consulQuery: z.ZodType<ConsulQuery> & { readonly shape: z.ZodRawSha
   separator: text.default(""),
   index: z.preprocess((value) => value || "0", integer),
   wait: wait.default(WAIT_MS.default),
+  token: text.optional(), // read during authentication
   // Clients send these without being asked to. Neither changes the data.
   dc: z.enum(["", "dc1"], "the only datacenter is dc1").optional(),
   pretty: present,

@@ -194,6 +194,13 @@ test("accepts basic authentication and a token, and never shows half a transacti
     expect((await get({ "x-consul-token": token })).status).toBe(403);
   const empty = await get({ authorization: `Basic ${btoa("alice:secret")}` });
   expect(empty.status).toBe(404);
+  expect((await get({ authorization: "Bearer alice:secret" }, "&token=")).status).toBe(404);
+  expect((await get({ "x-consul-token": "alice:wrong" }, "&token=alice%3Asecret")).status).toBe(404);
+  for (const token of ["alice:hunter2", "hunter2"]) {
+    expect((await get({ authorization: `Bearer ${token}` })).status).toBe(403);
+    expect((await get({}, `&token=${token}`)).status).toBe(403);
+  }
+  expect(api.lines.join()).not.toMatch(/hunter2|secret/);
   const parked = get({ "x-consul-token": "alice:secret" }, `&index=${indexOf(empty)}`);
   while (api.server.storeStats().watchers === 0) await setImmediate();
   await api.txn({ writes: [set("/alice/1"), set("/alice/2")] }, "alice");
@@ -229,7 +236,7 @@ test.for([
   ["PUT /v1/session/create", 501, "only GET /v1/kv"],
   ["GET /v1/catalog/services", 501, "only GET /v1/kv"],
   ["GET /v1/kv/a?dc=other", 400, "datacenter"],
-  ["GET /v1/kv/a?token=a:b", 400, "unknown parameter token"],
+  ["GET /v1/kv/a?other=a", 400, "unknown parameter other"],
 ] as const)("rejects %s with %i", async ([line, status, text]) => {
   const [method = "", url = ""] = line.split(" ");
   const response = await new Fixture().handler(fakeRequest(method, url));

@@ -18,7 +18,9 @@ import { JSON_TYPE, textResponse } from "../responses.ts";
 import { BlockingQueries, type Tracker } from "./blocking-queries.ts";
 import { consulQuery, type ConsulQuery } from "./query.ts";
 import { Selection } from "./selection.ts";
+import { callerOf } from "../../auth/audit-record.ts";
 
+const BEARER = /^bearer +(.*)/i;
 const KV_PATH = /^\/v1\/kv(?:\/|$)/;
 
 /** The cost of a parked query: its suspended handler, timer, abort signal and tracker. */
@@ -35,16 +37,22 @@ const NO_FILE: ReadonlySet<number> = new Set([
 
 const dialect: Dialect = {
   authorization(request) {
-    const token = request.header("x-consul-token");
-    return token
-      ? `Basic ${Buffer.from(token, "latin1").toString("base64")}`
-      : request.header("authorization");
+    const token = tokenOf(request);
+    return token === null ? request.header("authorization") : `Basic ${token.toString("base64")}`;
   },
   error({ errorCode, message, etcdCause }) {
     if (errorCode === ErrorCode.Unauthorized) return textResponse(403, "Permission denied");
     return textResponse(errorCode === ErrorCode.InvalidField ? 400 : 503, etcdCause || message);
   },
 };
+
+/** Returns the first token that is not empty, in Consul's order of precedence. */
+function tokenOf(request: HttpRequest): Buffer | null {
+  const parameter = new URLSearchParams(request.query).get("token");
+  if (parameter) return Buffer.from(parameter);
+  const header = request.header("x-consul-token") || BEARER.exec(request.header("authorization") ?? "")?.[1];
+  return header ? Buffer.from(header, "latin1") : null;
+}
 
 /** Returns the response to a request under `/v1` that the route table does not serve, or null. */
 export function rejectConsulRequest({ method, path }: HttpRequest, isEnabled: boolean): HttpResponse | null {
@@ -178,7 +186,11 @@ class ConsulReader {
       }
       const { index, body } = await textBody(
         reads,
-        { read: () => selection.read(store), parts: (read) => selection.parts(read, query) },
+        {
+          caller: callerOf(call.request),
+          read: () => selection.read(store),
+          parts: (read) => selection.parts(read, query),
+        },
         call.request.signal,
       );
       return { index, body: body === "" ? null : body };

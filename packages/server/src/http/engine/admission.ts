@@ -11,6 +11,9 @@ const CLIENT_HELLO_WAIT_MS = 10_000;
 /** Bytes read from a connection whose handshake is queued before its socket is paused: one TLS record. */
 const CLIENT_HELLO_MAX_BYTES = 16_384;
 
+/** Queued requests that may hold a body. Each has buffered up to 128 KiB, which no budget has counted yet. */
+const QUEUED_BODIES_MAX = 256;
+
 /** The queues of one listener. They hold at most one task per connection. */
 export class Admission {
   readonly #handshakes = new TaskQueue({ order: "both-ends" });
@@ -18,6 +21,7 @@ export class Admission {
   readonly #laterRequests = new TaskQueue({ order: "fifo" });
   /** Connections whose TLS handshake has not started. */
   readonly #waitingSockets = new Set<Socket>();
+  readonly #queuedBodies = new Set<object>();
   #isClosed = false;
 
   /** Starts to control `server`, which must not have `connection` listeners other than Node's own yet. */
@@ -35,6 +39,19 @@ export class Admission {
   /** Calls `serve` when there is time for a request. The first request of a connection has its own queue. */
   enqueue(serve: Task, isFirstRequest: boolean): void {
     scheduler.enqueue(isFirstRequest ? this.#firstRequests : this.#laterRequests, serve);
+  }
+
+  /**
+   * Whether a connection may stay queued with a body of `BUDGETED_BODY_BYTES` or more, until `releaseBody`. If not,
+   * the caller must serve the request immediately, so that the upload budget counts or rejects it.
+   */
+  holdBody(connection: object): boolean {
+    if (this.#queuedBodies.size < QUEUED_BODIES_MAX) this.#queuedBodies.add(connection);
+    return this.#queuedBodies.has(connection);
+  }
+
+  releaseBody(connection: object): void {
+    if (this.#queuedBodies.size > 0) this.#queuedBodies.delete(connection);
   }
 
   /** Serves the queued requests, so that a closing listener responds to them, and drops the queued handshakes. */

@@ -1,12 +1,13 @@
 import { connect, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import type { HttpHandler } from "@kv/rafthttp/http";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { TEST_CERTIFICATE, TEST_KEY } from "../testing/test-certificate.ts";
 import { ConnectionLimit } from "./connection-limit.ts";
 import { listenKv } from "./kv/kv.ts";
 import { listenNode } from "./node/node.ts";
+import { setVerifiedUser } from "../../auth/audit-record.ts";
 
 const TLS = { key: TEST_KEY, cert: TEST_CERTIFICATE };
 
@@ -15,7 +16,7 @@ const handler: HttpHandler = () => ({ status: 200, headers: [], body: "ok" });
 /**
  * Connects and sends a request. Returns the socket after the response, or null if the server closed it first.
  */
-async function answered(url: string): Promise<Socket | null> {
+async function answered(url: string, path = "/"): Promise<Socket | null> {
   const { port, protocol } = new URL(url);
   const to = { host: "127.0.0.1", port: Number(port) };
   const socket =
@@ -23,7 +24,7 @@ async function answered(url: string): Promise<Socket | null> {
       ? connectTls({ ...to, ca: TEST_CERTIFICATE, checkServerIdentity: () => undefined })
       : connect(to);
   socket.on("error", () => undefined); // a close event follows
-  socket.write("GET / HTTP/1.1\r\nHost: h\r\n\r\n");
+  socket.write(`GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`);
   const first = await Promise.race([
     new Promise<string>((resolve) => socket.once("data", () => resolve("data"))),
     new Promise<string>((resolve) => socket.once("close", () => resolve("close"))),
@@ -31,12 +32,14 @@ async function answered(url: string): Promise<Socket | null> {
   return first === "data" ? socket : null;
 }
 
-test.each([
+const ENGINES = [
   ["kv", listenKv, null],
   ["kv over TLS", listenKv, TLS],
   ["node", listenNode, null],
   ["node over TLS", listenNode, TLS],
-])("%s: listeners share the limit and reuse a freed slot", async (_, listen, tls) => {
+] as const;
+
+test.each(ENGINES)("%s: listeners share the limit and reuse a freed slot", async (_, listen, tls) => {
   const limit = new ConnectionLimit(3);
   const options = { host: "127.0.0.1", port: 0, tls, logger: silentLogger, limit };
   await using one = await listen(handler, options);
@@ -55,3 +58,27 @@ test.each([
   await expect.poll(() => limit.open).toBe(2);
   expect(await answered(other.url)).not.toBeNull();
 });
+
+/** Authenticates the user in the path, and never ends its response if there is a query. */
+const userHandler: HttpHandler = (request) => {
+  setVerifiedUser(request, request.path.slice(1));
+  const endless = { [Symbol.asyncIterator]: () => ({ next: () => new Promise<never>(() => undefined) }) };
+  return { status: 200, headers: [], body: request.query === "" ? "ok" : endless };
+};
+
+test.each(ENGINES)(
+  "%s: evicts the largest user's idle connections, then its watches",
+  async (_, listen, tls) => {
+    const logger = { ...silentLogger, warn: vi.fn<typeof silentLogger.warn>() };
+    const limit = ConnectionLimit.evicting(6, logger);
+    await using listener = await listen(userHandler, { host: "127.0.0.1", port: 0, tls, logger, limit });
+    const closed: string[] = [];
+
+    for (const path of ["/b", "/a?1", "/a?2", "/a", "/a?3", "/a?4", "/c", "/d", "/e"])
+      (await answered(listener.url, path))!.on("close", () => closed.push(path));
+
+    await expect.poll(() => closed).toEqual(["/a", "/a?1", "/a?2"]);
+    expect([...limit.openByAddress()]).toEqual([["127.0.0.1", 6]]);
+    expect(logger.warn.mock.calls).toMatchObject([[expect.any(String), { address: "127.0.0.1", user: "a" }]]);
+  },
+);

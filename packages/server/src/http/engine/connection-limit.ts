@@ -1,12 +1,16 @@
 // Limits the total connections of several listeners, to reserve file descriptors for the process's own use.
 // An excess connection is closed as soon as it is accepted, so that its client fails over instead of waiting.
+// kvd's client and metrics listeners close an older connection instead (connection-evictor.ts).
 
 import type { Server, Socket } from "node:net";
+import type { Logger } from "../../runtime/logger.ts";
+import { ConnectionEvictor, type ConnectionState } from "./connection-evictor.ts";
 
 /** A connection limit shared by all listeners of one kind. */
 export class ConnectionLimit {
   readonly max: number;
   readonly #openPerServer = new Map<Server, number>();
+  #evictor: ConnectionEvictor | null = null;
   #open = 0;
   #refusedCount = 0;
 
@@ -14,9 +18,26 @@ export class ConnectionLimit {
     this.max = max;
   }
 
+  /** @internal Returns a limit that accepts every connection, and closes one of the client that holds the most. */
+  static evicting(max: number, logger: Logger): ConnectionLimit {
+    const limit = new ConnectionLimit(max);
+    limit.#evictor = new ConnectionEvictor(max, logger);
+    return limit;
+  }
+
+  /** @internal Lets an evicting limit see what a connection is doing. */
+  attach(socket: Socket, state: ConnectionState): void {
+    this.#evictor?.attach(socket, state);
+  }
+
+  /** @internal Counts the open connections of each address. Only an evicting limit knows them. */
+  openByAddress(): Iterable<[address: string, count: number]> {
+    return this.#evictor?.openByAddress() ?? [];
+  }
+
   /** Number of open connections. */
   get open(): number {
-    return this.#open;
+    return this.#evictor?.size ?? this.#open;
   }
 
   /** Total number of connections rejected because of the limit. */
@@ -26,6 +47,7 @@ export class ConnectionLimit {
 
   /** Starts counting the connections of `server` and applies the limit to it. */
   add(server: Server): void {
+    if (this.#evictor !== null) return this.#evictor.add(server);
     this.#openPerServer.set(server, 0);
     server.prependListener("connection", (socket: Socket) => {
       this.#count(server, 1);

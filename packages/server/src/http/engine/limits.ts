@@ -18,6 +18,9 @@ export const BODY_STEP_MS = 60_000;
 /** Minimum body bytes per interval. No real network is slower. */
 export const BODY_STEP_BYTES = 4_096;
 
+/** The connection limit covers smaller bodies, so they are never rejected. */
+export const BUDGETED_BODY_BYTES = 8_192;
+
 /** Maximum unread body bytes to buffer before the socket is paused. */
 export const BODY_QUEUE_MAX_BYTES = 65_536;
 

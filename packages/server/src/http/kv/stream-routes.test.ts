@@ -107,6 +107,14 @@ describe("GET /kv/list", () => {
     },
   );
 
+  it("serves other callers and service discovery while one caller's listings stall", async () => {
+    const fixture = new Fixture(numbered(5_000));
+    await Promise.all(Array.from({ length: 16 }, () => fixture.open("/kv/list/d")));
+    await fixture.handler({ ...fakeRequest("GET", "/kv/list/d"), remote: { address: "127.0.0.2" } });
+    for (const url of ["/kv/targets/d", "/v1/kv/d?recurse"]) await fixture.get(url);
+    expect(fixture.metrics.streams).toMatchObject({ listings: 19, listingsWaiting: 0 });
+  });
+
   it("streams 16 large listings at a time, and cancels one that is unread for 60 s", async () => {
     const fixture = new Fixture([...numbered(2_000), "/small/a"]);
     const stalled = await Promise.all(Array.from({ length: 16 }, () => fixture.open("/kv/list/d")));

@@ -15,6 +15,7 @@ import { base64, cleanKey, storePath } from "./coding.ts";
 import { listRoute } from "./list.ts";
 import { flag, integer, invalidField, recursiveFlag, repeated } from "./params.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
+import { callerOf } from "../../auth/audit-record.ts";
 
 const WATCH_KEYS_MAX = 64;
 
@@ -75,7 +76,10 @@ function watch(
       .then((caller) => requireRead(caller, keys, recursive))
       .then(() => null, reasonOf);
   const lastEventId = call.request.header("last-event-id") ?? "";
-  const body = hub.open({ paths: keys.map(storePath), recursive }, { from, lastEventId, initial, authorize });
+  const body = hub.open(
+    { paths: keys.map(storePath), recursive },
+    { from, lastEventId, initial, authorize, caller: callerOf(call.request) },
+  );
   return { status: 200, headers: call.headers(EVENT_STREAM, local.store.index), body };
 }
 

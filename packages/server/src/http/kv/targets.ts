@@ -13,6 +13,7 @@ import { streamHeaders, type KvCall } from "./call.ts";
 import { cleanKey, storePath } from "./coding.ts";
 import { staleFlag } from "./params.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
+import { callerOf } from "../../auth/audit-record.ts";
 
 const HEADERS: HttpHeaders = streamHeaders("application/json");
 
@@ -65,7 +66,8 @@ async function targets(call: KvCall, stale: boolean, reads: LocalReads): Promise
     }
     yield* groupParts(listing);
   }
-  const { index, body } = await textBody(reads, { read, parts }, call.request.signal).catch((error) => {
+  const source = { caller: callerOf(call.request), read, parts };
+  const { index, body } = await textBody(reads, source, call.request.signal).catch((error) => {
     if (!(error instanceof EtcdError)) throw error;
     skippedCount = 0; // the directory does not exist, or no longer does
     return { index: error.index, body: "[]\n" };

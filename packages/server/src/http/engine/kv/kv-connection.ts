@@ -21,6 +21,7 @@ import { KvRequest } from "./kv-request.ts";
 import {
   BODY_STEP_BYTES,
   BODY_STEP_MS,
+  BUDGETED_BODY_BYTES,
   HEAD_SIZE_MAX_BYTES,
   HEAD_TIME_MAX_MS,
   LINGER_MS,
@@ -39,6 +40,7 @@ import { parseHead, type RequestHead } from "./request-head.ts";
 import { discard, isStream, type StreamBody } from "../response-body.ts";
 import { HeadCache } from "./head-cache.ts";
 import { isV3Client, GrpcUnimplemented } from "./grpc-unimplemented.ts";
+import type { Activity, ConnectionState } from "../connection-evictor.ts";
 
 /** State shared by all connections of a listener. */
 export interface ConnectionContext {
@@ -56,7 +58,8 @@ export interface ConnectionContext {
 }
 
 /** Reads requests from a socket, calls the handler and writes the responses. */
-export class KvConnection implements BodyOwner, Expiring {
+export class KvConnection implements BodyOwner, Expiring, ConnectionState {
+  usedAtMs: number = performance.now();
   readonly #socket: Socket;
   readonly #context: ConnectionContext;
   readonly #input = new InputBuffer();
@@ -89,6 +92,12 @@ export class KvConnection implements BodyOwner, Expiring {
     socket.on("drain", () => this.#onDrain());
     socket.on("error", () => undefined); // the close event that follows does the cleanup
     socket.on("close", () => this.#onClose());
+  }
+
+  get activity(): Activity {
+    if (this.#exchange !== null) return this.#exchange.head.method === "GET" ? "reading" : "busy";
+    if (this.#isQueued) return "busy";
+    return this.#isFirstRequest ? "unused" : "idle";
   }
 
   /** Closes the connection after the pending response. A stream has no definite end, so it is aborted. */
@@ -136,6 +145,7 @@ export class KvConnection implements BodyOwner, Expiring {
 
   #onData(chunk: Buffer): void {
     if (this.#isEnded) return;
+    this.usedAtMs = performance.now();
     if (this.#grpc !== null) {
       this.#grpc.read(chunk);
       return;
@@ -143,6 +153,8 @@ export class KvConnection implements BodyOwner, Expiring {
     if (this.#input.size === 0 && this.#isIdle() && this.#admit() && this.#serveRepeat(chunk)) return;
     this.#input.append(chunk);
     this.#advance();
+    const isBulky = this.#isQueued && this.#input.size >= BUDGETED_BODY_BYTES;
+    if (isBulky && !this.#context.admission.holdBody(this)) this.#serveQueued();
   }
 
   /** Serves `bytes` on the fast path if they repeat the previous GET with another path. */
@@ -167,6 +179,7 @@ export class KvConnection implements BodyOwner, Expiring {
   #serveQueued(): void {
     if (!this.#isQueued) return;
     this.#isQueued = false;
+    this.#context.admission.releaseBody(this);
     this.#isAdmitted = true;
     if (this.#isEnded || this.#output.isGone) return;
     if (this.#isIdle() && this.#serveRepeat(this.#input.view())) {

@@ -10,7 +10,7 @@ import { Admission } from "../admission.ts";
 import { bind, type Shutdown } from "../bind.ts";
 import { Deadlines } from "./deadlines.ts";
 import { WriteBatcher } from "./write-batcher.ts";
-import type { Engine, Listener } from "../engine.ts";
+import type { Engine, Listener, ListenOptions } from "../engine.ts";
 import { KvConnection, type ConnectionContext } from "./kv-connection.ts";
 import { withResolvers } from "../../../runtime/with-resolvers.ts";
 
@@ -43,7 +43,7 @@ export function kvEngineWith(clock: Timers): Engine<Required<Listener>> {
       isLeaving: false,
       isClosing: false,
     };
-    return bind(server, options, new KvConnections(server, context, clock, options.tls !== null));
+    return bind(server, options, new KvConnections(server, context, clock, options));
   };
 }
 
@@ -51,15 +51,17 @@ export function kvEngineWith(clock: Timers): Engine<Required<Listener>> {
 class KvConnections implements Shutdown {
   readonly #context: ConnectionContext;
   readonly #clock: Timers;
+  readonly #limit: ListenOptions["limit"];
   /** The TCP sockets of a TLS listener, including those that are still in the handshake. */
   readonly #sockets = new ChurnMap<Socket, Socket>();
   readonly #connections = new ChurnMap<Socket, KvConnection>();
   #onEmpty: (() => void) | null = null;
 
-  constructor(server: Server, context: ConnectionContext, clock: Timers, isSecure: boolean) {
+  constructor(server: Server, context: ConnectionContext, clock: Timers, { tls, limit }: ListenOptions) {
+    this.#limit = limit;
     this.#context = context;
     this.#clock = clock;
-    if (!isSecure) {
+    if (tls === null) {
       server.on("connection", (socket: Socket) => this.#accept(socket));
       return;
     }
@@ -95,7 +97,9 @@ class KvConnections implements Shutdown {
   }
 
   #accept(socket: Socket): void {
-    this.#connections.set(socket, new KvConnection(socket, this.#context));
+    const connection = new KvConnection(socket, this.#context);
+    this.#connections.set(socket, connection);
+    this.#limit?.attach(socket, connection);
     socket.on("close", () => {
       this.#connections.delete(socket);
       if (this.#connections.size === 0) this.#onEmpty?.();

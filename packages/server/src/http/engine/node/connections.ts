@@ -1,12 +1,16 @@
 // Tracks the open connections of a listener for graceful shutdown. Streams are aborted, and other connections
 // close after their responses. node:http closes idle connections itself.
 
-import type { ServerResponse } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { HttpBodyError, ListenerClosingError } from "@kv/rafthttp/http";
 import { withResolvers } from "../../../runtime/with-resolvers.ts";
+import type { Activity, ConnectionState } from "../connection-evictor.ts";
 
-interface Connection {
+interface Connection extends ConnectionState {
+  usedAtMs: number;
+  /** The method of the latest request. */
+  method: string | undefined;
   /** Number of asynchronous responses not yet written. */
   pendingCount: number;
   /** Number of streaming responses. */
@@ -27,14 +31,32 @@ export class Connections {
   #isClosing = false;
   #onEmpty: (() => void) | null = null;
 
-  add(socket: Socket): void {
-    const connection: Connection = { pendingCount: 0, streamCount: 0, listeners: new Set() };
+  add(socket: Socket): ConnectionState {
+    const connection: Connection = {
+      usedAtMs: performance.now(),
+      method: undefined,
+      pendingCount: 0,
+      streamCount: 0,
+      listeners: new Set(),
+      get activity(): Activity {
+        if (this.pendingCount + this.streamCount > 0) return this.method === "GET" ? "reading" : "busy";
+        return this.method === undefined ? "unused" : "idle";
+      },
+    };
     this.#connections.set(socket, connection);
     socket.once("close", () => {
       this.#connections.delete(socket);
       for (const listener of connection.listeners) listener();
       if (this.#connections.size === 0) this.#onEmpty?.();
     });
+    return connection;
+  }
+
+  beginRequest({ socket, method }: IncomingMessage): void {
+    const connection = this.#connections.get(socket);
+    if (connection === undefined) return;
+    connection.method = method;
+    connection.usedAtMs = performance.now();
   }
 
   /** Whether a response is pending, in which case nothing else may be written to the socket. */

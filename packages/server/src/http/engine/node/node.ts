@@ -49,13 +49,14 @@ export const listenNode: Engine<Required<Listener>> = async (handler, options) =
   const front = new NodeFront(handler, connections, options.logger);
   const pendingBySocket = new WeakMap<Socket, PendingRequests>();
   server.on(options.tls === null ? "connection" : "secureConnection", (socket: Socket) => {
-    connections.add(socket);
+    const state = connections.add(socket);
+    options.limit?.attach(socket, state);
     pendingBySocket.set(socket, new PendingRequests(socket, admission));
   });
   const serve = (incoming: IncomingMessage, outgoing: ServerResponse, expectsContinue: boolean): void => {
     const pending = pendingBySocket.get(incoming.socket);
     if (pending === undefined || pending.admit()) front.serve(incoming, outgoing, expectsContinue);
-    else pending.add(() => front.serve(incoming, outgoing, expectsContinue));
+    else pending.add(() => front.serve(incoming, outgoing, expectsContinue), bodyBytesOf(incoming));
   };
   server.on("request", (incoming, outgoing) => serve(incoming, outgoing, false));
   server.on("checkContinue", (incoming, outgoing) => serve(incoming, outgoing, true));
@@ -73,6 +74,10 @@ export const listenNode: Engine<Required<Listener>> = async (handler, options) =
   });
 };
 
+function bodyBytesOf({ headers }: IncomingMessage): number {
+  return headers["transfer-encoding"] === undefined ? Number(headers["content-length"] ?? 0) : Infinity;
+}
+
 /** Adapts node:http requests and responses to an HttpHandler. */
 export class NodeFront {
   readonly #handler: HttpHandler;
@@ -89,6 +94,7 @@ export class NodeFront {
   }
 
   serve(incoming: IncomingMessage, outgoing: ServerResponse, expectsContinue: boolean): void {
+    this.#connections.beginRequest(incoming);
     const target = parseTarget(incoming.url ?? "");
     if (target === null) {
       if (incoming.method === "OPTIONS" && incoming.url === "*") this.#write(outgoing, SERVER_OPTIONS);

@@ -3,6 +3,7 @@
 import type { Socket } from "node:net";
 import type { Admission } from "../admission.ts";
 import { TaskQueue, type Task } from "../../../scheduling/scheduler.ts";
+import { BUDGETED_BODY_BYTES } from "../limits.ts";
 
 /** The requests of one connection, served in the order in which they arrived. */
 export class PendingRequests {
@@ -26,9 +27,10 @@ export class PendingRequests {
   }
 
   /** Calls `serve` after the earlier requests of this connection, unless the connection closes first. */
-  add(serve: Task): void {
+  add(serve: Task, bodyBytes: number): void {
     if (this.#requests.isEmpty) this.#enqueue();
     this.#requests.push(serve);
+    if (bodyBytes >= BUDGETED_BODY_BYTES && !this.#admission.holdBody(this)) this.flush();
   }
 
   /** Serves all waiting requests immediately. */
@@ -64,6 +66,7 @@ export class PendingRequests {
 
   #serveOldest(): void {
     const serve = this.#requests.take();
+    this.#admission.releaseBody(this);
     if (this.#socket.writable) serve?.();
   }
 }

@@ -18,7 +18,7 @@ import {
   withRecoveryEpoch,
 } from "../../responses.ts";
 import { hasBody, drainBody } from "../../drain-body.ts";
-import { mayBeLarge, Upload } from "../../upload.ts";
+import { isBudgeted, Upload } from "../../upload.ts";
 import { auditKey, auditWrite } from "./key-audit.ts";
 import { invalidForm } from "./key-form.ts";
 import { KeyMetrics, type KeyMethodMetrics } from "./key-metrics.ts";
@@ -148,7 +148,7 @@ export class KeysHandler {
 
   /** Reads the form, synchronously if it arrived with the head, as most do. */
   #readForm(request: HttpRequest, method: KeyMethod, key: string): HttpResponse | Promise<HttpResponse> {
-    if (mayBeLarge(request)) {
+    if (isBudgeted(request)) {
       const upload = new Upload(request, FORM_SIZE_MAX_BYTES);
       return this.#runLater(request, method, key, () => upload.latin1()).finally(() => upload.release());
     }

@@ -1,0 +1,155 @@
+// Keeps the connections of some listeners within their limit. Each connection above the limit closes one of the client
+// that holds the most, so a client that leaks connections locks out neither other clients nor probes.
+//
+// A client is an address and the user that last authenticated on the connection. The victim comes from a sample, so
+// requests update no shared index, and an eviction costs the same at any limit.
+
+import type { Server, Socket } from "node:net";
+import { Server as TlsServer, TLSSocket } from "node:tls";
+import { WarningLimiter } from "@kv/rafthttp";
+import { verifiedUser } from "../../auth/audit-record.ts";
+import { ChurnMap } from "../../runtime/churn-map.ts";
+import { systemClock } from "../../runtime/clock.ts";
+import type { Logger } from "../../runtime/logger.ts";
+
+const SAMPLE_SIZE = 512;
+
+/** This many idle connections are a client's working pool and no leak, so they outlast its watches. */
+const POOL_SIZE = 8;
+
+/** `unused` has sent no request yet. `reading` serves a GET, such as a watch, and `busy` any other request. */
+export type Activity = "unused" | "idle" | "reading" | "busy";
+
+/** An engine's view of a connection. */
+export interface ConnectionState {
+  readonly activity: Activity;
+  /** The `performance.now()` of the latest request. */
+  readonly usedAtMs: number;
+}
+
+interface Connection {
+  /** The TCP socket, and after a handshake the TLS socket. */
+  socket: Socket;
+  state: ConnectionState;
+  /** Read on demand, because it costs a system call. */
+  address: string | undefined;
+  /** The index in `#connections`, or -1 after removal. */
+  position: number;
+}
+
+/** The open connections of the listeners that share a limit. */
+export class ConnectionEvictor {
+  readonly #max: number;
+  readonly #warnings: WarningLimiter;
+  readonly #connections: Connection[] = [];
+  /** Connections without an engine's state. A TLS socket does not expose its TCP socket, so its key is `tupleOf`. */
+  readonly #unattached = new ChurnMap<Socket | string, Connection>();
+
+  constructor(max: number, logger: Logger) {
+    this.#max = max;
+    this.#warnings = new WarningLimiter(logger, systemClock);
+  }
+
+  get size(): number {
+    return this.#connections.length;
+  }
+
+  /** Starts to track the connections of `server`. */
+  add(server: Server): void {
+    server.prependListener("connection", (socket: Socket) => {
+      if (this.size >= this.#max) this.#evict();
+      const state = { activity: "unused", usedAtMs: performance.now() } as const;
+      const connection = { socket, state, address: undefined, position: this.size };
+      const key = server instanceof TlsServer ? tupleOf(socket) : socket;
+      this.#connections.push(connection);
+      this.#unattached.set(key, connection);
+      socket.once("close", () => {
+        if (this.#unattached.get(key) === connection) this.#unattached.delete(key);
+        this.#remove(connection);
+      });
+    });
+  }
+
+  /** Links a connection to the engine that serves it. */
+  attach(socket: Socket, state: ConnectionState): void {
+    const key = socket instanceof TLSSocket ? tupleOf(socket) : socket;
+    const connection = this.#unattached.get(key);
+    if (connection === undefined) return; // it has closed
+    this.#unattached.delete(key);
+    connection.socket = socket;
+    connection.state = state;
+  }
+
+  /** Counts the open connections of each address. */
+  openByAddress(): Map<string, number> {
+    const counts = new Map<string, number>();
+    for (const address of this.#connections.map(addressOf))
+      counts.set(address, (counts.get(address) ?? 0) + 1);
+    return counts;
+  }
+
+  #evict(): void {
+    const all = this.#connections;
+    const sample =
+      all.length <= SAMPLE_SIZE
+        ? all
+        : Array.from({ length: SAMPLE_SIZE }, () => all[Math.floor(Math.random() * all.length)]!);
+    const victim = victimOf(largestGroup(largestGroup(sample, addressOf), userOf));
+    if (victim === undefined) return;
+    this.#warnings.warn("closing connections of the largest client at the connection limit", {
+      code: "client-connections-rejected",
+      address: addressOf(victim),
+      user: userOf(victim).slice(0, 100),
+      max: this.#max,
+    });
+    this.#remove(victim);
+    victim.socket.destroy();
+  }
+
+  #remove(connection: Connection): void {
+    if (connection.position < 0) return;
+    const last = this.#connections.pop()!;
+    if (last !== connection) this.#connections[(last.position = connection.position)] = last;
+    connection.position = -1;
+  }
+}
+
+function largestGroup(
+  connections: readonly Connection[],
+  keyOf: (connection: Connection) => string,
+): Connection[] {
+  const groups = new Map<string, Connection[]>();
+  let largest: Connection[] = [];
+  for (const connection of connections) {
+    const key = keyOf(connection);
+    let group = groups.get(key);
+    if (group === undefined) groups.set(key, (group = []));
+    if (group.push(connection) > largest.length) largest = group;
+  }
+  return largest;
+}
+
+/** Returns the least recently used connection of the kind whose loss costs the client least. */
+function victimOf(connections: readonly Connection[]): Connection | undefined {
+  const kinds: Record<Activity, Connection[]> = { unused: [], idle: [], reading: [], busy: [] };
+  for (const connection of connections) kinds[connection.state.activity].push(connection);
+  const { unused, idle, reading, busy } = kinds;
+  const spare = unused.length > idle.length ? unused : idle;
+  // A new connection may be another user's, so it outlasts a crowd of stalled uploads too.
+  const kind =
+    [spare, reading, busy].find(({ length }) => length > POOL_SIZE) ??
+    [idle, reading, unused, busy].find(({ length }) => length > 0);
+  return kind?.reduce((oldest, next) => (next.state.usedAtMs < oldest.state.usedAtMs ? next : oldest));
+}
+
+function addressOf(connection: Connection): string {
+  return (connection.address ??= connection.socket.remoteAddress ?? "");
+}
+
+function userOf({ socket }: Connection): string {
+  return verifiedUser(socket) ?? "";
+}
+
+function tupleOf({ remoteAddress, remotePort, localAddress, localPort }: Socket): string {
+  return `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`;
+}
