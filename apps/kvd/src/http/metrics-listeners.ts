@@ -27,7 +27,7 @@ export async function serveMetrics(
   handler: HttpHandler,
   { certificates, logger }: { readonly certificates: Pick<Certificates, "listen">; readonly logger: Logger },
 ): Promise<Listeners> {
-  const limit = new ConnectionLimit(CONNECTIONS_MAX);
+  const limit = ConnectionLimit.evicting(CONNECTIONS_MAX, logger);
   const listeners = new Listeners("metrics", httpEngine, { limit, logger });
   const restricted: HttpHandler = (request) => rejectionOf(request) ?? handler(request);
   await listeners.listen(listenMetricsUrls, restricted, certificates.listen);

@@ -15,12 +15,11 @@ test.each([
   },
 );
 
-const fieldsAt = (used: number, open: number, rejected: number) =>
-  shortageOf({ limit: 1_024, used, clients: { open, max: 874 }, rejected })?.fields;
+const fieldsAt = (used: number, open: number) =>
+  shortageOf({ limit: 1_024, used, clients: { open, max: 874 } })?.fields;
 
-test("warns at 80% of a limit and after rejecting connections", () => {
-  expect(fieldsAt(818, 0, 0)).toBeUndefined();
-  expect(fieldsAt(820, 0, 0)).toStrictEqual({ code: "fd-usage-high" });
-  expect(fieldsAt(750, 700, 0)).toStrictEqual({ code: "client-connections-high", open: 700, max: 874 });
-  expect(fieldsAt(900, 0, 7)).toMatchObject({ code: "client-connections-rejected", count: 7 });
+test("warns at 80% of a limit", () => {
+  expect(fieldsAt(818, 0)).toBeUndefined();
+  expect(fieldsAt(820, 0)).toStrictEqual({ code: "fd-usage-high" });
+  expect(fieldsAt(750, 700)).toStrictEqual({ code: "client-connections-high", open: 700, max: 874 });
 });

@@ -71,7 +71,7 @@ export function openConnectionLimits(
   const limit = fileDescriptorLimit();
   const { clients, peers } = connectionsWithin(limit, getHeapStatistics().heap_size_limit);
   const limits = {
-    clients: new ConnectionLimit(Math.floor(clients / perClient)),
+    clients: ConnectionLimit.evicting(Math.floor(clients / perClient), logger),
     peers: new ConnectionLimit(peers),
   };
   if (limit === 0) return limits;
@@ -88,13 +88,10 @@ export function openConnectionLimits(
 /** Polls the usage and logs each kind of warning at most once a minute. */
 function monitorUsage(limit: number, clients: ConnectionLimit, logger: Logger): void {
   const limiter = new WarningLimiter(logger, systemClock);
-  let reportedCount = 0;
   setInterval(() => {
-    const rejected = clients.refusedCount - reportedCount;
-    const shortage = shortageOf({ limit, used: openFileDescriptors() ?? 0, clients, rejected });
+    const shortage = shortageOf({ limit, used: openFileDescriptors() ?? 0, clients });
     if (shortage === null || !limiter.admit(shortage.fields.code)) return;
     logger.warn(shortage.message, shortage.fields);
-    reportedCount += rejected;
   }, POLL_INTERVAL_MS).unref();
 }
 
@@ -102,8 +99,6 @@ interface Usage {
   readonly limit: number;
   readonly used: number;
   readonly clients: Pick<ConnectionLimit, "open" | "max">;
-  /** Connections rejected since the last warning. */
-  readonly rejected: number;
 }
 
 /** Returns the warning for the most urgent shortage, or null if there is none. */
@@ -111,14 +106,7 @@ export function shortageOf({
   limit,
   used,
   clients,
-  rejected,
 }: Usage): { readonly message: string; readonly fields: ErrorFields } | null {
-  if (rejected > 0) {
-    return {
-      message: "rejected client connections at the connection limit",
-      fields: { code: "client-connections-rejected", count: rejected, max: clients.max, fdLimit: limit },
-    };
-  }
   if (used >= limit * WARN_RATIO) {
     return {
       message: `80% of the file descriptor limit is used [used = ${used}, limit = ${limit}]`,

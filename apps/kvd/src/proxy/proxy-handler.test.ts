@@ -310,7 +310,7 @@ describe("failover", () => {
   test.each(["PUT", "POST", "DELETE"])("does not resend a %s if the connection is reset", async (method) => {
     let count = 0;
     const drop: RequestListener = (request) => {
-      count++;
+      if (request.method === method) count++;
       request.socket.destroy();
     };
     const first = await member(drop);
@@ -420,6 +420,36 @@ describe("failover", () => {
     expect(reply).toMatch(/^HTTP\/1\.1 502 /);
     expect(failed).toStrictEqual([stalled]);
     expect(log.join()).toContain("request could not be written within 100 ms");
+  });
+
+  test("keeps waiting for a member that delays an upload but responds to probes", async () => {
+    await restartProxy({ isReadonly: false, readMs: 0, writeMs: 10 });
+    let probeCount = 0;
+    await member(async (request, response) => {
+      if (request.url === "/version") probeCount++;
+      else await vi.waitUntil(() => probeCount >= 2, 10_000);
+      request.resume().on("end", () => response.end());
+    });
+    const body = "x".repeat(32 * 1_048_576);
+
+    const reply = await exchange(
+      `PUT /v2/keys/a HTTP/1.1\r\nHost: h\r\nContent-Length: ${body.length}`,
+      body,
+    );
+
+    expect([reply.slice(9, 12), failed]).toStrictEqual(["200", []]);
+  });
+
+  test("keeps a member that redirects a long URL or closes one connection", async () => {
+    await member((request, response) => {
+      if (request.method === "PUT") request.socket.destroy();
+      else if (request.url === "/version") response.end();
+      else response.writeHead(301, { Location: `/${"a".repeat(20_000)}` }).end();
+    });
+
+    expect(await exchange("GET /v2/keys//a HTTP/1.1\r\nHost: h")).toMatch(/^HTTP\/1\.1 301 /);
+    expect(await exchange("PUT /v2/keys/a HTTP/1.1\r\nHost: h")).toMatch(/^HTTP\/1\.1 502 /);
+    expect(failed).toStrictEqual([]);
   });
 });
 

@@ -10,6 +10,7 @@ import type { ProxyEndpoints } from "./endpoints.ts";
 import { isReadOnlyTxn, isTxn } from "./read-only-txn.ts";
 import { UpstreamError } from "./upstream.ts";
 import type { Upstream, UpstreamRequest } from "./upstream.ts";
+import { isBudgeted, Upload, withRejection } from "@kv/server/internal/upload";
 
 export interface ProxyHandlerDeps {
   readonly endpoints: Pick<ProxyEndpoints, "available" | "markFailed" | "putLast">;
@@ -27,6 +28,7 @@ const CONFIG_PATH = "/v2/config/local/proxy";
 const TEXT_TYPE = ["Content-Type", "text/plain; charset=utf-8"] as const;
 const JSON_TYPE = ["Content-Type", "application/json"] as const;
 const NO_SNIFF = ["X-Content-Type-Options", "nosniff"] as const;
+const NO_ENDPOINTS = failure(503, "zero endpoints currently available");
 const WRITE_REJECTED: HttpResponse = { status: 501, headers: [], body: null };
 
 export function proxyHandler(deps: ProxyHandlerDeps): HttpHandler {
@@ -38,9 +40,25 @@ export function proxyHandler(deps: ProxyHandlerDeps): HttpHandler {
     if (request.path === CONFIG_PATH) return configResponse(request, deps.endpoints.available);
     // A member's metrics would be mistaken for the proxy's.
     if (request.path === "/metrics") return notFound();
-    if (isEventSource(request)) return forward(request, deps).then(keepReconnecting);
-    return probeResponse(request, proxyChecks(request, deps)) ?? forward(request, deps);
+    if (isEventSource(request)) return forwardWithBody(request, deps).then(keepReconnecting);
+    return probeResponse(request, proxyChecks(request, deps)) ?? forwardWithBody(request, deps);
   };
+}
+
+/** Buffers the body within the upload budget, as a member does, until the response begins. */
+async function forwardWithBody(request: HttpRequest, deps: ProxyHandlerDeps): Promise<HttpResponse> {
+  if (deps.endpoints.available.length === 0) return NO_ENDPOINTS;
+  const upload = isBudgeted(request) ? new Upload(request, BODY_LIMIT_BYTES) : null;
+  try {
+    return await forward(request, await (upload?.bytes() ?? request.body(BODY_LIMIT_BYTES)), deps);
+  } catch (error) {
+    if (error instanceof HttpBodyError && error.code === "too_large") return failure(500, error.message);
+    const rejected = withRejection([], error);
+    if (rejected.length === 0) throw error;
+    return { ...failure(503, "too many uploads are in progress"), headers: [JSON_TYPE, ...rejected] };
+  } finally {
+    upload?.release();
+  }
 }
 
 /**
@@ -58,9 +76,8 @@ function proxyChecks(probe: HttpRequest, deps: ProxyHandlerDeps): ProbeChecks {
       path,
       rawPath: path,
       query: "",
-      body: () => new Uint8Array(),
     };
-    const { status, body } = await forward(request, deps);
+    const { status, body } = await forward(request, new Uint8Array(), deps);
     // A streamed body holds its connection until it is consumed.
     if (body instanceof Object && Symbol.asyncIterator in body) await buffer(body);
     return status === 200 ? null : `GET ${path} through the proxy returned ${status}`;
@@ -72,18 +89,12 @@ function proxyChecks(probe: HttpRequest, deps: ProxyHandlerDeps): ProbeChecks {
 }
 
 async function forward(
-  request: UpstreamRequest & Pick<HttpRequest, "body" | "path">,
+  request: UpstreamRequest,
+  body: Uint8Array,
   deps: ProxyHandlerDeps,
 ): Promise<HttpResponse> {
   const candidates = deps.endpoints.available;
-  if (candidates.length === 0) return failure(503, "zero endpoints currently available");
-  let body: Uint8Array;
-  try {
-    body = await request.body(BODY_LIMIT_BYTES);
-  } catch (error) {
-    if (!(error instanceof HttpBodyError) || error.code !== "too_large") throw error;
-    return failure(500, error.message);
-  }
+  if (candidates.length === 0) return NO_ENDPOINTS;
   if (deps.isReadonly && !isRead(request, body)) return WRITE_REJECTED;
   let triedCount = 0;
   for (const endpoint of candidates) {
@@ -101,7 +112,7 @@ async function forward(
       if (request.signal.aborted) deps.endpoints.putLast(endpoint);
       if (!(error instanceof UpstreamError)) throw error;
       deps.logger.warn(`failed to direct request to ${endpoint}: ${error.message}`, error.fields);
-      deps.endpoints.markFailed(endpoint);
+      if (!error.isMemberAlive) deps.endpoints.markFailed(endpoint);
       // Never resend a write that may have been applied; the client must decide.
       if (error.mayHaveBeenSent && !isRead(request, body)) break;
     }

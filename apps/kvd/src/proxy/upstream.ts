@@ -21,11 +21,17 @@ export class UpstreamError extends Error {
   override readonly name = "UpstreamError";
   /** Whether the member may have received part of the request. */
   readonly mayHaveBeenSent: boolean;
+  /** Whether only this request failed, and the member still responds to others. */
+  readonly isMemberAlive: boolean;
   readonly fields: ErrorFields;
 
-  constructor(message: string, options: { mayHaveBeenSent: boolean; cause: unknown; fields?: ErrorFields }) {
+  constructor(
+    message: string,
+    options: { mayHaveBeenSent: boolean; isMemberAlive?: boolean; cause: unknown; fields?: ErrorFields },
+  ) {
     super(message, { cause: options.cause });
     this.mayHaveBeenSent = options.mayHaveBeenSent;
+    this.isMemberAlive = options.isMemberAlive ?? false;
     this.fields = options.fields ?? { code: "proxy-request-failed" };
   }
 }
@@ -56,6 +62,10 @@ const LENGTH_MAX_BYTES = 2_048;
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** Less than the 5 s after which some servers close idle connections. */
 const KEEP_ALIVE_MS = 3_000;
+/** A redirect repeats a URL of up to 1 MiB, which percent-encoding can triple. */
+const RESPONSE_HEAD_MAX_BYTES = 4 * 1024 * 1024;
+/** How long a member has to show that it is alive, after a request has stalled or lost its connection. */
+const PROBE_TIMEOUT_MS = 1_000;
 /** The type, flags and stream ID of an HTTP/2 SETTINGS frame, which follow its 3-byte length. */
 const HTTP2_SETTINGS = "\u0004\0\0\0\0\0";
 
@@ -63,6 +73,8 @@ const HTTP2_SETTINGS = "\u0004\0\0\0\0\0";
 export class Upstream {
   readonly #agent: Agent;
   readonly #writeMs: number;
+  /** The probes in flight, by endpoint. */
+  readonly #probes = new Map<string, Promise<boolean>>();
   /** Identifies this proxy's requests, for loop detection. */
   readonly #via = `1.1 kvd-${randomUUID()}`;
 
@@ -79,6 +91,7 @@ export class Upstream {
       // machine is down, the tenth client would wait for ten dial timeouts.
       allowH2: false,
       pipelining: 1,
+      maxHeaderSize: RESPONSE_HEAD_MAX_BYTES,
       keepAliveTimeout: KEEP_ALIVE_MS,
       keepAliveMaxTimeout: KEEP_ALIVE_MS,
       // By default undici verifies the certificate against the Host header, which names the proxy.
@@ -96,12 +109,20 @@ export class Upstream {
   async send(endpoint: string, request: UpstreamRequest, body: Uint8Array): Promise<HttpResponse> {
     const stalled = new AbortController();
     let cancelTimer: (() => void) | undefined;
-    const stopTimer = (): void => cancelTimer?.();
+    let isWriting = true;
+    const stopTimer = (): void => {
+      isWriting = false;
+      cancelTimer?.();
+    };
     const startTimer = (): void => {
-      if (this.#writeMs === 0) return;
-      cancelTimer = systemClock.after(this.#writeMs, () =>
-        stalled.abort(new Error(`request could not be written within ${this.#writeMs} ms`)),
-      );
+      if (this.#writeMs > 0) cancelTimer = systemClock.after(this.#writeMs, () => void onStall());
+    };
+    // A healthy member stops reading while an upload waits for its budget.
+    const onStall = async (): Promise<void> => {
+      const isAlive = await this.#probe(endpoint);
+      if (!isWriting) return;
+      if (isAlive) startTimer();
+      else stalled.abort(new Error(`request could not be written within ${this.#writeMs} ms`));
     };
     try {
       const response = await this.#agent.request({
@@ -121,7 +142,14 @@ export class Upstream {
         throw new UpstreamError("endpoint serves only gRPC", { mayHaveBeenSent: false, cause, fields });
       }
       const { message, outcomeUnknown } = connectionError(cause);
-      throw new UpstreamError(message, { mayHaveBeenSent: outcomeUnknown || stalled.signal.aborted, cause });
+      const isTimeout = stalled.signal.aborted || cause instanceof errors.HeadersTimeoutError;
+      // A healthy member closes a connection after an oversized request, and at its connection limit.
+      const isMemberAlive = outcomeUnknown && !isTimeout && (await this.#probe(endpoint));
+      throw new UpstreamError(message, {
+        mayHaveBeenSent: outcomeUnknown || stalled.signal.aborted,
+        isMemberAlive,
+        cause,
+      });
     } finally {
       stopTimer();
     }
@@ -135,6 +163,20 @@ export class Upstream {
   /** Closes all connections, including those with requests in flight. */
   close(): Promise<void> {
     return this.#agent.destroy();
+  }
+
+  /** Reports whether the member serves a small request. Concurrent callers share one probe. */
+  #probe(origin: string): Promise<boolean> {
+    let probe = this.#probes.get(origin);
+    if (probe !== undefined) return probe;
+    const signal = AbortSignal.timeout(PROBE_TIMEOUT_MS);
+    probe = this.#agent
+      .request({ origin, method: "GET", path: "/version", headers: ["Via", this.#via], signal })
+      .then(({ statusCode, body }) => body.dump().then(() => statusCode === 200))
+      .catch(() => false)
+      .finally(() => this.#probes.delete(origin));
+    this.#probes.set(origin, probe);
+    return probe;
   }
 }
 
