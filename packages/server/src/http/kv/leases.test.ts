@@ -198,7 +198,7 @@ describe("/kv/leases", () => {
   });
 });
 
-test("streams a lease's long keys in byte order", async () => {
+it("streams a lease's long keys in byte order", async () => {
   await using api = await TestApi.start();
   const lease = await api.grant(60);
   const keys = ["/a-b", "/a/b", "/a/c", "/b"].map((key) => key.padEnd(20_000, '"'));

@@ -219,7 +219,12 @@ async function show(
 ): Promise<HttpResponse> {
   const { identity } = await call.prepareRead(stale, () => undefined);
   const lease = usableLease(call, local, deps);
-  const paths = local.keysOf(lease.id).filter((path) => identity.isRoot || isPermitted(identity, { key: leasedKey(path), isWrite: false, recursive: false }));
+  const paths = local
+    .keysOf(lease.id)
+    .filter(
+      (path) =>
+        identity.isRoot || isPermitted(identity, { key: leasedKey(path), isWrite: false, recursive: false }),
+    );
   const fields = { id: lease.id, ttl: lease.ttl, remaining: local.remainingSeconds(lease) };
   return { ...call.json(fields), body: leaseBody(fields, paths) };
 }
