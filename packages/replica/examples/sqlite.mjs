@@ -11,6 +11,7 @@ import { CommandError } from "@kv/replica";
 // These result codes depend only on the command and the data: ERROR, TOOBIG, CONSTRAINT, MISMATCH and RANGE.
 // Others, such as FULL and IOERR, are local to one member, which must stop.
 const REJECTED_CODES = new Set([1, 18, 19, 20, 25]);
+const CORRUPT_VTAB = 267; // A full-text index disagrees with its table, as it does on every member.
 // Other statements, such as COMMIT and PRAGMA, change state that no snapshot contains.
 const ALLOWED = /^\s*(?:insert|replace|update|delete|select|with|alter|drop|create)\b/i;
 // These functions can depend on the clock, randomness or the connection. Pass their values as parameters.
@@ -42,7 +43,7 @@ export class SqliteMachine {
       );
     this.#db.exec("BEGIN");
     try {
-      const rows = statements.map(([sql, ...parameters]) => this.#prepare(sql).all(...parameters));
+      const rows = statements.map(([sql, ...parameters]) => this.#prepare(sql).all(...bind(parameters)));
       if (this.#db.prepare("SELECT 1 FROM temp.sqlite_schema").get() !== undefined)
         throw new CommandError("snapshots do not contain temporary tables, views or triggers");
       this.#db.exec("COMMIT");
@@ -50,7 +51,7 @@ export class SqliteMachine {
     } catch (error) {
       if (this.#db.isTransaction) this.#db.exec("ROLLBACK");
       const { errcode, code, message } = Object(error);
-      throw REJECTED_CODES.has(errcode & 0xff) || code === "ERR_OUT_OF_RANGE"
+      throw REJECTED_CODES.has(errcode & 0xff) || errcode === CORRUPT_VTAB || code === "ERR_OUT_OF_RANGE"
         ? new CommandError(message)
         : error;
     }
@@ -62,7 +63,7 @@ export class SqliteMachine {
     const [sql, ...parameters] = statement;
     this.#db.exec("PRAGMA query_only = ON");
     try {
-      return this.#prepare(sql).all(...parameters);
+      return this.#prepare(sql).all(...bind(parameters));
     } finally {
       this.#db.exec("PRAGMA query_only = OFF");
     }
@@ -127,6 +128,12 @@ function open(path) {
     });
   }
   return db;
+}
+
+/** Binds whole numbers as INTEGER, because node:sqlite binds a number as REAL. @param {Statement[1][]} values */
+function bind(values) {
+  if (values.length > 32_766) throw new CommandError("too many parameters"); // They could overflow the stack.
+  return values.map((value) => (Number.isSafeInteger(value) ? BigInt(Number(value)) : value));
 }
 
 /** @param {unknown} statement */

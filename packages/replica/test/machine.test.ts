@@ -29,6 +29,25 @@ test("in strict mode, a local exception stops the member, which catches up after
   expect(await linesOf(await site.start("c", members))).toContain("x");
 });
 
+test("a cluster that a command has stopped recovers once apply rejects that command", async () => {
+  const site = new Site();
+  const members = await site.addresses(["a"]);
+  const { a } = await site.startAll(members, { strict: true });
+  failOnce(a.machine, new Error("bug"));
+  await Promise.allSettled([a.replica.propose("fatal", PATIENT), a.replica.stopped]);
+  const machine = new Ledger();
+  const apply = vi.spyOn(machine, "apply").mockImplementation((line) => {
+    if (line === "fatal") throw new CommandError("invalid");
+    return Ledger.prototype.apply.call(machine, line);
+  });
+
+  const { replica } = await site.start("a", members, { machine, strict: true });
+  await replica.propose("next", PATIENT);
+
+  expect(apply.mock.calls.map(([line]) => line)).toEqual(["a", "fatal", "next"]);
+  expect(await linesOf({ replica, machine })).toEqual(["a", "next"]);
+});
+
 test.for([
   [true, new CommandError("no"), 0],
   [false, new CommandError("no"), 0],

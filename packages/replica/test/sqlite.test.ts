@@ -47,7 +47,24 @@ test("passes checkMachine", async () => {
   expect(machine.query("SELECT * FROM t").length).toBeGreaterThan(10);
 });
 
+test("binds whole numbers as integers", () => {
+  const machine = new SqliteMachine(new Site().root);
+  machine.apply([["CREATE TABLE u (a TEXT, b TEXT)"], ["INSERT INTO u VALUES (?, ?)", 12345, 1.5]]);
+
+  expect(machine.query("SELECT * FROM u WHERE a = ?", 12345)).toEqual([{ a: "12345", b: "1.5" }]);
+});
+
+test("rejects the removal of a row that a full-text index lacks", () => {
+  const machine = new SqliteMachine(new Site().root);
+  machine.apply([CREATE, ["CREATE VIRTUAL TABLE words USING fts5(value, content=t)"]]);
+
+  expect(() =>
+    machine.apply([["INSERT INTO words (words, rowid, value) VALUES ('delete', 1, 'a')"]]),
+  ).toThrow(expect.objectContaining({ code: "E_COMMAND" }));
+});
+
 test.for<unknown>([
+  ["SELECT ?", ...Array.from({ length: 500_000 }, () => 1)],
   null,
   ["COMMIT"],
   ["CREATE TEMP TABLE u (a)"],

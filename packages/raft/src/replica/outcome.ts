@@ -4,7 +4,7 @@ import { RaftError } from "../errors.ts";
 import type { Waiter } from "../node/waiter.ts";
 import { parseJson, toJson } from "./json.ts";
 
-/** `{"result":…}`, `{}` for an undefined result, `{"error":"…"}`, or `BUSY`. */
+/** `{"result":…}`, `{}` for an undefined result, `{"error":"…"}` with an optional `"isApplied":true`, or `BUSY`. */
 export type Outcome = string;
 
 /** The command was not applied, because the table of request IDs is full. */
@@ -19,6 +19,8 @@ const MAX_MESSAGE_LENGTH = 1_000;
 export class CommandError extends Error {
   override readonly name: string = "CommandError";
   readonly code = "E_COMMAND" as const;
+  /** True if the command was not rejected: it took effect, but its result is not JSON. Do not repeat it. */
+  declare readonly isApplied?: true;
 }
 
 /** How to treat an unexpected exception from `apply`. */
@@ -48,7 +50,7 @@ export function outcomeOf(execute: () => unknown, { isStrict, onError }: Failure
   } catch (cause) {
     const message = `the command was applied, but its result is invalid: ${messageOf(cause)}`;
     onError(new RaftError("E_CONFIG", message, { cause }));
-    return failure(message);
+    return failure(message, true);
   }
 }
 
@@ -69,11 +71,15 @@ export function lengthOf(outcome: Outcome): number {
 
 /** Resolves or rejects a caller's promise with an outcome. */
 export function settle<Result>(caller: Waiter<Result>, outcome: Outcome): void {
-  const { result, error } = parseJson<{ readonly result: Result; readonly error?: string }>(outcome);
+  const { result, error, isApplied } = parseJson<{
+    readonly result: Result;
+    readonly error?: string;
+    readonly isApplied?: true;
+  }>(outcome);
   if (outcome === BUSY)
     caller.reject(new RaftError("E_BUSY", "too many request IDs are within the retry window"));
   else if (error === undefined) caller.resolve(result);
-  else caller.reject(new CommandError(error));
+  else caller.reject(Object.assign(new CommandError(error), isApplied && { isApplied }));
 }
 
 /** Returns the message of anything that was thrown. */
@@ -81,6 +87,6 @@ export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-function failure(message: string): Outcome {
-  return JSON.stringify({ error: message.slice(0, MAX_MESSAGE_LENGTH) });
+function failure(message: string, isApplied?: true): Outcome {
+  return JSON.stringify({ error: message.slice(0, MAX_MESSAGE_LENGTH), isApplied });
 }

@@ -115,7 +115,10 @@ describe("propose", () => {
     const machine = { apply: () => new Map(), snapshot: () => new Uint8Array(), restore() {} };
     const cluster = new TestCluster({ machine: () => machine, size: 1 });
 
-    await expect(cluster.propose("1", null)).rejects.toThrow("was applied, but its result is invalid: Map");
+    await expect(cluster.propose("1", null)).rejects.toMatchObject({
+      isApplied: true,
+      message: expect.stringContaining("was applied, but its result is invalid: Map"),
+    });
   });
 
   test.for<[unknown, unknown, string]>([
