@@ -4,6 +4,7 @@ import { defaultSender } from "#default-transport";
 import { Auth } from "./auth.ts";
 import { systemClock } from "./clock.ts";
 import type { Clock } from "./clock.ts";
+import { Credentials } from "./transport/credentials.ts";
 import { Endpoints, endpointsOf } from "./transport/endpoints.ts";
 import type { EndpointOrder } from "./transport/endpoints.ts";
 import { removeListenerLimit } from "./listener-limit.ts";
@@ -27,7 +28,7 @@ import type { JsonRequestOptions } from "./kv/request.ts";
 import { cancellable } from "./cancellable-iterator.ts";
 import { warnOfUnknownOptions } from "./ignored-options.ts";
 import { Members } from "./members.ts";
-import { base64, cleanKey } from "./percent-encoding.ts";
+import { cleanKey } from "./percent-encoding.ts";
 import { Requester } from "./transport/requester.ts";
 import type { RequestOptions, SentRequest, TimeoutCovers } from "./transport/requester.ts";
 import { decode, jsonDecoder } from "./decoder.ts";
@@ -85,6 +86,13 @@ export interface ClientOptions {
   readonly responseLimitBytes?: number | undefined;
   /** Credentials for HTTP basic authentication, sent with every request. */
   readonly credentials?: { readonly username: string; readonly password: string } | undefined;
+  /**
+   * Returns the latest credentials, for password rotation. The client calls it after a response with status 401. If
+   * they differ, it repeats the request with them, and keeps them once the server accepts them.
+   */
+  readonly refreshCredentials?:
+    | (() => NonNullable<ClientOptions["credentials"]> | Promise<NonNullable<ClientOptions["credentials"]>>)
+    | undefined;
   /** The CA and client certificate for https endpoints. Browsers and workers reject it with E_CONFIG. */
   readonly tls?: TlsOptions | undefined;
   /**
@@ -116,6 +124,7 @@ const OPTIONS: Record<keyof ClientOptions, true> = {
   patienceMs: true,
   responseLimitBytes: true,
   credentials: true,
+  refreshCredentials: true,
   tls: true,
   dispatcher: true,
   transport: true,
@@ -154,6 +163,8 @@ export class Client {
   readonly #closed = new AbortController();
   readonly #openTransport: () => Promise<Sender>;
   #transport: Promise<Sender> | null;
+  /** The TLS settings in use, or null if a custom transport or dispatcher has its own. */
+  #tls: TlsOptions | null;
 
   /**
    * Creates a client. It does not connect until the first request.
@@ -166,6 +177,7 @@ export class Client {
     const { transport, dispatcher = null, tls = null } = options;
     const custom = transport === undefined ? null : Promise.resolve(senderOf(transport));
     this.#transport = custom;
+    this.#tls = custom === null && dispatcher === null ? { ...tls } : null;
     this.#openTransport = custom === null ? defaultSender({ dispatcher, tls }) : () => custom;
     this.clock = clock;
     this.random = random;
@@ -190,7 +202,7 @@ export class Client {
         options.responseLimitBytes ?? RESPONSE_LIMIT_BYTES,
         1,
       ),
-      authorization: options.credentials === undefined ? null : basicAuthorization(options.credentials),
+      credentials: new Credentials(options.credentials, options.refreshCredentials),
       onRequest: options.onRequest ?? null,
       closed: this.#closed.signal,
     });
@@ -224,6 +236,29 @@ export class Client {
   /** The current endpoints, in canonical form. */
   get endpoints(): readonly string[] {
     return this.#endpoints.all;
+  }
+
+  /**
+   * Replaces the given TLS settings, for certificate rotation. Later requests use new connections. Requests and
+   * watches in flight continue on their old ones.
+   *
+   * @throws {ClientError} E_CONFIG if the certificate and key are invalid or do not match, or with a custom
+   *   `transport` or `dispatcher`. The settings are then unchanged.
+   */
+  async setTls(tls: TlsOptions): Promise<void> {
+    if (this.#tls === null)
+      throw new ClientError("E_CONFIG", "setTls cannot configure a custom transport or dispatcher");
+    if ((tls.ca ?? tls.cert ?? tls.key) === undefined)
+      throw new ClientError("E_CONFIG", "setTls needs ca, cert or key");
+    const before = this.#tls;
+    const { ca = before.ca, cert = before.cert, key = before.key } = tls;
+    const sender = await defaultSender({ dispatcher: null, tls: { ca, cert, key } })();
+    this.closed.throwIfAborted();
+    if (this.#tls !== before) return this.setTls(tls); // Keep the settings of a concurrent call.
+    sender.checkTls?.();
+    this.#tls = { ca, cert, key };
+    // The previous transport needs no closing: its idle connections time out, and `close` cancels its requests.
+    this.#transport = Promise.resolve(sender);
   }
 
   /**
@@ -426,10 +461,6 @@ function isStale(consistency: string | undefined): boolean | undefined {
 
 function isHttps(url: string): boolean {
   return /^https:/i.test(url);
-}
-
-function basicAuthorization({ username, password }: { username: string; password: string }): string {
-  return `Basic ${base64(`${username}:${password}`.toWellFormed())}`;
 }
 
 function atLeast(name: string, value: number, minimum: number): number {

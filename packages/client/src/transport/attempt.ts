@@ -1,12 +1,13 @@
 // Sends one request to one endpoint, applies the timeout and cancellation, and classifies the outcome.
 // Hot path.
 
-import { systemClock } from "../clock.ts";
+import { pause, systemClock } from "../clock.ts";
 import { ClientError } from "../errors.ts";
 import { isHedged } from "./failover.ts";
 import type { InflightRequest, Failover } from "./failover.ts";
 import type { ApiRequest, RequesterOptions } from "./requester.ts";
 import { Cancellation } from "./sender.ts";
+import type { OutgoingRequest } from "./sender.ts";
 import { connectionError } from "./transport.ts";
 import type { TransportResponse } from "./transport.ts";
 
@@ -104,7 +105,9 @@ export class Attempts {
       this.#failover.begin(inflight);
       mayBeSent = !opened.reportsSending;
       const onSending = (): void => void (mayBeSent = true);
-      const response = await opened.send({ method, endpoint, path, headers, body, onSending }, cancellation);
+      const outgoing = { method, endpoint, path, headers, body, onSending };
+      let response = await opened.send(outgoing, cancellation);
+      if (response.status === 401) response = await this.#reauthenticate(outgoing, response, cancellation);
       hasHead = true;
       this.#onHead(endpoint, response);
       this.#failover.recordResponse(inflight, response.status);
@@ -159,10 +162,31 @@ export class Attempts {
     }
   }
 
+  /** Repeats a denied request if the application has other credentials. Otherwise returns `denial`. */
+  async #reauthenticate(
+    request: OutgoingRequest,
+    denial: TransportResponse,
+    cancellation: Cancellation,
+  ): Promise<TransportResponse> {
+    const { clock, credentials, responseLimitBytes, transport } = this.#options;
+    const latest = credentials.latest();
+    if (latest === null) return denial;
+    await pause(clock, Infinity, cancellation.signal, latest);
+    const authorization = await latest;
+    if (authorization === request.headers["authorization"]) return denial;
+    await readBody(denial, responseLimitBytes);
+    const headers = { ...request.headers, authorization };
+    const response = await (await transport()).send({ ...request, headers }, cancellation);
+    // A missing permission also has status 401, and the server may not know the new password yet.
+    if (response.status !== 401 && response.status < 500) credentials.header = authorization;
+    return response;
+  }
+
   #headers({ body }: Pick<ApiRequest, "body">): Record<string, string> {
     const headers: Record<string, string> = {};
     if (body !== undefined) headers["content-type"] = body.type;
-    if (this.#options.authorization !== null) headers["authorization"] = this.#options.authorization;
+    const { header } = this.#options.credentials;
+    if (header !== null) headers["authorization"] = header;
     return headers;
   }
 }

@@ -17,6 +17,7 @@ import { Attempts, isSuccess, needsLeader } from "./attempt.ts";
 import type { ApiResponse } from "./attempt.ts";
 import { pause } from "../clock.ts";
 import type { Clock } from "../clock.ts";
+import type { Credentials } from "./credentials.ts";
 import { parseEndpoint } from "./endpoints.ts";
 import type { Endpoints } from "./endpoints.ts";
 import { Failover, isHedged } from "./failover.ts";
@@ -117,8 +118,7 @@ export interface RequesterOptions {
   /** How long an endpoint may leave requests unanswered before the others are probed. 0 disables probing. */
   readonly probeAfterMs: number;
   readonly responseLimitBytes: number;
-  /** The Authorization header, or null. */
-  readonly authorization: string | null;
+  readonly credentials: Credentials;
   readonly onRequest: ((request: SentRequest) => void) | null;
   /** Aborts with E_CLOSED when the client closes. */
   readonly closed: AbortSignal;

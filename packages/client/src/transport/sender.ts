@@ -10,6 +10,8 @@ export type OutgoingRequest = Omit<TransportRequest, "signal">;
 export interface Sender {
   readonly reportsSending: boolean;
   send(request: OutgoingRequest, cancellation: Cancellation): Promise<TransportResponse>;
+  /** @throws {ClientError} E_CONFIG if no connection could be made with the TLS options */
+  checkTls?(): void;
   close(): Promise<void>;
 }
 

@@ -209,6 +209,46 @@ test.skipIf(!hasOpenssl)(
   },
 );
 
+test.skipIf(!hasOpenssl)(
+  "reports an untrusted client certificate, and replaces it on a live client",
+  async () => {
+    const [identity, trusted, other] = [
+      await selfSigned("server"),
+      await selfSigned("ann"),
+      await selfSigned("bob"),
+    ];
+    const server = createServer(
+      { ...identity, ca: trusted.cert, requestCert: true },
+      (_request, response) => {
+        response.end(JSON.stringify(EVENT));
+      },
+    );
+    await using client = new Client({
+      endpoints: [await listen(server)],
+      tls: { ca: identity.cert, ...other },
+      rounds: 1,
+    });
+    try {
+      await expect(client.keys.get("/a")).rejects.toThrow("may not trust the client certificate");
+      const later = vi.spyOn(performance, "now").mockReturnValue(performance.now() + 3_000);
+      await expect(
+        client
+          .watch("/a")
+          .next()
+          .finally(() => later.mockRestore()),
+      ).rejects.toMatchObject({ code: "E_TLS" });
+
+      await client.setTls(trusted);
+      for (const invalid of [{ cert: other.cert }, { ca: "ca.crt" }, { key: "" }, {}])
+        await expect(client.setTls(invalid)).rejects.toMatchObject({ code: "E_CONFIG" });
+
+      expect((await client.keys.get("/a")).node.key).toBe(EVENT.node.key);
+    } finally {
+      await stop(server);
+    }
+  },
+);
+
 /** Runs enough event-loop iterations to finish all work that does not wait for I/O. */
 async function drainEventLoop(): Promise<void> {
   for (let i = 0; i < 10; i++) await new Promise(setImmediate);

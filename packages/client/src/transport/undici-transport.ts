@@ -1,6 +1,7 @@
 // The transport for Node.js. Hot path.
 
 import { X509Certificate } from "node:crypto";
+import { createSecureContext } from "node:tls";
 import { Agent } from "undici";
 import { normalizePem } from "./pem.ts";
 import { retryingConnector } from "./connector.ts";
@@ -14,7 +15,7 @@ import type { Dispatcher, TlsOptions, TransportResponse } from "./transport.ts";
 import { PortableResponseHandler, ResponseHandler } from "./undici-response.ts";
 
 /**
- * How long connections may keep breaking, as in a server restart, before an expired client certificate is
+ * How long connections may keep breaking, as in a server restart, before the client certificate is
  * blamed.
  */
 const RESET_GRACE_MS = 2_000;
@@ -31,19 +32,20 @@ export class UndiciTransport implements Sender {
    * alive.
    */
   readonly #opening = new Set<Opening>();
-  readonly #ownCertificate: string | Buffer | null;
+  readonly #tls: ReturnType<typeof tlsConnectOptions>;
   /** When connections started breaking without a response, or null if none has since the last response. */
-  #brokenSince: number | null = Number.NEGATIVE_INFINITY;
+  #brokenSince: number | null = null;
+  #hasResponse = false;
 
   /** If `dispatcher` is given, it is used unchanged and the caller must close it. */
   constructor(options: SenderOptions) {
     this.#isOwn = options.dispatcher === null;
-    this.#ownCertificate = (this.#isOwn && tlsConnectOptions(options.tls).cert) || null;
+    this.#tls = this.#isOwn ? tlsConnectOptions(options.tls) : {};
     this.#dispatcher =
       options.dispatcher ??
       new Agent({
         connect: retryingConnector(this.#opening, {
-          ...tlsConnectOptions(options.tls),
+          ...this.#tls,
           checkServerIdentity,
           lookup: systemLookup,
           // Over HTTP/2, undici resends a write that a closing server reports as unread, and a request can
@@ -63,12 +65,13 @@ export class UndiciTransport implements Sender {
     return new Promise((resolve, reject) => {
       const onHead = (response: TransportResponse): void => {
         this.#brokenSince = null;
+        this.#hasResponse = true;
         resolve(response);
       };
       const onFailure = (cause: unknown, isConnected: boolean): void => {
         // A proxy without backends closes before the handshake, so the certificate cannot be the cause.
         reject(
-          (cancellation.isCancelled || !isConnected ? null : this.#expiredCertificateError(cause)) ?? cause,
+          (cancellation.isCancelled || !isConnected ? null : this.#certificateError(origin, cause)) ?? cause,
         );
       };
       const Handler = this.#isOwn ? ResponseHandler : PortableResponseHandler;
@@ -78,20 +81,37 @@ export class UndiciTransport implements Sender {
     });
   }
 
+  checkTls(): void {
+    const { ca, cert, key } = this.#tls;
+    try {
+      if ((cert ?? key) !== undefined && !(cert && key)) throw new Error("cert and key must be set together");
+      if (ca !== undefined) void new X509Certificate(ca);
+      createSecureContext(this.#tls);
+    } catch (cause) {
+      throw new ClientError("E_CONFIG", `invalid TLS settings: ${connectionError(cause).message}`, { cause });
+    }
+  }
+
   /**
-   * Returns an E_TLS error if an expired client certificate explains a closed connection. A Node.js server
-   * verifies the certificate after the handshake and closes without an alert, so the client would otherwise
-   * retry forever.
+   * Returns an error if the client certificate may explain a closed connection. A Node.js server verifies the
+   * certificate after the handshake and closes without an alert, so the client would otherwise retry forever.
    */
-  #expiredCertificateError(cause: unknown): ClientError | null {
+  #certificateError(origin: string, cause: unknown): ClientError | null {
     const { code, message, outcomeUnknown } = connectionError(cause);
-    if (code !== "E_CONNECTION") return null;
+    if (code !== "E_CONNECTION" || !this.#isOwn || !origin.startsWith("https:")) return null;
     this.#brokenSince ??= performance.now();
-    if (this.#ownCertificate === null || performance.now() - this.#brokenSince < RESET_GRACE_MS) return null;
-    const { validTo } = new X509Certificate(this.#ownCertificate);
-    if (Date.parse(validTo) > Date.now()) return null;
-    const reason = `${message}, and this client's certificate expired on ${validTo}`;
-    return new ClientError("E_TLS", reason, { cause, outcomeUnknown });
+    const isPersistent = performance.now() - this.#brokenSince >= RESET_GRACE_MS;
+    if (this.#hasResponse && !isPersistent) return null;
+    const explained = (isFinal: boolean, reason: string): ClientError =>
+      new ClientError(isFinal ? "E_TLS" : code, `${message}${reason}`, { cause, outcomeUnknown });
+    const { cert } = this.#tls;
+    if (!cert)
+      return this.#hasResponse ? null : explained(false, "; the server may require a client certificate");
+    const { validTo, issuer } = new X509Certificate(cert);
+    if (Date.parse(validTo) <= Date.now())
+      return explained(true, `, and this client's certificate expired on ${validTo}`);
+    const reason = `; the server may not trust the client certificate, issued by ${JSON.stringify(issuer)}`;
+    return explained(isPersistent && !this.#hasResponse, reason);
   }
 
   async close(): Promise<void> {

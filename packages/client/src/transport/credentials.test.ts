@@ -1,0 +1,44 @@
+import { expect, test } from "vitest";
+import { Client } from "../client.ts";
+import { ScriptedServer, text } from "../scripted-server.test.support.ts";
+import { startTestServer } from "../testing/index.ts";
+
+test("requests and a watch survive a password change that the application learns of first", async () => {
+  await using server = await startTestServer();
+  const { auth } = server.client;
+  await auth.setPassword("root", "secret");
+  await auth.createRole("web", { read: ["/web/*"], write: ["/web/*"] });
+  await auth.createUser("web", { password: "old", roles: ["web"] });
+  await auth.enable();
+  const endpoints = [server.url];
+  await using root = new Client({ endpoints, credentials: { username: "root", password: "secret" } });
+  let lookups = 0;
+  await using client = new Client({
+    endpoints,
+    credentials: { username: "web", password: "old" },
+    refreshCredentials: () => {
+      lookups++;
+      return { username: "web", password: "new" };
+    },
+  });
+
+  // A denial must not make the client adopt a password that is not valid yet.
+  await expect(client.keys.set("/other", "1")).rejects.toMatchObject({ errorCode: 110 });
+  const events = client.watch("/web/a", { from: (await client.keys.set("/web/a", "1")).etcdIndex });
+  await events.next();
+  await root.auth.setPassword("web", "new");
+  await root.keys.set("/web/a", "2");
+
+  expect((await events.next()).value).toMatchObject({ node: { value: "2" } });
+  for (const value of "34") await client.keys.set("/web/a", value);
+  expect(lookups).toBe(2);
+});
+
+test.each([
+  ["E_CONFIG", () => Promise.reject(new Error("unreadable")), 0],
+  ["E_TIMEOUT", () => new Promise<never>(() => {}), 50],
+])("a lookup that fails or hangs results in %s", async (code, refreshCredentials, timeoutMs) => {
+  await using server = await ScriptedServer.start(text("", 401));
+  await using client = new Client({ endpoints: [server.url], refreshCredentials, timeoutMs, rounds: 1 });
+  await expect(client.keys.set("/a", "1")).rejects.toMatchObject({ code });
+});
