@@ -67,6 +67,11 @@ export async function reconcile(
 ): Promise<number> {
   const { flags, printer } = call;
   const { level, features } = await client.features({ signal });
+  // Only etcd knows how large a gateway's transaction may be, so --batches writes single keys there.
+  const hasTxn = level >= 1 || (features.includes("txn-write") && !flags.has("batches"));
+  const noTxn = features.includes("level")
+    ? "transactions require feature level 1"
+    : "this server has no transactions";
   const root = posix.join("/", directory, "/").slice(0, -1);
   const target = { client, signal, root, hasKvApi: features.includes("list") };
   let count = 0;
@@ -78,8 +83,8 @@ export async function reconcile(
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const [version = null] = await readKeys(target, [VERSION_KEY]);
       const changes = plan(await readDirectory(target, entries));
-      const batches = splitIntoBatches(changes, root, level);
-      const obstacle = obstacleToTxn(batches, level);
+      const batches = splitIntoBatches(changes, root, hasTxn);
+      const obstacle = hasTxn || batches.length === 0 ? obstacleToTxn(batches) : noTxn;
       if (flags.has("dry-run")) for (const change of changes) printChange(change, call);
       if (obstacle !== null && !flags.has("batches"))
         throw failure(`nothing was written: ${obstacle}; pass --batches to write in several steps`);
@@ -95,6 +100,8 @@ export async function reconcile(
     throw failure(`other clients changed ${root || "/"} during each of ${ATTEMPTS_MAX} attempts`);
   } catch (error) {
     if (count > 0) printer.error(`applied only ${pluralize(count, "change")}; run the command again`);
+    if (level < 1 && hasTxn && error instanceof EtcdError && error.errorCode === EtcdErrorCode.LimitExceeded)
+      throw failure(`${error.etcdCause}; pass --batches to write in several steps`, error);
     throw error;
   }
 }
@@ -166,13 +173,13 @@ function isDirectory({ before, after }: Change): boolean {
   return before?.dir === true || after?.value === null;
 }
 
-function splitIntoBatches(changes: readonly Change[], root: string, level: number): Batch[] {
+function splitIntoBatches(changes: readonly Change[], root: string, hasTxn: boolean): Batch[] {
   const batches: Batch[] = [];
   let [bytes, recursiveDeletes] = [0, 0];
   for (const change of changes) {
     const path = root + change.key;
     const size = Buffer.byteLength(JSON.stringify([path, path, change.after?.value])) + CHANGE_OVERHEAD_BYTES;
-    const isTxn = level >= 1 && !isDirectory(change) && size <= TXN_BYTES_MAX;
+    const isTxn = hasTxn && !isDirectory(change) && size <= TXN_BYTES_MAX;
     const batch = batches.at(-1);
     bytes += size;
     recursiveDeletes += Number(change.isReplaced === true);
@@ -188,8 +195,7 @@ function splitIntoBatches(changes: readonly Change[], root: string, level: numbe
 }
 
 /** Returns why the values cannot be written in one transaction, or null if they can. */
-function obstacleToTxn(batches: readonly Batch[], level: number): string | null {
-  if (batches.length > 0 && level < 1) return "transactions require feature level 1";
+function obstacleToTxn(batches: readonly Batch[]): string | null {
   const replaced = batches.flatMap(({ changes }) => changes).findLast(({ isReplaced }) => isReplaced);
   if (replaced?.before?.dir === true)
     return `a transaction cannot replace the directory ${replaced.before.key} with a key`;

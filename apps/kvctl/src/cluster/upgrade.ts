@@ -37,7 +37,12 @@ export const upgrade: Command = {
 
 async function currentLevel(call: Call): Promise<{ level: number; endpoint: string }> {
   await using session = await call.connect();
-  const { level } = await session.client.features({ signal: session.signal });
+  const { level, features } = await session.client.features({ signal: session.signal });
+  if (features.includes("txn-write"))
+    throw new KvctlError(
+      "E_ARGUMENT",
+      "This is a gateway, which has no feature level and already serves transactions",
+    );
   return { level, endpoint: session.client.endpoints[0] ?? "" };
 }
 
