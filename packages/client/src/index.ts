@@ -47,7 +47,8 @@ export type { WithLease } from "./recipes/leased-key.ts";
 export { lock, tryLock } from "./recipes/lock.ts";
 export type { Lock, LockOptions } from "./recipes/lock.ts";
 export { Queue } from "./recipes/queue.ts";
-export type { QueueItem, QueueOptions } from "./recipes/queue.ts";
+export type { QueueItem } from "./recipes/queue-item.ts";
+export type { QueueOptions } from "./recipes/queue.ts";
 export { register } from "./recipes/register.ts";
 export type { RegisterOptions, Registration } from "./recipes/register.ts";
 

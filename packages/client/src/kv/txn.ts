@@ -106,6 +106,11 @@ export class Txn {
    * @throws {ClientError} E_CONFIG if there is no condition
    */
   check(check: TxnCheck | Node | TypedNode<unknown>): this {
+    if (typeof check !== "object" || typeof check?.key !== "string")
+      throw new ClientError(
+        "E_CONFIG",
+        "check needs a node or { key, … }; for a missing key, pass { key, exists: false }",
+      );
     const conditions: TxnCheck =
       "dir" in check || "expiration" in check
         ? { key: check.key, modifiedIndex: check.modifiedIndex }
@@ -199,6 +204,16 @@ export class Txn {
         modifiedIndex: node.modifiedIndex === 0 ? null : node.modifiedIndex,
       })),
     };
+  }
+
+  /** @internal Returns a copy of this transaction that starts with the checks and writes of `first`. */
+  async after(first: Txn): Promise<Txn> {
+    await Promise.all([...first.#validations, ...this.#validations]);
+    const whole = new Txn(this.#requester, this.#prefix);
+    for (const check of [...first.#checks, ...this.#checks]) whole.#checks.push(check);
+    for (const write of [...first.#writes, ...this.#writes]) whole.#writes.push(write);
+    for (const read of this.#reads) whole.#reads.push(read);
+    return whole;
   }
 
   #write(op: "set" | "append", key: string, value: Value, options: TxnWriteOptions): this {

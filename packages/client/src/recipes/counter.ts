@@ -27,6 +27,8 @@ const SILENCE_MS = 5_000;
 export class Counter {
   readonly #client: Client;
   readonly #key: string;
+  /** Settles after the last `add`. Calls take turns, because concurrent swaps would only defeat each other. */
+  #last: Promise<unknown> = Promise.resolve();
 
   constructor(client: Client, key: string) {
     this.#client = client;
@@ -56,24 +58,35 @@ export class Counter {
   async add(amount: number, options: Pick<RequestOptions, "signal"> = {}): Promise<number> {
     checkOptions("Counter.add", options, CONDITIONS, LIMITS);
     const { signal } = options;
-    for (let losses = 0; ; losses++) {
-      if (losses > 0) await this.#backOff(losses, signal);
+    const previous = this.#last;
+    const added = pause(this.#client.clock, Infinity, signal ?? [], previous).then(() =>
+      this.#add(amount, signal),
+    );
+    this.#last = Promise.allSettled([previous, added]).then(() => undefined);
+    return added;
+  }
+
+  async #add(amount: number, signal: AbortSignal | undefined): Promise<number> {
+    const nowMs = (): number => this.#client.clock.monotonicMs?.() ?? 0;
+    for (let losses = 1; ; losses++) {
+      const startMs = nowMs();
       const base = await this.#readOrCreate(signal);
       const sum = numberOf(base) + amount;
       if (!Number.isSafeInteger(sum)) throw new ClientError("E_CONFIG", `${sum} is not an exact integer`);
       const value = `${sum} ${randomUuid()}`;
       if (await this.#swap(base, value, signal)) return sum;
+      await this.#backOff(losses, nowMs() - startMs, signal);
     }
   }
 
   /**
    * Backs off after a lost race. Without backoff, thousands of clients reconnecting after an outage could
-   * livelock on failed swaps. A single collision costs a millisecond. The delay grows only quadratically,
-   * because the last winner retries immediately and would starve clients that wait for seconds.
+   * livelock on failed swaps. The delay is a multiple of the lost attempt's duration. It grows only
+   * quadratically, because the last winner retries immediately and would starve clients that wait longer.
    */
-  #backOff(losses: number, signal: AbortSignal | undefined): Promise<void> {
+  #backOff(losses: number, attemptMs: number, signal: AbortSignal | undefined): Promise<void> {
     const { clock, closed, random } = this.#client;
-    const delayMs = random() * Math.min(losses ** 2, LONGEST_PAUSE_MS);
+    const delayMs = random() * Math.min(Math.max(1, attemptMs) * losses ** 2, LONGEST_PAUSE_MS);
     return pause(clock, delayMs, signal === undefined ? closed : [signal, closed]);
   }
 

@@ -163,7 +163,7 @@ test("finds a new item even if the watch connection is dead", async () => {
   const send = network.send.bind(network);
   network.send = (request) => {
     const isWatch = request.path.includes("wait=true");
-    return send(isWatch ? { ...request, path: request.path.replace("/q?", "/nothing?") } : request);
+    return send(isWatch ? { ...request, path: request.path.replace("/q/?", "/nothing?") } : request);
   };
   time.after(1_000, () => server.put("/q/items/00000000000000000001", "late"));
 
