@@ -141,7 +141,7 @@ const row = (name: string, usualSize: number, unit: string, prepare: Prepare): W
 export function recipeWorkloads(released: Library | null): Workload[] {
   const queues = (where: string, libraries: readonly Library[] | "shared"): Workload[] => [
     row(`Queue item, backlog, ${where}`, 2, "consumers", queue(libraries, null)),
-    row(`Queue item, idle, ${where}`, 2, "consumers", queue(libraries, 50)),
+    row(`Queue item, idle, ${where}`, 2, "consumers", queue(libraries, 100)),
   ];
   return [
     ...queues("one client", "shared"),

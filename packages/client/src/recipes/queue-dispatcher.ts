@@ -17,6 +17,12 @@ import { waitForItems } from "./queue-wait.ts";
 /** The largest contention window, which bounds the delay of an item while a consumer is idle. */
 const MAX_WINDOW_MS = 1_000;
 const MIN_WINDOW_MS = 250;
+/**
+ * A delay suppresses a claim only if it is longer than a request. Above this latency, the window therefore stretches
+ * in proportion, up to {@link STRETCH_MAX} times. Otherwise every idle consumer would add load to a slow server.
+ */
+const NORMAL_LATENCY_MS = 40;
+const STRETCH_MAX = 10;
 /** The factors by which a lost race widens the window and a won race narrows it. */
 const WINDOW_GROWTH = 4;
 const WINDOW_DECAY = 0.8;
@@ -53,6 +59,7 @@ export class Dispatcher {
   #wantedTickets = 0;
   /** The contention window, from which each delay is drawn. */
   #windowMs = 0;
+  #stretch = 1;
 
   constructor(client: Client, directory: string, ttl: number) {
     this.#client = client;
@@ -85,7 +92,7 @@ export class Dispatcher {
         await this.#writeTickets();
         signal.throwIfAborted();
         const takers = [...this.#takers];
-        const head = await this.#reader.read(takers.length, signal);
+        const head = await this.#timed(this.#reader.read(takers.length, signal));
         const wins = await this.#assign(head, takers);
         if (wins.includes(true)) lostRounds = 0;
         else if (wins.length > 0 && ++lostRounds >= LOST_ROUNDS_MAX) {
@@ -120,8 +127,11 @@ export class Dispatcher {
     const serve = async (taker: Taker): Promise<void> => {
       if (isContended && isAllowed && taker.ticket === null) return;
       const item = free[rankOf(taker) ?? unreserved++];
-      if (item === undefined) await this.#dropTicket(taker);
-      else wins.push(await this.#claim(taker, item));
+      if (item !== undefined) wins.push(await this.#claim(taker, item));
+      else if (taker.ticket !== null) {
+        this.#widenWindow();
+        await this.#dropTicket(taker);
+      }
     };
     await Promise.all(takers.map((taker) => this.#step(taker, () => serve(taker))));
     const needsTickets = isAllowed && (isContended || wins.includes(false));
@@ -138,7 +148,8 @@ export class Dispatcher {
       return taker !== undefined;
     };
     const delayMs = (): number =>
-      (this.#windowMs * Math.log1p(this.#client.random() * IDLE_CONSUMERS)) / Math.log1p(IDLE_CONSUMERS);
+      (this.#windowMs * this.#stretch * Math.log1p(this.#client.random() * IDLE_CONSUMERS)) /
+      Math.log1p(IDLE_CONSUMERS);
     const sawItem = await waitForItems(this.#client, this.#directory, { head, delayMs, offer, signal });
     await Promise.all(claims);
     return sawItem;
@@ -147,7 +158,9 @@ export class Dispatcher {
   /** A taker that loses a transaction keeps its ticket, which then leads it to any item that others have skipped. */
   async #claim(taker: Taker, node: Node): Promise<boolean> {
     const dropped = this.#reader.hasTransactions ? null : this.#dropTicket(taker);
-    const item = await this.#claimer.claim(node, taker.ticket, taker.signal).finally(() => dropped);
+    const item = await this.#timed(this.#claimer.claim(node, taker.ticket, taker.signal)).finally(
+      () => dropped,
+    );
     if (item === null) {
       this.#widenWindow();
       return false;
@@ -156,6 +169,16 @@ export class Dispatcher {
     this.#leave(taker);
     taker.resolve(item);
     return true;
+  }
+
+  /** Awaits a request that has just started, and adapts the window's stretch to its latency. */
+  async #timed<T>(request: Promise<T>): Promise<T> {
+    const { clock } = this.#client;
+    const startMs = clock.monotonicMs?.() ?? 0;
+    const result = await request;
+    const latencyMs = (clock.monotonicMs?.() ?? 0) - startMs;
+    this.#stretch = Math.min(STRETCH_MAX, Math.max(1, latencyMs / NORMAL_LATENCY_MS));
+    return result;
   }
 
   #widenWindow(): void {
