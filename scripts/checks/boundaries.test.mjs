@@ -84,6 +84,7 @@ const TABLE = {
       "damerau-levenshtein",
       "reflect-metadata",
       "string-width",
+      "strip-json-comments",
       "yaml",
       "zod",
     ],

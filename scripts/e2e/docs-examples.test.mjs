@@ -18,7 +18,7 @@ const SERVER = `s$ kvd --listen-client-urls http://localhost:2379 --advertise-cl
   --initial-cluster default=http://localhost:2380`;
 
 /** Pages whose server needs feature level 1. */
-const NEEDS_LEVEL_1 = /^docs\/develop\/(transactions|leases|locks|retries|integrations)\.md$/;
+const NEEDS_LEVEL_1 = /^docs\/\w+\/(configuration-files|transactions|leases|locks|retries|integrations)\.md$/;
 
 /** Pages that continue from the state that another page's examples leave. */
 const PREREQUISITES = new Map([["docs/secure/certificate-rotation.md", "docs/secure/tls.md"]]);

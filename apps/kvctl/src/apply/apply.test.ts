@@ -92,7 +92,11 @@ test("prints and writes only the difference from the live state", async () => {
     stderr: expect.stringMatching(/\ndry run: 1 change\n$/),
   });
   expect(await storeIndex()).toBe(index);
-  expect(await apply(file)).toEqual({ exitCode: 0, stdout, stderr: "applied 1 change\n" });
+  expect(await apply(file)).toEqual({
+    exitCode: 0,
+    stdout,
+    stderr: expect.stringMatching(/\napplied 1 change\n$/),
+  });
   expect(await state()).toEqual({ "/a": "1", "/b": null, "/b/c": "2", "/empty": null, "/extra": "kept" });
   expect(await server.client.keys.getMany(["/app/b/c"])).toEqual([untouched]);
 

@@ -183,6 +183,7 @@ test("rejects a file that is too large", async () => {
 });
 
 test.each([
+  ["consul.json", '[{"flags": 0, "key": "a", "value": ""}]', "jsonl"],
   ["a.YML", "", "yaml"],
   ["dir/.env.production", "", "env"],
   ["a.env.json", '{"key":"secret"}', "json"],

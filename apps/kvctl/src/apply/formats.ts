@@ -15,7 +15,8 @@ import { DEPTH_MAX, Tree, parentsOf } from "./tree.ts";
 const FILE_UNITS_MAX = 16 * 1024 * 1024;
 
 /** Matches the start of an export, of an array of its lines, or of a server's response to a GET. */
-const EXPORT_START = /^\s*(?:\[\s*)?\{(?:"key": ?"["/]|"action":"get","node":)|^\s*\[\s*\{\s*"key"/;
+const EXPORT_START =
+  /^\s*(?:\[\s*)?\{(?:"key": ?"["/]|"action":"get","node":)|^\s*\[\s*\{\s*"(?:key|value|flags|dir)"/;
 
 /** Returns the format that a file's name indicates, or null. An export is recognized by its content. */
 export function guessFormat(file: string, text: string): FileFormat | null {

@@ -32,6 +32,6 @@ export async function warnAboutHiddenKeys(
   const version = await client.keys.find(posix.join("/", root, VERSION_KEY), { signal }).catch(nullOnFailure);
   if (version?.node.value === HAS_HIDDEN_KEYS)
     printer.warn(
-      "apply has stored hidden keys here, whose names start with _; they are exported only with --hidden",
+      "apply has stored hidden keys here, whose names start with _; to export them, use --data-dir and --hidden",
     );
 }

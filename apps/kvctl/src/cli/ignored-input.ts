@@ -18,7 +18,10 @@ export function warnAboutIgnoredInput(
   { words, flags, globals, printer }: Pick<Call, "words" | "flags" | "globals" | "printer">,
 ): void {
   const surplus = words.slice(argumentLimit(command.usage));
-  if (surplus.length > 0 && (command.hidesSurplus !== true || printer.isStderrTerminal)) {
+  const { hidesSurplus } = command;
+  const isHidden =
+    hidesSurplus === "all" || (hidesSurplus === "flags" && surplus[0]?.startsWith("-") === true);
+  if (surplus.length > 0 && (!isHidden || printer.isStderrTerminal)) {
     const expected = `${path} takes ${command.usage || "no arguments"}`;
     const hint = command.usage.includes("VALUE") ? "; quote a value that contains spaces" : "";
     printer.warn(`extra arguments are ignored: ${surplus.map(shellWord).join(" ")} (${expected}${hint})`);

@@ -19,7 +19,7 @@ export const clusterHealth: Command = {
   summary: "check the health of each member",
   example: "kvctl cluster-health --watch --interval 5s",
   hasJson: true,
-  hidesSurplus: true,
+  hidesSurplus: "all",
   flags: [
     {
       name: "forever",

@@ -24,8 +24,8 @@ export interface Command {
   readonly hasTable?: true;
   /** Whether the command supports `-o json`, as it must if it prints data. Otherwise the flag causes a warning. */
   readonly hasJson?: true;
-  /** Whether only a terminal gets the warning about surplus arguments, to match etcdctl's recorded stderr. */
-  readonly hidesSurplus?: true;
+  /** The surplus arguments about which only a terminal is warned, to match etcdctl's recorded stderr. */
+  readonly hidesSurplus?: "all" | "flags";
   /** Whether shell completion offers file names as arguments. Default: false. */
   readonly takesFiles?: true;
   /**

@@ -11,6 +11,7 @@ export const rm: Command = {
   summary: "remove a key",
   example: "kvctl rm --recursive /config/old",
   hasJson: true,
+  hidesSurplus: "flags",
   flags: [
     { name: "dir", kind: "boolean", help: "also remove an empty directory" },
     {

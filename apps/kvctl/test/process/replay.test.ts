@@ -21,6 +21,7 @@ const DEVIATIONS: Readonly<Record<string, string>> = {
   "usage/-- between key and value is taken as the value": "set key -- -1 writes -1",
   "usage/zero total-timeout": "--total-timeout 0 means no limit, not already expired",
   "write/set extra args ignored": "a warning on stderr reports that part of the value was dropped",
+  "write/rm two keys removes the first only": "a warning on stderr names the key that was not removed",
   "output/unknown format": "rejected before the request is sent, with exit status 1",
   "offline/import empty snapshot": "an invalid snapshot exits with 1 instead of counting as empty",
   "auth/user grant missing role is accepted":
