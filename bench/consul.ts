@@ -23,8 +23,15 @@ const CONFIG = {
   retry_interval: "200ms",
 };
 
-/** Starts a cluster, which `stack` stops, and waits until every member serves linearizable reads. */
-export async function startConsul(stack: AsyncDisposableStack, options: ServerOptions): Promise<Cluster> {
+/**
+ * Starts a cluster, which `stack` stops, and waits until every member serves linearizable reads. A single member
+ * can also serve DNS at `dns`.
+ */
+export async function startConsul(
+  stack: AsyncDisposableStack,
+  options: ServerOptions,
+  dns?: { readonly host: string; readonly port: number },
+): Promise<Cluster> {
   const dir = await mkdtemp(join(tmpdir(), "kv-bench-consul-"));
   stack.defer(() => rm(dir, { recursive: true, force: true }));
   const command = pinned(options.cpus, commandOf(options.commands.consul));
@@ -42,10 +49,16 @@ export async function startConsul(stack: AsyncDisposableStack, options: ServerOp
       retry_join: gossipAddresses,
       bind_addr: host,
       client_addr: host,
-      ports: { http, https: Number(tls?.url.port ?? -1), server, serf_lan: gossip, serf_wan: -1, dns: -1 },
-      ...(tls === null
-        ? {}
-        : { addresses: { https: tls.url.hostname }, cert_file: tls.cert, key_file: tls.key }),
+      ports: {
+        http,
+        https: Number(tls?.url.port ?? -1),
+        server,
+        serf_lan: gossip,
+        serf_wan: -1,
+        dns: dns?.port ?? -1,
+      },
+      addresses: { https: tls?.url.hostname, dns: dns?.host },
+      ...(tls === null ? {} : { cert_file: tls.cert, key_file: tls.key }),
     };
     const file = join(dir, `m${n}.json`);
     await writeFile(file, JSON.stringify(config));

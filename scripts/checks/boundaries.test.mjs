@@ -82,6 +82,7 @@ const TABLE = {
       "@node-rs/crc32",
       "@peculiar/x509",
       "damerau-levenshtein",
+      "dns-packet",
       "reflect-metadata",
       "string-width",
       "strip-json-comments",

@@ -36,16 +36,16 @@ test.skipIf(!hasSystemd)("the unit passes systemd-analyze verify", () => {
   }
 });
 
-test.skipIf(!hasSystemd)("the backup service and timer pass systemd-analyze verify", () => {
+test.skipIf(!hasSystemd)("the backup and DNS units pass systemd-analyze verify", () => {
   const directory = mkdtempSync(join(tmpdir(), "kv-unit-"));
   try {
-    const files = ["kv-backup.service", "kv-backup.timer"].map((name) => {
+    const files = ["kv-backup.service", "kv-backup.timer", "kv-dns.service"].map((name) => {
       const unit = readFileSync(join(ROOT, "contrib/systemd", name), "utf8");
       writeFileSync(join(directory, name), unit.replace("/usr/local/bin/kvctl", process.execPath));
       return join(directory, name);
     });
     const { status, stderr } = spawnSync("systemd-analyze", ["verify", ...files], { encoding: "utf8" });
-    const warnings = stderr.split("\n").filter((line) => line.includes("kv-backup"));
+    const warnings = stderr.split("\n").filter((line) => /kv-(?:backup|dns)/.test(line));
     expect({ status, warnings }).toStrictEqual({ status: 0, warnings: [] });
   } finally {
     rmSync(directory, { recursive: true });

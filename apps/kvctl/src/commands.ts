@@ -24,6 +24,9 @@ import { du, quota, top } from "./usage/commands.ts";
 import { history, rollback } from "./history/commands.ts";
 import { tls } from "./pki/commands.ts";
 import { lock, register } from "./holders/commands.ts";
+import { exec } from "./exec/command.ts";
+import { pull } from "./pull/command.ts";
+import { dns } from "./dns/command.ts";
 import { lease } from "./transactions/lease.ts";
 import { txn } from "./transactions/txn.ts";
 import { data } from "./data/data-commands.ts";
@@ -34,7 +37,7 @@ export const SECTIONS: Readonly<Record<string, readonly (Command | CommandGroup)
 
   "Manage configuration": [apply, diff, exportCommand, importCommand, history, rollback],
 
-  "Run programs": [lock, register, execWatch],
+  "Run programs": [lock, register, exec, pull, dns, execWatch],
 
   "Operate a cluster": [cluster, clusterHealth, member, top, du, quota],
 

@@ -24,9 +24,9 @@ export const ExitCode = {
   Locked: 75,
   /** `lock`, `register`: the lock or the key was lost, and the command was stopped. */
   Lost: 76,
-  /** `lock`, `register`: the command cannot be executed. */
+  /** `lock`, `register`, `exec`: the command cannot be executed. */
   CannotExecute: 126,
-  /** `lock`, `register`: the command does not exist. */
+  /** `lock`, `register`, `exec`: the command does not exist. */
   CommandNotFound: 127,
 } as const;
 export type ExitCode = (typeof ExitCode)[keyof typeof ExitCode] | ProgramStatus;

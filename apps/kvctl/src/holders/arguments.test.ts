@@ -18,6 +18,16 @@ test.each([
   ["register /a v --check-http localhost:8080", "needs an http or https URL"],
   ["register /a v --check-cmd=", "needs a command"],
   ["register --check-cmd true /a v --check-tcp localhost:1", "cannot be combined"],
+  ["register /a v --drain soon", "--drain must be a duration"],
+  ["exec /a echo", "expected DIR… -- COMMAND"],
+  ["exec /a  -- echo", "directory required"],
+  ["pull /a", "expected DIR --to FOLDER"],
+  ["pull /a --to out --mode 999", "--mode needs octal"],
+  ["pull /a --to out --reload-cmd=", "needs a command"],
+  ["pull /a --to out --cmd-timeout 5", "requires --check-cmd"],
+  ["dns", "directory required"],
+  ["dns /a --listen 8600", "needs IP:PORT"],
+  ["dns /a --domain a..b", "needs a DNS name"],
 ])("rejects %j before it connects", async (line, message) => {
   let output = "";
   const sink = { write: (text: string) => void (output += text) };

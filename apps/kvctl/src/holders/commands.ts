@@ -27,6 +27,7 @@ export const register: Command = {
   example: "kvctl register /services/web/a 10.0.0.1:8000 -- gunicorn app:app",
   flags: [
     { name: "ttl", kind: "duration", help: "time until the key expires if kvctl crashes (default: 10s)" },
+    { name: "drain", kind: "duration", help: "time between deleting the key and stopping the command" },
     { name: "check-http", kind: "text", help: "health check: a GET of this URL returns 2xx or 3xx" },
     { name: "check-tcp", kind: "text", help: "health check: this HOST:PORT accepts a connection" },
     { name: "check-cmd", kind: "text", help: "health check: this shell command exits with 0" },

@@ -1,6 +1,5 @@
 // The health checks of `register`. They run in kvctl, so a member never connects to a service.
 
-import { spawn } from "node:child_process";
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import { connect } from "node:net";
@@ -8,7 +7,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { FlagValues } from "../cli/flags.ts";
 import { trustSystemCas } from "../connection/system-ca.ts";
 import { argumentError, codeOf, messageOf } from "../errors.ts";
-import { signalGroup } from "./process-group.ts";
+import { runShell } from "../process/shell.ts";
 
 /** Probes a service once. Rejects if the service is unhealthy, or as soon as `signal` aborts. */
 export type Probe = (signal: AbortSignal) => Promise<void>;
@@ -107,14 +106,5 @@ function tcpProbe(address: string): Probe {
 
 function commandProbe(command: string): Probe {
   if (command.trim() === "") throw argumentError("--check-cmd needs a command");
-  return async (signal) => {
-    const child = spawn(command, { shell: true, stdio: "ignore", detached: true });
-    try {
-      await once(child, "exit", { signal });
-    } finally {
-      if (child.pid !== undefined) signalGroup(child.pid, "SIGKILL");
-    }
-    if (child.exitCode !== 0)
-      throw new Error(`the command exited with ${child.exitCode ?? child.signalCode}`);
-  };
+  return (signal) => runShell(command, { signal });
 }

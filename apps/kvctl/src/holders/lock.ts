@@ -7,14 +7,15 @@
 // recipe's own deadline, so the command has the recipe's margin for clock skew between members.
 
 import { hostname } from "node:os";
-import { lock, systemClock, tryLock } from "@kv/client";
-import type { Client, Lock, LockOptions } from "@kv/client";
+import type { Lock } from "@kv/client";
 import { ExitCode, programStatus } from "../cli/exit-codes.ts";
-import { bareMessage, nullOnFailure } from "../cli/format-error.ts";
+import { bareMessage } from "../cli/format-error.ts";
 import type { Call } from "../commands/command.ts";
 import { KvctlError, argumentError, messageOf } from "../errors.ts";
+import { isTermination, maybeRaiseInterrupt, trapSignals } from "../process/signals.ts";
+import { Acquisition } from "./acquire.ts";
 import { holderArguments } from "./arguments.ts";
-import { Job, isTermination, trapSignals } from "./job.ts";
+import { Job } from "./job.ts";
 import { monotonicMs } from "./watchdog.ts";
 
 const DEFAULT_TTL_SECONDS = 15;
@@ -22,30 +23,23 @@ const DEFAULT_TTL_SECONDS = 15;
 const GRACE = 0.1;
 /** An outage must not block the exit. A lock that is not released expires. */
 const RELEASE_TIMEOUT_MS = 3_000;
-const IN_ORDER_KEY = /\/\d+$/;
 
 export async function runLock(call: Call): Promise<ExitCode> {
-  const received = new Set<NodeJS.Signals>();
-  const status = await holdLock(call, received);
-  // A shell aborts its script after Ctrl-C only if the program dies of the signal.
-  if (received.has("SIGINT") && status === programStatus("SIGINT"))
-    process.removeAllListeners("SIGINT").kill(process.pid, "SIGINT");
-  return status;
+  return maybeRaiseInterrupt(await holdLock(call));
 }
 
-/** Runs the command, and adds the signals that arrive meanwhile to `received`. */
-async function holdLock(call: Call, received: Set<NodeJS.Signals>): Promise<ExitCode> {
+async function holdLock(call: Call): Promise<ExitCode> {
   const { printer, flags } = call;
-  const { key: directory, rest, argv, ttl } = holderArguments(call, DEFAULT_TTL_SECONDS);
-  if (argv === null || rest.length > 0) throw argumentError("expected DIR -- COMMAND");
-  const waitMs = flags.durationMs("wait") ?? Infinity;
+  const { key: directory, rest, command, ttl } = holderArguments(call, DEFAULT_TTL_SECONDS);
+  if (command === null || rest.length > 0) throw argumentError("expected DIR -- COMMAND");
+  const waitMs = flags.durationMs("wait");
   printer.keepPromptsOffStdout();
-  await using session = await call.connect({ failsOver: true, writes: true });
+  await call.credentials();
+  await using acquisition = new Acquisition(call, directory);
 
   let job: Job | null = null;
   const interrupt = new AbortController();
   trapSignals((name) => {
-    received.add(name);
     if (job !== null) job.signal(name);
     else if (isTermination(name)) interrupt.abort(name);
   });
@@ -54,7 +48,7 @@ async function holdLock(call: Call, received: Set<NodeJS.Signals>): Promise<Exit
   const label = `${hostname()}:${process.pid}`;
   let held: Lock | null = null;
   try {
-    held = await acquire(session.client, directory, { ttl, label, signal }, waitMs);
+    held = await acquisition.acquire({ ttl, label, signal }, waitMs);
     signal.throwIfAborted();
     if (held === null) {
       printer.hint(`${directory} is locked by another holder`);
@@ -69,7 +63,7 @@ async function holdLock(call: Call, received: Set<NodeJS.Signals>): Promise<Exit
     });
     const lost = held.signal;
     if (!lost.aborted) {
-      job = new Job({ argv, variables, deadlineMs, graceMs: ttl * 1_000 * GRACE }, printer);
+      job = new Job({ command, variables, deadlineMs, graceMs: ttl * 1_000 * GRACE }, printer);
       lost.addEventListener("abort", () => job?.send({ type: "stop" }));
       const { status, isStopped } = await job.done;
       if (!isStopped) return status;
@@ -85,44 +79,4 @@ async function holdLock(call: Call, received: Set<NodeJS.Signals>): Promise<Exit
       printer.warn(`cannot release the lock, which expires within ${ttl} s: ${bareMessage(error)}`);
     });
   }
-}
-
-/** Returns null if another holder kept the lock for all of `waitMs`. An outage is an error instead. */
-async function acquire(
-  client: Client,
-  directory: string,
-  options: LockOptions & { readonly signal: AbortSignal },
-  waitMs: number,
-): Promise<Lock | null> {
-  if (waitMs === 0) {
-    const held = await tryLock(client, directory, options);
-    if (held === null) await rejectForeignKeys(client, directory, options.signal);
-    return held;
-  }
-  const timeout = new AbortController();
-  const cancel = systemClock.after(waitMs, () => timeout.abort());
-  try {
-    // Take a free lock even if that needs longer than `waitMs`. If an error persists, a later call throws it.
-    const free = await tryLock(client, directory, options).catch(nullOnFailure);
-    const signal = AbortSignal.any([options.signal, timeout.signal]);
-    if (free === null) await rejectForeignKeys(client, directory, signal);
-    return free ?? (await lock(client, directory, { ...options, signal }));
-  } catch (error) {
-    if (error !== timeout.signal.reason) throw error;
-    return await tryLock(client, directory, options);
-  } finally {
-    cancel();
-  }
-}
-
-/** The recipe takes every key for a contender, so an ordinary permanent key would block the lock forever. */
-async function rejectForeignKeys(client: Client, directory: string, signal: AbortSignal): Promise<void> {
-  const listing = await client.keys.get(`${directory}/`, { signal }).catch(nullOnFailure);
-  const foreign = listing?.node.nodes?.find(
-    ({ key, dir, expiration }) => !dir && expiration === null && !IN_ORDER_KEY.test(key),
-  );
-  if (foreign !== undefined)
-    throw argumentError(
-      `${JSON.stringify(foreign.key)} is not a lock entry; give the lock a directory of its own`,
-    );
 }

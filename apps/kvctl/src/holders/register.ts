@@ -3,18 +3,19 @@
 // with a TTL all expire at the end of a long quorum loss, and a load balancer would briefly have no backends.
 
 import { once } from "node:events";
-import { setTimeout as delay } from "node:timers/promises";
 import { ClientError, EtcdError, EtcdErrorCode, register } from "@kv/client";
 import type { Client, Lease, Registration } from "@kv/client";
 import { ExitCode } from "../cli/exit-codes.ts";
 import { bareMessage, isTemporary } from "../cli/format-error.ts";
 import type { Call } from "../commands/command.ts";
+import { failureLine, isOutage, pause, untilAborted } from "../connection/outage.ts";
 import type { Session } from "../connection/session.ts";
 import { KvctlError, argumentError } from "../errors.ts";
+import { isTermination, trapSignals } from "../process/signals.ts";
 import { holderArguments } from "./arguments.ts";
 import { healthChanges, probeOf } from "./health-check.ts";
 import type { Probe } from "./health-check.ts";
-import { Job, isTermination, trapSignals } from "./job.ts";
+import { Job } from "./job.ts";
 
 const DEFAULT_TTL_SECONDS = 10;
 /** The time between SIGTERM and SIGKILL if kvctl is killed or fails. It matches `docker stop`. */
@@ -24,31 +25,39 @@ const WITHDRAW_TIMEOUT_MS = 3_000;
 const RETRY_INTERVAL_MS = 1_000;
 
 export async function runRegister(call: Call): Promise<ExitCode> {
-  const { key, rest, argv, ttl } = holderArguments(call, DEFAULT_TTL_SECONDS);
+  const { key, rest, command, ttl } = holderArguments(call, DEFAULT_TTL_SECONDS);
   const [value = ""] = rest;
   if (value === "" || rest.length > 1) throw argumentError("expected KEY VALUE [-- COMMAND]");
   const probe = probeOf(call.flags);
+  const drainMs = call.flags.durationMs("drain") ?? 0;
   call.printer.keepPromptsOffStdout();
   await using registrar = new Registrar(call, { key, value, ttl });
   await registrar.connect();
 
   const interrupt = new AbortController();
+  const skipDrain = new AbortController();
   trapSignals((name) => {
     const forward = (): void => job?.signal(name);
     if (!isTermination(name) || (name === "SIGHUP" && job !== null)) forward();
     else {
+      if (name === "SIGINT" && interrupt.signal.aborted) skipDrain.abort();
       // Withdraw first, so that clients are not routed to a service that is shutting down.
       interrupt.abort();
       void withdrawn.then(forward, forward);
     }
   });
   const options = { variables: {}, graceMs: GRACE_MS, deadlineMs: null };
-  const job = argv === null ? null : new Job({ argv, ...options }, call.printer);
+  const job = command === null ? null : new Job({ command, ...options }, call.printer);
   const stop = job === null ? interrupt.signal : AbortSignal.any([interrupt.signal, job.exited]);
-  const withdrawn = registrar.run(probe, stop).finally(() => {
-    // Stop the service after a failure, or the processes that a crashed service has left.
-    if (!interrupt.signal.aborted) job?.send({ type: "stop" });
-  });
+  job?.exited.addEventListener("abort", () => skipDrain.abort());
+  const withdrawn = registrar
+    .run(probe, stop)
+    .finally(() => {
+      // Stop the service after a failure, or the processes that a crashed service has left.
+      if (!interrupt.signal.aborted) job?.send({ type: "stop" });
+    })
+    // Load balancers keep sending requests until they notice that the key is gone.
+    .then(() => pause(drainMs, skipDrain.signal));
   await Promise.allSettled([withdrawn, job?.done]);
   await withdrawn;
   return (await job?.done)?.status ?? ExitCode.Success;
@@ -80,9 +89,8 @@ class Registrar implements AsyncDisposable {
     try {
       return (this.#session ??= await this.#call.connect({ failsOver: true }));
     } catch (error) {
-      const isOutage = error instanceof KvctlError && error.code === "E_COMMAND";
-      if (!isOutage && !(error instanceof EtcdError && isTemporary(error))) throw error;
-      this.#warn(`${error.message.replace(/^Error: +/, "").replaceAll("\n", "; ")}; retrying`);
+      if (!isOutage(error)) throw error;
+      this.#warn(`${failureLine(error)}; retrying`);
       return null;
     }
   }
@@ -137,7 +145,7 @@ class Registrar implements AsyncDisposable {
         if (this.#isFatal(error)) throw error;
         this.#warn(`${bareMessage(error)}; retrying`);
       }
-      await delay(RETRY_INTERVAL_MS, null, { signal }).catch(() => undefined); // the loop exits after an abort
+      await pause(RETRY_INTERVAL_MS, signal);
     }
     await this.#withdraw(registration);
   }
@@ -196,12 +204,4 @@ class Registrar implements AsyncDisposable {
 function takenError(key: string): KvctlError {
   const message = `Error:  ${key} was overwritten by another client`;
   return new KvctlError("E_COMMAND", message, { exitCode: ExitCode.Lost });
-}
-
-/** Settles like `promise`, or rejects as soon as `signal` aborts. */
-function untilAborted<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
-  return new Promise((resolve, reject) => {
-    signal.addEventListener("abort", reject);
-    void promise.then(resolve, reject).finally(() => signal.removeEventListener("abort", reject));
-  });
 }

@@ -4,17 +4,18 @@
 //   kvctl ◄── IPC channel ──► watchdog (own session) ──► command (own session and process group)
 //
 // If kvctl is killed, the channel closes. If kvctl is stopped or cut off from the cluster, it no longer extends
-// the deadline. In both cases the watchdog sends SIGTERM to the group, and then SIGKILL. Because the watchdog is
-// the command's parent, the command never runs unsupervised.
+// the deadline. In both cases the watchdog sends SIGTERM, and then kills the command's session. Because the
+// watchdog is the command's parent, the command never runs unsupervised.
 
-import { spawn } from "node:child_process";
-import { once } from "node:events";
-import { ExitCode, programStatus } from "../cli/exit-codes.ts";
-import { codeOf, messageOf } from "../errors.ts";
-import { groupExit, signalGroup } from "./process-group.ts";
+import { ExitCode } from "../cli/exit-codes.ts";
+import { KvctlError } from "../errors.ts";
+import type { Invocation } from "../process/invocation.ts";
+import { prepareLaunch } from "../process/launcher.ts";
+import { trapSignals } from "../process/signals.ts";
+import { CommandSession } from "./command-session.ts";
 
 export interface JobOptions {
-  readonly argv: readonly [string, ...string[]];
+  readonly command: Invocation;
   /** Variables to add to the command's environment. */
   readonly variables: Readonly<Record<string, string>>;
   /** The time between SIGTERM and SIGKILL. */
@@ -26,33 +27,22 @@ export interface JobOptions {
 /** A message from kvctl to the watchdog. The first message is the {@link JobOptions}. */
 export type Order =
   | { readonly type: "extend"; readonly deadlineMs: number }
-  | { readonly type: "signal"; readonly signal: NodeJS.Signals }
+  | { readonly type: "signal"; readonly signal: NodeJS.Signals; readonly isFromTerminal: boolean }
   | { readonly type: "stop" };
 
 export interface Outcome {
   readonly status: ExitCode;
   /** Whether the job was still running at a `stop` order or at the time for SIGTERM. */
   readonly isStopped: boolean;
-  /** The reason why the command could not start, or null. */
+  /** The error message if the command could not start, or null. */
   readonly problem: string | null;
 }
 
-/** A message from the watchdog to kvctl. `exited` is about the command, and `done` about its whole group. */
+/** A message from the watchdog to kvctl. `exited` is about the command, and `done` about its whole session. */
 export type Report =
-  | { readonly type: "started"; readonly group: number }
+  | { readonly type: "started"; readonly session: number }
   | { readonly type: "exited" }
   | { readonly type: "done"; readonly outcome: Outcome };
-
-/** The signals that kvctl forwards to the command. */
-export const FORWARDED = [
-  "SIGTERM",
-  "SIGINT",
-  "SIGQUIT",
-  "SIGHUP",
-  "SIGUSR1",
-  "SIGUSR2",
-  "SIGWINCH",
-] as const;
 
 /** Reads the monotonic clock. Unlike `performance.now()`, it is the same in all processes. */
 export function monotonicMs(): number {
@@ -63,7 +53,7 @@ export function monotonicMs(): number {
 export async function runWatchdog(): Promise<never> {
   process.title = "kv-watchdog"; // so that it survives a kill of all processes named kvctl or node
   // systemd signals every process of a service, and the watchdog must outlive the command.
-  for (const signal of FORWARDED) process.on(signal, () => undefined);
+  trapSignals(() => undefined);
   // Queued messages arrive in one event-loop iteration, so `supervise` must subscribe synchronously.
   const outcome = await new Promise<Outcome>((resolve) =>
     process.once("message", (options: JobOptions) => resolve(supervise(options))),
@@ -72,56 +62,56 @@ export async function runWatchdog(): Promise<never> {
   process.exit(ExitCode.Success);
 }
 
-async function supervise({ argv, variables, graceMs, deadlineMs }: JobOptions): Promise<Outcome> {
+async function supervise({ command, variables, graceMs, deadlineMs }: JobOptions): Promise<Outcome> {
+  const queued: Order[] = [];
+  let obey = (order: Order): void => void queued.push(order);
   let killAtMs = deadlineMs ?? Infinity;
+  process.once("disconnect", () => obey({ type: "stop" }));
+  process.on("message", (order: Order) => {
+    if (order.type === "extend") killAtMs = order.deadlineMs;
+    obey(order);
+  });
+  const launch = await prepareLaunch();
   const isLate = (): boolean => monotonicMs() >= killAtMs - graceMs;
-  if (isLate() || !process.connected) return { status: ExitCode.Lost, isStopped: true, problem: null };
+  if (isLate() || !process.connected || queued.some(({ type }) => type === "stop"))
+    return { status: ExitCode.Lost, isStopped: true, problem: null };
 
-  const [program, ...programArguments] = argv;
-  const env = { ...process.env, ...variables };
-  let child: ReturnType<typeof spawn>;
+  let processes: CommandSession;
   try {
-    child = spawn(program, programArguments, { stdio: "inherit", detached: true, env });
+    const child = await launch(command, { detached: true, env: { ...process.env, ...variables } });
+    void report({ type: "started", session: child.pid });
+    void child.status.then(() => report({ type: "exited" }));
+    processes = new CommandSession(child);
   } catch (error) {
-    return spawnFailure(error);
+    if (!(error instanceof KvctlError)) throw error;
+    return { status: error.exitCode, isStopped: false, problem: error.message };
   }
-  const group = child.pid;
-  if (group === undefined) return spawnFailure((await once(child, "error"))[0]);
-  void report({ type: "started", group });
 
   let isStopped = false;
   let timer: NodeJS.Timeout | undefined;
   const stop = (): void => {
     if (isStopped) return;
     isStopped = true;
-    signalGroup(group, "SIGTERM");
-    setTimeout(() => signalGroup(group, "SIGKILL"), Math.max(1, Math.min(graceMs, killAtMs - monotonicMs())));
+    // A service shuts down gracefully. Under a lost lock, all work must stop immediately.
+    if (deadlineMs === null) processes.forward("SIGTERM", { isFromTerminal: false });
+    else processes.terminate();
+    setTimeout(() => processes.kill(), Math.max(1, Math.min(graceMs, killAtMs - monotonicMs())));
   };
-  const setDeadline = (atMs: number): void => {
-    killAtMs = atMs;
+  const armTimer = (): void => {
     clearTimeout(timer);
-    timer = setTimeout(stop, Math.max(1, atMs - graceMs - monotonicMs()));
+    timer = setTimeout(stop, Math.max(1, killAtMs - graceMs - monotonicMs()));
   };
-  if (deadlineMs !== null) setDeadline(deadlineMs);
-  process.once("disconnect", stop);
-  process.on("message", (order: Order) => {
-    if (order.type === "extend") setDeadline(order.deadlineMs);
-    else if (order.type === "signal") signalGroup(group, order.signal);
+  if (deadlineMs !== null) armTimer();
+  obey = (order) => {
+    if (order.type === "extend") armTimer();
+    else if (order.type === "signal") processes.forward(order.signal, order);
     else stop();
-  });
+  };
+  for (const order of queued) obey(order);
 
-  await once(child, "exit");
-  void report({ type: "exited" });
-  await groupExit(group);
-  const status = programStatus(child.signalCode ?? child.exitCode ?? ExitCode.Failed);
+  const status = await processes.done;
   // After a pause of the whole host, the exit can be noticed before the overdue timer fires.
   return { status, isStopped: isStopped || isLate(), problem: null };
-}
-
-function spawnFailure(error: unknown): Outcome {
-  return codeOf(error) === "ENOENT"
-    ? { status: ExitCode.CommandNotFound, isStopped: false, problem: "command not found" }
-    : { status: ExitCode.CannotExecute, isStopped: false, problem: messageOf(error) };
 }
 
 /** Sends a report. That fails only if kvctl has exited, which the `disconnect` event handles. */

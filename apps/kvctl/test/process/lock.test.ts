@@ -15,6 +15,7 @@ import { isInstalled } from "../../../../testing/harness/programs.ts";
 import { Relay } from "../../../../testing/harness/relay.ts";
 import type { ServerProcess } from "../../../../testing/harness/server-process.ts";
 import { until } from "../../../../testing/harness/until.ts";
+import { serve } from "../harness/kvctl-process.ts";
 
 let member: Member;
 
@@ -45,8 +46,8 @@ test.each(["--wait=0", "--wait=1h"])("rejects a directory with an ordinary key, 
 
 // These tests mostly wait for TTLs.
 describe.concurrent("jobs never overlap", () => {
-  /** A job that ignores SIGTERM, as does its child. */
-  const STUBBORN = `trap '' TERM; sleep 120 & echo started $KV_FENCING_TOKEN $PPID $$ $!; wait`;
+  /** A job that ignores SIGTERM, as does its child in another process group. */
+  const STUBBORN = `trap '' TERM; bash -c "set -m; sleep 120 & echo started $KV_FENCING_TOKEN $PPID $$ \\$!; wait"`;
   interface Holder {
     readonly kvctl: ServerProcess;
     readonly relay: Relay;
@@ -78,7 +79,7 @@ describe.concurrent("jobs never overlap", () => {
   });
 
   test("if a background process outlives the command", async () => {
-    const first = locked("/background", "sleep 120 & echo started $$");
+    const first = locked("/background", "timeout 120 sleep 120 & echo started $$");
     const [shell] = await printed(first, "started");
     await until("the shell's exit", () => !existsSync(`/proc/${shell}`) || null);
 
@@ -155,7 +156,7 @@ test("a waiter leaves the line after --wait or a signal, and an outage is not re
 test.skipIf(!isInstalled("script", ["-qec", "true", "/dev/null"]))(
   "on a terminal, the command reads input, Ctrl-Z is rejected and Ctrl-C stops the command",
   async () => {
-    const job = `sh -c 'echo started; read word; echo "got $word"; exec sleep 120'`;
+    const job = `bash -c 'echo started; read word; (echo "got $word"; exec sleep 600); echo continued'`;
     const line = `exec ${KVCTL.join(" ")} --endpoints ${member.clientUrl} lock /terminal -- ${job}`;
     const terminal = spawn("script", ["-qec", line, "/dev/null"]);
     onTestFinished(() => void terminal.kill("SIGKILL"));
@@ -173,5 +174,51 @@ test.skipIf(!isInstalled("script", ["-qec", "true", "/dev/null"]))(
 
     expect((await once(terminal, "close"))[0]).toBe(130);
     expect(await entryCount("/terminal")).toBe(0);
+  },
+);
+
+test.each(["--no-sync", "--no-sync=false"])(
+  "--wait limits the wait for a hung server, with %s",
+  async (flag) => {
+    const url = await serve(() => undefined);
+    const kvctl = startKvctl(url, flag, "--timeout=1h", "lock", "--ttl=1h", "--wait=1s", "/a", "--", "true");
+
+    expect(await kvctl.exit()).toMatchObject({ code: 4 });
+    expect(kvctl.log).toContain("before --wait expired");
+  },
+);
+
+test("a cluster that hangs during --wait is not reported as a held lock", async () => {
+  let requests = 0;
+  const url = await serve((_, response) => {
+    const node = {
+      key: "/a",
+      dir: true,
+      nodes: [{ key: "/a/1", value: "", createdIndex: 1, modifiedIndex: 1 }],
+    };
+    if (++requests <= 2)
+      response.writeHead(200, { "X-Etcd-Index": 1 }).end(JSON.stringify({ action: "get", node }));
+  });
+  const kvctl = startKvctl(url, "--timeout=1h", "lock", "--ttl=1h", "--wait=1500ms", "/a", "--", "true");
+
+  expect(await kvctl.exit()).toMatchObject({ code: 4 });
+  expect(kvctl.log).toContain("before --wait expired");
+});
+
+test.each(["--wait=0", "--wait=1h", "--ttl=1h"])(
+  "reports a rejection without waiting, with %s",
+  async (flag) => {
+    const url = await serve(({ method }, response) => {
+      if (method === "GET")
+        response.writeHead(404).end('{"errorCode":100,"message":"Key not found","index":1}');
+      else
+        response
+          .writeHead(500, { "X-Kv-Rejected": "quota" })
+          .end('{"errorCode":300,"message":"","cause":"full"}');
+    });
+    const kvctl = startKvctl(url, "lock", flag, "/a", "--", "true");
+
+    expect(await kvctl.exit()).toMatchObject({ code: 4 });
+    expect(kvctl.log).toContain("rejected (quota): full");
   },
 );

@@ -1,7 +1,6 @@
 // Serves GET /kv/targets/DIR: the `host:port` values below a directory, in the format of Prometheus's HTTP service
 // discovery.
 
-import { isIPv6 } from "node:net";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError, type Listing, type StoreEvent } from "@kv/store";
 import { z } from "zod";
@@ -9,6 +8,7 @@ import { checkReadable } from "../../api/local-state.ts";
 import { clientKey } from "../../streams/node-json.ts";
 import { closeRead, walkNodes } from "../../streams/node-walk.ts";
 import { textBody, type LocalReads } from "../../streams/read-body.ts";
+import { addressOf } from "./address.ts";
 import { streamHeaders, type KvCall } from "./call.ts";
 import { cleanKey, storePath } from "./coding.ts";
 import { staleFlag } from "./params.ts";
@@ -16,12 +16,6 @@ import { route, type KvDeps, type Route } from "./route.ts";
 import { callerOf } from "../../auth/audit-record.ts";
 
 const HEADERS: HttpHeaders = streamHeaders("application/json");
-
-/** Surrounding white space is allowed, because `echo` and editors end a value with a newline. */
-const ADDRESS = /^\s*((?:[\w.-]+|\[(.+)\]):([1-9]\d{0,4}))\s*$/;
-
-/** A DNS name has at most 253 characters. */
-const ADDRESS_MAX_UNITS = 300;
 
 const ALL = { after: null, count: Number.POSITIVE_INFINITY, lazy: true };
 
@@ -90,11 +84,4 @@ function* groupParts(read: StoreEvent | Listing): Generator<string | null, void,
     separator = ",";
   }
   yield "]\n";
-}
-
-function addressOf(value: string): string | null {
-  const match = value.length > ADDRESS_MAX_UNITS ? null : ADDRESS.exec(value);
-  if (match === null) return null;
-  const [, address = null, ipv6, port] = match;
-  return Number(port) <= 65_535 && (ipv6 === undefined || isIPv6(ipv6)) ? address : null;
 }

@@ -1,0 +1,60 @@
+// Lets a long-running command start before the cluster, and keep running through outages.
+
+import { setTimeout as delay } from "node:timers/promises";
+import { ClientError, EtcdError } from "@kv/client";
+import { bareMessage, isConnectionFailure, isTemporary } from "../cli/format-error.ts";
+import { KvctlError } from "../errors.ts";
+
+const RETRY_MIN_MS = 100;
+const RETRY_MAX_MS = 1_000;
+
+/** Returns whether connecting or a request failed because the cluster is unavailable for now. */
+export function isOutage(error: unknown): error is Error {
+  if (error instanceof KvctlError) return error.code === "E_COMMAND";
+  if (error instanceof EtcdError) return isTemporary(error);
+  // A load balancer without a backend sends its own error page.
+  const status = error instanceof ClientError ? error.attempts.at(-1)?.status : null;
+  return isConnectionFailure(error) || (status ?? 0) >= 502;
+}
+
+/** Describes a failure in one line, for a warning. */
+export function failureLine(error: unknown): string {
+  return bareMessage(error)
+    .replace(/^Error: +/, "")
+    .trim()
+    .replaceAll("\n", "; ");
+}
+
+/** Repeats `attempt` for as long as it fails because of an outage, or until `signal` aborts. */
+export async function retryOutages<T>(
+  attempt: () => Promise<T>,
+  signal: AbortSignal,
+  onOutage: (error: Error) => void,
+): Promise<T> {
+  for (let delayMs = RETRY_MIN_MS; ; delayMs = Math.min(2 * delayMs, RETRY_MAX_MS)) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (!isOutage(error)) throw error;
+      onOutage(error);
+    }
+    await pause(delayMs, signal);
+    signal.throwIfAborted();
+  }
+}
+
+/** Resolves after `ms`, or as soon as `signal` aborts. */
+export function pause(ms: number, signal: AbortSignal): Promise<void> {
+  // The delay rejects only after an abort. A longer timer would fire immediately.
+  return delay(Math.min(ms, 2 ** 31 - 1), undefined, { signal }).catch(() => undefined);
+}
+
+/** Settles like `promise`, or rejects with the reason of `signal` as soon as it aborts. */
+export function untilAborted<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const abort = (): void => reject(signal.reason);
+    if (signal.aborted) abort();
+    signal.addEventListener("abort", abort);
+    void promise.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort));
+  });
+}

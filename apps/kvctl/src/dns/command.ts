@@ -1,0 +1,17 @@
+// Declares `dns`. Its code and dns-packet load on first use.
+
+import type { Command } from "../commands/command.ts";
+
+export const dns: Command = {
+  name: "dns",
+  usage: "DIR",
+  summary: "serve registered services as DNS records",
+  example: "kvctl dns /services --listen 127.0.0.1:8600",
+  flags: [
+    { name: "listen", kind: "text", help: "IP:PORT for UDP and TCP (default: 127.0.0.1:8600)" },
+    { name: "domain", kind: "text", help: "domain of the services' names (default: kv.internal)" },
+    { name: "ttl", kind: "duration", help: "how long resolvers may cache a record (default: 5s)" },
+  ],
+  literalCount: 0,
+  run: async (call) => (await import("./dns.ts")).runDns(call),
+};

@@ -1,0 +1,14 @@
+// Declares `exec`. Its code loads on first use.
+
+import type { Command } from "../commands/command.ts";
+
+export const exec: Command = {
+  name: "exec",
+  usage: "DIR… -- COMMAND [ARGUMENTS…]",
+  summary: "run a command with keys as environment variables",
+  example: "kvctl exec /config/shared /config/web -- ./server",
+  flags: [{ name: "allow-env", kind: "texts", help: "allow this variable, although it can load code" }],
+  literalCount: 0,
+  takesProgram: true,
+  run: async (call) => (await import("../holders/lazy.ts")).runExec(call),
+};

@@ -1,0 +1,121 @@
+// Connects and acquires the lock of `kvctl lock` within --wait, and distinguishes a held lock from an outage.
+
+import { lock, systemClock, tryLock } from "@kv/client";
+import type { Client, Lock, LockOptions } from "@kv/client";
+import { nullOnFailure } from "../cli/format-error.ts";
+import type { Call } from "../commands/command.ts";
+import { isOutage, retryOutages, untilAborted } from "../connection/outage.ts";
+import type { Session } from "../connection/session.ts";
+import { argumentError, failure } from "../errors.ts";
+
+/** A healthy cluster responds within this time. */
+const RESPONSE_MS = 1_000;
+/** After --wait, an unresponsive cluster has this long to delete the waiter's key, which otherwise expires. */
+const CLEANUP_MS = 250;
+const IN_ORDER_KEY = /\/\d+$/;
+
+type Options = LockOptions & { readonly signal: AbortSignal };
+
+/** One acquisition of a lock. Dispose of it after releasing the lock. */
+export class Acquisition implements AsyncDisposable {
+  readonly #call: Call;
+  readonly #directory: string;
+  #session: Session | null = null;
+  /** The error to report if the wait times out now, or null if another holder has the lock. */
+  #problem: Error | null = noResponse();
+
+  constructor(call: Call, directory: string) {
+    this.#call = call;
+    this.#directory = directory;
+  }
+
+  /** Returns null if another holder kept the lock for all of `waitMs`. An outage is an error instead. */
+  async acquire(options: Options, waitMs: number | undefined): Promise<Lock | null> {
+    if (waitMs === 0) return this.#try(options);
+    if (waitMs !== undefined) return this.#wait(options, waitMs);
+    const client = await this.#connect(options.signal);
+    // If an error persists, the recipe throws it.
+    return (await this.#try(options).catch(nullOnFailure)) ?? lock(client, this.#directory, options);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#session?.[Symbol.asyncDispose]();
+  }
+
+  async #wait(options: Options, waitMs: number): Promise<Lock | null> {
+    const endMs = performance.now() + waitMs;
+    const timers: (() => void)[] = [];
+    const expired = new Error("the wait has timed out");
+    const limit = (ms: number): AbortSignal => {
+      const timeout = new AbortController();
+      timers.push(systemClock.after(ms, () => timeout.abort(expired)));
+      return AbortSignal.any([options.signal, timeout.signal]);
+    };
+    const signal = limit(waitMs);
+    // Even the shortest wait must be able to take a free lock.
+    const firstMs = waitMs >= RESPONSE_MS ? waitMs : Math.max(RESPONSE_MS, this.#call.globals.timeoutMs);
+    const first = limit(firstMs);
+    const abandoned = new AbortController();
+    timers.push(
+      systemClock.after(firstMs + CLEANUP_MS, () => {
+        if (this.#problem !== null) abandoned.abort(expired);
+      }),
+    );
+    try {
+      const attempt = (): Promise<Lock | null> =>
+        untilAborted(this.#try({ ...options, signal: first }), abandoned.signal);
+      const free = await retryOutages(attempt, signal, (error) => (this.#problem = error));
+      if (free !== null) return free;
+      const client = await this.#connect(signal);
+      const probeAfterMs = endMs - RESPONSE_MS - performance.now();
+      if (probeAfterMs > 0) timers.push(systemClock.after(probeAfterMs, () => this.#probe(client, signal)));
+      return await untilAborted(lock(client, this.#directory, { ...options, signal }), abandoned.signal);
+    } catch (error) {
+      if (error !== expired) throw error;
+      if (this.#problem !== null) throw this.#problem;
+      return null;
+    } finally {
+      for (const cancel of timers) cancel();
+    }
+  }
+
+  async #connect(signal: AbortSignal): Promise<Client> {
+    this.#session ??= await untilAborted(this.#call.connect({ failsOver: true, writes: true }), signal);
+    return this.#session.client;
+  }
+
+  async #try(options: Options): Promise<Lock | null> {
+    const client = await this.#connect(options.signal);
+    const held = await tryLock(client, this.#directory, options);
+    this.#problem = null;
+    if (held === null) await rejectForeignKeys(client, this.#directory, options.signal);
+    return held;
+  }
+
+  /** Checks the cluster shortly before the timeout, because the recipe retries an outage silently. */
+  #probe({ keys }: Client, signal: AbortSignal): void {
+    this.#problem = noResponse();
+    keys.get(`${this.#directory}/`, { quorum: true, signal }).then(
+      () => (this.#problem = null),
+      (error: unknown) => {
+        if (!signal.aborted) this.#problem = isOutage(error) ? error : null;
+      },
+    );
+  }
+}
+
+function noResponse(): Error {
+  return failure("the cluster did not respond before --wait expired");
+}
+
+/** The recipe takes every key for a contender, so an ordinary permanent key would block the lock forever. */
+async function rejectForeignKeys(client: Client, directory: string, signal: AbortSignal): Promise<void> {
+  const listing = await client.keys.get(`${directory}/`, { signal }).catch(nullOnFailure);
+  const foreign = listing?.node.nodes?.find(
+    ({ key, dir, expiration }) => !dir && expiration === null && !IN_ORDER_KEY.test(key),
+  );
+  if (foreign !== undefined)
+    throw argumentError(
+      `${JSON.stringify(foreign.key)} is not a lock entry; give the lock a directory of its own`,
+    );
+}

@@ -1,0 +1,87 @@
+// Starts a program and reports its exit status, whichever signal kills it.
+//
+// Node.js (20 to 26) reports death by a real-time signal as exit code 0. The signal's number is in /proc until the
+// child is reaped, which the event loop that spawned it does immediately. A worker thread therefore spawns the
+// child, and blocks until the main thread has read the zombie's status.
+
+import type { SpawnOptions } from "node:child_process";
+import { on } from "node:events";
+import { Worker } from "node:worker_threads";
+import { ExitCode, programStatus } from "../cli/exit-codes.ts";
+import { KvctlError } from "../errors.ts";
+import { stdioOf } from "./invocation.ts";
+import type { Invocation } from "./invocation.ts";
+import { processStat } from "./proc-stat.ts";
+
+/** A running program. */
+export interface Child {
+  readonly pid: number;
+  /** Resolves to the exit status as a shell reports it. */
+  readonly status: Promise<ExitCode>;
+}
+
+/** Starts the program, or rejects with a KvctlError whose exit code is 126 or 127. */
+export type Launch = (command: Invocation, options: Pick<SpawnOptions, "env" | "detached">) => Promise<Child>;
+
+/** The worker is source text, because the single executable has no files to load. */
+const WORKER = `
+  const { parentPort, workerData: mayReap } = require("node:worker_threads");
+  const { spawn } = require("node:child_process");
+  const fail = ({ code, message }) => parentPort.postMessage({ code, message });
+  parentPort.once("message", ({ argv, options }) => {
+    try {
+      const child = spawn(argv[0], argv.slice(1), options).on("error", fail);
+      if (child.pid === undefined) return;
+      child.on("exit", (code, signal) => parentPort.postMessage(signal ?? code));
+      parentPort.postMessage(child.pid);
+      Atomics.wait(mayReap, 0, 0);
+    } catch (error) {
+      fail(error);
+    }
+  });
+  parentPort.postMessage("ready");`;
+
+/** Starts the thread, and returns a function that launches one program without further delay. */
+export async function prepareLaunch(): Promise<Launch> {
+  const mayReap = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+  // Piping the worker's output would make the standard streams non-blocking, also for the program.
+  const isolated = { env: {}, execArgv: [], stdout: true, stderr: true };
+  const worker = new Worker(WORKER, { eval: true, workerData: mayReap, ...isolated });
+  const messages = on(worker, "message");
+  const receive = async <T>(): Promise<T> => (await messages.next()).value?.[0];
+  await receive<"ready">();
+
+  return async (command, options) => {
+    const { argv } = command;
+    worker.postMessage({ argv, options: { ...options, stdio: stdioOf(command) } }, []);
+    const pid = await receive<number | { readonly code: unknown; readonly message: string }>();
+    if (typeof pid !== "number") {
+      const isMissing = pid.code === "ENOENT";
+      const problem = `cannot run ${JSON.stringify(argv[0])}: ${isMissing ? "command not found" : pid.message}`;
+      const exitCode = isMissing ? ExitCode.CommandNotFound : ExitCode.CannotExecute;
+      throw new KvctlError("E_COMMAND", `Error:  ${problem}`, { exitCode });
+    }
+    const wait = async (): Promise<ExitCode> => {
+      const signal = await fatalSignal(pid);
+      Atomics.store(mayReap, 0, 1);
+      Atomics.notify(mayReap, 0);
+      const exit = await receive<number | NodeJS.Signals>();
+      return programStatus(signal === 0 ? exit : 128 + signal);
+    };
+    return { pid, status: wait() };
+  };
+}
+
+/** Resolves to the signal that killed a child, or to 0 if the child has exited normally or is not in /proc. */
+function fatalSignal(pid: number): Promise<number> {
+  return new Promise((resolve) => {
+    const check = (): void => {
+      const stat = processStat(pid);
+      if (stat?.isZombie === false) return;
+      process.off("SIGCHLD", check);
+      resolve(stat?.fatalSignal ?? 0);
+    };
+    process.on("SIGCHLD", check);
+    check();
+  });
+}

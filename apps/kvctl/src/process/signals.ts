@@ -1,0 +1,69 @@
+// Decides which of kvctl's signals belong to the command that it runs.
+
+import { isHangupIgnored } from "@kv/server/internal";
+import { programStatus } from "../cli/exit-codes.ts";
+import type { ExitCode } from "../cli/exit-codes.ts";
+import { isTerminal } from "../io/terminal.ts";
+import { processStat } from "./proc-stat.ts";
+
+const FORWARDED = [
+  "SIGTERM",
+  "SIGINT",
+  "SIGQUIT",
+  "SIGHUP",
+  "SIGUSR1",
+  "SIGUSR2",
+  "SIGWINCH",
+  "SIGALRM",
+] as const;
+/** Pre-fork servers add and remove workers on these signals. With a terminal, they belong to job control. */
+const FORWARDED_WITHOUT_TERMINAL = ["SIGTTIN", "SIGTTOU"] as const;
+
+let wasInterrupted = false;
+
+/** Passes the signals that kvctl forwards to `listener`, for the rest of the process's run. */
+export function trapSignals(listener: (signal: NodeJS.Signals) => void): void {
+  process.once("SIGINT", () => (wasInterrupted = true));
+  for (const signal of FORWARDED)
+    process.on(signal, signal === "SIGHUP" && isHangupIgnored() ? ignore : listener);
+  if (processStat(process.pid)?.foregroundGroup === -1)
+    for (const signal of FORWARDED_WITHOUT_TERMINAL) process.on(signal, listener);
+}
+
+/** Returns whether a signal requests an exit. A running service may take SIGHUP to mean "reload" instead. */
+export function isTermination(signal: NodeJS.Signals): boolean {
+  return ["SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP"].includes(signal);
+}
+
+/** Turns requests to exit into an AbortSignal, whose reason is the POSIX signal's name, until it is disposed of. */
+export function trapTermination(): Disposable & { readonly signal: AbortSignal } {
+  const stop = new AbortController();
+  const abort = (name: NodeJS.Signals): void => stop.abort(name);
+  const names = ["SIGTERM", "SIGINT"];
+  for (const name of names) process.on(name, abort);
+  return {
+    signal: stop.signal,
+    [Symbol.dispose]: () => {
+      for (const name of names) process.off(name, abort);
+    },
+  };
+}
+
+/**
+ * Returns whether a signal presumably comes from the terminal, which signals its whole foreground process group.
+ * Node.js does not reveal a signal's sender.
+ */
+export function isFromTerminal(signal: NodeJS.Signals): boolean {
+  if (!["SIGINT", "SIGQUIT", "SIGWINCH"].includes(signal)) return false;
+  const own = processStat(process.pid);
+  return own === null ? [0, 1, 2].some(isTerminal) : own.foregroundGroup === own.group;
+}
+
+/** Returns `status`, or dies of a trapped SIGINT that caused it. Only then does a shell abort its script. */
+export function maybeRaiseInterrupt(status: ExitCode): ExitCode {
+  if (wasInterrupted && status === programStatus("SIGINT"))
+    process.removeAllListeners("SIGINT").kill(process.pid, "SIGINT");
+  return status;
+}
+
+function ignore(): void {}

@@ -1,0 +1,50 @@
+// The manifest records which files of a folder belong to `pull`, and whether their reload is outstanding.
+
+import { constants } from "node:fs";
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { argumentError, codeOf, messageOf } from "../errors.ts";
+
+/** It has a leading dot and no extension, so that patterns such as `*` and `*.json` do not match it. */
+export const MANIFEST_NAME = ".kvctl-pull";
+
+export interface Manifest {
+  /** The directory in kv that the files come from. */
+  readonly directory: string;
+  /** Relative paths, with slashes. */
+  readonly files: readonly string[];
+  readonly etcdIndex: number;
+  /** While `installing`, the folder may mix two versions, and `files` lists both. */
+  readonly state: "installing" | "reloading" | "done";
+}
+
+/** Returns whether a relative path stays in its folder, and avoids kvctl's own files and Git's hooks. */
+export function isSafePath(path: string): boolean {
+  return path.isWellFormed() && !/\p{Cc}/u.test(path) && path.toLowerCase().split("/").every(isSafeName);
+}
+
+function isSafeName(name: string): boolean {
+  return !["", ".", "..", ".git"].includes(name) && !name.includes(MANIFEST_NAME);
+}
+
+/**
+ * Returns the folder's manifest, or an empty one.
+ *
+ * @throws {KvctlError} if it is invalid or belongs to another directory
+ */
+export async function readManifest(folder: string, directory: string): Promise<Manifest> {
+  const path = join(folder, MANIFEST_NAME);
+  let manifest: Manifest;
+  try {
+    manifest = JSON.parse(await readFile(path, { encoding: "utf8", flag: constants.O_NOFOLLOW }));
+    if (!manifest.files.every(isSafePath)) throw new Error("it lists an invalid path");
+  } catch (error) {
+    if (codeOf(error) === "ENOENT") return { directory, files: [], etcdIndex: 0, state: "done" };
+    throw argumentError(`cannot read ${path}: ${messageOf(error)}; repair it, or empty the folder`);
+  }
+  if (manifest.directory !== directory)
+    throw argumentError(
+      `${folder} has the files of ${manifest.directory}; use another folder, or empty this one`,
+    );
+  return manifest;
+}

@@ -1,0 +1,117 @@
+// Checks that a command behaves under `lock`, `register` and `exec` as it does without kvctl.
+
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { KVCTL, isRunning, printed, startKvctl } from "../../../../testing/harness/holders.ts";
+import { put } from "../../../../testing/harness/keys.ts";
+import { startSingle } from "../../../../testing/harness/member.ts";
+import type { Member } from "../../../../testing/harness/member.ts";
+import { Relay } from "../../../../testing/harness/relay.ts";
+import { ServerProcess } from "../../../../testing/harness/server-process.ts";
+
+/** Closes the shell's copies of any descriptors that the test runner has inherited. */
+const CLOSE_INHERITED = 'for fd in $(ls /proc/$$/fd); do ((fd < 3)) || eval "exec $fd>&-"; done';
+
+let member: Member;
+
+beforeAll(async () => {
+  member = await startSingle();
+  const keys = {
+    "a/db/host": "first",
+    "a/ENV": "production",
+    "b/db-host": "$(x) 'é'\n",
+    "code/PYTHONPATH": "/x",
+  };
+  for (const [key, value] of Object.entries(keys)) await put(member.clientUrl, `/${key}`, value);
+  await put(member.clientUrl, "/large/value", "x".repeat(140_000));
+});
+afterAll(() => member[Symbol.asyncDispose]());
+
+/** Runs `script` under kvctl, from a shell that first runs `setup`. */
+function start(words: string, script: string, setup = ":"): ServerProcess {
+  const argv = [...KVCTL, "--endpoints", member.clientUrl, ...words.split(" "), "--", "sh", "-c", script];
+  return new ServerProcess(argv, {
+    command: ["bash", "-c", `${CLOSE_INHERITED}; ${setup}; exec "$@"`, "bash"],
+    cwd: member.dir,
+  });
+}
+
+describe.each(["lock /lock", "register /key v", "exec /a"])("%s", (words) => {
+  test("passes exactly the inherited descriptors, and reports a real-time signal", async () => {
+    const script = "ls /proc/$$/fd; cat <&3 >&9; [ $LISTEN_PID = $$ ] && kill -35 $$";
+    await using kvctl = start(words, script, "export LISTEN_PID=$$; exec 3< <(echo piped) 9>copy 200>&1");
+
+    expect(await kvctl.exit()).toMatchObject({ code: 163 });
+    expect(kvctl.output).toBe("0\n1\n2\n200\n3\n9\n");
+    expect(readFileSync(join(member.dir, "copy"), "utf8")).toBe("piped\n");
+  });
+
+  test("forwards signals to the command, and not to its worker", async () => {
+    const traps = "trap 'echo reloaded' HUP; trap 'kill -KILL $!; wait $!; exit $?' TERM";
+    await using kvctl = start(words, `${traps}; sleep 120 & echo started; wait; wait`, "exec 3>&1");
+    await printed(kvctl, "started");
+
+    kvctl.signal("SIGHUP");
+    await printed(kvctl, "reloaded");
+
+    expect(await kvctl.kill("SIGTERM")).toMatchObject({ code: 137 });
+  });
+});
+
+test("if the command dies of SIGTERM, its steps stop too, also under timeout", async () => {
+  await using kvctl = start(
+    "lock /steps",
+    "timeout 600 sh -c 'echo started $$; exec sleep 600 >&-'; :",
+    "exec 2>/dev/null",
+  );
+  const [step = 0] = await printed(kvctl, "started");
+
+  expect([(await kvctl.kill("SIGTERM")).code, isRunning(step)]).toStrictEqual([143, false]);
+});
+
+test("warns about orphans as PID 1", async () => {
+  const preload = "Object.defineProperty(process, `pid`, { value: 1 })";
+  await using kvctl = start(
+    "lock /init",
+    "true",
+    `echo '${preload}' >pid.cjs; set -- "$1" -r ./pid.cjs "\${@:2}"`,
+  );
+
+  expect([(await kvctl.exit()).code, kvctl.log]).toStrictEqual([0, expect.stringContaining("use an init")]);
+});
+
+test("exec layers the directories over the environment, and the command replaces kvctl", async () => {
+  const script = 'echo "$$ $ENV $KEPT $PYTHONPATH $db_host"; grep SigIgn /proc/$$/status';
+  await using kvctl = start("exec /a b/ /code --allow-env PYTHONPATH", script, "export ENV=test KEPT=kept");
+
+  await kvctl.exit();
+  expect(kvctl.output).toBe(`${kvctl.pid} production kept /x $(x) 'é'\n\nSigIgn:\t0000000000000000\n`);
+  expect(kvctl.log).toBe("");
+});
+
+test.each([
+  ["/a /missing -- echo", 4, "Key not found"],
+  ["/a/ENV -- echo", 1, "not a directory"],
+  ["/code -- echo", 1, "--allow-env PYTHONPATH"],
+  ["/large -- echo", 1, "128 KiB"],
+  ["/a -- no-such-program", 127, "no-such-program"],
+])("exec %s does not start the command", async (words, code, message) => {
+  const kvctl = startKvctl(member.clientUrl, "exec", ...words.split(" "));
+
+  expect([(await kvctl.exit()).code, kvctl.output]).toStrictEqual([code, ""]);
+  expect(kvctl.log).toContain(message);
+});
+
+test("while kv is down, exec fails and lock --wait waits", async () => {
+  await using relay = await Relay.to(member.clientUrl);
+  relay.cut();
+  await using exec = start(`--endpoints ${relay.url} exec /a`, "echo ran");
+  await using lock = start(`--endpoints ${relay.url} --debug lock --wait 1h /late`, "echo ran");
+  await Promise.all([exec.exit(), lock.logged(/start to sync.*start to sync/s)]);
+
+  relay.heal();
+
+  expect([(await exec.exit()).code, (await lock.exit()).code]).toStrictEqual([2, 0]);
+  expect([exec.output, lock.output]).toStrictEqual(["", "ran\n"]);
+});
