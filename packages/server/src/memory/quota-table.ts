@@ -20,6 +20,9 @@ export interface Quota {
   readonly path: string;
   limit: number;
   reserved: number;
+  /** The size of the directory as of a store index. The writes of one batch share a lookup. */
+  sizeBytes: number;
+  sizeIndex: number;
 }
 
 /** The parsed quotas of a store. Call `refresh` before a lookup. */
@@ -28,7 +31,9 @@ export class QuotaTable {
   #revision: string | null = null;
   #byPath = new Map<string, Quota>();
   #byUser = new Map<string, Quota>();
-  #longestPath = 0;
+  #index = -1;
+  /** Whether a quota's path has a given length, which saves hashing most ancestors of a key. */
+  #isPathLength: boolean[] = [];
 
   constructor(store: Store) {
     this.#store = store;
@@ -36,14 +41,19 @@ export class QuotaTable {
 
   /** Follows the store, and reports whether there is any quota. A backup that is restored at level 0 has none. */
   refresh(): boolean {
-    const revision = this.#store.featureLevel > 0 ? this.#store.peek(REVISION_PATH) : null;
-    if (revision !== this.#revision) {
-      this.#revision = revision;
-      this.#byPath = this.#load("bytes", this.#byPath);
-      this.#byUser = this.#load("leases", this.#byUser);
-      this.#longestPath = [...this.#byPath.keys()].reduce((most, { length }) => Math.max(most, length), 0);
-    }
+    if (this.#index !== this.#store.index) this.#follow();
     return this.#byPath.size + this.#byUser.size > 0;
+  }
+
+  #follow(): void {
+    this.#index = this.#store.index;
+    const revision = this.#store.featureLevel > 0 ? this.#store.peek(REVISION_PATH) : null;
+    if (revision === this.#revision) return;
+    this.#revision = revision;
+    this.#byPath = this.#load("bytes", this.#byPath);
+    this.#byUser = this.#load("leases", this.#byUser);
+    this.#isPathLength = [];
+    for (const { length } of this.#byPath.keys()) this.#isPathLength[length] = true;
   }
 
   find(kind: QuotaKind, name: string): Quota | undefined {
@@ -52,18 +62,19 @@ export class QuotaTable {
 
   /** Adds the quotas of a clean store path and of its ancestors to `found`, without duplicates. */
   covering(path: string, found: Quota[]): void {
-    for (let end = 0; end < path.length;) {
-      end = path.indexOf("/", end + 1);
-      if (end === -1) end = path.length;
-      if (end > this.#longestPath) return;
+    for (let end = Math.min(path.length, this.#isPathLength.length - 1); end > 0; end--) {
+      if (this.#isPathLength[end] !== true || (end < path.length && path[end] !== "/")) continue;
       const quota = this.#byPath.get(path.slice(0, end));
       if (quota !== undefined && !found.includes(quota)) found.push(quota);
     }
   }
 
-  used({ kind, name, path }: Pick<Quota, "kind" | "name" | "path">): number {
-    const { usage } = this.#store;
-    return (kind === "bytes" ? usage.at(path)?.sizeBytes : usage.leasesByOwner.get(name)) ?? 0;
+  used(quota: Quota): number {
+    const { usage, index } = this.#store;
+    if (quota.kind === "leases") return usage.leasesByOwner.get(quota.name) ?? 0;
+    if (quota.sizeIndex !== index) quota.sizeBytes = usage.at(quota.path)?.sizeBytes ?? 0;
+    quota.sizeIndex = index;
+    return quota.sizeBytes;
   }
 
   /** Returns all current quotas, sorted by kind and name. */
@@ -80,7 +91,15 @@ export class QuotaTable {
     const entries = Array.from(this.#store.usage.children(`${ROOT}/${kind}`), (stored) => {
       const name = Buffer.from(stored.name, "base64url").toString();
       const path = kind === "bytes" ? storePath(name) : "";
-      const quota = previous.get(path || name) ?? { kind, name, path, limit: 0, reserved: 0 };
+      const quota = previous.get(path || name) ?? {
+        kind,
+        name,
+        path,
+        limit: 0,
+        reserved: 0,
+        sizeBytes: 0,
+        sizeIndex: -1,
+      };
       quota.limit = Number(stored.value);
       return [path || name, quota] as const;
     });

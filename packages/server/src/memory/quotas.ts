@@ -8,7 +8,10 @@
 import type { Store } from "@kv/store";
 import { isV2Request, type Proposal } from "../entries/kinds.ts";
 import { QuotaTable, usedRatio, type Quota } from "./quota-table.ts";
-import { changesOf, subtreeGrowth } from "./subtree-growth.ts";
+import { changesOf, growthBound, subtreeGrowth, type Change } from "./subtree-growth.ts";
+
+/** Writes in flight reserve a cheap upper bound instead of their exact growth, up to this fraction of the headroom. */
+const ESTIMATED_RATIO = 1 / 16;
 
 /** The bytes or leases that a request adds to a quota. */
 export interface Charge {
@@ -64,14 +67,12 @@ export class Quotas {
   }
 
   #chargesOf(request: Proposal): Charge[] {
-    const { usage, treeBytes } = this.#store;
     const changes = changesOf(request);
     const quotas: Quota[] = [];
     const charges: Charge[] = [];
     for (const { op, path } of changes) if (op !== "delete") this.table.covering(path, quotas);
     for (const quota of quotas) {
-      // Above this ceiling, no later delete can make the request fit.
-      const amount = subtreeGrowth(usage, quota.path, changes, quota.limit + treeBytes);
+      const amount = this.#bytesOf(changes, quota);
       if (amount > 0) charges.push({ quota, amount });
     }
     if (isV2Request(request)) return charges;
@@ -80,5 +81,13 @@ export class Quotas {
       if (quota !== undefined) charges.push({ quota, amount: 1 });
     }
     return charges;
+  }
+
+  #bytesOf(changes: readonly Change[], quota: Quota): number {
+    const usedBytes = this.table.used(quota);
+    const boundBytes = growthBound(quota.path, changes);
+    if (quota.reserved + boundBytes <= (quota.limit - usedBytes) * ESTIMATED_RATIO) return boundBytes;
+    // Above this ceiling, no later delete can make the request fit.
+    return subtreeGrowth(this.#store.usage, quota.path, changes, quota.limit + usedBytes);
   }
 }

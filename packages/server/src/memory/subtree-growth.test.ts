@@ -2,7 +2,7 @@ import { Store } from "@kv/store";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { newTxnRequest } from "../entries/txn/txn-request.ts";
-import { changesOf, subtreeGrowth } from "./subtree-growth.ts";
+import { changesOf, growthBound, subtreeGrowth } from "./subtree-growth.ts";
 
 const ROOTS = ["/1", "/1/a", "/1/a/ab"];
 
@@ -28,6 +28,8 @@ test("predicts the exact growth of every transaction that succeeds", () => {
       const predicted = ROOTS.map(
         (root) => sizeOf(root) + subtreeGrowth(store.usage, root, changesOf(request), Infinity),
       );
+      for (const [at, root] of ROOTS.entries())
+        expect(predicted[at]).toBeLessThanOrEqual(sizeOf(root) + growthBound(root, changesOf(request)));
       if (store.transact(request).failure !== null) continue;
       expect(ROOTS.map(sizeOf)).toEqual(predicted);
     }

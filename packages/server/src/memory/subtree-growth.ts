@@ -6,6 +6,9 @@ import { isV2Request, type Proposal } from "../entries/kinds.ts";
 /** Stands for the name of an in-order key. No key has index 0. */
 const IN_ORDER_SUFFIX = `/${"0".repeat(20)}`;
 
+/** Two bytes, doubled for the page space that a long name can leave unusable. */
+const PATH_UNIT_MAX_BYTES = 4;
+
 /** A write to a clean store path. `update` needs an existing key, and `append` always creates one. */
 export interface Change {
   readonly op: "set" | "update" | "append" | "delete";
@@ -57,6 +60,18 @@ export function subtreeGrowth(
     }
   }
   return growthBytes;
+}
+
+/** Returns an upper bound of `subtreeGrowth` without reading the store, by assuming that no node exists. */
+export function growthBound(root: string, changes: readonly Change[]): number {
+  let sizeBytes = 0;
+  for (const { path, value } of changes) {
+    const pathBytes = PATH_UNIT_MAX_BYTES * path.length;
+    sizeBytes += pathBytes + contentBytes(value);
+    for (let at = root.length; at < path.length; at++)
+      if (path[at] === "/") sizeBytes += pathBytes + DIRECTORY_BYTES;
+  }
+  return sizeBytes;
 }
 
 function change(op: Change["op"], path: string, value: string | null): Change {

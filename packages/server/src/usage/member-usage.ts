@@ -97,7 +97,9 @@ export class MemberUsage implements UsageService {
     if (this.quotas().length >= QUOTAS_MAX && this.#table.find(kind, name) === undefined)
       throw new KvError(KvErrorCode.LimitExceeded, `a cluster can have at most ${QUOTAS_MAX} quotas`);
     await this.#writeQuota(kind, name, limit);
-    return { kind, name, limit, used: this.#table.used({ kind, name, path: storePath(name) }) };
+    const { usage } = this.#deps.stack.store;
+    const used = kind === "bytes" ? usage.at(storePath(name))?.sizeBytes : usage.leasesByOwner.get(name);
+    return { kind, name, limit, used: used ?? 0 };
   }
 
   async removeQuota(kind: QuotaKind, name: string): Promise<void> {
