@@ -25,5 +25,5 @@ export function formatSize(sizeBytes: number): string {
 
 /** Formats the used part of a limit as a percentage. */
 export function formatShare(used: number, limit: number): string {
-  return limit === 0 ? "-" : `${Math.floor((100 * used) / limit)}%`;
+  return limit === 0 ? "-" : `${Math.round((100 * used) / limit)}%`;
 }

@@ -139,6 +139,7 @@ export async function startMember(
     const deps = { logger: logger.child({ pkg: "etcdserver" }), clock: systemClock };
     updateStalePeerUrls({ server, self: config.server, listenPeerUrls: config.listenPeerUrls }, deps);
     const metrics = new KeyMetrics();
+    server.usage.clients.openByAddress = () => limits.clients.openByAddress();
     const load = config.ui === "off" ? null : findConsoleFiles();
     const sources = {
       server,

@@ -24,7 +24,10 @@ export function addKeyMetrics(registry: MirrorRegistry, keys: KeyMetrics): void 
   const { streams, routes } = keys;
   registry.counter("kv_http_requests_total", "Responses to clients, by route and HTTP status.", () =>
     [...routes.byRoute].flatMap(([route, { byStatus }]) =>
-      [...byStatus].map(([code, { count }]) => ({ labels: { code: String(code), route }, value: count })),
+      [...byStatus].map(([code, { count }]) => ({
+        labels: { code: String(code), ...routeLabels(route) },
+        value: count,
+      })),
     ),
   );
   registry.histogram(
@@ -33,7 +36,7 @@ export function addKeyMetrics(registry: MirrorRegistry, keys: KeyMetrics): void 
     () =>
       [...routes.byRoute]
         .filter(([, { durations }]) => durations.counts.some((count) => count > 0))
-        .map(([route, { durations }]) => ({ labels: { route }, value: durations })),
+        .map(([route, { durations }]) => ({ labels: routeLabels(route), value: durations })),
   );
   registry.gauge("kv_watch_streams", "Open /kv/watch streams.", () => streams.streams);
   registry.counter("kv_watch_gaps_total", "Times that a watch stream lost events.", () => streams.gaps);
@@ -51,6 +54,12 @@ export function addKeyMetrics(registry: MirrorRegistry, keys: KeyMetrics): void 
     () => streams.readersRejected,
   );
   registry.counter("kv_readers_dropped_total", "Slow readers disconnected.", () => streams.readersDropped);
+}
+
+/** A route of the route table is named after its method and path, and any other only after its path. */
+function routeLabels(name: string): Record<string, string> {
+  const [method = "", route] = name.split(" ");
+  return route === undefined ? { route: name } : { method, route };
 }
 
 /** Returns write counts by action, including failed writes. */

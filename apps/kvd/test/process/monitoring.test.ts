@@ -316,8 +316,8 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
     const pages = minutes(0, 0).map(
       (_, minute): Page =>
         new Map([
-          ['kv_http_requests_total{code="501",route="POST /kv/leases"}', minute],
-          ['kv_http_requests_total{code="500",route="GET /kv/raw/*"}', Math.max(0, minute - FAULT_AT)],
+          ['kv_http_requests_total{code="501",route="/kv/leases"}', minute],
+          ['kv_http_requests_total{code="500",route="/kv/raw/*"}', Math.max(0, minute - FAULT_AT)],
         ]),
     );
 

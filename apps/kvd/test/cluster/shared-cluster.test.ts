@@ -1,0 +1,179 @@
+// A drill on a shared cluster: the user `batch` misbehaves in one way after another, while the user `web` holds a lock
+// and sends requests to every member. Both connect from the same address.
+
+import { once } from "node:events";
+import { Agent, request, type IncomingMessage } from "node:http";
+import { connect, type Socket } from "node:net";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { setTimeout as delay } from "node:timers/promises";
+import { Client, lock } from "@kv/client";
+import { expect, onTestFinished, test } from "vitest";
+import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { kvctl, runKvctl } from "../../../../testing/harness/kvctl.ts";
+import { newMember, type Member } from "../../../../testing/harness/member.ts";
+import { serverCommand, type Command } from "../../../../testing/harness/server-process.ts";
+
+/** This limit on file descriptors leaves a member 250 client connections. */
+const LIMITS = 'ulimit -n 400 && NODE_OPTIONS=--max-old-space-size=256 exec "$@"';
+const COMMAND: Command = ["sh", "-c", LIMITS, "sh", ...serverCommand()];
+const LEAKED_CONNECTIONS = 300;
+const LEASE_QUOTA = 200;
+const VALUE = "x".repeat(8_000);
+const WAIT = { timeout: 30_000, interval: 200 };
+
+/** Each user has its own connections, as separate applications do. */
+const AGENTS = { root: false, web: new Agent({ keepAlive: true }), batch: new Agent({ keepAlive: true }) };
+
+const atLeast = (least: number): unknown => expect.toSatisfy((count: number) => count >= least);
+
+function clientOf(username: string, members: readonly Member[]): Client {
+  const endpoints = members.map(({ clientUrl }) => clientUrl);
+  const client = new Client({ endpoints, credentials: { username, password: "secret" }, timeoutMs: 30_000 });
+  onTestFinished(() => client.close());
+  return client;
+}
+
+/** Sends one request without a retry, and returns its status or its error. */
+function send(user: keyof typeof AGENTS, { clientUrl }: Member, method: string, path: string, body = "") {
+  const options = { method, auth: `${user}:secret`, agent: AGENTS[user] };
+  return new Promise<IncomingMessage>((resolve, reject) => {
+    request(clientUrl + path, options, resolve)
+      .on("error", reject)
+      .end(body);
+  })
+    .then(async (response) => `${response.statusCode} ${await text(response)}`)
+    .catch((error: unknown) => `${method} ${path}: ${String(error)}`);
+}
+
+/** Opens connections as `batch`, sends a GET on each unless `path` is null, and never reads the responses. */
+async function leak({ clientUrl }: Member, count: number, path: string | null): Promise<Disposable> {
+  const { hostname, port, host } = new URL(clientUrl);
+  const sockets: Socket[] = [];
+  while (sockets.length < count) {
+    const socket = connect(Number(port), hostname).on("error", () => socket.destroy());
+    sockets.push(socket);
+    await once(socket, "connect");
+    if (path !== null)
+      socket.write(
+        `GET ${path} HTTP/1.1\r\nHost: ${host}\r\nAuthorization: Basic ${btoa("batch:secret")}\r\n\r\n`,
+      );
+  }
+  return { [Symbol.dispose]: () => sockets.forEach((socket) => socket.destroy()) };
+}
+
+/** Runs `web`'s requests until disposal. `check` awaits a whole round, and fails if any request has. */
+function runBystander(members: readonly Member[]): AsyncDisposable & { check(): Promise<void> } {
+  const state = { isRunning: true, rounds: 0, failures: [] as string[] };
+  const visit = async (member: Member): Promise<void> => {
+    const results = [
+      await send("web", member, "PUT", `/kv/raw/web/hosts/${state.rounds}?ttl=60`, "host:80"),
+      await send("web", member, "POST", "/kv/leases", '{"ttl":1}'),
+      await send("web", member, "GET", "/kv/targets/web/hosts"),
+      await send("web", member, "GET", "/kv/list/web"),
+    ];
+    state.failures.push(...results.filter((result) => !result.startsWith("2")));
+  };
+  const running = (async () => {
+    for (; state.isRunning; state.rounds++) await Promise.all([...members.map(visit), delay(200)]);
+  })();
+  return {
+    async check() {
+      await expect.poll(() => state.rounds, WAIT).toBeGreaterThan(state.rounds + 1);
+      expect(state.failures).toEqual([]);
+    },
+    [Symbol.asyncDispose]() {
+      state.isRunning = false;
+      return running;
+    },
+  };
+}
+
+test(
+  "one user's leaks do not affect another, and top or du names that user",
+  { timeout: 300_000 },
+  async () => {
+    await using cluster = await startCluster(3, { command: COMMAND });
+    const { members } = cluster;
+    const leader = await cluster.leader();
+    // Reports come from a follower, so they must include what happens on the leader.
+    const followers = cluster.others(leader);
+    const admin = (line: string) => kvctl(followers, "-u", "root:secret", ...line.split(" "));
+    const root = clientOf("root", followers);
+    const topBy = async (column: string) => {
+      const { clients } = (await root.request("GET", "/kv/top")) as { clients: Record<string, number>[] };
+      return clients.toSorted((a, b) => b[column]! - a[column]!)[0];
+    };
+    const fillQuota = (path: string, body: string) =>
+      Promise.all(
+        members.map(async (member) => {
+          let result = "2";
+          while (result.startsWith("2")) result = await send("batch", member, "POST", path, body);
+          expect(result).toMatch(/exceeds the quota of (\/|user )batch/);
+        }),
+      );
+    await expect.poll(() => send("root", leader, "PUT", "/kv/level", '{"level":1}'), WAIT).toMatch(/^200/);
+    await admin("auth init");
+    for (const user of ["web", "batch"]) await admin(`user add ${user}:secret --readwrite /${user}`);
+    await admin("quota set /batch 10MiB");
+    await admin(`quota set --user batch --leases ${LEASE_QUOTA}`);
+    await using held = await lock(clientOf("web", [leader]), "/web/lock", { ttl: 10 });
+    await using bystander = runBystander(members);
+
+    // Keys.
+    const writes = Array.from({ length: 20 }, (_, n) => ({
+      op: "append",
+      key: `/batch/_tmp/${n}`,
+      value: VALUE,
+    }));
+    await fillQuota("/kv/txn", JSON.stringify({ writes }));
+    expect(await admin("du")).toMatch(/^SIZE.*\n\S+MiB .* 10MiB .* \/batch\/\n/);
+    await leader.process.logged(/quota-nearly-full.*largest="?\/batch\/_tmp/);
+    expect((await runKvctl(members, "cluster", "status")).output).toContain("% of a quota is in use");
+    await bystander.check();
+
+    // Leases.
+    await fillQuota("/kv/leases", '{"ttl":3600}');
+    expect(await admin("top")).toMatch(/^CLIENT.*\nbatch /);
+    await bystander.check();
+    expect(JSON.parse(await admin("-o json lease revoke --user batch"))).toEqual({
+      revoked: atLeast(LEASE_QUOTA),
+    });
+
+    // Connections, watches and stalled listings. A connection without a request has only an address.
+    for (const [path, count, column, client] of [
+      [null, LEAKED_CONNECTIONS, "connections", { kind: "guest" }],
+      ["/kv/raw/batch/missing", LEAKED_CONNECTIONS, "connections", { name: "batch" }],
+      ["/v2/keys/batch/a?wait=true", LEAKED_CONNECTIONS, "watches", { name: "batch" }],
+      ["/kv/watch?key=/batch/a", LEAKED_CONNECTIONS, "watches", { name: "batch" }],
+      ["/kv/list/batch/_tmp?recursive=true", 32, "connections", { name: "batch" }],
+    ] as const) {
+      using _ = await leak(leader, count, path);
+      await expect.poll(() => topBy(column), WAIT).toMatchObject({ ...client, [column]: atLeast(count / 2) });
+      await bystander.check();
+    }
+
+    // A hot loop of rejected writes.
+    const loop = { isRunning: true };
+    const loops = Array.from({ length: 16 }, async () => {
+      while (loop.isRunning) await send("batch", leader, "POST", `/v2/keys/batch/_tmp?value=${VALUE}`);
+    });
+    onTestFinished(() => void (loop.isRunning = false));
+    await expect.poll(() => topBy("requests"), WAIT).toMatchObject({ name: "batch", errors: atLeast(10) });
+    await bystander.check();
+    loop.isRunning = false;
+    await Promise.all(loops);
+    expect(held.signal.aborted).toBe(false);
+    expect((await root.txn().check(held.check).commit()).ok).toBe(true);
+
+    // The quota survives a restore, which starts from a snapshot.
+    await using restored = await newMember("restored");
+    const backup = join(restored.dir, "backup");
+    await admin(`backup --to ${backup}`);
+    await kvctl(members, "restore", backup, "--data-dir", restored.dataDir);
+    await restored.start();
+    expect(await send("batch", restored, "PUT", "/kv/raw/batch/k", VALUE + VALUE)).toContain(
+      "quota of /batch",
+    );
+  },
+);
