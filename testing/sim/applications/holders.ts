@@ -71,11 +71,14 @@ export class Holders {
     void this.#operator.client.txn().delete(key).commit().catch(tolerateOutage);
   }
 
-  /** Deletes the key of the lock's holder, writes it again, and checks that the copy fences no write. */
+  /** Deletes the next lock holder's key, writes it again, and checks that the copy fences no write. */
   async recreate(delayMs: number): Promise<void> {
-    const { world, cluster } = this.#fleet;
     const { client, sleep } = this.#operator;
-    const check = [...this.#tenures].find(({ held }) => held.check !== undefined)?.held.check;
+    const holder = (): Held | undefined =>
+      [...this.#tenures].find(({ held }) => held.check !== undefined)?.held;
+    while (holder() === undefined && !this.#fleet.isDraining) await sleep(100);
+    const { world, cluster } = this.#fleet;
+    const check = holder()?.check;
     if (check?.value === undefined) return;
     const { key, value } = check;
     this.#evicted.add(key);
@@ -166,6 +169,8 @@ export class Holders {
     this.sample();
     const untilMs = world.nowMs + random.below(random.pick([500, 3 * TTL_MS]));
     while (world.nowMs < untilMs && !held.signal.aborted && !this.#fleet.isDraining) await sleep(100);
+    // A release would hide a holder that takes the recreated key for its own.
+    while (this.#recreated.has(held.key) && !this.#exists(held.key) && !held.signal.aborted) await sleep(100);
     this.#tenures.delete(tenure);
     world.record(`${name} releases ${held.key}: ${held.signal.reason ?? "done"}`);
     if (!held.signal.aborted) return held.close();

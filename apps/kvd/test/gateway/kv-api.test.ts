@@ -1,5 +1,6 @@
 // Tests the /kv/ API of `kvd --gateway` against a real etcd 3.
 
+import { Client, lock } from "@kv/client";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { startEtcd, TestGateway } from "../../../../testing/harness/gateway.ts";
 import { getJson, put } from "../../../../testing/harness/keys.ts";
@@ -42,6 +43,16 @@ describe.skipIf(!hasEtcd)("the /kv/ API of a gateway", () => {
       "delete /group/b",
       "delete /group/c",
     ]);
+  });
+
+  test("concurrent lock holders keep their keys, although names can differ from createdIndex", async () => {
+    await using client = new Client({ endpoints: [url] });
+    const hold = async (): Promise<boolean> => {
+      await using held = await lock(client, "/lock", { ttl: 60 });
+      return (await client.txn().check(held.check).commit()).ok;
+    };
+
+    expect(await Promise.all(Array.from({ length: 8 }, hold))).toEqual(Array(8).fill(true));
   });
 
   test("lists and reads a v3 write, also if the latest revision is outside its keys", async () => {
