@@ -2,7 +2,7 @@
 
 import type { NodeId, Status } from "@kv/raft";
 import { Listing, type NodeFields, type StoreEvent, type StoreStats } from "@kv/store";
-import type { MemberStatus } from "./status-api.ts";
+import type { IndexAges, MemberStatus } from "./status-api.ts";
 import type { Maintenance } from "./maintenance-api.ts";
 import type { Request } from "../entries/v2/request.ts";
 import type { LeaseService, TxnService } from "./txn-api.ts";
@@ -162,6 +162,8 @@ export interface Server {
   readonly usage?: UsageService;
   /** Backups, state comparison, leader transfer and learners. Absent on a gateway. */
   readonly maintenance?: Maintenance;
+  /** Returns the approximate ages of store indexes at a Unix time. Absent on a gateway. @internal */
+  indexAges?(nowMs: number): IndexAges;
   /** Returns the members, sorted by numeric ID. */
   members(): readonly Member[];
 

@@ -52,3 +52,10 @@ export interface FollowerStatus {
   /** Round-trip time of the leader's last probe; null before the first response. */
   readonly latencyMs: number | null;
 }
+
+/**
+ * Consecutive ranges of store indexes, each with its last index and the bounds of its age. Null means unknown.
+ *
+ * @internal
+ */
+export type IndexAges = readonly (readonly [through: number, minMs: number, maxMs: number | null])[];

@@ -51,6 +51,11 @@ export class Applier {
     this.term = applied.term;
   }
 
+  /** When the store reached each index, according to the applied SYNC entries. */
+  get indexTimes(): V2Applier["indexTimes"] {
+    return this.#v2.indexTimes;
+  }
+
   /** Applies normal entries. A store error rejects the request's waiter; anything that is thrown is fatal. */
   apply(entries: readonly Entry[]): void {
     for (let i = 0; i < entries.length; i++) {

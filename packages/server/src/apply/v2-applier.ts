@@ -6,6 +6,7 @@ import { resultOf } from "../api/server-api.ts";
 import type { Applied, Proposal } from "../entries/kinds.ts";
 import type { TxnApplier } from "./txn-applier.ts";
 import { HASH_PATH, type Request, VERSION_PATH } from "../entries/v2/request.ts";
+import { IndexTimes } from "../stats/index-times.ts";
 import type { Waiter } from "../propose/wait.ts";
 
 export interface V2ApplierDeps {
@@ -21,6 +22,7 @@ export interface V2ApplierDeps {
 
 /** The part of the state machine that exists at feature level 0. */
 export class V2Applier {
+  readonly indexTimes: IndexTimes = new IndexTimes();
   readonly #deps: V2ApplierDeps;
   readonly #txns: Pick<TxnApplier, "tick">;
 
@@ -71,6 +73,7 @@ export class V2Applier {
         if (request.path === HASH_PATH) this.#deps.onHashRequest?.();
         store.deleteExpired(request.time);
         if (request.leaseTickMs !== undefined) this.#txns.tick(request.leaseTickMs);
+        if (request.time !== 0n) this.indexTimes.record(store.index, Number(request.time / 1_000_000n));
         return null;
       case "GET":
       case "HEAD":

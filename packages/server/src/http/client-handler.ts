@@ -153,10 +153,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     exact.set("/config/local/log", logLevelHandler(deps.process, { logger, authorizer }));
   }
 
-  const ui =
-    deps.console === undefined
-      ? notFound
-      : uiHandler(server, deps.console, { authorizer, logger, now: deps.now, readers });
+  const ui = deps.console === undefined ? notFound : uiHandler(deps.console, { ...kvDeps, readers });
 
   // A member added with its client URL seems to work until it needs a snapshot. Its peers log this response.
   const wrongPort = textResponse(

@@ -53,6 +53,7 @@ import type { UsageService } from "../api/usage-api.ts";
 import { capacityChecks } from "../usage/capacity-checks.ts";
 import { MemberUsage } from "../usage/member-usage.ts";
 import { Dispatcher } from "./dispatcher.ts";
+import type { IndexAges } from "../api/status-api.ts";
 import type { ServerDeps } from "./server-deps.ts";
 import { Shutdown, type StopReason } from "./shutdown.ts";
 import { startFirstContact } from "../start/checks/first-contact.ts";
@@ -258,6 +259,11 @@ export class EtcdServer implements Server, AsyncDisposable {
 
   get raftTerm(): number {
     return this.#stack.applier.term;
+  }
+
+  /** @internal */
+  indexAges(nowMs: number): IndexAges {
+    return this.#stack.applier.indexTimes.ages(nowMs);
   }
 
   get version(): string {

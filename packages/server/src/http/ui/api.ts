@@ -1,168 +1,180 @@
-// The web console's private API: key names, search, counts, the current user and cluster status. These paths
-// are tied to the console build and may change.
+// The routes of the web console's private API. They are tied to the console build and may change, so the OpenAPI
+// description omits them.
 
-import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { ErrorCode, EtcdError } from "@kv/store";
-import type { Authorizer } from "../../auth/authorizer.ts";
-import type { Logger } from "../../runtime/logger.ts";
+import type { HttpResponse } from "@kv/rafthttp/http";
+import { z } from "zod";
+import { requireFeatureLevel } from "../../config/feature-level.ts";
+import type { KvCall } from "../kv/call.ts";
+import { integer, repeated } from "../kv/params.ts";
+import { route, type KvDeps, type Route } from "../kv/route.ts";
 import type { ReaderBudget } from "../reader-budget.ts";
-import type { Server } from "../../api/server-api.ts";
-import { newRequest } from "../../entries/v2/request.ts";
-import { parseKeyRequest } from "../v2/keys/parse-key-request.ts";
-import {
-  clusterIdHeader,
-  internalError,
-  JSON_TYPE,
-  keyErrorResponse,
-  methodNotAllowed,
-  notFound,
-} from "../responses.ts";
 import { clusterView } from "./cluster-view.ts";
-import { SECURITY_HEADERS } from "./console.ts";
+import { isLockKey, listInstances, listLocks } from "./holders.ts";
+import { KeyReader, PREVIEW_UNITS } from "./key-reader.ts";
+import { listLeases } from "./lease-list.ts";
 import { Search } from "./search.ts";
-import { Walker, type NodeVisitor } from "./walk.ts";
 
 const TEXT_LIMIT_UNITS = 1_000;
 /** Directories with more entries than this get no value previews. */
 const PREVIEWS_MAX = 200;
-const PREVIEW_UNITS = 200;
 /** A string header and an array slot. */
 const NAME_BYTES = 32;
+const PAGE_ROWS_MAX = 100;
 
-/** Dependencies of the `/ui/api` handler. */
-export interface ConsoleApiDeps {
-  readonly authorizer: Authorizer;
-  readonly logger: Logger;
-  readonly now: () => bigint;
+const READ = { method: "GET", audit: null, responses: () => ({}) } as const;
+
+/** Dependencies of the `/ui/api` routes. */
+export interface ConsoleApiDeps extends KvDeps {
   readonly readers: ReaderBudget;
-  readonly isReadOnly: boolean;
 }
 
-type Handler = (request: HttpRequest, key: string) => HttpResponse | Promise<HttpResponse>;
-
-/** Serves all paths under `/ui/api`. */
-export class ConsoleApi {
-  readonly #server: Server;
-  readonly #deps: ConsoleApiDeps;
-  readonly #walker = new Walker();
-  /** Routes that take a key. For example, `/names/a/b` refers to the key `/a/b`. */
-  readonly #aboutKeys: ReadonlyMap<string, Handler> = new Map<string, Handler>([
-    ["names", (request, key) => this.#names(request, key)],
-    ["count", (request, key) => this.#count(request, key)],
-    ["find", (request, key) => this.#find(request, key)],
-  ]);
-
-  constructor(server: Server, deps: ConsoleApiDeps) {
-    this.#server = server;
-    this.#deps = deps;
-  }
-
-  /** Handles the `path` after `/ui/api/` and adds `headers` to the response. */
-  async handle(request: HttpRequest, path: string, headers: HttpHeaders): Promise<HttpResponse> {
-    const response = await this.#respond(request, path);
-    return {
-      ...response,
-      headers: [...response.headers, ["Cache-Control", "no-store"], ...SECURITY_HEADERS, ...headers],
-    };
-  }
-
-  async #respond(request: HttpRequest, path: string): Promise<HttpResponse> {
-    const slash = path.indexOf("/");
-    const name = slash < 0 ? path : path.slice(0, slash);
-    const aboutKey = this.#aboutKeys.get(name);
-    if (aboutKey === undefined && path !== "me" && path !== "cluster") return notFound();
-    if (request.method !== "GET") return methodNotAllowed("GET");
-    try {
-      if (path === "me") return await this.#me(request);
-      if (aboutKey === undefined) return this.#json(await clusterView(this.#server));
-      return await aboutKey(request, slash < 0 ? "" : path.slice(slash));
-    } catch (error) {
-      if (error instanceof EtcdError) return keyErrorResponse(error, this.#server.clusterId);
-      this.#deps.logger.error("console request failed unexpectedly", {
-        code: "request-failed",
-        error: String(error),
-      });
-      return internalError();
-    }
-  }
-
-  async #me(request: HttpRequest): Promise<HttpResponse> {
-    const identity = await this.#deps.authorizer.identify(request.header("authorization"), request);
-    const { isReadOnly } = this.#deps;
-    return this.#json({ ...identity, isReadOnly, index: this.#server.etcdIndex });
-  }
-
-  /**
-   * Lists child names, with a trailing slash for directories, or null for a file. Small directories include
-   * value previews in the same order.
-   */
-  async #names(request: HttpRequest, key: string): Promise<HttpResponse> {
-    const names: string[] = [];
-    const beginnings: (string | null)[] = [];
-    let isRoot = true;
-    let isFile = false;
-    let sizeBytes = 0;
-    const index = await this.#walk(request, key, false, {
-      sizeBytes: () => sizeBytes,
-      node(name, value) {
-        sizeBytes += NAME_BYTES + name.length;
-        if (isRoot) isFile = value !== null;
-        else {
-          names.push(JSON.stringify(value === null ? `${name}/` : name));
-          if (names.length <= PREVIEWS_MAX) beginnings.push(value?.slice(0, PREVIEW_UNITS) ?? null);
-        }
-        isRoot = false;
+/** Creates the routes under `/ui/api`. */
+export function consoleRoutes(deps: ConsoleApiDeps, isReadOnly: boolean): Route[] {
+  const { server, authorizer } = deps;
+  const { leases } = server;
+  const reader = new KeyReader(server, deps.readers);
+  const text = z.string().max(TEXT_LIMIT_UNITS);
+  const pageQuery = z.strictObject({
+    key: repeated(z.string()),
+    text: text.default(""),
+    start: integer.default(0),
+    limit: integer.pipe(z.int().max(PAGE_ROWS_MAX)).default(PAGE_ROWS_MAX),
+  });
+  return [
+    route({
+      ...READ,
+      path: "/ui/api/me",
+      id: "consoleIdentity",
+      summary: "Identify the caller, or report that its credentials are wrong",
+      access: "public",
+      handle: async (call) =>
+        call.json({
+          ...(await authorizer.identify(call.request.header("authorization"), call.request)),
+          isReadOnly,
+          isGateway: server.maintenance === undefined,
+          index: server.etcdIndex,
+        }),
+    }),
+    route({
+      ...READ,
+      path: "/ui/api/cluster",
+      id: "consoleCluster",
+      summary: "Get the status of all members",
+      access: "public",
+      handle: async (call) => call.json(await clusterView(server)),
+    }),
+    route({
+      ...READ,
+      path: "/ui/api/ages",
+      id: "consoleAges",
+      summary: "Get the approximate ages of store indexes",
+      access: "caller",
+      handle(call) {
+        call.caller.requireAny("read");
+        return call.json({ ranges: server.indexAges?.(Number(deps.now() / 1_000_000n)) ?? [] });
       },
-    });
-    if (isFile) return this.#json({ index, names: null });
-    const shown = names.length > PREVIEWS_MAX ? "null" : JSON.stringify(beginnings);
-    return this.#jsonText(`{"index":${index},"names":[${names.join(",")}],"beginnings":${shown}}`);
-  }
-
-  async #count(request: HttpRequest, key: string): Promise<HttpResponse> {
-    const count = { keys: 0, directories: -1 };
-    const index = await this.#walk(request, key, true, {
-      node: (_, value) => void (value === null ? count.directories++ : count.keys++),
-    });
-    return this.#json({ index, keys: count.keys, directories: Math.max(0, count.directories) });
-  }
-
-  async #find(request: HttpRequest, key: string): Promise<HttpResponse> {
-    const text = new URLSearchParams(request.query).get("text") ?? "";
-    if (text === "" || text.length > TEXT_LIMIT_UNITS) {
-      throw new EtcdError(ErrorCode.InvalidField, `text must have 1 to ${TEXT_LIMIT_UNITS} characters`, 0);
-    }
-    const search = new Search(text, key.replace(/\/$/, ""));
-    await this.#walk(request, key, true, search);
-    return this.#json({ hits: search.hits, hasMore: search.hasMore });
-  }
-
-  /** Walks a key with the same permission checks as `GET /v2/keys`. Returns the store index of the read. */
-  async #walk(request: HttpRequest, key: string, recursive: boolean, visitor: NodeVisitor): Promise<number> {
-    const access = { key, isWrite: false, recursive };
-    if (!(await this.#deps.authorizer.mayAccess(request.header("authorization"), access, request))) {
-      throw new EtcdError(ErrorCode.Unauthorized, "Insufficient credentials", 0);
-    }
-    const { path } = parseKeyRequest({ method: "GET", key, query: "", form: null }, this.#deps.now).request;
-    const read = newRequest("GET", path);
-    read.recursive = recursive;
-    const { event, listing } = await this.#server.do(read);
-    const seen = event ?? listing;
-    if (seen === null) return 0;
-    const holder = {
-      get retainedBytes() {
-        return (listing?.retainedBytes ?? 0) + (visitor.sizeBytes?.() ?? 0);
+    }),
+    route({
+      ...READ,
+      path: "/ui/api/names/*",
+      id: "consoleNames",
+      summary: "List the names in a directory",
+      access: "caller",
+      handle: (call) => listNames(call, reader),
+    }),
+    route({
+      ...READ,
+      path: "/ui/api/count/*",
+      id: "consoleCount",
+      summary: "Count the keys below a directory",
+      access: "caller",
+      handle: (call) => countKeys(call, reader),
+    }),
+    route({
+      ...READ,
+      path: "/ui/api/find/*",
+      id: "consoleFind",
+      summary: "Search paths and values",
+      access: "caller",
+      query: z.strictObject({ text: text.min(1) }),
+      async handle(call, { query }) {
+        const search = new Search(query.text);
+        await reader.visit(call, call.param, search);
+        return call.json({ hits: search.hits, hasMore: search.isDone() });
       },
-    };
-    await this.#deps.readers.during(request, holder, this.#walker.walk(seen, visitor, request.signal));
-    return "slices" in seen ? seen.index : seen.etcdIndex;
-  }
+    }),
+    route({
+      ...READ,
+      path: "/ui/api/instances",
+      id: "consoleInstances",
+      summary: "List service instances",
+      access: "caller",
+      query: pageQuery,
+      handle: async (call, { query }) => call.json(await listInstances(call, query, { server, reader })),
+    }),
+    route({
+      ...READ,
+      path: "/ui/api/locks",
+      id: "consoleLocks",
+      summary: "List locks with their holders and waiters",
+      access: "caller",
+      query: pageQuery,
+      handle: async (call, { query }) => call.json(await listLocks(call, query, { server, reader })),
+    }),
+    route({
+      ...READ,
+      path: "/ui/api/leases",
+      id: "consoleLeases",
+      summary: "List leases",
+      access: "root",
+      query: pageQuery.omit({ key: true }),
+      handle: leases
+        ? async (call, { query }) => {
+            requireFeatureLevel(server, 1);
+            return call.json(await listLeases(leases, query));
+          }
+        : null,
+    }),
+  ];
+}
 
-  #json(value: object): HttpResponse {
-    return this.#jsonText(JSON.stringify(value));
-  }
+/**
+ * Lists child names, with a trailing slash for directories, or null for a file. Small directories include
+ * value previews in the same order.
+ */
+async function listNames(call: KvCall, reader: KeyReader): Promise<HttpResponse> {
+  const names: string[] = [];
+  const beginnings: (string | null)[] = [];
+  let isFile = false;
+  let sizeBytes = 0;
+  const index = await reader.visit(call, call.param, {
+    recursive: false,
+    sizeBytes: () => sizeBytes,
+    node({ key, dir, value }, isRequested) {
+      if (isRequested) {
+        isFile = !dir;
+        return;
+      }
+      const name = key.slice(key.lastIndexOf("/") + 1);
+      sizeBytes += NAME_BYTES + name.length;
+      names.push(JSON.stringify(dir ? `${name}/` : name));
+      if (names.length <= PREVIEWS_MAX) beginnings.push(value?.slice(0, PREVIEW_UNITS) ?? null);
+    },
+  });
+  if (isFile) return call.json({ index, names: null });
+  const shown = names.length > PREVIEWS_MAX ? "null" : JSON.stringify(beginnings);
+  return call.jsonText(`{"index":${index},"names":[${names.join(",")}],"beginnings":${shown}}`);
+}
 
-  #jsonText(text: string): HttpResponse {
-    return { status: 200, headers: [JSON_TYPE, clusterIdHeader(this.#server.clusterId)], body: `${text}\n` };
-  }
+async function countKeys(call: KvCall, reader: KeyReader): Promise<HttpResponse> {
+  const count = { keys: 0, directories: 0, hasLocks: false };
+  const index = await reader.visit(call, call.param, {
+    recursive: true,
+    node(node, isRequested) {
+      if (!node.dir) count.keys++;
+      else if (!isRequested) count.directories++;
+      count.hasLocks ||= isLockKey(node);
+    },
+  });
+  return call.json({ index, ...count });
 }

@@ -1,74 +1,56 @@
-// Recursive text search in key names and values.
+// Recursive text search in key paths and values.
 
-import type { NodeVisitor } from "./walk.ts";
+import type { NodeExtern } from "@kv/store";
+import { clientKey } from "../../streams/node-json.ts";
+import type { NodeVisitor } from "./key-reader.ts";
 
 /** Maximum number of hits returned. */
 const HIT_LIMIT = 100;
 /** Characters of context on each side of a match in a value. */
 const AROUND_UNITS = 60;
 
-/** A key whose name or value matches. */
+/** A key whose path or value matches. */
 export interface Hit {
   readonly key: string;
   readonly dir: boolean;
-  /** The match with its context, or null if the name matched. */
+  /** The match with its context, or null if the path matched. */
   readonly around: readonly [before: string, found: string, after: string] | null;
 }
 
-/** Searches for a string. The search is case-sensitive only if it contains upper case. */
+/** Collects the first keys that contain a string. */
 export class Search implements NodeVisitor {
+  readonly recursive = true;
   readonly hits: Hit[] = [];
   readonly #pattern: RegExp;
-  /** Path prefixes of the open directories. */
-  readonly #prefixes: string[] = [];
-  readonly #root: string;
+  readonly #textUnits: number;
   #hasMore = false;
 
-  /** `root` is the directory to search, or "" for all keys. */
-  constructor(text: string, root: string) {
-    this.#root = root;
-    this.#pattern = new RegExp(literal(text), text === text.toLowerCase() ? "i" : "");
+  constructor(text: string) {
+    this.#pattern = searchPattern(text);
+    this.#textUnits = text.length;
   }
 
-  /** Whether the hit limit was exceeded. */
-  get hasMore(): boolean {
-    return this.#hasMore;
-  }
-
+  /** Returns whether the hit limit was exceeded. */
   isDone(): boolean {
     return this.#hasMore;
   }
 
-  node(name: string, value: string | null): void {
-    const prefix = this.#prefixes.at(-1);
-    const isRoot = prefix === undefined;
+  node({ key: path, dir, value }: NodeExtern, isRequested: boolean): void {
     if (this.#hasMore) return;
-    const isInName = !isRoot && this.#pattern.test(name);
-    const found = isInName || value === null ? null : this.#pattern.exec(value);
-    if (isInName || found !== null) this.#add((prefix ?? "") + name, value, found);
-    if (value === null) this.#prefixes.push(isRoot ? `${this.#root}/` : `${prefix}${name}/`);
-  }
-
-  leave(): void {
-    this.#prefixes.pop();
-  }
-
-  #add(key: string, value: string | null, found: RegExpExecArray | null): void {
-    if (this.hits.length === HIT_LIMIT) {
-      this.#hasMore = true;
-      return;
-    }
-    this.hits.push({
-      key: key === "" ? this.#root : key,
-      dir: value === null,
-      around: found && around(found),
-    });
+    const key = clientKey(path);
+    // A match must reach the last component, or the contents of one matching directory would fill the results.
+    const start = isRequested ? 0 : Math.max(0, key.lastIndexOf("/") + 1 - this.#textUnits);
+    const isInPath = key !== "/" && this.#pattern.test(key.slice(start));
+    const found = isInPath || value === null ? null : this.#pattern.exec(value);
+    if (!isInPath && found === null) return;
+    if (this.hits.length === HIT_LIMIT) this.#hasMore = true;
+    else this.hits.push({ key, dir, around: found && around(found) });
   }
 }
 
-/** Escapes a string for use in a regular expression. */
-function literal(text: string): string {
-  return text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+/** Returns a pattern that finds `text`. It is case-sensitive only if the text contains upper case. */
+export function searchPattern(text: string): RegExp {
+  return new RegExp(text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"), text === text.toLowerCase() ? "i" : "");
 }
 
 function around({ index, input, 0: text }: RegExpExecArray): readonly [string, string, string] {

@@ -15,14 +15,16 @@ const files = new Map([
 ]);
 const load = vi.fn(async () => ({ build: "b1", files }));
 
+const now = (): bigint => 1_800_000_000n * 1_000_000_000n;
+
 let server: MemoryServer;
 let handler: HttpHandler;
 
 beforeEach(() => {
   load.mockClear();
-  server = new MemoryServer(() => 0n);
+  server = new MemoryServer(now);
   handler = clientHandler(server, {
-    now: () => 0n,
+    now,
     logger: silentLogger,
     console: { isReadOnly: false, load },
   });
@@ -112,8 +114,13 @@ test("lists, counts and searches a large directory", async () => {
     server.store.set(`/1/d/${i % 50}/${i}`, { dir: false, value: "v", expiration: null, refresh: false });
   await put("/v2/keys/e/f/g", "value=1");
 
-  expect(await json("/ui/api/count/d")).toEqual({ index: 5_001, keys: 5_000, directories: 50 });
-  expect(await json("/ui/api/count/e")).toEqual({ index: 5_001, keys: 1, directories: 1 });
+  expect(await json("/ui/api/count/d")).toEqual({
+    index: 5_001,
+    keys: 5_000,
+    directories: 50,
+    hasLocks: false,
+  });
+  expect(await json("/ui/api/count/e")).toEqual({ index: 5_001, keys: 1, directories: 1, hasLocks: false });
   expect(await json("/ui/api/names/d/7")).toMatchObject({ names: expect.objectContaining({ length: 100 }) });
   for (let i = 0; i < 201; i++) await put(`/v2/keys/g/${i}`, "value=1");
   expect(await json("/ui/api/names/g")).toMatchObject({ beginnings: null });
@@ -145,6 +152,59 @@ test("searches names and values with smart case", async () => {
   expect(await json("/ui/api/find/?text=(ms)")).toMatchObject({ hits: [{ key: "/b" }] });
   expect(await json("/ui/api/find/a/?text=t")).toMatchObject({ hits: [{ key: "/a/Timeout" }] });
   expect((await get("/ui/api/find/?text=")).status).toBe(400);
+});
+
+test.each([
+  ["/", "fig/web/col", ["/config/web/color"]],
+  ["/", "/config/w", ["/config/web"]],
+  ["/", "web/", ["/config/web/color", "/config/web/size"]],
+  ["/", "1/config", []],
+  ["/config/web/", "config", ["/config/web"]],
+])("a search in %s finds the part %s of a path", async (directory, text, keys) => {
+  for (const name of ["color", "size"]) await put(`/v2/keys/config/web/${name}`, "value=1");
+
+  expect(await json(`/ui/api/find${directory}?text=${text}`)).toMatchObject({
+    hits: keys.map((key) => ({ key })),
+  });
+});
+
+const UUID = "0b0e3f8c-5d3a-4f6e-9c1b-7a2d4e6f8a90";
+
+test("pages and filters the instances of several directories", async () => {
+  for (const name of ["c", "a", "b"]) await put(`/v2/keys/s/web/${name}`, `value=${name}.example:80&ttl=30`);
+  await put("/v2/keys/s/web/leader/1", `value=${UUID}/a&ttl=30`);
+  await put("/v2/keys/t/db", "value=db:5432");
+
+  expect(await json("/ui/api/instances?key=/s&key=/missing&key=/t&start=2&limit=2")).toMatchObject({
+    total: 4,
+    instances: [
+      { key: "/s/web/c", value: "c.example:80", remaining: 30 },
+      { key: "/t/db", remaining: null },
+    ],
+    services: [
+      ["/s/web", 3],
+      ["/t", 1],
+    ],
+  });
+  expect(await json("/ui/api/instances?key=/&text=b.ex")).toMatchObject({ instances: [{ key: "/s/web/b" }] });
+});
+
+test("lists each lock once, with its keys in the order in which clients acquire it", async () => {
+  await put("/v2/keys/q/items/1", `value=${UUID}/upload.png`);
+  for (let name = 2; name <= 300; name++) await put(`/v2/keys/job/${name}`, `value=${UUID}/w&ttl=30`);
+  await put("/v2/keys/job/9000", `value=${UUID}/imported&ttl=30`);
+  await put("/v2/keys/job/2-nested/note", "value=not+a+lock");
+  await put("/v2/keys/job/2-nested/303", `value=${UUID}/blocked&ttl=30`);
+
+  const first = [9_000, ...Array.from({ length: 50 }, (_, at) => at + 2)];
+  expect(await json("/ui/api/locks?key=/")).toMatchObject({
+    total: 2,
+    locks: [
+      { key: "/job", keyCount: 300, keys: first.map((name) => ({ key: `/job/${name}` })) },
+      { keys: [{ key: "/job/2-nested/note" }, { key: "/job/2-nested/303" }] },
+    ],
+  });
+  expect(await json("/ui/api/count/job")).toMatchObject({ hasLocks: true });
 });
 
 test("redirects only browsers from / to the console", async () => {
@@ -181,6 +241,13 @@ test("enforces the same permissions as /v2", async () => {
     expect((await get(`/ui/api/${what}/secret/a${query}`, as("bob"))).status).toBe(401);
     expect((await get(`/ui/api/${what}/config/a${query}`, as("bob"))).status).toBe(200);
   }
+  for (const what of ["instances", "locks"]) {
+    expect((await get(`/ui/api/${what}?key=/config`, as("bob"))).status).toBe(200);
+    for (const key of ["/secret", "/", "/missing"])
+      expect((await get(`/ui/api/${what}?key=/config&key=${key}`, as("bob"))).status).toBe(401);
+    expect((await get(`/ui/api/${what}?key=/config/../secret`, as("bob"))).status).toBe(400);
+  }
+  expect((await get("/ui/api/leases", as("bob"))).status).toBe(401);
 });
 
 test("an aborted walk returns an error instead of a partial result", async () => {

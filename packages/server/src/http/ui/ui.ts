@@ -2,19 +2,15 @@
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { internalError, notFound } from "../responses.ts";
-import { ConsoleApi, type ConsoleApiDeps } from "./api.ts";
-import { BUILD_HEADER, fileResponse, type Console, type ConsoleFiles } from "./console.ts";
-import type { Server } from "../../api/server-api.ts";
+import { kvRouter } from "../kv/router.ts";
+import { consoleRoutes, type ConsoleApiDeps } from "./api.ts";
+import { BUILD_HEADER, fileResponse, SECURITY_HEADERS, type Console, type ConsoleFiles } from "./console.ts";
 
 const API = "api/";
 
 /** Serves `/ui/` and all paths under it. Loads the files on the first request. */
-export function uiHandler(
-  server: Server,
-  console: Console,
-  deps: Omit<ConsoleApiDeps, "isReadOnly">,
-): HttpHandler {
-  const api = new ConsoleApi(server, { ...deps, isReadOnly: console.isReadOnly });
+export function uiHandler(console: Console, deps: ConsoleApiDeps): HttpHandler {
+  const api = kvRouter(consoleRoutes(deps, console.isReadOnly), deps);
   let loading: Promise<ConsoleFiles> | null = null;
   const serve = async (request: HttpRequest): Promise<HttpResponse> => {
     const name = request.path.slice("/ui/".length);
@@ -30,9 +26,17 @@ export function uiHandler(
       });
       return internalError();
     }
-    return name.startsWith(API)
-      ? api.handle(request, name.slice(API.length), [[BUILD_HEADER, files.build]])
-      : fileResponse(files, request, name);
+    if (!name.startsWith(API)) return fileResponse(files, request, name);
+    const response = await api(request);
+    return {
+      ...response,
+      headers: [
+        ...response.headers,
+        ["Cache-Control", "no-store"],
+        ...SECURITY_HEADERS,
+        [BUILD_HEADER, files.build],
+      ],
+    };
   };
   return (request) => (request.path === "/ui" ? TO_START_PAGE : serve(request));
 }

@@ -1,0 +1,142 @@
+// Finds the service instances and the locks below some directories, one page at a time. The console polls these
+// pages, because a heartbeat changes a key's remaining time without a watch event.
+
+import type { NodeExtern } from "@kv/store";
+import type { Server } from "../../api/server-api.ts";
+import { clientKey } from "../../streams/node-json.ts";
+import type { KvCall } from "../kv/call.ts";
+import { leaseUserOf } from "../kv/leases.ts";
+import { PREVIEW_UNITS, type KeyReader } from "./key-reader.ts";
+import { searchPattern } from "./search.ts";
+
+/** The number of services whose instances are counted separately. */
+const SERVICES_MAX = 24;
+/** The number of keys returned per lock: the holder and the first waiters. */
+const LOCK_KEYS_MAX = 51;
+/** The value of a key that `@kv/client` creates for a lock or an election: `UUID/LABEL`. */
+const LOCK_VALUE = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}\//;
+const IN_ORDER_NAME = /\/(\d+)$/;
+
+/** Selects a page. */
+export interface PageQuery {
+  /** The directories to search, which need not exist. */
+  readonly key: readonly string[];
+  /** Text that the key or the value must contain. */
+  readonly text: string;
+  readonly start: number;
+  readonly limit: number;
+}
+
+interface Deps {
+  readonly server: Server;
+  readonly reader: KeyReader;
+}
+
+/** Returns a page of the files below the directories, and the number of files in each of the first parents. */
+export async function listInstances(
+  call: KvCall,
+  query: PageQuery,
+  { server, reader }: Deps,
+): Promise<object> {
+  const matches = filterOf(query);
+  const services = new Map<string, number>();
+  const instances: object[] = [];
+  let hasMoreServices = false;
+  let total = 0;
+  await reader.visitExisting(call, query.key, {
+    recursive: true,
+    sorted: true,
+    node(node) {
+      if (node.dir || isLockKey(node) || !matches(node)) return;
+      if (total++ >= query.start && instances.length < query.limit) instances.push(rowOf(node, call, server));
+      const service = parentOf(node);
+      const count = services.get(service) ?? 0;
+      if (count > 0 || services.size < SERVICES_MAX) services.set(service, count + 1);
+      else hasMoreServices = true;
+    },
+  });
+  return { total, instances, services: [...services], hasMoreServices };
+}
+
+/** Returns a page of the directories that contain a lock's key, each with its holder and first waiters. */
+export async function listLocks(call: KvCall, query: PageQuery, deps: Deps): Promise<object> {
+  const matches = filterOf(query);
+  const directories: string[] = [];
+  /** The last lock found, and the locks that contain it, whose keys may continue after it. */
+  let open: string[] = [];
+  let total = 0;
+  await deps.reader.visitExisting(call, query.key, {
+    recursive: true,
+    sorted: true,
+    node(node, isRequested) {
+      if (isRequested || !isLockKey(node) || !matches(node)) return;
+      const directory = parentOf(node);
+      if (open.includes(directory)) return;
+      open = [...open.filter((outer) => directory.startsWith(outer)), directory];
+      if (total++ >= query.start && directories.length < query.limit) directories.push(directory);
+    },
+  });
+  const locks = [];
+  for (const directory of directories) locks.push(await readLock(call, directory, deps));
+  return { total, locks: locks.filter(({ keyCount }) => keyCount > 0) };
+}
+
+/** Returns whether a node is the key of a lock's holder or waiter. */
+export function isLockKey({ key, value, expiration, lease }: NodeExtern): boolean {
+  if (!LOCK_VALUE.test(value ?? "") || !IN_ORDER_NAME.test(key)) return false;
+  // A queue's item may have any value, but does not expire.
+  return expiration !== null || lease !== undefined || !/\/items\/\d+$/.test(key);
+}
+
+/** Reads every file of the directory, because clients also wait for a file that no lock has created. */
+async function readLock(
+  call: KvCall,
+  key: string,
+  { server, reader }: Deps,
+): Promise<{ key: string; keyCount: number; keys: object[] }> {
+  let nodes: NodeExtern[] = [];
+  let keyCount = 0;
+  const oldest = (): NodeExtern[] => nodes.toSorted(byAge).slice(0, LOCK_KEYS_MAX);
+  await reader.visitExisting(call, [key], {
+    recursive: false,
+    node(node) {
+      if (node.dir) return;
+      keyCount++;
+      if (nodes.push(node) > 4 * LOCK_KEYS_MAX) nodes = oldest();
+    },
+  });
+  return { key, keyCount, keys: oldest().map((node) => rowOf(node, call, server)) };
+}
+
+/** The client's order of a lock's keys: imported ones, whose name exceeds their index, and then by name. */
+function byAge(a: NodeExtern, b: NodeExtern): number {
+  const [tokenA, tokenB] = [tokenOf(a), tokenOf(b)];
+  return Number(tokenB > b.createdIndex) - Number(tokenA > a.createdIndex) || tokenA - tokenB;
+}
+
+function tokenOf({ key, createdIndex }: NodeExtern): number {
+  return Number(IN_ORDER_NAME.exec(key)?.[1] ?? createdIndex);
+}
+
+function filterOf({ text }: PageQuery): (node: NodeExtern) => boolean {
+  const pattern = searchPattern(text);
+  return ({ key, value }) => text === "" || pattern.test(clientKey(key)) || pattern.test(value ?? "");
+}
+
+function parentOf({ key }: NodeExtern): string {
+  return clientKey(key.slice(0, key.lastIndexOf("/")));
+}
+
+/** Like `GET /kv/leases/ID`, this does not reveal the remaining time of another user's lease. */
+function rowOf(node: NodeExtern, { caller }: KvCall, { leases }: Server): object {
+  const { key, value, createdIndex, expiration, ttl, lease: id } = node;
+  const lease = id === undefined ? null : leases?.local.get(id, leaseUserOf(caller.identity));
+  const secondsLeft = expiration === null ? null : Math.max(0, ttl);
+  return {
+    key: clientKey(key),
+    value: value?.slice(0, PREVIEW_UNITS) ?? "",
+    createdIndex,
+    lease: id ?? null,
+    remaining: lease ? leases?.local.remainingSeconds(lease) : secondsLeft,
+  };
+}
