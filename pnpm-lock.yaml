@@ -94,6 +94,9 @@ importers:
 
   apps/console:
     devDependencies:
+      '@kv/client':
+        specifier: workspace:^
+        version: link:../../packages/client
       '@preact/signals':
         specifier: 2.11.4
         version: 2.11.4(preact@11.3.0)

@@ -7,7 +7,7 @@ import { bundledLicences } from "../../scripts/release/bundled-licences.mjs";
 
 const SOURCES = join(import.meta.dirname, "src");
 const DIST = join(import.meta.dirname, "dist");
-const STYLES = ["page", "parts", "keys", "cluster", "access"].map((name) => `styles/${name}.css`);
+const STYLES = ["page", "parts", "keys", "cluster", "access", "tables"].map((name) => `styles/${name}.css`);
 
 // Compressed at build time, so kvd serves the files unchanged.
 function packed(): Plugin {

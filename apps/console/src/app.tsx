@@ -6,6 +6,9 @@ import { AccessPage } from "./access/access-page.tsx";
 import { ChangesPage } from "./changes/changes-page.tsx";
 import { ClusterPage } from "./cluster/cluster-page.tsx";
 import { ClusterBadge } from "./cluster/cluster-badge.tsx";
+import { LeasesPage } from "./holders/leases-page.tsx";
+import { LocksPage } from "./holders/locks-page.tsx";
+import { ServicesPage } from "./holders/services-page.tsx";
 import { KeysPage } from "./keys/keys-page.tsx";
 import { Button, IconButton } from "./parts/button.tsx";
 import { dismissNotice, notices, offerUndo, notify, notifyProblem, type Notice } from "./parts/notice.ts";
@@ -15,23 +18,41 @@ import { SearchBox } from "./search/search-box.tsx";
 import { isLoggingIn, LoginDialog, logOut } from "./session/login.tsx";
 import { isOutdated, me, waitingFor } from "./session/me.ts";
 import { describeError } from "./keys/writes.ts";
+import { UsagePage } from "./usage/usage-page.tsx";
 
-const PAGES: readonly { readonly page: Page; readonly title: string; readonly View: () => JSX.Element }[] = [
-  { page: "keys", title: "Keys", View: KeysPage },
+interface PageEntry {
+  readonly page: Page;
+  readonly title: string;
+  readonly View: () => JSX.Element;
+  /** The directory that the navigation opens. Default: the root. */
+  readonly home?: string;
+  /** `member` excludes gateways, and `root` also requires that role. */
+  readonly needs?: "member" | "root";
+  /** Keeps the page's state when the key or the user changes. Other pages start again. */
+  readonly isPersistent?: true;
+}
+
+const PAGES: readonly PageEntry[] = [
+  { page: "keys", title: "Keys", View: KeysPage, isPersistent: true },
   { page: "changes", title: "Changes", View: ChangesPage },
-  { page: "cluster", title: "Cluster", View: ClusterPage },
-  { page: "access", title: "Access", View: AccessPage },
+  { page: "services", title: "Services", View: ServicesPage, home: "/services" },
+  { page: "locks", title: "Locks", View: LocksPage },
+  { page: "leases", title: "Leases", View: LeasesPage, needs: "root" },
+  { page: "usage", title: "Usage", View: UsagePage, needs: "root" },
+  { page: "cluster", title: "Cluster", View: ClusterPage, needs: "member", isPersistent: true },
+  { page: "access", title: "Access", View: AccessPage, isPersistent: true },
 ];
 
 const STREAM_LABELS = {
   connecting: "connecting",
   live: "live",
   broken: "disconnected",
+  "no-leader": "stale",
   refused: "not live",
 } as const;
 
 export function App() {
-  const View = PAGES.find(({ page }) => page === route.value.page)?.View;
+  const entry = PAGES.find(({ page }) => page === route.value.page);
   return (
     <>
       <Header />
@@ -40,11 +61,34 @@ export function App() {
           The server was upgraded. <a href={globalThis.location.pathname}>Reload</a> to use the new console.
         </p>
       )}
-      {View !== undefined && (me.value !== null || View === ClusterPage ? <View /> : <Waiting />)}
+      {streamState.value === "no-leader" && entry?.page !== "cluster" && (
+        <p class="banner" role="status">
+          This member has no leader. Writes fail, and what you see may be out of date.
+        </p>
+      )}
+      {entry !== undefined && <Content entry={entry} />}
       <Notices />
       {isLoggingIn.value && <LoginDialog />}
     </>
   );
+}
+
+function Content({ entry }: { readonly entry: PageEntry }) {
+  const { page, View, isPersistent } = entry;
+  if (me.value === null && page !== "cluster") return <Waiting />;
+  const obstacle = obstacleTo(entry);
+  if (obstacle === null) return <View key={isPersistent ? page : JSON.stringify([route.value, me.value])} />;
+  return (
+    <main class="page">
+      <p class="note">{obstacle}</p>
+    </main>
+  );
+}
+
+/** Returns why a page is not offered, or null if it is. */
+function obstacleTo({ needs }: PageEntry): string | null {
+  if (needs !== undefined && me.value?.isGateway === true) return "This page is not available on a gateway.";
+  return needs === "root" && me.value?.isRoot !== true ? "This page requires the root role." : null;
 }
 
 /** Shown until the server identifies the user, for example while it starts or waits for its peers. */
@@ -67,15 +111,19 @@ function Header() {
         kv
       </a>
       <nav aria-label="Pages">
-        {PAGES.map(({ page, title }) => (
-          <a key={page} href={linkTo(page)} aria-current={route.value.page === page ? "page" : undefined}>
+        {PAGES.filter((entry) => obstacleTo(entry) === null).map(({ page, title, home }) => (
+          <a
+            key={page}
+            href={linkTo(page, home)}
+            aria-current={route.value.page === page ? "page" : undefined}
+          >
             {title}
           </a>
         ))}
       </nav>
       {me.value === null ? <span class="space" /> : <SearchBox />}
       {me.value?.isReadOnly === true && <span class="badge">read-only</span>}
-      <ClusterBadge />
+      {me.value?.isGateway === true ? <span class="badge">gateway</span> : <ClusterBadge />}
       <span class={`badge stream ${streamState.value}`} role="status">
         <span class="dot" />
         {STREAM_LABELS[streamState.value]}

@@ -3,10 +3,10 @@
 import { signal } from "@preact/signals";
 import { decodeKey, encodeKey, tidyKey } from "./keys/path.ts";
 
-const PAGES = ["keys", "changes", "cluster", "access"] as const;
+const PAGES = ["keys", "changes", "services", "locks", "leases", "usage", "cluster", "access"] as const;
 export type Page = (typeof PAGES)[number];
 
-/** A page, plus the selected key on the Keys and Changes pages. */
+/** A page, plus the selected key or directory. */
 export interface Route {
   readonly page: Page;
   readonly key: string;

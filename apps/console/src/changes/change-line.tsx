@@ -1,5 +1,6 @@
 // Renders one change with an inline diff.
 
+import type { AgeOf } from "../parts/ages.ts";
 import { Button } from "../parts/button.tsx";
 import { now } from "../parts/now.ts";
 import { age, number } from "../parts/format.ts";
@@ -11,10 +12,11 @@ import type { Change } from "./feed.ts";
 export function ChangeLine(props: {
   readonly change: Change;
   readonly below: string;
+  readonly ageOf?: AgeOf;
   readonly onOpen?: () => void;
 }) {
-  const { change, below, onOpen } = props;
-  const { key, kind, before, after, atMs, times, isDirectory } = change;
+  const { change, below, ageOf, onOpen } = props;
+  const { key, kind, before, after, times, isDirectory } = change;
   const name = key.slice(below.length + 1) || key;
   return (
     <li class={`change ${kind}`}>
@@ -26,7 +28,8 @@ export function ChangeLine(props: {
         </a>
         <span class="what">{kind}</span>
         {times > 1 && <span class="times">{number(times)}×</span>}
-        <time>{atMs === null ? `index ${number(change.index)}` : age(Math.max(0, now.value - atMs))}</time>
+        {ageOf !== undefined && <span class="what index">index {number(change.index)}</span>}
+        <time>{whenOf(change, ageOf)}</time>
         {onOpen !== undefined && !isDirectory && (
           <Button kind="plain" onClick={onOpen}>
             Details
@@ -36,6 +39,12 @@ export function ChangeLine(props: {
       {before !== after && <Diff before={before || null} after={after || null} />}
     </li>
   );
+}
+
+/** Formats the age of a change, or returns null if it is unknown. */
+export function whenOf({ atMs, index }: Change, ageOf?: AgeOf): string | null {
+  const text = ageOf?.(index) ?? (atMs === null ? null : age(Math.max(0, now.value - atMs)));
+  return text === null || text === "now" ? text : `${text} ago`;
 }
 
 /** Shows the part in which two values differ. A side that is null is omitted. */

@@ -1,33 +1,36 @@
-// The Changes page: recent key events, followed by a live feed.
+// The Changes page: the history of a key or directory, followed by a live feed.
 
 import { useSignal } from "@preact/signals";
-import { useEffect } from "preact/hooks";
 import { Path } from "../keys/heading.tsx";
+import { shellWord } from "../keys/path.ts";
+import { me } from "../session/me.ts";
 import { route } from "../route.ts";
 import { number } from "../parts/format.ts";
 import { Problem } from "../parts/problem.tsx";
-import { me } from "../session/me.ts";
+import { useAges } from "../parts/ages.ts";
+import { Button } from "../parts/button.tsx";
 import { ChangeDialog } from "./change-dialog.tsx";
 import { ChangeLine } from "./change-line.tsx";
-import { changesBelow, missedAfter, emptyFeedText, type Change } from "./feed.ts";
-import { loadHistory } from "./history.ts";
+import type { Change } from "./feed.ts";
+import { useHistory, type History } from "./history.ts";
+import type { Row } from "./recent.ts";
 
-const SHOWN = 200;
+const FIRST_ROWS = 200;
 
 export function ChangesPage() {
   const isEach = useSignal(false);
-  const isPaused = useSignal<ReturnType<typeof changesBelow> | null>(null);
-  const problem = useSignal<string | null>(null);
+  const isPaused = useSignal<readonly Row[] | null>(null);
+  const limit = useSignal(FIRST_ROWS);
   // The page owns the dialog, because a later change to the key replaces its row.
   const opened = useSignal<Change | null>(null);
-  useEffect(() => {
-    opened.value = null; // the next user may lack permission to see it
-    const loading = new AbortController();
-    void loadHistory(loading.signal).then((message) => (problem.value = message));
-    return () => loading.abort();
-  }, [me.value]);
   const { key } = route.value;
-  const changes = isPaused.value ?? changesBelow(key, isEach.value, SHOWN);
+  const history = useHistory(key, isEach.value ? "each" : "latest", limit.value);
+  const ageOf = useAges();
+  const changes = isPaused.value ?? history.changes;
+  const showOlder = (): void => {
+    limit.value *= 2;
+    isPaused.value = null;
+  };
   return (
     <main class="page">
       <header class="title">
@@ -52,28 +55,56 @@ export function ChangesPage() {
           Pause
         </label>
       </header>
-      <Problem text={problem.value && `Failed to read earlier changes: ${problem.value}`} />
-      {missedAfter.value !== null && (
-        <p class="note" role="status">
-          Changes after index {number(missedAfter.value)} may be missing because this tab was hidden,
-          disconnected or too slow.
-        </p>
-      )}
-      {changes.length === 0 ? (
-        <p class="note">{emptyFeedText()} Changes appear here as they happen.</p>
-      ) : (
-        <ul class="changes">
-          {changes.map((change) => (
-            <ChangeLine
-              key={isEach.value ? change.index : change.key}
-              change={change}
-              below={key}
-              onOpen={() => (opened.value = change)}
-            />
-          ))}
-        </ul>
-      )}
+      <Problem text={history.problem && `Failed to read earlier changes: ${history.problem}`} />
+      <ul class="changes">
+        {changes.map((change) => (
+          <ChangeLine
+            key={change.id}
+            change={change}
+            below={key}
+            ageOf={ageOf}
+            onOpen={() => (opened.value = change)}
+          />
+        ))}
+      </ul>
+      <HistoryStart history={history} onOlder={showOlder} />
       {opened.value !== null && <ChangeDialog change={opened.value} onClose={() => (opened.value = null)} />}
     </main>
+  );
+}
+
+/** Offers older changes, or states where the server's history starts. */
+function HistoryStart({ history, onOlder }: { readonly history: History; readonly onOlder: () => void }) {
+  const { changes, isLoading, hasOlder, startIndex, problem } = history;
+  if (hasOlder) {
+    return (
+      <p class="buttons">
+        <Button isDisabled={isLoading} onClick={onOlder}>
+          Show older changes
+        </Button>
+      </p>
+    );
+  }
+  if (isLoading) return <p class="note">Loading…</p>;
+  if (problem !== null) return null;
+  if (startIndex === 1)
+    return (
+      <p class="note">
+        {changes.length === 0
+          ? "No changes yet. They appear here as they happen."
+          : "There are no earlier changes."}
+      </p>
+    );
+  return (
+    <p class="note">
+      The server's history starts at index {number(startIndex)}.
+      {me.value?.isGateway === false && (
+        <>
+          {" "}
+          To look further back, run{" "}
+          <code>kvctl history --data-dir DIR {shellWord(route.value.key || "/")}</code> on a member.
+        </>
+      )}
+    </p>
   );
 }

@@ -1,13 +1,5 @@
 import { expect, test } from "vitest";
-import {
-  addHistory,
-  changesBelow,
-  clearFeed,
-  feedListener,
-  leaveStream,
-  missedAfter,
-  emptyFeedText,
-} from "./feed.ts";
+import { clearFeed, feedListener, leaveStream, missedAfter, emptyFeedText } from "./feed.ts";
 
 test("reports possibly missed changes after the tab was hidden", () => {
   feedListener.restart(100);
@@ -34,24 +26,4 @@ test.each([
 
   expect(missedAfter.value).toBe(null);
   expect(emptyFeedText()).toBe("No changes since this page was opened.");
-});
-
-const set = (key: string, index: number) => ({
-  action: "set",
-  node: { key, value: String(index), createdIndex: index, modifiedIndex: index },
-});
-
-test("merges history and live changes without duplicates", () => {
-  const history = [set("/a", 1), set("/b", 2), set("/a", 3), set("/b", 4)];
-  clearFeed();
-  feedListener.changed([set("/a", 3)]);
-  addHistory(history);
-  feedListener.changed([set("/b", 4), set("/a", 5)]);
-  addHistory(history);
-
-  expect(changesBelow("", true, 10).map(({ index }) => index)).toEqual([5, 4, 3, 2, 1]);
-  expect(changesBelow("", false, 10)).toMatchObject([
-    { key: "/a", after: "5", times: 3 },
-    { key: "/b", after: "4", times: 2, atMs: null },
-  ]);
 });

@@ -1,5 +1,4 @@
-// Collects recent changes. It also keeps the latest change per key, so frequent heartbeats
-// do not push out rare changes.
+// Collects the latest change per key since the console was opened, for the Keys page.
 
 import { signal } from "@preact/signals";
 import { streamState, type ChangeListener } from "../live/live.ts";
@@ -8,7 +7,6 @@ import { isRemoval } from "../keys/names.ts";
 import { isAtOrBelow, parentOf } from "../keys/path.ts";
 
 const KEY_LIMIT = 1_000;
-const EACH_LIMIT = 1_000;
 /** How long a tree row stays highlighted after a change. */
 const TOUCHED_MS = 4_000;
 const SHOWN_UNITS = 10_000;
@@ -32,7 +30,6 @@ export interface Change {
 
 /** The latest change per key, oldest first. */
 const lastByKey = new Map<string, Change>();
-let each: Change[] = [];
 const touched = new Map<string, number>();
 
 /** Incremented for each batch of changes. */
@@ -45,7 +42,7 @@ let lastIndex: number | null = null;
 
 /** Returns the text for an empty feed. It claims that nothing changed only if the stream had no gap. */
 export function emptyFeedText(): string {
-  if (streamState.value === "broken" || streamState.value === "refused")
+  if (streamState.value !== "live" && streamState.value !== "connecting")
     return "Live updates are unavailable.";
   return missedAfter.value === null
     ? "No changes since this page was opened."
@@ -53,10 +50,9 @@ export function emptyFeedText(): string {
 }
 
 /** Returns the changes at or under a directory, newest first. */
-export function changesBelow(directory: string, isEach: boolean, limit: number): readonly Change[] {
+export function changesBelow(directory: string, limit: number): readonly Change[] {
   void feedVersion.value;
-  const all = isEach ? each : [...lastByKey.values()];
-  const below = all.filter(({ key }) => isAtOrBelow(key, directory));
+  const below = [...lastByKey.values()].filter(({ key }) => isAtOrBelow(key, directory));
   return below.toReversed().slice(0, limit);
 }
 
@@ -64,19 +60,6 @@ export function changesBelow(directory: string, isEach: boolean, limit: number):
 export function lastChange(key: string): Change | undefined {
   void feedVersion.value;
   return lastByKey.get(key);
-}
-
-/** Merges past events into the feed, skipping those that it already has. */
-export function addHistory(events: readonly KeyEvent[]): void {
-  const known = new Set(each.map(({ index, key }) => `${index} ${key}`));
-  const past = events
-    .map((event) => changeOf(event, null))
-    .filter(({ index, key }) => !known.has(`${index} ${key}`));
-  const latest = [...lastByKey.values()];
-  each = [...past, ...each].toSorted(byIndex).slice(-EACH_LIMIT);
-  lastByKey.clear();
-  for (const change of [...past, ...latest].toSorted(byIndex)) remember(change);
-  feedVersion.value++;
 }
 
 /** Returns the time of a recent change at or under `key`, or null. */
@@ -90,7 +73,6 @@ export function touchedAt(key: string): number | null {
 export function clearFeed(): void {
   lastByKey.clear();
   touched.clear();
-  each = [];
   missedAfter.value = null;
   feedVersion.value = feedVersion.peek() + 1;
 }
@@ -113,7 +95,6 @@ export const feedListener: ChangeListener = {
   changed(events) {
     const atMs = performance.now();
     for (const event of events) add(event, atMs);
-    if (each.length > EACH_LIMIT) each = each.slice(-EACH_LIMIT);
     for (const key of lastByKey.keys()) {
       if (lastByKey.size <= KEY_LIMIT) break;
       lastByKey.delete(key);
@@ -129,25 +110,13 @@ function add(event: KeyEvent, atMs: number): void {
   const change = changeOf(event, atMs);
   lastIndex = Math.max(lastIndex ?? 0, change.index);
   for (let above = change.key; above !== ""; above = parentOf(above)) touched.set(above, atMs);
-  // The history request can deliver an event before the stream does.
-  const previous = lastByKey.get(change.key);
-  if (previous?.atMs === null && previous.index >= change.index) return;
-  each.push(remember(change));
-}
-
-/** Makes `change` the latest of its key, and returns it with the key's total count. */
-function remember(change: Change): Change {
-  const counted = { ...change, times: change.times + (lastByKey.get(change.key)?.times ?? 0) };
+  const times = 1 + (lastByKey.get(change.key)?.times ?? 0);
   lastByKey.delete(change.key);
-  lastByKey.set(change.key, counted);
-  return counted;
+  lastByKey.set(change.key, { ...change, times });
 }
 
-function byIndex(a: Change, b: Change): number {
-  return a.index - b.index;
-}
-
-function changeOf(event: KeyEvent, atMs: number | null): Change {
+/** Converts an event to a change, with truncated values. */
+export function changeOf(event: KeyEvent, atMs: number | null): Change {
   const { node, prevNode } = event;
   return {
     key: node.key ?? "",

@@ -1,51 +1,117 @@
-// Loads the changes that the server retains from before the console was opened.
+// Reads the changes of a key or directory as far back as the server retains them, and continues with live ones.
 
-import { watchedDirectories } from "../live/patterns.ts";
+import { useSignal } from "@preact/signals";
+import { useEffect } from "preact/hooks";
+import { listen, streamState } from "../live/live.ts";
 import type { KeyEvent } from "../live/messages.ts";
-import { watch } from "../live/watch.ts";
+import { watchedDirectories } from "../live/patterns.ts";
+import { watch, type WatchMessage } from "../live/watch.ts";
 import { ApiError, requestJson } from "../session/api.ts";
-import { me as currentUser, type Me } from "../session/me.ts";
-import { addHistory, type Change } from "./feed.ts";
+import { me, type Me } from "../session/me.ts";
+import type { Change } from "./feed.ts";
+import { RecentChanges, type Grouping, type Row } from "./recent.ts";
 
-/** How far back to read. The feed keeps no more changes than this. */
-const HISTORY_INDEXES = 1_000;
+/** The server reads only forwards. A read covers this many indexes, and is widened until it finds enough rows. */
+const FIRST_SPAN = 2_000;
+const SPAN_FACTOR = 16;
 
 const INTERRUPTED = "The response was interrupted.";
 
-/** Adds recent changes to the feed. Resolves to an error message, or null on success or abort. */
-export async function loadHistory(signal: AbortSignal): Promise<string | null> {
-  try {
-    const me: Me = await requestJson("/ui/api/me", { signal });
-    const directories = watchedDirectories(me.read);
-    if (directories.length === 0) return null;
-    const events: KeyEvent[] = [];
-    for await (const message of watch(directories, Math.max(1, me.index - HISTORY_INDEXES), signal)) {
-      if (message.type === "changes") events.push(...message.events);
-      if (message.type !== "gap" && message.index >= me.index) break;
+/** The state of {@link useHistory}. */
+export interface History {
+  /** Newest first. */
+  readonly changes: readonly Row[];
+  /** Whether a higher limit would find older changes. */
+  readonly hasOlder: boolean;
+  /** The oldest index that the server retains, if the read has reached it. */
+  readonly startIndex: number;
+  readonly isLoading: boolean;
+  readonly problem: string | null;
+}
+
+/** Returns the last `limit` rows at or under `key`. It reads them again whenever the live stream has a gap. */
+export function useHistory(key: string, grouping: Grouping, limit: number): History {
+  const state = useSignal<History>({
+    changes: [],
+    hasOlder: false,
+    startIndex: 1,
+    isLoading: true,
+    problem: null,
+  });
+  const reloads = useSignal(0);
+  useEffect(() => {
+    if (streamState.value === "live" && state.value.problem !== null) reloads.value++;
+  }, [streamState.value]);
+  useEffect(() => {
+    const loading = new AbortController();
+    const update = (fields: Partial<History>): void => void (state.value = { ...state.value, ...fields });
+    const newRows = (): RecentChanges => new RecentChanges(key, grouping, limit);
+    const early: KeyEvent[] = [];
+    let receive = (events: readonly KeyEvent[]): void => events.forEach((event) => early.push(event));
+    const follow = ({ rows, through, startIndex }: Past, problem: string | null): void => {
+      if (loading.signal.aborted) return;
+      const show = (): void => update({ changes: rows.changes, hasOlder: rows.isTruncated });
+      receive = (events) => {
+        const later = events.filter(({ node }) => node.modifiedIndex > through);
+        if (rows.add(later, performance.now())) show();
+      };
+      receive(early.splice(0));
+      show();
+      update({ startIndex, isLoading: false, problem });
+    };
+    listen({ restart: () => void reloads.value++, changed: (events) => receive(events) }, loading.signal);
+    update({ isLoading: true });
+    readPast(key, newRows, loading.signal).then(
+      (past) => follow(past, null),
+      (error: unknown) => follow({ rows: newRows(), through: 0, startIndex: 1 }, messageOf(error)),
+    );
+    return () => loading.abort();
+  }, [key, grouping, limit, reloads.value]);
+  return state.value;
+}
+
+/** The rows up to the index `through`. */
+interface Past {
+  readonly rows: RecentChanges;
+  readonly through: number;
+  readonly startIndex: number;
+}
+
+async function readPast(key: string, newRows: () => RecentChanges, signal: AbortSignal): Promise<Past> {
+  const { index }: Me = await requestJson("/ui/api/me", { signal });
+  for (let span = FIRST_SPAN; ; span *= SPAN_FACTOR) {
+    const from = Math.max(1, index - span);
+    const past = { rows: newRows(), through: 0, startIndex: 1 };
+    for await (const message of watchReadable(key, from, signal)) {
+      if (message.type === "gap") past.startIndex = message.index + 1;
+      if (message.type === "changes") past.rows.add(message.events, null);
+      past.through = message.index;
+      if (message.index >= index) break;
     }
-    signal.throwIfAborted();
-    addHistory(events);
-    return null;
+    if (from === 1 || past.startIndex > 1 || past.rows.isTruncated) return past;
+  }
+}
+
+/** Reads the whole event of a change whose values were truncated. Resolves to it or to an error message. */
+export async function loadEvent({ key, index }: Change, signal: AbortSignal): Promise<KeyEvent | string> {
+  try {
+    for await (const message of watchReadable(key, index, signal)) {
+      const events = message.type === "changes" ? message.events : [];
+      const event = events.find(({ node }) => node.key === key && node.modifiedIndex === index);
+      if (event !== undefined) return event;
+      if (message.type === "gap" || message.index >= index) break;
+    }
+    return "The server no longer has the values of this change, so it cannot be shown or reverted.";
   } catch (error) {
-    if (signal.aborted) return null;
     return messageOf(error);
   }
 }
 
-/** Reads the whole event of a change whose values the feed has truncated. Resolves to it or to an error message. */
-export async function loadEvent({ key, index }: Change, signal: AbortSignal): Promise<KeyEvent | string> {
-  try {
-    for await (const message of watch(watchedDirectories(currentUser.value?.read ?? []), index, signal)) {
-      const events = message.type === "changes" ? message.events : [];
-      const event = events.find(({ node }) => node.key === key && node.modifiedIndex === index);
-      if (event !== undefined) return event;
-      if (message.type === "gap" || message.index >= index)
-        return "The server no longer has the values of this change, so it cannot be shown or reverted.";
-    }
-    return INTERRUPTED;
-  } catch (error) {
-    return messageOf(error);
-  }
+/** Watches the readable directories at or under `key`. Without any, the user may still read the key itself. */
+function watchReadable(key: string, from: number, signal: AbortSignal): AsyncGenerator<WatchMessage> {
+  const directories = watchedDirectories(me.value?.read ?? [], key);
+  const recursive = directories.length > 0;
+  return watch(recursive ? directories : [key], { from, recursive, signal });
 }
 
 function messageOf(error: unknown): string {

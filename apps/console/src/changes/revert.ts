@@ -1,5 +1,6 @@
 // Reverts a change by compare-and-swap, with the same writes and undo actions as the editor.
 
+import { isOwned, NOT_RESTORED } from "../holders/ownership.ts";
 import { isRemoval } from "../keys/names.ts";
 import { expiryOf, isSameContent, readNodes, valueOf, type Expiry, type StoredValue } from "../keys/value.ts";
 import { createValue, deleteValue, replaceValue, whileSame } from "../keys/writes.ts";
@@ -10,6 +11,9 @@ import { ApiError, Code } from "../session/api.ts";
 export function obstacleToRevert({ action, node, prevNode }: KeyEvent, nowMs: number): string | null {
   if (node.dir === true || prevNode?.dir === true) return "A change to a directory cannot be reverted.";
   if (action === "expire") return "An expiry cannot be reverted.";
+  if (prevNode !== undefined && isOwned(prevNode)) return NOT_RESTORED;
+  if (isOwned(node))
+    return "This key belongs to a lock, election or queue claim. To release it, delete the key.";
   // If the key still has a TTL, the revert keeps that one.
   const hasExpired = prevNode !== undefined && (ttlLeft(prevNode, nowMs) ?? 1) <= 0;
   return hasExpired && (isRemoval({ action, node }) || node.expiration === undefined)

@@ -3,6 +3,7 @@
 import { signal } from "@preact/signals";
 import { route } from "../route.ts";
 import { ApiError, requestJson } from "../session/api.ts";
+import { me } from "../session/me.ts";
 import { maximumLag, memberName, type ClusterView } from "./view.ts";
 
 const POLL_INTERVAL_MS = 2_000;
@@ -32,7 +33,13 @@ export function watchCluster(): void {
   let isPolling = false;
   const poll = async (): Promise<void> => {
     const pauseMs = route.peek().page === "cluster" ? POLL_INTERVAL_MS : BACKGROUND_POLL_INTERVAL_MS;
-    if (document.hidden || isPolling || performance.now() - polledAtMs < pauseMs - 50) return;
+    if (
+      document.hidden ||
+      me.peek()?.isGateway === true ||
+      isPolling ||
+      performance.now() - polledAtMs < pauseMs - 50
+    )
+      return;
     polledAtMs = performance.now();
     isPolling = true;
     try {

@@ -3,12 +3,13 @@
 
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
+import { DELETION_EFFECTS, ownershipOf } from "../holders/ownership.ts";
 import { FormDialog } from "../parts/form-dialog.tsx";
 import { count } from "../parts/format.ts";
 import { goTo } from "../route.ts";
 import { requestJson } from "../session/api.ts";
 import { encodeKey, nameOf, parentOf } from "./path.ts";
-import type { StoredValue } from "./value.ts";
+import { expiryOf, type StoredValue } from "./value.ts";
 import { deleteDirectory, deleteValue, problemOf } from "./writes.ts";
 
 export function DeleteValueDialog(props: { readonly value: StoredValue; readonly onClose: () => void }) {
@@ -26,12 +27,31 @@ export function DeleteValueDialog(props: { readonly value: StoredValue; readonly
       submit={submit}
       onClose={onClose}
     >
-      <p>Clients see the deletion immediately. You can undo it for 30 seconds.</p>
+      <Effects value={value} />
     </FormDialog>
   );
 }
 
+function Effects({ value }: { readonly value: StoredValue }) {
+  const ownership = ownershipOf(value.key, value.text, expiryOf(value) !== null);
+  if (ownership === null) return <p>Clients see the deletion immediately. You can undo it for 30 seconds.</p>;
+  if (ownership === "claim")
+    return <p>This key claims a queue item. {DELETION_EFFECTS.claim} This cannot be undone.</p>;
+  return (
+    <>
+      <p>This key belongs to a lock or election. Deleting it cannot be undone.</p>
+      <p class="note">
+        <b>If it is the holder's key:</b> {DELETION_EFFECTS.holder}
+      </p>
+      <p class="note">
+        <b>If it is a waiter's key:</b> {DELETION_EFFECTS.waiter}
+      </p>
+    </>
+  );
+}
+
 interface Count {
+  readonly hasLocks: boolean;
   readonly keys: number;
   readonly directories: number;
 }
@@ -73,6 +93,12 @@ export function DeleteDirectoryDialog(props: { readonly path: string; readonly o
         {inside.value !== null &&
           " will be deleted, along with any hidden keys (_name), which are not counted or exported. This cannot be undone. To restore an export, create the directory again and import it."}
       </p>
+      {inside.value?.hasLocks === true && (
+        <p class="warning">
+          This also releases a lock or election. Its holder keeps working until its next heartbeat, although
+          another client can acquire it immediately.
+        </p>
+      )}
     </FormDialog>
   );
 }

@@ -129,8 +129,9 @@ export function namesInPatterns(key: string): readonly string[] {
     .map((pattern) => pattern.slice(key.length + 1));
   const names = below.map((rest) => (rest.includes("/") ? rest.slice(0, rest.indexOf("/") + 1) : rest));
   // Treat `/web*` as the directory `/web`. Clients such as confd need the permission in this form.
-  const shown = names.map((name) => name.replace(/(.)\*$/, "$1/"));
-  return [...new Set(shown)].filter((name) => !name.endsWith("*") && name !== "");
+  const shown = new Set(names.map((name) => name.replace(/(.)\*$/, "$1/")));
+  // A grant for a directory has both `/web` and `/web/*`.
+  return [...shown].filter((name) => !name.endsWith("*") && name !== "" && !shown.has(`${name}/`));
 }
 
 function put(key: string, found: Directory): void {

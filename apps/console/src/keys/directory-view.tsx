@@ -10,7 +10,7 @@ import { CreateDialog } from "./create-dialog.tsx";
 import { DeleteDirectoryDialog } from "./delete-dialog.tsx";
 import { directoriesVersion, directory } from "./directories.ts";
 import { Entries } from "./entries.tsx";
-import { CommandHint, Path } from "./heading.tsx";
+import { CommandHint, HistoryLink, Path } from "./heading.tsx";
 
 type DialogKind = "key" | "directory" | "delete";
 
@@ -27,6 +27,7 @@ export function DirectoryView({ path }: { readonly path: string }) {
     <>
       <header class="title">
         <Path path={path} />
+        <HistoryLink path={path} />
         {path !== "" && mayWrite(path) && (
           <Button icon="trash" kind="danger plain" onClick={() => (dialog.value = "delete")}>
             Delete

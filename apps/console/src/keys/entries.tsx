@@ -3,9 +3,8 @@
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { lastChange } from "../changes/feed.ts";
-import { Button } from "../parts/button.tsx";
-import { number } from "../parts/format.ts";
 import { Problem } from "../parts/problem.tsx";
+import { Pager } from "../parts/table.tsx";
 import { linkTo } from "../route.ts";
 import { PREVIEW_UNITS, type Directory } from "./directories.ts";
 import { readNodes, type ReadResult } from "./value.ts";
@@ -30,9 +29,7 @@ export function Entries({ path, found }: Props) {
 function Pages({ path, found }: Props) {
   const { count } = found.names;
   const chosen = useSignal(0);
-  const last = Math.ceil(count / PAGE_ROWS) - 1;
-  const page = Math.min(chosen.value, last);
-  const start = page * PAGE_ROWS;
+  const start = Math.min(chosen.value, count);
   const rows = namesBetween(found, start, Math.min(count, start + PAGE_ROWS));
   const read = useSignal<ReadResult | null>(null);
   const problem = useSignal<string | null>(null);
@@ -52,22 +49,9 @@ function Pages({ path, found }: Props) {
     if (change !== undefined && change.index > (read.value?.index ?? 0)) return change.after ?? undefined;
     return read.value?.nodes.find((node) => node.key === key)?.value;
   };
-  const turn = (label: string, to: number) => (
-    <Button isDisabled={to === page || to < 0 || to > last} onClick={() => (chosen.value = to)}>
-      {label}
-    </Button>
-  );
   return (
     <>
-      <nav class="buttons" aria-label="Pages of entries">
-        {turn("First", 0)}
-        {turn("Previous", page - 1)}
-        {turn("Next", page + 1)}
-        {turn("Last", last)}
-        <span role="status">
-          {number(start + 1)} to {number(start + rows.length)} of {number(count)}
-        </span>
-      </nav>
+      <Pager start={start} size={PAGE_ROWS} total={count} onChange={(to) => (chosen.value = to)} />
       <Problem text={problem.value && `Failed to read the values: ${problem.value}`} />
       <Table path={path} found={found} rows={rows} preview={preview} />
     </>

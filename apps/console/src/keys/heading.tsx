@@ -2,6 +2,7 @@
 
 import { IconButton } from "../parts/button.tsx";
 import { copy } from "../parts/clipboard.ts";
+import { Icon } from "../parts/icon.tsx";
 import { linkTo, type Page } from "../route.ts";
 import { shellWord } from "./path.ts";
 
@@ -26,6 +27,16 @@ export function Path({ path, page = "keys" }: { readonly path: string; readonly 
         <IconButton icon="copy" label="Copy key" onClick={() => void copy(path)} />
       )}
     </h1>
+  );
+}
+
+/** Links to the changes of a key or directory. */
+export function HistoryLink({ path }: { readonly path: string }) {
+  return (
+    <a class="button plain" href={linkTo("changes", path)}>
+      <Icon name="history" />
+      History
+    </a>
   );
 }
 

@@ -8,7 +8,7 @@ import { linkTo } from "../route.ts";
 import { DirectoryView } from "./directory-view.tsx";
 import { drafts } from "./drafts.ts";
 import { Editor } from "./editor.tsx";
-import { Path } from "./heading.tsx";
+import { HistoryLink, Path } from "./heading.tsx";
 import { parentOf } from "./path.ts";
 import { refresh, shown, type Shown } from "./shown.ts";
 import { Tree } from "./tree.tsx";
@@ -44,7 +44,10 @@ function Content({ now }: { readonly now: Shown }) {
     case "missing":
       return (
         <>
-          <Path path={now.key} />
+          <header class="title">
+            <Path path={now.key} />
+            <HistoryLink path={now.key} />
+          </header>
           <p class="note" role="status">
             {now.hasExpired
               ? "This key has expired."
@@ -74,7 +77,7 @@ function Content({ now }: { readonly now: Shown }) {
 }
 
 function LivePanel({ directory }: { readonly directory: string }) {
-  const changes = changesBelow(directory, false, LIVE_LIMIT);
+  const changes = changesBelow(directory, LIVE_LIMIT);
   return (
     <aside class="live" aria-label="Changes">
       <h2>

@@ -11,6 +11,7 @@ const baseUser = {
   isRoot: false,
   write: [],
   isReadOnly: false,
+  isGateway: false,
   index: 1,
 } as const;
 const set = (key: string, modifiedIndex: number) => ({

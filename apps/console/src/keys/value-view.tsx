@@ -13,7 +13,7 @@ import { mayWrite } from "../session/me.ts";
 import { Code, LineNumbers } from "./code.tsx";
 import { DeleteValueDialog } from "./delete-dialog.tsx";
 import { beginDraft } from "./drafts.ts";
-import { CommandHint, Path } from "./heading.tsx";
+import { CommandHint, HistoryLink, Path } from "./heading.tsx";
 import { oneLineOf, spreadJson } from "./json.ts";
 import { nameOf } from "./path.ts";
 import { refresh } from "./shown.ts";
@@ -38,6 +38,7 @@ export function ValueView({ value }: { readonly value: StoredValue }) {
     <>
       <header class="title">
         <Path path={value.key} />
+        <HistoryLink path={value.key} />
         {isWritable && (
           <Button icon="trash" kind="danger plain" onClick={() => (deleting.value = value)}>
             Delete

@@ -1,6 +1,7 @@
 // Key writes and their undo actions. Value writes are conditional, so the server rejects them if another
 // client wrote first.
 
+import { NOT_RESTORED, ownershipOf } from "../holders/ownership.ts";
 import type { EventNode } from "../live/messages.ts";
 import { ApiError, request, requestJson, Code, type Form } from "../session/api.ts";
 import { keyField, valueField } from "../session/wire.ts";
@@ -73,7 +74,9 @@ export async function deleteValue(value: StoredValue): Promise<void> {
     await remove(now.key, unchanged(now));
     return now;
   });
-  offerUndo(`Deleted ${nameOf(value.key)}.`, value.key, () => restore(deleted, null));
+  const text = `Deleted ${nameOf(value.key)}.`;
+  if (ownershipOf(value.key, value.text, expiryOf(deleted) !== null) !== null) notify(text);
+  else offerUndo(text, value.key, () => restore(deleted, null));
 }
 
 /** Deletes a directory recursively. */
@@ -93,6 +96,8 @@ async function write(
   expiry: Expiry,
   current: StoredValue | null,
 ): Promise<number> {
+  if (current === null && ownershipOf(key, value, expiry !== null) !== null)
+    throw new ApiError(0, 0, NOT_RESTORED);
   if (expiry === null || typeof expiry === "number") {
     const condition = current === null ? { prevExist: "false" } : unchanged(current);
     return put(key, { value, ...condition, ...withTtl(expiry) });

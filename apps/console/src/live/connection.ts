@@ -1,6 +1,7 @@
 // Connects a tab to the change stream. A hidden tab leaves after a delay and catches up when shown.
 
 import { authorize } from "../session/api.ts";
+import { keepOnReload, restoreAfterReload } from "../session/reload.ts";
 import { workerUrl } from "../trusted.ts";
 import type { FromStream, Position, ToStream } from "./messages.ts";
 import { ChangeStream } from "./stream.ts";
@@ -17,9 +18,14 @@ export interface Connection {
 /** Joins the stream. `position` returns the point from which this tab can resume. */
 export function connect(receive: (message: FromStream) => void, position: () => Position | null): Connection {
   const send = open((message) => {
-    if (message.type === "login") authorize(message.authorization);
+    if (message.type === "login") {
+      authorize(message.authorization);
+      keepOnReload(message.authorization);
+    }
     receive(message);
   });
+  const restored = restoreAfterReload();
+  if (restored !== null) send({ type: "restore", authorization: restored });
   const join = (): void => send({ type: "join", after: position() });
   let isJoined = true;
   let timer: ReturnType<typeof setTimeout> | undefined;

@@ -25,7 +25,7 @@ export interface ChangeListener {
   changed(events: readonly KeyEvent[]): void;
 }
 
-const listeners: ChangeListener[] = [];
+const listeners = new Set<ChangeListener>();
 let kept: KeyEvent[] = [];
 /** Every event after this index is retained. */
 let keptAfter = Number.POSITIVE_INFINITY;
@@ -36,8 +36,14 @@ let connection: Connection | null = null;
 
 /** Connects to the stream. Listeners are notified in the given order. */
 export function startLive(...others: readonly ChangeListener[]): void {
-  listeners.push(...others);
+  for (const listener of others) listeners.add(listener);
   connection = connect(receive, () => last);
+}
+
+/** Adds a listener until `gone` is aborted. */
+export function listen(listener: ChangeListener, gone: AbortSignal): void {
+  listeners.add(listener);
+  gone.addEventListener("abort", () => listeners.delete(listener));
 }
 
 /** Switches to new credentials, or to none if `header` is null. */

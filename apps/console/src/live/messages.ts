@@ -24,7 +24,7 @@ export interface KeyEvent {
 }
 
 /** `live` is receiving events, `broken` cannot reach the server, and `refused` has no read permission. */
-export type StreamState = "connecting" | "live" | "broken" | "refused";
+export type StreamState = "connecting" | "live" | "broken" | "no-leader" | "refused";
 
 /** A tab's resume point: the stream generation and the last index received. */
 export interface Position {
@@ -53,6 +53,8 @@ export type FromStream =
 export type ToStream =
   /** `after` is null if the tab has no resume point. */
   | { readonly type: "join"; readonly after: Position | null }
+  /** The credentials from before a reload. They are ignored if any tab has logged in or out. */
+  | { readonly type: "restore"; readonly authorization: string }
   | { readonly type: "leave" }
   | { readonly type: "login"; readonly authorization: string | null };
 

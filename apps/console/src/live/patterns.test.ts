@@ -16,7 +16,16 @@ test.each([
   [["/web*", "/color"], ["/web"], ["web/", "color"]],
   [["/*"], [""], []],
 ])("derives the visible directories from the patterns %j", (read, directories, names) => {
-  me.value = { kind: "user", name: "bob", isRoot: false, write: [], isReadOnly: false, index: 1, read };
+  me.value = {
+    kind: "user",
+    name: "bob",
+    isRoot: false,
+    write: [],
+    isReadOnly: false,
+    isGateway: false,
+    index: 1,
+    read,
+  };
 
   expect([readableDirectories(read), namesInPatterns("")]).toEqual([directories, names]);
 });

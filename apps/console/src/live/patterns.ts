@@ -1,5 +1,7 @@
 // Maps read permissions to the directories to watch and display.
 
+import { isAtOrBelow } from "../keys/path.ts";
+
 /** The server's limit for one stream. */
 const STREAM_LIMIT = 64;
 
@@ -17,7 +19,14 @@ export function readableDirectories(patterns: readonly string[]): readonly strin
   );
 }
 
-/** Returns the readable directories that the stream covers. The rest are polled. */
-export function watchedDirectories(patterns: readonly string[]): readonly string[] {
-  return readableDirectories(patterns).slice(0, STREAM_LIMIT);
+/** Returns `key` if it is fully readable, and otherwise the readable directories under it. */
+export function readableBelow(patterns: readonly string[], key: string): readonly string[] {
+  if (patterns.some((pattern) => pattern.endsWith("*") && `${key}/`.startsWith(pattern.slice(0, -1))))
+    return [key];
+  return readableDirectories(patterns).filter((directory) => isAtOrBelow(directory, key));
+}
+
+/** Returns the readable directories at or under `key` that one stream covers. The rest are polled. */
+export function watchedDirectories(patterns: readonly string[], key: string = ""): readonly string[] {
+  return readableBelow(patterns, key).slice(0, STREAM_LIMIT);
 }

@@ -63,3 +63,33 @@ test("a tab that rejoins after a restore from backup reloads everything", async 
   expect(seen.map(({ type }) => type)).toEqual(["login", "state", "start"]);
   for (const one of [page, other]) stream.receive(one, { type: "leave" });
 });
+
+test("reports a member without a leader, and backs off until it has one", async () => {
+  vi.useFakeTimers();
+  const progress = 'event: progress\ndata: {"index":5}\n\n';
+  const closed = 'event: closed\ndata: {"reason":"no-leader"}\n\n';
+  let hasLeader = false;
+  let watches = 0;
+  vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/worker.js" });
+  vi.stubGlobal("fetch", async (url: string) => {
+    if (url.endsWith("/me")) return Response.json({ read: ["/*"], index: 5 });
+    if (!hasLeader) return new Response(watches++ === 0 ? progress + closed : closed);
+    const { body, write } = openBody();
+    write(progress);
+    return new Response(body);
+  });
+  const seen: FromStream[] = [];
+  const [stream, page] = [new ChangeStream(), pageOf(seen)];
+  stream.receive(page, { type: "join", after: null });
+  await vi.advanceTimersByTimeAsync(10_000);
+  expect(watches).toBe(9);
+
+  hasLeader = true;
+  await vi.advanceTimersByTimeAsync(2_000);
+  expect(seen.flatMap((message) => (message.type === "state" ? message.state : []))).toEqual([
+    "live",
+    "no-leader",
+    "live",
+  ]);
+  stream.receive(page, { type: "leave" });
+});

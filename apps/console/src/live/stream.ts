@@ -4,7 +4,7 @@ import { ApiError, requestJson, authorize, Code } from "../session/api.ts";
 import type { Me } from "../session/me.ts";
 import type { FromStream, KeyEvent, Listener, Position, StreamState, ToStream } from "./messages.ts";
 import { watchedDirectories } from "./patterns.ts";
-import { watch } from "./watch.ts";
+import { StreamClosedError, watch } from "./watch.ts";
 
 /** Events retained for tabs that rejoin. */
 const KEPT_EVENTS = 1_000;
@@ -27,13 +27,14 @@ export class ChangeStream {
   #directories: readonly string[] = [];
   #state: StreamState = "connecting";
   #header: string | null = null;
+  #hasLoggedIn = false;
   #run: AbortController | null = null;
 
   /** Handles a message from a tab. */
   receive(listener: Listener, message: ToStream): void {
     if (message.type === "join") this.#join(listener, message.after);
     else if (message.type === "leave") this.#leave(listener);
-    else this.#login(message.authorization);
+    else if (message.type === "login" || !this.#hasLoggedIn) this.#login(message.authorization);
   }
 
   #join(listener: Listener, after: Position | null): void {
@@ -62,6 +63,7 @@ export class ChangeStream {
   }
 
   #login(header: string | null): void {
+    this.#hasLoggedIn = true;
     if (header === this.#header && this.#state !== "refused") return;
     this.#header = header;
     authorize(header);
@@ -87,15 +89,16 @@ export class ChangeStream {
   async #follow(signal: AbortSignal): Promise<void> {
     let pauseMs = PAUSE_MIN_MS;
     while (!signal.aborted) {
+      let next: StreamState = "connecting";
       try {
         await this.#watch(await this.#resumeIndex(signal), signal);
       } catch (error) {
         if (signal.aborted) return;
-        const isDenied = error instanceof ApiError && error.status === 401;
-        this.#become(isDenied ? "refused" : "broken");
-        if (isDenied) this.#lastIndex = null; // permissions changed
+        next = stateAfter(error);
+        if (next === "refused") this.#lastIndex = null; // permissions changed
       }
       if (this.#state === "live") pauseMs = PAUSE_MIN_MS;
+      this.#become(next);
       await pause(pauseMs, signal);
       pauseMs = Math.min(PAUSE_MAX_MS, pauseMs * 2);
     }
@@ -124,9 +127,9 @@ export class ChangeStream {
     return me.index;
   }
 
-  /** Forwards changes until the server closes the stream or reports a gap. */
+  /** Forwards changes until the server reports a gap. Throws if the stream ends. */
   async #watch(after: number, signal: AbortSignal): Promise<void> {
-    for await (const message of watch(this.#directories, after + 1, signal)) {
+    for await (const message of watch(this.#directories, { from: after + 1, recursive: true, signal })) {
       signal.throwIfAborted();
       this.#lastIndex = message.type === "gap" ? null : message.index;
       if (message.type === "gap") return;
@@ -170,9 +173,19 @@ export function unitsOf({ node, prevNode }: KeyEvent): number {
   );
 }
 
+function stateAfter(error: unknown): StreamState {
+  if (error instanceof StreamClosedError && error.reason === "no-leader") return "no-leader";
+  return error instanceof ApiError && error.status === 401 ? "refused" : "broken";
+}
+
 function pause(delayMs: number, signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
-    setTimeout(resolve, delayMs);
-    signal.addEventListener("abort", () => resolve(), { once: true });
+    const end = (): void => {
+      clearTimeout(timer);
+      signal.removeEventListener("abort", end);
+      resolve();
+    };
+    const timer = setTimeout(end, delayMs);
+    signal.addEventListener("abort", end);
   });
 }

@@ -1,5 +1,5 @@
 import { afterEach, expect, test, vi } from "vitest";
-import { notices, offerUndo, notify } from "./notice.ts";
+import { dismissNotice, notices, offerUndo, notify } from "./notice.ts";
 
 afterEach(() => void vi.useRealTimers());
 
@@ -20,4 +20,13 @@ test("an undo notice outlasts later notices", () => {
   expect(message()).toEqual(["Deleted a.", "Deleted b."]);
   vi.advanceTimersByTime(20_000);
   expect(message()).toEqual([]);
+});
+
+test("shows three notices, and keeps earlier undo actions until there is space", () => {
+  vi.useFakeTimers();
+  for (const name of "abcd") offerUndo(name, name, undo);
+  expect(message()).toEqual(["b", "c", "d"]);
+
+  notices.value.slice(-1).forEach(dismissNotice);
+  expect(message()).toEqual(["a", "b", "c"]);
 });

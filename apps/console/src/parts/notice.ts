@@ -1,6 +1,6 @@
 // Toast notifications with optional undo.
 
-import { signal } from "@preact/signals";
+import { computed, signal } from "@preact/signals";
 
 export interface Notice {
   readonly text: string;
@@ -11,9 +11,13 @@ export interface Notice {
 
 const UNDO_MS = 30_000;
 const NOTICE_MS = 8_000;
+const SHOWN_MAX = 3;
 
 /** Undo notices are not replaced by unrelated ones, because they hold the only copy of a deleted value. */
-export const notices = signal<readonly Notice[]>([]);
+const pending = signal<readonly Notice[]>([]);
+
+/** The notices to show. An earlier one returns if a later one is dismissed. */
+export const notices = computed(() => pending.value.slice(-SHOWN_MAX));
 
 /** Shows a notice until it times out or the next one replaces it. */
 export function notify(text: string, options: { readonly isProblem?: boolean } = {}): void {
@@ -34,11 +38,11 @@ export function offerUndo(text: string, about: string, act: () => Promise<void>)
 }
 
 export function dismissNotice(notice: Notice): void {
-  notices.value = notices.value.filter((one) => one !== notice);
+  pending.value = pending.value.filter((one) => one !== notice);
 }
 
 function put(next: Notice): void {
-  const kept = notices.value.filter(({ undo }) => undo !== null && undo.about !== next.undo?.about);
-  notices.value = [...kept, next];
+  const kept = pending.value.filter(({ undo }) => undo !== null && undo.about !== next.undo?.about);
+  pending.value = [...kept, next];
   setTimeout(() => dismissNotice(next), next.undo === null ? NOTICE_MS : UNDO_MS);
 }

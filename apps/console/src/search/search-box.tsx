@@ -1,4 +1,4 @@
-// Searches keys and values. A full key path opens that key directly, even if it is hidden.
+// Searches paths and values. A full key path opens that key directly, even if it is hidden.
 
 import { signal, useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
@@ -16,7 +16,7 @@ const TYPING_MS = 250;
 interface Hit {
   readonly key: string;
   readonly dir: boolean;
-  /** The match and its context in the value, or null if the name matched. */
+  /** The match and its context in the value, or null if the path matched. */
   readonly around: readonly [string, string, string] | null;
 }
 
@@ -63,8 +63,7 @@ export function SearchBox() {
   useEffect(() => {
     found.value = null;
     problem.value = null;
-    chosen.value = 0;
-    if (typed === "" || isKey) return undefined;
+    if (typed === "" || typed === "/") return undefined;
     const gone = new AbortController();
     const timer = setTimeout(() => void find(typed, gone.signal), TYPING_MS);
     return () => {
@@ -84,9 +83,9 @@ export function SearchBox() {
       text.value = "";
       field.current?.blur();
     } else if (event.key === "ArrowDown") chosen.value = Math.min(hits.length - 1, chosen.value + 1);
-    else if (event.key === "ArrowUp") chosen.value = Math.max(0, chosen.value - 1);
-    else if (event.key === "Enter" && isKey) open(tidyKey(typed));
+    else if (event.key === "ArrowUp") chosen.value = Math.max(isKey ? -1 : 0, chosen.value - 1);
     else if (event.key === "Enter" && hit !== undefined) open(hit.key);
+    else if (event.key === "Enter" && isKey) open(tidyKey(typed));
     else return;
     event.preventDefault();
     document.getElementById(`hit-${chosen.value}`)?.scrollIntoView({ block: "nearest" });
@@ -101,18 +100,22 @@ export function SearchBox() {
         aria-label="Search keys and values"
         aria-expanded={hits.length > 0}
         aria-controls="hits"
-        aria-activedescendant={hits.length > 0 ? `hit-${chosen.value}` : undefined}
+        aria-activedescendant={hits[chosen.value] !== undefined ? `hit-${chosen.value}` : undefined}
         placeholder="Search keys and values"
         autocomplete="off"
         spellcheck={false}
         value={text.value}
-        onInput={(event) => (text.value = event.currentTarget.value)}
+        onInput={(event) => {
+          text.value = event.currentTarget.value;
+          // Enter opens a typed key, unless the user selects a hit.
+          chosen.value = text.value.trim().startsWith("/") ? -1 : 0;
+        }}
         onKeyDown={onKeyDown}
       />
       <kbd>/</kbd>
       {typed !== "" && (
         <div class="found">
-          <p role="status">{statusText(isKey, hits.length)}</p>
+          <p role="status">{statusText(isKey && chosen.value < 0, hits.length)}</p>
           <ul id="hits" role="listbox" aria-label="Search results">
             {hits.map((hit, at) => (
               <li

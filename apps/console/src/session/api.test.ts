@@ -46,3 +46,15 @@ test("does not display a proxy's HTML error page", async () => {
 
   await expect(request("/ui/api/cluster")).rejects.toThrow("The server returned HTTP 502.");
 });
+
+test("reports the reason of a rejection instead of a raft error", async () => {
+  const body = { errorCode: 300, message: "Raft Internal Error", cause: "quota of /a exceeded" };
+  vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
+  vi.stubGlobal("fetch", async () =>
+    Response.json(body, { status: 500, headers: { "X-Kv-Rejected": "quota" } }),
+  );
+
+  await expect(request("/v2/keys/a/b")).rejects.toThrow(
+    /^Request rejected \(quota\): quota of \/a exceeded\.$/,
+  );
+});

@@ -1,5 +1,5 @@
-// Sends requests to the member that served the page. Credentials stay in memory, never in cookies or web
-// storage, so other pages cannot use them.
+// Sends requests to the member that served the page. Credentials are never in cookies, so other pages cannot
+// use them.
 
 import { encodeKey } from "../keys/path.ts";
 import { escapeBytes } from "./wire.ts";
@@ -18,6 +18,8 @@ export function onOutdated(callback: () => void): void {
 }
 
 const BUILD_HEADER = "X-Kv-Console";
+/** Gives the reason why a request had no effect. The body may still say "Raft Internal Error". */
+const REJECTED_HEADER = "X-Kv-Rejected";
 const ownBuild = globalThis.document?.documentElement.dataset["build"] ?? null;
 
 /** A failed request, with its HTTP status and etcd error code. Both are 0 if there was no response. */
@@ -41,6 +43,7 @@ export const Code = {
   NotADirectory: 104,
   Exists: 105,
   Unauthorized: 110,
+  LevelTooLow: 600,
   LeaseNotFound: 601,
 } as const;
 
@@ -84,7 +87,8 @@ function isPage({ headers }: Response): boolean {
  * @throws {ApiError}
  */
 export async function request(path: string, options: RequestOptions = {}): Promise<Response> {
-  const headers = new Headers();
+  // With this header, kvd omits the Basic challenge that would open the browser's password prompt.
+  const headers = new Headers({ "X-Requested-With": "XMLHttpRequest" });
   const credentials = options.authorization ?? authorization;
   if (credentials !== null) headers.set("Authorization", credentials);
   if (options.json !== undefined) headers.set("Content-Type", "application/json");
@@ -167,6 +171,11 @@ async function errorOf(response: Response): Promise<ApiError> {
   try {
     const { errorCode, message, cause }: { errorCode?: number; message?: string; cause?: string } =
       JSON.parse(text);
+    const reason = response.headers.get(REJECTED_HEADER);
+    if (reason !== null) {
+      const explanation = (cause || message || "no details").slice(0, 400);
+      return new ApiError(response.status, errorCode ?? 0, `Request rejected (${reason}): ${explanation}.`);
+    }
     const detail = cause === undefined || cause === "" ? "" : ` (${cause.slice(0, 200)})`;
     return new ApiError(response.status, errorCode ?? 0, `${message ?? response.statusText}${detail}`);
   } catch {

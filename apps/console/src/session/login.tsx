@@ -1,4 +1,4 @@
-// Login. Credentials are held only in memory, in the tabs and their shared worker.
+// Login. Credentials are held in memory, in the tabs and their shared worker, except during a reload.
 
 import { signal } from "@preact/signals";
 import { problemOf } from "../keys/writes.ts";
@@ -7,6 +7,7 @@ import { credentials, useCredentials } from "../live/live.ts";
 import { route } from "../route.ts";
 import { ApiError, requestJson, type RequestOptions } from "./api.ts";
 import { isSameMe, me, waitingFor, type Me } from "./me.ts";
+import { toBase64 } from "./wire.ts";
 
 export const isLoggingIn = signal(false);
 
@@ -88,5 +89,5 @@ function close(): void {
 /** Builds a Basic auth header, encoded as UTF-8. */
 export function basic(name: string, password: string): string {
   const bytes = new TextEncoder().encode(`${name}:${password}`);
-  return `Basic ${btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""))}`;
+  return `Basic ${toBase64(bytes)}`;
 }

@@ -12,6 +12,7 @@ export interface Me {
   readonly read: readonly string[];
   readonly write: readonly string[];
   readonly isReadOnly: boolean;
+  readonly isGateway: boolean;
   /** The current store index. */
   readonly index: number;
 }

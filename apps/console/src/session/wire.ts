@@ -9,7 +9,11 @@ export type WireNode = EventNode & { readonly keyBase64?: string };
 /** Decodes a node's key, so that it matches the names in a listing. */
 export function fromWire(node: WireNode): EventNode {
   if (node.keyBase64 === undefined) return node;
-  return { ...node, key: decodeKey(escapeBytes(fromBase64(node.keyBase64))) };
+  return { ...node, key: keyFromBase64(node.keyBase64) };
+}
+
+export function keyFromBase64(text: string): string {
+  return decodeKey(escapeBytes(fromBase64(text)));
 }
 
 /** Returns the field that identifies a key in a request body. */
@@ -22,7 +26,11 @@ export function keyField(key: string): { readonly key: string } | { readonly key
 /** Returns the field that carries a value in a request body. */
 export function valueField(value: string | Uint8Array): object {
   if (typeof value === "string") return { value: value.toWellFormed() };
-  return { valueBase64: btoa(Array.from(value, (byte) => String.fromCharCode(byte)).join("")) };
+  return { valueBase64: toBase64(value) };
+}
+
+export function toBase64(bytes: Uint8Array): string {
+  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
 }
 
 export function fromBase64(text: string): Uint8Array {

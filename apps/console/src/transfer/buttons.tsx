@@ -24,11 +24,12 @@ export function TransferButtons({
 }) {
   const plan = useSignal<Plan | null>(null);
   const save = async (): Promise<void> => {
-    const { text, left } = await exportTree(root);
+    const { text, unknownLeases } = await exportTree(root);
     download(`${nameOf(root) || "keys"}.jsonl`, text);
-    if (left.length === 0) return;
-    const names = left.slice(0, 5).join(", ");
-    notifyProblem(`Skipped ${count(left.length, "binary value")}: ${names}`);
+    if (unknownLeases === 0) return;
+    notifyProblem(
+      `Could not read ${count(unknownLeases, "lease")}, which may belong to another user. The attached keys were exported with a TTL of 1 second.`,
+    );
   };
   const load = async (): Promise<void> => {
     const file = await pickFile();

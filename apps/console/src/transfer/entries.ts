@@ -2,34 +2,32 @@
 
 import { tidyKey } from "../keys/path.ts";
 import type { EventNode } from "../live/messages.ts";
+import { fromBase64, toBase64, valueField } from "../session/wire.ts";
 
 /** One exported key. */
 export interface Entry {
   /** The path relative to the exported root: "" for the root itself, otherwise with a leading slash. */
   readonly key: string;
   /** Null for a directory. */
-  readonly value: string | null;
+  readonly value: string | Uint8Array | null;
   /** The remaining TTL in seconds, or null. */
   readonly ttl: number | null;
 }
 
-/** A node in a recursive GET response. */
-export interface TreeNode extends EventNode {
-  readonly nodes?: readonly TreeNode[];
+/** Returns a node's exact value, or null for a directory. */
+export function contentOf({ dir, value = "", valueBase64 }: EventNode): Entry["value"] {
+  if (dir === true) return null;
+  return valueBase64 === undefined ? value : fromBase64(valueBase64);
 }
 
-/** Yields nodes in pre-order. It is iterative because a deep tree could overflow the stack. */
-export function* nodesOf(root: TreeNode): Generator<TreeNode> {
-  const waiting = [root];
-  for (let node = waiting.pop(); node !== undefined; node = waiting.pop()) {
-    yield node;
-    for (const child of node.nodes?.toReversed() ?? []) waiting.push(child);
-  }
+/** Reports whether a node is a file with this value. */
+export function hasContent(node: EventNode, value: string | Uint8Array): boolean {
+  return typeof value === "string" ? contentOf(node) === value : node.valueBase64 === toBase64(value);
 }
 
 /** Formats an entry as one line. */
 export function formatEntry({ key, value, ttl }: Entry): string {
-  const content = value === null ? { dir: true } : { value };
+  const content = value === null ? { dir: true } : valueField(value);
   return JSON.stringify({ key, ...content, ...(ttl === null ? {} : { ttl }) });
 }
 
@@ -75,16 +73,19 @@ export function parseEntries(text: string): readonly Entry[] {
 }
 
 function parseEntry(line: string): Entry | null {
-  let parsed: unknown;
   try {
-    parsed = JSON.parse(line);
+    return entryOf(JSON.parse(line));
   } catch {
-    return null;
+    return null; // invalid JSON or base64
   }
+}
+
+function entryOf(parsed: unknown): Entry | null {
   if (typeof parsed !== "object" || parsed === null) return null;
   const {
+    valueBase64,
     key,
-    value = null,
+    value = typeof valueBase64 === "string" ? fromBase64(valueBase64) : null,
     dir = false,
     ttl: left = null,
   }: Readonly<Record<string, unknown>> = { ...parsed };
@@ -97,5 +98,5 @@ function parseEntry(line: string): Entry | null {
   // redirects.
   const tidy = tidyKey(key);
   if (dir === true) return { key: tidy, value: null, ttl };
-  return typeof value === "string" ? { key: tidy, value, ttl } : null;
+  return typeof value === "string" || value instanceof Uint8Array ? { key: tidy, value, ttl } : null;
 }

@@ -3,11 +3,12 @@
 import { useSignal } from "@preact/signals";
 import { useRef } from "preact/hooks";
 import { Diff } from "../changes/change-line.tsx";
+import { NOT_RESTORED } from "../holders/ownership.ts";
 import { isHidden } from "../keys/path.ts";
 import { problemOf } from "../keys/writes.ts";
 import { FormDialog } from "../parts/form-dialog.tsx";
 import { notify, notifyProblem } from "../parts/notice.ts";
-import { count } from "../parts/format.ts";
+import { count, size } from "../parts/format.ts";
 import type { Plan, Step } from "./plan.ts";
 import { executeImport } from "./transfer.ts";
 
@@ -19,7 +20,7 @@ export function ImportDialog(props: {
   readonly onClose: () => void;
 }) {
   const { root, plan, onClose } = props;
-  const { steps, sameCount, clashes } = plan;
+  const { steps, sameCount, clashes, owned } = plan;
   /** Completed steps, which a retry skips. */
   const done = useRef(new Set<Step>()).current;
   const doneCount = useSignal(0);
@@ -70,6 +71,12 @@ export function ImportDialog(props: {
           {clashes.length > 10 && " …"}
         </p>
       )}
+      {owned.length > 0 && (
+        <p class="warning">
+          Skipped {count(owned.length, "key")}: {owned.slice(0, 3).join(", ")}
+          {owned.length > 3 && " and others"}. {NOT_RESTORED}
+        </p>
+      )}
       <ul class="changes preview">
         {steps.slice(0, SHOWN).map((step) => (
           <StepLine key={step.key} step={step} />
@@ -93,6 +100,10 @@ function describeSkipped(steps: readonly Step[], reason: string): string {
   return ` Skipped ${count(steps.length, "key")} (${reason}): ${keys.join(", ")}.`;
 }
 
+function textOf(value: Step["entry"]["value"]): string | null {
+  return value instanceof Uint8Array ? `(binary, ${size(value.length)})` : value;
+}
+
 function StepLine({ step }: { readonly step: Step }) {
   const { key, entry, now } = step;
   return (
@@ -105,7 +116,7 @@ function StepLine({ step }: { readonly step: Step }) {
         </code>
         <span class="what">{isUnseen(step) ? "hidden" : now === null ? "new" : "changed"}</span>
       </p>
-      <Diff before={now?.value ?? null} after={entry.value} />
+      <Diff before={textOf(now?.value ?? null)} after={textOf(entry.value)} />
     </li>
   );
 }

@@ -1,21 +1,28 @@
 import { afterEach, expect, test, vi } from "vitest";
-import {
-  EntryError,
-  formatEntry,
-  nodesOf,
-  parseEntries,
-  textInFile,
-  type Entry,
-  type TreeNode,
-} from "./entries.ts";
+import { EntryError, formatEntry, parseEntries, textInFile, type Entry } from "./entries.ts";
+import type { EventNode } from "../live/messages.ts";
 import { planImport } from "./plan.ts";
-import { executeImport, exportTree } from "./transfer.ts";
+import { executeImport, exportTree, readTree } from "./transfer.ts";
 
 afterEach(() => void vi.unstubAllGlobals());
 
 const INDEXES = { createdIndex: 1, modifiedIndex: 7 };
-const file = (key: string, value: string): TreeNode => ({ key, value, ...INDEXES });
-const directory = (key: string, ...nodes: TreeNode[]): TreeNode => ({ key, dir: true, nodes, ...INDEXES });
+const file = (key: string, value: string): EventNode[] => [{ key, value, ...INDEXES }];
+const directory = (key: string, ...nodes: EventNode[][]): EventNode[] => [
+  { key, dir: true, ...INDEXES },
+  ...nodes.flat(),
+];
+
+/** Serves the directory `/d` and the lease `own`. */
+function serve(nodes: readonly object[], end: readonly object[] = [{ end: true }]): void {
+  vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
+  vi.stubGlobal("fetch", async (url: string) => {
+    if (url.includes("/kv/txn")) return Response.json({ index: 7, reads: directory("/d") });
+    if (url.includes("/kv/leases/own")) return Response.json({ remaining: 9 });
+    if (url.includes("/kv/leases/")) return Response.json({ errorCode: 601 }, { status: 404 });
+    return new Response([{ index: 7 }, ...nodes, ...end].map((line) => `${JSON.stringify(line)}\n`).join(""));
+  });
+}
 
 const ENTRIES: readonly Entry[] = [
   { key: "", value: null, ttl: null },
@@ -64,9 +71,7 @@ test("exports an expired but still listed key with a TTL of 1", async () => {
     { key: "/d/long", ttl: -300, ...over },
     { key: "/d/stays", value: "1", ...INDEXES },
   ];
-  const response = JSON.stringify({ action: "get", node: { key: "/d", dir: true, nodes, ...INDEXES } });
-  vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
-  vi.stubGlobal("fetch", () => Promise.resolve(new Response(response)));
+  serve(nodes);
 
   const { text } = await exportTree("/d");
 
@@ -99,14 +104,47 @@ test("reports the permission that an export needs", async () => {
   await expect(exportTree("")).rejects.toThrow("This requires read permission on every key under /.");
 });
 
-test("walks a deep tree in pre-order", () => {
-  let deep = file("/z", "1");
-  for (let i = 0; i < 20_000; i++) deep = directory(`/${i}`, deep);
+test("exports exact bytes, and gives leased keys a TTL", async () => {
+  const nodes = [
+    { keyBase64: btoa("/d/\xff"), valueBase64: "/wA=" },
+    { key: "/d/a", value: "1", lease: "own" },
+    { key: "/d/b", value: "1", lease: "other" },
+  ];
+  serve(nodes);
+  const { text, unknownLeases } = await exportTree("/d");
 
-  expect([...nodesOf(deep)]).toHaveLength(20_001);
-  expect(
-    [...nodesOf(directory("", directory("/b", file("/b/c", "")), file("/d", "")))].map(({ key }) => key),
-  ).toEqual(["", "/b", "/b/c", "/d"]);
+  expect(parseEntries(text).slice(1)).toEqual([
+    { key: "/\udcff", value: Uint8Array.of(0xff, 0), ttl: null },
+    { key: "/a", value: "1", ttl: 9 },
+    { key: "/b", value: "1", ttl: 1 },
+  ]);
+  expect(unknownLeases).toBe(1);
+  expect(planImport(parseEntries(text), "/d", await readTree("/d"))).toMatchObject({
+    steps: [],
+    sameCount: 4,
+  });
+
+  serve(nodes, []);
+  await expect(exportTree("/d")).rejects.toThrow("The response was interrupted.");
+});
+
+test("imports no key of a lock or claim, but keeps similar data", () => {
+  const id = "0b0e3f8c-5d3a-4f6e-9c1b-7a2d4e6f8a90";
+  const owned = [
+    { key: "/job/007", value: `${id}/host`, ttl: 9 },
+    { key: "/leased/008", value: `${id}/`, ttl: null },
+    { key: "/q/claims/009", value: id, ttl: 9 },
+  ];
+  const data = [
+    { key: "/q/items/009", value: `${id}/upload.png`, ttl: null },
+    { key: "/insurance/claims/1", value: id, ttl: null },
+    { key: "/sessions/1", value: id, ttl: 9 },
+  ];
+
+  expect(planImport([...owned, ...data], "", [])).toMatchObject({
+    owned: owned.map(({ key }) => key),
+    steps: data.map((entry) => ({ entry })),
+  });
 });
 
 test("classifies entries as new, changed, unchanged or conflicting", () => {
@@ -121,15 +159,16 @@ test("classifies entries as new, changed, unchanged or conflicting", () => {
     steps: [{ key: "/t/a", entry: ENTRIES[1], now: { index: 7, value: "0" } }],
     sameCount: 3,
     clashes: [],
+    owned: [],
   });
-  expect(planImport(ENTRIES, "/n", null).steps.map(({ key, now }) => [key, now])).toEqual(
+  expect(planImport(ENTRIES, "/n", []).steps.map(({ key, now }) => [key, now])).toEqual(
     ["/n", "/n/a", "/n/d", "/n/d/x"].map((key) => [key, null]),
   );
   expect(planImport(ENTRIES, "/t", directory("/t", file("/t/d", ""), directory("/t/a"))).clashes).toEqual([
     "/t/a",
     "/t/d",
   ]);
-  expect(planImport([{ key: "", value: null, ttl: null }], "", null).steps).toEqual([]);
+  expect(planImport([{ key: "", value: null, ttl: null }], "", []).steps).toEqual([]);
 });
 
 test("skips entries under an existing value and imports the rest", () => {
@@ -150,13 +189,13 @@ test("a cancelled import stops writing", async () => {
     return Response.json({ node: INDEXES });
   });
 
-  await executeImport(planImport(entries, "", null).steps, () => undefined, cancelling.signal);
+  await executeImport(planImport(entries, "", []).steps, () => undefined, cancelling.signal);
   expect(writes).toBeLessThan(20);
 });
 
 test("a failed import stops and resumes on retry", async () => {
   const entries = Array.from({ length: 50 }, (_, at) => ({ key: `/${at}`, value: `v${at}`, ttl: null }));
-  const { steps } = planImport(entries, "", null);
+  const { steps } = planImport(entries, "", []);
   const stored = new Map([["/7", "theirs"]]);
   vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
   vi.stubGlobal("fetch", async (url: string, { method, body }: { method: string; body: string }) => {

@@ -1,11 +1,11 @@
 // Exports and imports subtrees.
 
 import { encodeKey } from "../keys/path.ts";
-import { readValue } from "../keys/shown.ts";
-import { secondsLeftOf } from "../keys/value.ts";
-import { ApiError, ignoreNotFound, request, requestJson, Code } from "../session/api.ts";
-import { readableForm } from "../session/me.ts";
-import { formatEntry, nodesOf, type TreeNode } from "./entries.ts";
+import { readNodes, secondsLeftOf } from "../keys/value.ts";
+import type { EventNode } from "../live/messages.ts";
+import { ApiError, ignoreNotFound, readBytes, request, requestJson, Code } from "../session/api.ts";
+import { fromWire } from "../session/wire.ts";
+import { contentOf, formatEntry, hasContent } from "./entries.ts";
 import type { Step } from "./plan.ts";
 
 /** Browsers allow six connections per host, and the console needs some for other requests. */
@@ -19,37 +19,64 @@ const CONFLICT_CODES: ReadonlySet<number> = new Set([
   Code.NotADirectory,
 ]);
 
-/** Reads a subtree, or returns null if it does not exist. @throws {ApiError} */
-export async function readTree(root: string): Promise<TreeNode | null> {
+/** Reads a directory and its descendants, parents first. Returns none if it does not exist. @throws {ApiError} */
+export async function readTree(root: string): Promise<readonly EventNode[]> {
   try {
-    const query = "recursive=true&sorted=true";
-    const path = `/v2/keys${encodeKey(readableForm(root) ?? root)}?${query}`;
-    const { node }: { node: TreeNode } = await requestJson(path);
-    return node;
+    const response = await request(`/kv/list${encodeKey(root)}/?recursive=true&stale=true`);
+    const lines = new TextDecoder()
+      .decode(await readBytes(response))
+      .trimEnd()
+      .split("\n");
+    if (lines.pop()?.startsWith('{"end":') !== true)
+      throw new ApiError(0, 0, "The response was interrupted.");
+    // A listing starts with its index, and omits the directory itself.
+    const { nodes } = await readNodes([root || "/"], new AbortController().signal);
+    return [
+      ...nodes.map((node) => ({ ...node, key: root })),
+      ...lines.slice(1).map((line) => fromWire(JSON.parse(line))),
+    ];
   } catch (error) {
     if (error instanceof ApiError && error.code === Code.Unauthorized)
       throw new ApiError(401, 0, `This requires read permission on every key under ${root || "/"}.`);
-    return ignoreNotFound(error);
+    return ignoreNotFound(error) ?? [];
   }
 }
 
-/** Returns the export's text and the keys skipped because their values are binary. @throws {ApiError} */
+/**
+ * Returns the text of an export. As in `kvctl export`, a leased key gets its lease's remaining time as a TTL, so that
+ * an import cannot make it permanent. That TTL is 1 for the keys with `unknownLeases`.
+ *
+ * @throws {ApiError}
+ */
 export async function exportTree(
   root: string,
-): Promise<{ readonly text: string; readonly left: readonly string[] }> {
-  const tree = await readTree(root);
-  const left: string[] = [];
-  const lines: string[] = [];
-  const { signal } = new AbortController();
-  for (const node of tree === null ? [] : nodesOf(tree)) {
-    const key = node.key ?? "";
-    const secondsLeft = secondsLeftOf(node);
+): Promise<{ readonly text: string; readonly unknownLeases: number }> {
+  const nodes = await readTree(root);
+  const leases = new Set(nodes.flatMap(({ lease }) => lease ?? []));
+  const remaining = await readRemaining(leases.values());
+  const lines = nodes.map((node) => {
+    const { key = "", lease } = node;
+    const secondsLeft = lease === undefined ? secondsLeftOf(node) : (remaining.get(lease) ?? 0);
     const ttl = secondsLeft === null ? null : Math.max(1, secondsLeft); // import requires a positive TTL
-    if (node.dir === true) lines.push(formatEntry({ key: key.slice(root.length), value: null, ttl }));
-    else if (node.value?.includes("\ufffd") === true && !(await readValue(key, signal))?.text) left.push(key);
-    else lines.push(formatEntry({ key: key.slice(root.length), value: node.value ?? "", ttl }));
-  }
-  return { text: lines.map((line) => `${line}\n`).join(""), left };
+    return `${formatEntry({ key: key.slice(root.length), value: contentOf(node), ttl })}\n`;
+  });
+  return { text: lines.join(""), unknownLeases: leases.size - remaining.size };
+}
+
+/** Returns the remaining seconds of each lease that still exists and that the user may read. */
+async function readRemaining(ids: IterableIterator<string>): Promise<ReadonlyMap<string, number>> {
+  const seconds = new Map<string, number>();
+  const work = async (): Promise<void> => {
+    for (const id of ids) {
+      try {
+        seconds.set(id, (await requestJson<{ remaining: number }>(`/kv/leases/${id}?stale=true`)).remaining);
+      } catch (error) {
+        if (!(error instanceof ApiError && error.code === Code.LeaseNotFound)) throw error;
+      }
+    }
+  };
+  await Promise.all(Array.from({ length: CONCURRENCY }, work));
+  return seconds;
 }
 
 /**
@@ -102,7 +129,7 @@ export async function executeImport(
   return conflicts;
 }
 
-async function holds(key: string, text: string): Promise<boolean> {
-  const now = await readValue(key, new AbortController().signal).catch(() => null);
-  return now?.text === text;
+async function holds(key: string, value: string | Uint8Array): Promise<boolean> {
+  const now = await readNodes([key], new AbortController().signal).catch(() => null);
+  return now?.nodes.some((node) => hasContent(node, value)) === true;
 }

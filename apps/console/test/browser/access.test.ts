@@ -101,6 +101,13 @@ describe.skipIf(path === null)("console access control", () => {
     expect((await (await page.request.get(`${server.clientUrl}/v2/keys/config/web`)).json()).errorCode).toBe(
       110,
     );
+    for (let time = 0; time < 2; time++) {
+      await page.reload();
+      await button("Log out bob").waitFor();
+    }
+    expect(await page.evaluate("localStorage.length + sessionStorage.length")).toBe(0);
+    await button("Log out bob").click();
+    await page.getByRole("dialog").waitFor();
     await page.reload();
     await page.getByRole("dialog").getByLabel("Password").waitFor();
     await page.close();

@@ -136,6 +136,28 @@ describe.skipIf(path === null)("console revert", () => {
     await expectNoRevert("An expiry cannot be reverted");
   });
 
+  test("finds a key's history after thousands of heartbeats, and pages to older changes", async () => {
+    for (const value of ["green", "MISTAKE"]) await keys.put("/config/color", value);
+    for (let beat = 0; beat < 20; beat++) {
+      const writes = Array.from({ length: 125 }, (_, at) => ({
+        op: "set",
+        key: `/beats/${beat % 2}/${at}`,
+        value: "up",
+      }));
+      await call("/kv/txn", "POST", { writes });
+    }
+    const later = await browser.open(server.clientUrl, "#/changes");
+    await later.getByRole("button", { name: "Show older changes" }).click();
+    await later.getByRole("link", { name: "config/color" }).click();
+    await later.getByRole("link", { name: "History" }).click();
+    await later.getByText("There are no earlier changes.").waitFor();
+    await keys.put("/config/color", "blue");
+
+    await later.getByText("blue").waitFor();
+    expect(await later.locator(".after code").allTextContents()).toEqual(["blue", "MISTAKE", "green"]);
+    await later.close();
+  });
+
   test.each([
     ["a read-only console", { isReadOnly: true }],
     ["a user without write permission", { write: ["/other/*"] }],

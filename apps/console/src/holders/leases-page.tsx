@@ -1,0 +1,145 @@
+// The Leases page, for root: each lease's owner, remaining time and keys, and its revocation.
+
+import { useSignal } from "@preact/signals";
+import { describeError, problemOf } from "../keys/writes.ts";
+import { Button } from "../parts/button.tsx";
+import { FormDialog } from "../parts/form-dialog.tsx";
+import { clock, count } from "../parts/format.ts";
+import { notify } from "../parts/notice.ts";
+import { usePoll } from "../parts/poll.ts";
+import { Problem } from "../parts/problem.tsx";
+import { Pager, Table } from "../parts/table.tsx";
+import { linkTo } from "../route.ts";
+import { Code, request } from "../session/api.ts";
+import { me } from "../session/me.ts";
+import { keyFromBase64 } from "../session/wire.ts";
+import { Remaining, TitleBar, useSelection } from "./listing.tsx";
+
+const PAGE_ROWS = 50;
+
+interface Lease {
+  readonly id: string;
+  readonly ttl: number;
+  readonly remaining: number;
+  readonly keyCount: number;
+  readonly owner: string | null;
+  /** One of its keys, which identifies the application. */
+  readonly firstKey?: string;
+}
+
+export function LeasesPage() {
+  const selection = useSelection();
+  const { text, start, setStart } = selection;
+  const query = new URLSearchParams({ text: text.trim(), start: String(start), limit: String(PAGE_ROWS) });
+  const { data, error, atMs, reload } = usePoll<{ total: number; leases: Lease[] }>(
+    `/ui/api/leases?${query}`,
+  );
+  const opened = useSignal<{ readonly id: string; readonly isRevoking: boolean } | null>(null);
+  const isWritable = me.value?.isReadOnly === false;
+  return (
+    <main class="page">
+      <TitleBar title="Leases" summary={data && count(data.total, "lease")} selection={selection} />
+      {error?.code === Code.LevelTooLow ? (
+        <p class="note">
+          Leases need feature level 1, which <code>kvctl cluster upgrade</code> enables.
+        </p>
+      ) : (
+        <Problem text={error && `Failed to read the leases: ${error.message}`} />
+      )}
+      {data?.total === 0 && (
+        <p class="note">{text === "" ? "There are no leases." : "Nothing matches the filter."}</p>
+      )}
+      {data !== null && data.total > 0 && (
+        <>
+          <Pager start={start} size={PAGE_ROWS} total={data.total} onChange={setStart} />
+          <Table
+            label="Leases"
+            columns={["ID", "Owner", "Keys"]}
+            numbers={["TTL", "Remaining"]}
+            hasActions={isWritable}
+          >
+            {data.leases.map(({ id, owner, firstKey, keyCount, ttl, remaining }) => (
+              <tr key={id}>
+                <td>
+                  <code>{id}</code>
+                </td>
+                <td>{owner ?? <span class="soft">none</span>}</td>
+                <td>
+                  {firstKey === undefined ? (
+                    <span class="soft">none</span>
+                  ) : (
+                    <a href={linkTo("keys", firstKey)}>{firstKey}</a>
+                  )}
+                  {keyCount > 1 && (
+                    <Button onClick={() => (opened.value = { id, isRevoking: false })}>
+                      {keyCount - 1} more
+                    </Button>
+                  )}
+                </td>
+                <td class="figure">{clock(ttl)}</td>
+                <Remaining of={{ remaining, lease: id }} atMs={atMs} />
+                {isWritable && (
+                  <td class="action">
+                    <Button kind="danger plain" onClick={() => (opened.value = { id, isRevoking: true })}>
+                      Revoke
+                    </Button>
+                  </td>
+                )}
+              </tr>
+            ))}
+          </Table>
+        </>
+      )}
+      {opened.value !== null && (
+        <LeaseDialog {...opened.value} onRevoked={reload} onClose={() => (opened.value = null)} />
+      )}
+    </main>
+  );
+}
+
+/** Lists a lease's keys, and with `isRevoking` confirms their deletion. */
+function LeaseDialog(props: {
+  readonly id: string;
+  readonly isRevoking: boolean;
+  readonly onRevoked: () => void;
+  readonly onClose: () => void;
+}) {
+  const { id, isRevoking, onRevoked, onClose } = props;
+  const { data, error } = usePoll<{ keys: string[]; keysBase64?: string[] }>(`/kv/leases/${id}?stale=true`);
+  const keys = data && [...data.keys, ...(data.keysBase64 ?? []).map(keyFromBase64)].toSorted();
+  const revoke = async (): Promise<void> => {
+    await request(`/kv/leases/${id}`, { method: "DELETE" });
+    notify(`Revoked lease ${id}.`);
+    onRevoked();
+  };
+  return (
+    <FormDialog
+      title={isRevoking ? `Revoke lease ${id}?` : `Keys of lease ${id}`}
+      action={isRevoking ? "Revoke" : null}
+      isDanger
+      isDisabled={() => keys === null}
+      submit={() => problemOf(revoke)}
+      onClose={onClose}
+    >
+      <Problem
+        text={
+          error && (error.code === Code.LeaseNotFound ? "The lease no longer exists." : describeError(error))
+        }
+      />
+      {isRevoking && keys !== null && (
+        <p>
+          <b>{count(keys.length, "key")}</b> will be deleted immediately. The lease's registrations are
+          withdrawn and its locks pass to their next waiters, although its client keeps working until its next
+          renewal. This cannot be undone.
+        </p>
+      )}
+      <ul class="preview key-list">
+        {keys?.map((key) => (
+          <li key={key}>
+            <a href={linkTo("keys", key)}>{key}</a>
+          </li>
+        ))}
+      </ul>
+    </FormDialog>
+  );
+}

@@ -1,0 +1,112 @@
+// The Locks page: each lock or election below a directory, with its holder and then its waiters in order.
+
+import { useSignal } from "@preact/signals";
+import { nameOf } from "../keys/path.ts";
+import { readValue } from "../keys/shown.ts";
+import { deleteValue, problemOf } from "../keys/writes.ts";
+import { useAges, type AgeOf } from "../parts/ages.ts";
+import { Button } from "../parts/button.tsx";
+import { FormDialog } from "../parts/form-dialog.tsx";
+import { count } from "../parts/format.ts";
+import { Pager, Table } from "../parts/table.tsx";
+import { linkTo } from "../route.ts";
+import { ApiError, Code } from "../session/api.ts";
+import { mayWrite } from "../session/me.ts";
+import { ListingHeader, Remaining, useListing, type HeldKey } from "./listing.tsx";
+import { DELETION_EFFECTS, labelOf } from "./ownership.ts";
+
+const PAGE_LOCKS = 20;
+
+interface Lock {
+  readonly key: string;
+  readonly keyCount: number;
+  /** The holder and the first waiters. */
+  readonly keys: readonly HeldKey[];
+}
+
+export function LocksPage() {
+  const listing = useListing<{ total: number; locks: readonly Lock[] }>("/ui/api/locks", PAGE_LOCKS);
+  const { data, start, setStart, atMs, reload } = listing;
+  const ageOf = useAges();
+  return (
+    <main class="page locks">
+      <ListingHeader title="Locks" summary={data && count(data.total, "lock")} listing={listing}>
+        No lock or election is held in this directory. Run <code>kvctl lock /locks/job -- COMMAND</code> to
+        hold one.
+      </ListingHeader>
+      {data !== null && <Pager start={start} size={PAGE_LOCKS} total={data.total} onChange={setStart} />}
+      {data?.locks.map((lock) => (
+        <LockTable key={lock.key} lock={lock} atMs={atMs} ageOf={ageOf} onChange={reload} />
+      ))}
+    </main>
+  );
+}
+
+function LockTable(props: {
+  readonly lock: Lock;
+  readonly atMs: number;
+  readonly ageOf: AgeOf;
+  readonly onChange: () => void;
+}) {
+  const { lock, atMs, ageOf, onChange } = props;
+  const deletingKey = useSignal<string | null>(null);
+  // The dialog follows each poll, because a waiter can become the holder while it is open.
+  const deleting = lock.keys.find(({ key }) => key === deletingKey.value);
+  const role = deleting === lock.keys[0] ? "holder" : "waiter";
+  const hasActions = lock.keys.some(({ key }) => mayWrite(key));
+  const omittedCount = lock.keyCount - lock.keys.length;
+  return (
+    <section>
+      <h2>
+        <a href={linkTo("keys", lock.key)}>{lock.key}</a>
+        <span class="soft">{count(lock.keyCount - 1, "waiter")}</span>
+      </h2>
+      <Table
+        label={lock.key}
+        columns={["Position", "Label"]}
+        numbers={["Fencing token", "Age", "Remaining"]}
+        hasActions={hasActions}
+      >
+        {lock.keys.map((held, at) => (
+          <tr key={held.key}>
+            <td>{at === 0 ? <span class="holder">Holder</span> : `Waiter ${at}`}</td>
+            <td>
+              <code class="side">{labelOf(held.value) || "–"}</code>
+            </td>
+            <td class="figure">
+              <a href={linkTo("keys", held.key)}>{nameOf(held.key).replace(/^0+(?=\d)/, "")}</a>
+            </td>
+            <td class="figure">{ageOf(held.createdIndex) ?? "–"}</td>
+            <Remaining of={held} atMs={atMs} />
+            {hasActions && (
+              <td class="action">
+                <Button kind="danger plain" onClick={() => (deletingKey.value = held.key)}>
+                  Delete
+                </Button>
+              </td>
+            )}
+          </tr>
+        ))}
+      </Table>
+      {omittedCount > 0 && <p class="note">and {count(omittedCount, "more waiter")}</p>}
+      {deleting !== undefined && (
+        <FormDialog
+          title={`Delete the ${role}'s key of ${lock.key}?`}
+          action="Delete"
+          isDanger
+          submit={(_, gone) => problemOf(() => deleteKey(deleting, gone).then(onChange))}
+          onClose={() => (deletingKey.value = null)}
+        >
+          <p>{DELETION_EFFECTS[role]} This cannot be undone.</p>
+        </FormDialog>
+      )}
+    </section>
+  );
+}
+
+async function deleteKey({ key, value }: HeldKey, gone: AbortSignal): Promise<void> {
+  const current = await readValue(key, new AbortController().signal);
+  if (current === null) throw new ApiError(0, Code.NotFound, "The key no longer exists.");
+  if (!current.text.startsWith(value)) throw new ApiError(0, Code.CompareFailed, "The key has changed.");
+  if (!gone.aborted) await deleteValue(current);
+}

@@ -1,0 +1,46 @@
+// Recognizes the keys through which `@kv/client` holds a lock, a leadership or a queue item. The console never
+// creates such a key: a client up to 1.0.0 would take the copy for its own, and continue alongside its successor.
+
+import type { EventNode } from "../live/messages.ts";
+
+const UUID = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}(?:\/|$)/;
+
+/** `lock` also covers elections and waiters. */
+export type Ownership = "lock" | "claim";
+
+/** The error for a write that would bring such a key back. */
+export const NOT_RESTORED =
+  "The key of a lock, election or queue claim cannot be restored, because two clients could then hold it.";
+
+/** Returns what a key holds, or null for an ordinary key. */
+export function ownershipOf(
+  key: string,
+  value: string | Uint8Array | null,
+  expires: boolean,
+): Ownership | null {
+  const id = UUID.exec(value instanceof Uint8Array ? new TextDecoder().decode(value) : (value ?? ""))?.[0];
+  if (id === undefined) return null;
+  // A claim is named after its item, which need not be an in-order key.
+  if (!id.endsWith("/")) return expires && /\/claims\/[^/]+$/.test(key) ? "claim" : null;
+  // A queue's item may have any value, but does not expire. A leased lock has no TTL in older exports.
+  return /\/\d+$/.test(key) && (expires || !/\/items\/\d+$/.test(key)) ? "lock" : null;
+}
+
+/** Reports whether a node of an event holds a lock or a claim. */
+export function isOwned({ key = "", value, expiration, lease }: EventNode): boolean {
+  return ownershipOf(key, value ?? null, (expiration ?? lease) !== undefined) !== null;
+}
+
+/** Returns the label in a lock's value. */
+export function labelOf(value: string): string {
+  return value.replace(UUID, "");
+}
+
+/** What happens if a key is deleted. */
+export const DELETION_EFFECTS = {
+  holder:
+    "The next waiter acquires the lock immediately. The holder keeps working until its next heartbeat, so both can run for up to one TTL, but its fenced writes fail.",
+  waiter: "The waiter loses its position and joins the end of the line.",
+  claim:
+    "Another consumer can take the item immediately. The current consumer keeps working until its next heartbeat, so the item may be processed twice.",
+} as const;

@@ -1,0 +1,39 @@
+// Tests the console on a gateway in front of a real etcd 3.
+
+import { Client, lock } from "@kv/client";
+import { expect, test } from "vitest";
+import { startEtcd, TestGateway } from "../../../../testing/harness/gateway.ts";
+import { isInstalled } from "../../../../testing/harness/programs.ts";
+import { Browser, findBrowser } from "../harness/browser.ts";
+
+const path = findBrowser();
+const hasEtcd = isInstalled("etcd", ["--version"]);
+
+test.skipIf(path === null || !hasEtcd)("a gateway offers only the pages that work there", async () => {
+  await using etcd = (await startEtcd())[0]!;
+  await using gateway = await TestGateway.at([etcd.clientUrl]);
+  const { clientUrl } = await gateway.start();
+  await using client = new Client({ endpoints: [clientUrl] });
+  await using browser = await Browser.start(path ?? "");
+  await lock(client, "/locks/job", { ttl: 600, label: "host-a" });
+  for (const address of ["10.0.0.1:80", "wrong"])
+    await client.keys.set("/services/web/a", address, { ttl: 600 });
+  const page = await browser.open(clientUrl, "#/keys/services/web/a");
+  const links = page.getByRole("navigation", { name: "Pages" }).getByRole("link");
+
+  await page.getByRole("region", { name: "Value" }).getByText("wrong").waitFor();
+  expect(await links.allTextContents()).toEqual(["Keys", "Changes", "Services", "Locks", "Access"]);
+  await page.getByRole("link", { name: "History" }).click();
+  await page.locator("li.changed").getByRole("button", { name: "Details" }).click();
+  await page.getByRole("button", { name: "Revert" }).click();
+  await page.getByText("Saved a.").waitFor();
+  await links.getByText("Services").click();
+  await page.getByRole("cell", { name: "10.0.0.1:80" }).waitFor();
+  await links.getByText("Locks").click();
+  await page.getByRole("cell", { name: "host-a" }).waitFor();
+  await links.getByText("Access").click();
+  await page.getByText("Authentication is disabled").waitFor();
+  await page.goto(`${clientUrl}/ui/#/leases`);
+  await page.getByText("This page is not available on a gateway.").waitFor();
+  expect(browser.complaints).toEqual([]);
+});
