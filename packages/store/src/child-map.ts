@@ -28,8 +28,10 @@ export class ChildMap implements ReadonlyMap<string, StoreNode> {
   #index: NameIndex | null = null;
   /** Length of the directory's full path in UTF-16 units; 0 for the root. Stored here so that files do not pay for it. */
   readonly pathLength: number;
-  /** The cost of all descendants, and the number of files among them. See usage.ts. */
+  // The cost of all descendants, and the number of files among them. See usage.ts.
+  /** @internal */
   totalBytes = 0;
+  /** @internal */
   totalFiles = 0;
 
   constructor(pathLength: number = 0) {

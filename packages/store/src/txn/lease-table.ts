@@ -28,6 +28,7 @@ export class LeaseTable {
   readonly #countByOwner = new Map<string | null, number>();
   #sizeBytes = 0;
 
+  /** @internal */
   get countByOwner(): ReadonlyMap<string | null, number> {
     return this.#countByOwner;
   }
