@@ -30,6 +30,7 @@ const READS = [
   "/v1/kv/d?recurse",
   "/v1/kv/d?keys",
   "/kv/backup",
+  "/kv/usage/d",
 ];
 
 /** Reads a response and returns its status. A watch is read until it has caught up. */
