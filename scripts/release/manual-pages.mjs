@@ -88,7 +88,7 @@ async function kvctl() {
         `.SS ${text(`${command.name} ${command.usage}`.trim())}\n`,
         `${text(sentence(command.summary))}\n`,
         ...command.flags.map(flagItem),
-        `.PP\nExample: ${bold(command.example ?? "")}\n`,
+        `.PP\nExample: ${bold(command.example)}\n`,
       ].join(""),
     ),
     ".SH EXIT STATUS\n",

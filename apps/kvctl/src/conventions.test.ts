@@ -23,7 +23,7 @@ const ALL = COMMANDS.flatMap((entry): [string, Command][] =>
 );
 
 describe.each(ALL)("%s", (path, command) => {
-  const example = (command.example?.match(/"[^"]*"|'[^']*'|\S+/g) ?? []).slice(1);
+  const example = (command.example.match(/"[^"]*"|'[^']*'|\S+/g) ?? []).slice(1);
 
   /** Parses a command line without running the command, and returns its call and the warnings. */
   async function parse(argv: readonly string[]): Promise<{ call: Call | undefined; stderr: string }> {

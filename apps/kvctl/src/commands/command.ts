@@ -14,7 +14,7 @@ export interface Command {
   readonly usage: string;
   readonly summary: string;
   /** A complete command line, shown in help. */
-  readonly example?: string;
+  readonly example: string;
   readonly flags: readonly Flag[];
   /** Default: `keys`. */
   readonly style?: FailureStyle;

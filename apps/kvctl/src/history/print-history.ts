@@ -5,7 +5,6 @@ import { printDifference } from "../commands/diff.ts";
 import { contentField } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
 import { onOneLine } from "../io/escape.ts";
-import type { Printer } from "../io/print.ts";
 import { formatTime } from "./moment.ts";
 import type { Revision, Version } from "./past.ts";
 import { readHistory } from "./sources.ts";
@@ -23,17 +22,17 @@ export async function printHistory(call: Call): Promise<void> {
       else printer.error(`history starts after index ${index}${hint}`);
       hasStarted = true;
     },
-    onRevision: (revision, unixMs) => print(revision, unixMs === null ? null : formatTime(unixMs), printer),
+    onRevision: (revision, unixMs) => print(revision, unixMs === null ? null : formatTime(unixMs), call),
   });
 }
 
-function printText({ index, undoIndex, changes }: Revision, time: string | null, printer: Printer): void {
+function printText({ index, undoIndex, changes }: Revision, time: string | null, call: Call): void {
   const actions = [...new Set(changes.map(({ action }) => action))].join(", ");
-  printer.line(
+  call.printer.line(
     `index ${index}${time === null ? "" : ` at ${time}`}: ${actions} (undo with --to ${undoIndex})`,
   );
   for (const { key, before, after } of changes)
-    printDifference(entryOf(key, before), entryOf(key, after), printer, { marksTtls: true });
+    printDifference(entryOf(key, before), entryOf(key, after), call, { marksTtls: true });
 }
 
 function entryOf(key: string, version: Version | null): Entry | undefined {
@@ -42,7 +41,7 @@ function entryOf(key: string, version: Version | null): Entry | undefined {
     : { key: onOneLine(key), value: version.value, ttl: version.expires ? 1 : null };
 }
 
-function printJson({ index, undoIndex, changes }: Revision, time: string | null, printer: Printer): void {
+function printJson({ index, undoIndex, changes }: Revision, time: string | null, { printer }: Call): void {
   const shown = changes.map((change) => ({
     ...change,
     before: jsonOf(change.before),
