@@ -80,6 +80,7 @@ describe.each([
     expect((await member.run("rollback", "/app/a", "--to", good, ...source())).stdout).toBe(
       '- /a "2"\n+ /a "1"\n',
     );
+    expect((await member.run("rollback", "/app/ab", "--to", good, ...source())).stdout).toBe('- /ab "2"\n');
   });
 
   test("a rollback neither revives nor changes keys with a TTL or lease", async () => {
@@ -139,6 +140,18 @@ test("fails if a refresh, which a server does not report, gave a permanent key a
   await member.client.keys.refresh("/app/a", 600);
 
   expect(await member.run("export", "/app", "--at", good)).toEqual(failed(/TTL of \/app\/a/));
+});
+
+test("a rollback needs only a permission for DIR/*", async () => {
+  const good = await set({ "/app/a": "1" });
+  await set({ "/app/a": "2" });
+  const { auth } = member.client;
+  await auth.setPassword("root", "secret");
+  await auth.createRole("guest", { read: ["/app/*"], write: ["/app/*"] });
+  await auth.enable();
+
+  expect((await member.run("rollback", "/app", "--to", good)).stderr).toContain("applied 1 change");
+  expect(await member.run("history", "/")).toMatchObject({ exitCode: 4, stdout: "" });
 });
 
 test("prints no state after a corrupt record", async () => {

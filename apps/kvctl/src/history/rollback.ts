@@ -18,8 +18,10 @@ export async function rollBack(call: Call): Promise<void> {
   const { root } = subtreeOf(call);
   printer.outliveReader();
   const past = await readPast(call, "to");
+  await using session = await call.connect({ lists: true, writes: true });
+  const current = await probe(session, root);
   // A single key is restored within its directory, whose other keys are kept.
-  const isFile = typeof past.nodes.get("")?.value === "string";
+  const isFile = current.isFile || typeof past.nodes.get("")?.value === "string";
   const directory = isFile ? root.slice(0, root.lastIndexOf("/")) : root;
   const name = root.slice(directory.length);
   const entries = new Map(
@@ -42,21 +44,22 @@ export async function rollBack(call: Call): Promise<void> {
     return planChanges(live, wanted, { prune: true, prunesEmpty: true, keeps });
   };
 
-  await using session = await call.connect({ lists: true, writes: true });
-  const undoIndex = await currentIndex(session, directory);
   const [clusterId] = session.clusterIds.values();
   if (past.clusterId !== null && clusterId !== undefined && past.clusterId !== clusterId)
     printer.warn(`the files are of cluster ${past.clusterId}, but the endpoints belong to ${clusterId}`);
   if ((await reconcile(call, session, { directory, entries, plan })) > 0)
-    printer.error(`undo with --to ${undoIndex}`);
+    printer.error(`undo with --to ${current.index}`);
 }
 
-async function currentIndex({ client, signal }: Session, directory: string): Promise<number> {
+/** Returns the store index, and whether `root` is a file. It reads below `root`, to avoid listing a directory. */
+async function probe({ client, signal }: Session, root: string): Promise<{ index: number; isFile: boolean }> {
   try {
-    return (await client.keys.get(directory + VERSION_KEY, { quorum: true, signal })).etcdIndex;
+    const { etcdIndex } = await client.keys.get(root + VERSION_KEY, { quorum: true, signal });
+    return { index: etcdIndex, isFile: false };
   } catch (error) {
-    const isMissing = error instanceof EtcdError && error.errorCode === EtcdErrorCode.KeyNotFound;
-    if (isMissing && error.index !== null) return error.index;
+    if (!(error instanceof EtcdError) || error.index === null) throw error;
+    const isFile = error.errorCode === EtcdErrorCode.NotDirectory;
+    if (isFile || error.errorCode === EtcdErrorCode.KeyNotFound) return { index: error.index, isFile };
     throw error;
   }
 }
