@@ -23,11 +23,17 @@ export interface Subject {
   readonly name: string | x509.Name;
   /** The SANs. A certificate without any is valid only for clients. */
   readonly hosts: readonly string[];
+  /** The key usage extensions of a certificate that is being renewed. Default: derived from `hosts`. */
+  readonly usages?: readonly x509.Extension[];
+  /** The CA certificates that followed it in its file. Default: none. */
+  readonly chain?: readonly X509Certificate[];
 }
 
 export interface Ca {
   readonly certificate: x509.X509Certificate;
   readonly signingKey: webcrypto.CryptoKey;
+  /** All certificates in the CA's file. */
+  readonly bundle: readonly X509Certificate[];
 }
 
 export const CA_DAYS = 3650;
@@ -63,8 +69,8 @@ export async function createCa(purpose: string): Promise<KeyPair> {
 export async function loadCa({ cert, key }: KeyPair): Promise<Ca> {
   if (key.includes("ENCRYPTED")) throw new Error("the key is encrypted");
   const privateKey = createPrivateKey(key);
-  const [match] = x509.PemConverter.decode(cert)
-    .map((der) => new X509Certificate(Buffer.from(der)))
+  const bundle = parseBundle(cert);
+  const [match] = bundle
     .filter((candidate) => candidate.ca && candidate.checkPrivateKey(privateKey))
     .toSorted((a, b) => Date.parse(b.validTo) - Date.parse(a.validTo));
   if (match === undefined) throw new Error("no CA certificate matches the key");
@@ -76,11 +82,16 @@ export async function loadCa({ cert, key }: KeyPair): Promise<Ca> {
   return {
     certificate: new x509.X509Certificate(match.toString()),
     signingKey: await webcrypto.subtle.importKey("jwk", jwk, algorithm, false, ["sign"]),
+    bundle,
   };
 }
 
 /** Issues a certificate with a new key. It expires after `days`, or with the CA if that is sooner. */
-export async function issue(ca: Ca, { name, hosts }: Subject, days: number): Promise<Issued> {
+export async function issue(
+  ca: Ca,
+  { name, hosts, usages, chain = [] }: Subject,
+  days: number,
+): Promise<Issued> {
   const keys = await generateKeys();
   const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
   const sans = hosts.map((value) => ({ type: isIP(value) === 0 ? x509.DNS : x509.IP, value }) as const);
@@ -95,18 +106,44 @@ export async function issue(ca: Ca, { name, hosts }: Subject, days: number): Pro
     notAfter: new Date(Math.min(Date.now() + days * DAY_MS, ca.certificate.notAfter.getTime())),
     extensions: [
       new x509.BasicConstraintsExtension(false, undefined, true),
-      new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
-      new x509.ExtendedKeyUsageExtension(hosts.length > 0 ? [serverAuth, clientAuth] : [clientAuth]),
+      ...(usages ?? [
+        new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
+        new x509.ExtendedKeyUsageExtension(hosts.length > 0 ? [serverAuth, clientAuth] : [clientAuth]),
+      ]),
       await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
       ...(caKeyId === undefined ? [] : [new x509.AuthorityKeyIdentifierExtension(caKeyId)]),
       ...(hosts.length > 0 ? [new x509.SubjectAlternativeNameExtension(sans)] : []),
     ],
   });
-  return { ...toPem(certificate, keys.privateKey), expires: certificate.notAfter };
+  const { cert, key } = toPem(certificate, keys.privateKey);
+  return { cert: cert + renewChain(ca, chain).join(""), key, expires: certificate.notAfter };
+}
+
+/** Rebuilds a chain from the signing CA upwards, because the CA may have been renewed or replaced since. */
+function renewChain(ca: Ca, previous: readonly X509Certificate[]): string[] {
+  if (previous.length === 0) return [];
+  const candidates = [...ca.bundle, ...previous].toSorted(
+    (a, b) => Date.parse(b.validTo) - Date.parse(a.validTo),
+  );
+  const chain = new Set([new X509Certificate(ca.certificate.toString("pem"))]);
+  for (const link of chain) {
+    const issuer = candidates.find((one) => link.checkIssued(one) && link.verify(one.publicKey));
+    if (issuer !== undefined && !isRoot(link)) chain.add(issuer);
+  }
+  return [...chain].filter((link) => !isRoot(link) || previous.some(isRoot)).map((link) => link.toString());
+}
+
+function isRoot(certificate: X509Certificate): boolean {
+  return certificate.checkIssued(certificate);
+}
+
+function parseBundle(pem: string): X509Certificate[] {
+  const blocks = x509.PemConverter.decodeWithHeaders(pem).filter(({ type }) => type.endsWith("CERTIFICATE"));
+  return blocks.map(({ rawData }) => new X509Certificate(Buffer.from(rawData)));
 }
 
 /**
- * Returns the name and hosts of an existing certificate.
+ * Returns what a renewal keeps of an existing certificate.
  *
  * @throws {Error} if it is invalid, or has a SAN that {@link issue} would drop
  */
@@ -115,7 +152,18 @@ export function subjectOf(cert: string): Subject {
   const sans = certificate.getExtension(x509.SubjectAlternativeNameExtension)?.names.items ?? [];
   const other = sans.find(({ type }) => type !== x509.DNS && type !== x509.IP);
   if (other !== undefined) throw new Error(`cannot renew a SAN of type ${other.type}`);
-  return { name: certificate.subjectName, hosts: sans.map(({ value }) => value) };
+  // The new key is an ECDSA key, which TLS uses for signatures.
+  const flags =
+    (certificate.getExtension(x509.KeyUsagesExtension)?.usages ?? 0) | x509.KeyUsageFlags.digitalSignature;
+  return {
+    name: certificate.subjectName,
+    hosts: sans.map(({ value }) => value),
+    usages: [
+      new x509.KeyUsagesExtension(flags, true),
+      ...certificate.getExtensions(x509.ExtendedKeyUsageExtension),
+    ],
+    chain: parseBundle(cert).slice(1),
+  };
 }
 
 function generateKeys(): Promise<webcrypto.CryptoKeyPair> {

@@ -84,7 +84,7 @@ export async function issueCertificates(call: Call): Promise<void> {
       throw argumentError(`${certFile} already exists; to replace it, add --renew`);
     if (!isRenewal && !isClient) files.push(...(await newMemberFiles(call, directory, member)));
     const old = isRenewal ? await reading(certFile, () => subjectOf(readText(certFile))) : member;
-    const subject = { name: old.name, hosts: [...new Set([...old.hosts, ...hosts])] };
+    const subject = { ...old, hosts: [...new Set([...old.hosts, ...hosts])] };
     if (!isClient) checkHasHost({ name, hosts: subject.hosts });
     const issued = await issue(ca, subject, days);
     files.push(...pairFiles(path, issued, isRenewal ? "replace" : undefined));

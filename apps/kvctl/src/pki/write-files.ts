@@ -1,7 +1,7 @@
 // Writes a set of certificates, keys and settings. If a write fails, it removes what it has created.
 
 import { randomUUID } from "node:crypto";
-import { chownSync, mkdirSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { chmodSync, chownSync, mkdirSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { codeOf, KvctlError } from "../errors.ts";
 import { systemReason } from "../io/text-file.ts";
@@ -14,8 +14,8 @@ export interface OutputFile {
 }
 
 /**
- * Writes the files, and replaces existing ones only after all writes have succeeded. Keys get mode 0600 and new
- * directories 0700.
+ * Writes the files, and replaces existing ones only after all writes have succeeded. New keys get mode 0600 and new
+ * directories 0700. A replaced file keeps its mode.
  *
  * @throws {KvctlError} E_FILE
  */
@@ -42,6 +42,9 @@ export function writeFiles(files: readonly OutputFile[]): void {
       if (!isReplaced) continue;
       // If root renews the files of a running member, kvd must still be able to read them.
       if (process.geteuid?.() === 0) chownSync(target, old.uid, old.gid);
+      // The group's permissions on a key must not pass to another group.
+      else if (path.endsWith(".key") && (old.mode & 0o070) !== 0) chownSync(target, -1, old.gid);
+      chmodSync(target, old.mode & 0o777);
       staged.set(target, path);
     }
     for (const [target, path] of staged) renameSync(target, (current = path));
