@@ -6,9 +6,10 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Store } from "@kv/store";
-import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import { Printer } from "../io/print.ts";
 import { runProgram } from "../program.ts";
+import { kvctl } from "../run-program.test.support.ts";
 
 const OLD = "kv-20250101T000000Z-0.backup";
 const NEW = "kv-20260102T030405Z-0.backup";
@@ -88,6 +89,24 @@ test("backup and restore show progress on a terminal, and restore takes the newe
     exitCode: 1,
     stderr: expect.stringContaining("already contains data"),
   });
+});
+
+test("--stale downloads from the most advanced member that responds", async () => {
+  const urls: string[] = [];
+  for (const index of [5, null, 7, 90, 8]) {
+    const member = createServer((request, response) => {
+      if (index === null) response.destroy();
+      else if (request.url === "/metrics") response.end(`etcd_server_proposals_applied_total ${index}\n`);
+      else response.end(index === 90 ? BACKUP : "");
+    });
+    await once(member.listen(0, "127.0.0.1"), "listening");
+    onTestFinished(() => void member.close());
+    urls.push(`http://127.0.0.1:${(member.address() as AddressInfo).port}`);
+  }
+
+  const result = await kvctl(["--endpoints", urls.join(), "backup", "--to", directory, "--stale"]);
+
+  expect(result).toMatchObject({ exitCode: 0, stderr: expect.stringContaining(`compare with ${urls[1]},`) });
 });
 
 test("a backup of a cluster that lost its data neither displaces nor outranks earlier ones", async () => {

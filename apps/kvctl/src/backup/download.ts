@@ -5,9 +5,11 @@ import { fstatSync, fsyncSync } from "node:fs";
 import { mkdir, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import type { Client } from "@kv/client";
 import { BackupDecoder, BackupError, backupFileName } from "@kv/server/stored";
 import { usageError } from "../cli/flags.ts";
 import { bareMessage, isConnectionFailure } from "../cli/format-error.ts";
+import { readAppliedIndex } from "../cluster/member-metrics.ts";
 import type { Call } from "../commands/command.ts";
 import { codeOf, KvctlError, messageOf } from "../errors.ts";
 import type { Printer } from "../io/print.ts";
@@ -17,6 +19,8 @@ import { isTerminal } from "../io/terminal.ts";
 import { aheadOf, listBackups, partialPath, removeAbandoned, rotate } from "./directory.ts";
 
 const STDOUT = 1;
+/** Gives a busy survivor time to report its index, unless --timeout is longer. */
+const PROBE_TIMEOUT_MS = 3_000;
 
 export interface DownloadOptions {
   /** `-` selects stdout. */
@@ -42,7 +46,11 @@ export async function downloadBackup(call: Call, options: DownloadOptions): Prom
   const { client } = session;
   // A download has no time limit, unless --total-timeout sets one.
   const signal = globals.listing.totalTimeoutMs === globals.totalTimeoutMs ? session.signal : undefined;
-  const chunks = verified(client.download(`/kv/backup?record=false&stale=${isStale}`, { signal }), printer);
+  const endpoint = isStale ? await mostAdvanced(client, call) : undefined;
+  const chunks = verified(
+    client.download(`/kv/backup?record=false&stale=${isStale}`, { signal, endpoint }),
+    printer,
+  );
   try {
     await (directory === "-" ? writeToStdout(chunks) : saveAndRotate(chunks, options, call));
   } catch (cause) {
@@ -56,6 +64,20 @@ export async function downloadBackup(call: Call, options: DownloadOptions): Prom
   await client.request("POST", "/kv/backup/record", { idempotent: true, signal }).catch((error: unknown) => {
     printer.warn(`the backup is saved, but the cluster did not record its time: ${bareMessage(error)}`);
   });
+}
+
+/** Returns the endpoint that has applied the most entries, or undefined if there is nothing to compare. */
+async function mostAdvanced(client: Client, { globals, printer }: Call): Promise<string | undefined> {
+  const { endpoints } = client;
+  if (endpoints.length === 1) return undefined;
+  const timeoutMs = Math.max(globals.timeoutMs, PROBE_TIMEOUT_MS);
+  const indexes = await Promise.all(
+    endpoints.map((endpoint) => readAppliedIndex(client, endpoint, timeoutMs)),
+  );
+  const unknown = endpoints.filter((_, at) => indexes[at] === null);
+  if (unknown.length > 0)
+    printer.warn(`cannot compare with ${unknown.join(", ")}, which may have newer data`);
+  return endpoints[indexes.indexOf(Math.max(...indexes.filter((index) => index !== null)))];
 }
 
 async function* verified(chunks: AsyncIterable<Uint8Array>, printer: Printer): Download {

@@ -73,6 +73,16 @@ async function scrapeMetrics(client: Client, { clientURLs }: Member): Promise<Me
   return null;
 }
 
+/** Returns the raft index that an endpoint has applied, or null if it does not respond in time. */
+export async function readAppliedIndex(
+  client: Client,
+  endpoint: string,
+  timeoutMs: number,
+): Promise<number | null> {
+  const text = await readText(client.download("/metrics", { endpoint, timeoutMs })).catch(nullOnFailure);
+  return sample(text ?? "", "etcd_server_proposals_applied_total");
+}
+
 /** Returns lines with the cluster's feature level and memory use, as far as they are known. */
 export function summarizeMetrics(members: readonly MemberMetrics[]): string[] {
   const levels = members.flatMap(({ featureLevel }) => featureLevel ?? []);

@@ -17,7 +17,7 @@ const DOWNLOAD_FLAGS: readonly Flag[] = [
   {
     name: "stale",
     kind: "boolean",
-    help: "with --to, back up the member's local state; works without quorum",
+    help: "with --to, back up the most advanced endpoint; works without quorum",
   },
 ];
 
