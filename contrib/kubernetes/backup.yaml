@@ -1,13 +1,4 @@
-# Choose a storage class that outlives the members' volumes and can be mounted in each of their zones.
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata:
-  name: kvd-backups
-spec:
-  accessModes: [ReadWriteOnce]
-  resources:
-    requests: { storage: 8Gi }
----
+# Needs the volume claim in backup-volume.yaml.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -1,5 +1,4 @@
-# Members read these settings when their pod starts. Unlike a change to the StatefulSet, a change here
-# restarts nothing, which matters while a member is down.
+# Members read these settings when their pod starts.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -44,7 +43,9 @@ spec:
   replicas: 3
   # No member is ready until all listed members have started once.
   podManagementPolicy: Parallel
-  # Lets the peers see a restarted member's new address before a rollout stops the next member.
+  # With Parallel, a rolling update stops a member even while another is down. Use restart.sh instead.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
+  # Lets the peers see a restarted member's new address before restart.sh stops the next member.
   minReadySeconds: 30
   selector:
     matchLabels: { app.kubernetes.io/name: kvd }

@@ -23,16 +23,17 @@ spec:
           image: IMAGE
           workingDir: /var/lib/kvd
           env:
-            # A file name in /backups/kvd. If it is empty, the newest backup is restored.
+            # A file name in /backups/kvd. If it is empty, the newest backup is restored. With "none", the
+            # data is only moved aside.
             - { name: BACKUP, value: "" }
           command:
             - sh
             - -ec
             - |
               rm -rf restored
-              kvctl restore "/backups/kvd/$BACKUP" --data-dir restored || { ls /backups/kvd; exit 1; }
+              [ "$BACKUP" = none ] || kvctl restore "/backups/kvd/$BACKUP" --data-dir restored || { ls /backups/kvd; exit 1; }
               [ ! -e default ] || mv default "replaced.$(date +%s)"
-              mv restored default
+              [ "$BACKUP" = none ] || mv restored default
           # A restore holds all keys in memory. If you raise the members' limit, raise this one too.
           resources:
             requests: { cpu: 250m, memory: 1Gi }

@@ -109,6 +109,16 @@ test("the mTLS overlay works with the files of cluster init", async () => {
   );
 });
 
+test("applying or deleting the kustomization neither restarts a member nor deletes a volume", () => {
+  const listed = parse(read("kubernetes/kustomization.yaml")).resources;
+  const kinds = listed
+    .flatMap((file) => parseAllDocuments(read(`kubernetes/${file}`)))
+    .map((one) => one.get("kind"));
+
+  expect(kinds).not.toContain("PersistentVolumeClaim");
+  expect(statefulSet.spec.updateStrategy.type).toBe("OnDelete");
+});
+
 test("each Compose service has its own named volume", () => {
   // Compose reads a one-letter name as a Windows drive.
   const names = Object.values(services).map(
@@ -202,7 +212,8 @@ test(
     expect((await run(jobCommand(job), { BACKUP: older }, third.volume)).stdout).toContain(older);
     await restore();
     expect(readdirSync(first.volume)).toStrictEqual(["default", expect.stringMatching(/^replaced\.\d+$/)]);
-    for (const { volume } of [second, third]) rmSync(volume, { recursive: true });
+    for (const { volume } of [second, third]) await run(jobCommand(job), { BACKUP: "none" }, volume);
+    expect(readdirSync(second.volume)).toStrictEqual([expect.stringMatching(/^replaced\.\d+$/)]);
     for (const pod of all) pod.start();
     await untilReady(all);
 
