@@ -186,13 +186,36 @@ groups:
 
       - alert: KvdBackupStale
         # The time is replicated, so every member reports it. 0 means that the cluster has never had a backup over HTTP.
-        expr: time() - max without (instance) (kv_backup_last_success_timestamp_seconds{job="kvd"} > 0) > 26 * 3600
+        expr: time() - max without (instance) (kv_backup_last_success_timestamp_seconds{job="kvd"}) > 26 * 3600
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "Backup is stale"
-          description: "The last successful backup was {{ $value | humanizeDuration }} ago."
+          description: "No backup has succeeded in the last 26 hours."
           runbook_url: "docs/operate/alerts.md#kvdbackupstale"
+
+      - alert: KvdIndexFell
+        # Only the leader counts, because a replaced member starts at 0. The offset allows for uneven scrape times.
+        expr: >
+          max without (instance) (etcd_server_proposals_committed_total{job="kvd"} and etcd_server_is_leader{job="kvd"} == 1)
+          < max without (instance) (max_over_time(etcd_server_proposals_committed_total{job="kvd"}[1d] offset 2m))
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Cluster has lost data"
+          description: "The leader's commit index fell to {{ $value | humanize }}, so the cluster started empty or from older data."
+          runbook_url: "docs/operate/alerts.md#kvdindexfell"
+
+      - alert: KvdAuthDisabled
+        expr: >
+          max without (instance) (kv_auth_enabled{job="kvd"} and etcd_server_is_leader{job="kvd"} == 1)
+          < max without (instance) (max_over_time(kv_auth_enabled{job="kvd"}[1d]))
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Authentication was turned off"
+          description: "Authentication was on within the last day, and now every client has full access."
+          runbook_url: "docs/operate/alerts.md#kvdauthdisabled"
 
       - alert: KvdStateMismatch
         expr: max without (instance) (kv_state_mismatch{job="kvd"}) == 1

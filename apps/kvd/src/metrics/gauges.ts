@@ -93,6 +93,9 @@ export function addStateMetrics(registry: MirrorRegistry, observed: Observed, no
     "Time of the cluster's last successful backup over HTTP, from any member; 0 if there was none.",
     () => (now().member.lastBackupMs ?? 0) / MS_PER_SECOND,
   );
+  registry.gauge("kv_auth_enabled", "Whether authentication is on.", () =>
+    Number(now().member.isAuthEnabled === true),
+  );
   registry.gauge("kv_state_mismatch", "Whether the last state comparison found that members differ.", () =>
     Number(now().member.hasStateMismatch === true),
   );

@@ -148,7 +148,7 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
     ]);
   });
 
-  test("KvdBackupStale follows the newest backup that any member knows, and ignores clusters without one", async () => {
+  test("KvdBackupStale follows the newest backup that any member knows, and fires if there is none", async () => {
     const hours = 26 * 60;
     const member = (instance: string, seconds: number): Scraped => ({
       instance,
@@ -168,7 +168,31 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
       [member("a", 900), member("lagging", 1)],
       expectations(firing("KvdBackupStale")),
     );
-    await checkRules(dir, RULES, [member("a", 0)], expectations({}));
+    await checkRules(
+      dir,
+      RULES,
+      [member("a", 0)],
+      [{ expr: FIRING, minute: hours + 15, samples: firing("KvdBackupStale") }],
+    );
+  });
+
+  test("fires if the whole cluster starts empty, but not for one replaced member", async () => {
+    await using member = await startSingle();
+    const empty = await scrape(member.clientUrl);
+    const auth = `${member.clientUrl}/v2/auth`;
+    await fetch(`${auth}/users/root`, { method: "PUT", body: '{"user":"root","password":"secret"}' });
+    await fetch(`${auth}/enable`, { method: "PUT" });
+    const used = await scrape(member.clientUrl);
+    const after = (isLeader: number): Scraped[] => [
+      { instance: "a", pages: minutes(used, new Map([...empty, ["etcd_server_is_leader", isLeader]])) },
+    ];
+    const expr = FIRING.replace("{", '{alertname=~"KvdIndexFell|KvdAuthDisabled",');
+
+    await checkRules(dir, RULES, after(1), [
+      { expr, minute: FAULT_AT - 1, samples: {} },
+      { expr, minute: END, samples: firing("KvdIndexFell", "KvdAuthDisabled") },
+    ]);
+    await checkRules(dir, RULES, after(0), [{ expr, minute: END, samples: {} }]);
   });
 
   test("KvdHeapFull fires for an older member that lacks kv_heap_room_bytes", async () => {

@@ -6,6 +6,7 @@ import type { HttpHandler } from "@kv/rafthttp";
 import { ErrorCode, EtcdError, type NodeFields, type StoreStats } from "@kv/store";
 import { nodeFileSystem } from "@kv/wal";
 import { detectSplitBrain } from "../start/checks/force-new-cluster.ts";
+import { AUTH_ENABLED_PATH } from "../entries/auth-paths.ts";
 import type { Bootstrapped } from "../replication/bootstrapped.ts";
 import { knowsNoMembers, pollMembers } from "../start/fetch-members.ts";
 import type { ProbeContext } from "../cluster/probe-peers.ts";
@@ -397,6 +398,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       ...collectMetrics(this.#stack, this.#stats, this.#counts),
       lastBackupMs: backups.lastSuccessMs,
       hasStateMismatch: verifier.hasMismatch,
+      isAuthEnabled: this.peek(AUTH_ENABLED_PATH) === "true",
     };
   }
 

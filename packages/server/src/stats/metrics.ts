@@ -135,6 +135,8 @@ export interface ServerMetrics {
   readonly lastBackupMs?: number | null;
   /** Whether the last conclusive state comparison found that members differ. */
   readonly hasStateMismatch?: boolean;
+  /** @internal */
+  readonly isAuthEnabled?: boolean;
 }
 
 function doubled(first: number, count: number): readonly number[] {
