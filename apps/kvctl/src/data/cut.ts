@@ -68,7 +68,7 @@ async function checkSafeToCut(data: MemberData, at: FramePosition, isAlone: bool
       ? "cannot determine the cluster's members"
       : `the cluster has other members: ${others.join(", ")}`;
   const hint =
-    "remove this member, empty its data directory and add it again; use --alone only if all other members are permanently lost";
+    "remove this member, move its data directory aside and add it again if the others have quorum; use --alone only if all other members are permanently lost";
   throw new KvctlError("E_FILE", `Error:  ${place.directory}: ${who}: ${hint} (${formatPosition(at)})`);
 }
 

@@ -9,7 +9,7 @@ import { findMember } from "./locate.ts";
 import { readMember } from "./read-member.ts";
 import { REPLACE } from "./report.ts";
 
-const EMPTY_DIRECTORY_ADVICE = "empty its data directory";
+const EMPTY_DIRECTORY_ADVICE = "move its data directory aside";
 
 const DIFFERENT = 6;
 const [A, B, C] = ["a", "b", "c"];

@@ -289,7 +289,7 @@ function othersIn({ state, log }: MemberData): readonly NodeId[] {
 
 /** The advice for a corrupt member of a larger cluster. */
 export const REPLACE =
-  "if the other members are healthy: remove this member, empty its data directory, and add it again";
+  "if the other members are healthy: remove this member, move its data directory aside, and add it again";
 const RESTORE = "restore a backup, if there is one";
 const RESTORE_IF_NEWER = "restore a backup only if it is more recent; inspect it to compare";
 
