@@ -280,7 +280,9 @@ test("--before recovers a deleted key despite newer snapshots", async () => {
     stdout: '{"key":"","value":"value-449-b"}\n',
     stderr: expect.stringMatching(/^stopped before WAL entry 509, at index \d+; .* use --at\n$/),
   });
-  expect((await valueBefore(510)).stderr).toMatch(/^Error: {2}100: Key not found/);
+  expect((await valueBefore(510)).stderr).toMatch(
+    /^stopped before WAL entry 510.*\nError: {2}100: Key not found/,
+  );
   expect((await valueBefore(99_999)).stderr).toMatch("--before 99999: the WAL ends at entry ");
 });
 

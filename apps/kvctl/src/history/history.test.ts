@@ -28,6 +28,8 @@ describe.each([
   ["a server", () => []],
   ["a data directory", files],
 ])("from %s", (_name, source) => {
+  const rollBack = (key: string, to: number) => member.run("rollback", key, "--to", to, ...source());
+
   test("history groups applied changes by transaction, and names the index that undoes them", async () => {
     const first = await set({ "/app/a": "1" });
     await expect(member.client.keys.set("/app/a", "rejected", { prevValue: "0" })).rejects.toThrow(
@@ -100,7 +102,6 @@ describe.each([
 
   test("rejects an index inside a transaction, a future index and an unknown directory", async () => {
     const index = await set({ "/app/a": "1", "/app/b": "1" });
-    const rollBack = (key: string, to: number) => member.run("rollback", key, "--to", to, ...source());
 
     expect(await rollBack("/app", index - 1)).toEqual(failed(/inside a transaction/));
     expect(await rollBack("/app", index + 99)).toEqual(failed(/is ahead|WAL ends/));

@@ -111,15 +111,19 @@ async function checkContinues(walDir: string, backup: Backup): Promise<void> {
     onSettled: () => (seen.isPast = true),
     isDone: () => seen.isPast,
   });
-  const fail = (problem: string): Error =>
-    failure(`${problem}; pass another backup, or --backup without --data-dir`);
-  if (error?.code === "E_NO_SEGMENT") throw fail("the backup is older than the WAL");
+  if (error?.code === "E_NO_SEGMENT") throw unusableBackup("the backup is older than the WAL");
   if (metadata !== null && metadata.clusterId !== clusterId)
-    throw fail(`the backup is of cluster ${clusterId}, but the WAL is of ${metadata.clusterId}`);
+    throw unusableBackup(`the backup is of cluster ${clusterId}, but the WAL is of ${metadata.clusterId}`);
   // A cluster that was created again at the same addresses has the same ID, and often the same term.
   const isLater = seen.unixMs > Date.parse(time) + CLOCK_SKEW_MAX_MS;
   if (isLater || (seen.term !== raftTerm && !hasSnapshotRecord))
-    throw fail(`the WAL does not contain the backup's last entry (${raftIndex}, of term ${raftTerm})`);
+    throw unusableBackup(
+      `the WAL does not contain the backup's last entry (${raftIndex}, of term ${raftTerm})`,
+    );
+}
+
+function unusableBackup(problem: string): Error {
+  return failure(`${problem}; pass another backup, or --backup without --data-dir`);
 }
 
 function scan(walDir: string, { position }: Base, visitor: LogVisitor): Promise<LogScan> {

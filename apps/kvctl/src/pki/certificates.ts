@@ -153,13 +153,13 @@ export function subjectOf(cert: string): Subject {
   const other = sans.find(({ type }) => type !== x509.DNS && type !== x509.IP);
   if (other !== undefined) throw new Error(`cannot renew a SAN of type ${other.type}`);
   // The new key is an ECDSA key, which TLS uses for signatures.
-  const flags =
-    (certificate.getExtension(x509.KeyUsagesExtension)?.usages ?? 0) | x509.KeyUsageFlags.digitalSignature;
+  const { digitalSignature } = x509.KeyUsageFlags;
+  const flags = certificate.getExtension(x509.KeyUsagesExtension)?.usages ?? digitalSignature;
   return {
     name: certificate.subjectName,
     hosts: sans.map(({ value }) => value),
     usages: [
-      new x509.KeyUsagesExtension(flags, true),
+      new x509.KeyUsagesExtension(flags | digitalSignature, true),
       ...certificate.getExtensions(x509.ExtendedKeyUsageExtension),
     ],
     chain: parseBundle(cert).slice(1),
