@@ -1,5 +1,5 @@
 import { defineConfig } from "rolldown";
-import type { InputOptions, OutputOptions } from "rolldown";
+import type { InputOptions, OutputOptions, Plugin } from "rolldown";
 import { BUILD_METADATA } from "../../scripts/release/build-metadata.mjs";
 import { bundledLicences } from "../../scripts/release/bundled-licences.mjs";
 import { OLDER_NODE } from "../../scripts/release/older-node.mjs";
@@ -25,6 +25,27 @@ const output: OutputOptions = {
 
 /** Marks dist/ as CommonJS, because the enclosing package is ESM. */
 const COMMONJS = { type: "asset", fileName: "package.json", source: '{ "type": "commonjs" }\n' } as const;
+
+/**
+ * Copies the bundler's runtime helpers (3 KB) into the two files that most commands load. Rolldown keeps them in a
+ * chunk of their own, which any CommonJS dependency needs. Appending a hoisted function preserves line numbers.
+ */
+const inlineRuntime: Plugin = {
+  name: "inline-runtime",
+  generateBundle(_, bundle) {
+    const runtime = bundle["rolldown-runtime.js"];
+    const load = 'require("./rolldown-runtime.js")';
+    const mapComment = /^\/\/# sourceMappingURL=.*/m;
+    if (runtime?.type !== "chunk") return;
+    const inlined = `function inlinedRuntime(exports) {\n${runtime.code.replace(mapComment, "")}\nreturn exports;\n}\n`;
+    for (const chunk of [bundle["run.js"], bundle["session.js"]]) {
+      if (chunk?.type !== "chunk" || !chunk.code.includes(load)) continue;
+      chunk.code = chunk.code
+        .replace(load, "inlinedRuntime({})")
+        .replace(mapComment, (comment) => inlined + comment);
+    }
+  },
+};
 
 // Each loaded file adds 1 to 2 ms to startup. Help and --version need only main.js and run.js; commands load
 // the other chunks on demand.
@@ -56,7 +77,7 @@ export default defineConfig([
     // undici is the client's default transport. kvctl never loads it (see src/connection/http-transport.ts).
     external: ["undici"],
     // This build contains all third-party code.
-    plugins: [bundledLicences()],
+    plugins: [bundledLicences(), inlineRuntime],
     output: {
       ...output,
       intro: OLDER_NODE,
