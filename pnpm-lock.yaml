@@ -9,12 +9,9 @@ catalogs:
     '@node-rs/bcrypt':
       specifier: 2.0.0
       version: 2.0.0
-    '@types/damerau-levenshtein':
-      specifier: 1.0.0
-      version: 1.0.0
-    damerau-levenshtein:
-      specifier: 1.0.8
-      version: 1.0.8
+    leven:
+      specifier: 4.1.0
+      version: 4.1.0
     undici:
       specifier: 7.30.5
       version: 7.30.5
@@ -136,18 +133,15 @@ importers:
       '@peculiar/x509':
         specifier: 2.2.0
         version: 2.2.0
-      '@types/damerau-levenshtein':
-        specifier: 'catalog:'
-        version: 1.0.0
       '@types/dns-packet':
         specifier: 5.6.5
         version: 5.6.5
-      damerau-levenshtein:
-        specifier: 'catalog:'
-        version: 1.0.8
       dns-packet:
         specifier: 5.6.1
         version: 5.6.1
+      leven:
+        specifier: 'catalog:'
+        version: 4.1.0
       reflect-metadata:
         specifier: 0.2.2
         version: 0.2.2
@@ -187,15 +181,12 @@ importers:
       '@kv/wal':
         specifier: workspace:^
         version: link:../../packages/wal
-      '@types/damerau-levenshtein':
-        specifier: 'catalog:'
-        version: 1.0.0
-      damerau-levenshtein:
-        specifier: 'catalog:'
-        version: 1.0.8
       kv-console:
         specifier: workspace:^
         version: link:../console
+      leven:
+        specifier: 'catalog:'
+        version: 4.1.0
       pino:
         specifier: 10.4.0
         version: 10.4.0
@@ -1523,9 +1514,6 @@ packages:
   '@types/chai@5.2.3':
     resolution: {integrity: sha512-Mw558oeA9fFbv65/y4mHtXDs9bPnFMZAL/jxdPFUpOHHIXX91mcgEHbS5Lahr+pwZFR8A7GQleRWeI6cGFC2UA==}
 
-  '@types/damerau-levenshtein@1.0.0':
-    resolution: {integrity: sha512-8XQ1jJHlOl6HjZ3/fU9Yrm/14jxM4gXVezPWiwkyiG0GnYROsI6wdh8DwKccAFGDNiNYBooTZkRXVe4du6plKA==}
-
   '@types/deep-eql@4.0.2':
     resolution: {integrity: sha512-c9h9dVVMigMPc4bwTvC5dxqtqJZwQPePsWjPlpSOnojbor6pGqdk541lfA7AqFQr5pB1BRdq0juY9db81BwyFw==}
 
@@ -1808,9 +1796,6 @@ packages:
     resolution: {integrity: sha512-y4Mg2tXshplEbSGzx7amzPwKKOCGuoSRP/CjEdwwk0FOGlUbq6lKuoyDZTNZkmxHdJtp54hdfY/JUrdL7Xfdug==}
     engines: {node: '>=14'}
 
-  damerau-levenshtein@1.0.8:
-    resolution: {integrity: sha512-sdQSFB7+llfUcQHUQO3+B8ERRj0Oa4w9POWMI/puGtuf7gFywGmkaLCElnudfTiKZV+NvHqL0ifzdrI8Ro7ESA==}
-
   detect-libc@2.1.2:
     resolution: {integrity: sha512-Btj2BOOO83o3WyH59e8MgXsxEQVcarkUOpEYrubB0urwnN10yQ364rsiByU11nZlqWYZm05i/of7io4mzihBtQ==}
     engines: {node: '>=8'}
@@ -1980,6 +1965,10 @@ packages:
 
   launch-editor@2.14.2:
     resolution: {integrity: sha512-NHJEb30MGBCkmZXLZwz25t37QR4aY03ZzPYUJXOJaOa92uWwExI9SBQUuIznBYc1xkD7cJNGX7oc3Nl3sq2kQQ==}
+
+  leven@4.1.0:
+    resolution: {integrity: sha512-KZ9W9nWDT7rF7Dazg8xyLHGLrmpgq2nVNFUckhqdW3szVP6YhCpp/RAnpmVExA9JvrMynjwSLVrEj3AepHR6ew==}
+    engines: {node: ^12.20.0 || ^14.13.1 || >=16.0.0}
 
   lightningcss-android-arm64@1.33.0:
     resolution: {integrity: sha512-gEpRTalKdosp4Bb8qWtc2iOgE5SeIHlpS1up9bFq2wAyYhl1UdTObYiHe98zEM9SQvSoqQZ1IQD0JNpg3Ml5pg==}
@@ -3549,8 +3538,6 @@ snapshots:
       '@types/deep-eql': 4.0.2
       assertion-error: 2.0.1
 
-  '@types/damerau-levenshtein@1.0.0': {}
-
   '@types/deep-eql@4.0.2': {}
 
   '@types/dns-packet@5.6.5':
@@ -3752,8 +3739,6 @@ snapshots:
 
   commander@10.0.1: {}
 
-  damerau-levenshtein@1.0.8: {}
-
   detect-libc@2.1.2: {}
 
   diff@8.0.4: {}
@@ -3902,6 +3887,8 @@ snapshots:
     dependencies:
       picocolors: 1.1.1
       shell-quote: 1.12.0
+
+  leven@4.1.0: {}
 
   lightningcss-android-arm64@1.33.0:
     optional: true

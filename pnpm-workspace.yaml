@@ -13,8 +13,7 @@ allowBuilds: {}
 # Versions of the dependencies that several packages share.
 catalog:
   "@node-rs/bcrypt": 2.0.0
-  "@types/damerau-levenshtein": 1.0.0
-  damerau-levenshtein: 1.0.8
+  leven: 4.1.0
   # undici 8 does not load on Node.js 20. kvd bundles it with polyfills, which a library must not install.
   undici: 7.30.5
   zod: 4.6.7

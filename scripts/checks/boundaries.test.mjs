@@ -60,16 +60,7 @@ const TABLE = {
     kv: ["@kv/client", "@kv/gateway", "@kv/rafthttp", "@kv/server"],
     // The native modules belong to @kv/wal and @kv/server. They are listed here because kvd's bundle loads
     // them.
-    npm: [
-      "@node-rs/bcrypt",
-      "@node-rs/crc32",
-      "damerau-levenshtein",
-      "pino",
-      "prom-client",
-      "undici",
-      "yaml",
-      "zod",
-    ],
+    npm: ["@node-rs/bcrypt", "@node-rs/crc32", "leven", "pino", "prom-client", "undici", "yaml", "zod"],
     node: ANY,
   },
   // The console runs in a browser. Its npm packages are bundled, so they are all devDependencies.
@@ -81,7 +72,7 @@ const TABLE = {
     npm: [
       "@node-rs/crc32",
       "@peculiar/x509",
-      "damerau-levenshtein",
+      "leven",
       "dns-packet",
       "reflect-metadata",
       "string-width",

@@ -9,7 +9,6 @@
 import { readFileSync, readlinkSync } from "node:fs";
 import { constants } from "node:os";
 import { basename } from "node:path";
-import process from "node:process";
 
 const ACCESS_MODE = 0o3;
 const WRITE_ONLY = 0o1;
