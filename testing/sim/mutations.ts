@@ -193,13 +193,13 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "a holder takes a recreated key for its own",
     edits: [["client/src/recipes/exclusive-key.ts", "node.createdIndex !== original", "false"]],
     client: true,
-    seed: 1,
+    seed: 27,
   },
   {
     commit: "bf864371",
     name: "a holder with a lease takes a recreated key for its own",
     edits: [["client/src/recipes/leased-key.ts", "node.createdIndex !== this.#createdIndex", "false"]],
     client: true,
-    seed: 1,
+    seed: 31,
   },
 ];

@@ -55,7 +55,7 @@ test("a seed with applications always has the same digest", async () => {
 test("each mutation matches exactly one location in the sources", () => {
   const lost = MUTATIONS.flatMap(({ edits }) => edits).filter(
     ([file, find]) =>
-      readFileSync(new URL(`../src/${file}`, import.meta.url), "utf8").split(find).length !== 2,
+      readFileSync(new URL(`../../packages/${file}`, import.meta.url), "utf8").split(find).length !== 2,
   );
 
   expect(lost).toStrictEqual([]);
