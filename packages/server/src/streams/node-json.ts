@@ -25,7 +25,7 @@ export function textJson(name: "key" | "value", value: string): string {
 }
 
 /** Encodes a byte string as base64. */
-export function toBase64(value: string): string {
+function toBase64(value: string): string {
   return Buffer.from(textToBytes(value)).toString("base64");
 }
 
