@@ -7,6 +7,7 @@ import {
   campaign,
   Counter,
   leader,
+  leaders,
   lock,
   register,
   tryLock,
@@ -124,6 +125,21 @@ function view(open: (client: Client, onChange: () => void) => Promise<unknown>):
   };
 }
 
+/** Candidates join an election that `size` clients observe. The leader resigns at the end. */
+const observers: Prepare = async (size, connect) => {
+  const client = connect();
+  const first = await campaign(client, "/lock", "first", LONG);
+  const feeds = times(size, () => leaders(connect(), "/lock"));
+  await Promise.all(feeds.map((feed) => feed.next()));
+  return async () => {
+    const replaced = Promise.all(feeds.map((feed) => feed.next()));
+    await repeat(OPERATIONS, () => client.keys.createInOrder("/lock", `${crypto.randomUUID()}/name`, LONG));
+    await first.release();
+    await replaced;
+    return OPERATIONS;
+  };
+};
+
 const sharedCounter: Prepare = async (size, connect) => {
   const client = connect();
   const counter = new Counter(client, "/counter");
@@ -178,6 +194,7 @@ export function recipeWorkloads(released: Library | null): Workload[] {
       "candidates",
       amongCandidates((client) => leader(client, "/lock")),
     ),
+    row("Observed candidacy", 1, "observer", observers),
     row("Registration, per TTL", 1, "key", registrations(false)),
     row("Lease with registrations, per TTL", 1, "key", registrations(true)),
     row(

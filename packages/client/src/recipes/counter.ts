@@ -10,6 +10,7 @@ import type { Client } from "../client.ts";
 import { pause } from "../clock.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { CONDITIONS, LIMITS, checkOptions } from "../ignored-options.ts";
+import { removeListenerLimit } from "../listener-limit.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
@@ -58,6 +59,7 @@ export class Counter {
   async add(amount: number, options: Pick<RequestOptions, "signal"> = {}): Promise<number> {
     checkOptions("Counter.add", options, CONDITIONS, LIMITS);
     const { signal } = options;
+    removeListenerLimit(signal);
     const previous = this.#last;
     const added = pause(this.#client.clock, Infinity, signal ?? [], previous).then(() =>
       this.#add(amount, signal),

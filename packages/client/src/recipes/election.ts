@@ -5,7 +5,7 @@ import { cancellable } from "../cancellable-iterator.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import type { Node } from "../schemas.ts";
 import type { WithLease } from "./leased-key.ts";
-import { lock, creationIndex, oldestFirst, readEntries } from "./lock.ts";
+import { byAge, lock, creationIndex, oldestFirst, readEntries } from "./lock.ts";
 import type { Lock, LockOptions } from "./lock.ts";
 
 /** The leader of an election. */
@@ -71,6 +71,7 @@ async function* eachLeader(
   const { signal, timeoutMs } = options;
   let last: Leader | null | undefined;
   for await (const change of client.follow(directory, { recursive: true, timeoutMs, signal })) {
+    if (last && change.type === "event" && isWaiter(change.node, last)) continue;
     // An event does not show which key is now lowest, so read the directory again.
     const now =
       change.type === "state" ? leaderOf(oldestFirst(change.node)) : await leader(client, directory, options);
@@ -79,6 +80,11 @@ async function* eachLeader(
     last = now;
     yield now;
   }
+}
+
+/** Returns whether a key is in line after the leader's, so that no change to it can replace the leader. */
+function isWaiter(node: Node, { key, fencingIndex }: Leader): boolean {
+  return !node.dir && node.key !== key && byAge(node, { key, createdIndex: fencingIndex }) > 0;
 }
 
 /**

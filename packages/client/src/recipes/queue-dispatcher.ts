@@ -5,6 +5,7 @@
 
 import type { Client } from "../client.ts";
 import { pause } from "../clock.ts";
+import { removeListenerLimit } from "../listener-limit.ts";
 import type { Node } from "../schemas.ts";
 import { withResolvers } from "../with-resolvers.ts";
 import { Claimer } from "./queue-claim.ts";
@@ -72,6 +73,7 @@ export class Dispatcher {
   /** See {@link Queue.take}. */
   async take(signal: AbortSignal | undefined): Promise<QueueItem> {
     signal?.throwIfAborted();
+    removeListenerLimit(signal);
     const { promise, resolve, reject } = withResolvers<QueueItem>();
     const taker: Taker = { signal, resolve, reject, ticket: null, step: null };
     const abort = (): void => void this.#fail(taker, signal?.reason);
