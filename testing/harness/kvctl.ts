@@ -15,7 +15,10 @@ export interface Run {
 }
 
 /** Runs kvctl with the members as its endpoints. */
-export function runKvctl(via: readonly Member[], ...args: readonly string[]): Promise<Run> {
+export function runKvctl(
+  via: readonly Pick<Member, "clientUrl">[],
+  ...args: readonly string[]
+): Promise<Run> {
   const endpoints = via.map(({ clientUrl }) => clientUrl).join(",");
   return new Promise((resolve) => {
     const argv = [KVCTL_MAIN, ...TIMEOUT_FLAGS, "--endpoints", endpoints, ...args];
@@ -26,7 +29,10 @@ export function runKvctl(via: readonly Member[], ...args: readonly string[]): Pr
 }
 
 /** Like `runKvctl`, but returns the output, and throws unless kvctl succeeds. */
-export async function kvctl(via: readonly Member[], ...args: readonly string[]): Promise<string> {
+export async function kvctl(
+  via: readonly Pick<Member, "clientUrl">[],
+  ...args: readonly string[]
+): Promise<string> {
   const { code, output } = await runKvctl(via, ...args);
   if (code !== 0) throw new Error(`kvctl ${args.join(" ")} exited with ${code}:\n${output}`);
   return output;
