@@ -201,7 +201,7 @@ export function recipeWorkloads(released: Library | null): Workload[] {
       "Cache change",
       300,
       "keys",
-      view((client, onChange) => Cache.open(client, "/view", { onChange })),
+      view(async (client, onChange) => (await Cache.open(client, "/view")).onChange(onChange)),
     ),
     row(
       "Live directory change",

@@ -30,7 +30,7 @@ describe.runIf(isInstalled("etcd", ["--version"]))("kvctl through a gateway", { 
     await writeFile(file, '{"db":{"host":"10.0.0.5"},"port":"80"}');
 
     expect(await run("apply", "/config", "--file", file)).toContain("applied 2 changes");
-    expect(await run("exec", "/config", "--", "printenv", "DB_HOST")).toBe("10.0.0.5\n");
+    expect(await run("exec", "/config", "--", "printenv", "db_host")).toBe("10.0.0.5\n");
     await run("pull", "/config", "--to", join(dir, "web"));
     expect(await readFile(join(dir, "web/db/host"), "utf8")).toBe("10.0.0.5");
   });

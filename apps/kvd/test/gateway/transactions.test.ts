@@ -45,8 +45,12 @@ function add(txn: Txn, { op, key, value }: { op: string; key: string; value: str
 const unnumbered = (key: string): string => key.replace(/\d{20}/, "N");
 const shapeOf = (node: Node | null): unknown =>
   node && [unnumbered(node.key), node.value, node.dir, node.ttl !== null];
-const treeOf = (client: Client): Promise<unknown[]> =>
-  Array.fromAsync(client.keys.list("/random", { recursive: true }), shapeOf);
+
+async function treeOf(client: Client, directory = "/random"): Promise<unknown[]> {
+  const shapes: unknown[] = [];
+  for await (const node of client.keys.list(directory, { recursive: true })) shapes.push(shapeOf(node));
+  return shapes;
+}
 
 /** Commits a transaction and returns its outcome without indexes. */
 async function outcomeOf(txn: Txn): Promise<unknown> {
@@ -137,12 +141,9 @@ describe.runIf(isInstalled("etcd", ["--version"]))(
       await one.txn().append("/queue", "1").append("/queue", "2").append("/queue", "3").commit();
       await other.keys.createInOrder("/queue", "4");
 
-      expect(await Array.fromAsync(one.keys.list("/queue"), ({ value }) => value)).toEqual([
-        "1",
-        "2",
-        "3",
-        "4",
-      ]);
+      expect(await treeOf(one, "/queue")).toEqual(
+        ["1", "2", "3", "4"].map((value) => ["/queue/N", value, false, false]),
+      );
     });
 
     test("a fenced write fails after the lock is released, and the audit log and Consul's API show the other", async () => {
