@@ -4,7 +4,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { Client, EtcdError, lock, type Node, type Txn } from "@kv/client";
 import { startTestServer } from "@kv/client/testing";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { startEtcd, TestGateway } from "../../../../testing/harness/gateway.ts";
 import { isInstalled } from "../../../../testing/harness/programs.ts";

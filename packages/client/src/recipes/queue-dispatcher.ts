@@ -159,10 +159,10 @@ export class Dispatcher {
 
   /** A taker that loses a transaction keeps its ticket, which then leads it to any item that others have skipped. */
   async #claim(taker: Taker, node: Node): Promise<boolean> {
-    const dropped = this.#reader.hasTransactions ? null : this.#dropTicket(taker);
-    const item = await this.#timed(this.#claimer.claim(node, taker.ticket, taker.signal)).finally(
-      () => dropped,
-    );
+    const dropped = this.#reader.hasTransactions ? Promise.resolve() : this.#dropTicket(taker);
+    const claiming = this.#timed(this.#claimer.claim(node, taker.ticket, taker.signal));
+    await Promise.allSettled([claiming, dropped]);
+    const item = await claiming;
     if (item === null) {
       this.#widenWindow();
       return false;
