@@ -66,7 +66,7 @@ export function LeasesPage() {
                 <td>{owner ?? <span class="soft">none</span>}</td>
                 <td>
                   {firstKey === undefined ? (
-                    <span class="soft">none</span>
+                    <span class="soft">{keyCount === 0 ? "none" : "a very long key"}</span>
                   ) : (
                     <a href={linkTo("keys", firstKey)}>{firstKey}</a>
                   )}

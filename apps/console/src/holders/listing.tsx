@@ -4,7 +4,7 @@ import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { encodeKey, tidyKey } from "../keys/path.ts";
 import { readableBelow } from "../live/patterns.ts";
-import { clock } from "../parts/format.ts";
+import { clock, count } from "../parts/format.ts";
 import { now } from "../parts/now.ts";
 import { usePoll, type Polled } from "../parts/poll.ts";
 import { Problem } from "../parts/problem.tsx";
@@ -30,8 +30,14 @@ export interface Selection {
   readonly setStart: (start: number) => void;
 }
 
+interface Counts {
+  readonly total: number;
+  /** The keys that are too long to list. */
+  readonly tooLongCount: number;
+}
+
 /** One page of what the server finds below the route's directory. */
-export interface Listing<T> extends Polled<T>, Selection {
+export interface Listing<T> extends Polled<T & Counts>, Selection {
   readonly isDenied: boolean;
 }
 
@@ -49,7 +55,11 @@ export function useListing<T>(path: string, limit: number): Listing<T> {
   const selection = useSelection();
   const keys = readableBelow(me.value?.read ?? [], route.value.key).map((key) => `&key=${encodeKey(key)}/`);
   const query = `text=${encodeKey(selection.text.trim())}&start=${selection.start}&limit=${limit}`;
-  return { ...selection, ...usePoll<T>(`${path}?${query}${keys.join("")}`), isDenied: keys.length === 0 };
+  return {
+    ...selection,
+    ...usePoll<T & Counts>(`${path}?${query}${keys.join("")}`),
+    isDenied: keys.length === 0,
+  };
 }
 
 export function TitleBar(props: {
@@ -81,7 +91,7 @@ export function TitleBar(props: {
 export function ListingHeader(props: {
   readonly title: string;
   readonly summary: string | null;
-  readonly listing: Listing<{ readonly total: number }>;
+  readonly listing: Listing<unknown>;
   /** Shown if the directory has no rows. */
   readonly children: ComponentChildren;
 }) {
@@ -111,6 +121,11 @@ export function ListingHeader(props: {
         </form>
       </TitleBar>
       <Problem text={listing.error && `Failed to read this directory: ${listing.error.message}`} />
+      {listing.data !== null && listing.data.tooLongCount > 0 && (
+        <p class="warning">
+          This page omits {count(listing.data.tooLongCount, "key")} of over 1,000 characters.
+        </p>
+      )}
       {listing.data?.total === 0 && (
         <p class="note">{listing.isDenied ? "You do not have permission to read this directory." : empty}</p>
       )}

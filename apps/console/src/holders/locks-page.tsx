@@ -25,7 +25,7 @@ interface Lock {
 }
 
 export function LocksPage() {
-  const listing = useListing<{ total: number; locks: readonly Lock[] }>("/ui/api/locks", PAGE_LOCKS);
+  const listing = useListing<{ locks: readonly Lock[] }>("/ui/api/locks", PAGE_LOCKS);
   const { data, start, setStart, atMs, reload } = listing;
   const ageOf = useAges();
   return (

@@ -15,7 +15,6 @@ const DEPARTURES_SHOWN = 20;
 
 /** The response of `/ui/api/instances`. */
 interface Instances {
-  readonly total: number;
   readonly instances: readonly HeldKey[];
   readonly services: readonly (readonly [directory: string, count: number])[];
   readonly hasMoreServices: boolean;

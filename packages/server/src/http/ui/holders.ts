@@ -17,6 +17,9 @@ const LOCK_KEYS_MAX = 51;
 const LOCK_VALUE = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}\//;
 const IN_ORDER_NAME = /\/(\d+)$/;
 
+/** A page omits longer keys. One key can have megabytes, which every child of such a directory repeats. */
+export const KEY_UNITS_MAX = 1_024;
+
 /** Selects a page. */
 export interface PageQuery {
   /** The directories to search, which need not exist. */
@@ -42,12 +45,17 @@ export async function listInstances(
   const services = new Map<string, number>();
   const instances: object[] = [];
   let hasMoreServices = false;
+  let tooLongCount = 0;
   let total = 0;
   await reader.visitExisting(call, query.key, {
     recursive: true,
     sorted: true,
     node(node) {
       if (node.dir || isLockKey(node) || !matches(node)) return;
+      if (node.key.length > KEY_UNITS_MAX) {
+        tooLongCount++;
+        return;
+      }
       if (total++ >= query.start && instances.length < query.limit) instances.push(rowOf(node, call, server));
       const service = parentOf(node);
       const count = services.get(service) ?? 0;
@@ -55,7 +63,7 @@ export async function listInstances(
       else hasMoreServices = true;
     },
   });
-  return { total, instances, services: [...services], hasMoreServices };
+  return { total, tooLongCount, instances, services: [...services], hasMoreServices };
 }
 
 /** Returns a page of the directories that contain a lock's key, each with its holder and first waiters. */
@@ -64,12 +72,17 @@ export async function listLocks(call: KvCall, query: PageQuery, deps: Deps): Pro
   const directories: string[] = [];
   /** The last lock found, and the locks that contain it, whose keys may continue after it. */
   let open: string[] = [];
+  let tooLongCount = 0;
   let total = 0;
   await deps.reader.visitExisting(call, query.key, {
     recursive: true,
     sorted: true,
     node(node, isRequested) {
       if (isRequested || !isLockKey(node) || !matches(node)) return;
+      if (node.key.length > KEY_UNITS_MAX) {
+        tooLongCount++;
+        return;
+      }
       const directory = parentOf(node);
       if (open.includes(directory)) return;
       open = [...open.filter((outer) => directory.startsWith(outer)), directory];
@@ -78,7 +91,7 @@ export async function listLocks(call: KvCall, query: PageQuery, deps: Deps): Pro
   });
   const locks = [];
   for (const directory of directories) locks.push(await readLock(call, directory, deps));
-  return { total, locks: locks.filter(({ keyCount }) => keyCount > 0) };
+  return { total, tooLongCount, locks: locks.filter(({ keyCount }) => keyCount > 0) };
 }
 
 /** Returns whether a node is the key of a lock's holder or waiter. */
@@ -102,6 +115,7 @@ async function readLock(
     node(node) {
       if (node.dir) return;
       keyCount++;
+      if (node.key.length > KEY_UNITS_MAX) return;
       if (nodes.push(node) > 4 * LOCK_KEYS_MAX) nodes = oldest();
     },
   });

@@ -3,7 +3,7 @@
 import type { LeaseService } from "../../api/txn-api.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
 import { clientKey } from "../../streams/node-json.ts";
-import type { PageQuery } from "./holders.ts";
+import { KEY_UNITS_MAX, type PageQuery } from "./holders.ts";
 import { searchPattern } from "./search.ts";
 
 /** The number of leases and keys examined per event-loop iteration. */
@@ -30,15 +30,16 @@ function* collect(
     const lease = local.get(id, null);
     if (lease === null) continue; // it ended during an earlier slice
     const isOnPage = total >= start && leases.length < limit;
-    const keys = isOnPage || text !== "" ? local.keysOf(id).map(clientKey) : [];
-    work += keys.length;
+    const paths = isOnPage || text !== "" ? local.keysOf(id) : [];
+    const keys = paths.filter(({ length }) => length <= KEY_UNITS_MAX).map(clientKey);
+    work += paths.length;
     const { ttl, owner } = lease;
     const matchingKey = keys.find((key) => pattern.test(key));
     if (matchingKey === undefined && !pattern.test(id) && !pattern.test(owner ?? "")) continue;
     total++;
     if (!isOnPage) continue;
     const remaining = local.remainingSeconds(lease);
-    leases.push({ id, owner, ttl, remaining, keyCount: keys.length, firstKey: matchingKey ?? keys[0] });
+    leases.push({ id, owner, ttl, remaining, keyCount: paths.length, firstKey: matchingKey ?? keys[0] });
   }
   return { total, leases };
 }

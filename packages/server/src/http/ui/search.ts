@@ -6,6 +6,8 @@ import type { NodeVisitor } from "./key-reader.ts";
 
 /** Maximum number of hits returned. */
 const HIT_LIMIT = 100;
+/** The search also stops once the keys of its hits have this total length. */
+const KEYS_LIMIT_UNITS = 100_000;
 /** Characters of context on each side of a match in a value. */
 const AROUND_UNITS = 60;
 
@@ -23,6 +25,7 @@ export class Search implements NodeVisitor {
   readonly hits: Hit[] = [];
   readonly #pattern: RegExp;
   readonly #textUnits: number;
+  #keyUnits = 0;
   #hasMore = false;
 
   constructor(text: string) {
@@ -43,8 +46,9 @@ export class Search implements NodeVisitor {
     const isInPath = key !== "/" && this.#pattern.test(key.slice(start));
     const found = isInPath || value === null ? null : this.#pattern.exec(value);
     if (!isInPath && found === null) return;
-    if (this.hits.length === HIT_LIMIT) this.#hasMore = true;
+    if (this.hits.length === HIT_LIMIT || this.#keyUnits > KEYS_LIMIT_UNITS) this.#hasMore = true;
     else this.hits.push({ key, dir, around: found && around(found) });
+    this.#keyUnits += key.length;
   }
 }
 

@@ -207,6 +207,22 @@ test("lists each lock once, with its keys in the order in which clients acquire 
   expect(await json("/ui/api/count/job")).toMatchObject({ hasLocks: true });
 });
 
+test("does not repeat a long directory name for a page of its children", async () => {
+  for (let i = 0; i < 20; i++) {
+    const value = i % 2 === 0 ? "host:80" : `${UUID}/host`;
+    server.store.set(`/1/${"d".repeat(200_000)}/${i}`, {
+      dir: false,
+      value,
+      expiration: null,
+      refresh: false,
+    });
+  }
+
+  for (const what of ["instances", "locks"])
+    expect(await json(`/ui/api/${what}?key=/`)).toMatchObject({ [what]: [], tooLongCount: 10 });
+  expect(await json("/ui/api/find/?text=host")).toMatchObject({ hits: [{ dir: false }], hasMore: true });
+});
+
 test("redirects only browsers from / to the console", async () => {
   const response = await get("/", { accept: "text/html,application/xhtml+xml,*/*;q=0.8" });
 
