@@ -21,6 +21,8 @@ export interface QueueHead {
 
 /** The smallest number of keys to list. */
 const PAGE_KEYS = 64;
+/** How many reads of a contended queue may rely on an earlier check for imported items, which costs a request. */
+const UNCHECKED_READS_MAX = 7;
 const NAME_DIGITS = 20;
 
 /** Reads the head of one queue. */
@@ -32,6 +34,7 @@ export class HeadReader {
   #isPaged: boolean | null = null;
   /** How many keys came before the unreserved items in the last listing. */
   #skippedKeys = 0;
+  #uncheckedReadsLeft = 0;
 
   constructor(client: Client, directory: string) {
     this.#client = client;
@@ -80,10 +83,13 @@ export class HeadReader {
         this.#skippedKeys = page.nodes.length - unreserved;
         if (!page.more) return head;
         if (unreserved < count) continue;
+        if (head.tickets.length > 0 && this.#uncheckedReadsLeft-- > 0) return head;
         // Items imported from another cluster are the oldest, but can be named after higher indexes.
         const after = `${items}/${String(page.index).padStart(NAME_DIGITS, "0")}`;
         const { nodes } = await readPage(this.#client, items, { after, limit: 1, signal });
-        return nodes.some(({ createdIndex }) => createdIndex <= page.index) ? null : head;
+        const hasImports = nodes.some(({ createdIndex }) => createdIndex <= page.index);
+        this.#uncheckedReadsLeft = hasImports ? 0 : UNCHECKED_READS_MAX;
+        return hasImports ? null : head;
       }
     } catch (error) {
       const { NotImplemented, NotDirectory, Unauthorized } = EtcdErrorCode;
