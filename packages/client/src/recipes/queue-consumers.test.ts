@@ -35,9 +35,10 @@ test.for([
   async ([kind, limit]) => {
     const { paths, open, files } = await start(45);
     const shared = open();
+    const withoutBackoff = { random: () => 0 };
 
     const items = await Promise.all(
-      Array.from({ length: 30 }, () => (kind === "one queue" ? shared : open()).take()),
+      Array.from({ length: 30 }, () => (kind === "one queue" ? shared : open(withoutBackoff)).take()),
     );
 
     expect(items.map(({ value }) => Number(value)).toSorted((a, b) => a - b)).toEqual([...items.keys()]);
