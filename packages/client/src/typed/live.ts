@@ -1,15 +1,17 @@
 // Keeps a validated value current. A Cache tracks the stored text, and this file validates each update in order.
 
 import type { Client } from "../client.ts";
+import { systemClock } from "../clock.ts";
 import { Cache } from "../recipes/cache.ts";
 import type { CacheOptions, CacheUpdate } from "../recipes/cache.ts";
 import { withResolvers } from "../with-resolvers.ts";
+import { CopyBudget } from "./copy-budget.ts";
 
 /** Options for {@link TypedKey.live} and {@link TypedDirectory.live}. */
 export interface LiveOptions<T> extends CacheOptions {
   /**
-   * Called after each later change of the value, once per transaction. A directory passes a new `Map`. Above 1,000
-   * keys it is filled on demand, so pass `new Map(value)` to `structuredClone` or `postMessage`.
+   * Called after each later change of the value, once per transaction. A directory passes a new `Map`. During a burst
+   * of writes among more than 1,000 keys, consecutive calls may share one copy of the latest state.
    */
   readonly onChange?: ((value: T) => void) | undefined;
   /**
@@ -36,6 +38,8 @@ export interface LiveState<T> {
   readonly value: T;
   /** Returns the value for `onChange`, which later updates do not modify. */
   snapshot(): T;
+  /** Returns the number of entries that `snapshot` copies, if it copies any. */
+  snapshotSize?(): number;
   /** Validates an update and then applies it in one step. Returns whether the value changed. Never rejects. */
   apply(update: CacheUpdate): Promise<boolean>;
 }
@@ -54,6 +58,16 @@ export async function startLive<T>(
   };
   const report = (error: unknown): void => notify(onError, error);
 
+  let copies: CopyBudget | undefined;
+  const notifyChange = (listener: (value: T) => void, state: LiveState<T>): void => {
+    // The budget is one of CPU time, so it ignores a custom clock.
+    copies ??= new CopyBudget(systemClock, (changeCount) => {
+      const value = state.snapshot();
+      for (let i = 0; i < changeCount; i++) notify(listener, value);
+    });
+    copies.changed(state.snapshotSize?.() ?? 0);
+  };
+
   const loaded = withResolvers<LiveState<T>>();
   // A schema can be asynchronous, so each update waits for the previous one.
   let applied: Promise<LiveState<T> | null> | null = null;
@@ -65,12 +79,13 @@ export async function startLive<T>(
     }
     applied = applied.then(async (state) => {
       if (state === null || isClosed) return null;
-      if ((await state.apply(update)) && onChange !== undefined) notify(onChange, state.snapshot());
+      if ((await state.apply(update)) && onChange !== undefined) notifyChange(onChange, state);
       return state;
     });
   };
   const cache = await Cache.openObserved(client, key, options, { isSingleKey, onUpdate });
   const close = (): Promise<void> => {
+    copies?.flush();
     isClosed = true;
     return cache.close();
   };

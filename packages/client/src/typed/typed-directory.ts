@@ -14,7 +14,6 @@ import type { TypedEvent, TypedNode } from "./events.ts";
 import { startLive } from "./live.ts";
 import type { Live, LiveOptions, LiveState } from "./live.ts";
 import { TypedKey } from "./typed-key.ts";
-import { VersionedMap } from "./versioned-map.ts";
 
 /** The result of {@link TypedDirectory.list}. */
 export interface TypedListing<T> {
@@ -89,7 +88,7 @@ export class TypedDirectory<Input, Output = Input> {
   async live(
     options: LiveOptions<ReadonlyMap<string, Output>> = {},
   ): Promise<Live<ReadonlyMap<string, Output>>> {
-    const values = new VersionedMap<Output>();
+    const values = new Map<string, Output>();
     const load = async (
       first: CacheUpdate,
       report: (error: unknown) => void,
@@ -108,7 +107,7 @@ export class TypedDirectory<Input, Output = Input> {
         return isChanged;
       };
       await apply(first);
-      return { value: values.current, snapshot: () => values.snapshot(), apply };
+      return { value: values, snapshot: () => new Map(values), snapshotSize: () => values.size, apply };
     };
     return startLive(this.#client, { key: this.key, isSingleKey: false }, load, options);
   }
