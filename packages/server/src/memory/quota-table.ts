@@ -11,6 +11,7 @@ import { storePath } from "../entries/v2/request.ts";
 
 const ROOT = "/0/quotas";
 const REVISION_PATH = `${ROOT}/revision`;
+const SLASH = 0x2f;
 
 /** A quota, and the part of it that this member's proposals in flight have reserved. */
 export interface Quota {
@@ -32,8 +33,9 @@ export class QuotaTable {
   #byPath = new Map<string, Quota>();
   #byUser = new Map<string, Quota>();
   #index = -1;
-  /** Whether a quota's path has a given length, which saves hashing most ancestors of a key. */
-  #isPathLength: boolean[] = [];
+  /** The directories' quotas by `hashStep` of their paths, so that a lookup needs no substring of the key. */
+  readonly #byHash = new Map<number, Quota[]>();
+  #longestPath = 0;
 
   constructor(store: Store) {
     this.#store = store;
@@ -52,8 +54,14 @@ export class QuotaTable {
     this.#revision = revision;
     this.#byPath = this.#load("bytes", this.#byPath);
     this.#byUser = this.#load("leases", this.#byUser);
-    this.#isPathLength = [];
-    for (const { length } of this.#byPath.keys()) this.#isPathLength[length] = true;
+    this.#byHash.clear();
+    this.#longestPath = 0;
+    for (const [path, quota] of this.#byPath) {
+      let hash = 0;
+      for (let at = 0; at < path.length; at++) hash = hashStep(hash, path.charCodeAt(at));
+      this.#byHash.set(hash, [...(this.#byHash.get(hash) ?? []), quota]);
+      this.#longestPath = Math.max(this.#longestPath, path.length);
+    }
   }
 
   find(kind: QuotaKind, name: string): Quota | undefined {
@@ -62,10 +70,15 @@ export class QuotaTable {
 
   /** Adds the quotas of a clean store path and of its ancestors to `found`, without duplicates. */
   covering(path: string, found: Quota[]): void {
-    for (let end = Math.min(path.length, this.#isPathLength.length - 1); end > 0; end--) {
-      if (this.#isPathLength[end] !== true || (end < path.length && path[end] !== "/")) continue;
-      const quota = this.#byPath.get(path.slice(0, end));
-      if (quota !== undefined && !found.includes(quota)) found.push(quota);
+    const last = Math.min(path.length, this.#longestPath);
+    for (let end = 1, hash = hashStep(0, SLASH); end <= last; end++) {
+      const code = end < path.length ? path.charCodeAt(end) : SLASH;
+      const candidates = code === SLASH ? this.#byHash.get(hash) : undefined;
+      hash = hashStep(hash, code);
+      if (candidates === undefined) continue;
+      for (const quota of candidates)
+        if (quota.path.length === end && path.startsWith(quota.path) && !found.includes(quota))
+          found.push(quota);
     }
   }
 
@@ -125,4 +138,9 @@ export function quotaWrites(
 /** Returns the used fraction of a quota. An unused quota of 0 counts as empty. */
 export function usedRatio({ used, limit }: QuotaStatus): number {
   return used / Math.max(1, limit);
+}
+
+/** Extends a hash by one code unit. The result fits a small integer, which V8 does not allocate. */
+function hashStep(hash: number, code: number): number {
+  return (Math.imul(hash, 31) + code) & 0x3fff_ffff;
 }
