@@ -159,7 +159,7 @@ test.each([false, true])(
     const id = (await memberIds(c.clientUrl)).get("c")!;
     await c.process.kill("SIGTERM");
     await until("the removal", () => removeMember(a.clientUrl, id).then(() => true));
-    expect(await c.spawn(flags).exit).toMatchObject({ code: 0 });
+    expect(await c.spawn(flags).exit()).toMatchObject({ code: 0 });
     expect(globSync(oldSegments, { cwd: volume })).toHaveLength(1);
   },
 );

@@ -1,4 +1,9 @@
-// `@kv/server/internal/upload`: the upload budget for kvd's proxy, outside the compatibility policy.
+/**
+ * `@kv/server/internal/upload`: the upload budget for kvd's proxy, outside the compatibility policy.
+ *
+ * @internal
+ * @module
+ */
 
 export { withRejection } from "../../errors/rejection.ts";
 export { isBudgeted, Upload } from "../../http/upload.ts";
