@@ -217,6 +217,16 @@ describe("segments", () => {
     ]);
   });
 
+  test("are counted by size, newest first", async () => {
+    const disk = new SimulatedDisk();
+    const wal = await threeSegments(disk);
+    const { sizeBytes } = (await disk.status(`${WAL_DIR}/${segmentNames(disk)[1]}`))!;
+
+    expect(await wal.countSegmentsHolding(sizeBytes)).toBe(2);
+    expect(await wal.countSegmentsHolding(sizeBytes + 1)).toBe(3);
+    expect(await wal.countSegmentsHolding(sizeBytes * 3)).toBe(Infinity);
+  });
+
   test("are purged even if one was already deleted", async () => {
     const disk = new SimulatedDisk();
     const wal = await threeSegments(disk);

@@ -274,6 +274,21 @@ export class Wal implements AsyncDisposable {
   }
 
   /**
+   * Counts the open segment and the newest full ones that together hold `sizeBytes`. Returns Infinity if all hold less.
+   *
+   * @internal
+   */
+  async countSegmentsHolding(sizeBytes: number): Promise<number> {
+    let [count, totalBytes] = [1, 0];
+    for (const { name } of this.#segments.slice(0, -1).toReversed()) {
+      totalBytes += (await this.#options.fileSystem.status(join(this.#directory, name)))?.sizeBytes ?? 0;
+      count++;
+      if (totalBytes >= sizeBytes) return count;
+    }
+    return Infinity;
+  }
+
+  /**
    * The first raft index of each segment, oldest first.
    *
    * @internal

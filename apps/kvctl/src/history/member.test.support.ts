@@ -27,13 +27,21 @@ export class TestMember {
   readonly #directory = temporaryDirectory();
   readonly dataDir: string = join(this.#directory.path, "data");
   client!: Client;
+  /** Whether a purge has finished and removed a file since the last start. */
+  hasPurged = false;
   #stop = (): Promise<void> => Promise.resolve();
 
   /** Starts or restarts the member, which then purges its old files. */
   async start(options: Partial<ServerOptions> = {}): Promise<this> {
     await this.stop();
     const config = { name: "a", dataDir: this.dataDir, featureLevel: 1, ...options } as const;
-    const server = await createServer(config, { logger, clock });
+    this.hasPurged = false;
+    const observer: Logger = {
+      ...logger,
+      info: (message) => void (this.hasPurged ||= message === "purged file"),
+      child: () => observer,
+    };
+    const server = await createServer(config, { logger: observer, clock });
     const address = { host: "127.0.0.1", port: 0, tls: null, logger };
     const listener = await kvEngine(clientHandler(server, { logger }), address);
     this.client = new Client({ endpoints: [listener.url] });

@@ -138,6 +138,25 @@ test.each([
   expect((await member.run(...argv, "--backup", backup)).stdout).toBe('{"key":"","value":"1"}\n');
 });
 
+test.each([
+  ["level 1 keeps more than five small WAL segments", {}, 0],
+  ["--max-wals limits the WAL at level 1", { maxWals: 5 }, 4],
+  ["level 0 keeps five WAL segments", { featureLevel: 0 }, 4],
+] as const)("%s", async (_name, more, exitCode) => {
+  const options = { snapshotCount: 2, walSegmentBytes: 50_000, ...more };
+  await using member = await new TestMember().start({ ...options, maxWals: 0, maxSnapshots: 0 });
+  const { node } = await member.client.keys.set("/app/a", "1");
+  for (let i = 0; i < 8; i++) await member.client.keys.set("/filler", "x".repeat(50_000));
+  const countSnapshots = (): number => readdirSync(join(member.dataDir, "member/snap")).length;
+  for (const wanted = countSnapshots() + 3; countSnapshots() < wanted;) await member.index();
+  await member.start({ ...options, maxSnapshots: 1 });
+  await vi.waitUntil(() => member.hasPurged, { timeout: 30_000 });
+
+  const result = await member.run("export", "/app", "--at", node.modifiedIndex, "--data-dir", member.dataDir);
+
+  expect(result.exitCode).toBe(exitCode);
+});
+
 test("one command restores 10,000 keys that were deleted before a restart", async () => {
   await using member = await new TestMember().start();
   for (let group = 0; group < 100; group++) {

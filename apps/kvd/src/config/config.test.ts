@@ -31,6 +31,7 @@ test("uses etcd's defaults without flags", () => {
       maxSnapshots: 5,
       keepsHistory: true,
       maxWals: 5,
+      keepsWalHistory: true,
       watchHistoryBytes: 33_554_432,
       initialCluster: "default=http://localhost:2380,default=http://localhost:7001",
       initialClusterState: "new",

@@ -151,6 +151,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
     maxSnapshots: flags.get("max-snapshots"),
     keepsHistory: !flags.isSet("max-snapshots"),
     maxWals: flags.get("max-wals"),
+    keepsWalHistory: !flags.isSet("max-wals"),
     watchHistoryBytes: flags.get("watch-history-bytes"),
     initialCluster,
     initialClusterState: flags.get("initial-cluster-state"),

@@ -41,9 +41,16 @@ export interface ServerConfig {
    */
   readonly keepsHistory?: boolean;
   /**
-   * The number of WAL segments to retain; 0 retains all. A segment that is still needed is kept. Default: 5.
+   * The number of WAL segments to retain; 0 retains all. A segment that is still needed is kept. Default: 5, and
+   * at feature level 1 at least 320 MB.
    */
   readonly maxWals: number;
+  /**
+   * Whether level 1 retains WAL segments by size. Default: true unless `maxWals` is set.
+   *
+   * @internal
+   */
+  readonly keepsWalHistory?: boolean;
   /**
    * The initial members, as `name=url,name=url`. Used only if there is no WAL yet. Default: this member
    * alone.
@@ -110,6 +117,8 @@ export function withDefaults({
   maxSnapshots: explicitMaxSnapshots,
   keepsHistory = explicitMaxSnapshots === undefined,
   maxWals = 5,
+  maxWals: explicitMaxWals,
+  keepsWalHistory = explicitMaxWals === undefined,
   initialAdvertisePeerUrls = NO_PEER_URLS,
   initialCluster = initialAdvertisePeerUrls.map((url) => `${name}=${url}`).join(","),
   initialClusterState = "new",
@@ -180,6 +189,7 @@ export function withDefaults({
     maxSnapshots,
     keepsHistory,
     maxWals,
+    keepsWalHistory,
     initialCluster,
     initialClusterState,
     initialClusterToken,

@@ -49,7 +49,7 @@ import { levelOfWalFormat } from "../config/feature-level.ts";
 import { RaftInbox } from "./raft-inbox.ts";
 import { Replay } from "./replay.ts";
 import { startNode } from "./start-node.ts";
-import { HISTORY_SNAPSHOT_BYTES } from "./storage.ts";
+import type { RetentionConfig } from "./storage.ts";
 import { stateMachine } from "./state-machine.ts";
 import type { RaftStackDeps, SenderCheck } from "./raft-stack-deps.ts";
 
@@ -326,9 +326,8 @@ export class RaftStack {
    *
    * @throws {WalError}
    */
-  async purge(config: Pick<ServerConfig, "maxSnapshots" | "maxWals" | "keepsHistory">): Promise<void> {
-    const keepsHistory = config.keepsHistory === true && this.cluster.featureLevel > 0;
-    for (const file of await this.#started.storage.purge(config, keepsHistory ? HISTORY_SNAPSHOT_BYTES : 0))
+  async purge(config: RetentionConfig): Promise<void> {
+    for (const file of await this.#started.storage.purge(config, this.cluster.featureLevel))
       this.#deps.logger.info("purged file", { file });
   }
 

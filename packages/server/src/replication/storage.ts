@@ -6,7 +6,16 @@ import type { ServerConfig } from "../config/config.ts";
 import type { DurationHistogram } from "../stats/metrics.ts";
 
 /** The space for old snapshots, from which `kvctl rollback` replays the WAL. */
-export const HISTORY_SNAPSHOT_BYTES = 256_000_000;
+const HISTORY_SNAPSHOT_BYTES = 256_000_000;
+
+/** Over 12 hours of 100-byte values at 30 entries per second. It is a size because segments shrink with memory. */
+const HISTORY_WAL_BYTES = 320_000_000;
+
+/** The settings that decide which old files a member keeps. */
+export type RetentionConfig = Pick<
+  ServerConfig,
+  "maxSnapshots" | "maxWals" | "keepsHistory" | "keepsWalHistory"
+>;
 
 /** Holds a member's WAL and snapshots. A failed save is fatal: the raft node stops the member. */
 export interface MemberStorage extends StableStorage {
@@ -15,10 +24,7 @@ export interface MemberStorage extends StableStorage {
   /** Durably marks the WAL as a data format that older programs reject. */
   readonly raiseFormat: DiskStorage["raiseFormat"];
   /** Deletes WAL segments and snapshots that are no longer needed, and returns their names. */
-  purge(
-    limits: Pick<ServerConfig, "maxSnapshots" | "maxWals">,
-    historyBytes?: number,
-  ): Promise<readonly string[]>;
+  purge(config: RetentionConfig, featureLevel: number): Promise<readonly string[]>;
   /** Whether a restart would find the WAL. Writes to a deleted file succeed, so they do not reveal this. */
   hasLog(): Promise<boolean>;
 }
@@ -37,7 +43,10 @@ export function diskStorage(
     saveSnapshot: (snapshot) => disk.saveSnapshot(snapshot),
     raiseFormat: (format) => disk.raiseFormat(format),
     close: () => disk.close(),
-    purge: ({ maxSnapshots, maxWals }, historyBytes = 0) =>
-      disk.purge({ maxSnapshots, maxSegments: maxWals, historyBytes }, { isSlow: true }),
+    purge: ({ maxSnapshots, maxWals, keepsHistory, keepsWalHistory }, featureLevel) => {
+      const historyBytes = featureLevel > 0 && keepsHistory === true ? HISTORY_SNAPSHOT_BYTES : 0;
+      const minWalBytes = featureLevel > 0 && keepsWalHistory === true ? HISTORY_WAL_BYTES : 0;
+      return disk.purge({ maxSnapshots, maxSegments: maxWals, historyBytes, minWalBytes }, { isSlow: true });
+    },
   };
 }

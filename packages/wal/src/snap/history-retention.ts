@@ -9,7 +9,10 @@ export interface HistoryRetention {
   readonly limitBytes: number;
 }
 
-/** Returns the snapshots to keep. If not all fit, the oldest are preferred, because they reach furthest. */
+/**
+ * Returns the snapshots to keep. If one per segment does not fit, they are spaced evenly, so that purging the
+ * oldest one shortens the history only a little.
+ */
 export async function selectForHistory(
   oldestFirst: readonly string[],
   { segmentIndexes, limitBytes }: HistoryRetention,
@@ -24,6 +27,8 @@ export async function selectForHistory(
     if (segment <= coveredSegment) continue;
     const sizeBytes = await sizeOf(name);
     if (sizeBytes > freeBytes) continue;
+    const spacing = (sizeBytes * segmentIndexes.length) / limitBytes;
+    if (kept.size > 0 && segment - coveredSegment < spacing) continue;
     kept.add(name);
     coveredSegment = segment;
     freeBytes -= sizeBytes;

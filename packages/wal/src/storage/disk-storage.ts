@@ -27,6 +27,12 @@ export interface Retention {
    * @internal
    */
   readonly historyBytes?: number;
+  /**
+   * Keeps more than `maxSegments` until the full segments have this size. Default: 0.
+   *
+   * @internal
+   */
+  readonly minWalBytes?: number;
 }
 
 /** The components of a `DiskStorage`, which takes ownership of them. */
@@ -101,7 +107,7 @@ export class DiskStorage implements StableStorage {
     { isSlow = false }: { readonly isSlow?: boolean } = {},
   ): Promise<readonly string[]> {
     const { wal, snapshotter } = this.#parts;
-    const { maxSnapshots, maxSegments, historyBytes = 0 } = retention;
+    const { maxSnapshots, historyBytes = 0, minWalBytes = 0 } = retention;
     const snapshots =
       historyBytes > 0
         ? await snapshotter.purgeKeeping(maxSnapshots, {
@@ -109,6 +115,9 @@ export class DiskStorage implements StableStorage {
             limitBytes: historyBytes,
           })
         : await snapshotter.purge({ maxSnapshots, isSlow });
+    let { maxSegments } = retention;
+    if (maxSegments > 0 && minWalBytes > 0)
+      maxSegments = Math.max(maxSegments, await wal.countSegmentsHolding(minWalBytes));
     return [...snapshots, ...(await wal.purge({ maxSegments }))];
   }
 
