@@ -7,6 +7,7 @@ import type { Entry } from "@kv/raft";
 import type { StoredState } from "@kv/server/stored";
 import type { NodeExtern, Store, StoreEvent } from "@kv/store";
 import type { LogScan } from "@kv/wal";
+import { isHidden as isHiddenKey } from "../apply/plan.ts";
 import { VERSION_KEY } from "../apply/reconcile.ts";
 import { failure } from "../errors.ts";
 import { formatTime } from "./moment.ts";
@@ -182,7 +183,11 @@ function revisionsAfter(
   const path = NAMESPACE + root;
   const revisions: (Revision & { readonly changes: KeyChange[] })[] = [];
   for (const event of log.from(index + 1)) {
-    const isIncluded = includesHidden && !event.refresh && event.node.key.startsWith(`${path}/`);
+    const { node, prevNode, refresh } = event;
+    // Skip heartbeats, but not the refresh that gives a permanent key a TTL.
+    if (refresh && prevNode !== null && versionOf(prevNode).expires) continue;
+    const isIncluded =
+      `${node.key}/`.startsWith(`${path}/`) && (includesHidden || !isHiddenKey(node.key.slice(path.length)));
     if (!isIncluded && !log.matches(event, path, true)) continue;
     const last = revisions.at(-1);
     if (last?.index === event.groupThrough) last.changes.push(changeOf(event));

@@ -7,9 +7,13 @@ import { expires } from "../apply/plan.ts";
 import { parentsOf } from "../apply/tree.ts";
 import type { Session } from "../connection/session.ts";
 import { failure } from "../errors.ts";
+import { onOneLine } from "../io/escape.ts";
 import type { Moment } from "./moment.ts";
 import { checkNotInside, isRemoval, wasExpiring } from "./past.ts";
 import type { HistoryVisitor, PastState, Revision, Version } from "./past.ts";
+
+const NEXT_SOURCE = "run the command on a member with --data-dir, or pass --backup";
+const NAMED_KEYS_MAX = 5;
 
 interface Group {
   readonly index: number;
@@ -48,19 +52,42 @@ export async function stateFromServer(session: Session, root: string, moment: Mo
   if (index < log.start) throw unavailable(`the server's history starts at index ${log.start}`);
   for (const group of log.groups) checkNotInside(revisionOf(group), index);
 
+  const existing = new Set(live.keys());
   const events = log.groups.flatMap((group) => group.events);
-  undo(live, events, index);
+  const refreshed = undo(live, events, index);
+  if (refreshed.includes(root)) throw unknownTtl(root);
+  // List the keys that have since been removed first, because the others are usually heartbeats.
+  refreshed.sort((a, b) => Number(existing.has(a)) - Number(existing.has(b)));
   const nodes = new Map<string, Version>();
   for (const node of inExportOrder(live.values()))
     if (node.key.length >= root.length) nodes.set(node.key.slice(root.length), versionOf(node));
-  for (const { key, createdIndex, modifiedIndex } of opaqueRemovals(events, log.start)) {
+  const emptied: string[] = [];
+  for (const { node, lookedEmpty } of directoryRemovals(events, log.start)) {
+    const { key, createdIndex, modifiedIndex } = node;
     if (createdIndex > index || modifiedIndex <= index || wasExpiring(nodes, key.slice(root.length)))
       continue;
-    throw unavailable(
-      `the server's history lacks the contents of ${key}, which was deleted at index ${modifiedIndex}`,
-    );
+    if (!lookedEmpty)
+      throw unavailable(
+        `the server's history lacks the contents of ${key}, which was deleted at index ${modifiedIndex}`,
+      );
+    emptied.push(key);
   }
-  return { index, clusterId: null, nodes, hiddenCount: 0 };
+  // These are not errors, because any old heartbeat causes the first, and undoing a rollback can cause the second.
+  const warnings = [
+    ...warningAbout(refreshed, "omitted keys may have been permanent until a later TTL refresh"),
+    ...warningAbout(
+      emptied,
+      "deleted directories may have held hidden keys, or subdirectories with only those",
+    ),
+  ];
+  return { index, clusterId: null, nodes, hiddenCount: 0, warnings };
+}
+
+function warningAbout(keys: readonly string[], problem: string): string[] {
+  if (keys.length === 0) return [];
+  const names = onOneLine(keys.slice(0, NAMED_KEYS_MAX).join(", "));
+  const more = keys.length > NAMED_KEYS_MAX ? ` and ${keys.length - NAMED_KEYS_MAX} more` : "";
+  return [`${problem}: ${names}${more}; to check, ${NEXT_SOURCE}`];
 }
 
 async function readRoot(
@@ -100,8 +127,12 @@ async function readChanges({ client, signal }: Session, root: string, through: n
   return log;
 }
 
-/** Returns `nodes` to their state at `index`, apart from the contents of deleted directories. */
-function undo(nodes: Map<string, Node>, events: readonly KeyEvent[], index: number): void {
+/**
+ * Reverts `nodes` to their state at `index`, apart from the contents of deleted directories.
+ *
+ * @returns The expiring keys that may have been permanent at `index`.
+ */
+function undo(nodes: Map<string, Node>, events: readonly KeyEvent[], index: number): string[] {
   const written = new Map<string, Node>();
   for (const { node, prevNode } of events.toReversed()) {
     if (node.modifiedIndex <= index) written.set(node.key, written.get(node.key) ?? node);
@@ -109,24 +140,36 @@ function undo(nodes: Map<string, Node>, events: readonly KeyEvent[], index: numb
     else nodes.set(node.key, prevNode);
   }
   // Two changes have no event: the creation of a parent directory, and a TTL refresh.
+  const refreshed: string[] = [];
   for (const [key, node] of nodes) {
-    if (node.dir && node.createdIndex > index) nodes.delete(key);
-    else if (node.modifiedIndex > index && !(expires(node) && expires(written.get(key) ?? node)))
-      throw unavailable(`the server's history does not show when the TTL of ${key} changed`);
+    const write = written.get(key);
+    if (node.dir) {
+      // A refresh does not change a directory's indexes.
+      if (expires(node) && !(expires(write) && write?.createdIndex === node.createdIndex))
+        refreshed.push(key);
+      if (node.createdIndex > index) nodes.delete(key);
+    } else if (node.modifiedIndex > index) {
+      if (!expires(node) || !expires(write ?? node)) throw unknownTtl(key);
+      if (write === undefined) refreshed.push(key);
+    }
   }
+  return refreshed;
 }
 
 /**
- * Yields the removals of directories that may have had contents, which no event lists. A directory is known to
- * have been empty only if the events reach back to its creation.
+ * Yields the removals of directories, whose contents no event lists. A directory looked empty if the events reach
+ * back to its creation and leave no key in it. Hidden keys have no events.
  */
-function* opaqueRemovals(events: readonly KeyEvent[], start: number): Generator<Node> {
+function* directoryRemovals(
+  events: readonly KeyEvent[],
+  start: number,
+): Generator<{ node: Node; lookedEmpty: boolean }> {
   const children = new Map<string, Set<string>>();
   for (const { action, node, prevNode } of events) {
     const path = [...parentsOf(node.key), node.key];
     if (isRemoval(action)) {
-      const wasEmpty = node.createdIndex > start && (children.get(node.key)?.size ?? 0) === 0;
-      if (prevNode?.dir === true && !wasEmpty) yield node;
+      const lookedEmpty = node.createdIndex > start && (children.get(node.key)?.size ?? 0) === 0;
+      if (prevNode?.dir === true) yield { node, lookedEmpty };
       children.delete(node.key);
       children.get(path.at(-2) ?? "")?.delete(node.key);
       continue;
@@ -160,6 +203,10 @@ function versionOf(node: Node): Version {
   return { value: node.dir ? null : (node.value ?? ""), expires: expires(node) };
 }
 
+function unknownTtl(key: string): Error {
+  return unavailable(`the server's history does not show when the TTL of ${key} changed`);
+}
+
 function unavailable(reason: string): Error {
-  return failure(`${reason}; run the command on a member with --data-dir, or pass --backup`);
+  return failure(`${reason}; ${NEXT_SOURCE}`);
 }

@@ -100,6 +100,23 @@ describe.each([
     expect(stderr).toMatch(/2 keys with a TTL or lease omitted\n.*\/app\/now is not restored.*\nno changes/);
   });
 
+  test("a rollback recreates the named directory if it was empty", async () => {
+    const { node } = await member.client.keys.setDir("/app/empty");
+    await member.client.keys.delete("/app/empty", { dir: true });
+    await set({ "/app/sibling": "1" });
+
+    expect((await rollBack("/app/empty", node.modifiedIndex)).stdout).toBe("+ /empty/\n");
+  });
+
+  test("a rollback fails while the named directory has a TTL", async () => {
+    const good = await set({ "/app/a": "1" });
+    await member.run("updatedir", "/app", "--ttl", 600);
+
+    expect(await rollBack("/app", good)).toEqual(failed(/now has a TTL/));
+    await member.run("updatedir", "/app");
+    expect((await rollBack("/app", good)).stderr).toBe("no changes\n");
+  });
+
   test("rejects an index inside a transaction, a future index and an unknown directory", async () => {
     const index = await set({ "/app/a": "1", "/app/b": "1" });
 
@@ -141,6 +158,42 @@ test("fails if a refresh, which a server does not report, gave a permanent key a
   await member.client.keys.refresh("/app/a", 600);
 
   expect(await member.run("export", "/app", "--at", good)).toEqual(failed(/TTL of \/app\/a/));
+});
+
+test("names the keys that a refresh may have given a TTL, and restores the others", async () => {
+  await member.start({ watchHistoryBytes: 0 });
+  const { keys } = member.client;
+  await set({ "/app/a": "1", "/app/dir/b": "1", "/app/gone": "1", "/app/old": "1" });
+  const others = Object.fromEntries(Array.from({ length: 128 }, (_, i) => [`/other/${i}`, ""]));
+  for (let round = 0; round < 8; round++) await set(others);
+  const good = (await keys.set("/app/heartbeat", "1", { ttl: 600 })).node.modifiedIndex;
+  for (const name of ["dir", "gone", "heartbeat", "old"]) await keys.refresh(`/app/${name}`, 600);
+  await member.client.txn().set("/app/a", "2").delete("/app/gone").commit();
+
+  expect(await member.run("rollback", "/app", "--to", good)).toEqual({
+    exitCode: 0,
+    stdout: '- /a "2"\n+ /a "1"\n',
+    stderr: expect.stringContaining("TTL refresh: /app/gone, /app/dir, /app/old; to check"),
+  });
+  expect(await member.run("rollback", "/app/gone", "--to", good)).toEqual(failed(/TTL of.*--data-dir/));
+  expect((await member.run("rollback", "/app", "--to", good, ...files())).stdout).toBe('+ /gone "1"\n');
+});
+
+test("the files show the refresh that gave a key a TTL, but no heartbeats", async () => {
+  const good = await set({ "/app/a": "1" });
+  for (const ttl of [600, 700]) await member.client.keys.refresh("/app/a", ttl);
+
+  const { stdout } = await member.run("history", "/app", ...files());
+
+  expect(stdout.match(/--to \d+/g)).toEqual([`--to ${good - 1}`, `--to ${good}`]);
+});
+
+test("names a deleted directory that only looked empty", async () => {
+  const good = await set({ "/app/dir/sub/_a": "1" });
+  await member.client.keys.delete("/app/dir", { recursive: true });
+
+  expect((await member.run("rollback", "/app", "--to", good)).stderr).toMatch(/hidden keys.*: \/app\/dir;/);
+  expect((await member.run("rollback", "/app", "--to", good, ...files())).stdout).toBe("+ /dir/sub/\n");
 });
 
 test("a rollback needs only a permission for DIR/*", async () => {

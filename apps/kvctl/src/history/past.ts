@@ -55,6 +55,8 @@ export interface PastState {
   readonly nodes: ReadonlyMap<string, Version>;
   /** The number of hidden keys that are known to be missing from `nodes`. */
   readonly hiddenCount: number;
+  /** What the source could not determine. None of it makes a rollback change or delete a key. */
+  readonly warnings?: readonly string[];
 }
 
 export function isRemoval(action: string): boolean {

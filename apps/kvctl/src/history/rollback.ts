@@ -20,9 +20,13 @@ export async function rollBack(call: Call): Promise<void> {
   const past = await readPast(call, "to");
   await using session = await call.connect({ lists: true, writes: true });
   const current = await probe(session, root);
-  // A single key is restored within its directory, whose other keys are kept.
-  const isFile = current.isFile || typeof past.nodes.get("")?.value === "string";
-  const directory = isFile ? root.slice(0, root.lastIndexOf("/")) : root;
+  if (current.kind === "directory") await checkPermanent(session, root);
+  // A single key, or a deleted directory without keys, is restored within its parent, whose other keys are kept.
+  const isSingle =
+    current.kind === "file" ||
+    typeof past.nodes.get("")?.value === "string" ||
+    (current.kind === "missing" && past.entries.length === 1);
+  const directory = isSingle ? root.slice(0, root.lastIndexOf("/")) : root;
   const name = root.slice(directory.length);
   const entries = new Map(
     past.entries.map((entry) => [name + entry.key, { ...entry, key: name + entry.key }]),
@@ -51,15 +55,30 @@ export async function rollBack(call: Call): Promise<void> {
     printer.error(`undo with --to ${current.index}`);
 }
 
-/** Returns the store index, and whether `root` is a file. It reads below `root`, to avoid listing a directory. */
-async function probe({ client, signal }: Session, root: string): Promise<{ index: number; isFile: boolean }> {
+/** @throws {KvctlError} if the directory has a TTL, with which the restored keys would expire */
+async function checkPermanent({ client, signal }: Session, root: string): Promise<void> {
+  const options = { stale: false, signal };
+  const [node] = (await client.features({ signal })).features.includes("list")
+    ? await client.keys.getMany([`${root}/`], options)
+    : [(await client.keys.find(`${root}/`, options))?.node];
+  if (expires(node ?? undefined))
+    throw failure(`${root} now has a TTL; remove it with updatedir, and run the command again`);
+}
+
+/** Returns the store index, and what `root` is now. It reads below `root`, to avoid listing a directory. */
+async function probe(
+  { client, signal }: Session,
+  root: string,
+): Promise<{ index: number; kind: "file" | "directory" | "missing" }> {
   try {
     const { etcdIndex } = await client.keys.get(root + VERSION_KEY, { quorum: true, signal });
-    return { index: etcdIndex, isFile: false };
+    return { index: etcdIndex, kind: "directory" };
   } catch (error) {
     if (!(error instanceof EtcdError) || error.index === null) throw error;
-    const isFile = error.errorCode === EtcdErrorCode.NotDirectory;
-    if (isFile || error.errorCode === EtcdErrorCode.KeyNotFound) return { index: error.index, isFile };
-    throw error;
+    const { index, errorCode, etcdCause } = error;
+    if (errorCode === EtcdErrorCode.NotDirectory) return { index, kind: "file" };
+    if (errorCode !== EtcdErrorCode.KeyNotFound) throw error;
+    // The cause is the first missing key of the path.
+    return { index, kind: etcdCause.endsWith(VERSION_KEY) ? "directory" : "missing" };
   }
 }

@@ -51,6 +51,7 @@ export async function readPast(
     await using session = await call.connect({ lists: true });
     return await stateFromServer(session, subtree.root, moment);
   });
+  for (const warning of past.warnings ?? []) printer.warn(warning);
   if (past.nodes.get("")?.expires === true)
     throw failure(`${subtree.root} had a TTL or lease at index ${past.index}; history shows its values`);
   if (moment === null || "unixMs" in moment) printer.error(`using the state at index ${past.index}`);
