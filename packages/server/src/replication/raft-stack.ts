@@ -49,7 +49,7 @@ import { levelOfWalFormat } from "../config/feature-level.ts";
 import { RaftInbox } from "./raft-inbox.ts";
 import { Replay } from "./replay.ts";
 import { startNode } from "./start-node.ts";
-import type { RetentionConfig } from "./storage.ts";
+import { HISTORY_SNAPSHOT_BYTES, HISTORY_WAL_BYTES } from "./storage.ts";
 import { stateMachine } from "./state-machine.ts";
 import type { RaftStackDeps, SenderCheck } from "./raft-stack-deps.ts";
 
@@ -326,8 +326,11 @@ export class RaftStack {
    *
    * @throws {WalError}
    */
-  async purge(config: RetentionConfig): Promise<void> {
-    for (const file of await this.#started.storage.purge(config, this.cluster.featureLevel))
+  async purge(config: ServerConfig): Promise<void> {
+    const { featureLevel } = this.cluster;
+    const historyBytes = featureLevel > 0 && config.keepsHistory === true ? HISTORY_SNAPSHOT_BYTES : 0;
+    const minWalBytes = featureLevel > 0 && config.keepsWalHistory === true ? HISTORY_WAL_BYTES : 0;
+    for (const file of await this.#started.storage.purge(config, historyBytes, minWalBytes))
       this.#deps.logger.info("purged file", { file });
   }
 

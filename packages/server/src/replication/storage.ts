@@ -6,16 +6,10 @@ import type { ServerConfig } from "../config/config.ts";
 import type { DurationHistogram } from "../stats/metrics.ts";
 
 /** The space for old snapshots, from which `kvctl rollback` replays the WAL. */
-const HISTORY_SNAPSHOT_BYTES = 256_000_000;
+export const HISTORY_SNAPSHOT_BYTES = 256_000_000;
 
 /** Over 12 hours of 100-byte values at 30 entries per second. It is a size because segments shrink with memory. */
-const HISTORY_WAL_BYTES = 320_000_000;
-
-/** The settings that decide which old files a member keeps. */
-export type RetentionConfig = Pick<
-  ServerConfig,
-  "maxSnapshots" | "maxWals" | "keepsHistory" | "keepsWalHistory"
->;
+export const HISTORY_WAL_BYTES = 320_000_000;
 
 /** Holds a member's WAL and snapshots. A failed save is fatal: the raft node stops the member. */
 export interface MemberStorage extends StableStorage {
@@ -24,7 +18,11 @@ export interface MemberStorage extends StableStorage {
   /** Durably marks the WAL as a data format that older programs reject. */
   readonly raiseFormat: DiskStorage["raiseFormat"];
   /** Deletes WAL segments and snapshots that are no longer needed, and returns their names. */
-  purge(config: RetentionConfig, featureLevel: number): Promise<readonly string[]>;
+  purge(
+    limits: Pick<ServerConfig, "maxSnapshots" | "maxWals">,
+    historyBytes?: number,
+    minWalBytes?: number,
+  ): Promise<readonly string[]>;
   /** Whether a restart would find the WAL. Writes to a deleted file succeed, so they do not reveal this. */
   hasLog(): Promise<boolean>;
 }
@@ -43,10 +41,7 @@ export function diskStorage(
     saveSnapshot: (snapshot) => disk.saveSnapshot(snapshot),
     raiseFormat: (format) => disk.raiseFormat(format),
     close: () => disk.close(),
-    purge: ({ maxSnapshots, maxWals, keepsHistory, keepsWalHistory }, featureLevel) => {
-      const historyBytes = featureLevel > 0 && keepsHistory === true ? HISTORY_SNAPSHOT_BYTES : 0;
-      const minWalBytes = featureLevel > 0 && keepsWalHistory === true ? HISTORY_WAL_BYTES : 0;
-      return disk.purge({ maxSnapshots, maxSegments: maxWals, historyBytes, minWalBytes }, { isSlow: true });
-    },
+    purge: ({ maxSnapshots, maxWals }, historyBytes = 0, minWalBytes = 0) =>
+      disk.purge({ maxSnapshots, maxSegments: maxWals, historyBytes, minWalBytes }, { isSlow: true }),
   };
 }
