@@ -1,5 +1,5 @@
 import { defineConfig } from "rolldown";
-import type { InputOptions, OutputOptions, Plugin } from "rolldown";
+import type { InputOptions, OutputOptions } from "rolldown";
 import { BUILD_METADATA } from "../../scripts/release/build-metadata.mjs";
 import { bundledLicences } from "../../scripts/release/bundled-licences.mjs";
 import { OLDER_NODE } from "../../scripts/release/older-node.mjs";
@@ -8,7 +8,8 @@ const input: InputOptions = {
   platform: "node",
   transform: { target: "node20", define: { BUILD_METADATA: JSON.stringify(BUILD_METADATA) } },
   // Prefer ESM builds. The X.509 library's CommonJS builds would make run.js load the bundler's runtime chunk.
-  resolve: { conditionNames: ["@kv/source", "import", "node", "default"], mainFields: ["module", "main"] },
+  // So would an "import" condition, because it also applies to require(), and gives dns-packet an ES module.
+  resolve: { conditionNames: ["@kv/source", "node", "default"], mainFields: ["module", "main"] },
 };
 
 const output: OutputOptions = {
@@ -26,29 +27,12 @@ const output: OutputOptions = {
 /** Marks dist/ as CommonJS, because the enclosing package is ESM. */
 const COMMONJS = { type: "asset", fileName: "package.json", source: '{ "type": "commonjs" }\n' } as const;
 
-/**
- * Copies the bundler's runtime helpers (3 KB) into the two files that most commands load. Rolldown keeps them in a
- * chunk of their own, which any CommonJS dependency needs. Appending a hoisted function preserves line numbers.
- */
-const inlineRuntime: Plugin = {
-  name: "inline-runtime",
-  generateBundle(_, bundle) {
-    const runtime = bundle["rolldown-runtime.js"];
-    const load = 'require("./rolldown-runtime.js")';
-    const mapComment = /^\/\/# sourceMappingURL=.*/m;
-    if (runtime?.type !== "chunk") return;
-    const inlined = `function inlinedRuntime(exports) {\n${runtime.code.replace(mapComment, "")}\nreturn exports;\n}\n`;
-    for (const chunk of [bundle["run.js"], bundle["session.js"]]) {
-      if (chunk?.type !== "chunk" || !chunk.code.includes(load)) continue;
-      chunk.code = chunk.code
-        .replace(load, "inlinedRuntime({})")
-        .replace(mapComment, (comment) => inlined + comment);
-    }
-  },
-};
-
 // Each loaded file adds 1 to 2 ms to startup. Help and --version need only main.js and run.js; commands load
 // the other chunks on demand.
+//
+// session.js loads the runtime chunk unless Rolldown can merge the client into it. For that, each lazily loaded
+// module that depends on session.ts must import it directly, and the client must not reach its own code through
+// a re-export in another chunk.
 export default defineConfig([
   {
     ...input,
@@ -77,7 +61,7 @@ export default defineConfig([
     // undici is the client's default transport. kvctl never loads it (see src/connection/http-transport.ts).
     external: ["undici"],
     // This build contains all third-party code.
-    plugins: [bundledLicences(), inlineRuntime],
+    plugins: [bundledLicences()],
     output: {
       ...output,
       intro: OLDER_NODE,

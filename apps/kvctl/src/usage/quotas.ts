@@ -5,6 +5,8 @@ import { usageError } from "../cli/flags.ts";
 import { parse } from "../cluster/responses.ts";
 import { ownerFlag } from "../commands/arguments.ts";
 import type { Call } from "../commands/command.ts";
+// oxlint-disable-next-line import/no-unassigned-import -- keeps the client in session.js instead of another chunk
+import "../connection/session.ts";
 import { argumentError } from "../errors.ts";
 import { formatTable } from "../io/table.ts";
 import { directoryPath, slowRequest } from "./requests.ts";

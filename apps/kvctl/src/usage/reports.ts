@@ -6,6 +6,8 @@ import { usageError } from "../cli/flags.ts";
 import { attemptsOf, bareMessage } from "../cli/format-error.ts";
 import { parse } from "../cluster/responses.ts";
 import type { Call } from "../commands/command.ts";
+// oxlint-disable-next-line import/no-unassigned-import -- keeps the client in session.js instead of another chunk
+import "../connection/session.ts";
 import { onOneLine } from "../io/escape.ts";
 import { formatTable } from "../io/table.ts";
 import { directoryPath, slowRequest } from "./requests.ts";

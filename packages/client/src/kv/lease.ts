@@ -7,7 +7,7 @@ import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { linkSignals } from "../link-signals.ts";
 import { KeepAlive, checkTtl, tryCleanup } from "../recipes/keep-alive.ts";
 import { lazyAbortController } from "../recipes/lazy-abort.ts";
-import { rethrowAsOutage } from "../recipes/leased-key.ts";
+import { rethrowAsOutage } from "../recipes/lease-monitor.ts";
 import type { RequestOptions, Requester } from "../transport/requester.ts";
 import { sendJson } from "./request.ts";
 

@@ -21,8 +21,6 @@ import type { MonitoredKey } from "./lease-monitor.ts";
 import { checkTtl, lostError, removeLost, removeOwn, tryCleanup } from "./keep-alive.ts";
 import type { Confirm, HeldKey, OwnKey } from "./keep-alive.ts";
 
-export { rethrowAsOutage } from "./lease-monitor.ts";
-
 /** A recipe's options with a lease in place of `ttl`. The lease's renewals then keep the recipe's key alive. */
 export type WithLease<Options> = Omit<Options, "ttl"> & {
   /** The lease that owns the key. If it is lost or revoked, the recipe's `signal` aborts with E_LOST. */

@@ -9,7 +9,7 @@ import type { Node } from "../schemas.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
 import type { KeepAlive, OwnKey } from "./keep-alive.ts";
-import { rethrowAsOutage } from "./leased-key.ts";
+import { rethrowAsOutage } from "./lease-monitor.ts";
 
 /**
  * A claimed item. Call {@link done} to complete it, or close it to return it to its position in the queue.
