@@ -23,6 +23,12 @@ export interface Child {
 /** Starts the program, or rejects with a KvctlError whose exit code is 126 or 127. */
 export type Launch = (command: Invocation, options: Pick<SpawnOptions, "env" | "detached">) => Promise<Child>;
 
+const SPAWN_ERRORS = new Map<unknown, string>([
+  ["ENOENT", "command not found"],
+  ["EACCES", "permission denied"],
+  ["E2BIG", "its arguments and environment variables exceed the system's size limit"],
+]);
+
 /** The worker is source text, because the single executable has no files to load. */
 const WORKER = `
   const { parentPort, workerData: mayReap } = require("node:worker_threads");
@@ -56,9 +62,8 @@ export async function prepareLaunch(): Promise<Launch> {
     worker.postMessage({ argv, options: { ...options, stdio: stdioOf(command) } }, []);
     const pid = await receive<number | { readonly code: unknown; readonly message: string }>();
     if (typeof pid !== "number") {
-      const isMissing = pid.code === "ENOENT";
-      const problem = `cannot run ${JSON.stringify(argv[0])}: ${isMissing ? "command not found" : pid.message}`;
-      const exitCode = isMissing ? ExitCode.CommandNotFound : ExitCode.CannotExecute;
+      const problem = `cannot run ${JSON.stringify(argv[0])}: ${SPAWN_ERRORS.get(pid.code) ?? pid.message}`;
+      const exitCode = pid.code === "ENOENT" ? ExitCode.CommandNotFound : ExitCode.CannotExecute;
       throw new KvctlError("E_COMMAND", `Error:  ${problem}`, { exitCode });
     }
     const wait = async (): Promise<ExitCode> => {

@@ -113,9 +113,11 @@ test("passes on arguments, stdin and the exit status, and releases the lock", as
 
 test("exits like a shell if the command is missing, not executable or killed", async () => {
   const commands = [[join(member.dir, "missing")], [member.dir], ["sh", "-c", "kill -KILL $$"]];
-  const runs = commands.map((argv) => startKvctl(member.clientUrl, "lock", "/status", "--", ...argv).exit());
+  const runs = commands.map((argv) => startKvctl(member.clientUrl, "lock", "/status", "--", ...argv));
+  const exits = await Promise.all(runs.map((run) => run.exit()));
 
-  expect((await Promise.all(runs)).map(({ code }) => code)).toStrictEqual([127, 126, 137]);
+  expect(exits.map(({ code }) => code)).toStrictEqual([127, 126, 137]);
+  expect(runs[1]?.log).toContain("permission denied");
   expect(await entryCount("/status")).toBe(0);
 });
 
