@@ -1,5 +1,6 @@
 import { newRequest, type Request } from "@kv/server";
-import { afterEach, expect, onTestFinished, test } from "vitest";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
+import { CALL_TIMEOUT_MS } from "./etcd/client.ts";
 import { RpcError, RpcStatus } from "./etcd/errors.ts";
 import type { KeyValue, RangeRequest, TxnRequest, WatchEvent } from "./etcd/messages.ts";
 import { Layout } from "./layout.ts";
@@ -88,8 +89,15 @@ function directoryReader({
   };
   const planner = new Planner(mirror, layout);
   const deps = { client, layout, mirror, planner, revisions: waiter, now: () => 0n };
-  const reader = new QuorumReader({ ...deps, isFollowing: () => isFollowing });
-  return { mirror, barriers, list: () => reader.read({ ...READ, path: "/1/d", sorted: true }) };
+  const follows = vi.fn<() => boolean>(() => isFollowing);
+  const reader = new QuorumReader({ ...deps, isFollowing: follows });
+  return {
+    reader,
+    follows,
+    mirror,
+    barriers,
+    list: () => reader.read({ ...READ, path: "/1/d", sorted: true }),
+  };
 }
 
 function listing(etcdIndex: number, ...names: string[]): object {
@@ -129,4 +137,25 @@ test.each([
 
   expect(await list()).toMatchObject(listing(state.revision, "etcd"));
   expect(barriers).toHaveLength(0);
+});
+
+test("a read barrier waits for the watch to reopen", async () => {
+  const { reader, follows } = directoryReader({});
+  follows.mockReturnValueOnce(false).mockReturnValueOnce(false);
+
+  await reader.barrier();
+
+  expect(follows).toHaveLastReturnedWith(true);
+});
+
+test("a read barrier times out if the watch stays down", async () => {
+  const { reader } = directoryReader({ isFollowing: false });
+  using now = vi.spyOn(performance, "now").mockReturnValue(0);
+
+  const barrier = reader.barrier();
+  now.mockReturnValue(CALL_TIMEOUT_MS);
+
+  await expect(barrier).rejects.toMatchObject({
+    etcdCause: "etcdserver: request timed out waiting for the etcd watch",
+  });
 });

@@ -26,6 +26,9 @@ const NODE_OVERHEAD_BYTES = 64;
 /** How long the watch gets to deliver a revision before the gateway writes a barrier. Also limits the barrier rate. */
 const BARRIER_DELAY_MS = 25;
 
+/** How often a read barrier checks whether the watch has reopened. */
+const WATCH_POLL_MS = 200;
+
 export interface QuorumReaderDeps {
   readonly client: Pick<EtcdClient, "endpoint" | "range" | "txn">;
   readonly layout: Layout;
@@ -73,20 +76,27 @@ export class QuorumReader {
   }
 
   /**
-   * Waits for the mirror to reach etcd's current revision.
+   * Waits for the mirror to reach etcd's current revision. After a failover, etcd responds before the watch has
+   * reopened, so this also waits for the watch.
    *
    * @throws {EtcdError | RpcError}
    */
   async barrier(): Promise<void> {
     const { client, layout, mirror, revisions, isFollowing } = this.#deps;
     const deadlineMs = performance.now() + CALL_TIMEOUT_MS;
-    const seen = revisions.revision;
-    const { header } = await client.range({ key: layout.offset, end: null, countOnly: true });
-    await this.#catchUp(header.revision, deadlineMs);
-    if (header.revision < seen || !isFollowing() || mirror.controlKeys.servesV2)
-      throw raftError("etcdserver: the gateway is reloading or no longer serves the keys");
-    if (revisions.revision < header.revision)
-      throw raftError("etcdserver: etcd rejected the gateway's read barrier; use stale=true");
+    do {
+      const seen = revisions.revision;
+      const { header } = await client.range({ key: layout.offset, end: null, countOnly: true });
+      await this.#catchUp(header.revision, deadlineMs);
+      if (header.revision < seen || mirror.controlKeys.servesV2)
+        throw raftError("etcdserver: the gateway is reloading or no longer serves the keys");
+      if (isFollowing()) {
+        if (revisions.revision >= header.revision) return;
+        throw raftError("etcdserver: etcd rejected the gateway's read barrier; use stale=true");
+      }
+      await delay(WATCH_POLL_MS);
+    } while (performance.now() < deadlineMs);
+    throw raftError("etcdserver: request timed out waiting for the etcd watch");
   }
 
   /** Returns etcd's current index if the compares hold, and null otherwise. */
