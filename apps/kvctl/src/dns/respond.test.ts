@@ -144,7 +144,7 @@ test.each([
     query(zoneOf(Object.fromEntries(keys)), "web", "SRV", extra, transport),
   );
 
-  expect(first).toStrictEqual({ ...second, flag_tc: true });
+  expect(first).toStrictEqual({ ...second, flag_tc: transport === "udp" });
   expect(first?.bytes).toBeLessThanOrEqual(limit);
   expect(first?.bytes).toBeGreaterThan(limit - 45);
 });

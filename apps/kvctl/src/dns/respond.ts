@@ -33,11 +33,13 @@ export function respond(zone: Zone, packet: Buffer, transport: "udp" | "tcp"): B
   const udpBytes = Math.min(Math.max(edns?.udpPayloadSize ?? 0, UDP_MIN_BYTES), PAYLOAD_MAX_BYTES);
   const limitBytes = transport === "tcp" ? TCP_MAX_BYTES : udpBytes;
   let freeBytes = limitBytes - query.questionEnd - (edns === null ? 0 : OPT.length);
+  // TC requests a retry over TCP. If the TCP response has it too, Unbound 1.17 returns SERVFAIL.
+  const truncated = transport === "udp" ? Flag.Truncated : 0;
   let count = 0;
   for (const record of answers) {
     freeBytes -= record.length;
     // HAProxy 2.6 uses a truncated answer as it is. A subset that varied would make it remove healthy backends.
-    if (freeBytes < 0) return assemble(packet, query, flags | Flag.Truncated, answers.slice(0, count));
+    if (freeBytes < 0) return assemble(packet, query, flags | truncated, answers.slice(0, count));
     count++;
   }
   return assemble(
