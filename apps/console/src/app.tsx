@@ -63,7 +63,10 @@ export function App() {
       )}
       {streamState.value === "no-leader" && entry?.page !== "cluster" && (
         <p class="banner" role="status">
-          This member has no leader. Writes fail, and what you see may be out of date.
+          {me.value?.isGateway === true
+            ? "This gateway cannot reach etcd's leader."
+            : "This member has no leader."}{" "}
+          Writes fail, and what you see may be out of date.
         </p>
       )}
       {entry !== undefined && <Content entry={entry} />}

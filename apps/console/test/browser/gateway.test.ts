@@ -36,4 +36,7 @@ test.skipIf(path === null || !hasEtcd)("a gateway offers only the pages that wor
   await page.goto(`${clientUrl}/ui/#/leases`);
   await page.getByText("This page is not available on a gateway.").waitFor();
   expect(browser.complaints).toEqual([]);
+
+  await etcd.crash();
+  await page.getByText("This gateway cannot reach etcd").waitFor();
 });
