@@ -2,8 +2,11 @@
 
 import type { Client } from "../client.ts";
 import { cancellable } from "../cancellable-iterator.ts";
+import { EtcdErrorCode, isCode } from "../errors.ts";
+import { retry } from "../transport/retry.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import type { Node } from "../schemas.ts";
+import { BATCH_KEYS } from "./lease-monitor.ts";
 import type { WithLease } from "./leased-key.ts";
 import { byAge, lock, creationIndex, oldestFirst, readEntries } from "./lock.ts";
 import type { Lock, LockOptions } from "./lock.ts";
@@ -45,7 +48,7 @@ export async function leader(
   options: RequestOptions = {},
 ): Promise<Leader | null> {
   const { entries } = await readEntries(client, directory, options);
-  return leaderOf(entries);
+  return leaderOf(client, directory, entries, options);
 }
 
 /**
@@ -74,7 +77,9 @@ async function* eachLeader(
     if (last && change.type === "event" && isWaiter(change.node, last)) continue;
     // An event does not show which key is now lowest, so read the directory again.
     const now =
-      change.type === "state" ? leaderOf(oldestFirst(change.node)) : await leader(client, directory, options);
+      change.type === "state"
+        ? await leaderOf(client, directory, oldestFirst(change.node), options)
+        : await leader(client, directory, options);
     // Compare the value too, because a server restored from backup reuses in-order keys.
     if (last !== undefined && last?.key === now?.key && last?.value === now?.value) continue;
     last = now;
@@ -88,19 +93,51 @@ function isWaiter(node: Node, { key, fencingIndex }: Leader): boolean {
 }
 
 /**
- * Returns whether a key was recreated after a later candidate had joined. A key without a TTL cannot be judged,
- * because attaching a lease also resets createdIndex. Neither can a directory that was copied as a whole.
+ * Returns the first key, skipping those that were recreated after a later candidate had joined. A directory that
+ * was copied as a whole keeps its order.
  */
-function isRecreated(entry: Node, successors: readonly Node[]): boolean {
-  return isCopy(entry) && successors.some((next) => !isCopy(next) && next.createdIndex < entry.createdIndex);
+function firstOriginal(entries: readonly Node[], unleased: ReadonlySet<string>): Node | undefined {
+  const isCopy = (entry: Node): boolean =>
+    isRewritten(entry) && (entry.expiration !== null || unleased.has(entry.key));
+  return entries.find((entry) => !isCopy(entry) || overtakers(entry, entries).every(isCopy));
 }
 
-function isCopy(entry: Node): boolean {
-  return entry.expiration !== null && entry.createdIndex !== creationIndex(entry);
+/** Returns whether a key was recreated or attached to a lease, both of which reset createdIndex. */
+function isRewritten(entry: Node): boolean {
+  return entry.createdIndex !== creationIndex(entry);
 }
 
-function leaderOf(entries: readonly Node[]): Leader | null {
-  const lowest = entries.find((entry, position) => !isRecreated(entry, entries.slice(position + 1)));
+/** Returns the keys that are in line after `entry`, but were written before it. */
+function overtakers(entry: Node, entries: readonly Node[]): readonly Node[] {
+  return entries.slice(entries.indexOf(entry) + 1).filter((next) => next.createdIndex < entry.createdIndex);
+}
+
+async function leaderOf(
+  client: Client,
+  directory: string,
+  entries: readonly Node[],
+  options: RequestOptions,
+): Promise<Leader | null> {
+  let lowest = firstOriginal(entries, new Set());
+  if (lowest?.expiration === null && isRewritten(lowest) && overtakers(lowest, entries).length > 0) {
+    // Only a lease distinguishes this key from a copy without a TTL, and a v2 read does not show leases.
+    const { signal, timeoutMs } = options;
+    const keys = entries
+      .slice(entries.indexOf(lowest))
+      .slice(0, BATCH_KEYS)
+      .map(({ key }) => key);
+    try {
+      const nodes = await retry(client, signal, () =>
+        client.keys.getMany(keys, { stale: false, signal, timeoutMs }),
+      );
+      if (nodes[0] === null) return await leader(client, directory, options);
+      lowest = firstOriginal(entries, new Set(keys.filter((_, i) => nodes[i]?.lease === undefined)));
+    } catch (error) {
+      // If the server or the role allows only the v2 listing, the order of the keys decides.
+      const { NotImplemented, FeatureLevelTooLow, Unauthorized } = EtcdErrorCode;
+      if (!isCode(error, NotImplemented, FeatureLevelTooLow, Unauthorized)) throw error;
+    }
+  }
   if (lowest === undefined) return null;
   const label = lowest.value ?? "";
   return {

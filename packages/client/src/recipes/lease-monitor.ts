@@ -20,7 +20,7 @@ export interface MonitoredKey {
 }
 
 /** The server's limit on the reads of a transaction. */
-const BATCH_KEYS = 128;
+export const BATCH_KEYS = 128;
 
 /** Clients that share a lease need separate monitors, because their prefixes and permissions can differ. */
 const monitors = new WeakMap<Lease, Map<Client, LeaseMonitor>>();

@@ -7,6 +7,7 @@ import { z } from "zod";
 import {
   Cache,
   Client,
+  Queue,
   TypedDirectory,
   TypedKey,
   campaign,
@@ -59,6 +60,21 @@ describe.each(["ttl", "lease"])("with a %s", (kind) => {
     await expect.poll(() => client.keys.find(first.key), POLL).toBeNull();
     expect(() => first.signal.throwIfAborted()).toThrow("deleted and recreated");
     expect(second.signal.aborted).toBe(false);
+  });
+
+  test("a key that was recreated without a TTL is not the leader, unlike one that got its lease late", async () => {
+    await using setup = await start(kind);
+    const { client, lease, options } = setup;
+    const { key } = (await client.keys.createInOrder("/l", "id/first")).node;
+    await client.keys.delete(key);
+    await campaign(client, "/l", "second", options);
+
+    await client.keys.set(key, "id/first");
+    expect(await leader(client, "/l")).toMatchObject({ value: "second" });
+    expect((await leaders(client, "/l").next()).value).toMatchObject({ value: "second" });
+
+    await client.keys.set(key, "id/first", { lease });
+    expect(await leader(client, "/l")).toMatchObject({ value: "first" });
   });
 
   test("a waiter whose key was recreated gets a new token", async () => {
@@ -160,7 +176,7 @@ test("one request checks 100 registrations, and only a deleted one is lost", asy
 test("recipes need permission only for their own keys", async () => {
   await using server = await startTestServer();
   const { auth } = server.client;
-  const grants = ["/locks/job/*", "/config/*", "/one"];
+  const grants = ["/locks/job/*", "/config/*", "/one", "/jobs/*"];
   await auth.setPassword("root", "secret");
   await auth.createRole("app", { read: grants, write: grants });
   await auth.createUser("app", { password: "secret", roles: ["app"] });
@@ -177,6 +193,10 @@ test("recipes need permission only for their own keys", async () => {
   await first?.release();
   await second;
   expect((await observed.next()).value).toMatchObject({ value: "b" });
+
+  const queue = new Queue(client, "/jobs", { ttl: 60 });
+  const [item] = await Promise.all([queue.take(), queue.put("job")]);
+  await item.done();
 
   const directory = new TypedDirectory(client, "/config", z.number());
   await using cache = await Cache.open(client, "/config");
