@@ -7,13 +7,15 @@ import { linkSignals } from "../link-signals.ts";
 const GRACE_MS = 1_000;
 
 /**
- * Calls `write` with a signal that aborts {@link GRACE_MS} after `signal`.
+ * Calls `write` with a signal that aborts {@link GRACE_MS} after `signal`. If it does, the write may still be
+ * applied, and this calls `onAbandoned`.
  *
  * @throws signal.reason even if the write has succeeded, so the caller must then delete the key
  */
 export async function finishWrite<T>(
   signal: AbortSignal | undefined,
   write: (signal: AbortSignal | undefined) => Promise<T>,
+  onAbandoned?: () => void,
 ): Promise<T> {
   if (signal === undefined) return write(undefined);
   signal.throwIfAborted();
@@ -28,6 +30,7 @@ export async function finishWrite<T>(
   } finally {
     signal.removeEventListener("abort", startGrace);
     release?.();
+    if (scope.signal.aborted) onAbandoned?.();
     signal.throwIfAborted();
   }
 }

@@ -16,6 +16,7 @@ import { lazyAbortController } from "./lazy-abort.ts";
 import type { Node } from "../schemas.ts";
 import { RECREATED, forfeit } from "./exclusive-key.ts";
 import { finishWrite } from "./finish-write.ts";
+import { PendingRegistration } from "./late-write.ts";
 import { LeaseMonitor } from "./lease-monitor.ts";
 import type { MonitoredKey } from "./lease-monitor.ts";
 import { checkTtl, lostError, removeLost, removeOwn, tryCleanup } from "./keep-alive.ts";
@@ -102,11 +103,21 @@ export class LeasedKey implements HeldKey {
     if (entry !== undefined) txn.check({ key, value, createdIndex: entry.createdIndex });
     const scope = new AbortController();
     const release = linkSignals(scope, signal, lease.ended);
+    // A lock's write is conditional, so it cannot be applied after the cleanup.
+    let pending = entry === undefined ? new PendingRegistration(client, lease, { key, value }) : null;
+    let unacknowledged = 0;
     const commit = (): Promise<TxnResult> =>
-      finishWrite(scope.signal, (grace) => txn.commit({ idempotent: true, timeoutMs, signal: grace }));
+      finishWrite(scope.signal, async (grace) => {
+        unacknowledged++;
+        const result = await txn.commit({ idempotent: true, timeoutMs, signal: grace });
+        unacknowledged--;
+        return result;
+      });
     const held = new LeasedKey(client, lease, { key, value }, entry);
     try {
       const createdIndex = (await retry(client, scope.signal, commit)).writes[0]?.modifiedIndex ?? null;
+      pending?.end();
+      pending = null;
       if (createdIndex === null) throw new ClientError("E_LOST", `${key} is lost: the key no longer exists`);
       // Another process may register the same value, so only the index identifies this write.
       if (entry === undefined) held.#own = { key, value, createdIndex };
@@ -117,8 +128,10 @@ export class LeasedKey implements HeldKey {
       held.lost.throwIfAborted();
       return held;
     } catch (cause) {
+      held.#unlink();
       // After a rejection nothing was written, and a key with the same value belongs to another process.
-      if (cause instanceof EtcdError && !scope.signal.aborted) held.#unlink();
+      if (cause instanceof EtcdError && !scope.signal.aborted) pending?.end();
+      else if (pending !== null) await pending.undo(unacknowledged > 0);
       else await tryCleanup((limits) => held.remove(limits));
       if (!isCode(cause, EtcdErrorCode.LeaseNotFound)) throw cause;
       throw new ClientError("E_LOST", `lease ${lease.id} is lost: ${cause.message}`, { cause });

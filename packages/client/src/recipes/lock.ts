@@ -35,6 +35,7 @@ import { inDirectory } from "../directory-access.ts";
 import { removeListenerLimit } from "../listener-limit.ts";
 import { RECREATED, exclusiveHeartbeat, forfeit } from "./exclusive-key.ts";
 import { finishWrite } from "./finish-write.ts";
+import { sweep } from "./late-write.ts";
 import { maySpanRecovery, recoveryDetector } from "./recovery-detector.ts";
 import { randomUuid } from "./uuid.ts";
 
@@ -310,8 +311,10 @@ async function createEntry(
     let created: Node | undefined;
     try {
       const create = (path: string): Promise<KeyResult> =>
-        finishWrite(signal, (grace) =>
-          client.keys.createInOrder(path, value, { ttl, ...options, signal: grace }),
+        finishWrite(
+          signal,
+          (grace) => client.keys.createInOrder(path, value, { ttl, ...options, signal: grace }),
+          () => void sweep(client, (limits) => removeEntries(client, directory, value, limits)),
         );
       created = (await inDirectory(directory, create)).node;
     } catch (error) {

@@ -7,6 +7,7 @@ import type { Node } from "../schemas.ts";
 import { retry } from "../transport/retry.ts";
 import { exclusiveHeartbeat } from "./exclusive-key.ts";
 import { finishWrite } from "./finish-write.ts";
+import { sweep } from "./late-write.ts";
 import { KeepAlive, isLost, permanentCause, removeOwn, tryCleanup } from "./keep-alive.ts";
 import type { Heartbeat, OwnKey } from "./keep-alive.ts";
 import { QueueItem } from "./queue-item.ts";
@@ -44,7 +45,11 @@ export class Claimer {
     const attempt: Attempt = { node, own, claim: null };
     try {
       return await (this.#server.hasTransactions
-        ? finishWrite(signal, (late) => this.#claimAtomically(attempt, ticket, late))
+        ? finishWrite(
+            signal,
+            (late) => this.#claimAtomically(attempt, ticket, late),
+            () => this.#sweep(own),
+          )
         : this.#claimInSteps(attempt, signal));
     } catch (error) {
       await attempt.claim?.stop();
@@ -54,6 +59,10 @@ export class Claimer {
       await tryCleanup((options) => removeOwn(this.#client, own, options));
       throw failure;
     }
+  }
+
+  #sweep(own: OwnKey): void {
+    void sweep(this.#client, (limits) => removeOwn(this.#client, own, limits));
   }
 
   /** Sends a transaction that doubles as the first heartbeat. Throws E_LOST if the race is lost. */
@@ -101,7 +110,7 @@ export class Claimer {
       client.keys.create(own.key, own.value, { ttl: own.ttl, idempotent: true, signal: late });
     let created: Node | null;
     try {
-      created = (await retry(client, signal, () => finishWrite(signal, create))).node;
+      created = (await retry(client, signal, () => finishWrite(signal, create, () => this.#sweep(own)))).node;
     } catch (error) {
       if (!isCode(error, EtcdErrorCode.KeyExists)) throw error;
       created = await read(own.key); // A retry may find the key that the first attempt created.
