@@ -39,7 +39,7 @@ export class SqliteMachine {
   apply(statements) {
     if (!Array.isArray(statements) || !statements.every(isStatement))
       throw new CommandError(
-        "a command is a list of [sql, ...parameters], without PRAGMA or transaction control",
+        "a command is a list of [sql, ...strings, numbers or nulls], without PRAGMA or transaction control",
       );
     this.#db.exec("BEGIN");
     try {
