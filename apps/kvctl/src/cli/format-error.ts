@@ -35,7 +35,11 @@ export function reasonsOf(error: unknown): readonly string[] {
 export function bareMessage(error: unknown): string {
   if (isDeadline(error)) return "context deadline exceeded";
   if (attemptsOf(error) !== null) return UNAVAILABLE;
-  if (error instanceof EtcdError && error.rejection !== undefined && error.status >= 500)
+  if (
+    error instanceof EtcdError &&
+    error.rejection !== undefined &&
+    (error.status >= 500 || error.rejection === "quota")
+  )
     return `request rejected (${error.rejection})${error.etcdCause === "" ? "" : `: ${error.etcdCause}`}`;
   if (error instanceof EtcdError && error.errorCode !== null) {
     const index = error.index === null ? "" : ` [${error.index}]`;

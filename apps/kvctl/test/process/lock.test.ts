@@ -215,7 +215,7 @@ test.each(["--wait=0", "--wait=1h", "--ttl=1h"])(
         response.writeHead(404).end('{"errorCode":100,"message":"Key not found","index":1}');
       else
         response
-          .writeHead(500, { "X-Kv-Rejected": "quota" })
+          .writeHead(403, { "X-Kv-Rejected": "quota" })
           .end('{"errorCode":300,"message":"","cause":"full"}');
     });
     const kvctl = startKvctl(url, "lock", flag, "/a", "--", "true");

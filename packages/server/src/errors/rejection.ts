@@ -1,8 +1,8 @@
 // Marks the errors of requests that had no effect and never will. Error 300 also covers timeouts, after which a write
-// may still commit. Statuses and bodies are etcd's, so a response header carries the difference.
+// may still commit. Bodies are etcd's, so a response header carries the difference.
 
 import type { HttpHeaders } from "@kv/rafthttp/http";
-import { ErrorCode, EtcdError } from "@kv/store";
+import { ErrorCode, EtcdError, statusOf } from "@kv/store";
 
 /** The response header whose value is a `RejectionReason`. */
 export const REJECTION_HEADER = "X-Kv-Rejected";
@@ -24,6 +24,15 @@ export function rejection(reason: RejectionReason, cause: string, index: number 
 export function markRejected<E extends Error>(error: E, reason: RejectionReason): E {
   reasons.set(error, reason);
   return error;
+}
+
+/**
+ * Returns the HTTP status of an error. An exceeded quota is 403, because load balancers count a 500 against the member,
+ * and etcd's Go client discards its body and reports that the member has no leader.
+ */
+export function errorStatus(error: EtcdError): number {
+  const status = statusOf(error.errorCode);
+  return status === 500 && reasons.get(error) === "quota" ? 403 : status;
 }
 
 /** Returns `headers`, followed by the reason if `error` is a rejection. */

@@ -1,12 +1,12 @@
 // Builds error responses: the JSON format of the keys API, the message format of other resources, and plain
 // text. Unexpected errors are logged and returned as a generic 500.
 
-import { quoteJson, statusOf, type EtcdError } from "@kv/store";
+import { quoteJson, type EtcdError } from "@kv/store";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
 import { quotedText } from "./v2/keys/quoted-text.ts";
 import { SLICE_UNITS } from "../scheduling/time-slicing.ts";
-import { withRejection } from "../errors/rejection.ts";
+import { errorStatus, withRejection } from "../errors/rejection.ts";
 
 /** The JSON Content-Type header. */
 export const JSON_TYPE: readonly [string, string] = ["Content-Type", "application/json"];
@@ -68,7 +68,7 @@ export function internalError(headers: HttpHeaders = []): HttpResponse {
  * 10 MB values in a failed compare.
  */
 export function keyErrorResponse(error: EtcdError, clusterId: string): HttpResponse | Promise<HttpResponse> {
-  const status = statusOf(error.errorCode);
+  const status = errorStatus(error);
   const headers = withRejection(
     [JSON_TYPE, clusterIdHeader(clusterId), ["X-Etcd-Index", String(error.index)]],
     error,

@@ -1,7 +1,7 @@
 // One request to the /kv/ API, with the operations that all routes share.
 
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { statusOf, type EtcdError } from "@kv/store";
+import type { EtcdError } from "@kv/store";
 import { assert } from "../../errors/assert.ts";
 import { OPEN } from "../../auth/authorizer.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
@@ -11,7 +11,7 @@ import { clusterIdHeader, JSON_TYPE, withRecoveryEpoch } from "../responses.ts";
 import { Caller } from "./caller.ts";
 import { clientKey } from "../../streams/node-json.ts";
 import type { Dialect, KvDeps } from "./route.ts";
-import { withRejection } from "../../errors/rejection.ts";
+import { errorStatus, withRejection } from "../../errors/rejection.ts";
 import { challengeFor } from "./challenge.ts";
 
 const JSON_HEADERS = [JSON_TYPE];
@@ -112,7 +112,7 @@ export class KvCall {
     const { errorCode, message, etcdCause, index } = error;
     const isPath = etcdCause === KEYS_NAMESPACE || etcdCause.startsWith(`${KEYS_NAMESPACE}/`);
     const cause = (isPath ? clientKey(etcdCause) : etcdCause).toWellFormed() || undefined;
-    const status = error instanceof KvError ? error.status : statusOf(error.errorCode);
+    const status = error instanceof KvError ? error.status : errorStatus(error);
     const constant = status === 401 ? [JSON_TYPE, ...challengeFor(this.request)] : JSON_HEADERS;
     return {
       status,

@@ -6,7 +6,7 @@ import { KeyMetrics } from "../v2/keys/key-metrics.ts";
 import { routeTable } from "./routes.ts";
 import { kvDepsOf, set, TestApi } from "./txn.test.support.ts";
 
-const rejectedBy = (name: string) => [500, { cause: expect.stringContaining(`quota of ${name}:`) }];
+const rejectedBy = (name: string) => [403, { cause: expect.stringContaining(`quota of ${name}:`) }];
 
 test("an exceeded quota rejects growth on every route, and nothing else", async () => {
   await using api = await TestApi.start();

@@ -1,7 +1,8 @@
 // HTTP handler for /v2/keys: parses the request, passes it to the server and serializes the result. Local
 // reads respond synchronously, and requests that go through raft return a promise. Hot path.
 
-import { ErrorCode, EtcdError, statusOf, type Listing, type StoreEvent } from "@kv/store";
+import { ErrorCode, EtcdError, type Listing, type StoreEvent } from "@kv/store";
+import { errorStatus } from "../../../errors/rejection.ts";
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { audit } from "../../../auth/audit-record.ts";
 import type { Authorizer } from "../../../auth/authorizer.ts";
@@ -305,7 +306,7 @@ export class KeysHandler {
   }
 
   #fail(error: unknown, counts: KeyMethodMetrics | null): HttpResponse | Promise<HttpResponse> {
-    counts?.fail(error instanceof EtcdError ? statusOf(error.errorCode) : 500);
+    counts?.fail(error instanceof EtcdError ? errorStatus(error) : 500);
     return this.#reject(error);
   }
 
