@@ -127,13 +127,13 @@ export const uploadBudget: UploadBudget = new UploadBudget(
 );
 
 const BACKLOG_BYTES = Math.max(16 * 1024 * 1024, budgetBytes(processLimits(), "clustered") / 4);
+const BACKLOG_LIMITS = { limit: BACKLOG_BYTES, reserve: BACKLOG_BYTES / 2, share: BACKLOG_BYTES / 8 };
 
 /**
  * Counts the start of each body, which an engine has buffered before backpressure can take effect. Waiting would not
  * free these bytes, so a body that does not fit is rejected.
  */
-export const uploadBacklog: FairShare = new FairShare({
-  limit: BACKLOG_BYTES,
-  reserve: BACKLOG_BYTES / 2,
-  share: BACKLOG_BYTES / 8,
-});
+export const uploadBacklog: FairShare = new FairShare(BACKLOG_LIMITS);
+
+/** Counts large request heads. It is separate, because watches hold theirs indefinitely and must not block uploads. */
+export const headBacklog: FairShare = new FairShare(BACKLOG_LIMITS);

@@ -4,6 +4,9 @@
 /** Maximum size of the request line and headers. Same as etcd. */
 export const HEAD_SIZE_MAX_BYTES = 1_048_576;
 
+/** The connection limit covers a head up to this size, so it is never rejected. */
+export const FREE_HEAD_BYTES = 8_192;
+
 /**
  * Maximum time from the first byte of a head to the last. Generous, since a normal head fits in one packet.
  */

@@ -22,6 +22,7 @@ import {
   BODY_STEP_BYTES,
   BODY_STEP_MS,
   BUDGETED_BODY_BYTES,
+  FREE_HEAD_BYTES,
   HEAD_SIZE_MAX_BYTES,
   HEAD_TIME_MAX_MS,
   LINGER_MS,
@@ -38,6 +39,7 @@ import {
 import { NO_BODY, RequestBody, type BodyOwner } from "./request-body.ts";
 import { parseHead, type RequestHead } from "./request-head.ts";
 import { discard, isStream, type StreamBody } from "../response-body.ts";
+import { HeadReservation } from "../head-reservation.ts";
 import { HeadCache } from "./head-cache.ts";
 import { isV3Client, GrpcUnimplemented } from "./grpc-unimplemented.ts";
 import type { Activity, ConnectionState } from "../connection-evictor.ts";
@@ -68,6 +70,8 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
   #exchange: Exchange | null = null;
   /** The body being read, which may outlast its response. */
   #body: RequestBody | null = null;
+  /** Set while a large head is being read or served. */
+  #largeHead: HeadReservation | null = null;
   #isContinueDue = false;
   #bodyStepCount = 0;
   #isInputEnded = false;
@@ -184,6 +188,7 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
     if (this.#isEnded || this.#output.isGone) return;
     if (this.#isIdle() && this.#serveRepeat(this.#input.view())) {
       this.#input.clear();
+      this.#releaseHead();
       this.#context.deadlines.clear(this); // set if the head arrived in parts
     }
     this.#advance();
@@ -217,6 +222,7 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
   }
 
   #onClose(): void {
+    this.#releaseHead();
     this.#isEnded = true;
     this.#context.deadlines.clear(this);
     this.#input.clear();
@@ -302,6 +308,10 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
       this.#reject(431);
       return false;
     }
+    if (size > FREE_HEAD_BYTES && !this.#reserveHead(size)) {
+      this.#reject(503);
+      return false;
+    }
     if (end === INCOMPLETE) {
       if (!this.#context.deadlines.has(this)) this.#context.deadlines.set(this, HEAD_TIME_MAX_MS);
       return false;
@@ -319,6 +329,15 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
     this.#isFirstRequest = false;
     this.#begin(head);
     return true;
+  }
+
+  #reserveHead(sizeBytes: number): boolean {
+    return (this.#largeHead ??= new HeadReservation(this.#socket.remoteAddress)).growTo(sizeBytes);
+  }
+
+  #releaseHead(): void {
+    this.#largeHead?.release();
+    this.#largeHead = null;
   }
 
   #rejectV3(): void {
@@ -396,7 +415,8 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
       void this.#stream(exchange, response, body);
       return;
     }
-    if (response.again !== undefined && exchange.head.isPlainGet)
+    // The cache would retain a large head while the connection is idle.
+    if (response.again !== undefined && exchange.head.isPlainGet && this.#largeHead === null)
       this.#repeats.learn(exchange.head, response.again);
     this.#output.beginResponse();
     const written = writeWhole(this.#output, exchange, response, body);
@@ -440,6 +460,7 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
   #finish(exchange: Exchange): void {
     if (this.#exchange !== exchange) return;
     this.#exchange = null;
+    this.#releaseHead();
     this.#body?.drop();
     // Some clients read the response only after sending their whole body.
     const mayStillSend = !this.#isContinueDue && !this.#context.isLeaving && this.#body?.isTooLong === true;
@@ -470,6 +491,7 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
    * after a full close resets the connection. If the client has sent its last byte, closes immediately if possible.
    */
   #end(isClientDone: boolean = this.#isInputEnded): void {
+    this.#releaseHead();
     this.#isEnded = true;
     this.#input.clear();
     this.#body?.fail("connection ends");

@@ -21,8 +21,9 @@ import { Admission } from "../admission.ts";
 import { bind } from "../bind.ts";
 import { Connections } from "./connections.ts";
 import type { Engine, Listener, ListenOptions } from "../engine.ts";
-import { errorPage, INTERNAL_ERROR, SERVER_OPTIONS } from "../error-pages.ts";
-import { HEAD_SIZE_MAX_BYTES, LINGER_MS } from "../limits.ts";
+import { errorPage, INTERNAL_ERROR, OVERLOADED, SERVER_OPTIONS } from "../error-pages.ts";
+import { HeadReservation } from "../head-reservation.ts";
+import { FREE_HEAD_BYTES, HEAD_SIZE_MAX_BYTES, LINGER_MS } from "../limits.ts";
 import { NodeRequest } from "./node-request.ts";
 import { writeStream, writeWhole } from "./node-response.ts";
 import { PendingRequests } from "./pending-requests.ts";
@@ -95,6 +96,11 @@ export class NodeFront {
 
   serve(incoming: IncomingMessage, outgoing: ServerResponse, expectsContinue: boolean): void {
     this.#connections.beginRequest(incoming);
+    if (!this.#reserveHead(incoming, outgoing)) {
+      outgoing.shouldKeepAlive = false;
+      this.#write(outgoing, OVERLOADED);
+      return;
+    }
     const target = parseTarget(incoming.url ?? "");
     if (target === null) {
       if (incoming.method === "OPTIONS" && incoming.url === "*") this.#write(outgoing, SERVER_OPTIONS);
@@ -125,6 +131,22 @@ export class NodeFront {
     }
     socket.end(errorPage(error.code === "HPE_HEADER_OVERFLOW" ? 431 : 400));
     setTimeout(() => socket.destroy(), LINGER_MS).unref();
+  }
+
+  /** Counts a large head until its response ends. node:http does not expose a head that is still incomplete. */
+  #reserveHead({ url = "", rawHeaders, socket }: IncomingMessage, outgoing: ServerResponse): boolean {
+    let sizeBytes = url.length;
+    for (const text of rawHeaders) sizeBytes += text.length;
+    if (sizeBytes <= FREE_HEAD_BYTES) return true;
+    const reservation = new HeadReservation(socket.remoteAddress);
+    if (!reservation.growTo(sizeBytes)) return false;
+    const release = (): void => {
+      reservation.release();
+      this.#connections.offGone(socket, release);
+    };
+    this.#connections.onGone(socket, release);
+    outgoing.once("finish", release);
+    return true;
   }
 
   #writeLater(request: NodeRequest, outgoing: ServerResponse, promise: Promise<HttpResponse>): void {
