@@ -31,6 +31,12 @@ const READS = [
   "/v1/kv/d?keys",
   "/kv/backup",
   "/kv/usage/d",
+  "/ui/api/names/d",
+  "/ui/api/count/d",
+  "/ui/api/find/d?text=host",
+  "/ui/api/instances?key=/d",
+  "/ui/api/locks?key=/d",
+  "/ui/api/leases",
 ];
 
 /** Reads a response and returns its status. A watch is read until it has caught up. */
@@ -64,7 +70,8 @@ test.each(CASES)(
     for (const path of [`/kv/leases/${lease}`, ...READS]) {
       // The member may reject or drop these readers.
       const outcomes = await Promise.allSettled([0, 1, 2, 3].map(() => read(member.clientUrl + path)));
-      expect(outcomes, `GET ${path}`).not.toContainEqual({ status: "fulfilled", value: 404 });
+      for (const value of [400, 404])
+        expect(outcomes, `GET ${path}`).not.toContainEqual({ status: "fulfilled", value });
       expect(await read(`${member.clientUrl}/livez`).catch(String), `after GET ${path}`).toBe(200);
     }
     expect((await send("DELETE", `/kv/leases/${lease}`)).status).toBe(200);

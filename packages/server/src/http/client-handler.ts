@@ -26,7 +26,7 @@ import { healthHandler, isProbePath, probeResponse, serverChecks } from "./healt
 import type { KeyMetrics } from "./v2/keys/key-metrics.ts";
 import { KeysHandler } from "./v2/keys/keys.ts";
 import { kvRouter } from "./kv/router.ts";
-import { routeTable } from "./kv/routes.ts";
+import { localReads, routeTable } from "./kv/routes.ts";
 import { logLevelHandler } from "./log-level.ts";
 import { machinesHandler } from "./v2/machines.ts";
 import { metricsHandler } from "./metrics.ts";
@@ -136,7 +136,8 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     getFastPath: deps.getFastPath,
     consul: deps.consulApi === true ? { reserve } : undefined,
   };
-  const kv = kvRouter(routeTable(kvDeps), kvDeps);
+  const reads = localReads(kvDeps);
+  const kv = kvRouter(routeTable(kvDeps, reads), kvDeps);
   const checks = serverChecks(server);
   const exact = new Map<string, HttpHandler>([
     ["/v2/stats/self", selfStatsHandler(server, deps)],
@@ -153,7 +154,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     exact.set("/config/local/log", logLevelHandler(deps.process, { logger, authorizer }));
   }
 
-  const ui = deps.console === undefined ? notFound : uiHandler(deps.console, { ...kvDeps, readers });
+  const ui = deps.console === undefined ? notFound : uiHandler(deps.console, { ...kvDeps, readers, reads });
 
   // A member added with its client URL seems to work until it needs a snapshot. Its peers log this response.
   const wrongPort = textResponse(

@@ -32,11 +32,15 @@ const FEATURES: readonly ((deps: KvDeps, reads: LocalReads | undefined) => reado
   consulRoutes,
 ];
 
-/** Creates the routes of all features, and the two routes that describe them. */
-export function routeTable(deps: KvDeps): readonly Route[] {
+/** Creates the limits that all readers of the local store share, if the server has one. */
+export function localReads(deps: KvDeps): LocalReads | undefined {
   const local = deps.server.localState;
   const metrics = deps.streamMetrics ?? new StreamMetrics();
-  const reads = local && { local, slots: new ListingSlots(local.clock, metrics), pacer: new Pacer() };
+  return local && { local, slots: new ListingSlots(local.clock, metrics), pacer: new Pacer() };
+}
+
+/** Creates the routes of all features, and the two routes that describe them. */
+export function routeTable(deps: KvDeps, reads: LocalReads | undefined = localReads(deps)): readonly Route[] {
   const routes = FEATURES.flatMap((routesOf) => routesOf(deps, reads));
   const features = [...new Set(routes.flatMap(({ feature, handle }) => (handle && feature) ?? []))];
   // A gateway reports level 0, because released clients take level 1 to mean leases and a member's limits.

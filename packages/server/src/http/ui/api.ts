@@ -4,21 +4,19 @@
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { z } from "zod";
 import { requireFeatureLevel } from "../../config/feature-level.ts";
+import type { LocalReads } from "../../streams/read-body.ts";
 import type { KvCall } from "../kv/call.ts";
 import { integer, repeated } from "../kv/params.ts";
 import { route, type KvDeps, type Route } from "../kv/route.ts";
 import type { ReaderBudget } from "../reader-budget.ts";
 import { clusterView } from "./cluster-view.ts";
 import { isLockKey, listInstances, listLocks } from "./holders.ts";
-import { KeyReader, PREVIEW_UNITS } from "./key-reader.ts";
+import { KeyReader } from "./key-reader.ts";
 import { listLeases } from "./lease-list.ts";
+import { listNames } from "./names.ts";
 import { Search } from "./search.ts";
 
 const TEXT_LIMIT_UNITS = 1_000;
-/** Directories with more entries than this get no value previews. */
-const PREVIEWS_MAX = 200;
-/** A string header and an array slot. */
-const NAME_BYTES = 32;
 const PAGE_ROWS_MAX = 100;
 
 const READ = { method: "GET", audit: null, responses: () => ({}) } as const;
@@ -26,6 +24,7 @@ const READ = { method: "GET", audit: null, responses: () => ({}) } as const;
 /** Dependencies of the `/ui/api` routes. */
 export interface ConsoleApiDeps extends KvDeps {
   readonly readers: ReaderBudget;
+  readonly reads: LocalReads | undefined;
 }
 
 /** Creates the routes under `/ui/api`. */
@@ -80,7 +79,7 @@ export function consoleRoutes(deps: ConsoleApiDeps, isReadOnly: boolean): Route[
       id: "consoleNames",
       summary: "List the names in a directory",
       access: "caller",
-      handle: (call) => listNames(call, reader),
+      handle: (call) => listNames(call, server, deps.reads),
     }),
     route({
       ...READ,
@@ -136,34 +135,6 @@ export function consoleRoutes(deps: ConsoleApiDeps, isReadOnly: boolean): Route[
         : null,
     }),
   ];
-}
-
-/**
- * Lists child names, with a trailing slash for directories, or null for a file. Small directories include
- * value previews in the same order.
- */
-async function listNames(call: KvCall, reader: KeyReader): Promise<HttpResponse> {
-  const names: string[] = [];
-  const beginnings: (string | null)[] = [];
-  let isFile = false;
-  let sizeBytes = 0;
-  const index = await reader.visit(call, call.param, {
-    recursive: false,
-    sizeBytes: () => sizeBytes,
-    node({ key, dir, value }, isRequested) {
-      if (isRequested) {
-        isFile = !dir;
-        return;
-      }
-      const name = key.slice(key.lastIndexOf("/") + 1);
-      sizeBytes += NAME_BYTES + name.length;
-      names.push(JSON.stringify(dir ? `${name}/` : name));
-      if (names.length <= PREVIEWS_MAX) beginnings.push(value?.slice(0, PREVIEW_UNITS) ?? null);
-    },
-  });
-  if (isFile) return call.json({ index, names: null });
-  const shown = names.length > PREVIEWS_MAX ? "null" : JSON.stringify(beginnings);
-  return call.jsonText(`{"index":${index},"names":[${names.join(",")}],"beginnings":${shown}}`);
 }
 
 async function countKeys(call: KvCall, reader: KeyReader): Promise<HttpResponse> {

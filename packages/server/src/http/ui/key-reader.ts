@@ -21,8 +21,6 @@ export interface NodeVisitor {
   node(node: NodeExtern, isRequested: boolean): void;
   /** Polled between slices. Returns true to stop early. */
   isDone?(): boolean;
-  /** Returns the memory of the results so far, if it grows with the directory. */
-  sizeBytes?(): number;
 }
 
 /** Reads the server's local state. Concurrent reads share one time slice per event-loop iteration. */
@@ -53,7 +51,7 @@ export class KeyReader {
     if (read === null) return 0;
     const holder = {
       get retainedBytes() {
-        return (listing?.retainedBytes ?? 0) + (visitor.sizeBytes?.() ?? 0);
+        return listing?.retainedBytes ?? 0;
       },
     };
     const walking = this.#walk(walkNodes(read), visitor, request.signal).finally(() => closeRead(read));

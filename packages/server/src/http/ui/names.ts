@@ -1,0 +1,66 @@
+// Lists the names in a directory for the console. A long list is streamed, because its JSON can exceed the heap.
+
+import type { HttpResponse } from "@kv/rafthttp/http";
+import type { Listing, StoreEvent } from "@kv/store";
+import type { Server } from "../../api/server-api.ts";
+import { callerOf } from "../../auth/audit-record.ts";
+import { newRequest } from "../../entries/v2/request.ts";
+import { assert } from "../../errors/assert.ts";
+import { escapedParts } from "../../streams/chunks.ts";
+import { closeRead, walkNodes } from "../../streams/node-walk.ts";
+import { textBody, type LocalReads } from "../../streams/read-body.ts";
+import type { KvCall } from "../kv/call.ts";
+import { cleanKey, storePath } from "../kv/coding.ts";
+import { PREVIEW_UNITS } from "./key-reader.ts";
+
+/** Directories with more entries than this get no value previews. */
+const PREVIEWS_MAX = 200;
+
+/**
+ * Lists child names, with a trailing slash for directories, or null for a file. Small directories include
+ * value previews in the same order.
+ */
+export async function listNames(
+  call: KvCall,
+  server: Server,
+  reads: LocalReads | undefined,
+): Promise<HttpResponse> {
+  const key = cleanKey(call.param || "/");
+  call.caller.require({ key, isWrite: false, recursive: false });
+  if (reads === undefined || reads.local.outage() === "unavailable")
+    return call.jsonText(await wholeText(server, key));
+  const read = (): StoreEvent | Listing =>
+    reads.local.store.read(storePath(key), { recursive: false, sorted: false });
+  const source = { caller: callerOf(call.request), read, parts: nameParts };
+  const { body } = await textBody(reads, source, call.request.signal);
+  return { ...call.jsonText(""), body };
+}
+
+/** Reads through the server if it has no usable local store to stream from. */
+async function wholeText(server: Server, key: string): Promise<string> {
+  const { event, listing } = await server.do(newRequest("GET", storePath(key)));
+  const read = event ?? listing;
+  assert(read !== null, "a GET returns an event or a listing");
+  try {
+    return [...nameParts(read)].join("");
+  } finally {
+    closeRead(read);
+  }
+}
+
+function* nameParts(read: StoreEvent | Listing): Generator<string | null, void, void> {
+  yield `{"index":${"slices" in read ? read.index : read.etcdIndex},"names":`;
+  if (!("slices" in read) && !read.node.dir) return yield "null}";
+  yield "[";
+  const previews: string[] = [];
+  let count = -1; // the first node is the directory itself
+  for (const node of walkNodes(read)) {
+    if (node === null) yield null;
+    if (node === null || ++count === 0) continue;
+    yield count === 1 ? '"' : ',"';
+    yield* escapedParts(node.key.slice(node.key.lastIndexOf("/") + 1));
+    yield node.dir ? '/"' : '"';
+    if (count <= PREVIEWS_MAX) previews.push(JSON.stringify(node.value?.slice(0, PREVIEW_UNITS) ?? null));
+  }
+  yield `],"beginnings":${count > PREVIEWS_MAX ? "null" : `[${previews.join(",")}]`}}`;
+}
