@@ -136,7 +136,8 @@ export class NodeFront {
   /** Counts a large head until its response ends. node:http does not expose a head that is still incomplete. */
   #reserveHead({ url = "", rawHeaders, socket }: IncomingMessage, outgoing: ServerResponse): boolean {
     let sizeBytes = url.length;
-    for (const text of rawHeaders) sizeBytes += text.length;
+    // A host application may pass a synthetic request without raw headers.
+    for (const text of (rawHeaders as string[] | undefined) ?? []) sizeBytes += text.length;
     if (sizeBytes <= FREE_HEAD_BYTES) return true;
     const reservation = new HeadReservation(socket.remoteAddress);
     if (!reservation.growTo(sizeBytes)) return false;
