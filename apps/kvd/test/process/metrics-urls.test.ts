@@ -3,6 +3,7 @@
 import { once } from "node:events";
 import { mkdtempDisposableSync } from "node:fs";
 import { request, type IncomingMessage } from "node:http";
+import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -56,4 +57,10 @@ test.each([
   expect(await statusOf(metrics, "PUT", "/v2/keys/a?value=1")).toBe(404);
   expect(await statusOf(metrics, "POST", "/health")).toBe(405);
   expect(await statusOf(metrics, "GET", "/health", "body")).toBe(400);
+
+  // Idle connections above the listener's limit do not block a probe.
+  const idle = Array.from({ length: 40 }, () => connect(Number(new URL(metrics).port), host));
+  await Promise.all(idle.map((socket) => once(socket, "connect")));
+  expect(await statusOf(metrics, "GET", "/livez")).toBe(200);
+  for (const socket of idle) socket.destroy();
 });
