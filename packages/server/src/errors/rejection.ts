@@ -3,9 +3,7 @@
 
 import type { HttpHeaders } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError, statusOf } from "@kv/store";
-
-/** The response header whose value is a `RejectionReason`. */
-export const REJECTION_HEADER = "X-Kv-Rejected";
+import { REJECTION_HEADER } from "./rejection-header.ts";
 
 /**
  * Why a request was rejected. Clients retry `overloaded` and `unavailable`, which are temporary states of one member.

@@ -8,7 +8,7 @@ import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } 
 import { AuditRecord, auditOf, verifiedUser } from "../auth/audit-record.ts";
 import { PROBE_KEY } from "../auth/failure-log.ts";
 import type { Logger } from "../runtime/logger.ts";
-import { REJECTION_HEADER } from "../errors/rejection.ts";
+import { REJECTION_HEADER } from "../errors/rejection-header.ts";
 
 /** The destination and scope of an audit log. */
 export interface AuditLogOptions {

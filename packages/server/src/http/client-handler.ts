@@ -1,7 +1,8 @@
 // Routes requests on the client port. Middleware such as CORS wraps this handler. Hot path.
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { rejection, REJECTION_HEADER } from "../errors/rejection.ts";
+import { rejection } from "../errors/rejection.ts";
+import { REJECTION_HEADER } from "../errors/rejection-header.ts";
 import { AuthStore } from "../auth/auth-store.ts";
 import { AuthFailureLog } from "../auth/failure-log.ts";
 import { Authorizer } from "../auth/authorizer.ts";

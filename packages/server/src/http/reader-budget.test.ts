@@ -118,11 +118,12 @@ test("accounts for a handler only until it has its response", async () => {
   expect([metrics.readerBytes, clock.timerCount]).toEqual([0, 0]);
 });
 
-test("one caller's leaked watches leave a reserve for callers that hold little", () => {
-  const admitted = (address: string): number =>
-    Array.from({ length: 100 }, () =>
-      budget.reserve({ ...connection("idle"), remote: { address } }, 104_000),
-    ).filter(Boolean).length;
+/** Opens 100 watches of about 100 KB, and returns how many are admitted. */
+const admitted = (address: string): number =>
+  Array.from({ length: 100 }, () =>
+    budget.reserve({ ...connection("idle"), remote: { address } }, 104_000),
+  ).filter(Boolean).length;
 
+test("one caller's leaked watches leave a reserve for callers that hold little", () => {
   expect([1, 2, 3, 4, 5, 6].map((host) => admitted(`127.0.0.${host}`))).toEqual([50, 3, 3, 3, 3, 0]);
 });

@@ -3,7 +3,7 @@
 
 import { STATUS_CODES } from "node:http";
 import type { HttpResponse } from "@kv/rafthttp/http";
-import { REJECTION_HEADER } from "../../errors/rejection.ts";
+import { REJECTION_HEADER } from "../../errors/rejection-header.ts";
 
 /** Status codes with which the engine rejects a request and closes the connection. */
 export type ErrorStatus = 400 | 408 | 431 | 501 | 503 | 505;

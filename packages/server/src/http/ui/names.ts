@@ -50,7 +50,10 @@ async function wholeText(server: Server, key: string): Promise<string> {
 
 function* nameParts(read: StoreEvent | Listing): Generator<string | null, void, void> {
   yield `{"index":${"slices" in read ? read.index : read.etcdIndex},"names":`;
-  if (!("slices" in read) && !read.node.dir) return yield "null}";
+  if (!("slices" in read) && !read.node.dir) {
+    yield "null}";
+    return;
+  }
   yield "[";
   const previews: string[] = [];
   let count = -1; // the first node is the directory itself
