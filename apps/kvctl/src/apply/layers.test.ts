@@ -72,6 +72,26 @@ test.each<[string, string, Texts, Texts]>([
   expect(await run(`diff${flags}`, files)).toMatchObject({ exitCode: 0, stdout: "" });
 });
 
+test.each([
+  ["list/1", "list: [a, b]"],
+  ["list/1/url", "list: [{url: a}, {url: b}]"],
+])("a list does not overwrite the registration %s", async (key, text) => {
+  await server.client.keys.set(`${root}/${key}`, "registered", { ttl: 600 });
+  expect((await run("apply --lists keys", { "a.yaml": text })).stderr).toContain(`${key} has a TTL or lease`);
+  expect(await values()).toEqual({ [key]: "registered" });
+});
+
+test("a JSON export quotes text that JSON parsers would alter", async () => {
+  await run("apply", { "a.yaml": "{a: 1.0, b: [1.0], c: [12345678901234567890], d: 1.5, e: [1, null]}" });
+  expect(JSON.parse((await run("export --format json")).stdout)).toEqual({
+    a: "1.0",
+    b: "[1.0]",
+    c: "[12345678901234567890]",
+    d: 1.5,
+    e: [1, null],
+  });
+});
+
 test("a shorter list removes its previous items without --prune, but no other key", async () => {
   await run("apply", { "a.yaml": "list: [a]\nother: 1" });
   await run("apply --lists keys", { "a.yaml": "list: [a, b, {c: d}]" });

@@ -54,10 +54,9 @@ export function planChanges(
   const deletions: Change[] = [];
   const last: Change[] = [];
   const filled = new Set([...wanted.keys()].flatMap(parentsOf));
-  const isSpared = (key: string): boolean =>
-    isHidden(key) ||
-    keeps?.(key) === true ||
+  const isExpiring = (key: string): boolean =>
     [...parentsOf(key), key].some((path) => expires(live.get(path)));
+  const isSpared = (key: string): boolean => isHidden(key) || keeps?.(key) === true || isExpiring(key);
   const occupied = new Set([...live.keys()].filter(isSpared).flatMap((key) => [...parentsOf(key), key]));
   const replacedDirectories = new Set<string>();
 
@@ -73,6 +72,10 @@ export function planChanges(
       before = null;
     }
     if (before === null ? filled.has(key) : matches(before, after)) continue;
+    if (before !== null && replaces?.(key) === true && isExpiring(key))
+      throw failure(
+        `${before.key} has a TTL or lease, and a list item would overwrite it; remove it, or register it under a name that the list does not use`,
+      );
     (after.value === null || isReplaced ? last : sets).push({ key, before, after });
   }
 

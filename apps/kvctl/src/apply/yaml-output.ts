@@ -43,7 +43,10 @@ export function formatDocument(
   };
   for (const { key, value } of entries) {
     if (value === null) put(key, new Map());
-    else put(key, (lists === "keys" ? null : parseList(key, value)) ?? scalarOf(value));
+    else {
+      const content = (lists === "keys" ? null : parseList(key, value)) ?? scalarOf(value);
+      put(key, format === "json" && !survivesJsonParsing(content) ? value : content);
+    }
   }
   for (const [key, directory] of lists === "keys" ? [...directories].slice(1).toReversed() : []) {
     const items = Array.from({ length: directory.size }, (_, at) =>
@@ -66,6 +69,13 @@ export function formatDocument(
 function scalarOf(value: string): Content {
   const isNumber = /^-?\d+(?:\.\d+)?$/.test(value) && String(Number(value)) === value.replace(/\.0$/, "");
   return isNumber || value === "true" || value === "false" ? { literal: value } : value;
+}
+
+/** Returns whether every number keeps its text in a parser that uses doubles, which turns `1.0` into `1`. */
+function survivesJsonParsing(content: Content): boolean {
+  if (typeof content === "string") return true;
+  if (isLiteral(content)) return JSON.stringify(JSON.parse(content.literal)) === content.literal;
+  return [...content.values()].every(survivesJsonParsing);
 }
 
 /** Returns the list for which `apply` stores exactly `text`, or null. */
