@@ -84,14 +84,21 @@ async function readV2(session: Pick<Session, "client" | "signal">, directory: st
   const tree = [root];
   for (const node of tree) for (const child of node.nodes ?? []) tree.push(child);
   const nodes = tree.filter(({ dir }) => !dir);
-  const inexact = nodes.find(({ key, value }) => `${key}${value}`.includes("\ufffd"));
-  if (inexact !== undefined)
-    throw failure(`${inexact.key} may contain non-UTF-8 bytes, which this server cannot return`);
+  checkExactBytes(nodes);
   return {
     nodes,
     etcdIndex,
     isUnchanged: async () => isDeepStrictEqual(nodes, (await readV2(session, directory)).nodes),
   };
+}
+
+/** @throws {KvctlError} if a node from the v2 API contains U+FFFD, with which that API replaces invalid UTF-8 */
+export function checkExactBytes(nodes: readonly Pick<Node, "key" | "value">[]): void {
+  for (const { key, value } of nodes)
+    if (`${key}${value}`.includes("\ufffd"))
+      throw failure(
+        `${key} may contain non-UTF-8 bytes, which this server cannot return; store it as text, such as base64`,
+      );
 }
 
 async function filesOf(listing: AsyncIterable<Node>): Promise<readonly Node[]> {

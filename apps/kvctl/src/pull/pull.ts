@@ -9,7 +9,12 @@ import { followDirectory } from "../connection/follow-directory.ts";
 import { failureLine, untilAborted } from "../connection/outage.ts";
 // oxlint-disable-next-line import/no-unassigned-import -- keeps the client in session.js instead of another chunk
 import "../connection/session.ts";
-import { directoryArgument, readDirectories, relativeKey } from "../dump/read-directories.ts";
+import {
+  checkExactBytes,
+  directoryArgument,
+  readDirectories,
+  relativeKey,
+} from "../dump/read-directories.ts";
 import type { DirectoryState } from "../dump/read-directories.ts";
 import { KvctlError, argumentError, failure, messageOf } from "../errors.ts";
 import { runShell } from "../process/shell.ts";
@@ -89,17 +94,29 @@ async function watch(pull: Pull): Promise<void> {
   };
   // A reload that an earlier run has left does not depend on the cluster.
   await succeeds(() => folder.maybeReload());
-  await followDirectory(call, directory, { preserveBytes: true, signal }, (cache, stop) => {
-    const copy = (): DirectoryState => ({
-      files: new Map(Array.from(cache.files, ([key, { value }]) => [relativeKey(directory, key), value])),
-      etcdIndex: cache.etcdIndex,
+  const follow = (preserveBytes: boolean): Promise<void> =>
+    followDirectory(call, directory, { preserveBytes, signal }, (cache, stop) => {
+      const copy = (): DirectoryState => ({
+        files: new Map(Array.from(cache.files, ([key, { value }]) => [relativeKey(directory, key), value])),
+        etcdIndex: cache.etcdIndex,
+      });
+      const attempt = async (): Promise<boolean> => {
+        const isUpdated = await succeeds(() => {
+          if (!preserveBytes)
+            checkExactBytes(Array.from(cache.files, ([key, { value }]) => ({ key, value })));
+          return update(pull, copy());
+        });
+        return (await succeeds(() => folder.maybeReload())) && isUpdated;
+      };
+      return runDebounced((onChange) => cache.onChange(onChange), attempt, stop);
     });
-    const attempt = async (): Promise<boolean> => {
-      const isUpdated = await succeeds(() => update(pull, copy()));
-      return (await succeeds(() => folder.maybeReload())) && isUpdated;
-    };
-    return runDebounced((onChange) => cache.onChange(onChange), attempt, stop);
-  });
+  try {
+    await follow(true);
+  } catch (error) {
+    if (!(error instanceof EtcdError) || error.errorCode !== EtcdErrorCode.NotImplemented) throw error;
+    // etcd cannot return a binary value. Keep the files and keep watching until the value is replaced.
+    await follow(false);
+  }
 }
 
 async function update(

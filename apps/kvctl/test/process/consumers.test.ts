@@ -91,3 +91,20 @@ test.runIf(isInstalled("etcd")).concurrent.each(["a gateway", "etcd"])("they wor
   expect(await outputOf(exec)).toBe("web\n10.0.0.2:80\n");
   for (const kvctl of processes) expect(await kvctl.kill("SIGTERM")).toMatchObject({ code: 0 });
 });
+
+test.runIf(isInstalled("etcd"))("pull --watch names a binary value in etcd, and outlasts it", async () => {
+  const [first] = await startEtcd(1, ["--enable-v2=true"]);
+  await using etcd = first ?? expect.unreachable();
+  const folder = join(etcd.dir, "out");
+  await put(etcd.clientUrl, "/app/a", "old");
+  await using pull = startKvctl(etcd.clientUrl, "pull", "/app", "--watch", "--to", folder);
+  await pull.logged(/pulled/);
+
+  await fetch(`${etcd.clientUrl}/v2/keys/app/a?value=%FF`, { method: "PUT" });
+  await pull.logged(/app\/a may contain non-UTF-8 bytes/);
+  expect(readFileSync(join(folder, "a"), "utf8")).toBe("old");
+
+  await put(etcd.clientUrl, "/app/a", "new");
+  await pull.logged(/retrying.*pulled/s);
+  expect(readFileSync(join(folder, "a"), "utf8")).toBe("new");
+});
