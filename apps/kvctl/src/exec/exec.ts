@@ -8,11 +8,13 @@ import type { ExitCode } from "../cli/exit-codes.ts";
 import type { Call } from "../commands/command.ts";
 import { directoryArgument, readDirectories } from "../dump/read-directories.ts";
 import { argumentError } from "../errors.ts";
+import { watchGroupSignals } from "../process/group-signals.ts";
 import { splitInvocation, warnIfInit } from "../process/invocation.ts";
 import type { Invocation } from "../process/invocation.ts";
 import { prepareLaunch } from "../process/launcher.ts";
+import { processStat } from "../process/proc-stat.ts";
 import { sendSignal } from "../process/session.ts";
-import { isFromTerminal, maybeRaiseInterrupt, trapSignals } from "../process/signals.ts";
+import { forwardedSignals, isFromTerminal, maybeRaiseInterrupt, trapSignals } from "../process/signals.ts";
 
 /** Linux's limit for one variable (MAX_ARG_STRLEN), and its lowest limit for all variables and arguments. */
 const VARIABLE_MAX_BYTES = 128 * 1_024;
@@ -28,17 +30,27 @@ export async function runExec(call: Call): Promise<ExitCode> {
   if (!detached) maybeReplaceProcess(command, env);
 
   warnIfInit(call.printer);
+  return maybeRaiseInterrupt(await runAsChild(command, env, detached));
+}
+
+async function runAsChild(command: Invocation, env: NodeJS.ProcessEnv, detached: boolean): Promise<ExitCode> {
   const launch = await prepareLaunch();
-  trapSignals((signal) => {
-    if (!detached && isFromTerminal(signal)) return; // the command has received it too
-    // A failure to start is thrown below.
-    child.then(
-      ({ pid }) => sendSignal(pid, signal),
-      () => undefined,
-    );
-  });
+  await using group = detached ? null : await watchGroupSignals(forwardedSignals());
+  let isStarted = false;
+  const forward = async (signal: NodeJS.Signals): Promise<void> => {
+    const mayBeDuplicate =
+      isStarted && group !== null && (isFromTerminal(signal) || (await group.includes(signal)));
+    const started = await child.catch(() => null); // a failure to start is thrown below
+    if (started === null) return;
+    // A command such as `timeout` leaves the group.
+    const isInGroup = processStat(started.pid)?.group === processStat(process.pid)?.group;
+    if (!mayBeDuplicate || !isInGroup) sendSignal(started.pid, signal);
+  };
+  trapSignals((signal) => void forward(signal));
   const child = launch(command, { env, detached });
-  return maybeRaiseInterrupt(await (await child).status);
+  const { status } = await child;
+  isStarted = true;
+  return await status;
 }
 
 async function readVariables(call: Call, directories: readonly string[]): Promise<Record<string, string>> {

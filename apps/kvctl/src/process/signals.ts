@@ -24,10 +24,15 @@ let wasInterrupted = false;
 /** Passes the signals that kvctl forwards to `listener`, for the rest of the process's run. */
 export function trapSignals(listener: (signal: NodeJS.Signals) => void): void {
   process.once("SIGINT", () => (wasInterrupted = true));
-  for (const signal of FORWARDED)
+  for (const signal of forwardedSignals())
     process.on(signal, signal === "SIGHUP" && isHangupIgnored() ? ignore : listener);
-  if (processStat(process.pid)?.foregroundGroup === -1)
-    for (const signal of FORWARDED_WITHOUT_TERMINAL) process.on(signal, listener);
+}
+
+/** Lists the signals that {@link trapSignals} traps. */
+export function forwardedSignals(): readonly NodeJS.Signals[] {
+  return processStat(process.pid)?.foregroundGroup === -1
+    ? [...FORWARDED, ...FORWARDED_WITHOUT_TERMINAL]
+    : FORWARDED;
 }
 
 /** Returns whether a signal requests an exit. A running service may take SIGHUP to mean "reload" instead. */

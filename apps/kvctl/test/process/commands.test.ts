@@ -70,6 +70,19 @@ test("if the command dies of SIGTERM, its steps stop too, also under timeout", a
   expect([(await kvctl.kill("SIGTERM")).code, isRunning(step)]).toStrictEqual([143, false]);
 });
 
+test("exec as the parent does not repeat a signal to its process group", async () => {
+  const traps = "trap 'echo usr1' USR1; trap 'kill -USR1 0; echo sent' HUP; trap 'kill $!; exit' TERM";
+  const script = `trap '' USR1; sleep 120 & ${traps}; echo started; until wait; do :; done`;
+  await using kvctl = start("exec /a", script, 'exec 3>&1; set -- setsid "$@"');
+  await printed(kvctl, "started");
+
+  kvctl.signal("SIGHUP");
+  await printed(kvctl, "sent");
+  await kvctl.kill("SIGTERM");
+
+  expect(kvctl.output.match(/usr1/g)).toHaveLength(1);
+});
+
 test("warns about orphans as PID 1", async () => {
   const preload = "Object.defineProperty(process, `pid`, { value: 1 })";
   await using kvctl = start(
