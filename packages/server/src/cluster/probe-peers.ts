@@ -108,7 +108,7 @@ export interface ProbeContext {
 
 /** Repeats `round` until it returns a value. Returns null after the last attempt, or if cancelled. */
 export async function pollPeers<T>(
-  { clock, isCancelled }: ProbeContext,
+  { clock, isCancelled }: Pick<ProbeContext, "clock" | "isCancelled">,
   { attempts, intervalMs }: { readonly attempts: number; readonly intervalMs: number },
   round: () => Promise<T | null>,
 ): Promise<T | null> {

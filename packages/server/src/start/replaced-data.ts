@@ -7,7 +7,8 @@ import { join } from "node:path";
 import type { NodeId } from "@kv/raft";
 import { pathsOf, type FileSystem } from "@kv/wal";
 import type { Member } from "../api/server-api.ts";
-import { pollPeers, probeUrls, slowLinkOptions } from "../cluster/probe-peers.ts";
+import type { MemberReport } from "../cluster/peer-reports.ts";
+import { pollPeers, probeUrls, slowLinkOptions, type ProbeContext } from "../cluster/probe-peers.ts";
 import { otherInitialUrls } from "../cluster/urls.ts";
 import type { ServerConfig } from "../config/config.ts";
 import type { Clock } from "../runtime/clock.ts";
@@ -17,8 +18,10 @@ import { findSuccessor } from "./checks/decide-auto.ts";
 import { isInside } from "./checks/data-dir.ts";
 import { startClock } from "./waiting.ts";
 
+const POLL = { attempts: 40, intervalMs: 250 };
+
 /** A peer has just reported the removal, so the first attempt rarely fails. */
-const POLL = { attempts: 3, intervalMs: 250 };
+const FAILED_ATTEMPTS_MAX = 3;
 
 export interface RemovedMember {
   readonly id: NodeId;
@@ -43,15 +46,13 @@ export async function setAsideIfReplaced(removed: RemovedMember): Promise<boolea
     clock: startClock(removed.clock, config),
     isCancelled: () => urls.length === 0,
   };
-  const reports = await pollPeers(context, POLL, async () => {
-    const found = (await probeUrls(urls, "join", slowLinkOptions(config))).flatMap(({ join: report }) =>
-      report?.state === "member" && report.clusterId === clusterId ? [report] : [],
-    );
-    return found.length === 0 ? null : found;
-  });
   const listedUrls = members.find((member) => member.id === id)?.peerUrls ?? [];
   const self = { id, name: config.name, peerUrls: [...config.initialAdvertisePeerUrls, ...listedUrls] };
-  const successor = findSuccessor(self, reports ?? []);
+  const successor = await pollSuccessor(context, self, async () =>
+    (await probeUrls(urls, "join", slowLinkOptions(config))).flatMap(({ join: report }) =>
+      report?.state === "member" && report.clusterId === clusterId ? [report] : [],
+    ),
+  );
   if (successor === null) return false;
 
   const paths = pathsOf(config.dataDir, { walDir: config.walDir ?? "" });
@@ -70,6 +71,26 @@ export async function setAsideIfReplaced(removed: RemovedMember): Promise<boolea
     path: join(config.dataDir, name),
   });
   return true;
+}
+
+/**
+ * Queries the peers until they name a successor or the leader responds. A peer that is replaying its WAL reports
+ * the removal before it lists the successor, so its first response is not final.
+ */
+export async function pollSuccessor(
+  context: Pick<ProbeContext, "clock" | "isCancelled">,
+  removed: Pick<Member, "id" | "name" | "peerUrls">,
+  query: () => Promise<readonly MemberReport[]>,
+): Promise<NodeId | null> {
+  let failures = 0;
+  const result = await pollPeers(context, POLL, async () => {
+    const reports = await query();
+    if (reports.length === 0) failures++;
+    const successor = findSuccessor(removed, reports);
+    const isFinal = successor !== null || reports.some(({ isLeader }) => isLeader);
+    return isFinal || failures === FAILED_ATTEMPTS_MAX ? { successor } : null;
+  });
+  return result?.successor ?? null;
 }
 
 /** Durably moves some entries of a directory into a new subdirectory. */
