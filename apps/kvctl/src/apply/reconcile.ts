@@ -57,14 +57,16 @@ export interface Goal {
   readonly entries: ReadonlyMap<string, Entry>;
   /** Returns the changes for the live nodes. It is called once per attempt. */
   readonly plan: (live: ReadonlyMap<string, Node>) => Change[];
+  /** Runs between an attempt's read and its writes, unless an earlier attempt has written. */
+  readonly beforeFirstWrite?: () => Promise<void>;
 }
 
-/** Prints and writes the changes, as --dry-run and --batches allow. Returns the number that were written. */
+/** Prints and writes the changes, as --dry-run and --batches allow. */
 export async function reconcile(
   call: Call,
   { client, signal }: Pick<Session, "client" | "signal">,
-  { directory, entries, plan }: Goal,
-): Promise<number> {
+  { directory, entries, plan, beforeFirstWrite }: Goal,
+): Promise<void> {
   const { flags, printer } = call;
   const { level, features } = await client.features({ signal });
   // Only etcd knows how large a gateway's transaction may be, so --batches writes single keys there.
@@ -90,11 +92,12 @@ export async function reconcile(
         throw failure(`nothing was written: ${obstacle}; pass --batches to write in several steps`);
       if (flags.has("dry-run")) {
         printer.error(`dry run: ${pluralize(changes.length, "change")}`);
-        return 0;
+        return;
       }
+      if (changes.length > 0 && count === 0) await beforeFirstWrite?.();
       if (changes.length === 0 || (await write(target, batches, version, obstacle === null, report))) {
         printer.error(count === 0 ? "no changes" : `applied ${pluralize(count, "change")}`);
-        return count;
+        return;
       }
     }
     throw failure(`other clients changed ${root || "/"} during each of ${ATTEMPTS_MAX} attempts`);

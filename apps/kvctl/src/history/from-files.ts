@@ -20,6 +20,9 @@ import type { Backup, Base, Timeline } from "./timeline.ts";
 /** The store path that holds client keys. */
 const NAMESPACE = "/1";
 
+/** How long a SYNC stands for the state. There are none without a leader, or in etcd 3 while no key has a TTL. */
+const SYNC_AGE_MAX_MS = 2_000;
+
 const OLDER_SOURCE = "add --backup with a backup from before that moment, or try another member";
 const OTHER_SOURCE = "try another member's --data-dir, or --backup alone";
 
@@ -80,7 +83,8 @@ export async function historyFromWal(
 
 /** @throws {KvctlError} if the files do not determine the state */
 export async function stateFromWal(timeline: Timeline, subtree: Subtree, moment: Moment): Promise<PastState> {
-  if ("unixMs" in moment) return stateAfterEntry(timeline, subtree, await entryAt(timeline, moment.unixMs));
+  if ("unixMs" in moment)
+    return stateAfterEntry(timeline, subtree, await entryAt(timeline, subtree, moment.unixMs));
   const { index } = moment;
   let nextStart: number | null = null;
   for (const base of timeline.bases.toReversed()) {
@@ -106,27 +110,47 @@ export async function stateFromWal(timeline: Timeline, subtree: Subtree, moment:
 }
 
 /** Returns the raft index of the last SYNC before the first one after `unixMs`. A clock can step back. */
-async function entryAt(timeline: Timeline, unixMs: number): Promise<number> {
+async function entryAt(timeline: Timeline, subtree: Subtree, unixMs: number): Promise<number> {
   let reached = -1;
-  let end = "its first entry";
+  let end: string | null = null;
   let error: Error | null = null;
   for (const base of timeline.bases) {
     if (base.position.index <= reached) continue;
-    const found = { raftIndex: 0, unixMs: 0 };
+    const found = { raftIndex: 0, ageMs: 0, unixMs: 0 };
     ({ error } = await readCommitted(timeline, base, (entry) => {
       reached = entry.index;
       const time = timeOf(entry);
       if (time === null) return true;
       found.unixMs = time;
-      if (time <= unixMs) found.raftIndex = entry.index;
+      if (time <= unixMs) [found.raftIndex, found.ageMs] = [entry.index, unixMs - time];
       return time <= unixMs;
     }));
     if (found.unixMs > 0) end = formatTime(found.unixMs);
     if (found.unixMs < unixMs || found.unixMs === 0) continue;
+    if (found.ageMs > SYNC_AGE_MAX_MS) await checkUnchanged(timeline, subtree, found.raftIndex, reached);
     if (found.raftIndex > 0) return found.raftIndex;
     throw failure(`this member has no state between ${formatTime(unixMs)} and ${end}; ${OLDER_SOURCE}`);
   }
-  throw walEnds(end, error);
+  if (end === null && error === null)
+    throw failure("the WAL has no timestamps; choose an index from history");
+  throw walEnds(end ?? "its first entry", error);
+}
+
+/** @throws {KvctlError} if the subtree changed between the SYNCs at two raft indexes */
+async function checkUnchanged(timeline: Timeline, subtree: Subtree, from: number, to: number): Promise<void> {
+  const base = timeline.bases.findLast(({ position }) => position.index <= from)!;
+  const state = await base.load();
+  let first: Revision | undefined;
+  const { error } = await replay(timeline, base, state, (entry) => {
+    if (entry.index <= from) state.apply(entry);
+    else if (entry.index <= to) first ??= applyEntry(state, entry, subtree)[0];
+    return first === undefined && entry.index < to;
+  });
+  if (first !== undefined)
+    throw failure(
+      `the WAL does not show whether the change at index ${first.index} preceded that time; choose an index from history`,
+    );
+  if (state.index < to) throw walEnds(`index ${state.store.index}`, error);
 }
 
 async function stateAfterEntry(timeline: Timeline, subtree: Subtree, raftIndex: number): Promise<PastState> {

@@ -2,7 +2,7 @@
 
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { TestMember } from "./member.test.support.ts";
 
 let member: TestMember;
@@ -124,6 +124,32 @@ describe.each([
     expect(await rollBack("/app", index + 99)).toEqual(failed(/is ahead|WAL ends/));
     expect(await rollBack("/typo", index)).toEqual(failed(/did not exist/));
   });
+});
+
+test("the undo index includes a write that arrives while the rollback prepares", async () => {
+  const good = await set({ "/app/a": "1" });
+  const { keys } = member.client;
+  const getMany = keys.getMany.bind(keys);
+  using spy = vi.spyOn(Object.getPrototypeOf(keys) as typeof keys, "getMany");
+  spy.mockImplementationOnce(async (...args) => {
+    await set({ "/app/a": "concurrent" });
+    return getMany(...args);
+  });
+
+  const { stderr } = await member.run("rollback", "/app", "--to", good, ...files());
+  await member.run("rollback", "/app", "--to", /--to (\d+)/.exec(stderr)![1]!);
+
+  expect(await exported()).toContain("concurrent");
+});
+
+test("a rollback that fails halfway prints its undo index", async () => {
+  const good = await set({ "/app/a": "1" });
+  await member.client.keys.delete("/app/a");
+  const bad = await set({ "/app/a/b": "2", "/app/a/_hidden": "2" });
+
+  const { stderr } = await member.run("rollback", "/app", "--to", good, "--batches");
+
+  expect(stderr).toContain(`run the command again\nundo with --to ${bad}\n`);
 });
 
 test("restores a deleted directory from the files, which the server's error names", async () => {

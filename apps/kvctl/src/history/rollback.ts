@@ -51,8 +51,16 @@ export async function rollBack(call: Call): Promise<void> {
   const [clusterId] = session.clusterIds.values();
   if (past.clusterId !== null && clusterId !== undefined && past.clusterId !== clusterId)
     printer.warn(`the files are of cluster ${past.clusterId}, but the endpoints belong to ${clusterId}`);
-  if ((await reconcile(call, session, { directory, entries, plan })) > 0)
-    printer.error(`undo with --to ${current.index}`);
+  // The writes are conditional on the read, so an index between the two has exactly the values that they replace.
+  let undoIndex: number | undefined;
+  const beforeFirstWrite = async (): Promise<void> => {
+    undoIndex = (await probe(session, root)).index;
+  };
+  try {
+    await reconcile(call, session, { directory, entries, plan, beforeFirstWrite });
+  } finally {
+    if (undoIndex !== undefined) printer.error(`undo with --to ${undoIndex}`);
+  }
 }
 
 /** @throws {KvctlError} if the directory has a TTL, with which the restored keys would expire */

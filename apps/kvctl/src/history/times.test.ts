@@ -36,11 +36,22 @@ test("resolves a time despite clock steps, SYNCs without a time and uncommitted 
     stdout: expect.stringContaining('"a"'),
     stderr: expect.stringContaining("using the state at index"),
   });
-  expect((await at("15")).stdout).toContain('"a"');
+  expect((await at("11")).stdout).toContain('"a"');
   expect((await at("30")).stdout).toContain('"c"');
   expect(await at("09")).toMatchObject({ stdout: "", stderr: expect.stringContaining("--backup") });
   expect(await at("35")).toMatchObject({ stdout: "", stderr: expect.stringContaining("WAL ends") });
   expect((await run("history")).stdout.match(/\d\d(?=\.000Z)/g)).toEqual(["10", "20", "12"]);
+});
+
+test("rejects a time between distant SYNCs only if the key changed between them", async () => {
+  using directory = temporaryDirectory();
+  const other = request("PUT", "/1/other", "");
+  await writeMember(directory.path, [put("a"), sync(10), put("b"), sync(20), other, sync(30), put("c")]);
+  const at = (seconds: number) =>
+    kvctl("export", "/k", "--at", `1970-01-01T00:00:${seconds}Z`, "--data-dir", directory.path);
+
+  expect(await at(15)).toMatchObject({ stdout: "", stderr: expect.stringContaining("choose an index") });
+  expect((await at(25)).stdout).toContain('"b"');
 });
 
 test.each([
