@@ -9,6 +9,7 @@ const HEADER_BYTES = 12;
 export const PAYLOAD_MAX_BYTES = 8_192;
 
 const LABEL_MAX_BYTES = 63;
+const DOT = 0x2e;
 /** A compression pointer to the question's name, which directly follows the header. */
 const QUESTION_NAME = Buffer.of(0xc0, HEADER_BYTES);
 
@@ -36,7 +37,10 @@ export function decodeQuery(packet: Buffer): Query | null {
     for (let length; (length = packet.readUInt8(end++)) > 0; end += length)
       if (length > LABEL_MAX_BYTES) return null;
     return {
-      name: question.name.toLowerCase(),
+      name: (packet.lastIndexOf(DOT, end - 1) < HEADER_BYTES
+        ? question.name
+        : escapedName(packet)
+      ).toLowerCase(),
       type: question.type,
       class: question.class,
       questionEnd: end + 4,
@@ -45,6 +49,14 @@ export function decodeQuery(packet: Buffer): Query | null {
   } catch {
     return null; // the decoder throws if the packet is malformed
   }
+}
+
+/** Returns the question's name with each dot inside a label as `\046`. dns-packet decodes it like a separator. */
+function escapedName(packet: Buffer): string {
+  const labels: string[] = [];
+  for (let at = HEADER_BYTES, length; (length = packet.readUInt8(at++)) > 0; at += length)
+    labels.push(packet.toString("latin1", at, at + length).replaceAll(".", String.raw`\046`));
+  return labels.join(".");
 }
 
 /** Encodes an A or AAAA record. Without a name, it has the question's. */

@@ -115,6 +115,19 @@ test("rejects other domains, transfers, updates and EDNS versions, and fails bef
   expect(query(zone, "web", "A")).toMatchObject({ rcode: "SERVFAIL" });
 });
 
+test.each([
+  ["api!prod.kv.internal", "NXDOMAIN"],
+  ["api.prod!kv.internal", "REFUSED"],
+  ["api.prod.kv!internal", "REFUSED"],
+])("does not split a label at a dot, marked by ! in %s", (name, rcode) => {
+  const packet = encode({ questions: [{ name, type: "A" }] });
+  packet.write(".", packet.indexOf("!"));
+
+  const response = respond(zoneOf({ "/prod/api/a": "10.0.0.1:80" }), packet, "udp");
+
+  expect(response && decode(response)).toMatchObject({ rcode, answers: [] });
+});
+
 test("ignores case, and echoes the question", () => {
   const name = "wEb.Kv.INTERNAL";
   const response = query(zoneOf({ "/WeB/a": "10.0.0.1:80" }), `${name}.`, "A");
