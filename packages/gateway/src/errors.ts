@@ -1,5 +1,6 @@
 // The gateway's errors, and the translation of etcd's gRPC errors for v2 clients.
 
+import { KvError, KvErrorCode } from "@kv/server/internal/txn";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { RpcError, RpcStatus } from "./etcd/errors.ts";
 
@@ -25,11 +26,30 @@ export class GatewayError extends Error {
   }
 }
 
-/** Converts an `RpcError` to v2 error 300. Returns other errors unchanged. */
+/** etcd gives both errors the status of any invalid argument, so only their text identifies them. */
+const LIMIT_FLAGS = new Map([
+  ["etcdserver: too many operations in txn request", "--max-txn-ops"],
+  ["etcdserver: request is too large", "--max-request-bytes"],
+]);
+
+/** Returns error 602 if etcd rejected a request for its size, or null for other errors. */
+export function limitErrorOf(error: unknown, subject: "request" | "transaction"): KvError | null {
+  const flag = error instanceof RpcError ? LIMIT_FLAGS.get(reasonOf(error)) : undefined;
+  if (flag === undefined) return null;
+  return new KvError(KvErrorCode.LimitExceeded, `the ${subject} exceeds etcd's ${flag}; nothing was written`);
+}
+
+/**
+ * Converts an `RpcError` to v2 error 300. Returns other errors unchanged. v2 has no code for an exceeded limit, so
+ * error 602 becomes the `cause`, which the /kv/ routes return instead.
+ */
 export function etcdErrorOf(error: unknown): unknown {
   if (!(error instanceof RpcError)) return error;
   const reason = reasonOf(error).replace(/^etcdserver: /, "");
-  return new EtcdError(ErrorCode.RaftInternal, `etcdserver: ${reason}${hintFor(error)}`, 0);
+  const converted = new EtcdError(ErrorCode.RaftInternal, `etcdserver: ${reason}${hintFor(error)}`, 0);
+  const rejection = limitErrorOf(error, "request");
+  if (rejection !== null) converted.cause = rejection;
+  return converted;
 }
 
 /** Returns a hint to append to etcd's authentication errors, or "" for other errors. */

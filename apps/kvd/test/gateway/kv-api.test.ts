@@ -84,6 +84,20 @@ describe.skipIf(!hasEtcd)("the /kv/ API of a gateway", () => {
     });
   });
 
+  test.each([
+    ["--max-request-bytes", 1_800_000, 1],
+    ["--max-request-bytes", 3_000_000, 1],
+    ["--max-txn-ops", 1, 200],
+  ])("rejects a raw write above etcd's %s (%i bytes, depth %i)", async (flag, bytes, depth) => {
+    const key = `${url}/kv/raw${"/over".repeat(depth)}`;
+
+    const response = await fetch(key, { method: "PUT", body: "x".repeat(bytes) });
+
+    expect(response.status).toBe(413);
+    expect(await response.json()).toMatchObject({ errorCode: 602, cause: expect.stringContaining(flag) });
+    expect((await fetch(key)).status).toBe(404);
+  });
+
   test("serves raw values and Prometheus targets", async () => {
     const key = `${url}/kv/raw/web/a`;
     const create = { method: "PUT", body: "10.0.0.1:80", headers: { "if-none-match": "*" } };

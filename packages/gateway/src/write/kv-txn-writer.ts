@@ -4,9 +4,8 @@
 import { checkTxnLimits, KvError, KvErrorCode } from "@kv/server/internal/txn";
 import { cleanPath, ErrorCode, EtcdError, findOverlap, type TxnResult } from "@kv/store";
 import { raftError } from "../cache/revision-waiter.ts";
-import { reasonOf } from "../errors.ts";
+import { limitErrorOf } from "../errors.ts";
 import { CALL_TIMEOUT_MS } from "../etcd/client.ts";
-import { RpcError } from "../etcd/errors.ts";
 import { absent, put } from "../etcd/txn.ts";
 import { KEYS_ROOT } from "../layout.ts";
 import type { KeyMutex } from "./key-mutex.ts";
@@ -20,12 +19,6 @@ interface Deps extends PlanDeps, WriterDeps {
   readonly postMutex: KeyMutex;
   readonly now: () => bigint;
 }
-
-/** etcd gives both errors the status of any invalid argument, so only their text identifies them. */
-const LIMIT_FLAGS = new Map([
-  ["etcdserver: too many operations in txn request", "--max-txn-ops"],
-  ["etcdserver: request is too large", "--max-request-bytes"],
-]);
 
 /** Executes the transactions of one gateway's clients. */
 export class KvTxnWriter {
@@ -80,13 +73,10 @@ export class KvTxnWriter {
         return { ...plan.result, index, writes };
       }
     } catch (error) {
-      const flag = error instanceof RpcError ? LIMIT_FLAGS.get(reasonOf(error)) : undefined;
-      if (flag === undefined) throw error;
+      const rejection = limitErrorOf(error, "transaction");
+      if (rejection === null) throw error;
       release();
-      throw new KvError(
-        KvErrorCode.LimitExceeded,
-        `the transaction exceeds etcd's ${flag}; nothing was written`,
-      );
+      throw rejection;
     }
     release();
     throw raftError("etcdserver: request timed out after repeated transaction conflicts");

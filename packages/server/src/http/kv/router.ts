@@ -77,6 +77,8 @@ async function serve(
     if (route.audit !== null && call.isAudited) logAction(route.audit, request, logger);
     return response;
   } catch (error) {
+    // A gateway wraps an error that v2 has no code for.
+    if (error instanceof EtcdError && error.cause instanceof KvError) return call.error(error.cause);
     if (error instanceof EtcdError || error instanceof KvError) return call.error(error);
     if (error instanceof HttpBodyError) throw error; // the client has disconnected
     if (request.signal.aborted && error === request.signal.reason)
