@@ -32,7 +32,7 @@ test.skipIf(!isInstalled("bash"))("bash completes the flags of kvd", () => {
   expect(spawnSync("bash", ["-c", script, "bash", file], { encoding: "utf8" }).stdout).toBe("--wal-dir\n");
 });
 
-test.each(["zsh", "fish"].filter(isInstalled))("%s parses the completions of both programs", (shell) => {
+test.each(["zsh", "fish"].filter((shell) => isInstalled(shell)))("%s parses the completions of both programs", (shell) => {
   for (const program of ["kvd", "kvctl"]) {
     const file = join(APPS, program, "dist/completion", `${program}.${shell}`);
     const { status, stderr } = spawnSync(shell, ["-n", file], { encoding: "utf8" });

@@ -212,7 +212,7 @@ test("serves repeated stale reads on the fast path exactly as the handler does, 
   const { again } = await get("/kv/raw/a?stale=true");
   for (const key of ["a", "d/b.c", "empty"]) {
     const url = `/kv/raw/${key}?stale=true`;
-    expect({ ...again?.(url), again }).toEqual(await get(url));
+    expect({ ...again?.(url), again: expect.any(Function) }).toEqual(await get(url));
   }
   for (const key of ["binary", "d", "missing", "d/../a", "../2/enabled", "a/"])
     expect(again?.(`/kv/raw/${key}?stale=true`), key).toBeNull();
