@@ -18,6 +18,8 @@ export class NodeRequest implements HttpRequest {
   readonly path: string;
   readonly rawPath: string;
   readonly query: string;
+  /** The connection, for budgets and accounting. Node.js clears its own reference if a reader abandons the body. */
+  readonly socket: Socket;
   /** Whether the handler has returned a response. */
   isHandled = false;
   /** Whether the client is still waiting for 100 Continue. */
@@ -37,6 +39,7 @@ export class NodeRequest implements HttpRequest {
     this.path = target.path;
     this.rawPath = target.rawPath;
     this.query = target.query;
+    this.socket = incoming.socket;
     this.#incoming = incoming;
     this.#outgoing = outgoing;
     this.#connections = context.connections;
@@ -47,11 +50,6 @@ export class NodeRequest implements HttpRequest {
   header(name: string): string | undefined {
     const value = this.#incoming.headers[name];
     return typeof value === "string" ? value : value?.[0];
-  }
-
-  /** The connection, for `ReaderBudget`. */
-  get socket(): Socket {
-    return this.#incoming.socket;
   }
 
   get headers(): HttpHeaders {
@@ -88,11 +86,11 @@ export class NodeRequest implements HttpRequest {
   }
 
   get remote(): HttpRequest["remote"] {
-    return remoteOf(this.#incoming.socket);
+    return remoteOf(this.socket);
   }
 
   get isSecure(): boolean {
-    return this.#incoming.socket instanceof TLSSocket;
+    return this.socket instanceof TLSSocket;
   }
 
   get signal(): AbortSignal {
