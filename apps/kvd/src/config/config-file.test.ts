@@ -59,8 +59,11 @@ test.each([
 ])("a file with %s gives the same configuration as its flags", async (_, contents) => {
   const flags = new FlagSet();
   flags.parse(EQUIVALENT);
+  const expected = configFrom(flags);
+  // The file only implies this flag, so a proxy would not warn about it.
+  const proxyWarnings = expected.proxyWarnings.filter(({ flag }) => flag !== "--peer-client-cert-auth");
 
-  expect(configFrom(await read(contents))).toStrictEqual(configFrom(flags));
+  expect(configFrom(await read(contents))).toStrictEqual({ ...expected, proxyWarnings });
 });
 
 test("v3 tuning, pprof and cipher suites without TLS are ignored", async () => {
