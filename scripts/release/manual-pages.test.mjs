@@ -32,11 +32,14 @@ test.skipIf(!isInstalled("bash"))("bash completes the flags of kvd", () => {
   expect(spawnSync("bash", ["-c", script, "bash", file], { encoding: "utf8" }).stdout).toBe("--wal-dir\n");
 });
 
-test.each(["zsh", "fish"].filter((shell) => isInstalled(shell)))("%s parses the completions of both programs", (shell) => {
-  for (const program of ["kvd", "kvctl"]) {
-    const file = join(APPS, program, "dist/completion", `${program}.${shell}`);
-    const { status, stderr } = spawnSync(shell, ["-n", file], { encoding: "utf8" });
+test.each(["zsh", "fish"].filter((shell) => isInstalled(shell)))(
+  "%s parses the completions of both programs",
+  (shell) => {
+    for (const program of ["kvd", "kvctl"]) {
+      const file = join(APPS, program, "dist/completion", `${program}.${shell}`);
+      const { status, stderr } = spawnSync(shell, ["-n", file], { encoding: "utf8" });
 
-    expect({ status, stderr }).toStrictEqual({ status: 0, stderr: "" });
-  }
-});
+      expect({ status, stderr }).toStrictEqual({ status: 0, stderr: "" });
+    }
+  },
+);
