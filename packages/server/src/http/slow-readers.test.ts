@@ -77,7 +77,9 @@ describe.each([
     async ([request, shape, body = ""]) => {
       const { store, url, metrics } = await start(listen);
       const write = (round: number): void => {
-        if (shape === "targets" && round > 0) store.delete("/1/d", { dir: true, recursive: true });
+        // A reader shares the names with the store, so it retains them only after their deletion.
+        if ((shape === "targets" || shape === "names") && round > 0)
+          store.delete("/1/d", { dir: true, recursive: true });
         for (const [key, value] of SHAPES[shape](round))
           store.set(`/1${key}`, { dir: false, value, expiration: null, refresh: false });
       };
