@@ -1,7 +1,7 @@
 import dns from "node:dns";
 import { once } from "node:events";
-import { createServer } from "node:http";
-import { Socket } from "node:net";
+import { createServer, type IncomingMessage } from "node:http";
+import { Socket, type AddressInfo } from "node:net";
 import { expect, test, vi } from "vitest";
 import { HttpTransport } from "./http-transport.ts";
 
@@ -137,3 +137,24 @@ test.runIf(Socket.prototype.setKeepAlive.length >= 4)(
     server.close();
   },
 );
+
+test("an abort just as a response ends causes no uncaught error", async () => {
+  const server = createServer((_request, response) => response.end("ok")).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address() as AddressInfo;
+  const transport = new HttpTransport(null, null);
+  const controller = new AbortController();
+  const request = { method: "GET", path: "/", headers: {}, body: null, signal: controller.signal };
+  const { body } = await transport.send({ ...request, endpoint: `http://127.0.0.1:${port}` });
+  const { socket } = body as IncomingMessage;
+  const closed = new Promise((resolve) => socket.once("close", resolve));
+
+  await body[Symbol.asyncIterator]().next();
+  controller.abort();
+
+  await transport.close();
+  await closed; // vitest fails the run on an uncaught error
+  expect(socket.listenerCount("error")).toBeGreaterThan(0);
+  server.closeAllConnections();
+  await once(server.close(), "close");
+});

@@ -87,6 +87,9 @@ export class HttpTransport implements Transport {
         resolve({ status: response.statusCode ?? 0, header, body: response });
       });
       sent.once("socket", (socket) => {
+        // If a request is aborted just as its response ends, Node.js removes its own listener before the socket
+        // emits the abort error. Every other error also reaches the request or its response.
+        if (!socket.listeners("error").includes(ignoreLateAbort)) socket.on("error", ignoreLateAbort);
         if (socket.connecting && this.#dialTimeoutMs > 0) {
           const abortDial = (): void => {
             if (socket.connecting) sent.destroy(dialTimeout(endpoint));
@@ -143,6 +146,8 @@ export class HttpTransport implements Transport {
     return agent;
   }
 }
+
+function ignoreLateAbort(): void {}
 
 /** Node.js treats a longer delay as 1 ms. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
