@@ -42,11 +42,14 @@ const NEEDS_CLUSTER =
 const NEEDS_AUTO = /^docs\/operate\/(membership|disaster-recovery)\.md$/;
 const AUTO = "abc$ export ETCD_INITIAL_CLUSTER_STATE=auto ETCD_INITIAL_CLUSTER_TOKEN=production-1";
 
+/** This page runs entirely on Node.js 20, and has the reader save files. */
+const TUTORIAL = "docs/start/tutorial.md";
+
 const pages = documentPaths()
   .map((path) => ({ path, blocks: examplesOf(path) }))
   .filter(({ blocks }) => blocks.length > 0);
 
-const missing = ["curl", "openssl", "etcd", "etcdctl"].filter(
+const missing = ["curl", "dig", "openssl", "etcd", "etcdctl"].filter(
   (program) => !hasPrerequisite(program, spawnSync(program, ["--version"]).error === undefined),
 );
 const isLinux = hasPrerequisite("Linux", process.platform === "linux");
@@ -90,7 +93,7 @@ test.concurrent.each(tried)("$path", { timeout: PAGE_TIMEOUT_MS }, async (page) 
 });
 
 async function tryExamples({ path: page, blocks }) {
-  await using terminal = new Terminal();
+  await using terminal = new Terminal(page === TUTORIAL ? { node: node20 } : {});
   if (NEEDS_AUTO.test(page)) await terminal.run(AUTO);
   if (NEEDS_CLUSTER.test(page)) await terminal.run(CLUSTER);
   if (!blocks.some(({ content }) => /^\w*\$ kvd( |$)/m.test(content))) {
@@ -99,6 +102,11 @@ async function tryExamples({ path: page, blocks }) {
   const firstProgram = blocks.find(({ language }) => language !== "console");
   for (const block of blocks) {
     const { path, language, content, line } = block;
+    const file = fileNameOf(path, content);
+    if (file !== undefined) {
+      terminal.save(file, content);
+      continue;
+    }
     const runtime = block === firstProgram ? { node: node20, extension: "mjs" } : {};
     const run = language === "console" ? terminal.run(content) : terminal.runProgram(content, runtime);
     await run.catch((error) => {
@@ -116,6 +124,12 @@ function examplesOf(path) {
 
 /** Selects the blocks to run. TypeScript examples in package READMEs have their own tests. */
 function isExample(path, { language, content }) {
+  if (fileNameOf(path, content) !== undefined) return true;
   const isProgram = language === "ts" || (language === "js" && content.includes('from "@kv/'));
   return language === "console" || (isProgram && /^(README|docs\/)/.test(path));
+}
+
+/** Returns the name of a file that the reader saves. A comment on the block's first line gives it. */
+function fileNameOf(path, content) {
+  return path === TUTORIAL ? /^(?:#|\/\/) (\w+\.\w+)\n/.exec(content)?.[1] : undefined;
 }

@@ -3,6 +3,7 @@
 //   $ kvctl set /a 1         a command on the only machine, followed by its expected output
 //   a$ kvd --name a …        a server in the foreground on machine a; it keeps running
 //   a2$ kvctl backup …       a command in a second terminal on machine a
+//   $ kvctl … & echo $! >F   a background job, which must redirect its output; it keeps running
 //   abc$ kvd                 the same command on each of three machines
 //   ^C                       interrupts the server on the previous command's machines
 //
@@ -12,7 +13,7 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, delimiter, join } from "node:path";
 import process from "node:process";
@@ -51,9 +52,15 @@ export class Terminal {
   #directory = mkdtempSync(join(tmpdir(), "kv-docs-"));
   #network = `127.${100 + (terminalCount++ % 100)}.${process.pid % 256}.`;
   #servers = new Map();
+  /** The process groups of background jobs. */
+  #jobs = [];
+  #node;
 
-  constructor() {
+  /** `node` is the Node.js binary that runs kvd, kvctl and the page's `node` commands. */
+  constructor({ node = process.execPath } = {}) {
+    this.#node = node;
     mkdirSync(join(this.#directory, "bin"));
+    symlinkSync(node, join(this.#directory, "bin/node"));
     this.#install("kvd", "");
     this.#install("kvctl", MORE_TIME);
     writeFileSync(join(this.#directory, "bin/scp"), LOCAL_SCP, { mode: 0o755 });
@@ -89,7 +96,13 @@ export class Terminal {
     }
   }
 
+  /** Saves a file in the directory where the prompt `$` starts. */
+  save(name, content) {
+    writeFileSync(join(this.#home(""), name), this.#asRun(content, ""));
+  }
+
   async [Symbol.asyncDispose]() {
+    for (const group of this.#jobs) terminateGroup(group);
     for (const server of this.#servers.values()) await server.end("SIGKILL");
     rmSync(this.#directory, { recursive: true, force: true });
   }
@@ -109,7 +122,9 @@ export class Terminal {
     for (const server of this.#servers.values()) await server.until((log) => IS_READY.test(log), "readiness");
     const keep = `status=$?\nexport -p >"$KV_ENV"; echo "cd '$PWD'" >>"$KV_ENV"\nexit $status`;
     const typing = output.some((line) => /password: /i.test(line)) ? "exec <<<correct-horse\n" : "";
-    const child = this.#spawn(machine, `${typing}${command}\n${keep}`);
+    const isJob = command.includes("& echo $!");
+    const child = this.#spawn(machine, `${typing}${command}\n${keep}`, { detached: isJob });
+    if (isJob) this.#jobs.push(child.pid);
     let printed = "";
     child.stdout.setEncoding("utf8").on("data", (text) => (printed += text));
     const [status] = await once(child, "close");
@@ -134,12 +149,17 @@ export class Terminal {
   #install(program, flags) {
     const path = join(this.#directory, "bin", program);
     const main = join(ROOT, "apps", program, "dist/main.js");
-    writeFileSync(path, `#!/bin/sh\nexec "${process.execPath}" "${main}" ${flags} "$@"\n`, { mode: 0o755 });
+    writeFileSync(path, `#!/bin/sh\nexec "${this.#node}" "${main}" ${flags} "$@"\n`, { mode: 0o755 });
   }
 
-  #spawn(machine, command) {
+  #home(machine) {
     const home = join(this.#directory, `machine-${machine}`);
     for (const folder of ["var/lib", "etc/kvd"]) mkdirSync(join(home, folder), { recursive: true });
+    return home;
+  }
+
+  #spawn(machine, command, { detached = false } = {}) {
+    const home = this.#home(machine);
     const own = Object.entries(process.env).filter(([name]) => !/^ETCD|_proxy$/i.test(name));
     const env = {
       ...Object.fromEntries(own),
@@ -149,7 +169,7 @@ export class Terminal {
       KV_ENV: join(home, ".env"), // persists variables and cwd between commands
     };
     const script = `exec 2>&1; [ -f "$KV_ENV" ] && . "$KV_ENV"\n${this.#asRun(command, machine)}`;
-    return spawn("bash", ["-c", script], { cwd: home, env, stdio: ["ignore", "pipe", "inherit"] });
+    return spawn("bash", ["-c", script], { cwd: home, env, detached, stdio: ["ignore", "pipe", "inherit"] });
   }
 
   #asRun(text, machine) {
@@ -225,6 +245,15 @@ class Server {
 
   #missing(what) {
     return new Error(`${this.#command}\ndid not reach ${what}:\n${this.#log}`);
+  }
+}
+
+/** Sends SIGTERM, so that `kvctl register` also stops its command. The page may have stopped the job already. */
+function terminateGroup(group) {
+  try {
+    process.kill(-group, "SIGTERM");
+  } catch (error) {
+    if (error.code !== "ESRCH") throw error;
   }
 }
 
