@@ -6,7 +6,7 @@ test("counts guest time once and iowait as idle", () => {
   // user nice system idle iowait irq softirq steal guest guest_nice
   const stat = "cpu  1000 200 300 4000 500 60 70 80 900 100\ncpu0 1 2 3 4 5 6 7 8 9 10\n";
 
-  expect(machineTime(stat)).toStrictEqual({ busySeconds: 17.1, totalSeconds: 62.1 });
+  expect(machineTime(stat)).toStrictEqual({ busySeconds: 17.1, stealSeconds: 0.8, totalSeconds: 62.1 });
 });
 
 test("parses a process whose name contains spaces and parentheses", () => {

@@ -1,6 +1,6 @@
 // Reads process and machine CPU time and memory use from /proc. Linux only.
 
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 
 /** The kernel's unit for times in /proc: USER_HZ, 100 on all Linux platforms that Node runs on. */
 const TICKS_PER_SECOND = 100;
@@ -15,6 +15,15 @@ export interface MachineTime {
 /** Returns the total user and system time of these processes, in seconds. */
 export function cpuSeconds(pids: readonly number[]): number {
   return pids.reduce((sum, pid) => sum + processTime(statOf(pid)).ownSeconds, 0);
+}
+
+/** Like `cpuSeconds`, but in nanosecond resolution. It omits threads that have exited. */
+export function preciseCpuSeconds(pids: readonly number[]): number {
+  return pids
+    .flatMap((pid) =>
+      readdirSync(`/proc/${pid}/task`).map((thread) => `/proc/${pid}/task/${thread}/schedstat`),
+    )
+    .reduce((sum, file) => sum + Number.parseInt(readFileSync(file, "latin1"), 10) / 1e9, 0);
 }
 
 /** Returns the CPU time of this process and its exited children, in seconds. */
@@ -33,7 +42,9 @@ export function residentBytes(pids: readonly number[]): number {
 }
 
 /** Returns the machine's cumulative CPU time. */
-export function machineTime(stat: string = readFileSync("/proc/stat", "latin1")): MachineTime {
+export function machineTime(
+  stat: string = readFileSync("/proc/stat", "latin1"),
+): MachineTime & { readonly stealSeconds: number } {
   const line = /^cpu +(.*)$/m.exec(stat)?.[1];
   if (line === undefined) throw new Error("/proc/stat has no line about all CPUs");
   // Skip the two guest fields: user and nice already include them.
@@ -41,7 +52,7 @@ export function machineTime(stat: string = readFileSync("/proc/stat", "latin1"))
     .split(" ")
     .map((ticks) => Number(ticks) / TICKS_PER_SECOND);
   const busySeconds = user + nice + system + irq + softirq + steal;
-  return { busySeconds, totalSeconds: busySeconds + idle + iowait };
+  return { busySeconds, stealSeconds: steal, totalSeconds: busySeconds + idle + iowait };
 }
 
 /** Parses the CPU times from /proc/PID/stat. */

@@ -2,11 +2,11 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { percentile } from "./median.ts";
 import { sendAtRate } from "./open-loop.ts";
 
-test("counts latency from the scheduled time if requests are sent late", async () => {
+test("counts latency from the scheduled time plus the timer resolution if requests are sent late", async () => {
   const now = vi.spyOn(performance, "now").mockReturnValue(0);
   onTestFinished(() => now.mockRestore());
 
-  expect(await sendAtRate(100, 3, async () => void now.mockReturnValue(50))).toStrictEqual([50, 40, 30]);
+  expect(await sendAtRate(100, 3, async () => void now.mockReturnValue(50))).toStrictEqual([50, 38, 28]);
 });
 
 test("fails if a request fails", async () => {

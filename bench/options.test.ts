@@ -4,7 +4,7 @@ import { parseOptions } from "./options.ts";
 test.each([
   [
     "--floor",
-    "operations watchers transactions leases streams api resume pages expiry import storm open-loop failover idle",
+    "operations watchers transactions leases streams api resume pages expiry import storm failover idle",
   ],
   ["--operations put", "operations watchers"],
   ["--operations put --watchers= --leases 1", "operations leases"],

@@ -19,7 +19,6 @@ const KINDS = [
   "expiry",
   "import",
   "storm",
-  "open-loop",
   "failover",
   "idle",
   "keys",
@@ -41,7 +40,6 @@ const OPTIONS = {
   expiry: { type: "string" },
   import: { type: "string" },
   storm: { type: "string" },
-  "open-loop": { type: "string" },
   failover: { type: "string" },
   idle: { type: "string" },
   keys: { type: "string" },
@@ -76,8 +74,8 @@ export function parseOptions(args: readonly string[]) {
   return {
     options,
     peers: split(options.peers).map((name) => oneOf(PEERS, name)),
-    rounds: number(options.rounds),
-    seconds: number(options.seconds),
+    rounds: positiveNumber(options.rounds),
+    seconds: positiveNumber(options.seconds),
     scenarios: only === null || only.includes("operations") ? scenarios : [],
     sizes: {
       watchers: sizesOf("watchers", "1000,10000", true),
@@ -90,7 +88,6 @@ export function parseOptions(args: readonly string[]) {
       expiry: sizesOf("expiry", "120"),
       import: sizesOf("import", "1000000"),
       storm: sizesOf("storm", "1000"),
-      "open-loop": sizesOf("open-loop", "2000"),
       failover: sizesOf("failover", "3"),
       idle: sizesOf("idle", "15"),
       keys: sizesOf("keys", "1000000", false),
@@ -101,7 +98,7 @@ export function parseOptions(args: readonly string[]) {
 /** Parses NAME[:CONNECTIONS[:MEMBERS]]. */
 function choiceOf(text: string): Choice {
   const [name = "", ...counts] = text.split(":");
-  const [connections, members] = counts.map(number);
+  const [connections, members] = counts.map(positiveNumber);
   return { operation: oneOf(OPERATIONS, name), connections, members };
 }
 
@@ -116,10 +113,11 @@ function split(list: string): readonly string[] {
 }
 
 function numbers(list: string): readonly number[] {
-  return split(list).map(number);
+  return split(list).map(positiveNumber);
 }
 
-function number(text: string): number {
+/** @throws {Error} unless the text is a number above 0. */
+export function positiveNumber(text: string): number {
   const value = Number(text);
   if (!(value > 0)) throw new Error(`${JSON.stringify(text)} is not a number above 0`);
   return value;

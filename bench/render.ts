@@ -1,12 +1,14 @@
 // Prints the summary table and draws the chart from saved results. A row in a later file replaces the same row of
 // an earlier file, so that one scenario can be repeated without the others.
+// With --publish, it also updates the summary table of the performance page and the figures in the README.
 //
-//   pnpm bench:render [--chart FILE] RESULT.json...
+//   pnpm bench:render [--publish] [--chart FILE] RESULT.json...
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
 import { chartOf } from "./chart.ts";
 import { PROGRAMS, type Labels } from "./programs.ts";
+import { withHeadline, withSummary } from "./published.ts";
 import type { Row } from "./rows.ts";
 import { summaryTable } from "./table.ts";
 
@@ -16,9 +18,13 @@ interface Saved {
   readonly rows: readonly Row[];
 }
 
-const { values, positionals } = parseArgs({ options: { chart: { type: "string" } }, allowPositionals: true });
+const { values, positionals } = parseArgs({
+  options: { chart: { type: "string" }, publish: { type: "boolean" } },
+  allowPositionals: true,
+});
 const runs = positionals.map((file) => JSON.parse(readFileSync(file, "utf8")) as Saved);
-if (runs[0] === undefined) throw new Error("usage: pnpm bench:render [--chart FILE] RESULT.json...");
+if (runs[0] === undefined)
+  throw new Error("usage: pnpm bench:render [--publish] [--chart FILE] RESULT.json...");
 for (const program of PROGRAMS) {
   const names = new Set(runs.flatMap((run) => run.labels[program] ?? []));
   if (names.size > 1) throw new Error(`the results are from different programs: ${[...names].join(", ")}`);
@@ -27,3 +33,11 @@ const labels: Labels = Object.fromEntries(runs.flatMap((run) => Object.entries(r
 const rows = [...new Map(runs.flatMap((run) => run.rows).map((row) => [row.title, row])).values()];
 console.log(summaryTable(rows, labels));
 if (values.chart !== undefined) writeFileSync(values.chart, chartOf(rows, labels, runs[0].caption));
+if (values.publish === true) {
+  const pageFile = new URL("../docs/operate/performance.md", import.meta.url);
+  const readmeFile = new URL("../README.md", import.meta.url);
+  const shown = rows.filter((row) => !row.isDetail);
+  const page = withSummary(readFileSync(pageFile, "utf8"), summaryTable(shown, labels));
+  writeFileSync(readmeFile, withHeadline(readFileSync(readmeFile, "utf8"), page));
+  writeFileSync(pageFile, page);
+}

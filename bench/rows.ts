@@ -20,8 +20,6 @@ export interface Metric {
 /** One metric of all programs that were measured. */
 export interface Row extends Metric {
   readonly medians: Readonly<Partial<Record<Program, number>>>;
-  /** The median over the rounds of kvd's value divided by the program's. */
-  readonly ratios: Readonly<Partial<Record<Program, number>>>;
   readonly samples: Readonly<Partial<Record<Program, readonly number[]>>>;
 }
 
@@ -35,18 +33,13 @@ export function rowOf<T extends Tagged>(
   return {
     ...metric,
     medians: Object.fromEntries(groups.map(([program, own]) => [program, median(own.map(valueOf))])),
-    ratios: Object.fromEntries(groups.map(([program]) => [program, medianRatio(samples, valueOf, program)])),
     samples: Object.fromEntries(groups.map(([program, own]) => [program, own.map(valueOf)])),
   };
 }
 
-/** Returns the median over the rounds of kvd's value divided by the other program's, or NaN without a pair. */
-export function medianRatio<T extends Tagged>(
-  samples: readonly T[],
-  valueOf: (sample: T) => number,
-  other: Program = "etcd",
-): number {
-  const ofOther = new Map(samples.filter((s) => s.program === other).map((s) => [s.round, valueOf(s)]));
+/** Returns the median over the rounds of kvd's value divided by etcd's, or NaN without a pair. */
+export function medianRatio<T extends Tagged>(samples: readonly T[], valueOf: (sample: T) => number): number {
+  const ofOther = new Map(samples.filter((s) => s.program === "etcd").map((s) => [s.round, valueOf(s)]));
   const ofKvd = samples.filter((s) => s.program === "kvd");
   return median(ofKvd.map((sample) => valueOf(sample) / (ofOther.get(sample.round) ?? Number.NaN)));
 }

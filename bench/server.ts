@@ -41,6 +41,8 @@ export interface ServerOptions {
   readonly featureLevel?: 1 | undefined;
   /** Adds a TLS client listener. Default: false. */
   readonly hasTls?: boolean;
+  /** Leaves each program its own snapshot interval. Default: false. */
+  readonly hasDefaultSnapshots?: boolean;
   /** Additional flags for kvd and etcd. */
   readonly flags?: readonly string[];
 }

@@ -66,7 +66,8 @@ async function startEtcdCompatible(
     const member = stack.use(await newMember(`m${n}`, command));
     planned.push({ member, tls: options.hasTls ? await newTlsListener(stack) : null });
   }
-  const flags = [SAME_WORK, ...initialCluster(planned.map(({ member }) => member)), ...(options.flags ?? [])];
+  const flags = [...initialCluster(planned.map(({ member }) => member)), ...(options.flags ?? [])];
+  if (!options.hasDefaultSnapshots) flags.unshift(SAME_WORK);
   if (featureLevel !== undefined) flags.push(`--feature-level=${featureLevel}`);
   const members = await Promise.all(
     planned.map(async ({ member, tls }): Promise<ServerMember> => {

@@ -37,16 +37,21 @@ export function outcomeTable(outcomes: readonly Outcome[]): string {
   return markdown([...scenario, "req/s", "p50/p99 ms", "CPU µs", "generator CPU µs", "foreign load"], lines);
 }
 
-function cellOf({ medians, ratios }: Row, program: Program): string {
+function cellOf({ medians }: Row, program: Program): string {
   const value = medians[program];
-  const ratio = ratios[program] ?? Number.NaN;
   if (value === undefined) return "";
-  if (program === "kvd" || !Number.isFinite(ratio)) return formatValue(value);
+  return program === "kvd" ? formatValue(value) : comparedCell(medians.kvd ?? Number.NaN, value);
+}
+
+/** Formats a value with kvd's ratio to it. The ratio is that of the printed values, so that readers can check it. */
+export function comparedCell(kvd: number, value: number): string {
+  const ratio = Number(kvd.toPrecision(3)) / Number(value.toPrecision(3));
+  if (!Number.isFinite(ratio)) return formatValue(value);
   return `${formatValue(value)} (${ratio < 10 ? ratio.toFixed(2) : formatValue(ratio)})`;
 }
 
-/** The first two columns hold text, and the others hold numbers. */
-function markdown(titles: readonly string[], lines: readonly (readonly string[])[]): string {
+/** Formats a table. The first two columns hold text, and the others hold numbers. */
+export function markdown(titles: readonly string[], lines: readonly (readonly string[])[]): string {
   const alignments = titles.map((_, column) => (column < 2 ? "---" : "---:"));
   return [titles, alignments, ...lines].map((cells) => `| ${cells.join(" | ")} |`).join("\n");
 }
