@@ -21,6 +21,7 @@ const SPARE_BYTES = 16 * 1024;
 
 /** The maximum number of nodes and events per slice. */
 const SLICE_ITEMS = 4_096;
+const SHORT_SLICE_ITEMS = 32;
 
 /** Longer values are quoted in pieces of this many UTF-16 units, because quoting can multiply their size by six. */
 const VALUE_CHUNK_UNITS = 64 * 1024;
@@ -70,6 +71,12 @@ interface Frame {
 export class FrozenStore {
   /** The store index at which the view was taken. */
   readonly index: number;
+  /**
+   * Makes the following slices short enough to take a fraction of a millisecond, even before V8 has optimized the code.
+   *
+   * @internal
+   */
+  hasShortSlices: boolean = false;
   readonly #root: StoreNode;
   readonly #view: CowView;
   readonly #parts: FrozenParts;
@@ -261,7 +268,8 @@ export class FrozenStore {
 
   #isSliceFull(): boolean {
     this.#items++;
-    return this.#items >= SLICE_ITEMS || this.#out.length >= SLICE_BYTES;
+    const maxItems = this.hasShortSlices ? SHORT_SLICE_ITEMS : SLICE_ITEMS;
+    return this.#items >= maxItems || this.#out.length >= SLICE_BYTES;
   }
 
   /** Ends a slice. Returns a chunk if enough output is buffered, or null. */

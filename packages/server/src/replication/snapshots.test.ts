@@ -1,5 +1,5 @@
 import { EntryType } from "@kv/raft";
-import type { FrozenStore } from "@kv/store";
+import { Store, type FrozenStore } from "@kv/store";
 import { expect, test } from "vitest";
 import { Snapshots } from "./snapshots.ts";
 
@@ -102,4 +102,58 @@ test("large entries wait while a snapshot is in progress and the raft log is at 
   await snapshots.settle();
   expect(snapshots.mustDelay(600_000)).toBe(false);
   expect(kept).toEqual([250_000]);
+});
+
+/** Snapshots 2,000 keys on a slow clock. `onSleep` runs during each sleep, and may return its duration. */
+async function countSleeps(onSleep: (snapshots: Snapshots) => unknown): Promise<number> {
+  const store = new Store({ now: () => 0n });
+  const set = (n: number, value: string) =>
+    store.set(`/k${n}`, { value, dir: false, expiration: null, refresh: false });
+  for (let n = 0; n < 2_000; n++) set(n, "v");
+  const expected = Buffer.concat([...store.freeze().slices()].filter((chunk) => chunk !== null));
+  const saved = Promise.withResolvers<Buffer>();
+  let [nowMs, sleeps] = [0, 0];
+  const snapshots = new Snapshots(
+    {
+      snapshotCount: 1,
+      logLimitBytes: () => 100_000_000,
+      logger: { info: () => {} } as never,
+      freeze: () => store.freeze(),
+      confState: () => CONF_STATE,
+      async save(_index, _confState, state) {
+        const chunks = [];
+        for await (const chunk of state) chunks.push(chunk.slice());
+        saved.resolve(Buffer.concat(chunks));
+      },
+      now: () => ++nowMs,
+      yieldLoop: () => Promise.resolve(),
+      sleep: async () => {
+        set(sleeps++, "later");
+        nowMs += Number(onSleep(snapshots) ?? 0);
+      },
+      onFatal: saved.reject,
+    },
+    0,
+    0,
+  );
+  snapshots.applied(2);
+  expect((await saved.promise).equals(expected)).toBe(true);
+  return sleeps;
+}
+
+test("a snapshot sleeps between short slices", async () => {
+  expect(await countSleeps(() => 0)).toBeGreaterThan(60);
+});
+
+test.for<[string, (snapshots: Snapshots) => unknown]>([
+  ["it has taken 2 s", () => 2_000],
+  ["the next one is approaching", (snapshots) => snapshots.applied(3)],
+  ["the member stops", (snapshots) => void snapshots.settle()],
+  [
+    "the raft log grows quickly",
+    (snapshots) =>
+      void snapshots.logged([{ type: EntryType.Normal, term: 1, index: 3, data: new Uint8Array(1e6) }]),
+  ],
+])("a snapshot continues at full speed if %s", async ([, onSleep]) => {
+  expect(await countSleeps(onSleep)).toBe(1);
 });

@@ -21,6 +21,13 @@ const ENTRY_BYTES = 256;
 /** Smaller entries are never delayed, so that reads, TTL refreshes and expiry continue during a slow snapshot. */
 const DELAYED_BYTES = 1_024;
 
+/**
+ * A snapshot starts throttled: it sleeps after each short stretch of work, so that requests wait neither for the event
+ * loop nor for a CPU. It continues at full speed after `maxMs`, or once the new entries reach `maxLogBytes` or
+ * `maxIntervalShare` of the snapshot interval.
+ */
+const THROTTLE = { workMs: 0.2, sleepMs: 2, maxMs: 2_000, maxLogBytes: 256 * 1024, maxIntervalShare: 0.25 };
+
 export interface SnapshotsDeps {
   /** A small store is snapshotted once more than this many entries were applied since the last snapshot. */
   readonly snapshotCount: number;
@@ -45,6 +52,8 @@ export interface SnapshotsDeps {
   readonly now: () => number;
   /** Yields to the event loop. */
   readonly yieldLoop: () => Promise<void>;
+  /** Resolves after a delay. If omitted, snapshots are not throttled. */
+  readonly sleep?: (delayMs: number) => Promise<void>;
   /** Called if a snapshot cannot be encoded or saved, which is fatal. */
   readonly onFatal: (error: unknown) => void;
 }
@@ -64,6 +73,7 @@ export class Snapshots {
   /** The feature level of the last snapshot. */
   #featureLevel: number;
   #taking: Promise<void> | null = null;
+  #throttledUntilMs = Number.NEGATIVE_INFINITY;
 
   /**
    * `lastIndex` and `stateBytes` describe the snapshot that the member started from, and are 0 without one.
@@ -99,6 +109,8 @@ export class Snapshots {
 
   /** Starts a snapshot if one is due. Call it with the last index after applying entries. */
   applied(index: number): void {
+    if (index - this.#lastIndex > this.#deps.snapshotCount * THROTTLE.maxIntervalShare)
+      this.#throttledUntilMs = Number.NEGATIVE_INFINITY;
     if (this.#taking !== null || !this.#isDue(index)) return;
     this.#deps.logger.info("start to snapshot", { applied: index, lastSnapshot: this.#lastIndex });
     this.#coveredBytes = this.#memoryBytes(index);
@@ -121,9 +133,16 @@ export class Snapshots {
     this.#logBytes = 0;
   }
 
-  /** Resolves when no snapshot is in progress. */
+  /** Finishes the snapshot in progress at full speed, if there is one. */
   async settle(): Promise<void> {
+    this.#throttledUntilMs = Number.NEGATIVE_INFINITY;
     await this.#taking;
+  }
+
+  get #isThrottled(): boolean {
+    const { now, sleep } = this.#deps;
+    if (sleep === undefined || this.mustDelay(DELAYED_BYTES)) return false;
+    return now() < this.#throttledUntilMs && this.#logBytes < THROTTLE.maxLogBytes;
   }
 
   get #appliedLevel(): number {
@@ -151,11 +170,21 @@ export class Snapshots {
 
   async #take(index: number, confState: ConfState, frozen: FrozenStore): Promise<void> {
     const startMs = this.#deps.now();
+    this.#throttledUntilMs = startMs + THROTTLE.maxMs;
     let sizeBytes = 0;
     const encode = async function* (this: Snapshots): AsyncGenerator<Uint8Array> {
       let encodeMs = 0;
       let resumedMs = this.#deps.now();
-      for await (const chunk of frozen.encode({ pause: this.#deps.yieldLoop, reuseBuffer: true })) {
+      const pause = async (): Promise<void> => {
+        const { now, sleep, yieldLoop } = this.#deps;
+        frozen.hasShortSlices &&= this.#isThrottled;
+        if (!frozen.hasShortSlices || now() - resumedMs < THROTTLE.workMs) return yieldLoop();
+        encodeMs += now() - resumedMs;
+        await sleep?.(THROTTLE.sleepMs);
+        resumedMs = now();
+      };
+      frozen.hasShortSlices = this.#isThrottled;
+      for await (const chunk of frozen.encode({ pause, reuseBuffer: true })) {
         encodeMs += this.#deps.now() - resumedMs;
         sizeBytes += chunk.length;
         yield chunk;
