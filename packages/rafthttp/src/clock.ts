@@ -26,7 +26,7 @@ export const systemClock: Clock = {
           : setTimeout(callback, leftMs);
       timer.unref();
     };
-    wait(delayMs);
+    wait(Math.ceil(delayMs)); // Node.js rounds down, so a caller with a deadline would need a second timer
     return () => clearTimeout(timer);
   },
 };

@@ -10,13 +10,10 @@ test.for([
   ["a heap that stays full", 0, 0.9, 14, ["code=heap-nearly-full usedPercent=90"]],
 ] as const)("reports %s", ([, stallMs, heapUsage, polls, expected]) => {
   const lines: string[] = [];
-  const checks = processChecks(
-    () => stallMs,
-    () => heapUsage,
-  );
+  const checks = processChecks(() => heapUsage);
   const diagnostics = new Diagnostics(checks, recordingLogger(lines), { now: () => 0 });
 
-  for (let n = 0; n < polls; n++) diagnostics.run("poll", null);
+  for (let n = 0; n < polls; n++) diagnostics.run("poll", { stallMs });
 
   expect(coded(lines)).toStrictEqual(expected);
 });

@@ -1,32 +1,24 @@
 // Diagnostic checks of the process itself: event-loop stalls and heap usage.
 
-import { monitorEventLoopDelay } from "node:perf_hooks";
-import { heapUsageRatio, type Check } from "@kv/server";
+import { heapUsageRatio, type Check, type MemberState } from "@kv/server";
 
 const STALL_MS = 500;
 const HEAP_FULL_RATIO = 0.85;
 /** Garbage alone does not keep the heap full for this many polls. */
 const HEAP_FULL_POLLS = 5;
-const NANOS_PER_MS = 1e6;
-/** Coarse, so that the process rarely wakes up. A stall is much longer. */
-const DELAY_RESOLUTION_MS = 50;
 
-/**
- * Creates the checks. `longestStallMs` returns the longest event-loop delay since its last call, and `heapUsage`
- * the used share of the heap, garbage included.
- */
+/** Creates the checks. `heapUsage` returns the used share of the heap, garbage included. */
 export function processChecks(
-  longestStallMs: () => number = monitorStalls(),
   heapUsage: () => number = heapUsageRatio,
-): readonly Check<unknown>[] {
+): readonly Check<Pick<MemberState, "stallMs">>[] {
   let fullPolls = 0;
   return [
     {
       code: "event-loop-stalled",
       severity: "warn",
       message: "event loop stalled; a large request, low memory, or a busy or paused machine",
-      test() {
-        const durationMs = Math.round(longestStallMs());
+      test({ stallMs = 0 }) {
+        const durationMs = Math.round(stallMs);
         return durationMs > STALL_MS ? { durationMs } : null;
       },
     },
@@ -43,14 +35,4 @@ export function processChecks(
       },
     },
   ];
-}
-
-function monitorStalls(): () => number {
-  const delays = monitorEventLoopDelay({ resolution: DELAY_RESOLUTION_MS });
-  delays.enable();
-  return () => {
-    const longestMs = delays.max / NANOS_PER_MS - DELAY_RESOLUTION_MS;
-    delays.reset();
-    return longestMs;
-  };
 }

@@ -30,6 +30,12 @@ export interface MemberState {
   readonly self: Member | null;
   /** Set while there has been no leader for longer than an election should take. */
   readonly leaderless: { readonly since: string; readonly durationMs: number } | null;
+  /**
+   * The longest event-loop delay since the previous poll.
+   *
+   * @internal
+   */
+  readonly stallMs?: number;
 }
 
 /** Creates the checks for one member. Some of them keep counters. */

@@ -39,11 +39,11 @@ export class HealthMonitor {
     this.#diagnostics = new Diagnostics([...builtIn, ...checks], logger, clock);
   }
 
-  run(phase: CheckPhase): void {
+  run(phase: CheckPhase, stallMs = 0): void {
     const { server } = this.#member;
     if (phase === "poll") this.#trackLeader();
     const self = server.members().find(({ id }) => id === server.id) ?? null;
-    this.#diagnostics.run(phase, { ...this.#member, self, leaderless: this.#leaderless() });
+    this.#diagnostics.run(phase, { ...this.#member, self, leaderless: this.#leaderless(), stallMs });
   }
 
   /** Logs a new leader by name, and the end of an outage. etcd's own election lines have only IDs. */

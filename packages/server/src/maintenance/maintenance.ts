@@ -36,7 +36,8 @@ export class MemberMaintenance implements Maintenance {
   readonly backups: Backups;
   readonly verifier: StateVerifier;
   readonly #deps: MaintenanceDeps;
-  readonly #cancelTimer: () => void;
+  readonly #promoter: LearnerPromoter;
+  #cancelPromotion: (() => void) | null = null;
 
   constructor(deps: MaintenanceDeps) {
     const { config, clock, logger, stack } = deps;
@@ -65,7 +66,7 @@ export class MemberMaintenance implements Maintenance {
       members: () => cluster.members(),
       fetchReport: (member, raftIndex) => this.#fetchReport(member, raftIndex),
     });
-    const promoter = new LearnerPromoter({
+    this.#promoter = new LearnerPromoter({
       logger,
       electionMs: config.electionMs,
       now: () => clock.now(),
@@ -74,12 +75,16 @@ export class MemberMaintenance implements Maintenance {
       promote: (learner) =>
         stack.membership.change(ConfChangeType.AddNode, learner, encodePromotionContext(learner)),
     });
-    this.#cancelTimer = every(clock, config.heartbeatMs, () => {
-      if (!stack.leadership.isOwn) return;
-      promoter.tick();
-      const { verifyIntervalMs = VERIFY_INTERVAL_MS } = config;
-      if (verifyIntervalMs > 0 && cluster.members().length > 1) this.verifier.maybeVerify(verifyIntervalMs);
-    });
+  }
+
+  /** Starts a promotion or a state comparison if one is due. The leader calls it several times per second. */
+  tick(): void {
+    const { config, clock, stack } = this.#deps;
+    if (this.#promotionCandidate() !== null)
+      this.#cancelPromotion ??= every(clock, config.heartbeatMs, () => this.#pollLearner());
+    const { verifyIntervalMs = VERIFY_INTERVAL_MS } = config;
+    if (verifyIntervalMs > 0 && stack.cluster.members().length > 1)
+      this.verifier.maybeVerify(verifyIntervalMs);
   }
 
   openBackup(options: { readonly record: boolean }): BackupStream {
@@ -122,8 +127,16 @@ export class MemberMaintenance implements Maintenance {
   }
 
   stop(): void {
-    this.#cancelTimer();
+    this.#cancelPromotion?.();
     this.verifier.stop();
+  }
+
+  #pollLearner(): void {
+    const isLeader = this.#deps.stack.leadership.isOwn;
+    if (isLeader) this.#promoter.tick();
+    if (isLeader && this.#promotionCandidate() !== null) return;
+    this.#cancelPromotion?.();
+    this.#cancelPromotion = null;
   }
 
   #promotionCandidate(): NodeId | null {

@@ -3,7 +3,8 @@
 
 import { Role, type NodeId } from "@kv/raft";
 import { fetchVersion, type FetchOptions } from "@kv/rafthttp";
-import { every, type Clock } from "../runtime/clock.ts";
+import type { Clock } from "../runtime/clock.ts";
+import { PERIOD_MS, PeriodicTimer } from "../scheduling/periodic-timer.ts";
 import {
   dialOptions,
   PURGE_INTERVAL_MS,
@@ -14,6 +15,7 @@ import {
 } from "../config/config.ts";
 import type { ServerConfig } from "../config/config.ts";
 import type { HealthMonitor } from "../diagnostics/health-monitor.ts";
+import type { MemberMaintenance } from "../maintenance/maintenance.ts";
 import type { Logger } from "../runtime/logger.ts";
 import { attributesJson } from "../cluster/member.ts";
 import { publishedUrls } from "../cluster/placeholder-urls.ts";
@@ -27,7 +29,6 @@ import { VersionMonitor } from "./version-monitor.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
 import { hashToken, recordToken } from "../start/join-tokens.ts";
 
-const SWEEP_INTERVAL_MS = 100;
 /** The pause between lease ticks during a mass expiry. A full tick takes a few milliseconds to apply. */
 const LEASE_BACKLOG_INTERVAL_MS = 10;
 const PUBLISH_RETRY_MS = 500;
@@ -53,11 +54,13 @@ export interface BackgroundTasksDeps {
     | "node"
     | "proposals"
     | "purge"
+    | "startedAtMs"
     | "store"
     | "transport"
     | "whenRestored"
   >;
   readonly health: HealthMonitor;
+  readonly maintenance: Pick<MemberMaintenance, "tick">;
   /** Called when the first proposal since the start has been applied. */
   readonly onPublished: () => void;
 }
@@ -67,7 +70,7 @@ export class BackgroundTasks {
   readonly #deps: BackgroundTasksDeps;
   readonly #monitor: VersionMonitor;
   readonly #leaseTicker: LeaseTicker;
-  readonly #cancels: readonly (() => void)[];
+  readonly #timer: PeriodicTimer;
   #isStopped = false;
   #isPurging = false;
   #cancelBacklogTick: (() => void) | null = null;
@@ -96,30 +99,17 @@ export class BackgroundTasks {
         return role === Role.Leader ? term : null;
       },
     });
-    this.#cancels = [
-      every(clock, SWEEP_INTERVAL_MS, () => stack.floorAgreement.tick()),
-      every(clock, SWEEP_INTERVAL_MS, () => stack.proposals.sweep()),
-      every(clock, SWEEP_INTERVAL_MS, () => stack.memory.tick()),
-      every(clock, SYNC_INTERVAL_MS, () => this.#sync()),
-      every(clock, SWEEP_INTERVAL_MS, () => {
-        if (this.#cancelBacklogTick === null) this.#drainLeaseBacklog(null);
-      }),
-      () => this.#cancelBacklogTick?.(),
-      every(clock, SYNC_INTERVAL_MS, () => stack.compatMode.changed()),
-      every(clock, VERSION_CHECK_INTERVAL_MS, () => void this.#monitor.check()),
-      every(clock, SWEEP_INTERVAL_MS, () => {
-        if (this.#monitor.mayRaiseFeatureLevel) void this.#monitor.check();
-      }),
-      every(clock, VERSION_CHECK_INTERVAL_MS, () => this.#maybeResumeUpgrade()),
-      every(clock, PURGE_INTERVAL_MS, () => void this.#purge()),
-      every(clock, REPUBLISH_INTERVAL_MS, () => this.#correctAttributes()),
-      every(clock, ANNOUNCE_INTERVAL_MS, () => {
-        if (config.initialClusterState !== "auto") return;
-        void announceCluster(config, stack.cluster.members());
-        void this.#maybeRecordToken();
-      }),
-      every(clock, HEALTH_INTERVAL_MS, () => health.run("poll")),
-    ];
+    this.#timer = new PeriodicTimer(clock, stack.startedAtMs, [
+      [PERIOD_MS, () => this.#sweep()],
+      [SYNC_INTERVAL_MS, () => this.#sync()],
+      [SYNC_INTERVAL_MS, () => stack.compatMode.changed()],
+      [VERSION_CHECK_INTERVAL_MS, () => void this.#monitor.check()],
+      [VERSION_CHECK_INTERVAL_MS, () => this.#maybeResumeUpgrade()],
+      [PURGE_INTERVAL_MS, () => void this.#purge()],
+      [REPUBLISH_INTERVAL_MS, () => this.#correctAttributes()],
+      [ANNOUNCE_INTERVAL_MS, () => this.#maybeAnnounce()],
+      [HEALTH_INTERVAL_MS, () => health.run("poll", this.#timer.takeLongestDelayMs())],
+    ]);
     health.run("start");
     void this.#purge();
     const becomeReady = (): void => {
@@ -149,7 +139,26 @@ export class BackgroundTasks {
 
   stop(): void {
     this.#isStopped = true;
-    for (const cancel of this.#cancels) cancel();
+    this.#timer.stop();
+    this.#cancelBacklogTick?.();
+  }
+
+  #sweep(): void {
+    const { stack, maintenance } = this.#deps;
+    stack.floorAgreement.tick();
+    stack.proposals.sweep();
+    stack.memory.tick();
+    if (!stack.leadership.isOwn) return;
+    maintenance.tick();
+    if (this.#cancelBacklogTick === null) this.#drainLeaseBacklog(null);
+    if (this.#monitor.mayRaiseFeatureLevel) void this.#monitor.check();
+  }
+
+  #maybeAnnounce(): void {
+    const { config, stack } = this.#deps;
+    if (config.initialClusterState !== "auto") return;
+    void announceCluster(config, stack.cluster.members());
+    void this.#maybeRecordToken();
   }
 
   async #publish(known: () => Member | null, onPublished: () => void): Promise<void> {

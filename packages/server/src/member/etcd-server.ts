@@ -230,6 +230,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       logger,
       stack: this.#stack,
       health: new HealthMonitor({ server: this, config }, { ...deps, logger, builtInChecks }),
+      maintenance: this.#maintenance,
       onPublished: () => this.#readiness.becomeReady(),
     });
     const isCancelled = (): boolean => this.#shutdown.isClosing;

@@ -20,7 +20,8 @@ export class MemberMemory {
   /** Follows membership changes and paces GC. Call it several times per second. */
   tick(): void {
     this.pacer.check();
-    void this.#refresh();
+    this.budget.setPeers(this.#peers.current());
+    if (this.#peers.hasPendingQueries) void this.#refresh();
   }
 
   /** Queries the budget of a peer that has opened a stream. */

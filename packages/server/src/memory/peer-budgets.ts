@@ -34,6 +34,11 @@ export class PeerBudgets {
     this.#deps = deps;
   }
 
+  /** Whether `refresh` may have work. */
+  get hasPendingQueries(): boolean {
+    return this.#dueMs.size > 0;
+  }
+
   /** Returns one budget per peer, in bytes; null if the peer has not reported one. */
   current(): readonly (number | null)[] {
     return this.#deps.peers().map(({ id }) => this.#budgets.get(id) ?? null);

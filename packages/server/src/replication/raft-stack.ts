@@ -78,6 +78,8 @@ export class RaftStack {
   /** Null if the member has published before this start. */
   readonly firstContact: SenderCheck | null;
   readonly fsyncDurations: DurationHistogram;
+  /** When raft started to tick, in monotonic milliseconds. */
+  readonly startedAtMs: number;
   /** The time of the last apply, in monotonic milliseconds. */
   appliedAtMs: number = Number.NEGATIVE_INFINITY;
   readonly #started: Bootstrapped;
@@ -196,6 +198,7 @@ export class RaftStack {
         logLimitBytes: () => this.memory.budget.limit.raftLogBytes,
         now: () => clock.now(),
         yieldLoop: () => this.#yieldLoop(),
+        sleep: (delayMs) => new Promise((resolve) => void clock.after(delayMs, resolve)),
         onFatal: events.onFatal,
       },
       applied.index,
@@ -252,6 +255,7 @@ export class RaftStack {
       machine,
       preVoteFallback: this.#preVoteFallback,
     });
+    this.startedAtMs = clock.now();
     this.replay.applied(applied.index);
   }
 

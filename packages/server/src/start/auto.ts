@@ -77,6 +77,7 @@ export async function announceCluster(config: ServerConfig, members: readonly Me
   const absent = otherInitialUrls(config).filter(
     (url) => !members.some(({ peerUrls }) => peerUrls.includes(url)),
   );
+  if (absent.length === 0) return;
   const query = new URLSearchParams({
     tokenHash: hashToken(config),
     peerUrls: config.initialAdvertisePeerUrls.join(),
