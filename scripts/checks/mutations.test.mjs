@@ -1,4 +1,4 @@
-// Checks that every raft mutation still matches the source text it replaces. Running the mutations takes
+// Checks that every mutation still matches the source text it replaces. Running the mutations takes
 // minutes, so the long suites do that.
 
 import { readFileSync } from "node:fs";
@@ -11,9 +11,10 @@ import { LEASES_AND_PROFILES } from "../../packages/raft/mutations/leases-and-pr
 import { MEMBERSHIP_AND_STORAGE } from "../../packages/raft/mutations/membership-and-storage.mjs";
 import { REPLICA } from "../../packages/raft/mutations/replica.mjs";
 import { STARTS_AND_JOINS } from "../../packages/raft/mutations/starts-and-joins.mjs";
+import { MUTATIONS as PAST_BUGS } from "../../testing/sim/mutations.ts";
 
-const SOURCES = join(import.meta.dirname, "../../packages/raft/src");
-const MUTATIONS = [
+const PACKAGES = join(import.meta.dirname, "../../packages");
+const RAFT_MUTATIONS = [
   ELECTIONS_AND_LOG,
   MEMBERSHIP_AND_STORAGE,
   DURABILITY,
@@ -23,13 +24,13 @@ const MUTATIONS = [
   REPLICA,
 ].flat();
 
-test("each mutation matches exactly one location in the raft sources", () => {
-  const lost = MUTATIONS.flatMap(({ row, edits }) =>
+test.for([["raft", RAFT_MUTATIONS, "raft/src"], ["member", PAST_BUGS, ""]])("each %s mutation matches exactly one location in the sources", ([, mutations, folder]) => {
+  const lost = mutations.flatMap(({ edits }) =>
     edits
-      .filter(([file, text]) => readFileSync(join(SOURCES, file), "utf8").split(text).length !== 2)
-      .map(([file, text]) => ({ row, file, text })),
+      .filter(([file, text]) => readFileSync(join(PACKAGES, folder, file), "utf8").split(text).length !== 2)
+      .map(([file, text]) => ({ file, text })),
   );
 
-  expect(MUTATIONS.length).toBeGreaterThan(0);
+  expect(mutations.length).toBeGreaterThan(0);
   expect(lost).toEqual([]);
 });

@@ -1,43 +1,79 @@
-// Runs the long tier, which takes several hours. CI runs a fixed sample of each run.
+// Runs the long tier within a time budget, 45 minutes by default. CI runs a fixed sample of each suite.
 //
-//   pnpm test:long [NAME...]
+//   pnpm test:long [--minutes N] [NAME...]
 //
-// KV_SEED selects other random inputs. Prints `N passed, N failed`, counting each run once.
+// KV_SEED selects other random inputs. Prints what each suite covered, then `N passed, N failed`.
 
-import { spawnSync } from "node:child_process";
-import { join } from "node:path";
 import process from "node:process";
+import { parseArgs } from "node:util";
+import { runSuites } from "./budgeted-suites.mjs";
 
-const SIMULATOR_SEEDS = 100_000;
-const MEMBER_SEEDS = 20_000;
-const CLIENT_SEEDS = 5_000;
-const seeds = (count) => `--from ${1 + count * Number(process.env.KV_SEED ?? 0)} --seeds ${count}`;
-const vitest = (target) => `pnpm exec vitest run ${target}`;
+const SEED = Number(process.env.KV_SEED ?? 0);
+const seeds = (count) => `--from ${1 + count * SEED} --seeds ${count}`;
+const vitest = (file) => `pnpm exec vitest run --maxWorkers=2 --reporter=verbose apps/kvd/test/process/${file}`;
+const raft = (script) => `pnpm --filter @kv/raft run ${script}`;
+const members = (script) => `pnpm --filter kv-testing run ${script}`;
 
-const RUNS = {
-  soak: `KV_SOAK_MINUTES=120 ${vitest("apps/kvd/test/process/soak.test.ts")}`,
-  crash: `KV_CRASH_CYCLES=5000 ${vitest("apps/kvd/test/process/crash.test.ts")}`,
-  sweeps: `KV_CASES=long ${vitest("apps/kvd/test/process/memory")}`,
-  simulator: `pnpm --filter @kv/raft run sim ${seeds(SIMULATOR_SEEDS)}`,
-  mutations: "pnpm --filter @kv/raft run test:mutations",
-  "member-simulator": `pnpm --filter kv-testing run sim ${seeds(MEMBER_SEEDS)}`,
-  "client-simulator": `pnpm --filter kv-testing run sim --client ${seeds(CLIENT_SEEDS)}`,
-  "member-mutations": "pnpm --filter kv-testing run test:mutations",
-  "http-fuzz": "pnpm --filter @kv/server run fuzz:http",
-};
+// The two lanes run concurrently, and a weight is a suite's minutes out of 45. The soak test is mostly idle, so it
+// runs alongside the simulator that needs the most CPU time.
+const LANES = [
+  {
+    // These suites have real timeouts.
+    niceness: 0,
+    suites: [
+      { name: "soak", weight: 19, command: vitest("soak.test.ts") },
+      { name: "mutations", weight: 7, command: raft("test:mutations") },
+      // The grace period exceeds the timeout of one case.
+      { name: "sweeps", weight: 13, command: `KV_CASES=long ${vitest("memory")}`, graceMs: 11 * 60_000 },
+      { name: "crash", weight: 6, command: `KV_CRASH_CYCLES=5000 ${vitest("crash.test.ts")}` },
+    ],
+  },
+  {
+    // A lack of CPU time only reduces what these suites cover.
+    niceness: 10,
+    suites: [
+      { name: "client-simulator", weight: 15, command: members(`sim --client ${seeds(5_000)}`) },
+      { name: "member-mutations", weight: 5, command: members("test:mutations") },
+      { name: "member-simulator", weight: 14, command: members(`sim ${seeds(20_000)}`) },
+      { name: "simulator", weight: 6, command: raft(`sim ${seeds(100_000)}`) },
+      { name: "http-fuzz", weight: 5, command: `KV_FUZZ_SEED=${2 + SEED} pnpm --filter @kv/server run fuzz:http` },
+    ],
+  },
+];
+const NAMES = LANES.flatMap(({ suites }) => suites.map(({ name }) => name));
 
-const names = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(RUNS);
-const unknown = names.find((name) => !Object.hasOwn(RUNS, name));
-if (unknown !== undefined) {
-  console.error(`unknown run "${unknown}"; expected one of ${Object.keys(RUNS).join(", ")}`);
-  process.exit(2);
-}
+const { budgetMs, names } = readArguments();
+const interrupt = new AbortController();
+for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => interrupt.abort());
 
-const failed = names.filter((name) => {
-  console.log(`\n=== ${name}: ${RUNS[name]}`);
-  const options = { cwd: join(import.meta.dirname, "../.."), shell: true, stdio: "inherit" };
-  return spawnSync(RUNS[name], options).status !== 0;
+const lanes = LANES.map(({ niceness, suites }) => {
+  const chosen = suites.filter(({ name }) => names.includes(name));
+  return runSuites(chosen, { budgetMs, niceness, print: console.log, signal: interrupt.signal });
 });
-for (const name of failed) console.log(`FAIL ${name}`);
-console.log(`${names.length - failed.length} passed, ${failed.length} failed`);
-process.exitCode = failed.length === 0 ? 0 : 1;
+const results = (await Promise.all(lanes)).flat();
+
+console.log("\n=== summary");
+for (const { name, elapsedMs, coverage, failure } of results) {
+  const minutes = (elapsedMs / 60_000).toFixed(1).padStart(5);
+  const details = [failure ?? [], coverage].flat().join("; ");
+  console.log(`${failure === null ? "ok  " : "FAIL"} ${name.padEnd(16)} ${minutes} min  ${details}`);
+}
+const failed = results.filter(({ failure }) => failure !== null).length;
+console.log(`${results.length - failed} passed, ${failed} failed`);
+process.exitCode = failed === 0 ? 0 : 1;
+
+function readArguments() {
+  try {
+    const options = { minutes: { type: "string", default: "45" } };
+    const { values, positionals } = parseArgs({ options, allowPositionals: true });
+    const minutes = Number(values.minutes);
+    if (!Number.isFinite(minutes) || minutes <= 0) throw new Error("--minutes must be a positive number");
+    if (!Number.isInteger(SEED) || SEED < 0) throw new Error("KV_SEED must be a non-negative integer");
+    const unknown = positionals.find((name) => !NAMES.includes(name));
+    if (unknown !== undefined) throw new Error(`unknown suite "${unknown}"; expected one of ${NAMES.join(", ")}`);
+    return { budgetMs: minutes * 60_000, names: positionals.length > 0 ? positionals : NAMES };
+  } catch (error) {
+    console.error(`${error.message}\nusage: pnpm test:long [--minutes N] [NAME...]`);
+    return process.exit(2);
+  }
+}

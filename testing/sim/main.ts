@@ -20,6 +20,7 @@ import { isLifecycleSeed } from "./lifecycle-plan.ts";
 import { shrink, simulate, type SimulationResult } from "./simulation.ts";
 import type { SeedResult } from "./seed-worker.ts";
 import { runSeeds } from "../support/seed-pool.mjs";
+import { remainingMs, reportCoverage } from "../support/time-budget.mjs";
 
 /** A run of this many seeds must reach every counter. */
 const COVERAGE_SEEDS = 300;
@@ -95,7 +96,9 @@ async function runMany(): Promise<boolean> {
       if (failed >= options.failures) break;
     }
     if ((passed + failed) % 1_000 === 0) print(`${passed + failed} seeds after ${cpuSeconds()} s of CPU`);
+    if (remainingMs() === 0) break;
   }
+  reportCoverage(passed + failed, "seeds", options.seeds);
   const counters = client ? [...COVERED, ...CLIENT_COVERED] : COVERED;
   print(counters.map((kind) => `${kind} ${coverage.get(kind) ?? 0}`).join(", "));
   print(

@@ -12,6 +12,7 @@ import process from "node:process";
 import { parseArgs } from "node:util";
 import { parentPort, Worker, workerData } from "node:worker_threads";
 import { MUTATIONS, type Mutation } from "./mutations.ts";
+import { remainingMs, reportCoverage } from "../support/time-budget.mjs";
 
 interface Search {
   readonly edits: Mutation["edits"];
@@ -34,10 +35,13 @@ async function main(): Promise<void> {
   const chosen = MUTATIONS.filter(
     ({ commit, client }) =>
       (positionals.length === 0 || positionals.includes(commit)) && (client || !values.client),
-  );
+  ).toSorted((a, b) => Number(a.seed === null) - Number(b.seed === null)); // known misses take longest
+  let tried = 0;
   let passed = 0;
   let missed = 0;
   for (const { commit, name, edits, client, seed } of chosen) {
+    if (remainingMs() === 0) break;
+    tried++;
     const found = await inWorker({ edits, client, from: seed ?? 1, count: Number(values.seeds) });
     const isCaught =
       found !== null && (await inWorker({ edits: [], client, from: found.seed, count: 1 })) === null;
@@ -49,8 +53,9 @@ async function main(): Promise<void> {
     if (isCaught) passed++;
     if (isKnownMiss) missed++;
   }
+  reportCoverage(tried, `mutations (${passed} caught, ${missed} known misses)`, chosen.length);
   const unknown = positionals.filter((wanted) => !chosen.some(({ commit }) => commit === wanted));
-  const failed = chosen.length + unknown.length - passed - missed;
+  const failed = tried + unknown.length - passed - missed;
   process.stdout.write(`${passed} passed, ${failed} failed\n`);
   if (failed > 0) process.exitCode = 1;
 }
@@ -77,9 +82,11 @@ async function search({ edits, client, from, count }: Search): Promise<Found> {
     },
   });
   const { simulate } = await import("./simulation.ts");
+  const endMs = Date.now() + remainingMs() / 2; // a long search leaves time for the other bugs
   for (let seed = from; seed < from + count; seed++) {
     const { violation } = await simulate({ seed, client });
     if (violation !== null) return { seed, invariant: violation.invariant };
+    if (Date.now() >= endMs) break;
   }
   return null;
 }

@@ -13,6 +13,7 @@ import { Coverage, shrink, SIM_PROFILES, simulate } from "../src/sim/index.ts";
 import { FAULTS_END_MS } from "../src/sim/plan.ts";
 import { withTimeouts } from "../src/sim/unequal-timeouts.test.support.ts";
 import { runSeeds } from "../../../testing/support/seed-pool.mjs";
+import { remainingMs, reportCoverage } from "../../../testing/support/time-budget.mjs";
 
 const MAX_FAILURES = 5;
 
@@ -71,7 +72,7 @@ async function runMany(first, count) {
     ticks,
   }));
   for await (const result of runSeeds(new URL("seed-worker.mjs", import.meta.url), tasks)) {
-    if (failed === MAX_FAILURES) break;
+    if (failed === MAX_FAILURES || remainingMs() === 0) break;
     for (const [kind, times] of Object.entries(result.counts)) coverage[kind] += times;
     steps += result.stepCount;
     simulatedMs += result.simulatedMs;
@@ -87,6 +88,7 @@ async function runMany(first, count) {
       `FAILED ${result.violation.invariant}: ${result.violation.text}; reproduce: ${command(options, short.keep)}`,
     );
   }
+  reportCoverage(passed + failed, "seeds", count);
   const seconds = (performance.now() - startMs) / 1000;
   print(
     Object.entries(coverage)
@@ -100,7 +102,7 @@ async function runMany(first, count) {
   if (passed > 0) print(`convergence time after the last fault: ${spreadOf(recoveryTimesMs)}`);
   // A fault that was never injected finds no bugs, so count it as a failure of the simulator.
   const missing =
-    values.profile === undefined && count >= 1000
+    values.profile === undefined && passed + failed >= 1000
       ? Object.keys(coverage).filter((kind) => coverage[kind] === 0)
       : [];
   for (const kind of missing) print(`FAILED: ${kind} never happened`);

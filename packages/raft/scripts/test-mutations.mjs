@@ -17,6 +17,7 @@ import { LEASES_AND_PROFILES } from "../mutations/leases-and-profiles.mjs";
 import { MEMBERSHIP_AND_STORAGE } from "../mutations/membership-and-storage.mjs";
 import { REPLICA } from "../mutations/replica.mjs";
 import { STARTS_AND_JOINS } from "../mutations/starts-and-joins.mjs";
+import { remainingMs, reportCoverage } from "../../../testing/support/time-budget.mjs";
 
 const PACKAGE = resolve(import.meta.dirname, "..");
 const REPOSITORY = resolve(PACKAGE, "../..");
@@ -152,7 +153,8 @@ const print = (isGood, row, text) => {
 };
 
 async function work(copy) {
-  for (let mutation = queue.shift(); mutation !== undefined; mutation = queue.shift()) {
+  while (queue.length > 0 && remainingMs() > 0) {
+    const mutation = queue.shift();
     const { isCaught, text } = await tryMutation(copy, mutation);
     print(isCaught, mutation.row, `${mutation.name} — ${text}`);
   }
@@ -166,7 +168,9 @@ try {
   const report = await runTests(copies[0], all, ALL_TIMEOUT_MS);
   const isSound = report?.success === true;
   print(isSound, 0, `unmodified sources${isSound ? "" : ` — ${judge(report).text}`}`);
+  const total = queue.length;
   await Promise.all(copies.map(work));
+  reportCoverage(total - queue.length, "mutations", total);
 } finally {
   rmSync(directory, { recursive: true, force: true });
 }

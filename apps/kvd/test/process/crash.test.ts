@@ -1,5 +1,5 @@
 // Sends kill -9 at random moments under a write load, and checks that no acknowledged write is lost and no index
-// decreases. KV_CRASH_CYCLES sets the number of kills.
+// decreases. KV_CRASH_CYCLES sets the number of kills, and KV_SEED selects other moments and victims.
 
 import process from "node:process";
 import { expect, test } from "vitest";
@@ -9,8 +9,10 @@ import { initialCluster, startSingle } from "../../../../testing/harness/member.
 import type { Member } from "../../../../testing/harness/member.ts";
 import { until } from "../../../../testing/harness/until.ts";
 import { WriteLoad } from "../../../../testing/harness/write-load.ts";
+import { remainingMs, reportCoverage } from "../../../../testing/support/time-budget.mjs";
 
 const CYCLES = Number(process.env["KV_CRASH_CYCLES"] ?? 30);
+const SEED = Number(process.env["KV_SEED"] ?? 0);
 const CYCLE_TIMEOUT_MS = 30_000;
 const WRITERS = 8;
 
@@ -19,14 +21,16 @@ const WRITES_MAX = 300;
 const SNAPSHOT_COUNT = ["--snapshot-count", "200"];
 
 test(
-  `a single member killed ${CYCLES} times under load loses no acknowledged write`,
+  "a single member killed repeatedly under load loses no acknowledged write",
   { timeout: CYCLES * CYCLE_TIMEOUT_MS },
   async () => {
-    const random = randomFrom(seed());
+    const random = randomFrom(SEED);
+    const endMs = Date.now() + remainingMs() / 2; // the next test gets the other half
     await using server = await startSingle(SNAPSHOT_COUNT);
     let highest = 0;
+    let cycle = 0;
 
-    for (let cycle = 0; cycle < CYCLES; cycle++) {
+    for (; cycle < CYCLES && Date.now() < endMs; cycle++) {
       const load = new WriteLoad([server.clientUrl], WRITERS);
       await load.more(1 + Math.floor(random() * WRITES_MAX));
       await server.crash();
@@ -37,19 +41,21 @@ test(
       highest = await expectIndexBeyond(server, load, highest);
       await keys("DELETE", server.clientUrl, "/load?recursive=true");
     }
+    reportCoverage(cycle, "cycles of one member", CYCLES);
   },
 );
 
 test(
-  `three members killed one at a time, ${CYCLES} times in total, lose no acknowledged write`,
+  "three members killed repeatedly, one at a time, lose no acknowledged write",
   { timeout: CYCLES * CYCLE_TIMEOUT_MS },
   async () => {
-    const random = randomFrom(seed());
+    const random = randomFrom(SEED);
     await using cluster = await startCluster(3, { flagsOf: () => SNAPSHOT_COUNT });
     const urls = cluster.members.map((member) => member.clientUrl);
     let highest = 0;
+    let cycle = 0;
 
-    for (let cycle = 0; cycle < CYCLES; cycle++) {
+    for (; cycle < CYCLES && remainingMs() > 0; cycle++) {
       const load = new WriteLoad(urls, WRITERS);
       await load.more(1 + Math.floor(random() * WRITES_MAX));
       const victim = cluster.members[Math.floor(random() * cluster.members.length)];
@@ -65,6 +71,7 @@ test(
       highest = await expectIndexBeyond(victim, load, highest);
       await keys("DELETE", victim.clientUrl, "/load?recursive=true");
     }
+    reportCoverage(cycle, "cycles of three members", CYCLES);
   },
 );
 
@@ -75,13 +82,6 @@ async function expectIndexBeyond(member: Member, load: WriteLoad, highest: numbe
   expect(modifiedIndex).toBeGreaterThan(Math.max(highest, ...given));
   expect(new Set(given).size).toBe(given.length);
   return modifiedIndex;
-}
-
-/** Picks and prints the seed. Set KV_CRASH_SEED to repeat the random choices of a run. */
-function seed(): number {
-  const value = Number(process.env["KV_CRASH_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
-  process.stderr.write(`KV_CRASH_SEED=${value}\n`);
-  return value;
 }
 
 /** A seeded generator of numbers in [0, 1) (mulberry32). */

@@ -6,6 +6,7 @@ import { expect, test } from "vitest";
 import { TestCluster } from "../../../../testing/harness/cluster.ts";
 import { get, keys, put } from "../../../../testing/harness/keys.ts";
 import { initialCluster, newMember, type Member } from "../../../../testing/harness/member.ts";
+import { sweepUntilDeadline } from "../../../../testing/harness/sweep.ts";
 
 const MIB = 1024 * 1024;
 
@@ -17,11 +18,12 @@ const LIMITS = {
 };
 type Limit = keyof typeof LIMITS;
 
-const SIZES = [1, 1_000, 20_000, 66_000, 90_000, 140_000, 500_000, 1_100_000, 4 * MIB, 10 * MIB - 6];
+/** Small values come last, because they take minutes to fill a member. */
+const SIZES = [10 * MIB - 6, 4 * MIB, 1_100_000, 500_000, 140_000, 90_000, 66_000, 20_000, 1_000, 1];
 
 const CASES: readonly (readonly [Limit, number])[] =
   process.env["KV_CASES"] === "long"
-    ? (Object.keys(LIMITS) as Limit[]).flatMap((limit) => SIZES.map((size) => [limit, size] as const))
+    ? SIZES.flatMap((size) => (Object.keys(LIMITS) as Limit[]).map((limit) => [limit, size] as const))
     : [
         ["64 MiB heap", 90_000],
         ["256 MiB container", 1_100_000],
@@ -48,6 +50,8 @@ async function expectResidentWithin(limit: Limit, member: Member): Promise<void>
   const status = await readFile(`/proc/${member.process.pid}/status`, "utf8");
   expect(Number(/VmHWM:\s+(\d+)/.exec(status)?.[1]) / 1024).toBeLessThan(256);
 }
+
+sweepUntilDeadline("memory budget cases");
 
 test.each(CASES)(
   "%s, %i-byte values: rejects writes, restarts, and is writable after a delete",

@@ -4,6 +4,7 @@
 import process from "node:process";
 import { expect, test } from "vitest";
 import { initialCluster, newMember } from "../../../../testing/harness/member.ts";
+import { sweepUntilDeadline } from "../../../../testing/harness/sweep.ts";
 
 const IS_LONG = process.env["KV_CASES"] === "long";
 
@@ -46,6 +47,8 @@ async function read(url: string): Promise<number> {
     if (!IS_LONG || Buffer.from(chunk as Uint8Array).includes("event: progress")) break;
   return status;
 }
+
+sweepUntilDeadline("long key cases");
 
 test.each(CASES)(
   "a member survives keys with long %s of %i characters",

@@ -1,5 +1,5 @@
 // Runs one cluster and one set of clients through a sequence of faults on the leader or a follower. By
-// default each fault occurs once. KV_SOAK_MINUTES repeats them and prints the memory use after each one.
+// default each fault occurs once. `pnpm test:long soak` repeats them and prints the memory use after each one.
 
 import { readFile } from "node:fs/promises";
 import process from "node:process";
@@ -11,9 +11,11 @@ import { newMember } from "../../../../testing/harness/member.ts";
 import type { Member } from "../../../../testing/harness/member.ts";
 import { SteadyWriters } from "../../../../testing/harness/steady-writers.ts";
 import { until } from "../../../../testing/harness/until.ts";
+import { HAS_DEADLINE, remainingMs, reportCoverage } from "../../../../testing/support/time-budget.mjs";
 
-const SOAK_MS = Number(process.env["KV_SOAK_MINUTES"] ?? 0) * 60_000;
-const QUIET_MS = SOAK_MS === 0 ? 0 : 40_000;
+const SOAK_MS = HAS_DEADLINE ? remainingMs() : 0;
+/** The time under load before each fault. A short run still reaches every fault. */
+const QUIET_MS = Math.min(40_000, SOAK_MS / 25);
 const WRITE_EVERY_MS = 25;
 const WRITES_BETWEEN = 40;
 const FLAGS = ["--snapshot-count", "500"];
@@ -71,10 +73,10 @@ test(
     const client = stack.use(new Client({ endpoints }));
     const cache = stack.use(await Cache.open(client, "/"));
     const faults = Object.entries(FAULTS);
-    const end = performance.now() + SOAK_MS;
+    let round = 0;
     let keyCount = 0;
 
-    for (let round = 0; round < faults.length || performance.now() < end; round++) {
+    for (; HAS_DEADLINE ? remainingMs() > QUIET_MS : round < faults.length; round++) {
       const [name, inject] = faults[round % faults.length] ?? expect.unreachable();
       const writers = new SteadyWriters(
         [(dir, value) => client.keys.createInOrder(dir, value)],
@@ -96,11 +98,12 @@ test(
       keyCount += await expectAgreement(cluster, { client, cache, writers }, what);
       await client.keys.delete("/steady", { recursive: true });
       await client.sync();
-      if (SOAK_MS === 0) continue;
+      if (!HAS_DEADLINE) continue;
       const megabytes = await Promise.all(cluster.members.map(residentMegabytes));
       const stats = `${keyCount} writes so far, ${writers.failures.length} failed, ${megabytes.join(" ")} MB`;
       process.stderr.write(`${what}: ${stats}\n`);
     }
+    reportCoverage(round, `faults during ${keyCount} writes`);
   },
 );
 

@@ -15,11 +15,12 @@ import type { Server } from "node:net";
 import type { Engine, Listener } from "./engine.ts";
 import { listenKv } from "./kv/kv.ts";
 import { listenNode } from "./node/node.ts";
+import { HAS_DEADLINE, remainingMs, reportCoverage } from "../../../../../testing/support/time-budget.mjs";
 
 const STREAM_COUNT = Number(
   process.env["KV_FUZZ_STREAMS"] ?? (process.env["KV_CASES"] === "all" ? 100_000 : 10_000),
 );
-/** Fixed by default, and different for every long run. */
+/** Fixed by default, and different for every run of `fuzz:http`. */
 const SEED = Number(
   process.env["KV_FUZZ_SEED"] ?? (process.env["KV_FUZZ_STREAMS"] === undefined ? 1 : Date.now()),
 );
@@ -27,7 +28,7 @@ const SEED = Number(
 const REPEATED_SHARE = 0.25;
 const PLAIN_PATH = /^(?:\/[A-Za-z0-9]+)+$/;
 const LANES = 16;
-const TIMEOUT_MS = 1_800_000;
+const TIMEOUT_MS = 1_800_000 + (HAS_DEADLINE ? remainingMs() : 0);
 
 /** A request as the handler saw it. `body` is null if it was incomplete. */
 interface Seen {
@@ -80,10 +81,11 @@ test(
   async () => {
     const random = randomFrom(SEED);
     const differences: unknown[] = [];
-    let leftCount = STREAM_COUNT;
+    let streamCount = 0;
     let understoodCount = 0;
     const lane = async (kv: Subject, node: Subject): Promise<void> => {
-      while (leftCount-- > 0) {
+      while (streamCount < STREAM_COUNT && remainingMs() > 0) {
+        streamCount++;
         const isRepeated = random() < REPEATED_SHARE;
         const portions = isRepeated ? repeatedRequest(random) : cutAnywhere(random, requestStream(random));
         const stream = portions.join("");
@@ -101,10 +103,11 @@ test(
       lanes.push(lane(kv, node));
     }
     await Promise.all(lanes);
+    reportCoverage(streamCount, "streams", STREAM_COUNT);
 
     expect(differences.slice(0, 3), `${differences.length} differences`).toEqual([]);
-    expect(understoodCount).toBeGreaterThan(STREAM_COUNT / 2);
-    expect(repeatedCount).toBeGreaterThan(STREAM_COUNT / 1_000);
+    expect(understoodCount).toBeGreaterThan(streamCount / 2);
+    expect(repeatedCount).toBeGreaterThan(streamCount / 1_000);
   },
 );
 
