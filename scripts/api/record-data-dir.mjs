@@ -26,6 +26,7 @@ const READS = [
   "/v2/auth/users",
   "/v2/auth/roles",
   "/v2/members",
+  "/kv/quotas",
 ];
 
 const [release, kvd, level = "0"] = process.argv.slice(2);
@@ -74,7 +75,7 @@ execFileSync("tar", ["-czf", join(target, "data.tar.gz"), "-C", dataDir, "member
 writeFileSync(join(target, "responses.json"), `${JSON.stringify(responses, null, 2)}\n`);
 rmSync(dataDir, { recursive: true });
 
-// Writes one of each kind of key under /NAME, and a user NAME who may read them.
+// Writes one of each kind of key under /NAME, a user NAME who may read them, and quotas for both.
 async function writeData(name) {
   const keys = `/v2/keys/${name}`;
   await put(`${keys}/nested/file`, `value=${encodeURIComponent('é "quoted" 🙂')}`);
@@ -90,6 +91,10 @@ async function writeData(name) {
     permissions: { kv: { read: [`/${name}/*`], write: [] } },
   });
   await put(`/v2/auth/users/${name}`, { user: name, password: `${name}pw`, roles: [name] });
+  await put(`/kv/quotas/bytes/${name}`, { limit: 1_000_000 });
+  await put(`/kv/quotas/leases/${name}`, { limit: 10 });
+  await put(`/kv/quotas/bytes/${name}/removed`, { limit: 1 });
+  await send("DELETE", `/kv/quotas/bytes/${name}/removed`);
   if (level !== "0") await writeTransactions(name);
 }
 

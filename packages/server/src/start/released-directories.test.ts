@@ -52,15 +52,20 @@ test.for(LEVEL_1)("restores a backup of release %s with all keys, users and role
     string,
     object
   >;
-  for (const [path, body] of Object.entries(recorded).filter(([one]) => /^\/v2\/(keys|auth)/.test(one)))
+  for (const [path, body] of Object.entries(recorded).filter(([one]) =>
+    /^\/(v2\/keys|v2\/auth|kv\/quotas)/.test(one),
+  ))
     expect(parse(await bodyOf(await handler(fakeRequest("GET", path, { headers })))), path).toMatchObject(
       body,
     );
 });
 
-/** Parses JSON without the `ttl` and `remaining` fields, which count down. `expiration` is still compared. */
+/**
+ * Parses JSON without `ttl` and `remaining`, which count down, and a quota's `used`, which each version estimates.
+ * `expiration` is still compared.
+ */
 function parse(json: string): unknown {
   return JSON.parse(json, (key, value: unknown) =>
-    key === "ttl" || key === "remaining" ? undefined : value,
+    key === "ttl" || key === "remaining" || key === "used" ? undefined : value,
   );
 }
