@@ -11,10 +11,23 @@ const conditions = ["@kv/source"];
 const UNIT = { testTimeout: 30_000 };
 const PROCESS = { testTimeout: 180_000, hookTimeout: 180_000 };
 
+// These unit test files run in the CI tier. Each spends many seconds on sockets, large files or simulations.
+const SLOW = [
+  "apps/kvctl/src/history/history.test.ts",
+  "apps/kvd/src/proxy/proxy-handler.test.ts",
+  "apps/kvd/src/proxy/upstream.test.ts",
+  "packages/raft/src/sim/unequal-timeouts.test.ts",
+  "packages/server/src/http/kv/access.test.ts",
+  "packages/server/src/http/slow-readers.test.ts",
+  "packages/server/src/http/v2/keys/listings.test.ts",
+  "packages/server/src/replication/disk-stall.test.ts",
+  "packages/server/src/start/recorded-directories.test.ts",
+];
+
 // Unit test files share worker processes, because importing the sources again for each file takes as long as the
 // tests. A file that replaces modules, timers or globals gets its own process.
 const UNIT_TESTS = "{packages,apps}/*/src/**/*.test.ts";
-const ISOLATED = globSync(UNIT_TESTS, { cwd: import.meta.dirname }).filter((file) =>
+const ISOLATED = globSync(UNIT_TESTS, { cwd: import.meta.dirname, exclude: SLOW }).filter((file) =>
   /\bvi\.(mock|doMock|resetModules|useFakeTimers|stubEnv|stubGlobal)\(/.test(
     readFileSync(join(import.meta.dirname, file), "utf8"),
   ),
@@ -22,7 +35,7 @@ const ISOLATED = globSync(UNIT_TESTS, { cwd: import.meta.dirname }).filter((file
 
 /** The suites by name. scripts/checks/test-tiers.test.mjs checks that each test file is in exactly one. */
 export const SUITES = {
-  "quick:unit": { include: [UNIT_TESTS], exclude: ISOLATED, isolate: false, ...UNIT },
+  "quick:unit": { include: [UNIT_TESTS], exclude: [...ISOLATED, ...SLOW], isolate: false, ...UNIT },
   "quick:isolated": { include: ISOLATED, ...UNIT },
   "quick:repo": {
     include: [
@@ -33,6 +46,7 @@ export const SUITES = {
     ...UNIT,
   },
   "quick:smoke": { include: ["apps/*/test/smoke/**/*.test.ts"], ...PROCESS },
+  "ci:unit": { include: SLOW, ...UNIT },
   "ci:gateway": { include: ["apps/*/test/{gateway,gateway-faults}/**/*.test.ts"], ...PROCESS },
   "ci:etcd": { include: ["apps/*/test/etcd/**/*.test.ts"], ...PROCESS },
   "ci:process": { include: ["apps/*/test/{cluster,process}/**/*.test.ts"], ...PROCESS },

@@ -24,7 +24,10 @@ const RAFT_MUTATIONS = [
   REPLICA,
 ].flat();
 
-test.for([["raft", RAFT_MUTATIONS, "raft/src"], ["member", PAST_BUGS, ""]])("each %s mutation matches exactly one location in the sources", ([, mutations, folder]) => {
+test.for([
+  ["raft", RAFT_MUTATIONS, "raft/src"],
+  ["member", PAST_BUGS, ""],
+])("each %s mutation matches exactly one location in the sources", ([, mutations, folder]) => {
   const lost = mutations.flatMap(({ edits }) =>
     edits
       .filter(([file, text]) => readFileSync(join(PACKAGES, folder, file), "utf8").split(text).length !== 2)

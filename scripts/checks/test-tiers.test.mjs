@@ -18,6 +18,12 @@ test("every test file belongs to exactly one suite", () => {
   expect(selected.toSorted()).toStrictEqual(files.toSorted());
 });
 
+test("every file that is listed as slow exists", () => {
+  const { include } = SUITES["ci:unit"];
+
+  expect(globSync(include, { cwd: ROOT }).toSorted()).toStrictEqual(include.toSorted());
+});
+
 test("every suite belongs to a tier that CI runs", () => {
   expect(Object.keys(SUITES).filter((name) => !/^(quick|ci):/.test(name))).toStrictEqual([]);
 });

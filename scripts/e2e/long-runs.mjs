@@ -10,7 +10,8 @@ import { runSuites } from "./budgeted-suites.mjs";
 
 const SEED = Number(process.env.KV_SEED ?? 0);
 const seeds = (count) => `--from ${1 + count * SEED} --seeds ${count}`;
-const vitest = (file) => `pnpm exec vitest run --maxWorkers=2 --reporter=verbose apps/kvd/test/process/${file}`;
+const vitest = (file) =>
+  `pnpm exec vitest run --maxWorkers=2 --reporter=verbose apps/kvd/test/process/${file}`;
 const raft = (script) => `pnpm --filter @kv/raft run ${script}`;
 const members = (script) => `pnpm --filter kv-testing run ${script}`;
 
@@ -36,7 +37,11 @@ const LANES = [
       { name: "member-mutations", weight: 5, command: members("test:mutations") },
       { name: "member-simulator", weight: 14, command: members(`sim ${seeds(20_000)}`) },
       { name: "simulator", weight: 6, command: raft(`sim ${seeds(100_000)}`) },
-      { name: "http-fuzz", weight: 5, command: `KV_FUZZ_SEED=${2 + SEED} pnpm --filter @kv/server run fuzz:http` },
+      {
+        name: "http-fuzz",
+        weight: 5,
+        command: `KV_FUZZ_SEED=${2 + SEED} pnpm --filter @kv/server run fuzz:http`,
+      },
     ],
   },
 ];
@@ -70,7 +75,8 @@ function readArguments() {
     if (!Number.isFinite(minutes) || minutes <= 0) throw new Error("--minutes must be a positive number");
     if (!Number.isInteger(SEED) || SEED < 0) throw new Error("KV_SEED must be a non-negative integer");
     const unknown = positionals.find((name) => !NAMES.includes(name));
-    if (unknown !== undefined) throw new Error(`unknown suite "${unknown}"; expected one of ${NAMES.join(", ")}`);
+    if (unknown !== undefined)
+      throw new Error(`unknown suite "${unknown}"; expected one of ${NAMES.join(", ")}`);
     return { budgetMs: minutes * 60_000, names: positionals.length > 0 ? positionals : NAMES };
   } catch (error) {
     console.error(`${error.message}\nusage: pnpm test:long [--minutes N] [NAME...]`);

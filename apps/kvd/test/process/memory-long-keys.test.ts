@@ -75,7 +75,8 @@ test.each(CASES)(
       const outcomes = await Promise.allSettled([0, 1, 2, 3].map(() => read(member.clientUrl + path)));
       for (const value of [400, 404])
         expect(outcomes, `GET ${path}`).not.toContainEqual({ status: "fulfilled", value });
-      expect(await read(`${member.clientUrl}/livez`).catch(String), `after GET ${path}`).toBe(200);
+      const status = await read(`${member.clientUrl}/livez`).catch(String);
+      expect(status, `after GET ${path}:\n${member.process.log.slice(-4_000)}`).toBe(200);
     }
     expect((await send("DELETE", `/kv/leases/${lease}`)).status).toBe(200);
     await member.crash();
