@@ -7,6 +7,7 @@ import { COMMANDS } from "../../apps/kvctl/src/commands.ts";
 import { HELP_FLAG } from "../../apps/kvctl/src/cli/flags.ts";
 import { GLOBAL_FLAGS, VERSION_FLAG } from "../../apps/kvctl/src/cli/global-flags.ts";
 import { FLAGS, IGNORED_FLAGS } from "../../apps/kvd/src/config/flags.ts";
+import { connectionsWithin } from "../../apps/kvd/src/process/fd-limit.ts";
 import { documentPaths, readDocument, ROOT } from "./documents.mjs";
 
 const documents = documentPaths().map(readDocument);
@@ -67,6 +68,16 @@ test.each([
   const named = spans.flatMap((span) => /^--([a-z][\w-]*)/i.exec(span)?.[1] ?? []);
 
   expect(new Set(named)).toStrictEqual(new Set(flags));
+});
+
+test("the sizing page's connection limits are those of kvd", () => {
+  const page = readFileSync(join(ROOT, "docs/deploy/sizing.md"), "utf8").replaceAll(",", "");
+  const rows = [...page.matchAll(/^\| +(\d+) \| +(\d+) MiB \| +(\d+) MiB \| +(\d+) \|$/gm)];
+
+  expect(rows.length).toBeGreaterThan(0);
+  for (const [, files, heapMib, youngMib, clients] of rows.map((row) => row.map(Number)))
+    expect(connectionsWithin(files, (heapMib + youngMib) * 2 ** 20).clients).toBe(clients);
+  expect(page).toContain(`- ${connectionsWithin(0, 2 ** 20).clients} per MiB of V8's total heap`);
 });
 
 describe("source comments", () => {

@@ -18,16 +18,21 @@ const SERVER = `s$ kvd --listen-client-urls http://localhost:2379 --advertise-cl
   --initial-cluster default=http://localhost:2380`;
 
 /** Pages whose server needs feature level 1. */
-const NEEDS_LEVEL_1 = /^docs\/\w+\/(configuration-files|transactions|leases|locks|retries|integrations)\.md$/;
+const NEEDS_LEVEL_1 =
+  /^docs\/\w+\/(configuration-files|transactions|leases|locks|retries|integrations|share-a-cluster)\.md$/;
 
 /** Pages that continue from the state that another page's examples leave. */
-const PREREQUISITES = new Map([["docs/secure/certificate-rotation.md", "docs/secure/tls.md"]]);
+const PREREQUISITES = new Map([
+  ["docs/secure/tls.md", "docs/deploy/clustering.md"],
+  ["docs/secure/certificate-rotation.md", "docs/secure/tls.md"],
+]);
 
-/** The cluster for pages that continue from docs/deploy/clustering.md. */
+/** The cluster for pages that continue from docs/deploy/manual-setup.md. */
 const CLUSTER = `a$ export ETCD_NAME=a IP=10.0.0.1
 b$ export ETCD_NAME=b IP=10.0.0.2
 c$ export ETCD_NAME=c IP=10.0.0.3
 abc$ export ETCD_DATA_DIR=/var/lib/kvd/default ETCD_FEATURE_LEVEL=1 \\
+  ETCD_INITIAL_CLUSTER_STATE=auto ETCD_INITIAL_CLUSTER_TOKEN=production-1 \\
   ETCD_LISTEN_CLIENT_URLS=http://$IP:2379 ETCD_ADVERTISE_CLIENT_URLS=http://$IP:2379 \\
   ETCD_LISTEN_PEER_URLS=http://$IP:2380 ETCD_INITIAL_ADVERTISE_PEER_URLS=http://$IP:2380 \\
   ETCD_INITIAL_CLUSTER=a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380
@@ -37,10 +42,6 @@ abc$ kvd
 $ for n in 1 2 3; do until curl -s http://10.0.0.$n:2379/kv/features | grep -q '"level":1'; do sleep 0.2; done; done`;
 const NEEDS_CLUSTER =
   /^docs\/operate\/(membership|rolling-upgrade|backup-restore|undo|disaster-recovery)\.md$/;
-
-/** Pages whose cluster runs with `auto`. */
-const NEEDS_AUTO = /^docs\/operate\/(membership|disaster-recovery)\.md$/;
-const AUTO = "abc$ export ETCD_INITIAL_CLUSTER_STATE=auto ETCD_INITIAL_CLUSTER_TOKEN=production-1";
 
 /** This page runs entirely on Node.js 20, and has the reader save files. */
 const TUTORIAL = "docs/start/tutorial.md";
@@ -94,7 +95,6 @@ test.concurrent.each(tried)("$path", { timeout: PAGE_TIMEOUT_MS }, async (page) 
 
 async function tryExamples({ path: page, blocks }) {
   await using terminal = new Terminal(page === TUTORIAL ? { node: node20 } : {});
-  if (NEEDS_AUTO.test(page)) await terminal.run(AUTO);
   if (NEEDS_CLUSTER.test(page)) await terminal.run(CLUSTER);
   if (!blocks.some(({ content }) => /^\w*\$ kvd( |$)/m.test(content))) {
     await terminal.run(NEEDS_LEVEL_1.test(page) ? `${SERVER} --feature-level=1` : SERVER);

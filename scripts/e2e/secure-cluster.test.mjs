@@ -1,4 +1,4 @@
-// Sets up a cluster with the commands on the TLS page, and takes it through an application's life: a user, a
+// Sets up a cluster with the commands in the manual, and takes it through an application's life: a user, a
 // lease, an audited delete, a certificate renewal under load, and a restore from a piped backup.
 
 import process from "node:process";
@@ -6,8 +6,9 @@ import { expect, test } from "vitest";
 import { readDocument } from "../checks/documents.mjs";
 import { Terminal } from "./terminal.mjs";
 
-const [init, copy, ...rest] = readDocument("docs/secure/tls.md")
-  .blocks.filter(({ language }) => language === "console")
+const [init, copy, ...rest] = ["docs/deploy/clustering.md", "docs/secure/tls.md"]
+  .flatMap((path) => readDocument(path).blocks)
+  .filter(({ language }) => language === "console")
   .map(({ content }) => content);
 
 const STEPS = [
@@ -53,7 +54,7 @@ $ kvctl set /web/color red
 abc$ ^C
 abc$ mv /var/lib/kvd/default /var/lib/kvd/old
 a$ gunzip </mnt/backups/kv.gz >kv.backup
-a$ kvctl restore kv.backup --data-dir /var/lib/kvd/default --name a --initial-cluster a=https://10.0.0.1:2380
+a$ kvctl restore kv.backup --data-dir /var/lib/kvd/default
 abc$ kvd --config-file /etc/kvd/kvd.yaml
 $ until kvctl cluster status >/dev/null; do sleep 0.5; done; kvctl member list | wc -l
 3
