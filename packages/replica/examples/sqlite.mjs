@@ -9,8 +9,8 @@ import { backup, DatabaseSync } from "node:sqlite";
 import { CommandError } from "@kv/replica";
 
 // These result codes depend only on the command and the data: ERROR, TOOBIG, CONSTRAINT, MISMATCH and RANGE.
-// Others, such as FULL and IOERR, are local to one member, which must stop.
-const REJECTED_CODES = new Set([1, 18, 19, 20, 25]);
+const REJECTED_CODES = new Set([1, 18, 19, 20, 25]); // Others, such as IOERR, are local and stop the member.
+const FULL = 13; // Only COMMIT writes to the disk. Before it, FULL means that AUTOINCREMENT is exhausted.
 const CORRUPT_VTAB = 267; // A full-text index disagrees with its table, as it does on every member.
 // Other statements, such as COMMIT and PRAGMA, change state that no snapshot contains.
 const ALLOWED = /^\s*(?:insert|replace|update|delete|select|with|alter|drop|create)\b/i;
@@ -42,8 +42,9 @@ export class SqliteMachine {
         "a command is a list of [sql, ...strings, numbers or nulls], without PRAGMA or transaction control",
       );
     this.#db.exec("BEGIN");
+    let rows = null;
     try {
-      const rows = statements.map(([sql, ...parameters]) => this.#prepare(sql).all(...bind(parameters)));
+      rows = statements.map(([sql, ...parameters]) => this.#prepare(sql).all(...bind(parameters)));
       if (this.#db.prepare("SELECT 1 FROM temp.sqlite_schema").get() !== undefined)
         throw new CommandError("snapshots do not contain temporary tables, views or triggers");
       this.#db.exec("COMMIT");
@@ -51,9 +52,9 @@ export class SqliteMachine {
     } catch (error) {
       if (this.#db.isTransaction) this.#db.exec("ROLLBACK");
       const { errcode, code, message } = Object(error);
-      throw REJECTED_CODES.has(errcode & 0xff) || errcode === CORRUPT_VTAB || code === "ERR_OUT_OF_RANGE"
-        ? new CommandError(message)
-        : error;
+      if (errcode === FULL && rows === null) throw new CommandError("the table has run out of row IDs");
+      const isRejected = REJECTED_CODES.has(errcode & 0xff) || errcode === CORRUPT_VTAB;
+      throw isRejected || code === "ERR_OUT_OF_RANGE" ? new CommandError(message) : error;
     }
   }
 
@@ -89,8 +90,7 @@ export class SqliteMachine {
     const [previous, path] = [this.#path, this.#newPath()];
     await writeFile(path, chunks);
     this.#db.close();
-    this.#db = open(path);
-    this.#path = path;
+    [this.#db, this.#path] = [open(path), path];
     await remove(previous);
   }
 
@@ -122,11 +122,11 @@ function open(path) {
   const db = new DatabaseSync(path);
   // The replica's WAL makes commands durable, so SQLite needs no fsync.
   db.exec("PRAGMA synchronous = OFF; PRAGMA journal_mode = WAL");
-  for (const name of NONDETERMINISTIC) {
+  db.exec("PRAGMA cache_spill = OFF; PRAGMA temp_store = MEMORY"); // See FULL.
+  for (const name of NONDETERMINISTIC)
     db.function(name, { varargs: true }, () => {
       throw new CommandError(`${name}() is not deterministic`);
     });
-  }
   return db;
 }
 

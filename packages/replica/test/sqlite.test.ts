@@ -1,7 +1,7 @@
 // Runs the SQLite example at a small size.
 
 import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { checkMachine } from "@kv/raft/testing";
@@ -61,6 +61,29 @@ test("rejects the removal of a row that a full-text index lacks", () => {
   expect(() =>
     machine.apply([["INSERT INTO words (words, rowid, value) VALUES ('delete', 1, 'a')"]]),
   ).toThrow(expect.objectContaining({ code: "E_COMMAND" }));
+});
+
+test("rejects an insert after AUTOINCREMENT is exhausted", () => {
+  const machine = new SqliteMachine(new Site().root);
+  machine.apply([["CREATE TABLE u (id INTEGER PRIMARY KEY AUTOINCREMENT)"]]);
+
+  expect(() => machine.apply([["INSERT INTO u VALUES (9223372036854775807), (NULL)"]])).toThrow(
+    expect.objectContaining({ code: "E_COMMAND" }),
+  );
+  expect(machine.apply([["INSERT INTO u VALUES (NULL) RETURNING id"]])).toEqual([[{ id: 1 }]]);
+});
+
+test("writes nothing before COMMIT, so that a full disk cannot look like a rejection", () => {
+  const { root } = new Site();
+  const machine = new SqliteMachine(root);
+  machine.apply([CREATE]);
+  const sizes = () => readdirSync(root).map((name) => statSync(join(root, name)).size);
+  const before = sizes();
+
+  expect(() => machine.apply([["INSERT INTO t VALUES (1, zeroblob(2e7))"], ["SELECT FROM"]])).toThrow(
+    "syntax",
+  );
+  expect(sizes()).toEqual(before);
 });
 
 test.for<unknown>([
