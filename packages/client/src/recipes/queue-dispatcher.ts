@@ -20,10 +20,11 @@ const MAX_WINDOW_MS = 1_000;
 const MIN_WINDOW_MS = 250;
 /**
  * A delay suppresses a claim only if it is longer than a request. Above this latency, the window therefore stretches
- * in proportion, up to {@link STRETCH_MAX} times. Otherwise every idle consumer would add load to a slow server.
+ * in proportion, up to {@link MAX_DELAY_MS}. Otherwise every idle consumer would add load to a slow server.
  */
 const NORMAL_LATENCY_MS = 40;
-const STRETCH_MAX = 10;
+const MAX_DELAY_MS = 10_000;
+const STRETCH_MAX = MAX_DELAY_MS / MIN_WINDOW_MS;
 /** The factors by which a lost race widens the window and a won race narrows it. */
 const WINDOW_GROWTH = 4;
 const WINDOW_DECAY = 0.8;
@@ -143,18 +144,23 @@ export class Dispatcher {
 
   /** Serves new items from a watch. Returns whether it stopped because of an unclaimed item. */
   async #wait(head: QueueHead, signal: AbortSignal): Promise<boolean> {
-    const claims: Promise<void>[] = [];
-    const offer = (item: Node): boolean => {
-      const taker = [...this.#takers].find(({ step }) => step === null);
-      if (taker !== undefined) claims.push(this.#step(taker, () => this.#claim(taker, item)));
-      return taker !== undefined;
+    const available = (): Taker | undefined => [...this.#takers].find(({ step }) => step === null);
+    const busy = (): Promise<void> | null =>
+      available() === undefined ? ([...this.#takers][0]?.step ?? null) : null;
+    const offer = (item: Node): void => {
+      const taker = available();
+      if (taker !== undefined) void this.#step(taker, () => this.#claim(taker, item));
     };
     const delayMs = (): number =>
-      (this.#windowMs * this.#stretch * Math.log1p(this.#client.random() * IDLE_CONSUMERS)) /
+      (Math.min(MAX_DELAY_MS, this.#windowMs * this.#stretch) *
+        Math.log1p(this.#client.random() * IDLE_CONSUMERS)) /
       Math.log1p(IDLE_CONSUMERS);
-    const sawItem = await waitForItems(this.#client, this.#directory, { head, delayMs, offer, signal });
-    await Promise.all(claims);
-    return sawItem;
+    const options = { head, delayMs, busy, offer, signal };
+    const unreserved = await waitForItems(this.#client, this.#directory, options);
+    // Under contention, write tickets before reading. Until the other idle consumers see one, more of them wake up.
+    this.#wantedTickets = this.#tickets.isAllowed && this.#windowMs >= MIN_WINDOW_MS ? unreserved : 0;
+    await Promise.all([...this.#takers].flatMap(({ step }) => step ?? []));
+    return unreserved > 0;
   }
 
   /** A taker that loses a transaction keeps its ticket, which then leads it to any item that others have skipped. */

@@ -1,5 +1,5 @@
 // Waits for a queue to have an unclaimed item. Every idle consumer sees each new item, so each delays by a random
-// time and keeps waiting, without a request, if another consumer claims the item first.
+// time and keeps waiting, without a request, if another consumer claims the item or reserves it with a ticket first.
 
 import type { Client } from "../client.ts";
 import { linkSignals } from "../link-signals.ts";
@@ -18,35 +18,49 @@ interface WaitOptions {
   /** The state from which to watch. Each of its free items is reserved by a ticket. */
   readonly head: QueueHead;
   readonly delayMs: () => number;
-  /** Starts claiming the only unclaimed item. Returns false if no consumer is available. */
-  readonly offer: (item: Node) => boolean;
+  /** If every consumer is claiming an item, returns a promise that resolves when one may be available. */
+  readonly busy: () => Promise<void> | null;
+  /** Starts claiming the only unclaimed item. */
+  readonly offer: (item: Node) => void;
   readonly signal: AbortSignal;
 }
 
 /**
  * Offers single new items, until the caller must read the queue: after any other item has been unclaimed for
- * `delayMs()`, after a gap, or for the periodic recheck. Returns whether it last saw an unclaimed item.
+ * `delayMs()`, after a gap, or for the periodic recheck. Returns how many items have no claim or ticket.
  */
-export async function waitForItems(
-  client: Client,
-  directory: string,
-  options: WaitOptions,
-): Promise<boolean> {
-  const { head, delayMs, offer, signal } = options;
+export async function waitForItems(client: Client, directory: string, options: WaitOptions): Promise<number> {
+  const { head, delayMs, busy, offer, signal } = options;
   const { clock } = client;
   const scope = new AbortController();
   const wake = (): void => scope.abort();
   const release = linkSignals(scope, signal);
-  const cancelRecheck = clock.after(POLL_INTERVAL_MS, wake);
+  let cancelRecheck = clock.after(POLL_INTERVAL_MS, wake);
   const tickets = new Set(head.tickets);
-  const reserved = new Set(head.free.map(({ key }) => nameOf(key)));
+  /** The names of the unclaimed items, oldest first. Each ticket reserves one, from the start. */
+  const free = new Set(head.free.map(({ key }) => nameOf(key)));
   /** Deleted items whose claims are deleted next, if the server has no transactions. */
   const completed = new Set<string>();
-  /** The timer of each unclaimed item, by name. */
+  /** Cancels the timer of each unclaimed item, by name. Only a reserved item can be without one. */
   const timers = new Map<string, () => void>();
-  const offerOrWake = (item: Node): void => {
-    if (timers.size > 1 || tickets.size > 0 || !offer(item)) wake();
-    else timers.set(nameOf(item.key), clock.after(CLAIM_EVENT_TIMEOUT_MS, wake));
+  const schedule = (name: string, item: Node | null): void => {
+    const cancel = clock.after(delayMs(), () => {
+      const claiming = busy();
+      if (claiming !== null) {
+        // Draw a new delay afterwards, because a lost race widens the window.
+        void claiming.then(() => timers.get(name) === cancel && schedule(name, item));
+      } else if (isAmongFirst(free, tickets.size, name)) timers.delete(name);
+      else if (item === null || free.size > 1) wake();
+      else {
+        offer(item);
+        timers.set(
+          name,
+          clock.after(CLAIM_EVENT_TIMEOUT_MS, () => schedule(name, null)),
+        );
+      }
+    });
+    free.add(name);
+    timers.set(name, cancel);
   };
   try {
     const watched = { recursive: true, seen: true, from: head.etcdIndex + 1, signal: scope.signal };
@@ -58,27 +72,34 @@ export async function waitForItems(
       else if (part === "items" || part === "claims") {
         timers.get(name)?.();
         timers.delete(name);
-        reserved.delete(name);
+        free.delete(name);
         if (part === "items" && isRemoval) completed.add(name);
         else if (part === "items") {
           completed.delete(name);
-          timers.set(
-            name,
-            clock.after(delayMs(), () => offerOrWake(node)),
-          );
-        } else if (isRemoval && !completed.delete(name)) timers.set(name, clock.after(delayMs(), wake));
+          schedule(name, node);
+          // The watch works, and the consumer that gets this item reads the queue at its next `take`.
+          cancelRecheck();
+          cancelRecheck = clock.after(POLL_INTERVAL_MS, wake);
+        } else if (isRemoval && !completed.delete(name)) schedule(name, null);
       }
-      for (const abandoned of reserved) {
-        if (reserved.size <= tickets.size) break;
-        reserved.delete(abandoned);
-        timers.set(abandoned, clock.after(delayMs(), wake));
-      }
+      if (part === TICKETS && isRemoval)
+        for (const other of [...free].slice(tickets.size)) if (!timers.has(other)) schedule(other, null);
     }
   } catch (error) {
     signal.throwIfAborted();
     if (!scope.signal.aborted) throw error;
   } finally {
     for (const cancel of [release, cancelRecheck, ...timers.values()]) cancel();
+    timers.clear();
   }
-  return timers.size > 0;
+  return Math.max(0, free.size - tickets.size);
+}
+
+function isAmongFirst(names: Iterable<string>, count: number, wanted: string): boolean {
+  let rank = 0;
+  for (const name of names) {
+    if (rank++ === count) break;
+    if (name === wanted) return true;
+  }
+  return false;
 }
