@@ -40,14 +40,15 @@ export function limitErrorOf(error: unknown, subject: "request" | "transaction")
 }
 
 /**
- * Converts an `RpcError` to v2 error 300. Returns other errors unchanged. v2 has no code for an exceeded limit, so
- * error 602 becomes the `cause`, which the /kv/ routes return instead.
+ * Converts an `RpcError` to v2 error 300, and returns other errors unchanged. An oversized request gets error 210, as
+ * on a member, so that clients do not retry it. Its `cause` is error 602, which the /kv/ routes return instead.
  */
 export function etcdErrorOf(error: unknown): unknown {
   if (!(error instanceof RpcError)) return error;
   const reason = reasonOf(error).replace(/^etcdserver: /, "");
-  const converted = new EtcdError(ErrorCode.RaftInternal, `etcdserver: ${reason}${hintFor(error)}`, 0);
   const rejection = limitErrorOf(error, "request");
+  const code = rejection === null ? ErrorCode.RaftInternal : ErrorCode.InvalidForm;
+  const converted = new EtcdError(code, `etcdserver: ${reason}${hintFor(error)}`, 0);
   if (rejection !== null) converted.cause = rejection;
   return converted;
 }
@@ -61,6 +62,6 @@ export function hintFor({ status, message }: RpcError): string {
 /**
  * Returns the error message, using etcd's wording if gRPC rejected an oversized request before etcd saw it.
  */
-export function reasonOf({ message }: RpcError): string {
-  return message.includes("message larger than max") ? "etcdserver: request is too large" : message;
+export function reasonOf({ message, isMessageTooLarge }: RpcError): string {
+  return isMessageTooLarge ? "etcdserver: request is too large" : message;
 }

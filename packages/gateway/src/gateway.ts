@@ -5,7 +5,6 @@
 //                 ▲                                │ one watch
 //                 └── RevisionWaiter ◄── Mirror ◄── MirrorWatcher
 
-import { setTimeout as delay } from "node:timers/promises";
 import {
   validateRequest,
   memberId,
@@ -16,7 +15,6 @@ import {
   type RequestContext,
   type FollowerStats,
   type LocalState,
-  type Logger,
   type Member,
   type RaftStatus,
   type Readiness,
@@ -36,19 +34,18 @@ import {
   type StoreStats,
   type TxnResult,
 } from "@kv/store";
-import { CALL_TIMEOUT_MS, EtcdClient, type EtcdUser } from "./etcd/client.ts";
-import type { EtcdHosts, EtcdTls } from "./etcd/connection.ts";
-import { RpcError } from "./etcd/errors.ts";
-import { hintFor, etcdErrorOf, GatewayError } from "./errors.ts";
+import { CALL_TIMEOUT_MS, EtcdClient } from "./etcd/client.ts";
+import { etcdErrorOf } from "./errors.ts";
+import type { GatewayOptions } from "./options.ts";
+import { start } from "./startup.ts";
 import { Expiry } from "./write/expiry.ts";
 import { MirrorWatcher } from "./cache/watcher.ts";
 import { Gate } from "./cutover.ts";
 import { CompactionCheck } from "./checks/compaction.ts";
-import { assertNoKubernetes } from "./checks/kubernetes.ts";
 import { isStorePath, KEYS_ROOT, Layout } from "./layout.ts";
 import { Leases } from "./write/leases.ts";
 import { Mirror } from "./cache/mirror.ts";
-import { assertNoPrefixedGateways } from "./checks/prefix-overlap.ts";
+import { StallDetector } from "./cache/stall-detector.ts";
 import { Planner } from "./write/txn-planner.ts";
 import { RevisionWaiter, raftError } from "./cache/revision-waiter.ts";
 import { QuorumReader } from "./quorum-reader.ts";
@@ -61,45 +58,6 @@ import type { KvTxn } from "./write/kv-txn-planner.ts";
 import { KvTxnWriter } from "./write/kv-txn-writer.ts";
 import { assertConnected, cancellationCheck } from "./write/disconnects.ts";
 import { Writer } from "./write/writer.ts";
-
-/** The configuration of a {@link Gateway}. */
-export interface GatewayOptions {
-  /** etcd's client URLs. */
-  readonly endpoints: readonly string[];
-  /** Returns the TLS settings for each new connection to etcd. Return null to use the system trust store. */
-  readonly tls: () => EtcdTls | null;
-  /** Resolves the endpoints' host names. By default, each new connection calls `dns.lookup`. */
-  readonly hosts?: EtcdHosts;
-  /**
-   * The etcd v3 user. If null, the gateway is anonymous or is identified by its certificate's CN. Every
-   * client that reaches the gateway gets this user's permissions.
-   */
-  readonly user: EtcdUser | null;
-  /** Prepended to all keys in etcd. Use "" for no prefix. */
-  readonly prefix: string;
-  /**
-   * Set if the empty `prefix` is a default rather than the operator's choice. The first such gateway then
-   * fails to start if prefixed gateways use the same etcd. Default: false.
-   */
-  readonly isPrefixUnnamed?: boolean;
-  readonly name: string;
-  /** The URLs that this gateway advertises to clients. */
-  readonly clientUrls: readonly string[];
-  /**
-   * Set if the caller routes requests through `gate`, so that keys can be migrated while the gateway runs.
-   * Default: false.
-   */
-  readonly supportsCutover?: boolean;
-  /** @deprecated Use {@link supportsCutover}. */
-  readonly isGated?: boolean;
-  /** The memory for the events from which `/kv/watch` can resume, up to an eighth of the heap. Default: 32 MiB. */
-  readonly watchHistoryBytes?: number | undefined;
-  /** Returns the wall-clock time in Unix nanoseconds. */
-  readonly now: () => bigint;
-  readonly logger: Logger;
-}
-
-const START_RETRY_MS = 500;
 
 /** Longer than the 5 s for which a killed migration's hold persists. */
 const HELD_MAX_MS = 9_000;
@@ -135,6 +93,7 @@ export class Gateway implements Server, AsyncDisposable {
   readonly #writer: Writer;
   readonly #txnWriter: KvTxnWriter;
   readonly #mirrorWatcher: MirrorWatcher;
+  readonly #stallDetector: StallDetector;
   readonly #expiry: Expiry;
   readonly #registry: Registry;
   readonly #compactionCheck: CompactionCheck;
@@ -216,6 +175,7 @@ export class Gateway implements Server, AsyncDisposable {
       onSwitch: (api) => logger.notice("switched the API that serves keys and users", { api }),
     });
     this.#mirrorWatcher = new MirrorWatcher({ ...deps, mirror: this.#mirror, gate: this.gate });
+    this.#stallDetector = new StallDetector(deps);
     this.#compactionCheck = new CompactionCheck(deps);
     this.#expiry = new Expiry({
       mirror: this.#mirror,
@@ -223,7 +183,18 @@ export class Gateway implements Server, AsyncDisposable {
       now,
       remove: (node) => this.#writer.expire(node),
     });
-    this.started = this.#start();
+    this.started = start({
+      ...deps,
+      options,
+      registry: this.#registry,
+      mirrorWatcher: this.#mirrorWatcher,
+      expiry: this.#expiry,
+      isClosed: () => this.#isClosed,
+      onReady: () => {
+        this.#readiness.becomeReady();
+        this.#compactionCheck.start();
+      },
+    });
     this.started.catch(() => {}); // avoids an unhandled rejection if the caller does not await it
   }
 
@@ -314,7 +285,8 @@ export class Gateway implements Server, AsyncDisposable {
   }
 
   isHealthy(): boolean {
-    return this.#readiness.isReady && this.#mirrorWatcher.isAlive && this.#registry.isEtcdResponding;
+    const isWatching = this.#mirrorWatcher.isAlive && !this.#stallDetector.isStalled;
+    return this.#readiness.isReady && isWatching && this.#registry.isEtcdResponding;
   }
 
   addMember(): Promise<Member> {
@@ -369,6 +341,7 @@ export class Gateway implements Server, AsyncDisposable {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#expiry.stop();
+    this.#stallDetector.stop();
     this.#pauseDetector.stop();
     this.#compactionCheck.stop();
     this.#mirrorWatcher.close();
@@ -391,68 +364,6 @@ export class Gateway implements Server, AsyncDisposable {
   #memberChangeError(id: Member["id"]): MemberError {
     const isKnown = this.members().some((member) => member.id === id);
     return isKnown ? membershipUnsupported() : new MemberError("E_ID_NOT_FOUND", "membership: ID not found");
-  }
-
-  async #start(): Promise<void> {
-    while (!this.#isClosed) {
-      try {
-        return await this.#initialSync();
-      } catch (error) {
-        if (!(error instanceof RpcError)) throw error;
-        const message = `etcd rejected the gateway: ${error.message}${hintFor(error)}`;
-        if (!error.isTransient) throw new GatewayError("E_REFUSED", message, { cause: error });
-        await delay(START_RETRY_MS);
-      }
-    }
-  }
-
-  /**
-   * Loads a recent revision, registers the gateway, and becomes ready once the watch delivers the
-   * registration. If etcd is out of space, loads the current revision and registers later.
-   */
-  async #initialSync(): Promise<void> {
-    await this.#assertNoForeignKeys();
-    const hasQuota = await this.#registry.hasQuota();
-    await this.#mirrorWatcher.load({ hasHistory: hasQuota });
-    // Register before the watch starts. A failed startup is retried, and two watches would apply each change
-    // twice. On a slow link, the response would also queue after the watch's backlog.
-    const registeredAt = hasQuota ? await this.#registry.register() : 0;
-    void this.#mirrorWatcher.run();
-    if (hasQuota) await this.#waitForRevision(registeredAt);
-    else {
-      this.#errorLog.reportNoSpace();
-      this.#registry.registerLater();
-    }
-    this.#readiness.becomeReady();
-    this.#compactionCheck.start();
-  }
-
-  /** Waits for the mirror to reach `revision`, which can take a long time on a slow link. */
-  async #waitForRevision(revision: number): Promise<void> {
-    while (this.#revisions.revision < revision && !this.#isClosed) {
-      try {
-        await this.#revisions.after(this.#revisions.revision);
-      } catch (error) {
-        if (!(error instanceof EtcdError)) throw error;
-        if (!this.#isClosed)
-          this.#options.logger.warn("waiting for the etcd watch to catch up", {
-            code: "etcd-watch-slow",
-            revision: this.#revisions.revision,
-            targetRevision: revision,
-          });
-      }
-    }
-  }
-
-  /**
-   * Guards against exposing other applications' keys. By default v2 clients need no password and could read
-   * every secret.
-   */
-  async #assertNoForeignKeys(): Promise<void> {
-    if (this.#options.prefix !== "") return;
-    const hint = "which the gateway would expose: set --gateway-prefix";
-    await assertNoKubernetes(this.#client, hint);
-    if (this.#options.isPrefixUnnamed === true) await assertNoPrefixedGateways(this.#client);
   }
 
   #change(request: Request, context?: RequestContext): Promise<Result> {

@@ -52,7 +52,10 @@ test.each([
   const handle = throughGate(gateway, { local: () => response, forward: () => response });
 
   // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- partial fake
-  expect((await handle({ method: "GET", path } as HttpRequest)).status).toBe(status);
+  const received = await handle({ method: "GET", path } as HttpRequest);
+
+  const reason: unknown = expect.stringContaining("once they are migrated");
+  expect(received).toMatchObject({ status, body: api === "v2" ? reason : null });
 });
 
 test("replaces etcd's cluster ID with the gateway's", async () => {

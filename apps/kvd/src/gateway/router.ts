@@ -22,16 +22,18 @@ const KEYS_OR_USERS = /^\/v2\/(?:keys|auth)(?:\/|$)/;
 /** The routes outside /v2 that use keys or users. etcd has none of them, so they cannot be forwarded. */
 const LOCAL_ONLY = /^\/(?:kv\/|v1\/kv(?:\/|$)|ui\/api\/)/;
 
+const NOT_MIGRATED_REASON = "the keys are still in etcd's v2 store; this route works once they are migrated";
+
 const NOT_MIGRATED: HttpResponse = {
   status: 503,
   headers: [["Content-Type", "application/json"]],
-  body: `{"message":"the keys are still in etcd's v2 store; this route works once they are migrated"}\n`,
+  body: `{"message":"${NOT_MIGRATED_REASON}"}\n`,
 };
 
 const NOT_FOUND: HttpResponse = {
   status: 404,
   headers: [["Content-Type", "text/plain; charset=utf-8"]],
-  body: "404 page not found\n",
+  body: `${NOT_MIGRATED_REASON}\n`,
 };
 
 const WAIT = /(?:^|&)wait=(?:true|1|t)/i;
@@ -187,7 +189,7 @@ function mayWrite({ method, path, query }: HttpRequest): boolean {
   return method !== "GET" && method !== "HEAD" && !(path === "/kv/txn" && query === "stale=true");
 }
 
-/** Responds to /kv/ as etcd does, so that clients use v2. Consul's clients would read a 404 as "no keys". */
+/** Gives /kv/ the status that etcd does, so that clients use v2. Consul's clients would read a 404 as "no keys". */
 function notMigrated({ path }: HttpRequest): HttpResponse {
   return path.startsWith("/kv/") ? NOT_FOUND : NOT_MIGRATED;
 }

@@ -159,8 +159,8 @@ describe.runIf(hasEtcd)("gateway during an etcd outage", () => {
     });
 
     expect({ status, ...body }).toMatchObject({
-      status: 500,
-      errorCode: 300,
+      status: 400,
+      errorCode: 210,
       cause: "etcdserver: request is too large",
     });
     expect((await get(gateway.clientUrl, "/large")).value).toBe(megabyte);

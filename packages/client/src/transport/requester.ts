@@ -336,7 +336,7 @@ function notImplemented(
   const fields = parseServerError(reply.body);
   return new EtcdError({
     message: "Not implemented",
-    etcdCause: `${endpoint} does not serve ${route}; it may be etcd or an older kvd`,
+    etcdCause: `${endpoint} does not serve ${route}; it may be etcd, an older kvd, or a gateway before its migration`,
     index: 0,
     ...(status === 501 ? fields : null),
     errorCode: EtcdErrorCode.NotImplemented,

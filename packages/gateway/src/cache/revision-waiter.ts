@@ -27,6 +27,8 @@ export interface InflightRequest {
 export class RevisionWaiter {
   /** The last applied revision. */
   revision = 0;
+  /** The highest revision that a writer has waited for since the last load. */
+  writtenRevision = 0;
   /** Called if a change known to be in etcd has not arrived after a wait that began at `sinceMs`. */
   onMissingEvent: (sinceMs: number) => void = () => undefined;
   readonly #timeoutMs: number;
@@ -71,6 +73,7 @@ export class RevisionWaiter {
 
   /** Records that the mirror adopted a snapshot. The events up to `revision` are unknown. */
   jump(revision: number): void {
+    this.writtenRevision = 0;
     for (const [at, writer] of this.#writers) {
       if (at > revision) continue;
       this.#writers.delete(at);
@@ -93,6 +96,7 @@ export class RevisionWaiter {
       if (oldest !== undefined && revision <= oldest.revision) this.onMissingEvent(performance.now());
       throw unknownEvent();
     }
+    this.writtenRevision = Math.max(this.writtenRevision, revision);
     return new Promise((resolve, reject) => {
       this.#writers.set(revision, { sinceMs: performance.now(), resolve, reject });
     });

@@ -3,6 +3,7 @@ import type { Logger } from "@kv/server";
 import { expect, test, vi } from "vitest";
 import type { RangeRequest, RangeResponse, WatchEvent, WatchResponse } from "../etcd/messages.ts";
 import { MirrorWatcher, type MirrorWatcherDeps } from "./watcher.ts";
+import { RpcError, RpcStatus } from "../etcd/errors.ts";
 import { Gate } from "../cutover.ts";
 import { Layout } from "../layout.ts";
 import { Mirror } from "./mirror.ts";
@@ -344,6 +345,31 @@ test("loads the current revision if the history is too large to replay", async (
 
   expect(starts).toStrictEqual([2, revision + 1]);
   expect(sentBytes).toBeLessThan(20_000_000);
+  revisions.stop();
+});
+
+test.each(["the gateway", "etcd"])("reloads after a revision that is too large for %s", async (limited) => {
+  const revisions = new RevisionWaiter(1_000);
+  const header = { revision: LOADED_AT, raftTerm: 1 };
+  const starts: number[] = [];
+  const client = {
+    clusterChanges: 0,
+    range: (): Promise<RangeResponse> => Promise.resolve({ header, kvs: [], more: false, count: 0 }),
+    async *watch(_range: unknown, start: number): AsyncGenerator<WatchResponse, void, void> {
+      if (starts.push(start) > 1) return mirrorWatcher.close();
+      header.revision = start;
+      if (limited === "etcd")
+        throw new RpcError(RpcStatus.ResourceExhausted, "trying to send message larger than max");
+      const events = Array.from({ length: 1_000 }, () => putAt(start));
+      for (let i = 0; i < 300; i++) yield watchResponse(start, { fragment: true, events });
+    },
+  };
+  const mirrorWatcher = newMirrorWatcher(client, revisions);
+  await mirrorWatcher.load({ hasHistory: false });
+
+  await mirrorWatcher.run();
+
+  expect(starts).toStrictEqual([LOADED_AT + 1, LOADED_AT + 2]);
   revisions.stop();
 });
 

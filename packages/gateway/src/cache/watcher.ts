@@ -11,6 +11,7 @@ import { loadWithHistory } from "./load.ts";
 import type { Mirror } from "./mirror.ts";
 import { PageSize } from "./page-size.ts";
 import type { RevisionWaiter } from "./revision-waiter.ts";
+import { RevisionTooLargeError, wholeRevisions } from "./whole-revisions.ts";
 import type { EtcdErrorLog } from "../checks/write-errors.ts";
 
 /**
@@ -136,7 +137,7 @@ export class MirrorWatcher {
     while (!this.#closing.signal.aborted) {
       const before = this.#deps.revisions.revision;
       try {
-        if (await this.#watch()) continue;
+        if (await this.#watch().catch((error: unknown) => this.#reloadIfTooLarge(error))) continue;
       } catch (error) {
         if (!(error instanceof RpcError)) throw error;
         if (this.isAlive)
@@ -262,6 +263,19 @@ export class MirrorWatcher {
     return true;
   }
 
+  /** Skips changes that are too large for the gateway to apply or for etcd to send. Rethrows other errors. */
+  async #reloadIfTooLarge(error: unknown): Promise<true> {
+    if (!(error instanceof RevisionTooLargeError || (error instanceof RpcError && error.isMessageTooLarge)))
+      throw error;
+    this.#idleWatch = null;
+    this.#deps.logger.warn("too many keys changed in etcd; reloading", {
+      code: "gateway-lagging",
+      revision: this.#deps.revisions.revision,
+    });
+    await this.load({ hasHistory: false, hasDiverged: false });
+    return true;
+  }
+
   /**
    * Checks that etcd still has the history that produced the mirror. Otherwise a watch from the next revision
    * would just wait for it. After a restore, operators often repeat the same writes, so a key can reach the
@@ -354,25 +368,4 @@ function isFarBehind({ header, events }: WatchResponse, batchEvents: number): bo
   const last = events.at(-1);
   if (last === undefined || batchEvents < WATCH_BATCH_MAX) return false;
   return header.revision - last.kv.modRevision > FAR_BEHIND_REVISIONS;
-}
-
-/** Regroups fragments so that each ends with a complete revision, because the mirror applies a revision atomically. */
-async function* wholeRevisions(
-  responses: AsyncIterable<WatchResponse>,
-): AsyncGenerator<WatchResponse, void, void> {
-  let pending: readonly WatchEvent[] = [];
-  for await (const response of responses) {
-    if (!response.fragment && pending.length === 0) {
-      yield response;
-      continue;
-    }
-    const events = pending.concat(response.events);
-    const lastRevision = events.at(-1)?.kv.modRevision;
-    const end = response.fragment
-      ? events.findIndex(({ kv }) => kv.modRevision === lastRevision)
-      : events.length;
-    pending = events.slice(end);
-    // A response without events would be taken for a progress notification.
-    if (end > 0) yield { ...response, events: events.slice(0, end) };
-  }
 }

@@ -25,6 +25,7 @@ import {
   type TxnResponse,
   type WatchResponse,
 } from "./messages.ts";
+import { WatchFrameReader } from "./watch-frames.ts";
 
 /** The credentials of an etcd v3 user. */
 export interface EtcdUser {
@@ -214,7 +215,8 @@ export class EtcdClient {
     const timer = setTimeout(() => this.#failed(connection, timeout), CALL_TIMEOUT_MS);
     try {
       const method = "/etcdserverpb.Watch/Watch";
-      for await (const messages of connection.stream(method, frame, this.#token, either, { onBytes })) {
+      const options = { onBytes, frames: new WatchFrameReader() };
+      for await (const messages of connection.stream(method, frame, this.#token, either, options)) {
         clearTimeout(timer);
         for (const message of messages) yield decodeWatch(message);
       }

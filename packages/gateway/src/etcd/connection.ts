@@ -26,6 +26,12 @@ export interface EtcdHosts {
   doubt(hostname: string): void;
 }
 
+interface StreamOptions {
+  readonly needsLeader?: boolean;
+  readonly onBytes?: () => void;
+  readonly frames?: Pick<FrameReader, "push">;
+}
+
 const UNCACHED_HOSTS: EtcdHosts = {
   lookup: (hostname, options, callback) => dns.lookup(hostname, options, callback),
   doubt: () => {},
@@ -198,12 +204,11 @@ export class Connection {
     frame: Buffer,
     token: string,
     signal: AbortSignal,
-    { needsLeader = true, onBytes }: { readonly needsLeader?: boolean; readonly onBytes?: () => void } = {},
+    { needsLeader = true, onBytes, frames = new FrameReader() }: StreamOptions = {},
   ): AsyncGenerator<readonly Buffer[], void, void> {
     const stream = this.#start(method, token, null, needsLeader);
     const stop = (): void => stream.close(constants.NGHTTP2_CANCEL);
     signal.addEventListener("abort", stop, { once: true });
-    const frames = new FrameReader();
     let status: IncomingHttpHeaders | null = null;
     let failure: Error | null = null;
     stream.on("response", (headers) => {

@@ -88,6 +88,11 @@ export class RpcError extends Error {
     return this.status === RpcStatus.OutOfRange && this.message.includes("future revision");
   }
 
+  /** gRPC rejected a request or response for its size. */
+  get isMessageTooLarge(): boolean {
+    return /message (larger than max|too large)/.test(this.message);
+  }
+
   /** The database quota is exceeded. etcd accepts deletes but no puts or lease grants. */
   get isNoSpace(): boolean {
     return this.status === RpcStatus.ResourceExhausted && this.message.includes("space exceeded");

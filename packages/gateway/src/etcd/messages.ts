@@ -133,12 +133,10 @@ export function encodeTxn({ compares, changes }: TxnRequest): Buffer {
   return writer.frame();
 }
 
-/** Encodes a watch of a range, with `progress_notify` and `fragment` set. */
+/** Encodes a watch of a range, with `progress_notify` set. watch-frames.ts explains why `fragment` is not. */
 export function encodeWatch(range: KeyRange, startRevision: number): Buffer {
   const writer = new Writer();
-  writer.message(1, (create) =>
-    writeKeys(create, range).number(3, startRevision).flag(4, true).flag(8, true),
-  );
+  writer.message(1, (create) => writeKeys(create, range).number(3, startRevision).flag(4, true));
   return writer.frame();
 }
 

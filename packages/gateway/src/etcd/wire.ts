@@ -7,7 +7,7 @@ const BYTES = 2;
 const FIXED_32 = 5;
 
 /** The gRPC frame header: a compression flag and a four-byte length. */
-const FRAME_HEADER_BYTES = 5;
+export const FRAME_HEADER_BYTES = 5;
 
 /** The length of a nested message is filled in afterwards as a fixed-width varint, which protobuf allows. */
 const NESTED_LENGTH_BYTES = 4;
@@ -119,6 +119,11 @@ export class Reader {
     this.#end = end;
   }
 
+  /** The position of the next byte to read. */
+  get offset(): number {
+    return this.#at;
+  }
+
   next(): boolean {
     if (this.#at >= this.#end) return false;
     const tag = this.number();
@@ -221,7 +226,8 @@ export class FrameReader {
   }
 }
 
-function frameLength(buffer: Buffer): number {
+/** Returns the length of the frame that starts the buffer, or of its header if that is incomplete. */
+export function frameLength(buffer: Buffer): number {
   if (buffer.length < FRAME_HEADER_BYTES) return FRAME_HEADER_BYTES;
   if (buffer[0] !== 0) throw new WireError("etcd sent an unexpected compressed message");
   return FRAME_HEADER_BYTES + buffer.readUInt32BE(1);

@@ -21,6 +21,9 @@ const OTHER_GATEWAY_GRACE_NANOS = 1_000_000_000n;
 /** The delay before rechecking a live lease or retrying a rejected removal. */
 const RETRY_DELAY_MS = 1_000;
 
+/** How long `catchUp` starts new removals, which delays startup. */
+const CATCH_UP_MS = 2_000;
+
 export interface ExpiryDeps {
   readonly mirror: Mirror;
   readonly leases: Leases;
@@ -47,6 +50,21 @@ export class Expiry {
 
   stop(): void {
     clearInterval(this.#timer);
+  }
+
+  /** Removes the nodes that expired while no gateway was running. Later scans retry any that remain. */
+  async catchUp(): Promise<void> {
+    const { mirror, leases, now, remove } = this.#deps;
+    const deadlineMs = performance.now() + CATCH_UP_MS;
+    const nodes = [...mirror.store.overdue(now(), SCAN_MAX)].values();
+    const drain = async (): Promise<void> => {
+      for (const node of nodes) {
+        const { servesV2, heldAt } = mirror.controlKeys;
+        if (servesV2 || heldAt !== 0 || performance.now() >= deadlineMs) return;
+        if (await leases.isExpired(leaseOf(node.expiration)).catch(() => false)) await remove(node);
+      }
+    };
+    await Promise.all(Array.from({ length: REMOVALS_MAX }, drain));
   }
 
   #scan(): void {
