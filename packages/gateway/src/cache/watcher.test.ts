@@ -356,7 +356,10 @@ test.each(["the gateway", "etcd"])("reloads after a revision that is too large f
     clusterChanges: 0,
     range: (): Promise<RangeResponse> => Promise.resolve({ header, kvs: [], more: false, count: 0 }),
     async *watch(_range: unknown, start: number): AsyncGenerator<WatchResponse, void, void> {
-      if (starts.push(start) > 1) return mirrorWatcher.close();
+      if (starts.push(start) > 1) {
+        mirrorWatcher.close();
+        return;
+      }
       header.revision = start;
       if (limited === "etcd")
         throw new RpcError(RpcStatus.ResourceExhausted, "trying to send message larger than max");
