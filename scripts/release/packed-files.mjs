@@ -2,8 +2,11 @@
 // non-test source file with its compiled output.
 
 import { execFileSync } from "node:child_process";
-import { globSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+import { globSync, readFileSync, writeFileSync } from "node:fs";
+import { join, posix, sep } from "node:path";
+import { gunzipSync, gzipSync } from "node:zlib";
+import { createTar, parseTar } from "nanotar";
+import { MANUAL_FOLDER, packedGuides } from "./packed-guides.mjs";
 
 const ALWAYS = ["CHANGELOG.md", "LICENSE", "README.md", "package.json"];
 const COMPILED = [".js", ".js.map", ".d.ts", ".d.ts.map"];
@@ -14,16 +17,17 @@ const PRIVATE_FOLDERS = {
 };
 
 /** Packs every library into `directory` and returns the tarball paths by package name. */
-export function packAll(root, directory) {
-  return pack(root, "packages/*", directory);
+export function packAll(root, directory, options) {
+  return pack(root, "packages/*", directory, options);
 }
 
 /** Packs the programs into `directory` and returns the tarball paths by name. */
-export function packApps(root, directory) {
-  return pack(root, "apps/*", directory);
+export function packApps(root, directory, options) {
+  return pack(root, "apps/*", directory, options);
 }
 
-function pack(root, folders, directory) {
+/** With `withManual: false`, the Markdown files keep their links into the repository. */
+function pack(root, folders, directory, { withManual = true } = {}) {
   const packages = globSync(`${folders}/package.json`, { cwd: root }).toSorted();
   return Object.fromEntries(
     packages.flatMap((path) => {
@@ -33,9 +37,26 @@ function pack(root, folders, directory) {
       if (bin === undefined && exports === undefined) return [];
       const args = ["pack", "--json", "--pack-destination", directory];
       const { filename } = JSON.parse(execFileSync("pnpm", args, { cwd: folder, encoding: "utf8" }));
+      if (withManual) addManual(root, posix.dirname(path.replaceAll(sep, "/")), filename);
       return [[name, filename]];
     }),
   );
+}
+
+/** Rewrites the tarball of the package in `folder`, so that the links of its Markdown files work. */
+function addManual(root, folder, tarball) {
+  const entries = new Map(parseTar(gunzipSync(readFileSync(tarball))).map((entry) => [entry.name, entry]));
+  const files = [...entries.keys()].map((name) => posix.relative("package", name));
+  const { attrs } = entries.get("package/README.md");
+  for (const [file, data] of packedGuides(root, new Map(files.map((path) => [`${folder}/${path}`, path]))))
+    entries.set(`package/${file}`, { name: `package/${file}`, data, attrs });
+  writeFileSync(tarball, gzipSync(createTar([...entries.values()].map(toTarInput))));
+}
+
+/** nanotar reads times in seconds but writes milliseconds, takes an entry without data for a folder, and truncates names. */
+function toTarInput({ name, data = new Uint8Array(), attrs: { mode, mtime } }) {
+  if (Buffer.byteLength(name) > 100) throw new Error(`the path is too long for a tar header: ${name}`);
+  return { name, data, attrs: { mode: mode.trim(), mtime: mtime * 1_000, uid: 0, gid: 0 } };
 }
 
 /** Lists a tarball's files without the `package/` prefix. */
@@ -56,7 +77,7 @@ export function unexpectedFiles(root, name, tarball) {
     (file) => !file.endsWith("tsconfig.json"),
   );
   const wanted = new Set([...ALWAYS, ...examples, ...sources, ...compiled]);
-  const found = new Set(filesOf(tarball));
+  const found = new Set(filesOf(tarball).filter((file) => !file.startsWith(MANUAL_FOLDER)));
   return [
     ...[...found.difference(wanted)].map((file) => `+${file}`),
     ...[...wanted.difference(found)].map((file) => `-${file}`),

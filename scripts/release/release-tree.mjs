@@ -8,9 +8,10 @@
 import { execFileSync } from "node:child_process";
 import { cpSync, globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { basename, join, resolve } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
 import process from "node:process";
 import { packAll, packApps } from "./packed-files.mjs";
+import { packedGuides } from "./packed-guides.mjs";
 
 const ROOT = resolve(import.meta.dirname, "../..");
 /** Source maps are omitted because the sources are. */
@@ -28,20 +29,36 @@ makeTree(resolve(target));
 function makeTree(directory) {
   const scratch = mkdtempSync(join(tmpdir(), "kv-release-tree-"));
   try {
-    const libraries = Object.values(packAll(ROOT, scratch)).map((file) => unpack(file, scratch));
-    const apps = Object.values(packApps(ROOT, scratch)).map((file) => unpack(file, scratch));
+    const options = { withManual: false };
+    const libraries = Object.values(packAll(ROOT, scratch, options)).map((file) => unpack(file, scratch));
+    const apps = Object.values(packApps(ROOT, scratch, options)).map((file) => unpack(file, scratch));
     for (const { folder, manifest } of [...libraries, ...apps]) {
       const to = join(directory, shortName(manifest));
       rmSync(to, { recursive: true, force: true });
       cpSync(join(folder, "dist"), to, { recursive: true, filter: (file) => !MAPS.test(file) });
-      cpSync(join(folder, "README.md"), join(to, "README.md"));
     }
     for (const file of globSync("*/**/*.{js,d.ts}", { cwd: directory })) nameOwnParts(join(directory, file));
     const manifest = manifestOf(libraries, apps);
     writeFileSync(join(directory, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
-    for (const file of ["LICENSE", "README.md"]) cpSync(join(ROOT, file), join(directory, file));
+    cpSync(join(ROOT, "LICENSE"), join(directory, "LICENSE"));
+    writeGuides(directory, libraries, apps);
   } finally {
     rmSync(scratch, { recursive: true, force: true });
+  }
+}
+
+/** Writes the READMEs, and one copy of the pages that they link to. */
+function writeGuides(directory, libraries, apps) {
+  const packed = new Map(["LICENSE", "README.md"].map((file) => [file, file]));
+  for (const [parent, parts] of Object.entries({ packages: libraries, apps })) {
+    for (const { manifest } of parts) {
+      const readme = `${shortName(manifest)}/README.md`;
+      packed.set(`${parent}/${readme}`, readme);
+    }
+  }
+  for (const [file, text] of packedGuides(ROOT, packed)) {
+    mkdirSync(dirname(join(directory, file)), { recursive: true });
+    writeFileSync(join(directory, file), text);
   }
 }
 
