@@ -6,6 +6,7 @@
 //   node scripts/bootstrap.mjs test  [filters]     install, build and run the quick tests
 //   node scripts/bootstrap.mjs build               install and build
 //   node scripts/bootstrap.mjs pack                install, build and pack the programs and libraries
+//   node scripts/bootstrap.mjs docs  [flags]       install, build and serve the manual
 //   node scripts/bootstrap.mjs prepare             build into release/ when npm installs from a git URL
 //   node scripts/bootstrap.mjs executable [FILE]   build a single executable that needs no Node
 //
@@ -68,6 +69,9 @@ if (command === "serve") {
 } else if (command === "pack") {
   run("pnpm", ["exec", "turbo", "run", "build", "--output-logs=errors-only"]);
   run("node", [join(ROOT, "scripts", "release", "tarballs.mjs"), ROOT]);
+} else if (command === "docs") {
+  run("pnpm", ["--dir", "docs/site", "install", "--frozen-lockfile", "--prefer-offline"]);
+  supervise("node", [join(ROOT, "docs", "site", "src", "main.ts"), ...args]);
 } else if (command === "executable") {
   run("pnpm", ["exec", "turbo", "run", "build", "--filter=kvd", "--output-logs=errors-only"]);
   run("node", [join(ROOT, "scripts", "release", "executable", "build.mjs"), ...args]);
@@ -76,7 +80,7 @@ if (command === "serve") {
   run("node", [join(ROOT, "scripts", "release", "release-tree.mjs"), join(ROOT, "release")]);
 } else {
   fail(
-    `unknown command ${JSON.stringify(command)}; expected "serve", "test", "build", "pack", "executable" or "prepare"`,
+    `unknown command ${JSON.stringify(command)}; expected "serve", "test", "build", "pack", "docs", "executable" or "prepare"`,
   );
 }
 

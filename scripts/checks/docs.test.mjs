@@ -27,6 +27,15 @@ test("finds the flag tables", () => {
   expect(kvctlFlags).toContain("swap-with-value");
 });
 
+test("docs/README.md, which is the site's navigation, lists every page and package guide", () => {
+  const listed = ["README.md", ...readDocument("docs/README.md").links].map((link) => join("docs", link));
+  const pages = [...anchorsIn.keys()].filter((path) =>
+    /^(docs\/|packages\/\w+\/(README|guide\/))/.test(path),
+  );
+
+  expect(pages.filter((path) => !listed.includes(path))).toStrictEqual([]);
+});
+
 describe.each(documents)("$path", ({ path, links, spans, blocks }) => {
   test("links point to existing pages and headings", () => {
     const local = links.filter((target) => !/^[a-z]+:/.test(target));

@@ -53,7 +53,7 @@ function addManual(root, folder, tarball) {
   writeFileSync(tarball, gzipSync(createTar([...entries.values()].map(toTarInput))));
 }
 
-/** nanotar reads times in seconds but writes milliseconds, takes an entry without data for a folder, and truncates names. */
+/** Adapts a parsed entry for `createTar`, which expects milliseconds and writes an entry without data as a folder. */
 function toTarInput({ name, data = new Uint8Array(), attrs: { mode, mtime } }) {
   if (Buffer.byteLength(name) > 100) throw new Error(`the path is too long for a tar header: ${name}`);
   return { name, data, attrs: { mode: mode.trim(), mtime: mtime * 1_000, uid: 0, gid: 0 } };

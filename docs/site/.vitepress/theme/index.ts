@@ -1,0 +1,12 @@
+import type { Theme } from "vitepress";
+import DefaultTheme from "vitepress/theme-without-fonts";
+import { MermaidDiagram } from "./mermaid-diagram.ts";
+// oxlint-disable-next-line import/no-unassigned-import -- Vite bundles imported style sheets.
+import "./style.css";
+
+export default {
+  extends: DefaultTheme,
+  enhanceApp({ app }) {
+    app.component("MermaidDiagram", MermaidDiagram);
+  },
+} satisfies Theme;
