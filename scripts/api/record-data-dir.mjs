@@ -3,7 +3,7 @@
 //
 //   record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [LEVEL]
 //
-// Level 1 adds transactions and leases, and a backup file of the final state.
+// Level 1 adds transactions, leases and quotas, and a backup file of the final state.
 
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -26,7 +26,6 @@ const READS = [
   "/v2/auth/users",
   "/v2/auth/roles",
   "/v2/members",
-  "/kv/quotas",
 ];
 
 const [release, kvd, level = "0"] = process.argv.slice(2);
@@ -49,7 +48,7 @@ const exited = once(child, "exit");
 let output = "";
 child.stderr.on("data", (chunk) => (output += chunk));
 const responses = {};
-const leasePaths = level === "0" ? [] : ["/kv/leases"];
+const level1Reads = level === "0" ? [] : ["/kv/leases", "/kv/quotas"];
 try {
   await logged("published");
   if (level !== "0") {
@@ -63,7 +62,7 @@ try {
   await logged("saved snapshot");
   await writeData("tail");
   await put("/v2/auth/enable", "");
-  for (const path of [...READS, ...leasePaths]) responses[path] = await (await send("GET", path)).json();
+  for (const path of [...READS, ...level1Reads]) responses[path] = await (await send("GET", path)).json();
   if (level !== "0")
     writeFileSync(join(target, "kv.backup"), await (await send("GET", "/kv/backup?record=false")).bytes());
 } finally {
@@ -75,7 +74,7 @@ execFileSync("tar", ["-czf", join(target, "data.tar.gz"), "-C", dataDir, "member
 writeFileSync(join(target, "responses.json"), `${JSON.stringify(responses, null, 2)}\n`);
 rmSync(dataDir, { recursive: true });
 
-// Writes one of each kind of key under /NAME, a user NAME who may read them, and quotas for both.
+// Writes one of each kind of key under /NAME, and a user NAME who may read them.
 async function writeData(name) {
   const keys = `/v2/keys/${name}`;
   await put(`${keys}/nested/file`, `value=${encodeURIComponent('é "quoted" 🙂')}`);
@@ -91,11 +90,17 @@ async function writeData(name) {
     permissions: { kv: { read: [`/${name}/*`], write: [] } },
   });
   await put(`/v2/auth/users/${name}`, { user: name, password: `${name}pw`, roles: [name] });
+  if (level === "0") return;
+  await writeTransactions(name);
+  await writeQuotas(name);
+}
+
+// Writes a quota of each kind, and one that is removed again.
+async function writeQuotas(name) {
   await put(`/kv/quotas/bytes/${name}`, { limit: 1_000_000 });
   await put(`/kv/quotas/leases/${name}`, { limit: 10 });
   await put(`/kv/quotas/bytes/${name}/removed`, { limit: 1 });
   await send("DELETE", `/kv/quotas/bytes/${name}/removed`);
-  if (level !== "0") await writeTransactions(name);
 }
 
 // Writes a renewed and a revoked lease, and a committed and a rejected transaction.
@@ -115,7 +120,7 @@ async function writeTransactions(name) {
   await send("POST", "/kv/txn", { checks, writes: [set("rejected")] }, 412);
   await send("POST", `/kv/leases/${kept}/renew`, {});
   await send("DELETE", `/kv/leases/${revoked}`);
-  leasePaths.push(`/kv/leases/${kept}`);
+  level1Reads.push(`/kv/leases/${kept}`);
 }
 
 async function grantLease() {
