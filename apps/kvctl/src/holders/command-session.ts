@@ -15,6 +15,7 @@ export class CommandSession {
   /** Resolves to the command's status when the whole session has exited. */
   readonly done: Promise<ExitCode>;
   readonly #id: number;
+  readonly #ignoredSignals: readonly NodeJS.Signals[];
   readonly #forwarded = new Set<NodeJS.Signals>();
   /** The orphans that have received SIGTERM. Many programs skip their cleanup after a second one. */
   readonly #terminated = new Set<number>();
@@ -22,7 +23,8 @@ export class CommandSession {
   #isExiting = false;
   #isKilled = false;
 
-  constructor(command: Child) {
+  constructor(command: Child, ignoredSignals: readonly NodeJS.Signals[]) {
+    this.#ignoredSignals = ignoredSignals;
     this.#id = command.pid;
     this.done = this.#wait(command);
   }
@@ -30,7 +32,7 @@ export class CommandSession {
   /** Signals the command, or after its exit, the processes that it has left. */
   forward(signal: NodeJS.Signals, { isFromTerminal }: { readonly isFromTerminal: boolean }): void {
     this.#forwarded.add(signal);
-    const isExit = isTermination(signal) && signal !== "SIGHUP";
+    const isExit = isTermination(signal) && signal !== "SIGHUP" && !this.#ignoredSignals.includes(signal);
     this.#isExiting ||= isExit;
     if (!this.#hasCommandExited) sendSignal(isFromTerminal ? -this.#id : this.#id, signal);
     else if (isExit) {

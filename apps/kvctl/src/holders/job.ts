@@ -8,7 +8,7 @@ import { KvctlError } from "../errors.ts";
 import type { Printer } from "../io/print.ts";
 import { stdioOf, warnIfInit } from "../process/invocation.ts";
 import { killSession } from "../process/session.ts";
-import { isFromTerminal } from "../process/signals.ts";
+import { FORWARDED_WHILE_RUNNING, isFromTerminal } from "../process/signals.ts";
 import type { JobOptions, Order, Outcome, Report } from "./watchdog.ts";
 
 /** A running command with all the processes in its session. */
@@ -17,9 +17,11 @@ export class Job {
   readonly done: Promise<Outcome>;
   readonly #exited = new AbortController();
   readonly #watchdog: ChildProcess;
+  readonly #ignoredSignals: readonly NodeJS.Signals[];
 
   constructor(options: JobOptions, printer: Printer) {
     warnIfInit(printer);
+    this.#ignoredSignals = options.command.ignoredSignals;
     // The single executable has no script argument, and selects its program by argv[0].
     const isExecutable = process.getBuiltinModule("node:sea").isSea();
     const script = isExecutable ? [] : process.argv.slice(1, 2);
@@ -34,7 +36,10 @@ export class Job {
     // The terminal cannot suspend the command, which would keep running while kvctl sends no heartbeats.
     const rejectSuspend = (): void => printer.hint("kvctl cannot be suspended while its command runs");
     process.on("SIGTSTP", rejectSuspend);
+    const forward = (signal: NodeJS.Signals): void => this.signal(signal);
+    for (const signal of FORWARDED_WHILE_RUNNING) process.on(signal, forward);
     this.done = this.#wait().finally(() => {
+      for (const signal of FORWARDED_WHILE_RUNNING) process.off(signal, forward);
       process.off("SIGTSTP", rejectSuspend);
       this.#exited.abort();
     });
@@ -53,6 +58,8 @@ export class Job {
 
   /** Forwards a signal to the command. */
   signal(signal: NodeJS.Signals): void {
+    // Under nohup, also protect a command that resets its signals, as Node.js does.
+    if (signal === "SIGHUP" && this.#ignoredSignals.includes(signal)) return;
     this.send({ type: "signal", signal, isFromTerminal: isFromTerminal(signal) });
   }
 

@@ -41,7 +41,7 @@ async function holdLock(call: Call): Promise<ExitCode> {
   const interrupt = new AbortController();
   trapSignals((name) => {
     if (job !== null) job.signal(name);
-    else if (isTermination(name)) interrupt.abort(name);
+    else if (isTermination(name) && !command.ignoredSignals.includes(name)) interrupt.abort(name);
   });
 
   const { signal } = interrupt;

@@ -5,6 +5,7 @@
 import { once } from "node:events";
 import { ClientError, EtcdError, EtcdErrorCode, register } from "@kv/client";
 import type { Client, Lease, Registration } from "@kv/client";
+import { isHangupIgnored } from "@kv/server/internal";
 import { ExitCode } from "../cli/exit-codes.ts";
 import { bareMessage, isTemporary } from "../cli/format-error.ts";
 import type { Call } from "../commands/command.ts";
@@ -38,7 +39,9 @@ export async function runRegister(call: Call): Promise<ExitCode> {
   const skipDrain = new AbortController();
   trapSignals((name) => {
     const forward = (): void => job?.signal(name);
-    if (!isTermination(name) || (name === "SIGHUP" && job !== null)) forward();
+    const keepsKey =
+      name === "SIGHUP" ? job !== null || isHangupIgnored() : command?.ignoredSignals.includes(name) === true;
+    if (!isTermination(name) || keepsKey) forward();
     else {
       if (name === "SIGINT" && interrupt.signal.aborted) skipDrain.abort();
       // Withdraw first, so that clients are not routed to a service that is shutting down.

@@ -11,7 +11,7 @@ import { ExitCode } from "../cli/exit-codes.ts";
 import { KvctlError } from "../errors.ts";
 import type { Invocation } from "../process/invocation.ts";
 import { prepareLaunch } from "../process/launcher.ts";
-import { trapSignals } from "../process/signals.ts";
+import { FORWARDED_WHILE_RUNNING, forwardedSignals } from "../process/signals.ts";
 import { CommandSession } from "./command-session.ts";
 
 export interface JobOptions {
@@ -53,7 +53,8 @@ export function monotonicMs(): number {
 export async function runWatchdog(): Promise<never> {
   process.title = "kv-watchdog"; // so that it survives a kill of all processes named kvctl or node
   // systemd signals every process of a service, and the watchdog must outlive the command.
-  trapSignals(() => undefined);
+  for (const signal of [...forwardedSignals(), ...FORWARDED_WHILE_RUNNING])
+    process.on(signal, () => undefined);
   // Queued messages arrive in one event-loop iteration, so `supervise` must subscribe synchronously.
   const outcome = await new Promise<Outcome>((resolve) =>
     process.once("message", (options: JobOptions) => resolve(supervise(options))),
@@ -81,7 +82,7 @@ async function supervise({ command, variables, graceMs, deadlineMs }: JobOptions
     const child = await launch(command, { detached: true, env: { ...process.env, ...variables } });
     void report({ type: "started", session: child.pid });
     void child.status.then(() => report({ type: "exited" }));
-    processes = new CommandSession(child);
+    processes = new CommandSession(child, command.ignoredSignals);
   } catch (error) {
     if (!(error instanceof KvctlError)) throw error;
     return { status: error.exitCode, isStopped: false, problem: error.message };

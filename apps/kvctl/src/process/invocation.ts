@@ -1,10 +1,11 @@
-// Describes the command after `--`, with the file descriptors that it inherits through kvctl.
+// Describes the command after `--`, with the file descriptors and ignored signals that it inherits through kvctl.
 
 import { readdirSync, readlinkSync } from "node:fs";
 import type { Call } from "../commands/command.ts";
 import { argumentError } from "../errors.ts";
 import type { Printer } from "../io/print.ts";
 import { isTerminal } from "../io/terminal.ts";
+import { restoreIgnoredSignals, withIgnoredSignals } from "./ignored-signals.ts";
 import { processStat } from "./proc-stat.ts";
 
 const STDIN = 0;
@@ -17,10 +18,13 @@ export interface Invocation {
   readonly argv: readonly [string, ...string[]];
   /** The descriptors above stderr that kvctl has inherited, in ascending order. They are found only on Linux. */
   readonly descriptors: readonly number[];
+  /** The signals that the caller ignores. They affect only a command that installs its own handler. */
+  readonly ignoredSignals: readonly NodeJS.Signals[];
 }
 
 /**
- * Splits the arguments at `--`. Call it before opening any file or connection.
+ * Splits the arguments at `--`, and restores the ignored signals if a command follows. Call it before opening any
+ * file or connection.
  *
  * @throws {KvctlError} E_ARGUMENT
  */
@@ -41,11 +45,14 @@ export function splitInvocation({ words, globals }: Call): {
   if (username?.includes(":") === false && (password ?? passwordFile) === null && !isTerminal(STDIN))
     throw argumentError("standard input belongs to the command; use --password-file or ETCDCTL_PASSWORD");
   const isActivated = process.env["LISTEN_PID"] === String(process.pid);
+  const descriptors = inheritedDescriptors();
+  const ignoredSignals = restoreIgnoredSignals();
   return {
     words: words.slice(0, end),
     command: {
-      argv: isActivated ? [...WITH_LISTEN_PID, ...argv] : argv,
-      descriptors: inheritedDescriptors(),
+      argv: withIgnoredSignals(isActivated ? [...WITH_LISTEN_PID, ...argv] : argv, ignoredSignals),
+      descriptors,
+      ignoredSignals,
     },
   };
 }

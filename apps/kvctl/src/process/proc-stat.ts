@@ -12,6 +12,8 @@ export interface ProcessStat {
   readonly foregroundGroup: number;
   /** Whether all threads have exited. */
   readonly isZombie: boolean;
+  /** Whether a signal has suspended the process. */
+  readonly isStopped: boolean;
   /** The number of the signal that killed a zombie. It is 0 after a normal exit, and for another user's process. */
   readonly fatalSignal: number;
 }
@@ -39,6 +41,7 @@ export function processStat(pid: number): ProcessStat | null {
     session: field(6),
     foregroundGroup: field(8),
     isZombie: fields[0] === "Z" && field(20) <= 1,
+    isStopped: fields[0] === "T",
     fatalSignal: field(52) & 0x7f,
   };
 }

@@ -1,6 +1,6 @@
 // Decides which of kvctl's signals belong to the command that it runs.
 
-import { isHangupIgnored } from "@kv/server/internal";
+import { constants } from "node:os";
 import { programStatus } from "../cli/exit-codes.ts";
 import type { ExitCode } from "../cli/exit-codes.ts";
 import { isTerminal } from "../io/terminal.ts";
@@ -19,13 +19,20 @@ const FORWARDED = [
 /** Pre-fork servers add and remove workers on these signals. With a terminal, they belong to job control. */
 const FORWARDED_WITHOUT_TERMINAL = ["SIGTTIN", "SIGTTOU"] as const;
 
+/**
+ * Signals that kvctl traps only while its command runs. It never traps those that report its own faults, such as
+ * SIGSEGV and SIGPIPE, and Node.js cannot trap real-time signals.
+ */
+export const FORWARDED_WHILE_RUNNING: readonly NodeJS.Signals[] = (
+  ["SIGABRT", "SIGCONT", "SIGIO", "SIGPROF", "SIGPWR", "SIGSTKFLT", "SIGURG", "SIGVTALRM", "SIGXCPU"] as const
+).filter((signal) => signal in constants.signals);
+
 let wasInterrupted = false;
 
 /** Passes the signals that kvctl forwards to `listener`, for the rest of the process's run. */
 export function trapSignals(listener: (signal: NodeJS.Signals) => void): void {
   process.once("SIGINT", () => (wasInterrupted = true));
-  for (const signal of forwardedSignals())
-    process.on(signal, signal === "SIGHUP" && isHangupIgnored() ? ignore : listener);
+  for (const signal of forwardedSignals()) process.on(signal, listener);
 }
 
 /** Lists the signals that {@link trapSignals} traps. */
@@ -70,5 +77,3 @@ export function maybeRaiseInterrupt(status: ExitCode): ExitCode {
     process.removeAllListeners("SIGINT").kill(process.pid, "SIGINT");
   return status;
 }
-
-function ignore(): void {}

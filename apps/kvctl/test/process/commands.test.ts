@@ -9,6 +9,7 @@ import { startSingle } from "../../../../testing/harness/member.ts";
 import type { Member } from "../../../../testing/harness/member.ts";
 import { Relay } from "../../../../testing/harness/relay.ts";
 import { ServerProcess } from "../../../../testing/harness/server-process.ts";
+import { until } from "../../../../testing/harness/until.ts";
 
 /** Closes the shell's copies of any descriptors that the test runner has inherited. */
 const CLOSE_INHERITED = 'for fd in $(ls /proc/$$/fd); do ((fd < 3)) || eval "exec $fd>&-"; done';
@@ -37,6 +38,10 @@ function start(words: string, script: string, setup = ":"): ServerProcess {
   });
 }
 
+function isSuspended(pid: number): boolean {
+  return readFileSync(`/proc/${pid}/stat`, "latin1").includes(") T ");
+}
+
 describe.each(["lock /lock", "register /key v", "exec /a"])("%s", (words) => {
   test("passes exactly the inherited descriptors, and reports a real-time signal", async () => {
     const script = "ls /proc/$$/fd; cat <&3 >&9; [ $LISTEN_PID = $$ ] && kill -35 $$";
@@ -57,6 +62,48 @@ describe.each(["lock /lock", "register /key v", "exec /a"])("%s", (words) => {
 
     expect(await kvctl.kill("SIGTERM")).toMatchObject({ code: 137 });
   });
+
+  test("forwards signals that would otherwise kill kvctl", async () => {
+    const names = ["ABRT", "PROF", "PWR", "VTALRM", "XCPU"] as const;
+    const traps = names.map((name) => `trap 'echo ${name}' ${name}`).join("; ");
+    await using kvctl = start(words, `${traps}; echo started; while :; do sleep 0.1; done`, "exec 3>&1");
+    await printed(kvctl, "started");
+
+    for (const name of names) kvctl.signal(`SIG${name}`);
+    for (const name of names) await printed(kvctl, name);
+
+    expect(await kvctl.kill("SIGTERM")).toMatchObject({ code: 143 });
+  });
+
+  test.each([":", "exec 3>&1"])("keeps ignoring what a wrapper script ignores, after %j", async (setup) => {
+    const wrapper = `trap "" HUP INT; GROUP=$$ "$@"; exit $?`;
+    const script = "kill -HUP -$GROUP; kill -INT -$GROUP; sleep 0.2; grep SigIgn /proc/$$/status";
+    await using kvctl = start(words, script, `${setup}; set -- setsid sh -c '${wrapper}' sh "$@"`);
+
+    expect([(await kvctl.exit()).code, kvctl.output]).toStrictEqual([0, "SigIgn:\t0000000000000003\n"]);
+  });
+});
+
+test("recognizes nohup by its output file after a wrapper script has replaced itself", async () => {
+  await using kvctl = start("exec /a", "kill -HUP $$", "trap '' HUP; exec >nohup.out");
+
+  expect(await kvctl.exit()).toMatchObject({ code: 0 });
+});
+
+test("exec as the parent is suspended, resumed and killed with its command", async () => {
+  // Job control gives kvctl a process group that is not orphaned. The kernel would otherwise discard SIGTSTP.
+  const setup = 'set -m; "$@" 3>&1 & exec sleep 120';
+  await using shell = start("exec /a", "echo started $PPID $$; exec sleep 120", setup);
+  const pids = await printed(shell, "started");
+  const [kvctl = expect.unreachable()] = pids;
+
+  process.kill(kvctl, "SIGTSTP");
+  await until("both are suspended", () => pids.every(isSuspended) || null);
+  process.kill(kvctl, "SIGCONT");
+  await until("both are resumed", () => !pids.some(isSuspended) || null);
+  expect(pids.map(isRunning)).toStrictEqual([true, true]);
+  process.kill(kvctl, "SIGKILL");
+  await until("both have exited", () => !pids.some(isRunning) || null);
 });
 
 test("if the command dies of SIGTERM, its steps stop too, also under timeout", async () => {

@@ -9,5 +9,5 @@
 export { listenKv as kvEngine } from "../http/engine/kv/kv.ts";
 export { addressOf } from "../http/kv/address.ts";
 export { warningsOnly } from "../runtime/logger.ts";
-export { isHangupIgnored } from "../runtime/nohup.ts";
+export { isHangupIgnored, isIgnoredByParent } from "../runtime/nohup.ts";
 export { MessageGate } from "../start/checks/message-gate.ts";

@@ -2,9 +2,11 @@
 // preserved, but Node.js resets all signal dispositions before any script runs. This module looks for
 // evidence of the common cases instead:
 //
-//   nohup kvd &                     the shell's `_` variable names nohup, or stdin is as nohup leaves it
+//   nohup kvd &                     the shell's `_` variable names nohup, or a stream is as nohup leaves it
 //   nohup sh -c '… kvd …' &         the parent ignores SIGHUP
 //   trap '' HUP; kvd &              the parent ignores SIGHUP
+//
+// No evidence remains if nohup has no terminal to redirect and `_` is lost, as in dash or after bash's `exec`.
 
 import { readFileSync, readlinkSync } from "node:fs";
 import { constants } from "node:os";
@@ -13,9 +15,15 @@ import { basename } from "node:path";
 const ACCESS_MODE = 0o3;
 const WRITE_ONLY = 0o1;
 
-/** Whether SIGHUP appears to have been ignored when the process started. */
+let isIgnored: boolean | undefined;
+
+/** Whether SIGHUP appears to have been ignored at startup. The first call decides, because the parent may exit. */
 export function isHangupIgnored(): boolean {
-  return basename(process.env["_"] ?? "") === "nohup" || isNohupStdin() || isIgnoredBy(process.ppid);
+  return (isIgnored ??=
+    basename(process.env["_"] ?? "") === "nohup" ||
+    isNohupStdin() ||
+    isNohupStdout() ||
+    isIgnoredByParent("SIGHUP"));
 }
 
 /** Whether stdin is a write-only /dev/null, which nohup substitutes for a terminal. */
@@ -29,10 +37,20 @@ function isNohupStdin(): boolean {
   }
 }
 
-function isIgnoredBy(pid: number): boolean {
+function isNohupStdout(): boolean {
   try {
-    const mask = /^SigIgn:\s*([0-9a-f]+)/m.exec(readFileSync(`/proc/${pid}/status`, "latin1"))?.[1] ?? "0";
-    return ((BigInt(`0x${mask}`) >> BigInt(constants.signals.SIGHUP - 1)) & 1n) === 1n;
+    return basename(readlinkSync("/proc/self/fd/1")) === "nohup.out";
+  } catch {
+    return false; // no /proc
+  }
+}
+
+/** Whether the parent process ignores a signal now. */
+export function isIgnoredByParent(signal: NodeJS.Signals): boolean {
+  try {
+    const mask =
+      /^SigIgn:\s*([0-9a-f]+)/m.exec(readFileSync(`/proc/${process.ppid}/status`, "latin1"))?.[1] ?? "0";
+    return ((BigInt(`0x${mask}`) >> BigInt(constants.signals[signal] - 1)) & 1n) === 1n;
   } catch {
     return false; // no /proc, or the parent has exited
   }
