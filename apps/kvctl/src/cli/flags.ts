@@ -287,6 +287,7 @@ const UNIT_MS: Readonly<Record<string, number>> = {
   s: 1e3,
   m: 6e4,
   h: 36e5,
+  d: 864e5,
 };
 
 /** Parses a duration of whole seconds, or returns null. As in etcdctl, a bare integer may be negative. */
@@ -298,10 +299,10 @@ export function parseSeconds(text: string): number | null {
   return Number.isSafeInteger(seconds) ? seconds : null;
 }
 
-/** Parses seconds, or a Go duration such as `1m30s`, into milliseconds. Returns null if it is invalid or negative. */
+/** Parses seconds, or a duration such as `1m30s` or `7d`, into milliseconds. Returns null if it is invalid or negative. */
 export function parseDurationMs(text: string): number | null {
   if (/^\+?(?:\d+\.?\d*|\.\d+)$/.test(text)) return Number(text) * 1e3;
-  const parts = /^\+?((?:(?:\d+\.?\d*|\.\d+)(?:ns|us|µs|μs|ms|s|m|h))+)$/.exec(text)?.[1];
+  const parts = /^\+?((?:(?:\d+\.?\d*|\.\d+)(?:ns|us|µs|μs|ms|s|m|h|d))+)$/.exec(text)?.[1];
   if (parts === undefined) return null;
   let durationMs = 0;
   for (const [, amount, unit = ""] of parts.matchAll(/([\d.]+)([a-zµμ]+)/g)) {

@@ -11,10 +11,10 @@ const RFC_3339 = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d
 /** @throws {KvctlError} E_ARGUMENT unless `text` is an index, an RFC 3339 time, or an age with a unit */
 export function parseMoment(flag: string, text: string, nowMs: number): Moment {
   if (/^\d+$/.test(text) && Number.isSafeInteger(Number(text))) return { index: Number(text) };
-  const unixMs = /^\d.*[hms]$/.test(text) ? nowMs - (parseDurationMs(text) ?? NaN) : parseTime(text);
+  const unixMs = /^\d.*[dhms]$/.test(text) ? nowMs - (parseDurationMs(text) ?? NaN) : parseTime(text);
   if (unixMs >= 0) return { unixMs };
   throw argumentError(
-    `--${flag} must be an index, a time such as 2030-01-31T09:00:00Z, or an age such as 90m`,
+    `--${flag} must be an index, a time such as 2030-01-31T09:00:00Z, or an age such as 90m or 2d`,
   );
 }
 

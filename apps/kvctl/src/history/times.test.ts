@@ -68,3 +68,7 @@ test.each(["", "-1", "1.5", "09:00", "2030-01-31", "2030-01-31T09:00:00", "2030-
     expect(() => parseMoment("to", text, 100_000)).toThrow("--to must be an index");
   },
 );
+
+test("an age in days counts 24 hours for each", () => {
+  expect(parseMoment("to", "2d", 172_800_005)).toEqual({ unixMs: 5 });
+});

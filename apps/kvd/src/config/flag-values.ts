@@ -40,14 +40,17 @@ export const unsigned = z.string().transform((literal, context) => {
 /** A non-zero number of milliseconds, used as a divisor. etcd 2.3.8 panics on 0. */
 export const positive = unsigned.refine((value) => value > 0, { error: "must be at least 1" });
 
-/** A Go-style duration of hours, minutes and seconds, such as `1h30m`, or `0`. The result is in milliseconds. */
+const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
+
+/** A number of seconds, or a duration with units such as `1h30m` or `7d`. The result is in milliseconds. */
 export const duration = z
   .string()
-  .regex(/^(?:0|(?:\d+(?:\.\d+)?[hms])+)$/, { error: "expected a duration such as 24h, 30m or 0" })
+  .regex(/^(?:\d+(?:\.\d+)?|(?:\d+(?:\.\d+)?(?:ms|[smhd]))+)$/, {
+    error: "expected a duration such as 24h, 30m or 0",
+  })
   .transform((literal) =>
-    [...literal.matchAll(/([\d.]+)([hms])/g)].reduce(
-      (sumMs, [, amount, unit]) =>
-        sumMs + Number(amount) * (unit === "h" ? 3_600_000 : unit === "m" ? 60_000 : 1_000),
+    [...literal.matchAll(/([\d.]+)([a-z]+)?/g)].reduce(
+      (sumMs, [, amount, unit = "s"]) => sumMs + Number(amount) * (UNIT_MS[unit] ?? Number.NaN),
       0,
     ),
   );
