@@ -208,5 +208,27 @@ test.each([0, 1] as const)("needs only a permission for DIR/* at level %i", asyn
   expect(await apply("a: 1\nb: {c: 1}", ...flags)).toMatchObject({ exitCode: 0 });
   expect(await apply("a: {d: 1}", ...flags)).toMatchObject({ exitCode: 0 });
   expect((await run("export", "/app", "--format", "env", ...user)).stdout).toBe("a_d=1\n");
-  expect((await apply("a: 1")).exitCode).toBe(4);
+  expect(await apply("a: 1")).toMatchObject(failed(4, "read and write permission for /app/*"));
+  using folder = mkdtempDisposableSync(join(tmpdir(), "kvctl-apply-"));
+  const pull = ["pull", "/other", "--to", folder.path];
+  for (const words of [pull, [...pull, "--watch"]])
+    expect(await run(...user, ...words)).toMatchObject(failed(4, "read permission for /other/*"));
+});
+
+test.each([0, 1] as const)("a file with only comments creates the directory at level %i", async (level) => {
+  await useLevel(level);
+  expect(await apply("# none", "--dry-run")).toMatchObject({ exitCode: 0, stdout: "+ /\n" });
+  expect(await server.client.keys.find("/app")).toBeNull();
+
+  expect(await apply("# none")).toMatchObject({ exitCode: 0, stdout: "+ /\n" });
+  expect(await state()).toEqual({});
+  expect(await apply("# none")).toMatchObject({ exitCode: 0, stdout: "" });
+});
+
+test("the text 1.0 survives a YAML export without quotes", async () => {
+  await server.client.keys.set("/app/version", "1.0");
+  const { stdout } = await run("export", "/app", "--format", "yaml");
+
+  expect(stdout).toBe("version: 1.0\n");
+  expect(await apply(stdout)).toEqual({ exitCode: 0, stdout: "", stderr: "no changes\n" });
 });

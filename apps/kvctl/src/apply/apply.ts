@@ -36,6 +36,7 @@ export async function applyFile(call: Call, directory: string): Promise<void> {
   await reconcile(call, session, {
     directory,
     entries,
+    createsEmpty: true,
     plan: (live) => planChanges(asInFile(live, entries), entries, { prune, replaces }),
   });
 }

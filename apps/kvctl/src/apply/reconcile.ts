@@ -8,6 +8,7 @@
 import { posix } from "node:path";
 import { EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Client, Node, Txn } from "@kv/client";
+import { withDeniedDirectory } from "../cli/format-error.ts";
 import type { Call } from "../commands/command.ts";
 import { printDifference } from "../commands/diff.ts";
 import type { Session } from "../connection/session.ts";
@@ -57,6 +58,8 @@ export interface Goal {
   readonly entries: ReadonlyMap<string, Entry>;
   /** Returns the changes for the live nodes. It is called once per attempt. */
   readonly plan: (live: ReadonlyMap<string, Node>) => Change[];
+  /** Whether to create the directory even if it gets no keys. Default: false. */
+  readonly createsEmpty?: boolean;
   /** Runs between an attempt's read and its writes, unless an earlier attempt has written. */
   readonly beforeFirstWrite?: () => Promise<void>;
 }
@@ -65,7 +68,7 @@ export interface Goal {
 export async function reconcile(
   call: Call,
   { client, signal }: Pick<Session, "client" | "signal">,
-  { directory, entries, plan, beforeFirstWrite }: Goal,
+  { directory, entries, plan, createsEmpty = false, beforeFirstWrite }: Goal,
 ): Promise<void> {
   const { flags, printer } = call;
   const { level, features } = await client.features({ signal });
@@ -84,8 +87,11 @@ export async function reconcile(
   try {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const [version = null] = await readKeys(target, [VERSION_KEY]);
-      const changes = plan(await readDirectory(target, entries));
+      const live = await readDirectory(target, entries);
+      const changes = plan(live ?? new Map());
       const batches = splitIntoBatches(changes, root, hasTxn);
+      const isOnlyCreation = createsEmpty && live === null && changes.length === 0;
+      if (isOnlyCreation) changes.push({ key: "", before: null, after: { key: "", value: null, ttl: null } });
       const obstacle = hasTxn || batches.length === 0 ? obstacleToTxn(batches) : noTxn;
       if (flags.has("dry-run")) for (const change of changes) printChange(change, call);
       if (obstacle !== null && !flags.has("batches"))
@@ -95,7 +101,10 @@ export async function reconcile(
         return;
       }
       if (changes.length > 0 && count === 0) await beforeFirstWrite?.();
-      if (changes.length === 0 || (await write(target, batches, version, obstacle === null, report))) {
+      // Without batches, writing the version key creates the directory. A permission for DIR/* covers that.
+      const isAtomic = obstacle === null && !isOnlyCreation;
+      if (changes.length === 0 || (await write(target, batches, version, isAtomic, report))) {
+        if (isOnlyCreation) report(changes);
         printer.error(count === 0 ? "no changes" : `applied ${pluralize(count, "change")}`);
         return;
       }
@@ -105,7 +114,7 @@ export async function reconcile(
     if (count > 0) printer.error(`applied only ${pluralize(count, "change")}; run the command again`);
     if (level < 1 && hasTxn && error instanceof EtcdError && error.errorCode === EtcdErrorCode.LimitExceeded)
       throw failure(`${error.etcdCause}; pass --batches to write in several steps`, error);
-    throw error;
+    throw withDeniedDirectory(error, `${root}/`, flags.has("dry-run") ? "read" : "read and write");
   }
 }
 
@@ -149,8 +158,14 @@ async function readKeys(target: Target, keys: readonly string[], stale = false):
   return nodes;
 }
 
-/** Returns the nodes below the root by relative key, including the hidden ones that `wanted` names. */
-async function readDirectory(target: Target, wanted: ReadonlyMap<string, Entry>): Promise<Map<string, Node>> {
+/**
+ * Returns the nodes below the root by relative key, including the hidden ones that `wanted` names, or null if the
+ * root does not exist.
+ */
+async function readDirectory(
+  target: Target,
+  wanted: ReadonlyMap<string, Entry>,
+): Promise<Map<string, Node> | null> {
   const { client, signal, root, hasKvApi } = target;
   const live = new Map<string, Node>();
   const add = (node: Node): void => {
@@ -165,6 +180,7 @@ async function readDirectory(target: Target, wanted: ReadonlyMap<string, Entry>)
     else add((await client.keys.get(`${root}/`, { ...options, sorted: true })).node);
   } catch (error) {
     if (!hasCode(error, EtcdErrorCode.KeyNotFound)) throw error;
+    return null;
   }
   for (const node of await readKeys(target, [...wanted.keys()].filter(isHidden)))
     if (node !== null) add({ ...node, nodes: null });

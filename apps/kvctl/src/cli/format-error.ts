@@ -1,8 +1,8 @@
 // Maps errors to etcdctl's error output and exit codes.
 
-import { ClientError, EtcdError } from "@kv/client";
+import { ClientError, EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Attempt } from "@kv/client";
-import { KvctlError } from "../errors.ts";
+import { KvctlError, failure } from "../errors.ts";
 import { ExitCode } from "./exit-codes.ts";
 
 /**
@@ -48,6 +48,19 @@ export function bareMessage(error: unknown): string {
   if (error instanceof EtcdError || error instanceof ClientError || error instanceof KvctlError)
     return error.message;
   throw error;
+}
+
+/** Adds the directory, which ends with a slash, to a permission error. Returns other errors unchanged. */
+export function withDeniedDirectory(
+  error: unknown,
+  directory: string,
+  access: "read" | "read and write",
+): unknown {
+  if (!(error instanceof EtcdError) || error.errorCode !== EtcdErrorCode.Unauthorized) return error;
+  return failure(
+    `${bareMessage(error)}\nThis command needs a user with ${access} permission for ${directory}*`,
+    error,
+  );
 }
 
 /** Reports whether no endpoint was reachable, as opposed to an endpoint sending a bad response. */

@@ -2,6 +2,7 @@
 
 import { Cache } from "@kv/client";
 import type { CacheOptions, ViewStatus } from "@kv/client";
+import { withDeniedDirectory } from "../cli/format-error.ts";
 import type { Call } from "../commands/command.ts";
 import { failureLine, retryOutages, untilAborted } from "./outage.ts";
 
@@ -38,6 +39,6 @@ export async function followDirectory(
     await use(cache, AbortSignal.any([signal, cache.stopped]));
     cache.stopped.throwIfAborted();
   } catch (error) {
-    if (!signal.aborted || error !== signal.reason) throw error;
+    if (!signal.aborted || error !== signal.reason) throw withDeniedDirectory(error, directory, "read");
   }
 }

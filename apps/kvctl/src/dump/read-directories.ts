@@ -4,6 +4,7 @@ import { posix } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Node } from "@kv/client";
+import { withDeniedDirectory } from "../cli/format-error.ts";
 import type { Session } from "../connection/session.ts";
 import { argumentError, failure } from "../errors.ts";
 
@@ -49,7 +50,13 @@ export async function readDirectories(
 ): Promise<readonly DirectoryState[]> {
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     const reads = await Promise.all(
-      directories.map(async (directory) => ({ directory, ...(await read(session, directory)) })),
+      directories.map(async (directory) => {
+        try {
+          return { directory, ...(await read(session, directory)) };
+        } catch (error) {
+          throw withDeniedDirectory(error, directory, "read");
+        }
+      }),
     );
     const etcdIndex = reads.reduce((latest, one) => Math.max(latest, one.etcdIndex), 0);
     // An earlier read is valid at the latest index too if its directory is still unchanged.

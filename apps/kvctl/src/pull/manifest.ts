@@ -3,7 +3,8 @@
 import { constants } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { argumentError, codeOf, messageOf } from "../errors.ts";
+import { argumentError, codeOf } from "../errors.ts";
+import { systemReason } from "../io/text-file.ts";
 
 /** It has a leading dot and no extension, so that patterns such as `*` and `*.json` do not match it. */
 export const MANIFEST_NAME = ".kvctl-pull";
@@ -40,7 +41,8 @@ export async function readManifest(folder: string, directory: string): Promise<M
     if (!manifest.files.every(isSafePath)) throw new Error("it lists an invalid path");
   } catch (error) {
     if (codeOf(error) === "ENOENT") return { directory, files: [], etcdIndex: 0, state: "done" };
-    throw argumentError(`cannot read ${path}: ${messageOf(error)}; repair it, or empty the folder`);
+    const hint = codeOf(error) === "EACCES" ? "run pull as its owner" : "repair it, or empty the folder";
+    throw argumentError(`cannot read ${path}: ${systemReason(error)}; ${hint}`);
   }
   if (manifest.directory !== directory)
     throw argumentError(

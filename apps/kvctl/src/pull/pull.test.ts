@@ -164,3 +164,17 @@ test.each([
 
   expect(await pull({ a: "1" })).toMatchObject({ exitCode: 1, stderr: expect.stringContaining(message) });
 });
+
+test("a file system error names the user's path and the reason", async () => {
+  fs.writeFileSync(at(""), "");
+  expect((await pull({ a: "1" })).stderr).toBe(`Error:  cannot write to ${at("")}: not a directory\n`);
+
+  fs.rmSync(at(""));
+  const error = new Error("ENOSPC: no space left on device, rename");
+  vi.mocked(rename).mockImplementation((path, dest) =>
+    Promise.reject(Object.assign(error, { syscall: "rename", path, dest })),
+  );
+  expect((await pull({ a: "1" })).stderr).toBe(
+    `Error:  cannot write to ${at("")}: no space left on device\n`,
+  );
+});

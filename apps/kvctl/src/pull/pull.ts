@@ -16,12 +16,14 @@ import {
   relativeKey,
 } from "../dump/read-directories.ts";
 import type { DirectoryState } from "../dump/read-directories.ts";
-import { KvctlError, argumentError, failure, messageOf } from "../errors.ts";
+import { KvctlError, argumentError, codeOf, failure, messageOf } from "../errors.ts";
+import { systemReason } from "../io/text-file.ts";
 import { runShell } from "../process/shell.ts";
 import { trapTermination } from "../process/signals.ts";
 import { runDebounced } from "./debounce.ts";
 import { Folder } from "./folder.ts";
 import type { Hook } from "./folder.ts";
+import { MANIFEST_NAME } from "./manifest.ts";
 
 const DEFAULT_COMMAND_TIMEOUT_MS = 30_000;
 
@@ -57,7 +59,7 @@ export async function runPull(call: Call): Promise<ExitCode> {
     return ExitCode.Success;
   } catch (error) {
     if (signal.aborted) return programStatus(signal.reason);
-    throw reportable(error);
+    throw reportable(error, call);
   }
 }
 
@@ -88,7 +90,7 @@ async function watch(pull: Pull): Promise<void> {
       await step();
       return true;
     } catch (error) {
-      if (!signal.aborted) call.printer.warn(`${failureLine(reportable(error))}; retrying`);
+      if (!signal.aborted) call.printer.warn(`${failureLine(reportable(error, call))}; retrying`);
       return false;
     }
   };
@@ -164,8 +166,12 @@ function hookOf({ flags }: Call, flag: "check-cmd" | "reload-cmd", stop: AbortSi
   };
 }
 
-/** Converts a file system error, which names its path, to a message for the user. */
-function reportable(error: unknown): unknown {
+/** Converts a file system error to a message for the user. It omits staging paths, which no longer exist. */
+function reportable(error: unknown, { flags }: Call): unknown {
   if (!(error instanceof Error && "syscall" in error)) return error;
-  return new KvctlError("E_FILE", `Error:  ${error.message}`, { cause: error });
+  const path = String("dest" in error ? error.dest : "path" in error ? error.path : "");
+  const target = path === "" || path.includes(MANIFEST_NAME) ? flags.text("to") : path;
+  const reason =
+    error.syscall === "mkdir" && codeOf(error) === "EEXIST" ? "not a directory" : systemReason(error);
+  return new KvctlError("E_FILE", `Error:  cannot write to ${target}: ${reason}`, { cause: error });
 }
