@@ -42,3 +42,8 @@ export class KvdError extends Error {
     this.fields = options.fields;
   }
 }
+
+/** Creates the error for flags that conflict with each other. */
+export function verifyError(message: string): KvdError {
+  return new KvdError("E_VERIFY", message);
+}

@@ -3,12 +3,15 @@
 
 import { FEATURE_LEVELS, UrlError, parseInitialCluster } from "@kv/server";
 import type { Logger, ServerConfig } from "@kv/server";
-import { KvdError } from "../errors.ts";
+import { KvdError, verifyError } from "../errors.ts";
 import { quote } from "./flag-set.ts";
 import type { FlagSet } from "./flag-set.ts";
 import { FLAGS } from "./flags.ts";
-import type { FlagName } from "./flags.ts";
+import { gatewayOf } from "./gateway-config.ts";
+import type { GatewayConfig } from "./gateway-config.ts";
 import { modeWarnings } from "./mode-flags.ts";
+import { clientCertUserOf, tlsFilesOf } from "./tls-config.ts";
+import type { FlagPrefix } from "./tls-config.ts";
 import type { ConfigWarning, ConsoleMode, EngineName, TlsFiles, UpstreamTimeouts } from "./types.ts";
 
 export interface DiscoveryConfig {
@@ -30,18 +33,6 @@ export interface ProxyConfig {
   readonly failureWaitMs: number;
   readonly refreshIntervalMs: number;
   readonly timeouts: UpstreamTimeouts;
-}
-
-/** Settings for gateway mode, which serves the keys of an etcd 3 cluster. */
-export interface GatewayConfig {
-  readonly endpoints: readonly string[];
-  readonly prefix: string;
-  /** True if --gateway-prefix was not set at all, as opposed to set to "". */
-  readonly isPrefixUnnamed: boolean;
-  readonly tls: TlsFiles;
-  /** The v3 user. If "", the gateway is unauthenticated or etcd uses its certificate's CN. */
-  readonly user: string;
-  readonly passwordFile: string;
 }
 
 /** The validated, frozen configuration of the process. */
@@ -89,9 +80,6 @@ const ADDRESS_FLAGS = {
   "listen-client-urls": "bind-addr",
   "advertise-client-urls": "addr",
 } as const;
-
-/** Selects the client flags or their `peer-` counterparts. */
-type FlagPrefix = "" | "peer-";
 
 const BOOTSTRAP_FLAGS = ["initial-cluster", "discovery", "discovery-srv"] as const;
 const V3_WARNING: ConfigWarning = {
@@ -225,78 +213,11 @@ function originWarnings(origins: readonly string[]): readonly ConfigWarning[] {
     }));
 }
 
-/**
- * Member and proxy flags that a gateway rejects. --data-dir is allowed, because systemd units and container
- * images always set it.
- */
-const NON_GATEWAY_FLAGS: readonly FlagName[] = [
-  "wal-dir",
-  "listen-peer-urls",
-  "initial-advertise-peer-urls",
-  "initial-cluster",
-  "discovery",
-  "discovery-srv",
-  "proxy",
-  "force-new-cluster",
-  "take-over-v3-data",
-  "etcd3-peers",
-  "feature-level",
-  "root-password-file",
-  "client-cert-user",
-];
-
-const GATEWAY_FLAGS: readonly FlagName[] = [
-  "gateway-prefix",
-  "gateway-trusted-ca-file",
-  "gateway-cert-file",
-  "gateway-key-file",
-  "gateway-user",
-  "gateway-password-file",
-];
-
-function gatewayOf(flags: FlagSet): GatewayConfig | null {
-  const endpoints = flags.get("gateway");
-  const prefix = flags.get("gateway-prefix");
-  const user = flags.get("gateway-user");
-  const passwordFile = flags.get("gateway-password-file");
-  const tls: TlsFiles = {
-    certFile: flags.get("gateway-cert-file"),
-    keyFile: flags.get("gateway-key-file"),
-    trustedCaFile: flags.get("gateway-trusted-ca-file"),
-    caFile: "",
-    clientCertAuth: false,
-  };
-  if (endpoints.length === 0) {
-    const orphan = GATEWAY_FLAGS.find((name) => flags.isSet(name));
-    if (orphan !== undefined) throw verifyError(`-${orphan} requires -gateway${flags.locate([orphan])}`);
-    return null;
-  }
-  const conflicting = NON_GATEWAY_FLAGS.find((name) => flags.isSet(name));
-  if (conflicting !== undefined)
-    throw verifyError(`-${conflicting} cannot be used with -gateway${flags.locate([conflicting])}`);
-  if ((user === "") !== (passwordFile === ""))
-    throw verifyError(
-      `-gateway-user and -gateway-password-file must be set together${flags.locate(["gateway-user", "gateway-password-file"])}`,
-    );
-  return { endpoints, prefix, isPrefixUnnamed: !flags.isSet("gateway-prefix"), tls, user, passwordFile };
-}
-
 function auditLogOf(flags: FlagSet): KvdConfig["auditLog"] {
   const [path, prefixes] = [flags.get("audit-log"), flags.get("audit-log-prefixes")];
   if (path === "" && prefixes.length > 0)
     throw verifyError(`--audit-log-prefixes requires --audit-log${flags.locate(["audit-log-prefixes"])}`);
   return { path, prefixes };
-}
-
-/** Requires an explicit CA, because with the system trust store any public CA could name a user. */
-function clientCertUserOf(flags: FlagSet, listenUrls: readonly string[]): boolean {
-  if (!flags.get("client-cert-user")) return false;
-  const { caFile, clientCertAuth, trustedCaFile } = tlsFilesOf(flags, "");
-  const hasMtls = caFile !== "" || (clientCertAuth && trustedCaFile !== "");
-  if (hasMtls && listenUrls.some((url) => /^https:/i.test(url))) return true;
-  throw verifyError(
-    `--client-cert-user requires --client-cert-auth, --trusted-ca-file and an https client URL${flags.locate(["client-cert-user"])}`,
-  );
 }
 
 /**
@@ -386,31 +307,6 @@ function checkElection(flags: FlagSet): void {
   }
 }
 
-function tlsFilesOf(flags: FlagSet, prefix: FlagPrefix): TlsFiles {
-  return Object.freeze({
-    certFile: flags.get(`${prefix}cert-file`),
-    keyFile: flags.get(`${prefix}key-file`),
-    clientCertAuth: requiresCertificates(flags, prefix),
-    trustedCaFile: flags.get(`${prefix}trusted-ca-file`),
-    caFile: flags.get(`${prefix}ca-file`),
-  });
-}
-
-/**
- * Whether listeners require client certificates. etcd 3 requires them whenever a trusted CA file is set, and
- * etcd 2.3 only with `--client-cert-auth`. Unless that flag is set, etcd 3's rule applies to its file format and
- * to a member that replaces it.
- */
-function requiresCertificates(flags: FlagSet, prefix: FlagPrefix): boolean {
-  const hasCa = flags.get(`${prefix}trusted-ca-file`) !== "";
-  const isFile = flags.get("config-file") !== "";
-  const replacesEtcd3 = flags.get("take-over-v3-data") || flags.get("etcd3-peers");
-  // etcd's sample file spells out `client-cert-auth: false`, which must not open a cluster that kvd takes over.
-  if (hasCa && isFile && replacesEtcd3) return true;
-  if (flags.isSet(`${prefix}client-cert-auth`)) return flags.get(`${prefix}client-cert-auth`);
-  return hasCa && (isFile || replacesEtcd3);
-}
-
 /**
  * Returns the initial cluster. The default value takes the member's name; with discovery it lists only this
  * member. A configuration file gets etcd 3's default, which is this member at its advertised URLs.
@@ -435,8 +331,4 @@ function assertSupported(flags: FlagSet): void {
       fields: { code: "unsupported-setting" },
     },
   );
-}
-
-function verifyError(message: string): KvdError {
-  return new KvdError("E_VERIFY", message);
 }

@@ -3,7 +3,8 @@
 import type { EtcdServer } from "@kv/server";
 import type { Logger } from "../log/logger.ts";
 import { isLoopback } from "../config/listen-url.ts";
-import type { GatewayConfig, KvdConfig } from "../config/config.ts";
+import type { KvdConfig } from "../config/config.ts";
+import type { GatewayConfig } from "../config/gateway-config.ts";
 import { requiresClientCert, isSecure } from "../tls/load.ts";
 
 const AUTH_ENABLED_KEY = "/2/enabled";
