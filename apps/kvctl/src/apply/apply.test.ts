@@ -220,7 +220,7 @@ test.each([0, 1] as const)("a file with only comments creates the directory at l
   expect(await apply("# none", "--dry-run")).toMatchObject({ exitCode: 0, stdout: "+ /\n" });
   expect(await server.client.keys.find("/app")).toBeNull();
 
-  expect(await apply("# none")).toMatchObject({ exitCode: 0, stdout: "+ /\n" });
+  expect(await apply("# none")).toMatchObject({ ...failed(0, "has no keys"), stdout: "+ /\n" });
   expect(await state()).toEqual({});
   expect(await apply("# none")).toMatchObject({ exitCode: 0, stdout: "" });
 });

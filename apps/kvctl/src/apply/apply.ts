@@ -24,6 +24,7 @@ export async function applyFile(call: Call, directory: string): Promise<void> {
   entries.delete(VERSION_KEY);
   if (prune && [...entries.values()].every(({ key, value }) => value === null || tree.collections.has(key)))
     throw argumentError("the file has no keys, so --prune would delete everything; use rm --recursive");
+  if (entries.size === 0) printer.warn("the file has no keys");
   const hidden = [...entries.keys()].filter(isHidden);
   if (hidden.length > 0)
     printer.warn(
