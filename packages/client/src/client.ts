@@ -2,11 +2,12 @@
 
 import { defaultSender } from "#default-transport";
 import { Auth } from "./auth.ts";
+import { CLIENT_OPTIONS, isStale, requestLimitsOf } from "./client-options.ts";
+import type { ClientOptions } from "./client-options.ts";
 import { systemClock } from "./clock.ts";
 import type { Clock } from "./clock.ts";
 import { Credentials } from "./transport/credentials.ts";
 import { Endpoints, endpointsOf } from "./transport/endpoints.ts";
-import type { EndpointOrder } from "./transport/endpoints.ts";
 import { removeListenerLimit } from "./listener-limit.ts";
 import { ClientError } from "./errors.ts";
 import { follow } from "./follow.ts";
@@ -30,7 +31,7 @@ import { warnOfUnknownOptions } from "./ignored-options.ts";
 import { Members } from "./members.ts";
 import { cleanKey } from "./percent-encoding.ts";
 import { Requester } from "./transport/requester.ts";
-import type { RequestOptions, SentRequest, TimeoutCovers } from "./transport/requester.ts";
+import type { RequestOptions } from "./transport/requester.ts";
 import { decode, jsonDecoder } from "./decoder.ts";
 import { healthDecoder, versionDecoder } from "./schemas.ts";
 import type { Version } from "./schemas.ts";
@@ -38,105 +39,9 @@ import { Stats } from "./stats.ts";
 import type { ServerOptions } from "./stats.ts";
 import { senderOf } from "./transport/sender.ts";
 import type { Sender } from "./transport/sender.ts";
-import type { Dispatcher, TlsOptions, Transport } from "./transport/transport.ts";
+import type { TlsOptions } from "./transport/transport.ts";
 import { watch } from "./watch.ts";
 import type { WatchDeps, WatchEvent, WatchOptions } from "./watch.ts";
-
-/** Options for {@link Client}. */
-export interface ClientOptions {
-  /**
-   * The client URLs of the members, at least one. `host:port` means http. Default: `http://127.0.0.1:2379`.
-   */
-  readonly endpoints?: readonly string[] | undefined;
-  /**
-   * A namespace for all keys, such as `/services/web`. The client prepends it to requests and strips it from
-   * responses and events. It remains in an error's `etcdCause`, which is the server's text. Default: none.
-   */
-  readonly prefix?: string | undefined;
-  /**
-   * The consistency of the reads in `keys` and of typed reads, unless a call passes `stale`. By default, `getMany`,
-   * `getBytes` and `list` in `keys` are linearizable, and the others may be stale.
-   */
-  readonly consistency?: "linearizable" | "stale" | undefined;
-  /** The order in which the client tries endpoints. Default: `random`. */
-  readonly endpointOrder?: EndpointOrder | undefined;
-  /**
-   * The request timeout per endpoint, in milliseconds. For a watch, it applies until the server accepts the
-   * watch. 0 disables it. Default: 10,000, which exceeds the server's own 7 s request timeout.
-   */
-  readonly timeoutMs?: number | undefined;
-  /**
-   * Whether `timeoutMs` covers the whole response or only its headers. Default: `answer`, the whole response.
-   */
-  readonly timeoutCovers?: TimeoutCovers | undefined;
-  /**
-   * How many times a retryable request tries every endpoint, with exponential backoff between rounds. With 1,
-   * the client tries each endpoint once. Default: 3.
-   */
-  readonly rounds?: number | undefined;
-  /**
-   * How long the current endpoint may leave requests unanswered before the client probes the other endpoints.
-   * Default: 250 ms, or 0 with a custom `clock`. With 0, the client waits for `timeoutMs` and does not probe before
-   * its first write. It has no effect with a single endpoint.
-   */
-  readonly probeAfterMs?: number | undefined;
-  /** @deprecated Use `probeAfterMs`. */
-  readonly patienceMs?: number | undefined;
-  /** The maximum size of a response body. A larger response fails with E_TOO_LARGE. Default: 64 MiB. */
-  readonly responseLimitBytes?: number | undefined;
-  /** Credentials for HTTP basic authentication, sent with every request. */
-  readonly credentials?: { readonly username: string; readonly password: string } | undefined;
-  /**
-   * Returns the latest credentials, for password rotation. The client calls it after a response with status 401. If
-   * they differ, it repeats the request with them, and keeps them once the server accepts them.
-   */
-  readonly refreshCredentials?:
-    | (() => NonNullable<ClientOptions["credentials"]> | Promise<NonNullable<ClientOptions["credentials"]>>)
-    | undefined;
-  /** The CA and client certificate for https endpoints. Browsers and workers reject it with E_CONFIG. */
-  readonly tls?: TlsOptions | undefined;
-  /**
-   * A custom undici dispatcher, on Node.js or Deno. The caller must close it, and `tls` is ignored. Create it
-   * with `allowH2: false`, because undici may send a write twice over HTTP/2.
-   */
-  readonly dispatcher?: Dispatcher | undefined;
-  /**
-   * A custom HTTP transport that replaces the default. The client closes it. `tls` and `dispatcher` are ignored.
-   */
-  readonly transport?: Transport | undefined;
-  /** Called before each attempt, for debug logging. */
-  readonly onRequest?: ((request: SentRequest) => void) | undefined;
-  /** The clock for timeouts and backoff. Default: {@link systemClock}. */
-  readonly clock?: Clock | undefined;
-  /** The source of jitter and endpoint order, uniform in [0, 1). Default: `Math.random`. */
-  readonly random?: (() => number) | undefined;
-}
-
-const OPTIONS: Record<keyof ClientOptions, true> = {
-  endpoints: true,
-  prefix: true,
-  consistency: true,
-  endpointOrder: true,
-  timeoutMs: true,
-  timeoutCovers: true,
-  rounds: true,
-  probeAfterMs: true,
-  patienceMs: true,
-  responseLimitBytes: true,
-  credentials: true,
-  refreshCredentials: true,
-  tls: true,
-  dispatcher: true,
-  transport: true,
-  onRequest: true,
-  clock: true,
-  random: true,
-};
-
-const TIMEOUT_MS = 10_000;
-const ROUNDS = 3;
-const PROBE_AFTER_MS = 250;
-const RESPONSE_LIMIT_BYTES = 64 * 1024 * 1024;
 
 /**
  * A client for one etcd v2 cluster. It supports any number of concurrent calls.
@@ -188,20 +93,7 @@ export class Client {
       transport: () => (this.#transport ??= this.#openTransport()),
       clock,
       random,
-      rounds: atLeast("rounds", options.rounds ?? ROUNDS, 1),
-      timeoutMs: atLeast("timeoutMs", options.timeoutMs ?? TIMEOUT_MS, 0),
-      timeoutCovers: options.timeoutCovers ?? "answer",
-      // A custom clock may jump, which would make every endpoint look unresponsive.
-      probeAfterMs: atLeast(
-        "probeAfterMs",
-        options.probeAfterMs ?? options.patienceMs ?? (options.clock === undefined ? PROBE_AFTER_MS : 0),
-        0,
-      ),
-      responseLimitBytes: atLeast(
-        "responseLimitBytes",
-        options.responseLimitBytes ?? RESPONSE_LIMIT_BYTES,
-        1,
-      ),
+      ...requestLimitsOf(options),
       credentials: new Credentials(options.credentials, options.refreshCredentials),
       onRequest: options.onRequest ?? null,
       closed: this.#closed.signal,
@@ -220,7 +112,7 @@ export class Client {
     this.members = new Members(this.#requester);
     this.stats = new Stats(this.#requester);
     this.auth = new Auth(this.#requester);
-    warnOfUnknownOptions("Client", options, OPTIONS);
+    warnOfUnknownOptions("Client", options, CLIENT_OPTIONS);
   }
 
   /** A signal that aborts with the ClientError E_CLOSED when the client closes. */
@@ -231,6 +123,11 @@ export class Client {
   /** @internal The store index at which the cluster continued after its latest recovery, or 0 if none is known. */
   get recoveryEpoch(): number {
     return this.#requester.recoveryEpoch;
+  }
+
+  /** @internal Returns a key as the server names it, with the client's prefix. */
+  serverKey(key: string): string {
+    return `${this.#watchDeps.prefix}${cleanKey(key)}`;
   }
 
   /** The current endpoints, in canonical form. */
@@ -453,17 +350,6 @@ export class Client {
   }
 }
 
-function isStale(consistency: string | undefined): boolean | undefined {
-  if (consistency === undefined) return undefined;
-  if (consistency === "linearizable" || consistency === "stale") return consistency === "stale";
-  throw new ClientError("E_CONFIG", `consistency must be "linearizable" or "stale", got ${consistency}`);
-}
-
 function isHttps(url: string): boolean {
   return /^https:/i.test(url);
-}
-
-function atLeast(name: string, value: number, minimum: number): number {
-  if (value >= minimum && !Number.isNaN(value)) return value;
-  throw new ClientError("E_CONFIG", `${name} must be at least ${minimum}, got ${value}`);
 }

@@ -6,7 +6,7 @@
 
 // Client
 export { Client } from "./client.ts";
-export type { ClientOptions } from "./client.ts";
+export type { ClientOptions } from "./client-options.ts";
 export { parseEndpoint } from "./transport/endpoints.ts";
 export type { EndpointOrder } from "./transport/endpoints.ts";
 

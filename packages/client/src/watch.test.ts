@@ -1,7 +1,7 @@
 import type { ServerResponse } from "node:http";
 import { describe, expect, test } from "vitest";
 import { Client } from "./client.ts";
-import type { ClientOptions } from "./client.ts";
+import type { ClientOptions } from "./client-options.ts";
 import type { Clock } from "./clock.ts";
 import type { WatchEvent, WatchOptions } from "./watch.ts";
 import {

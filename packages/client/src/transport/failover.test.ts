@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { Client } from "../client.ts";
-import type { ClientOptions } from "../client.ts";
+import type { ClientOptions } from "../client-options.ts";
 import { setEvent } from "../scripted-server.test.support.ts";
 import { SimulatedTime } from "../simulation.test.support.ts";
 import type { Transport, TransportRequest, TransportResponse } from "./transport.ts";
