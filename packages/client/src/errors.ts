@@ -116,6 +116,8 @@ export class EtcdError extends Error {
    * `overloaded` and `unavailable` are temporary. It is absent for other errors, and with etcd or kvd 1.0.
    */
   declare readonly rejection?: string;
+  /** @internal Advice from the client, which appears when the error is logged or converted to a string. */
+  declare hint?: string;
   /** The endpoint that returned the error. */
   readonly endpoint: string;
   /** The failed attempts, in order. Includes this response if its status is 5xx. */
@@ -143,7 +145,8 @@ export class EtcdError extends Error {
 
   /** Formats the error, including its cause and key. */
   override toString(): string {
-    return `${this.name}: ${withDetail(withDetail(this.message, this.etcdCause), this.key)}`;
+    const text = `${this.name}: ${withDetail(withDetail(this.message, this.etcdCause), this.key)}`;
+    return this.hint === undefined ? text : `${text}; ${this.hint}`;
   }
 }
 

@@ -2,6 +2,7 @@
 
 import type { Client } from "../client.ts";
 import { cancellable } from "../cancellable-iterator.ts";
+import { withGrantHint } from "../directory-access.ts";
 import { EtcdErrorCode, isCode } from "../errors.ts";
 import { retry } from "../transport/retry.ts";
 import type { RequestOptions } from "../transport/requester.ts";
@@ -10,6 +11,7 @@ import { BATCH_KEYS } from "./lease-monitor.ts";
 import type { WithLease } from "./leased-key.ts";
 import { byAge, lock, creationIndex, oldestFirst, readEntries } from "./lock.ts";
 import type { Lock, LockOptions } from "./lock.ts";
+import { isOrphaned } from "./orphaned-key.ts";
 
 /** The leader of an election. */
 export interface Leader {
@@ -47,7 +49,9 @@ export async function leader(
   directory: string,
   options: RequestOptions = {},
 ): Promise<Leader | null> {
-  const { entries } = await readEntries(client, directory, options);
+  const { entries } = await readEntries(client, directory, options).catch((error: unknown) => {
+    throw withGrantHint(error, client, directory, "read");
+  });
   return leaderOf(client, directory, entries, options);
 }
 
@@ -138,7 +142,7 @@ async function leaderOf(
       if (!isCode(error, NotImplemented, FeatureLevelTooLow, Unauthorized)) throw error;
     }
   }
-  if (lowest === undefined) return null;
+  if (lowest === undefined || (await isOrphaned(client, lowest, options))) return null;
   const label = lowest.value ?? "";
   return {
     value: label.slice(label.indexOf("/") + 1),

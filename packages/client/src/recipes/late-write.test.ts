@@ -7,7 +7,7 @@ import { startTestServer } from "../testing/index.ts";
 const POLL = { timeout: 20_000, interval: 20 };
 
 /** Starts a client that cancels `signal` at its first write of a key. The write arrives only with `deliver`. */
-async function start() {
+async function start(fault = "hangs") {
   const server = await startTestServer();
   const abort = new AbortController();
   let deliver: (() => Promise<Response>) | undefined;
@@ -15,9 +15,11 @@ async function start() {
     const forward = (): Promise<Response> => fetch(endpoint + path, { method, headers, body });
     if (deliver === undefined && /value=|"op":"set"/.test(await new Response(body).text())) {
       deliver = forward;
-      abort.abort("cancelled");
+      if (fault !== "fails before") abort.abort("cancelled");
+      if (fault !== "hangs") return { status: 504, header: () => null, body: new Response("timeout").body! };
       await once(signal, "abort");
     }
+    if (deliver !== undefined) abort.abort("cancelled");
     signal.throwIfAborted();
     const response = await forward();
     return { status: response.status, header: (name) => response.headers.get(name), body: response.body! };
@@ -52,6 +54,19 @@ test.concurrent.for(["lock", "take", "register"] as const)(
       async () => expect((await other.keys.get("/q/claims")).node.nodes ?? []).toEqual([]),
       POLL,
     );
+  },
+);
+
+test.concurrent.for(["fails before", "fails after"])(
+  "lock deletes a late key whose write %s the cancellation",
+  async (fault) => {
+    await using setup = await start(fault);
+    const { client, other, signal } = setup;
+    await expect(lock(client, "/l", { ttl: 600, signal })).rejects.toBe("cancelled");
+
+    expect((await setup.deliver()).ok).toBe(true);
+
+    await vi.waitFor(async () => expect((await other.keys.get("/l")).node.nodes ?? []).toEqual([]), POLL);
   },
 );
 

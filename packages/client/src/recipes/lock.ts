@@ -31,11 +31,12 @@ import type { WithLease } from "./leased-key.ts";
 import type { TxnCheck } from "../kv/txn.ts";
 import { nextChange } from "./next-change.ts";
 import { linkSignals } from "../link-signals.ts";
-import { inDirectory } from "../directory-access.ts";
+import { inDirectory, withGrantHint } from "../directory-access.ts";
 import { removeListenerLimit } from "../listener-limit.ts";
 import { RECREATED, exclusiveHeartbeat, forfeit } from "./exclusive-key.ts";
-import { finishWrite } from "./finish-write.ts";
+import { finishWrite, isOutcomeUnknown } from "./finish-write.ts";
 import { sweep } from "./late-write.ts";
+import { expireOrphans } from "./orphaned-key.ts";
 import { maySpanRecovery, recoveryDetector } from "./recovery-detector.ts";
 import { randomUuid } from "./uuid.ts";
 
@@ -172,11 +173,13 @@ export async function tryLock(
   );
   try {
     const { node } = await readDirectory(client, directory, { timeoutMs: options.timeoutMs, signal });
-    if (oldestFirst(node).length > 0) return null;
+    const entries = oldestFirst(node);
+    await expireOrphans(client, entries, { ttl, timeoutMs: options.timeoutMs, signal });
+    if (entries.length > 0) return null;
     return await acquire(client, directory, { ...options, signal }, () => Promise.reject(taken));
   } catch (error) {
     if (error === taken) return null;
-    throw error;
+    throw withGrantHint(error, client, directory);
   } finally {
     cancel();
     release();
@@ -197,12 +200,14 @@ async function acquire(
   removeListenerLimit(signal);
   signal?.throwIfAborted();
   lease?.ended.throwIfAborted();
+  let mayBeInFlight = false;
+  const onUnknown = (): void => void (mayBeInFlight = true);
   for (;;) {
     let keepAlive: HeldKey | null = null;
     let release: (() => void) | null = null;
     try {
       lease?.ended.throwIfAborted();
-      const entry = await createEntry(client, directory, { value, ttl, signal, timeoutMs });
+      const entry = await createEntry(client, directory, { value, ttl, signal, timeoutMs }, onUnknown);
       const { key, createdIndex, modifiedIndex } = entry;
       const own = { key, value, createdIndex };
       let firstAtIndex: number | null = null;
@@ -228,7 +233,13 @@ async function acquire(
       if (keepAlive instanceof LeasedKey) own.createdIndex = keepAlive.createdIndex;
       const scope = new AbortController();
       release = linkSignals(scope, keepAlive.lost, signal);
-      firstAtIndex = await waitUntilFirst(client, directory, own, { signal: scope.signal, timeoutMs }, wait);
+      firstAtIndex = await waitUntilFirst(
+        client,
+        directory,
+        own,
+        { ttl, signal: scope.signal, timeoutMs },
+        wait,
+      );
       keepAlive.lost.throwIfAborted();
       if (!spansRecovery(firstAtIndex)) return new Lock(own, keepAlive);
       await keepAlive.remove({ signal });
@@ -241,8 +252,8 @@ async function acquire(
       await keepAlive?.stop();
       if (isOver && rejection === null) continue;
       await tryCleanup((limit) => removeEntries(client, directory, value, limit));
-      if (rejection !== null) throw rejection;
-      throw error;
+      if (mayBeInFlight) void sweep(client, (limits) => removeEntries(client, directory, value, limits));
+      throw withGrantHint(rejection ?? error, client, directory);
     } finally {
       release?.();
     }
@@ -305,6 +316,7 @@ async function createEntry(
   client: Client,
   directory: string,
   { value, ttl, ...options }: RequestOptions & { readonly value: string; readonly ttl: number },
+  onUnknown: () => void,
 ): Promise<Node> {
   const { signal } = options;
   for (let failures = 1; ; failures++) {
@@ -314,11 +326,12 @@ async function createEntry(
         finishWrite(
           signal,
           (grace) => client.keys.createInOrder(path, value, { ttl, ...options, signal: grace }),
-          () => void sweep(client, (limits) => removeEntries(client, directory, value, limits)),
+          onUnknown,
         );
       created = (await inDirectory(directory, create)).node;
     } catch (error) {
       if (!isRetryable(error)) throw error;
+      if (isOutcomeUnknown(error)) onUnknown();
       const ended = signal === undefined ? client.closed : [signal, client.closed];
       await pause(client.clock, backoffMs(failures, client.random), ended);
     }
@@ -347,9 +360,10 @@ async function waitUntilFirst(
   client: Client,
   directory: string,
   own: Pick<OwnKey, "key" | "value" | "createdIndex">,
-  options: RequestOptions,
+  { ttl, ...options }: RequestOptions & { readonly ttl: number },
   wait: typeof nextChange,
 ): Promise<number> {
+  let awaitedIndex: number | undefined;
   for (;;) {
     const { entries, etcdIndex } = await readEntries(client, directory, options);
     // Compare the value too, because a cluster restored from backup reuses in-order keys.
@@ -360,6 +374,10 @@ async function waitUntilFirst(
     }
     const before = entries[position - 1];
     if (before === undefined) throw new ClientError("E_LOST", `${own.key} is lost: the key no longer exists`);
+    // Look for orphans only after a wait without a change, so that a normal handover costs no extra request.
+    if (before.modifiedIndex === awaitedIndex)
+      await expireOrphans(client, entries.slice(0, position), { ttl, ...options });
+    awaitedIndex = before.modifiedIndex;
     // Check again after any event on the preceding key, or after a gap.
     await wait(client, before.key, { from: etcdIndex + 1, ...options });
   }

@@ -38,6 +38,7 @@ async function start(kind = "lease") {
     lease,
     options,
     onRequest,
+    time,
     beat: () => time.run(time.delay(20_001)),
     [Symbol.asyncDispose]: () => client.close().then(() => server.close()),
   };
@@ -75,6 +76,43 @@ describe.each(["ttl", "lease"])("with a %s", (kind) => {
 
     await client.keys.set(key, "id/first", { lease });
     expect(await leader(client, "/l")).toMatchObject({ value: "first" });
+  });
+
+  test.for(["campaign", "tryLock"])("%s expires a key that was recreated without a TTL", async (name) => {
+    await using setup = await start(kind);
+    const { client, options, onRequest, time } = setup;
+    const first = await campaign(client, "/l", "first", options);
+    await first.release();
+    await client.keys.set(first.key, first.check.value!);
+    expect(await leader(client, "/l")).toBeNull();
+
+    const second =
+      name === "campaign"
+        ? campaign(client, "/l", "second", { ttl: 600 })
+        : tryLock(client, "/l", { ttl: 600 });
+    if (name === "campaign") {
+      await vi.waitUntil(() => onRequest.mock.lastCall?.[0].path.includes("wait=true"), POLL);
+      await time.run(time.delay(30_001));
+    }
+
+    await expect.poll(async () => (await client.keys.get(first.key)).node.ttl, POLL).toBeGreaterThan(500);
+    expect(await leader(client, "/l")).toBeNull();
+    await client.keys.delete(first.key);
+    expect((await second)?.key).toBe((await leader(client, "/l"))?.key);
+  });
+
+  test("tryLock changes neither a holder's key nor another program's", async () => {
+    await using setup = await start(kind);
+    const { client, options, onRequest } = setup;
+    await lock(client, "/l", options);
+    const { etcdIndex } = await client.keys.createInOrder("/other", "maintenance");
+
+    for (const directory of ["/l", "/other"]) expect(await tryLock(client, directory, options)).toBeNull();
+
+    expect((await client.keys.get("/l")).etcdIndex).toBe(etcdIndex);
+    onRequest.mockClear();
+    expect(await leader(client, "/l")).not.toBeNull();
+    expect(onRequest).toHaveBeenCalledOnce();
   });
 
   test("a waiter whose key was recreated gets a new token", async () => {
@@ -185,6 +223,17 @@ test("recipes need permission only for their own keys", async () => {
     endpoints: [server.url],
     credentials: { username: "app", password: "secret" },
   });
+
+  await using prefixed = new Client({
+    endpoints: [server.url],
+    prefix: "/locks",
+    credentials: { username: "app", password: "secret" },
+  });
+  for (const acquire of [lock, tryLock])
+    expect(await acquire(prefixed, "other/", { ttl: 60 }).catch(String)).toContain(
+      'read and write permission for "/locks/other/*"',
+    );
+  expect(await leader(client, "/other").catch(String)).toContain('read permission for "/other/*"');
 
   const first = await tryLock(client, "/locks/job", { ttl: 60 });
   const second = campaign(client, "/locks/job", "b", { lease: await client.lease({ ttl: 60 }) });
