@@ -4,10 +4,9 @@
 // holder, which needs time to notice.
 
 import type { Client } from "../client.ts";
-import { EtcdErrorCode, isCode } from "../errors.ts";
 import type { Node } from "../schemas.ts";
 import type { RequestOptions } from "../transport/requester.ts";
-import { retry } from "../transport/retry.ts";
+import { isRetryable, retry } from "../transport/retry.ts";
 import { isGone } from "./keep-alive.ts";
 
 /** Matches the values that `lock` writes. Other programs' keys are never changed. */
@@ -45,23 +44,23 @@ export async function expireOrphans(
 
 async function neverExpires(
   client: Client,
-  { key, value, expiration, modifiedIndex }: Node,
+  { key, value, expiration, createdIndex, modifiedIndex }: Node,
   { signal, timeoutMs }: RequestOptions,
 ): Promise<boolean> {
-  if (expiration !== null || !LOCK_VALUE.test(value ?? "")) return false;
+  const isOriginal = Number(key.slice(key.lastIndexOf("/") + 1)) === createdIndex;
+  if (isOriginal || expiration !== null || !LOCK_VALUE.test(value ?? "")) return false;
   const version = `${modifiedIndex}${key}`;
   const checked = checkedByClient.get(client) ?? new Set<string>();
   if (checked.has(version)) return false;
   try {
     // A v2 listing does not show leases.
-    const [node] = await retry(client, signal, () =>
-      client.keys.getMany([key], { stale: false, signal, timeoutMs }),
-    );
+    const [node] = await client.keys.getMany([key], { stale: false, signal, timeoutMs });
     if (node?.modifiedIndex === modifiedIndex && node.lease === undefined) return true;
   } catch (error) {
-    // If the server, a proxy or the role allows only the listing, the key may have a lease.
-    const { NotImplemented, FeatureLevelTooLow, Unauthorized } = EtcdErrorCode;
-    if (!isCode(error, NotImplemented, FeatureLevelTooLow, Unauthorized)) throw error;
+    signal?.throwIfAborted();
+    client.closed.throwIfAborted();
+    // The server, a proxy or the role may allow only v2 requests. Assume a lease, which keeps the lock exclusive.
+    if (isRetryable(error)) return false;
   }
   if (checked.size >= MAX_CACHED_KEYS) checked.clear();
   checkedByClient.set(client, checked.add(version));
