@@ -4,14 +4,14 @@ import { lock, systemClock, tryLock } from "@kv/client";
 import type { Client, Lock, LockOptions } from "@kv/client";
 import { nullOnFailure } from "../cli/format-error.ts";
 import type { Call } from "../commands/command.ts";
-import { isOutage, retryOutages, untilAborted } from "../connection/outage.ts";
+import { isOutage, pause, retryOutages, untilAborted } from "../connection/outage.ts";
 import type { Session } from "../connection/session.ts";
 import { argumentError, failure } from "../errors.ts";
 
 /** A healthy cluster responds within this time. */
 const RESPONSE_MS = 1_000;
-/** After --wait, an unresponsive cluster has this long to delete the waiter's key, which otherwise expires. */
-const CLEANUP_MS = 250;
+/** The last part of --wait, up to RESPONSE_MS, is reserved for deleting the waiter's key, which would block others. */
+const CLEANUP_FRACTION = 0.2;
 const IN_ORDER_KEY = /\/\d+$/;
 
 type Options = LockOptions & { readonly signal: AbortSignal };
@@ -29,7 +29,7 @@ export class Acquisition implements AsyncDisposable {
     this.#directory = directory;
   }
 
-  /** Returns null if another holder kept the lock for all of `waitMs`. An outage is an error instead. */
+  /** Returns null if another holder kept the lock until `waitMs` ran out. An outage is an error instead. */
   async acquire(options: Options, waitMs: number | undefined): Promise<Lock | null> {
     if (waitMs === 0) return this.#try(options);
     if (waitMs !== undefined) return this.#wait(options, waitMs);
@@ -43,35 +43,33 @@ export class Acquisition implements AsyncDisposable {
   }
 
   async #wait(options: Options, waitMs: number): Promise<Lock | null> {
-    const endMs = performance.now() + waitMs;
+    const startMs = performance.now();
+    const inLineMs = waitMs - Math.min(waitMs * CLEANUP_FRACTION, RESPONSE_MS);
     const timers: (() => void)[] = [];
-    const expired = new Error("the wait has timed out");
-    const limit = (ms: number): AbortSignal => {
+    const limit = (ms: number, reason: Error): AbortSignal => {
       const timeout = new AbortController();
-      timers.push(systemClock.after(ms, () => timeout.abort(expired)));
-      return AbortSignal.any([options.signal, timeout.signal]);
+      timers.push(systemClock.after(ms, () => timeout.abort(reason)));
+      return timeout.signal;
     };
-    const signal = limit(waitMs);
-    // Even the shortest wait must be able to take a free lock.
-    const firstMs = waitMs >= RESPONSE_MS ? waitMs : Math.max(RESPONSE_MS, this.#call.globals.timeoutMs);
-    const first = limit(firstMs);
-    const abandoned = new AbortController();
-    timers.push(
-      systemClock.after(firstMs + CLEANUP_MS, () => {
-        if (this.#problem !== null) abandoned.abort(expired);
-      }),
-    );
+    const [expired, overdue] = [new Error("the wait has timed out"), noResponse()];
+    const signal = AbortSignal.any([options.signal, limit(inLineMs, expired)]);
+    const deadline = limit(waitMs, overdue);
     try {
-      const attempt = (): Promise<Lock | null> =>
-        untilAborted(this.#try({ ...options, signal: first }), abandoned.signal);
-      const free = await retryOutages(attempt, signal, (error) => (this.#problem = error));
+      const attempt = (): Promise<Lock | null> => this.#try({ ...options, signal });
+      const free = await untilAborted(
+        retryOutages(attempt, signal, (error) => (this.#problem = error)),
+        deadline,
+      );
       if (free !== null) return free;
       const client = await this.#connect(signal);
-      const probeAfterMs = endMs - RESPONSE_MS - performance.now();
+      const probeAfterMs = startMs + inLineMs - RESPONSE_MS - performance.now();
       if (probeAfterMs > 0) timers.push(systemClock.after(probeAfterMs, () => this.#probe(client, signal)));
-      return await untilAborted(lock(client, this.#directory, { ...options, signal }), abandoned.signal);
+      return await untilAborted(lock(client, this.#directory, { ...options, signal }), deadline);
     } catch (error) {
+      if (error === overdue) throw this.#problem ?? overdue;
       if (error !== expired) throw error;
+      // The exit time does not depend on how long the cleanup took.
+      await pause(Math.max(0, startMs + waitMs - performance.now()), options.signal);
       if (this.#problem !== null) throw this.#problem;
       return null;
     } finally {

@@ -145,7 +145,7 @@ test("a waiter leaves the line after --wait or a signal, and an outage is not re
   await using relay = await Relay.to(member.clientUrl);
   relay.cut();
   const cutOff = startKvctl(relay.url, "lock", "--wait=200ms", "/busy", "--", "echo", "ran");
-  const impatient = locked("/busy", "echo ran", "--wait", "200ms");
+  const impatient = locked("/busy", "echo ran", "--wait", "5s");
 
   expect(await interrupted.kill("SIGINT")).toMatchObject({ signal: "SIGINT" });
   expect(await impatient.exit()).toMatchObject({ code: 75 });
@@ -183,7 +183,17 @@ test.each(["--no-sync", "--no-sync=false"])(
   "--wait limits the wait for a hung server, with %s",
   async (flag) => {
     const url = await serve(() => undefined);
-    const kvctl = startKvctl(url, flag, "--timeout=1h", "lock", "--ttl=1h", "--wait=1s", "/a", "--", "true");
+    const kvctl = startKvctl(
+      url,
+      flag,
+      "--timeout=1h",
+      "lock",
+      "--ttl=1h",
+      "--wait=300ms",
+      "/a",
+      "--",
+      "true",
+    );
 
     expect(await kvctl.exit()).toMatchObject({ code: 4 });
     expect(kvctl.log).toContain("before --wait expired");
