@@ -7,7 +7,7 @@ import { connect, type Socket } from "node:net";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
-import { Client, lock } from "@kv/client";
+import { Client, lock, Queue } from "@kv/client";
 import { expect, onTestFinished, test } from "vitest";
 import { startCluster } from "../../../../testing/harness/cluster.ts";
 import { kvctl, runKvctl } from "../../../../testing/harness/kvctl.ts";
@@ -131,6 +131,13 @@ test(
     await leader.process.logged(/quota-nearly-full.*largest="?\/batch\/_tmp/);
     expect((await runKvctl(members, "cluster", "status")).output).toContain("% of a quota is in use");
     await bystander.check();
+
+    // A queue drains although it exceeds its quota.
+    const queues = members.map((member) => new Queue(clientOf("web", [member]), "/web/q", { ttl: 30 }));
+    await Promise.all([...queues, ...queues].map((queue) => queue.put("job")));
+    await admin("quota set /web/q 0");
+    await Promise.all([...queues, ...queues].map(async (queue) => (await queue.take()).done()));
+    expect(await root.request("GET", "/kv/usage/web/q/items")).toMatchObject({ keys: 0 });
 
     // Leases.
     await fillQuota("/kv/leases", '{"ttl":3600}');

@@ -49,7 +49,7 @@ export interface ClientCounter {
 /** Attributes requests and connections to clients. */
 export interface ClientTracker {
   /** Assigns a request's connection to `user`, or to its address if that is null. */
-  counterOf(request: HttpRequest, user: string | null): ClientCounter;
+  counterOf(request: Pick<HttpRequest, "remote">, user: string | null): ClientCounter;
   /** The host program sets this, so that connections which have never had a response are reported too. */
   openByAddress: () => Iterable<readonly [address: string, count: number]>;
 }

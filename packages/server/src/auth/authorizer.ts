@@ -46,6 +46,8 @@ const DENIED: Identity = { kind: "refused", name: null, isRoot: false, read: [],
  * client of a delayed write has disconnected.
  */
 export class Authorizer {
+  /** @internal Called whenever the credentials of a request have been verified. */
+  onVerified: ((from: Sender, user: string) => void) | null = null;
   readonly #store: AuthStore;
   readonly #passwords: Passwords;
   readonly #failures: AuthFailureLog | null;
@@ -168,7 +170,7 @@ export class Authorizer {
     from: Sender | null,
     isAllowed: (user: User) => boolean,
   ): boolean | Promise<boolean> {
-    if (typeof authorization !== "string") return isAllowed(verified(authorization, from));
+    if (typeof authorization !== "string") return isAllowed(this.#verified(authorization, from));
     const credentials = parseCredentials(authorization);
     if (credentials === null) return false;
     const user = this.#store.user(credentials.name);
@@ -177,7 +179,7 @@ export class Authorizer {
       return false;
     }
     const isValid = this.#passwords.verify(credentials.password, user.password);
-    if (isValid === true) return isAllowed(verified(user, from));
+    if (isValid === true) return isAllowed(this.#verified(user, from));
     const startMs = performance.now();
     return isValid.then((wasValid) => {
       if (wasValid && from !== null && isAbandoned(from, startMs)) throw cancelledError();
@@ -189,8 +191,14 @@ export class Authorizer {
         this.#failures?.failedLogin(user.name, "wrong password", from);
         return false;
       }
-      return now !== null && isAllowed(verified(now, from));
+      return now !== null && isAllowed(this.#verified(now, from));
     });
+  }
+
+  #verified(user: User, from: Sender | null): User {
+    setVerifiedUser(from, user.name);
+    if (from !== null) this.onVerified?.(from, user.name);
+    return user;
   }
 
   #mayAccess(user: User, access: KeyAccess): boolean {
@@ -210,11 +218,6 @@ export function isPermitted(identity: Identity, access: KeyAccess): boolean {
   for (const pattern of access.isWrite ? identity.write : identity.read)
     if (covers(pattern, access.key, access) || covers(pattern, asDirectory, access)) return true;
   return false;
-}
-
-function verified(user: User, from: Sender | null): User {
-  setVerifiedUser(from, user.name);
-  return user;
 }
 
 function isAbandoned(sender: Sender, startMs: number): boolean {

@@ -106,6 +106,8 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     new AuthFailureLog(logger, () => systemClock.now()),
     deps.clientCertUser,
   );
+  // Assign the connection to its user before the response, which a stalled upload or a queued listing delays.
+  authorizer.onVerified = (request, user) => void server.usage?.clients.counterOf(request, user);
   const readers = new ReaderBudget({
     limitBytes: readerLimitBytes(processLimits()),
     clock: server.localState?.clock ?? systemClock,

@@ -7,6 +7,7 @@
 
 import type { Store } from "@kv/store";
 import { isV2Request, type Proposal } from "../entries/kinds.ts";
+import { isQueueClaim } from "./queue-claim.ts";
 import { QuotaTable, usedRatio, type Quota } from "./quota-table.ts";
 import { changesOf, growthBound, subtreeGrowth, type Change } from "./subtree-growth.ts";
 
@@ -44,6 +45,7 @@ export class Quotas {
     for (const { quota, amount } of charges) {
       const used = this.table.used(quota) + quota.reserved;
       if (used + amount <= quota.limit) continue;
+      if (quota.kind === "bytes" && isQueueClaim(request, this.#store.usage)) continue;
       this.#rejected++;
       return quota.kind === "bytes"
         ? `the write exceeds the quota of ${quota.name}: ${used} of ${quota.limit} bytes are in use`

@@ -32,7 +32,7 @@ export class ClientActivity implements ClientTracker {
     this.#windowStartMs = clock.now();
   }
 
-  counterOf(request: HttpRequest, user: string | null): ClientCounter {
+  counterOf(request: Pick<HttpRequest, "remote">, user: string | null): ClientCounter {
     const socket = "socket" in request && request.socket instanceof Socket ? request.socket : null;
     const connection =
       (socket && this.#connections.get(socket)) ?? this.#open(socket, request.remote.address);

@@ -16,6 +16,7 @@ import { flatCopy } from "../v2/keys/flat-string.ts";
 import { jsonBody, staleFlag } from "./params.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
 import { leaseBody, leasedKey } from "./lease-body.ts";
+import { requireUser } from "./usage.ts";
 
 /** The number of leases that a listing serializes per event-loop iteration, in about 2 ms. */
 const SLICE_LEASES = 2_048;
@@ -177,6 +178,8 @@ async function revokeAll(call: KvCall, usage: UsageService, user: string): Promi
   audit(call.request, { details: { user } });
   await call.prepareRead(false, (caller) => caller.requireRoot());
   const revoked = await usage.revokeLeasesOf(user);
+  // A deleted user can still own leases, so only a name without any can be a misspelling.
+  if (revoked === 0) requireUser(call, user);
   audit(call.request, { details: { user, revoked } });
   return call.json({ revoked });
 }

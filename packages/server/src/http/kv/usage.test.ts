@@ -1,3 +1,4 @@
+import { Socket } from "node:net";
 import { expect, test } from "vitest";
 import { clientHandler } from "../client-handler.ts";
 import { fakeRequest } from "../testing/fake-request.ts";
@@ -76,6 +77,51 @@ test("a lease quota limits one user until its leases expire or are revoked", asy
   expect(await api.send("DELETE /kv/leases?user=alice", undefined, "root")).toEqual([200, { revoked: 600 }]);
   expect(api.server.leases.local.all()).toMatchObject([{ id: rootLease }]);
   expect(api.server.peek("/1/alice/k")).toBeNull();
+});
+
+test("an exceeded quota admits one small, expiring claim for each item of a queue", async () => {
+  await using api = await TestApi.start();
+  await api.txn({ writes: [set("/q/items/1"), set("/q/items/2")] });
+  await api.send("PUT /kv/quotas/bytes/q", { limit: 0 });
+  const [claim, orphan] = [set("/q/claims/1", { ttl: 9 }), set("/q/claims/3", { ttl: 9 })];
+  for (const writes of [
+    [set("/q/claims/1")],
+    [{ ...claim, value: "x".repeat(65) }],
+    [claim, set("/q/k")],
+    [orphan],
+  ])
+    expect(await api.txn({ writes })).toMatchObject(rejectedBy("/q"));
+  expect(await api.send("PUT /v2/keys/q/claims/2?value=v")).toMatchObject(rejectedBy("/q"));
+
+  expect((await api.txn({ writes: [claim, { op: "delete", key: "/q/claim-tickets/a" }] }))[0]).toBe(200);
+  expect((await api.send("PUT /v2/keys/q/claims/2?value=v&ttl=9&prevExist=false"))[0]).toBe(201);
+  expect((await api.txn({ checks: [{ key: "/q/items/3", exists: true }], writes: [orphan] }))[0]).toBe(412);
+});
+
+test("revokes the leases of a deleted user, but rejects a misspelled name", async () => {
+  await using api = await TestApi.start();
+  await api.enableAuth();
+  const revoke = (user: string) => api.send(`DELETE /kv/leases?user=${user}`, undefined, "root");
+  expect(await revoke("alice")).toEqual([200, { revoked: 0 }]);
+  expect(await revoke("alcie")).toMatchObject([400, { cause: "user alcie does not exist" }]);
+  await api.grant(60, "alice");
+  await api.send("DELETE /v2/auth/users/alice", undefined, "root");
+  expect(await revoke("alice")).toEqual([200, { revoked: 1 }]);
+});
+
+test("a stalled upload counts for its user", async () => {
+  await using api = await TestApi.start();
+  await api.enableAuth();
+  const headers = { authorization: `Basic ${btoa("alice:secret")}`, "content-length": "7" };
+  const request = {
+    ...fakeRequest("PUT", "/v2/keys/alice/k", { headers, body: "" }),
+    socket: new Socket(),
+    latin1: () => new Promise<string>(() => undefined),
+  };
+  void api.handler(request);
+  await expect
+    .poll(async () => (await api.server.usage.top()).clients, { timeout: 10_000 })
+    .toContainEqual(expect.objectContaining({ name: "alice", connections: 1 }));
 });
 
 test("rejects invalid quota requests", async () => {

@@ -107,13 +107,17 @@ async function listQuotas(call: KvCall, usage: UsageService, stale: boolean) {
   return call.json({ quotas, unenforcedBy: quotas.length === 0 ? [] : await usage.unenforcedBy() });
 }
 
+/** @throws {EtcdError} 209 if the user does not exist. */
+export function requireUser(call: KvCall, name: string): void {
+  if (call.store?.peekNode(`${USERS}/${name}`) === null) throw invalidField(`user ${name} does not exist`);
+}
+
 async function setQuota(call: KvCall, usage: UsageService, kind: QuotaKind, limit: number) {
   audit(call.request, { keys: null, details: { limit } }); // the request writes no key
   const name = quotaName(call, kind);
   await prepareRead(call, false);
   // A quota for a misspelled name would protect nothing.
-  if (kind === "leases" && call.store?.peekNode(`${USERS}/${name}`) === null)
-    throw invalidField(`user ${name} does not exist`);
+  if (kind === "leases") requireUser(call, name);
   const quota = await usage.setQuota(kind, name, limit);
   return call.json({ quota, unenforcedBy: await usage.unenforcedBy() });
 }

@@ -37,6 +37,7 @@ import {
 } from "./parse-key-request.ts";
 import { runSliced } from "../../../scheduling/time-slicing.ts";
 import { FanOut } from "./fan-out.ts";
+import { identifyIfStalled } from "./stalled-form.ts";
 import { WatchBody } from "./watch.ts";
 import { keyEventJsonWithoutNodes } from "./write-key-event.ts";
 
@@ -160,6 +161,7 @@ export class KeysHandler {
       return this.#rejectForm(error);
     }
     if (typeof form === "string") return this.#run(request, method, key, form);
+    if (this.#authorizer.isEnabled) identifyIfStalled(request, form, this.#authorizer);
     return form.then(
       (late) => this.#run(request, method, key, late),
       (error: unknown) => this.#rejectForm(error),
