@@ -6,6 +6,7 @@
 
 import { assert } from "./assert.ts";
 import { NO_ENTRIES } from "./message.ts";
+import { pushed } from "./push.ts";
 import type { Entry, Snapshot } from "./types.ts";
 
 /** Holds the entries and snapshot that have not been persisted yet. */
@@ -114,7 +115,7 @@ export class UnstableLog {
       this.#entries.length = from - this.offset;
       this.offsetInProgress = Math.min(this.offsetInProgress, from);
     }
-    for (let i = start; i < entries.length; i++) this.#entries.push(entries[i]!);
+    for (let i = start; i < entries.length; i++) this.#entries = pushed(this.#entries, entries[i]!);
   }
 
   /** Returns the internal array without copying it. The caller must not retain it. */

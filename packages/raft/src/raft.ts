@@ -9,6 +9,7 @@
 //
 // Raft paper, section 5. Hot path.
 
+import { pushed } from "./push.ts";
 import { assert, fatal } from "./assert.ts";
 import { CommitRegressionGuard } from "./commit-regression.ts";
 import { impliedCommitIndex } from "./conf-entries.ts";
@@ -318,7 +319,7 @@ export class Raft {
       case MessageType.AppResp:
       case MessageType.VoteResp:
       case MessageType.PreVoteResp:
-        this.messagesAfterAppend.push(message);
+        this.messagesAfterAppend = pushed(this.messagesAfterAppend, message);
         return;
       default:
         this.messages.push(message);

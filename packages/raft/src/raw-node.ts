@@ -7,6 +7,7 @@
 // persisted. Their effects appear in the next Ready, and advance() confirms only what the outstanding Ready
 // contained.
 
+import { pushed } from "./push.ts";
 import { fatal } from "./assert.ts";
 import { bootstrap, type BootstrapPeer } from "./bootstrap.ts";
 import { encodeConfChange, encodeConfChangeV2 } from "./codec/index.ts";
@@ -361,10 +362,10 @@ export class RawNode {
       const isLeader = raft.role === Role.Leader;
       const index = isLeader ? raft.log.lastIndex + 1 : 0;
       const term = isLeader ? raft.term : 0;
-      const entries: Entry[] = [];
+      let entries: Entry[] = [];
       for (let i = 0; i < data.length; i++) {
         const bytes = data[i]!;
-        entries.push({
+        entries = pushed(entries, {
           term,
           index: isLeader ? index + i : 0,
           type,

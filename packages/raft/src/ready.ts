@@ -223,7 +223,10 @@ export class ReadySource {
   ): AppendRequest | null {
     if (hardState === null && entries.length === 0 && snapshot === null && waiting.length === 0) return null;
     const isResponseNeeded = this.#isAppendResponseNeeded(snapshot);
-    const responses = isResponseNeeded ? [...waiting, this.#appendResponse(snapshot)] : [...waiting];
+    // Unlike a spread, `toSpliced` reserves no spare capacity.
+    const responses = isResponseNeeded
+      ? waiting.toSpliced(waiting.length, 0, this.#appendResponse(snapshot))
+      : [...waiting];
     return { hardState, entries, snapshot, responses };
   }
 

@@ -31,6 +31,8 @@ export type StreamEnded = (writer: StreamWriter, reason: string | null, lost: re
  * is written, so the queue limit of 4096 messages bounds memory.
  */
 export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
+  /** Lets the HTTP engine write each chunk immediately, instead of waiting for more. */
+  readonly isBatched = true;
   readonly #context: TransportContext;
   readonly #peer: NodeId;
   readonly #encoder: FrameEncoder;
@@ -71,6 +73,7 @@ export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
   send(message: Message): boolean {
     if (this.#isEnded || this.#queue.length - this.#headOffset >= STREAM_QUEUE_LIMIT) return false;
     if (this.#isRepeated(message)) this.#queue[this.#queue.length - 1] = message;
+    else if (this.#queue.length === 0) this.#queue = [message]; // `push` would reserve 17 slots
     else this.#queue.push(message);
     this.#scheduleFlush();
     return true;

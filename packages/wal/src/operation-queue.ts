@@ -1,13 +1,19 @@
 // Serializes the operations on a WAL. After one fails, the state on disk is unknown, so all later operations
-// are rejected with the same error.
+// are rejected with the same error. Hot path.
 
 import { WalError } from "./errors.ts";
+
+/** Returns null if it has completed synchronously. */
+type Operation = () => Promise<void> | null;
+
+const DONE = Promise.resolve();
 
 /** Runs operations in order. If the queue is idle, an operation starts synchronously. */
 export class OperationQueue {
   #failure: WalError | null = null;
-  /** Resolves when the last queued operation settles. Null if the queue is idle. */
-  #inFlight: Promise<void> | null = null;
+  #pendingCount = 0;
+  /** Resolves when the last queued operation settles. */
+  #inFlight = DONE;
 
   /**
    * Runs `operation` after all earlier operations have settled.
@@ -15,13 +21,12 @@ export class OperationQueue {
    * @throws {WalError} `E_FAILED`, with the system error as its cause, for this and every later call;
    *   `E_CLOSED` after `close`. `E_ASSERT` propagates without failing the queue.
    */
-  run(operation: () => Promise<void>): Promise<void> {
-    const previous = this.#inFlight;
-    const running = previous === null ? this.#guard(operation) : previous.then(() => this.#guard(operation));
-    const ended = running.then(ignore, ignore).then(() => {
-      if (this.#inFlight === ended) this.#inFlight = null;
-    });
-    this.#inFlight = ended;
+  run(operation: Operation): Promise<void> {
+    const running =
+      this.#pendingCount === 0 ? this.#guard(operation) : this.#inFlight.then(() => this.#guard(operation));
+    if (running === DONE) return running;
+    this.#pendingCount++;
+    this.#inFlight = running.then(this.#onSettled, this.#onSettled);
     return running;
   }
 
@@ -40,17 +45,22 @@ export class OperationQueue {
     if (this.#failure !== null) throw this.#failure;
   }
 
-  async #guard(operation: () => Promise<void>): Promise<void> {
-    this.throwIfUnusable();
+  #guard(operation: Operation): Promise<void> {
+    if (this.#failure !== null) return Promise.reject(this.#failure);
     try {
-      await operation();
+      return operation()?.catch(this.#fail) ?? DONE;
     } catch (cause) {
-      if (cause instanceof WalError && cause.code === "E_ASSERT") throw cause;
-      this.#failure = new WalError("E_FAILED", "the log can no longer be written", { cause });
-      throw this.#failure;
+      return this.#fail(cause);
     }
   }
-}
 
-/** Discards a result that the caller of `run` already receives. */
-function ignore(): void {}
+  readonly #fail = (cause: unknown): Promise<never> => {
+    if (cause instanceof WalError && cause.code === "E_ASSERT") return Promise.reject(cause);
+    this.#failure = new WalError("E_FAILED", "the log can no longer be written", { cause });
+    return Promise.reject(this.#failure);
+  };
+
+  readonly #onSettled = (): void => {
+    this.#pendingCount--;
+  };
+}

@@ -311,12 +311,13 @@ export class Wal implements AsyncDisposable {
     return this.close();
   }
 
-  async #save(
+  /** Returns null if it did not have to wait, as for a new commit index or an inline fsync. */
+  #save(
     hardState: HardState | null,
     entries: readonly Entry[],
     sync: boolean,
     shouldWait: boolean,
-  ): Promise<void> {
+  ): Promise<void> | null {
     const writer = this.#writerOrThrow();
     const { encoder } = writer;
     writer.checkSave(hardState, entries);
@@ -324,14 +325,25 @@ export class Wal implements AsyncDisposable {
     if (hardState !== null && hardState.term > 0) encoder.putState(hardState);
 
     const bytes = encoder.take();
-    if (bytes.length === 0) return;
-    const written = writer.file.append(bytes);
-    if (written !== null) await written;
-    if (sync && shouldWait) this.#syncs.runInline(writer.file);
-    else if (sync) await this.#syncs.run(writer.file);
+    if (bytes.length === 0) return null;
+    const { file } = writer;
+    const written = file.append(bytes);
+    let saved = written;
+    if (sync && written !== null) saved = written.then(() => this.#syncs.run(file));
+    else if (sync && shouldWait) this.#syncs.runInline(file);
+    else if (sync) saved = this.#syncs.run(file);
+    if (saved === null) return this.#finishSave(writer, hardState, entries);
+    return saved.then(() => this.#finishSave(writer, hardState, entries) ?? undefined);
+  }
+
+  #finishSave(
+    writer: WalWriter,
+    hardState: HardState | null,
+    entries: readonly Entry[],
+  ): Promise<void> | null {
     writer.noteSave(hardState, entries);
-    if (writer.file.sizeBytes >= (this.#options.segmentSizeBytes ?? SEGMENT_SIZE_BYTES))
-      await this.#cut(writer);
+    const isFull = writer.file.sizeBytes >= (this.#options.segmentSizeBytes ?? SEGMENT_SIZE_BYTES);
+    return isFull ? this.#cut(writer) : null;
   }
 
   /** Fsyncs the current segment and starts the next one. */

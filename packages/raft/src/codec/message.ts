@@ -6,11 +6,12 @@ import { Message, MessageType } from "../message.ts";
 import { EMPTY_SNAPSHOT, type Entry } from "../types.ts";
 import { entrySize, readEntry, writeEntry } from "./entry.ts";
 import { Reader } from "./reader.ts";
-import { readSnapshot, snapshotSize, writeSnapshot } from "./records.ts";
+import { encodeSnapshot, readSnapshot, snapshotSize, writeSnapshot } from "./records.ts";
 import { delimitedSize, nodeIdSize, uint64Size } from "./varint.ts";
 import { Writer } from "./writer.ts";
 
-const EMPTY_SNAPSHOT_SIZE = snapshotSize(EMPTY_SNAPSHOT);
+/** Almost every message carries the empty snapshot. */
+const EMPTY_SNAPSHOT_BYTES = encodeSnapshot(EMPTY_SNAPSHOT);
 /** Indexed by value. Message types are numbered consecutively from 0. */
 const MESSAGE_TYPES: readonly MessageType[] = Object.values(MessageType);
 /** One tag byte for each of the nine scalar fields, plus the one-byte values of `type` and `reject`. */
@@ -45,7 +46,8 @@ export function writeMessage(writer: Writer, message: Message): void {
   }
   writer.uint64(8, message.commit);
   writer.message(9, sizeOfSnapshot(message));
-  writeSnapshot(writer, message.snapshot);
+  if (message.snapshot === EMPTY_SNAPSHOT) writer.raw(EMPTY_SNAPSHOT_BYTES);
+  else writeSnapshot(writer, message.snapshot);
   writer.bool(10, message.reject);
   writer.uint64(11, message.rejectHint);
   if (context !== null && context.length > 0) writer.bytes(12, context);
@@ -128,7 +130,7 @@ export function decodeMessage(bytes: Uint8Array): Message {
 }
 
 function sizeOfSnapshot(message: Message): number {
-  return message.snapshot === EMPTY_SNAPSHOT ? EMPTY_SNAPSHOT_SIZE : snapshotSize(message.snapshot);
+  return message.snapshot === EMPTY_SNAPSHOT ? EMPTY_SNAPSHOT_BYTES.length : snapshotSize(message.snapshot);
 }
 
 function messageType(value: number): MessageType {

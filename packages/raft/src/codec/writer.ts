@@ -15,6 +15,8 @@ const DEFAULT_SIZE_BYTES = 256;
 const SCALAR_MAX_BYTES = 15;
 const TWO_32 = 0x1_0000_0000;
 const TWO_28 = 0x1000_0000;
+const INT64_MIN = -(1n << 63n);
+const UINT64_MAX = (1n << 64n) - 1n;
 
 /**
  * A protobuf encoder with a reusable buffer. Each method writes its field even if the value is zero; the
@@ -94,7 +96,7 @@ export class Writer {
     }
     if (typeof value === "number" && !Number.isSafeInteger(value)) throw rangeError(value);
     const big = BigInt(value);
-    if (big < -(1n << 63n) || big >= 1n << 64n) throw rangeError(value);
+    if (big < INT64_MIN || big > UINT64_MAX) throw rangeError(value);
     const bits = BigInt.asUintN(64, big);
     this.uint64Halves(field, Number(bits >> 32n), Number(bits & 0xffff_ffffn));
   }

@@ -2,6 +2,7 @@
 // Hot path.
 
 import { NO_ENTRIES, type Message } from "../message.ts";
+import { pushed } from "../push.ts";
 import type { AppendRequest, Ready } from "../ready.ts";
 import type { Entry, HardState } from "../types.ts";
 import type { SaveBatch } from "./interfaces.ts";
@@ -21,7 +22,7 @@ interface Append {
 
 /** Append requests in Ready order. */
 export class AppendQueue {
-  readonly #appends: Append[] = [];
+  #appends: Append[] = [];
 
   get isEmpty(): boolean {
     return this.#appends.length === 0;
@@ -33,12 +34,14 @@ export class AppendQueue {
   }
 
   add({ appendRequest: request, mustSync }: Ready): void {
-    if (request !== null) this.#appends.push({ request, mustSync });
+    if (request !== null) this.#appends = pushed(this.#appends, { request, mustSync });
   }
 
   /** Takes the next batch. A snapshot starts a new batch. `isQuiet` means this iteration has sent nothing. */
   take(isQuiet: boolean): AppendBatch {
-    const appends = this.#appends.splice(0, this.#batchCount());
+    const appends = this.#appends;
+    const count = this.#batchCount();
+    this.#appends = count === appends.length ? [] : appends.splice(count);
     let hardState: HardState | null = null;
     const snapshot = appends[0]?.request.snapshot ?? null;
     let mustSync = snapshot !== null; // a snapshot is acknowledged like entries

@@ -377,6 +377,7 @@ export class Loop {
   }
 
   #deliver(responses: readonly Message[]): void {
+    if (responses.length === 0) return;
     const { raft } = this.#options;
     const toPeers = coalesce(responses.filter((message) => message.to !== raft.id));
     if (toPeers.length > 0) this.#send(toPeers);

@@ -3,6 +3,7 @@
 
 import { changeConfiguration } from "../conf-change.ts";
 import { RaftError } from "../errors.ts";
+import { pushed } from "../push.ts";
 import type { RawNode } from "../raw-node.ts";
 import { NONE, Role, type ConfChange } from "../types.ts";
 import type { EventHub } from "./events.ts";
@@ -18,7 +19,7 @@ export class ProposalQueue {
   readonly #events: EventHub;
   /** The term in which the queued submissions were made. */
   #submittedTerm = 0;
-  readonly #submitted: Uint8Array[] = [];
+  #submitted: Uint8Array[] = [];
   readonly #submittedChanges: ConfChange[] = [];
   #awaited: DataProposal[] = [];
   #awaitedChanges: ChangeProposal[] = [];
@@ -41,7 +42,7 @@ export class ProposalQueue {
   /** Queues `data` for the current `term`. It is dropped if the term changes before the next flush. */
   submit(data: Uint8Array, term: number): void {
     this.#enter(term);
-    this.#submitted.push(data);
+    this.#submitted = pushed(this.#submitted, data);
   }
 
   /** Like `submit`, for a configuration change. */
@@ -75,7 +76,7 @@ export class ProposalQueue {
     }
     this.rejectAwaited(raft);
     this.#proposeData(raft);
-    this.#proposeChanges(raft);
+    if (this.#submittedChanges.length + this.#awaitedChanges.length > 0) this.#proposeChanges(raft);
   }
 
   /**

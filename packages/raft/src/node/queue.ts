@@ -1,5 +1,7 @@
 // A bounded queue that is drained all at once. Hot path.
 
+import { pushed } from "../push.ts";
+
 /** A FIFO queue of at most `limit` items. */
 export class Queue<T> {
   readonly limit: number;
@@ -17,7 +19,7 @@ export class Queue<T> {
   /** Adds an item. Returns false if the queue is full. */
   push(item: T): boolean {
     if (this.#items.length >= this.limit) return false;
-    this.#items.push(item);
+    this.#items = pushed(this.#items, item);
     return true;
   }
 
