@@ -2,13 +2,13 @@
 
 import {
   DIRECTORY_BYTES,
-  chunkEnd,
   FILE_BYTES,
   LEASE_BYTES,
   QUOTED_UNIT_MAX_BYTES,
   quoteJson,
   stringBytes,
 } from "@kv/store";
+import { nextIteration, sliceEnd } from "../scheduling/time-slicing.ts";
 import { LEASE_FENCE_PREFIX } from "./auth-paths.ts";
 import type { Request } from "./v2/request.ts";
 import type { TxnRequest } from "./txn/txn-request.ts";
@@ -16,13 +16,39 @@ import type { TxnRequest } from "./txn/txn-request.ts";
 /** The missing parent directories of a path this short cost a few KiB at most, and are not counted in advance. */
 const SHORT_PATH_UNITS = 64;
 
-/** Longer strings are scanned for characters that JSON escapes, in pieces of this size. */
-const PIECE_UNITS = 64 * 1024;
+/** Longer strings are scanned for characters that JSON escapes. */
+const UNSCANNED_PATH_UNITS = 64 * 1024;
+const UNSCANNED_VALUE_UNITS = 384 * 1024;
+
+const QUOTE_UNITS = 2;
+
+/** Finds the first character that `quoteJson` may escape. */
+const MAY_BE_ESCAPED = /[^ !#-%'-;=?-[\]-\u2027]/;
+
+/** The units that `quoteJson` adds to each ASCII character. */
+const ADDED_UNITS = Uint8Array.from(
+  { length: 0x80 },
+  (_, unit) => quoteJson(String.fromCharCode(unit)).length - 3,
+);
 
 /** Returns the memory that a write adds to the store if neither its key nor any parent directory exists. */
-export function writeBytes({ path, val }: Pick<Request, "path" | "val">): number {
+export function writeBytes({ path, val, measured }: Pick<Request, "path" | "val" | "measured">): number {
   const pathBytes = path.length <= SHORT_PATH_UNITS ? stringBytes(path) : expandedPathBytes(path);
-  return FILE_BYTES + pathBytes + valueBytes(val);
+  return FILE_BYTES + pathBytes + (measured?.val === val ? measured.costBytes : valueBytes(val));
+}
+
+/** Computes the cost of a long value over several event-loop iterations, so that `writeBytes` need not scan it. */
+export async function measureInSlices(request: Request): Promise<void> {
+  const { val } = request;
+  if (val.length <= UNSCANNED_VALUE_UNITS) return;
+  let units = QUOTE_UNITS;
+  for (let start = 0; start < val.length;) {
+    await nextIteration();
+    const end = sliceEnd(val, start, UNSCANNED_VALUE_UNITS);
+    units += quotedUnits(val.slice(start, end)) - QUOTE_UNITS;
+    start = end;
+  }
+  request.measured = { val, costBytes: Math.max(stringBytes(val), units) };
 }
 
 /** Returns the memory that the grants and writes of a TXN request add, as `writeBytes` does. */
@@ -42,9 +68,7 @@ export function txnBytes({ writes, leaseOps }: TxnRequest): number {
  */
 export function valueBytes(value: string): number {
   const sizeBytes = stringBytes(value);
-  return value.length <= QUOTED_UNIT_MAX_BYTES * PIECE_UNITS
-    ? sizeBytes
-    : Math.max(sizeBytes, quotedUnits(value));
+  return value.length <= UNSCANNED_VALUE_UNITS ? sizeBytes : Math.max(sizeBytes, quotedUnits(value));
 }
 
 /**
@@ -59,16 +83,22 @@ export function expandedPathBytes(path: string): number {
     directoryCount++;
   }
   const bytesPerUnit =
-    units <= PIECE_UNITS ? 1 : Math.max(stringBytes(path), quotedUnits(path)) / path.length;
+    units <= UNSCANNED_PATH_UNITS ? 1 : Math.max(stringBytes(path), quotedUnits(path)) / path.length;
   return directoryCount * DIRECTORY_BYTES + Math.ceil(units * bytesPerUnit);
 }
 
+/** Returns `quoteJson(text).length`. Building that string can block the event loop for most of a second. */
 function quotedUnits(text: string): number {
-  let units = 0;
-  for (let start = 0; start < text.length;) {
-    const end = chunkEnd(text, start, PIECE_UNITS);
-    units += quoteJson(text.slice(start, end)).length;
-    start = end;
+  const { length } = text;
+  let units = length + QUOTE_UNITS;
+  const first = text.search(MAY_BE_ESCAPED);
+  if (first < 0) return units;
+  for (let at = first; at < length; at++) {
+    const unit = text.charCodeAt(at);
+    if (unit < 0x80) units += ADDED_UNITS[unit] ?? 0;
+    else if ((unit & 0xfc00) === 0xd800 && (text.charCodeAt(at + 1) & 0xfc00) === 0xdc00) at++; // a surrogate pair
+    else if ((unit & 0xf800) === 0xd800 || unit === 0x2028 || unit === 0x2029)
+      units += QUOTED_UNIT_MAX_BYTES - 1;
   }
   return units;
 }

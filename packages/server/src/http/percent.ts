@@ -3,6 +3,7 @@
 
 import { isUtf8 } from "node:buffer";
 import { bytesToText } from "@kv/store";
+import { writeUtf16 } from "../runtime/invalid-utf8.ts";
 import { SLICE_UNITS } from "../scheduling/time-slicing.ts";
 import { decodeInto, findBadEscape, isPlain, PERCENT } from "./url-escapes.ts";
 
@@ -50,7 +51,7 @@ export function* textInSlices(bytes: Uint8Array): Generator<void, string, void> 
   let size = 0;
   for (let start = 0; start < bytes.length;) {
     const end = endOfCharacters(bytes, start + SLICE_UNITS);
-    size += units.write(bytesToText(bytes.subarray(start, end)), size, "utf16le");
+    size = writeUtf16(units, size, bytes.subarray(start, end));
     start = end;
     yield;
   }

@@ -2,6 +2,7 @@
 // so it must not load the store. Hot path.
 
 import { isUtf8 } from "node:buffer";
+import { decodeInvalidUtf8 } from "../runtime/invalid-utf8.ts";
 
 export const PERCENT = 0x25;
 const PLUS = 0x2b;
@@ -20,21 +21,6 @@ export function decodePath(raw: string): string {
   const buffer = Buffer.allocUnsafe(raw.length);
   const bytes = buffer.subarray(0, decodeInto(buffer, raw, false));
   return isUtf8(bytes) ? bytes.toString() : decodeInvalidUtf8(bytes);
-}
-
-/** Maps each invalid byte to a lone surrogate, as the store's `bytesToText` does. */
-function decodeInvalidUtf8(bytes: Buffer): string {
-  let text = "";
-  for (let at = 0; at < bytes.length;) {
-    const lead = bytes.readUInt8(at);
-    const size = Math.clz32(~lead << 24); // the leading one bits give the length of a sequence
-    const isSequence = size >= 2 && size <= 4 && isUtf8(bytes.subarray(at, at + size));
-    text += isSequence
-      ? bytes.toString("utf8", at, at + size)
-      : String.fromCharCode(size === 0 ? lead : 0xdc00 + lead);
-    at += isSequence ? size : 1;
-  }
-  return text;
 }
 
 /** From this length, native string searches beat a regular expression. */

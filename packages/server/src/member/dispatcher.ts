@@ -27,10 +27,7 @@ export class Dispatcher {
 
   do(request: Request, context?: RequestContext): Result | Promise<Result> {
     // Writes wait too, or they would overtake an earlier watch request.
-    if (!this.#readiness.mayRead) {
-      const own = validateRequest(request);
-      return waitUntilReady(this.#readiness, context).then(() => this.do(own, context));
-    }
+    if (!this.#readiness.mayRead) return this.#doWhenReady(validateRequest(request), context);
     const { proposals } = this.#stack;
     switch (request.method) {
       case "GET":
@@ -60,6 +57,10 @@ export class Dispatcher {
     } catch (error) {
       if (!(error instanceof EtcdError) || error.errorCode !== ErrorCode.KeyNotFound) throw error;
     }
+  }
+
+  #doWhenReady(request: Request, context?: RequestContext): Promise<Result> {
+    return waitUntilReady(this.#readiness, context).then(() => this.do(request, context));
   }
 
   #countRead(request: Request): void {

@@ -155,9 +155,10 @@ export class MemoryBudget {
     for (const write of kindOf(request).overwrites(request)) {
       const existing = this.#deps.store.peekNode(write.path);
       if (existing === null) continue;
-      newBytes += valueBytes(write.val);
+      const sizeBytes = valueBytes(write.val);
+      newBytes += sizeBytes;
       // An overwrite that shrinks frees nothing for the other writes, because the value may change meanwhile.
-      growthBytes += Math.max(0, valueBytes(write.val) - valueBytes(existing.value)) - writeBytes(write);
+      growthBytes += Math.max(0, sizeBytes - valueBytes(existing.value)) - writeBytes(write);
     }
     if (growthBytes > Math.max(0, this.#headroomBytes(inFlightBytes))) return false;
     return (

@@ -66,7 +66,9 @@ export class TxnProposer implements TxnService, LeaseService {
     const failure = findOverlap(txn.writes);
     if (failure !== null) return { index: this.#deps.store.index, reads: [], writes: [], failure };
     // Copy the lists, because the request is encoded again if it is retried.
-    const [checks, reads, writes] = [[...txn.checks], [...txn.reads], [...txn.writes]];
+    const checks = [...txn.checks];
+    const reads = [...txn.reads];
+    const writes = [...txn.writes];
     const checkCount = checks.length;
     if (writes.some(({ lease }) => lease !== null) && this.#deps.store.peek(AUTH_ENABLED_PATH) === "true")
       checks.push(...fenceChecks(writes));

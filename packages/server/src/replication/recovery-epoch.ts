@@ -6,6 +6,8 @@
 import type { Store } from "@kv/store";
 import { AGREEMENT_PATH } from "./floor-agreement.ts";
 
+let lastParsed = { value: "", floor: 0 };
+
 /** Raises the index of a recovered store to `floor`, which must exceed it. Save a snapshot afterwards. */
 export function startEpoch(store: Store, floor: number): void {
   // No store is at index 0 after this write, so the value starts no agreement.
@@ -15,6 +17,8 @@ export function startEpoch(store: Store, floor: number): void {
 
 /** Returns the index at which the store continued after its latest recorded recovery, or 0. */
 export function recoveryEpochOf(store: Store): number {
-  const floor = Number(store.peek(AGREEMENT_PATH)?.split("/", 2)[1] ?? 0);
+  const value = store.peek(AGREEMENT_PATH) ?? "";
+  if (value !== lastParsed.value) lastParsed = { value, floor: Number(value.split("/", 2)[1] ?? 0) };
+  const { floor } = lastParsed;
   return floor <= store.index ? floor : 0; // An agreement can be pending or cancelled.
 }

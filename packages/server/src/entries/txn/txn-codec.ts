@@ -144,7 +144,10 @@ function readCheck(reader: Reader, view: Buffer): TxnCheck {
 
 function readWrite(reader: Reader, view: Buffer): TxnWrite | LeaseOp {
   let op: (typeof OPS)[number] | undefined;
-  let [path, value, ttl, recursive] = ["", "", 0, false];
+  let path = "";
+  let value = "";
+  let ttl = 0;
+  let recursive = false;
   let lease: string | null = null;
   let owner: string | null = null;
   const outer = reader.open();

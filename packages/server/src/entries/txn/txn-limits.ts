@@ -31,7 +31,9 @@ export function checkTxnLimits({ checks, reads, writes }: Omit<Transaction, "tim
   checkItemCount("checks", checks.length);
   checkItemCount("reads", reads.length);
   checkItemCount("writes", writes.length);
-  let [units, pathBytes, recursiveDeletes] = [0, 0, 0];
+  let units = 0;
+  let pathBytes = 0;
+  let recursiveDeletes = 0;
   for (const { path, value } of checks) units += path.length + (value?.length ?? 0);
   for (const { op, path, value, ttl, lease, recursive } of writes) {
     units += path.length + value.length;

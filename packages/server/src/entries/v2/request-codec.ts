@@ -6,6 +6,7 @@
 import { Buffer, isUtf8 } from "node:buffer";
 import { Reader, Slab, Writer } from "@kv/raft/codec";
 import { bytesToText, textToBytes } from "@kv/store";
+import { decodeInvalidUtf8 } from "../../runtime/invalid-utf8.ts";
 import { REQUEST_METHODS, newRequest, type Request, type RequestMethod, type Uint64 } from "./request.ts";
 
 // Upper bound for everything but the four strings: tags, ten varints of up to ten bytes, flags and four
@@ -212,7 +213,7 @@ export function readText(reader: Reader, view: Buffer): string {
   if (start === end) return "";
   if (end - start >= LONG_TEXT_BYTES) {
     const part = view.subarray(start, end);
-    return isUtf8(part) ? part.toString("utf8") : bytesToText(part);
+    return isUtf8(part) ? part.toString("utf8") : decodeInvalidUtf8(part);
   }
   const decoded = view.toString("utf8", start, end);
   // U+FFFD may indicate invalid UTF-8 or be part of the text, so decode again losslessly.

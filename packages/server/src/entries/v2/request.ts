@@ -57,6 +57,12 @@ export interface Request {
   leaseTickMs?: number;
   /** Already encoded bytes of very long strings in this request. */
   encodedTexts?: ReadonlyMap<string, Uint8Array>;
+  /**
+   * The memory cost of a very long value, if it was computed in advance.
+   *
+   * @internal
+   */
+  measured?: { readonly val: string; readonly costBytes: number };
 }
 
 /** Creates a request with all other fields at their zero values. */

@@ -11,6 +11,11 @@ export function isOver(source: AsyncIterator<Uint8Array | string>): boolean {
   return "isOver" in source && source.isOver === true;
 }
 
+/** Whether the source joins its output itself, so that corking the socket would save no system call. */
+export function isBatched(source: AsyncIterator<Uint8Array | string>): boolean {
+  return "isBatched" in source && source.isBatched === true;
+}
+
 /** Strings of this length are worth a buffer of their own. */
 const OFF_HEAP_MIN_UNITS = 8_192;
 

@@ -126,7 +126,7 @@ export class KvCall {
     const { clusterId, recoveryEpoch } = this.#deps.server;
     if (lastClusterId[1] !== clusterId) lastClusterId = clusterIdHeader(clusterId);
     return withRecoveryEpoch(
-      [...constant, lastClusterId, ["X-Etcd-Index", String(etcdIndex)]],
+      constant.toSpliced(constant.length, 0, lastClusterId, ["X-Etcd-Index", String(etcdIndex)]),
       recoveryEpoch,
     );
   }

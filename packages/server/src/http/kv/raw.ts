@@ -11,9 +11,10 @@ import { LEASE_ID } from "../../entries/txn/txn-limits.ts";
 import { KEY_TTL_MAX } from "../../entries/txn/txn-request.ts";
 import { newRequest, type Request } from "../../entries/v2/request.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
-import { runSliced, SLICE_UNITS } from "../../scheduling/time-slicing.ts";
+import { nextIteration, runSliced, SLICE_UNITS } from "../../scheduling/time-slicing.ts";
 import { checkReadable, type LocalState } from "../../api/local-state.ts";
 import { valueBody, type LocalReads } from "../../streams/read-body.ts";
+import { measureInSlices } from "../../entries/write-cost.ts";
 import { textInSlices } from "../percent.ts";
 import { clusterIdHeader } from "../responses.ts";
 import { flatCopy } from "../v2/keys/flat-string.ts";
@@ -192,8 +193,9 @@ async function put(
   if (ttl !== undefined && lease !== undefined)
     throw invalidField("a key can have a ttl or a lease, not both");
   const request = newRequest("PUT", storePath(keyOf(call)));
-  if (NON_ASCII.test(latin1)) await decodeValue(request, Buffer.from(latin1, "latin1"));
+  if (NON_ASCII.test(latin1)) await decodeValue(request, latin1);
   else request.val = latin1.length > SLICE_UNITS ? latin1 : flatCopy(latin1);
+  if (latin1.length > SLICE_UNITS) await measureInSlices(request);
   if (ttl !== undefined) request.expiration = now() + BigInt(ttl) * 1_000_000_000n;
   const { isCreated, modifiedIndex } = await writeIf(call, request, server, requireWrite, () =>
     lease === undefined ? execute(call, request, server) : attach(call, request, lease, server),
@@ -208,7 +210,9 @@ async function remove(call: KvCall, { server }: KvDeps): Promise<HttpResponse> {
   return { status: 204, headers: call.headers([], done.modifiedIndex), body: null };
 }
 
-async function decodeValue(request: Request, bytes: Buffer): Promise<void> {
+async function decodeValue(request: Request, latin1: string): Promise<void> {
+  if (latin1.length > SLICE_UNITS) await nextIteration(); // this iteration has already copied the body twice
+  const bytes = Buffer.from(latin1, "latin1");
   const isSlow = bytes.length > SLICE_UNITS && !isUtf8(bytes);
   request.val = isSlow ? await runSliced(textInSlices(bytes)) : bytesToText(bytes);
   if (bytes.length > SLICE_UNITS) request.encodedTexts = new Map([[request.val, bytes]]);

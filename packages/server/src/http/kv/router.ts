@@ -9,7 +9,7 @@ import { logAction } from "../audit-log.ts";
 import { hasBody } from "../drain-body.ts";
 import { markRoute } from "../request-meter.ts";
 import { clusterIdHeader, internalError, methodNotAllowed, notFound } from "../responses.ts";
-import { mayBeLarge, Upload } from "../upload.ts";
+import { isBudgeted, mayBeLarge, Upload } from "../upload.ts";
 import { KvCall } from "./call.ts";
 import { jsonBody, NO_PARAMETERS, queryParser, type BodyFormat } from "./params.ts";
 import type { KvDeps, Route } from "./route.ts";
@@ -25,9 +25,13 @@ export function kvRouter(routes: readonly Route[], deps: KvDeps): HttpHandler {
     pattern: patternOf(route),
     parseQuery: queryParser(route.query ?? NO_PARAMETERS),
   }));
+  // If a path has no parameter, its matching rows are known in advance.
+  const rowsByPath = new Map(
+    routes.map(({ path }) => [path, table.filter(({ pattern }) => pattern.test(path))]),
+  );
   return (request) => {
     const allowed: string[] = [];
-    for (const { route, name, prefix, pattern, parseQuery } of table) {
+    for (const { route, name, prefix, pattern, parseQuery } of rowsByPath.get(request.path) ?? table) {
       const match = request.path.startsWith(prefix) ? pattern.exec(request.path) : null;
       if (match === null) continue;
       if (route.method === request.method) {
@@ -64,9 +68,9 @@ async function serve(
     const format = route.body ?? (route.method !== "GET" && hasBody(request) ? EMPTY_BODY : undefined);
     let body: unknown;
     if (format !== undefined) {
-      upload = new Upload(request, format.limitBytes);
+      if (isBudgeted(request)) upload = new Upload(request, format.limitBytes);
       try {
-        const text = upload.latin1();
+        const text = upload?.latin1() ?? request.latin1(format.limitBytes);
         body = format.parse(typeof text === "string" ? text : await text);
       } catch (error) {
         rejectBody(error, format);

@@ -46,7 +46,7 @@ function listOf<Item>(part: string, item: z.ZodType<Item>): z.ZodType<Item[]> {
     if (Array.isArray(list)) checkItemCount(part, list.length);
     return list;
   };
-  return z.preprocess(limited, z.array(item).max(TXN_ITEMS_MAX)).default([]);
+  return z.preprocess(limited, z.array(item).max(TXN_ITEMS_MAX)).default(() => []);
 }
 
 function checkOf(fields: z.infer<typeof check>, position: number): TxnCheck {

@@ -69,13 +69,20 @@ async function serve(
     await authorizeAttach(call, leases, new Set(txn.writes.flatMap(({ lease }) => lease ?? [])));
     authorize(call.caller, txn); // permissions may have changed during a read barrier
   }
-  const writes = txn.writes.map((write) => (write.lease === null ? write : { ...write, owner }));
-  const result = await service.commit({ checks: txn.checks, reads: txn.reads, writes }, call.request);
+  const result = await service.commit(owner === null ? txn : withOwner(txn, owner), call.request);
   if (record !== undefined && result.failure === null) {
     record.index = result.index;
     record.keys = result.writes.map(({ path }) => clientKey(path)); // an append now has its name
   }
   return respond(call, txn, result);
+}
+
+function withOwner({ checks, reads, writes }: Txn, owner: string): Txn {
+  return {
+    checks,
+    reads,
+    writes: writes.map((write) => (write.lease === null ? write : { ...write, owner })),
+  };
 }
 
 function authorize(caller: Caller, { checks, reads, writes }: Txn): void {
@@ -93,6 +100,7 @@ function respond(call: KvCall, txn: Txn, { index, reads, writes, failure }: TxnR
       return modifiedIndex === null ? `{${key}}` : `{${key},"modifiedIndex":${modifiedIndex}}`;
     });
     const head = `{"index":${index},"writes":[${written.join(",")}]`;
+    if (reads.length === 0) return call.jsonText(`${head},"reads":[]}`);
     if (isLarge(reads)) return withReads(call, call.jsonText(`${head}}`), reads);
     const nodes = reads.map((node) => (node === null ? "null" : nodeJson(node)));
     return call.jsonText(`${head},"reads":[${nodes.join(",")}]}`);

@@ -9,7 +9,7 @@ let scratch = Buffer.allocUnsafeSlow(128 * 1024);
 
 /** Joins the chunks into a string with one character per byte. */
 export function joinLatin1(chunks: readonly Uint8Array[]): string {
-  const [first] = chunks;
+  const first = chunks[0];
   if (first === undefined) return "";
   if (chunks.length === 1 && Buffer.isBuffer(first)) return first.toString("latin1");
   let size = 0;

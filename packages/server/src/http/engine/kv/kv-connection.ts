@@ -176,7 +176,7 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
     const { admission } = this.#context;
     this.#isAdmitted = admission.mayServe();
     this.#isQueued = !this.#isAdmitted;
-    if (this.#isQueued) admission.enqueue(() => this.#serveQueued(), this.#isFirstRequest);
+    if (this.#isQueued) admission.enqueue(this.#serveQueued.bind(this), this.#isFirstRequest);
     return this.#isAdmitted;
   }
 
@@ -379,12 +379,18 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
       this.#respond(exchange, response);
       return;
     }
-    // Neither callback throws.
-    void response.then(
-      (late) => this.#respond(exchange, late),
-      (error: unknown) => this.#fail(exchange, error),
-    );
+    void response.then(this.#onResponse, this.#onFailure); // neither callback throws
   }
+
+  // An exchange is abandoned only together with its connection, so a late result never meets another exchange.
+  readonly #onResponse = (response: HttpResponse): void => {
+    if (this.#exchange === null) discard(response);
+    else this.#respond(this.#exchange, response);
+  };
+
+  readonly #onFailure = (error: unknown): void => {
+    if (this.#exchange !== null) this.#fail(this.#exchange, error);
+  };
 
   #fail(exchange: Exchange, error: unknown): void {
     if (this.#exchange !== exchange) return;
@@ -421,7 +427,7 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
     this.#output.beginResponse();
     const written = writeWhole(this.#output, exchange, response, body);
     if (written === null) this.#finish(exchange);
-    else void written.then(() => this.#finish(exchange));
+    else void written.then(this.#finish.bind(this, exchange));
   }
 
   /**

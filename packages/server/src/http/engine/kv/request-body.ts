@@ -107,7 +107,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
    */
   feed(bytes: Buffer): number {
     if (this.#decoder !== null) {
-      const end = this.#decoder.decode(bytes, 0, this.#take);
+      const end = this.#decoder.decode(bytes, 0, this.#take.bind(this));
       if (end !== MALFORMED && this.#decoder.isDone) this.#finish();
       return end;
     }
@@ -136,7 +136,10 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
       throw tooLarge(limit);
     }
     this.#purpose = "collecting";
-    if (this.isComplete) return join(this.#takeAll());
+    return this.isComplete ? join(this.#takeAll()) : this.#collectRest(limit, join);
+  }
+
+  #collectRest<T>(limit: number, join: (chunks: readonly Buffer[]) => T): Promise<T> {
     this.#limit = limit;
     const { promise, resolve, reject } = withResolvers<T>();
     this.#collector = { complete: (chunks) => resolve(join(chunks)), fail: reject };
@@ -198,19 +201,21 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
     this.#reader = null;
   }
 
-  readonly #take = (chunk: Buffer): void => {
+  #take(chunk: Buffer): void {
     if (this.#purpose === "dropping") {
       this.#droppedCount += chunk.length;
     } else if (this.#reader !== null) {
       this.#reader.resolve({ done: false, value: chunk });
       this.#reader = null;
     } else {
-      this.#chunks.push(chunk);
+      // Most bodies are one chunk, and the first `push` would reserve 17 slots.
+      if (this.#chunks.length === 0) this.#chunks = [chunk];
+      else this.#chunks.push(chunk);
       this.#queuedCount += chunk.length;
       if (this.isFull) this.#fullSinceMs ??= performance.now();
       if (this.#collector !== null && this.#queuedCount > this.#limit) this.#reject();
     }
-  };
+  }
 
   #reject(): void {
     this.#collector?.fail(tooLarge(this.#limit));

@@ -6,9 +6,17 @@ import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { assert } from "../../../errors/assert.ts";
 import { httpDate } from "../http-date.ts";
 import { LENGTH_MAX_BYTES, CHUNK_SIZE_BYTES } from "../limits.ts";
-import { isFieldValue } from "./characters.ts";
+import { headerText } from "./header-text.ts";
 import type { Output } from "./output.ts";
-import { isOver, chunksOf, offHeap, sizeOf, type Chunks, type WholeBody } from "../response-body.ts";
+import {
+  isBatched,
+  isOver,
+  chunksOf,
+  offHeap,
+  sizeOf,
+  type Chunks,
+  type WholeBody,
+} from "../response-body.ts";
 
 /** Properties of the request and connection that affect response framing. */
 export interface ResponseFormat {
@@ -21,7 +29,6 @@ export interface ResponseFormat {
 /** How the end of a body is signalled. */
 type Framing = "length" | "chunks" | "close";
 
-const LATIN1_MAX = 0xff;
 const LAST_CHUNK = "0\r\n\r\n";
 /**
  * Size from which a body is written separately instead of being copied next to the head. An estimate, not
@@ -30,45 +37,11 @@ const LAST_CHUNK = "0\r\n\r\n";
 const UNCOPIED_MIN_BYTES = 8_192;
 
 /**
- * Cache of the most recently serialized headers. Handlers reuse one header list for many responses, so it is
- * validated and serialized once. That saves a tenth of the cost of a short response.
- */
-let lastHeaders: HttpHeaders = [];
-let lastText: string | null = "";
-const lastLines: { readonly header: HttpHeaders[number]; readonly line: string }[] = [];
-
-/**
  * Reports whether the headers are safe to send. A line break in a value would allow header injection or
  * response splitting.
  */
 export function areSafe(headers: HttpHeaders): boolean {
-  if (headers !== lastHeaders) {
-    lastHeaders = headers;
-    lastText = textOf(headers);
-  }
-  return lastText !== null;
-}
-
-/**
- * Serializes headers, or returns null if one is not printable. Lines are cached too, because lists share
- * entries.
- */
-function textOf(headers: HttpHeaders): string | null {
-  let text = "";
-  for (let i = 0; i < headers.length; i++) {
-    const header = headers[i];
-    if (header === undefined) continue;
-    const last = lastLines[i];
-    if (last?.header === header) {
-      text += last.line;
-      continue;
-    }
-    if (!isSafe(header[0]) || !isSafe(header[1])) return null;
-    const line = `${header[0]}: ${header[1]}\r\n`;
-    lastLines[i] = { header, line };
-    text += line;
-  }
-  return text;
+  return headerText(headers) !== null;
 }
 
 /**
@@ -159,7 +132,7 @@ export async function writeStream(
       writeLastChunk(output, value);
       return false;
     }
-    output.corkUntilIdle();
+    if (!isBatched(iterator)) output.corkUntilIdle();
     if (done === true) {
       if (!form.isHttp10) output.writeLatin1(LAST_CHUNK);
       return false;
@@ -221,14 +194,35 @@ function framingOf(form: ResponseFormat, length: number): Framing {
 }
 
 function headText(form: ResponseFormat, response: HttpResponse, framing: Framing, length: number): string {
-  assert(areSafe(response.headers), "headers are checked before they are written");
-  let head = `${statusLine(response.status)}${lastText}Date: ${httpDate()}\r\n`;
+  const lines = headerText(response.headers);
+  assert(lines !== null, "headers are checked before they are written");
+  let head = statusLine(response.status) + lines;
+  if (framing === "length" && length >= 0 && form.isKeepAlive && !form.isHttp10)
+    return head + usualEnding(length);
+  head += `Date: ${httpDate()}\r\n`;
   if (framing === "chunks" && !form.isHead) head += "Transfer-Encoding: chunked\r\n";
   else if (framing === "length" && length >= 0) head += `Content-Length: ${length}\r\n`;
   if (!form.isKeepAlive) head += "Connection: close\r\n";
   // HTTP/1.1 defaults to keep-alive, and etcd omits the header
   else if (form.isHttp10) head += "Connection: keep-alive\r\n";
   return `${head}\r\n`;
+}
+
+/** The results of `usualEnding` in the current second, by length, which is at most `LENGTH_MAX_BYTES`. */
+const endings = new Map<number, string>();
+let endingsDate = "";
+
+/** Returns the end of the head of a short response on a persistent HTTP/1.1 connection. */
+function usualEnding(length: number): string {
+  const date = httpDate();
+  if (date !== endingsDate) endings.clear();
+  endingsDate = date;
+  let ending = endings.get(length);
+  if (ending === undefined) {
+    ending = ["Date: ", date, "\r\nContent-Length: ", length, "\r\n\r\n"].join(""); // a join is flat
+    endings.set(length, ending);
+  }
+  return ending;
 }
 
 const statusLines = new Map<number, string>();
@@ -268,12 +262,4 @@ function joined(head: string, body: string | Uint8Array, length: number, tail: s
   else bytes.set(body, head.length);
   bytes.write(tail, head.length + length, "latin1");
   return bytes;
-}
-
-function isSafe(text: string): boolean {
-  for (let at = 0; at < text.length; at++) {
-    const code = text.charCodeAt(at);
-    if (code > LATIN1_MAX || !isFieldValue(code)) return false;
-  }
-  return true;
 }

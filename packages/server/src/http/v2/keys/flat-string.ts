@@ -9,7 +9,7 @@ export function flatConcat(first: string, second: string): string {
   return [first, second].join("");
 }
 
-/** Returns a flat copy of `text`. */
-export function flatCopy(text: string): string {
-  return flatConcat(text.slice(0, 1), text.slice(1));
+/** Returns a flat copy of `text` from `start` on. */
+export function flatCopy(text: string, start: number = 0): string {
+  return flatConcat(text.charAt(start), text.slice(start + 1));
 }

@@ -9,15 +9,9 @@ import type { Authorizer } from "../../../auth/authorizer.ts";
 import type { ReaderBudget } from "../../reader-budget.ts";
 import type { Server } from "../../../api/server-api.ts";
 import type { Result } from "../../../entries/v2/result.ts";
+import { measureInSlices } from "../../../entries/write-cost.ts";
 import type { ClientHandlerDeps } from "../../client-handler.ts";
-import {
-  clusterIdHeader,
-  internalError,
-  JSON_TYPE,
-  keyErrorResponse,
-  methodNotAllowed,
-  withRecoveryEpoch,
-} from "../../responses.ts";
+import { clusterIdHeader, internalError, keyErrorResponse, methodNotAllowed } from "../../responses.ts";
 import { hasBody, drainBody } from "../../drain-body.ts";
 import { isBudgeted, Upload } from "../../upload.ts";
 import { auditKey, auditWrite } from "./key-audit.ts";
@@ -38,6 +32,7 @@ import {
 import { runSliced } from "../../../scheduling/time-slicing.ts";
 import { FanOut } from "./fan-out.ts";
 import { identifyIfStalled } from "./stalled-form.ts";
+import { successHeaders } from "./success-headers.ts";
 import { WatchBody } from "./watch.ts";
 import { keyEventJsonWithoutNodes } from "./write-key-event.ts";
 
@@ -63,7 +58,7 @@ export class KeysHandler {
   readonly #clusterId: readonly [string, string];
   readonly #getFastPath: ReturnType<typeof getFastPath>;
   readonly #isFastPathEnabled: boolean;
-  #lastHeaders = { etcdIndex: -1, raftIndex: -1, raftTerm: -1, headers: [] as HttpHeaders };
+  readonly #successHeaders: (etcdIndex: number) => HttpHeaders;
 
   constructor(server: Server, deps: ClientHandlerDeps, authorizer: Authorizer, readers: ReaderBudget) {
     this.#readers = readers;
@@ -73,12 +68,13 @@ export class KeysHandler {
     this.#authorizer = authorizer;
     this.#metrics = deps.metrics ?? new KeyMetrics();
     this.#clusterId = clusterIdHeader(server.clusterId);
+    this.#successHeaders = successHeaders(server);
     this.#isFastPathEnabled = deps.getFastPath === true;
     this.#getFastPath = getFastPath({
       server,
       authorizer,
       metrics: this.#metrics.byMethod.GET,
-      headers: (etcdIndex) => this.#successHeaders(etcdIndex),
+      headers: this.#successHeaders,
     });
   }
 
@@ -150,10 +146,7 @@ export class KeysHandler {
 
   /** Reads the form, synchronously if it arrived with the head, as most do. */
   #readForm(request: HttpRequest, method: KeyMethod, key: string): HttpResponse | Promise<HttpResponse> {
-    if (isBudgeted(request)) {
-      const upload = new Upload(request, FORM_SIZE_MAX_BYTES);
-      return this.#runLater(request, method, key, () => upload.latin1()).finally(() => upload.release());
-    }
+    if (isBudgeted(request)) return this.#readLargeForm(request, method, key);
     let form: string | Promise<string>;
     try {
       form = request.latin1(FORM_SIZE_MAX_BYTES);
@@ -162,10 +155,12 @@ export class KeysHandler {
     }
     if (typeof form === "string") return this.#run(request, method, key, form);
     if (this.#authorizer.isEnabled) identifyIfStalled(request, form, this.#authorizer);
-    return form.then(
-      (late) => this.#run(request, method, key, late),
-      (error: unknown) => this.#rejectForm(error),
-    );
+    return form.then(this.#run.bind(this, request, method, key), this.#rejectForm.bind(this));
+  }
+
+  #readLargeForm(request: HttpRequest, method: KeyMethod, key: string): Promise<HttpResponse> {
+    const upload = new Upload(request, FORM_SIZE_MAX_BYTES);
+    return this.#runLater(request, method, key, () => upload.latin1()).finally(() => upload.release());
   }
 
   #rejectForm(error: unknown): HttpResponse | Promise<HttpResponse> {
@@ -194,6 +189,7 @@ export class KeysHandler {
   async #runInSlices(http: HttpRequest, raw: RawKeyRequest): Promise<HttpResponse> {
     try {
       const parsed = await runSliced(parseInSlices(raw, this.#deps.now));
+      await measureInSlices(parsed.request);
       return await this.#runParsed(http, raw.method, raw.key, parsed);
     } catch (error) {
       return this.#reject(error);
@@ -337,7 +333,7 @@ export class KeysHandler {
       parsed.noValueOnSuccess && isWrite(event)
         ? keyEventJsonWithoutNodes(event)
         : this.#largeValues.body(event);
-    if (body instanceof Promise) return body.then((chunks) => ({ status, headers, body: chunks }));
+    if (body instanceof Promise) return responseLater(status, headers, body);
     // With auth disabled and no query, the response depends only on the path.
     const isPlain = http.method === "GET" && http.query === "" && !this.#authorizer.isEnabled;
     return isPlain && this.#isFastPathEnabled && this.#getFastPath !== null
@@ -365,29 +361,6 @@ export class KeysHandler {
       );
   }
 
-  /**
-   * Returns the same array while the indexes are unchanged, so that the engine can reuse its serialized form.
-   */
-  #successHeaders(etcdIndex: number): HttpHeaders {
-    const { raftIndex, raftTerm } = this.#server;
-    const last = this.#lastHeaders;
-    if (etcdIndex === last.etcdIndex && raftIndex === last.raftIndex && raftTerm === last.raftTerm) {
-      return last.headers;
-    }
-    const headers = withRecoveryEpoch(
-      [
-        JSON_TYPE,
-        this.#clusterId,
-        ["X-Etcd-Index", String(etcdIndex)],
-        ["X-Raft-Index", String(raftIndex)],
-        ["X-Raft-Term", String(raftTerm)],
-      ],
-      this.#server.recoveryEpoch,
-    );
-    this.#lastHeaders = { etcdIndex, raftIndex, raftTerm, headers };
-    return headers;
-  }
-
   #reject(error: unknown): HttpResponse | Promise<HttpResponse> {
     if (error instanceof EtcdError) return keyErrorResponse(error, this.#server.clusterId);
     this.#deps.logger.error("key request failed unexpectedly", {
@@ -396,6 +369,14 @@ export class KeysHandler {
     });
     return internalError([this.#clusterId]);
   }
+}
+
+async function responseLater(
+  status: number,
+  headers: HttpHeaders,
+  body: Promise<HttpResponse["body"]>,
+): Promise<HttpResponse> {
+  return { status, headers, body: await body };
 }
 
 function unauthorized(): EtcdError {

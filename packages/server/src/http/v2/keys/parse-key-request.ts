@@ -9,9 +9,12 @@ import {
   type RequestMethod,
   type Uint64,
 } from "../../../entries/v2/request.ts";
-import { flatConcat } from "./flat-string.ts";
+import { flatConcat, flatCopy } from "./flat-string.ts";
 import { KeyForm } from "./key-form.ts";
 import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
+
+/** A form with only a short value that needs no decoding. */
+const PLAIN_VALUE_FORM = /^value=[^&;%+\x80-\uffff]{0,256}$/;
 
 /** HTTP methods of the keys API. */
 export type KeyMethod = Exclude<RequestMethod, "QGET" | "SYNC">;
@@ -46,8 +49,9 @@ export interface KeyRequest {
  * @throws {EtcdError} 201, 202, 203, 209, 210, 211 or 212, with index 0.
  */
 export function parseKeyRequest(raw: RawKeyRequest, now: () => bigint): KeyRequest {
-  if (raw.query === "" && raw.form === null) {
+  if (raw.query === "" && (raw.form === null || PLAIN_VALUE_FORM.test(raw.form))) {
     const request = newRequest(raw.method, storePath(raw.key));
+    if (raw.form !== null) request.val = flatCopy(raw.form, "value=".length);
     checkDepth(request.path);
     return { request, noValueOnSuccess: false };
   }

@@ -4,10 +4,42 @@
 import { formatTimestamp, quoteJson, type NodeFields, type NodeExtern, type StoreEvent } from "@kv/store";
 import { KEYS_NAMESPACE } from "../../../entries/v2/request.ts";
 
+type File = NodeExtern & { readonly value: string };
+
 /** Serializes an event with its nodes and a trailing newline. */
 export function keyEventJson(event: StoreEvent): string {
+  if (
+    event.prevNode?.key === event.node.key &&
+    isPermanentFile(event.node) &&
+    isPermanentFile(event.prevNode)
+  )
+    return overwriteJson(event.action, event.node, event.prevNode);
   const prevNode = event.prevNode === null ? "" : `,"prevNode":${nodeJson(event.prevNode)}`;
   return `{"action":"${event.action}","node":${nodeJson(event.node)}${prevNode}}\n`;
+}
+
+/** Serializes the most common write. A join allocates 30% less than the concatenations of `nodeJson`. */
+function overwriteJson(action: string, node: File, prevNode: File): string {
+  const key = quoteJson(node.key.slice(KEYS_NAMESPACE.length));
+  // prettier-ignore
+  return [
+    '{"action":"', action, '","node":{"key":', key, ',"value":', quoteJson(node.value),
+    ',"modifiedIndex":', node.modifiedIndex, ',"createdIndex":', node.createdIndex,
+    '},"prevNode":{"key":', key, ',"value":', quoteJson(prevNode.value),
+    ',"modifiedIndex":', prevNode.modifiedIndex, ',"createdIndex":', prevNode.createdIndex, "}}\n",
+  ].join("");
+}
+
+/** Whether the node's JSON consists of its key, its value and both indexes. */
+function isPermanentFile(node: NodeExtern): node is File {
+  const isFile = node.value !== null && !node.dir && node.nodes === null && !isRoot(node.key);
+  return (
+    isFile &&
+    node.expiration === null &&
+    node.ttl === 0 &&
+    node.modifiedIndex !== 0 &&
+    node.createdIndex !== 0
+  );
 }
 
 /** Serializes a get of a key without a TTL. `key` is the path that clients see. */
