@@ -39,6 +39,7 @@ export class MemoryStorage implements Storage {
   #start = 0;
   #dummyIndex = 0;
   #dummyTerm = 0;
+  #sizeBytes = 0;
 
   initialState(): InitialState {
     return { hardState: this.#hardState, confState: this.#snapshot.meta.confState };
@@ -90,12 +91,9 @@ export class MemoryStorage implements Storage {
     return start;
   }
 
-  /** Returns the memory of all entries, counted as in `startOfLast`. Takes time linear in their number. */
+  /** Returns the memory of all entries, counted as in `startOfLast`. */
   sizeBytes(): number {
-    let sizeBytes = 0;
-    for (let i = this.#start; i < this.#entries.length; i++)
-      sizeBytes += ENTRY_BYTES + (this.#entries[i]!.data?.length ?? 0);
-    return sizeBytes;
+    return this.#sizeBytes;
   }
 
   /** Sets the term, vote and commit index. The object is not copied. */
@@ -115,6 +113,7 @@ export class MemoryStorage implements Storage {
     this.#start = 0;
     this.#dummyIndex = snapshot.meta.index;
     this.#dummyTerm = snapshot.meta.term;
+    this.#sizeBytes = 0;
   }
 
   /**
@@ -165,6 +164,7 @@ export class MemoryStorage implements Storage {
     const end = this.#position(index) + 1;
     this.#dummyTerm = this.#entries[end - 1]!.term;
     this.#dummyIndex = index;
+    this.#sizeBytes -= memoryBytes(this.#entries, this.#start, end);
     this.#entries.fill(RELEASED, this.#start, end);
     this.#start = end;
     if (end >= COPY_MIN_RELEASED_COUNT && end * 2 >= this.#entries.length) {
@@ -191,6 +191,8 @@ export class MemoryStorage implements Storage {
       );
     }
     const skipped = Math.max(0, this.#dummyIndex + 1 - first);
+    this.#sizeBytes -= memoryBytes(this.#entries, this.#position(first + skipped), this.#entries.length);
+    this.#sizeBytes += memoryBytes(entries, skipped, entries.length);
     this.#entries.length = this.#position(first + skipped);
     for (let i = skipped; i < entries.length; i++) this.#entries.push(entries[i]!);
   }
@@ -204,4 +206,10 @@ export class MemoryStorage implements Storage {
     if (index > own) return;
     throw new RaftError("E_SNAP_OUT_OF_DATE", `a snapshot at ${own} exists, one at ${index} is out of date`);
   }
+}
+
+function memoryBytes(entries: readonly Entry[], start: number, end: number): number {
+  let sizeBytes = 0;
+  for (let i = start; i < end; i++) sizeBytes += ENTRY_BYTES + (entries[i]!.data?.length ?? 0);
+  return sizeBytes;
 }

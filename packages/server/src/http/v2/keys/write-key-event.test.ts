@@ -105,11 +105,22 @@ test("any event parses to the same value as the JSON.stringify reference", () =>
 });
 
 test.each<Partial<NodeExtern>>([
-  {}, { key: "/1/b" }, { value: null }, { dir: true }, { expiration: 1n }, { ttl: 1 }, { nodes: [] }, { modifiedIndex: 0 }, { createdIndex: 0 },
+  {},
+  { key: "/1/b" },
+  { value: null },
+  { dir: true },
+  { expiration: 1n },
+  { ttl: 1 },
+  { nodes: [] },
+  { modifiedIndex: 0 },
+  { createdIndex: 0 },
 ])("serializes an overwrite in which one node has %o", (fields) => {
   const file = node('/1/"a', { value: "é\n", modifiedIndex: 2 ** 40, createdIndex: 4 });
   const other = { ...file, value: "old", modifiedIndex: 3, createdIndex: 2, ...fields };
-  for (const event of [new StoreEvent("set", file, other, 1, PLAIN), new StoreEvent("set", other, file, 1, PLAIN)])
+  for (const event of [
+    new StoreEvent("set", file, other, 1, PLAIN),
+    new StoreEvent("set", other, file, 1, PLAIN),
+  ])
     expect(keyEventJson(event)).toBe(`${JSON.stringify(plainEvent(event))}\n`);
 });
 
