@@ -7,9 +7,10 @@ import { auditOf } from "../../auth/audit-record.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { logAction } from "../audit-log.ts";
 import { hasBody } from "../drain-body.ts";
+import { BUDGETED_BODY_BYTES } from "../engine/limits.ts";
 import { markRoute } from "../request-meter.ts";
 import { clusterIdHeader, internalError, methodNotAllowed, notFound } from "../responses.ts";
-import { isBudgeted, mayBeLarge, Upload } from "../upload.ts";
+import { mayBeLarge, Upload } from "../upload.ts";
 import { KvCall } from "./call.ts";
 import { jsonBody, NO_PARAMETERS, queryParser, type BodyFormat } from "./params.ts";
 import type { KvDeps, Route } from "./route.ts";
@@ -68,7 +69,8 @@ async function serve(
     const format = route.body ?? (route.method !== "GET" && hasBody(request) ? EMPTY_BODY : undefined);
     let body: unknown;
     if (format !== undefined) {
-      if (isBudgeted(request)) upload = new Upload(request, format.limitBytes);
+      const isSmall = Number(request.header("content-length")) < BUDGETED_BODY_BYTES; // false if unknown
+      if (!isSmall) upload = new Upload(request, format.limitBytes);
       try {
         const text = upload?.latin1() ?? request.latin1(format.limitBytes);
         body = format.parse(typeof text === "string" ? text : await text);
