@@ -71,7 +71,12 @@ function offerContrib(path: string, text: string): string {
 
 function folderPage(path: string): string {
   const names = readdirSync(join(ROOT, path)).filter((name) => !/^(\.|dist$|node_modules$)/.test(name));
-  return generatedPage(path, names.map((name) => `- [${name}](${basename(path)}/${name})`).join("\n"));
+  const items = names.map((name) => {
+    // A subfolder links only to its README. Otherwise one link could add the whole source tree to the site.
+    const file = statSync(join(ROOT, path, name)).isDirectory() ? `${name}/README.md` : name;
+    return existsSync(join(ROOT, path, file)) ? `- [${name}](${basename(path)}/${file})` : `- ${name}/`;
+  });
+  return generatedPage(path, items.join("\n"));
 }
 
 function sourcePage(path: string, text: string): string {
