@@ -103,6 +103,10 @@ export class Loop {
     this.schedule();
   }
 
+  get tickedAtMs(): number {
+    return this.#ticker.tickedAtMs;
+  }
+
   get state(): LoopState {
     return this.#state;
   }

@@ -65,6 +65,15 @@ export class RaftNode implements AsyncDisposable {
     return this.#parts.raft.id;
   }
 
+  /**
+   * When the latest tick was due, so that the application can wake up together with the node.
+   *
+   * @internal
+   */
+  get tickedAtMs(): number {
+    return this.#parts.loop.tickedAtMs;
+  }
+
   /** The current term. */
   get term(): number {
     return this.#parts.raft.term;

@@ -27,6 +27,11 @@ export class Ticker {
     this.#cancel = options.clock.after(options.tickMs, this.#onTimer);
   }
 
+  /** When the latest tick was due. */
+  get tickedAtMs(): number {
+    return this.#tickedAt;
+  }
+
   /** Returns the number of due ticks and resets it. */
   takeDue(): number {
     const dueCount = this.#dueCount;

@@ -54,7 +54,6 @@ export interface BackgroundTasksDeps {
     | "node"
     | "proposals"
     | "purge"
-    | "startedAtMs"
     | "store"
     | "transport"
     | "whenRestored"
@@ -99,7 +98,7 @@ export class BackgroundTasks {
         return role === Role.Leader ? term : null;
       },
     });
-    this.#timer = new PeriodicTimer(clock, stack.startedAtMs, [
+    this.#timer = new PeriodicTimer(clock, stack.node.tickedAtMs, [
       [PERIOD_MS, () => this.#sweep()],
       [SYNC_INTERVAL_MS, () => this.#sync()],
       [SYNC_INTERVAL_MS, () => stack.compatMode.changed()],

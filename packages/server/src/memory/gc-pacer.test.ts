@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { GcPacer } from "./gc-pacer.ts";
 
 const MIB = 1024 * 1024;
@@ -31,4 +31,16 @@ test.each([80, 200, 240])("garbage stays within the container on top of %i MiB o
 
 test("does not collect far below the limit", () => {
   expect(churn(80 * MIB, 4_096 * MIB).collections).toBe(0);
+});
+
+test.each([
+  [512, 80],
+  [4_096, 10],
+])("with a limit of %i MiB, 80 ticks read the resident size %i times", (limitMib, expected) => {
+  const residentBytes = vi.fn<() => number>(() => 80 * MIB);
+  const pacer = new GcPacer(limitMib * MIB, { residentBytes, collect: () => {} });
+
+  for (let n = 0; n < 80; n++) pacer.tick();
+
+  expect(residentBytes).toHaveBeenCalledTimes(expected);
 });

@@ -18,6 +18,9 @@ const MIN_GROWTH_BYTES = 4 * 1024 * 1024;
 /** Under write load, memory is also checked whenever this many bytes of entries have been applied. */
 const CHECK_INTERVAL_BYTES = 1024 * 1024;
 
+/** Reading the resident size takes three system calls, so one tick is skipped for each such amount of free memory. */
+const FREE_BYTES_PER_SKIPPED_TICK = 512 * 1024 * 1024;
+
 /** The parts of the runtime that the pacer uses. */
 export interface GcRuntime {
   readonly residentBytes: () => number;
@@ -31,6 +34,7 @@ export class GcPacer {
   /** The lowest resident size since the last collection. */
   #floorBytes = 0;
   #uncheckedBytes = 0;
+  #ticksToSkip = 0;
 
   constructor(limitBytes: number, runtime: GcRuntime = NODE_RUNTIME) {
     this.#limitBytes = limitBytes;
@@ -43,10 +47,16 @@ export class GcPacer {
     if (this.#uncheckedBytes >= CHECK_INTERVAL_BYTES) this.check();
   }
 
-  /** Collects garbage if that is due. Call it several times per second. */
+  /** Calls `check`, less often if the limit is far away. Call it ten times per second. */
+  tick(): void {
+    if (--this.#ticksToSkip < 0) this.check();
+  }
+
+  /** Collects garbage if that is due. */
   check(): void {
     this.#uncheckedBytes = 0;
     const residentBytes = this.#runtime.residentBytes();
+    this.#ticksToSkip = Math.floor((this.#limitBytes - residentBytes) / FREE_BYTES_PER_SKIPPED_TICK);
     this.#floorBytes = Math.min(this.#floorBytes, residentBytes);
     if (residentBytes < this.#limitBytes - HEADROOM_BYTES) return;
     const growthBytes = Math.max(MIN_GROWTH_BYTES, (this.#limitBytes - this.#floorBytes) * GROWTH_RATIO);

@@ -19,7 +19,7 @@ export class MemberMemory {
 
   /** Follows membership changes and paces GC. Call it several times per second. */
   tick(): void {
-    this.pacer.check();
+    this.pacer.tick();
     this.budget.setPeers(this.#peers.current());
     if (this.#peers.hasPendingQueries) void this.#refresh();
   }

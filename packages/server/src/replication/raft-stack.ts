@@ -78,8 +78,6 @@ export class RaftStack {
   /** Null if the member has published before this start. */
   readonly firstContact: SenderCheck | null;
   readonly fsyncDurations: DurationHistogram;
-  /** When raft started to tick, in monotonic milliseconds. */
-  readonly startedAtMs: number;
   /** The time of the last apply, in monotonic milliseconds. */
   appliedAtMs: number = Number.NEGATIVE_INFINITY;
   readonly #started: Bootstrapped;
@@ -255,7 +253,6 @@ export class RaftStack {
       machine,
       preVoteFallback: this.#preVoteFallback,
     });
-    this.startedAtMs = clock.now();
     this.replay.applied(applied.index);
   }
 
