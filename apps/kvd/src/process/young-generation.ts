@@ -1,42 +1,45 @@
 // Lets V8's young generation grow only under sustained load.
 //
 // V8 doubles it whenever enough objects have survived, however long that took. Every write leaves survivors, so even
-// a nearly idle member reaches the maximum, which costs memory and makes each GC pause longer. A large young generation
-// only pays off when the process is short of CPU time.
+// a nearly idle member reaches the maximum, which costs memory and makes each GC pause longer. V8 also wakes helper
+// threads for each collection, which costs more than it saves if few objects survive.
 
-import { PerformanceObserver, performance } from "node:perf_hooks";
+import { PerformanceObserver } from "node:perf_hooks";
 import { setFlagsFromString } from "node:v8";
 
-/** The load is sustained if the event loop is this busy for a whole window. */
-const BUSY_UTILIZATION = 0.8;
-const WINDOW_MS = 250;
+/** V8's defaults apply while GC pauses take at least this share of a window. */
+const GC_SHARE = 0.06;
+const WINDOW_MS = 1_000;
 
-/** The event loop's cumulative times, in milliseconds. */
-interface LoopTimes {
-  readonly idle: number;
-  readonly active: number;
+/** A GC pause, in milliseconds. */
+interface Pause {
+  readonly startTime: number;
+  readonly duration: number;
 }
 
-/** Returns a function that takes the loop's times after each GC, and calls `allowGrowth` when the decision changes. */
-export function growthPolicy(allowGrowth: (isAllowed: boolean) => void): (times: LoopTimes) => void {
-  let start: LoopTimes = { idle: 0, active: 0 };
-  let wasBusy = false;
+/** Returns a function that takes each GC pause, and calls `allowGrowth` when the decision changes. */
+export function growthPolicy(allowGrowth: (isAllowed: boolean) => void): (pause: Pause) => void {
+  let windowStartMs = 0;
+  let pausedMs = 0;
+  let wasAllowed = false;
   allowGrowth(false);
-  return (times) => {
-    const activeMs = times.active - start.active;
-    const elapsedMs = activeMs + times.idle - start.idle;
-    if (elapsedMs < WINDOW_MS) return;
-    const isBusy = activeMs >= elapsedMs * BUSY_UTILIZATION;
-    if (isBusy !== wasBusy) allowGrowth(isBusy);
-    start = times;
-    wasBusy = isBusy;
+  return ({ startTime, duration }) => {
+    pausedMs += duration;
+    const elapsedMs = startTime - windowStartMs;
+    const isAllowed = pausedMs >= Math.max(elapsedMs, WINDOW_MS) * GC_SHARE;
+    if (!isAllowed && elapsedMs < WINDOW_MS) return;
+    if (isAllowed !== wasAllowed) allowGrowth(isAllowed);
+    wasAllowed = isAllowed;
+    windowStartMs = startTime;
+    pausedMs = 0;
   };
 }
 
-/** Applies the policy to this process. It needs no timer, and V8 shrinks the young generation by itself. */
+/** Applies the policy to this process. It needs no timer, and V8 shrinks an idle young generation by itself. */
 export function limitYoungGeneration(): void {
-  const update = growthPolicy((isAllowed) =>
-    setFlagsFromString(`--semi-space-growth-factor=${isAllowed ? 2 : 1}`),
-  );
-  new PerformanceObserver(() => update(performance.eventLoopUtilization())).observe({ type: "gc" });
+  const onPause = growthPolicy((isAllowed) => {
+    setFlagsFromString(`--semi-space-growth-factor=${isAllowed ? 2 : 1}`);
+    setFlagsFromString(isAllowed ? "--parallel-scavenge" : "--no-parallel-scavenge");
+  });
+  new PerformanceObserver((list) => list.getEntries().forEach(onPause)).observe({ type: "gc" });
 }
