@@ -18,6 +18,7 @@ async function proposed(
   peers: readonly (string | null)[],
   current: string | null,
   isLeader = true,
+  polled: string[] = [],
 ): Promise<string[]> {
   const cluster = new Cluster(parseNodeId("c"), new Store({ now: () => 0n }), {
     onVersion: () => {},
@@ -49,9 +50,12 @@ async function proposed(
     proposals,
     logger: rememberingLogger([]),
     isLeader: () => isLeader,
-    fetchServerVersion: (member) => Promise.resolve(peers[Number(member.id) - 2] ?? null),
+    fetchServerVersion: (member) => {
+      polled.push(member.id);
+      return Promise.resolve(peers[Number(member.id) - 2] ?? null);
+    },
     wantedFeatureLevel: 0,
-    maxFeatureLevel: () => 1,
+    maxFeatureLevel: (id) => (peers[Number(id) - 2] === null ? null : 1),
   });
   await Promise.all([monitor.check(), monitor.check()]);
   return values;
@@ -80,4 +84,16 @@ test("compares releases numerically and ignores the patch level", () => {
   expect(isLowerRelease("3.0.0", "2.3.8")).toBe(false);
   expect(clusterVersionOf("2.3.8")).toBe("2.3.0");
   expect(isVersion("not_decided")).toBe(false);
+});
+
+test.each([
+  ["2.3.8", "2.3.0", []],
+  ["2.3.8", "2.2.0", ["2"]],
+  [null, "2.3.0", ["2"]],
+])("with a peer at %s and the cluster at %s, the leader polls %j", async (peer, current, expected) => {
+  const polled: string[] = [];
+
+  await proposed([peer], current, true, polled);
+
+  expect(polled).toEqual(expected);
 });

@@ -88,10 +88,19 @@ export class VersionMonitor {
     return null;
   }
 
+  /** Whether a poll, which opens a connection to each peer, could neither raise the version nor find a peer down. */
+  get #isSettled(): boolean {
+    const { cluster, id, release, maxFeatureLevel } = this.#deps;
+    return (
+      cluster.version === clusterVersionOf(release.version) &&
+      cluster.members().every((member) => member.id === id || maxFeatureLevel(member.id) !== null)
+    );
+  }
+
   async #update(): Promise<void> {
     const { cluster, wantedFeatureLevel } = this.#deps;
     // Above level 0, the members' etcd versions no longer matter.
-    const isPolled = cluster.featureLevel === 0 && !this.mayRaiseFeatureLevel;
+    const isPolled = cluster.featureLevel === 0 && !this.mayRaiseFeatureLevel && !this.#isSettled;
     const lowest = isPolled ? await this.#lowestVersion() : null;
     const wanted = this.mayRaiseFeatureLevel
       ? clusterVersionAt(wantedFeatureLevel)
