@@ -196,6 +196,7 @@ export class RaftStack {
         logLimitBytes: () => this.memory.budget.limit.raftLogBytes,
         now: () => clock.now(),
         yieldLoop: () => this.#yieldLoop(),
+        position: () => this.cluster.members().findIndex(({ id }) => id === this.id),
         sleep: (delayMs) => new Promise((resolve) => void clock.after(delayMs, resolve)),
         onFatal: events.onFatal,
       },

@@ -105,7 +105,7 @@ test("large entries wait while a snapshot is in progress and the raft log is at 
 });
 
 /** Snapshots 2,000 keys on a slow clock. `onSleep` runs during each sleep, and may return its duration. */
-async function countSleeps(onSleep: (snapshots: Snapshots) => unknown): Promise<number> {
+async function countSleeps(onSleep: (snapshots: Snapshots) => unknown, position = 0): Promise<number> {
   const store = new Store({ now: () => 0n });
   const set = (n: number, value: string) =>
     store.set(`/k${n}`, { value, dir: false, expiration: null, refresh: false });
@@ -127,9 +127,10 @@ async function countSleeps(onSleep: (snapshots: Snapshots) => unknown): Promise<
       },
       now: () => ++nowMs,
       yieldLoop: () => Promise.resolve(),
-      sleep: async () => {
+      position: () => position,
+      sleep: async (delayMs) => {
         set(sleeps++, "later");
-        nowMs += Number(onSleep(snapshots) ?? 0);
+        nowMs += Number(onSleep(snapshots) ?? 0) + delayMs;
       },
       onFatal: saved.reject,
     },
@@ -145,6 +146,10 @@ test("a snapshot sleeps between short slices", async () => {
   expect(await countSleeps(() => 0)).toBeGreaterThan(60);
 });
 
+test("a later member waits before it encodes the state that it froze", async () => {
+  expect(await countSleeps(() => 0, 2)).toBeGreaterThan((await countSleeps(() => 0)) + 20);
+});
+
 test.for<[string, (snapshots: Snapshots) => unknown]>([
   ["it has taken 2 s", () => 2_000],
   ["the next one is approaching", (snapshots) => snapshots.applied(3)],
@@ -155,5 +160,5 @@ test.for<[string, (snapshots: Snapshots) => unknown]>([
       void snapshots.logged([{ type: EntryType.Normal, term: 1, index: 3, data: new Uint8Array(1e6) }]),
   ],
 ])("a snapshot continues at full speed if %s", async ([, onSleep]) => {
-  expect(await countSleeps(onSleep)).toBe(1);
+  expect([await countSleeps(onSleep), await countSleeps(onSleep, 2)]).toEqual([1, 1]);
 });

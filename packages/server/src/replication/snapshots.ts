@@ -28,6 +28,9 @@ const DELAYED_BYTES = 1_024;
  */
 const THROTTLE = { workMs: 0.2, sleepMs: 2, maxMs: 2_000, maxLogBytes: 256 * 1024, maxIntervalShare: 0.25 };
 
+/** All members reach the same index together. They start this far apart, so that a quorum stays undisturbed. */
+const STAGGER = { stepMs: 250, pollMs: 20 };
+
 export interface SnapshotsDeps {
   /** A small store is snapshotted once more than this many entries were applied since the last snapshot. */
   readonly snapshotCount: number;
@@ -54,6 +57,8 @@ export interface SnapshotsDeps {
   readonly yieldLoop: () => Promise<void>;
   /** Resolves after a delay. If omitted, snapshots are not throttled. */
   readonly sleep?: (delayMs: number) => Promise<void>;
+  /** The position of this member in the member list, which delays its throttled snapshots. Default: 0. */
+  readonly position?: () => number;
   /** Called if a snapshot cannot be encoded or saved, which is fatal. */
   readonly onFatal: (error: unknown) => void;
 }
@@ -115,6 +120,8 @@ export class Snapshots {
     this.#deps.logger.info("start to snapshot", { applied: index, lastSnapshot: this.#lastIndex });
     this.#coveredBytes = this.#memoryBytes(index);
     this.#lastIndex = index;
+    const isUrgent = this.#appliedLevel > this.#featureLevel;
+    this.#throttledUntilMs = this.#deps.now() + (isUrgent ? 0 : THROTTLE.maxMs);
     this.#featureLevel = this.#appliedLevel;
     this.#logBytes = 0;
     const confState = this.#deps.confState();
@@ -170,7 +177,6 @@ export class Snapshots {
 
   async #take(index: number, confState: ConfState, frozen: FrozenStore): Promise<void> {
     const startMs = this.#deps.now();
-    this.#throttledUntilMs = startMs + THROTTLE.maxMs;
     let sizeBytes = 0;
     const encode = async function* (this: Snapshots): AsyncGenerator<Uint8Array> {
       let encodeMs = 0;
@@ -195,6 +201,8 @@ export class Snapshots {
     try {
       // The store was frozen during an apply, and the node accepts a snapshot only after that has finished.
       await this.#deps.yieldLoop();
+      const dueMs = startMs + STAGGER.stepMs * (this.#deps.position?.() ?? 0);
+      while (this.#isThrottled && this.#deps.now() < dueMs) await this.#deps.sleep?.(STAGGER.pollMs);
       const keepBytes = Math.min(CATCH_UP.keepBytes, this.#deps.logLimitBytes() * KEPT_RATIO);
       const keepEntries = this.#deps.catchUpEntries ?? CATCH_UP.keepEntries;
       await this.#deps.save(index, confState, encode.call(this), { keepEntries, keepBytes });
