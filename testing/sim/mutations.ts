@@ -186,7 +186,7 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "a delayed heartbeat restores an older expiration",
     edits: [["client/src/recipes/key-refresher.ts", "prevValue: value, prevIndex,", "prevValue: value,"]],
     client: true,
-    seed: 5_546,
+    seed: 1,
   },
   {
     commit: "bf864371",

@@ -37,6 +37,8 @@ export class Applications {
         return http.streaming?.disk.hang(fault.durationMs);
       case "slowResponses":
         return http.slowDown(fault.durationMs, fault.delayMs);
+      case "lateRefresh":
+        return http.delayRefreshes(fault.delayMs);
       case "evict":
         return this.#holders.evict(fault.target);
       case "recreate":

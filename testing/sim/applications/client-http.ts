@@ -46,6 +46,8 @@ export class ClientHttp {
   readonly #balanced: Socket[] = [];
   #failingUntilMs = 0;
   #slow = { untilMs: 0, delayMs: 0 };
+  #refreshDelayMs = 0;
+  readonly #refreshedKeys = new Set<string>();
 
   constructor(recoveries: Recoveries) {
     this.#recoveries = recoveries;
@@ -63,6 +65,10 @@ export class ClientHttp {
 
   slowDown(durationMs: number, delayMs: number): void {
     this.#slow = { untilMs: this.#world.nowMs + durationMs, delayMs };
+  }
+
+  delayRefreshes(delayMs: number): void {
+    this.#refreshDelayMs = delayMs;
   }
 
   /** Implements `Transport.send`. */
@@ -139,7 +145,8 @@ export class ClientHttp {
     socket.onClosed = () => disconnected.abort();
     const { method, path, headers, body } = request;
     const options = { headers, signal: disconnected.signal, ...(body === null ? {} : { body }) };
-    const response = await this.#handlerOf(running)(fakeRequest(method, path, options));
+    const handler = this.#isLate(request) ? await this.#stalledHandlerOf(running) : this.#handlerOf(running);
+    const response = await handler(fakeRequest(method, path, options));
     if (this.#world.nowMs < this.#slow.untilMs) await this.#world.sleep(this.#slow.delayMs);
     socket.send(() => to.head(response.status, new Headers(response.headers.map((pair) => [...pair]))));
     if (isStream(response.body)) {
@@ -158,6 +165,21 @@ export class ClientHttp {
     const text = isStream(response.body) || method === "HEAD" ? "" : await bodyOf(response);
     socket.send(() => to.end(text));
     socket.release();
+  }
+
+  #isLate({ path, body }: TransportRequest): boolean {
+    if (this.#refreshDelayMs === 0 || !`${path}${body}`.includes("refresh=true")) return false;
+    const key = path.replace(/\?.*/, "");
+    if (this.#refreshedKeys.has(key)) return false;
+    this.#refreshedKeys.add(key);
+    return true;
+  }
+
+  /** Resolves after the delay, with a handler that computes expirations from the time before it. */
+  async #stalledHandlerOf({ server, process }: Incarnation): Promise<HttpHandler> {
+    const receivedAt = process.unixNanos();
+    await new Promise<void>((resolve) => void process.after(this.#refreshDelayMs, resolve));
+    return clientHandler(server, { now: () => receivedAt, logger: silentLogger });
   }
 
   #handlerOf(member: Incarnation): HttpHandler {

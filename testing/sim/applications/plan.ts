@@ -18,6 +18,8 @@ export type ClientFault =
       readonly target: number;
       readonly durationMs: number;
     }
+  /** From now on, a member stalls for `delayMs` before it proposes the first TTL refresh of each key. */
+  | { readonly kind: "lateRefresh"; readonly delayMs: number }
   /** An operator deletes a holder's key. */
   | { readonly kind: "evict"; readonly target: number }
   /** An operator deletes the key of the lock's holder, and undoes that after `delayMs`. */
@@ -75,6 +77,11 @@ export function withClientFaults(
     steps.push({
       atMs: random.below(planEndMs),
       clientFault: { kind: "recreate", delayMs: random.below(TTL_MS / 6) },
+    });
+  if (scenario === "usual" && random.chance(0.2))
+    steps.push({
+      atMs: 0,
+      clientFault: { kind: "lateRefresh", delayMs: random.between(TTL_MS / 2, TTL_MS) },
     });
   const kept = scenario === "slow" ? plan.filter(isHarmless) : plan;
   const added = steps.map((step, i) => ({ ...step, number: plan.length + i }));
