@@ -171,7 +171,7 @@ export class Attempts {
     const { clock, credentials, responseLimitBytes, transport } = this.#options;
     const latest = credentials.latest();
     if (latest === null) return denial;
-    await pause(clock, Infinity, cancellation.signal, latest);
+    await pause(clock, Infinity, cancellation.signal, latest).finally(() => credentials.release(latest));
     const authorization = await latest;
     if (authorization === request.headers["authorization"]) return denial;
     await readBody(denial, responseLimitBytes);

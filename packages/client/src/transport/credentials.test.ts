@@ -42,3 +42,17 @@ test.each([
   await using client = new Client({ endpoints: [server.url], refreshCredentials, timeoutMs, rounds: 1 });
   await expect(client.keys.set("/a", "1")).rejects.toMatchObject({ code });
 });
+
+test("a lookup that hangs does not block the next one", async () => {
+  await using server = await ScriptedServer.start(text("", 401), text("", 401));
+  const first = new AbortController();
+  const refreshCredentials = () => {
+    if (first.signal.aborted) throw new Error("second lookup");
+    first.abort();
+    return new Promise<never>(() => {});
+  };
+  await using client = new Client({ endpoints: [server.url], refreshCredentials, rounds: 1 });
+  await expect(client.keys.set("/a", "1", { signal: first.signal })).rejects.toThrow(/abort/);
+
+  await expect(client.keys.set("/a", "1")).rejects.toMatchObject({ cause: { message: "second lookup" } });
+});

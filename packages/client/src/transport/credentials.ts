@@ -25,11 +25,16 @@ export class Credentials {
 
   /**
    * Returns the header for the application's latest credentials, or null without `refreshCredentials`. Concurrent
-   * calls share one lookup, which rejects with E_CONFIG.
+   * calls share one lookup, which rejects with E_CONFIG, until one of them calls `release`.
    */
   latest(): Promise<string> | null {
     if (this.#refresh === undefined) return null;
-    return (this.#refreshing ??= lookUp(this.#refresh).finally(() => (this.#refreshing = null)));
+    return (this.#refreshing ??= lookUp(this.#refresh));
+  }
+
+  /** Stops sharing a lookup that has settled, or that a request has stopped waiting for, because it may hang. */
+  release(lookup: Promise<string>): void {
+    if (this.#refreshing === lookup) this.#refreshing = null;
   }
 }
 
