@@ -48,7 +48,7 @@ export class Quotas {
       if (quota.kind === "bytes" && isQueueClaim(request, this.#store.usage)) continue;
       this.#rejected++;
       return quota.kind === "bytes"
-        ? `the write exceeds the quota of ${quota.name}: ${used} of ${quota.limit} bytes are in use`
+        ? `the write exceeds the quota of ${quota.name}: ${used} of ${quota.limit} bytes are in use, and it needs ${amount}`
         : `the grant exceeds the quota of user ${quota.name}: ${used} of ${quota.limit} leases are in use`;
     }
     return charges.length === 0 ? null : charges;
