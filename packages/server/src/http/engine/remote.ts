@@ -12,15 +12,16 @@ const remotes = new WeakMap<Socket, HttpRequest["remote"]>();
 
 /** Returns the remote address and, if the client certificate was verified, its common name. */
 export function remoteOf(socket: Socket): HttpRequest["remote"] {
+  if (!(socket instanceof TLSSocket)) return { address: socket.remoteAddress ?? "" }; // the socket caches it
   let remote = remotes.get(socket);
   if (remote === undefined) remotes.set(socket, (remote = identify(socket)));
   return remote;
 }
 
-function identify(socket: Socket): HttpRequest["remote"] {
+function identify(socket: TLSSocket): HttpRequest["remote"] {
   const address = socket.remoteAddress ?? "";
   // A renegotiation with an invalid certificate sets the error but leaves `authorized` true.
-  if (!(socket instanceof TLSSocket) || !socket.authorized || socket.authorizationError) return { address };
+  if (!socket.authorized || socket.authorizationError) return { address };
   const certificate: PeerCertificate | null = socket.getPeerCertificate(); // null once the socket has closed
   const commonName = certificate?.subject?.CN;
   if (typeof commonName !== "string") return { address };
