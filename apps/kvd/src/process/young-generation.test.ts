@@ -6,7 +6,7 @@ const HEAVY = { count: 1_000, intervalMs: 10, duration: 2 };
 
 test.for([
   ["a moderate load", [MODERATE], [false]],
-  ["a short burst", [MODERATE, { ...HEAVY, count: 10 }, MODERATE], [false]],
+  ["a short burst", [MODERATE, { ...HEAVY, count: 5 }, MODERATE], [false]],
   ["a long pause after an idle period", [{ count: 1, intervalMs: 60_000, duration: 100 }], [false]],
   ["a sustained load, before the window is over", [MODERATE, { ...HEAVY, count: 40 }], [false, true]],
   ["the end of a sustained load", [HEAVY, MODERATE], [false, true, false]],

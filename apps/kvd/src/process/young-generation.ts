@@ -8,7 +8,7 @@ import { PerformanceObserver } from "node:perf_hooks";
 import { setFlagsFromString } from "node:v8";
 
 /** V8's defaults apply while GC pauses take at least this share of a window. */
-const GC_SHARE = 0.06;
+const GC_SHARE = 0.04;
 const WINDOW_MS = 1_000;
 
 /** A GC pause, in milliseconds. */
