@@ -23,10 +23,10 @@ import { comparedCell, markdown } from "./table.ts";
 const MEMBERS = 3;
 const CONNECTIONS = 64;
 const BURST = { perSecond: 2_000, count: 16_000 };
-const IDLE_SECONDS = 8;
+const IDLE_SECONDS = 12;
 /** A sample is disturbed if the hypervisor or other processes took more than these shares of the machine. */
-const MAX_SHARE = { steal: 0.01, foreign: 0.1 };
-const ATTEMPTS = 3;
+const MAX_SHARE = { steal: 0.002, foreign: 0.1 };
+const ATTEMPTS = 5;
 
 const METRICS = [
   ["p50", "Write latency, p50", "ms"],
