@@ -44,7 +44,9 @@ export class Acquisition implements AsyncDisposable {
 
   async #wait(options: Options, waitMs: number): Promise<Lock | null> {
     const startMs = performance.now();
-    const inLineMs = waitMs - Math.min(waitMs * CLEANUP_FRACTION, RESPONSE_MS);
+    const inLineMs = beforeCleanup(waitMs);
+    // Even the shortest wait leaves the cluster time to respond, so that a free lock is acquired.
+    const hardLimitMs = Math.max(waitMs, RESPONSE_MS);
     const timers: (() => void)[] = [];
     const limit = (ms: number, reason: Error): AbortSignal => {
       const timeout = new AbortController();
@@ -53,14 +55,16 @@ export class Acquisition implements AsyncDisposable {
     };
     const [expired, overdue] = [new Error("the wait has timed out"), noResponse()];
     const signal = AbortSignal.any([options.signal, limit(inLineMs, expired)]);
-    const deadline = limit(waitMs, overdue);
+    const attemptSignal = AbortSignal.any([options.signal, limit(beforeCleanup(hardLimitMs), expired)]);
+    const deadline = limit(hardLimitMs, overdue);
     try {
-      const attempt = (): Promise<Lock | null> => this.#try({ ...options, signal });
+      const attempt = (): Promise<Lock | null> => this.#try({ ...options, signal: attemptSignal });
       const free = await untilAborted(
         retryOutages(attempt, signal, (error) => (this.#problem = error)),
         deadline,
       );
       if (free !== null) return free;
+      signal.throwIfAborted();
       const client = await this.#connect(signal);
       const probeAfterMs = startMs + inLineMs - RESPONSE_MS - performance.now();
       if (probeAfterMs > 0) timers.push(systemClock.after(probeAfterMs, () => this.#probe(client, signal)));
@@ -100,6 +104,10 @@ export class Acquisition implements AsyncDisposable {
       },
     );
   }
+}
+
+function beforeCleanup(waitMs: number): number {
+  return waitMs - Math.min(waitMs * CLEANUP_FRACTION, RESPONSE_MS);
 }
 
 function noResponse(): Error {
