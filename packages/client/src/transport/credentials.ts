@@ -32,7 +32,7 @@ export class Credentials {
     return (this.#refreshing ??= lookUp(this.#refresh));
   }
 
-  /** Stops sharing a lookup that has settled, or that a request has stopped waiting for, because it may hang. */
+  /** @internal Stops sharing a lookup that has settled, or that a request has stopped waiting for, because it may hang. */
   release(lookup: Promise<string>): void {
     if (this.#refreshing === lookup) this.#refreshing = null;
   }
