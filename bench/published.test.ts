@@ -6,7 +6,7 @@ import { comparedCell } from "./table.ts";
 const read = (path: string) => readFileSync(new URL(`../${path}`, import.meta.url), "utf8");
 const PAGE = read("docs/operate/performance.md");
 
-test("the README has the figures of the performance page", () => {
+test("the README has the results of the performance page", () => {
   expect(read("README.md")).toBe(withHeadline(read("README.md"), PAGE));
 });
 

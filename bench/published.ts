@@ -1,4 +1,4 @@
-// Copies results into the performance page, and derives the README's figures from that page.
+// Copies results into the performance page, and derives the README's results from that page.
 
 const SUMMARY_TABLE = /^\| Scenario +\| Unit .*(?:\n\|.*)+/m;
 const HEADLINE = /a\smember\sserves\s[^]*?times\sthe\srate\sof\setcd/;
@@ -9,11 +9,11 @@ export function withSummary(page: string, table: string): string {
   return page.replace(SUMMARY_TABLE, () => table);
 }
 
-/** Returns the README with the figures of the performance page. */
+/** Returns the README with the results of the performance page. */
 export function withHeadline(readme: string, page: string): string {
-  if (!HEADLINE.test(readme)) throw new Error("the README has no sentence with the figures");
-  const reads = figuresOf(page, "Linearizable GET, 64 clients");
-  const writes = figuresOf(page, "PUT, 64 clients");
+  if (!HEADLINE.test(readme)) throw new Error("the README has no sentence with the results");
+  const reads = resultsOf(page, "Linearizable GET, 64 clients");
+  const writes = resultsOf(page, "PUT, 64 clients");
   return readme.replace(
     HEADLINE,
     `a member serves ${reads.rate} linearizable reads or ${writes.rate} writes per second,\n` +
@@ -36,7 +36,7 @@ export function valueOf(cell: string): number {
   return Number.parseFloat(cell.replaceAll(",", ""));
 }
 
-function figuresOf(page: string, title: string): { readonly rate: string; readonly ratio: string } {
+function resultsOf(page: string, title: string): { readonly rate: string; readonly ratio: string } {
   const [, , kvd, etcd] = tableRows(page).find(([first]) => first === title) ?? [];
   if (kvd === undefined || etcd === undefined)
     throw new Error(`the results do not compare "${title}" with etcd`);

@@ -1,6 +1,6 @@
 // Prints the summary table and draws the chart from saved results. A row in a later file replaces the same row of
 // an earlier file, so that one scenario can be repeated without the others.
-// With --publish, it also updates the summary table of the performance page and the figures in the README.
+// With --publish, it also updates the summary table of the performance page and the results in the README.
 //
 //   pnpm bench:render [--publish] [--chart FILE] RESULT.json...
 

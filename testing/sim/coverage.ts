@@ -94,6 +94,7 @@ export const COVERED = [
 export const CLIENT_COVERED = [
   "badGateway",
   "hungStreamDisk",
+  "lateRefresh",
   "slowResponses",
   "blockEventLoop",
   "isolateClient",

@@ -81,7 +81,7 @@ export function withClientFaults(
   if (scenario === "usual" && random.chance(0.2))
     steps.push({
       atMs: 0,
-      clientFault: { kind: "lateRefresh", delayMs: random.between(TTL_MS / 2, TTL_MS) },
+      clientFault: { kind: "lateRefresh", delayMs: TTL_MS + random.below(TTL_MS / 3) },
     });
   const kept = scenario === "slow" ? plan.filter(isHarmless) : plan;
   const added = steps.map((step, i) => ({ ...step, number: plan.length + i }));
