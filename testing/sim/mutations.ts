@@ -30,7 +30,7 @@ export const MUTATIONS: readonly Mutation[] = [
     commit: "e77de7d5",
     name: "a restarted member serves reads before it has caught up",
     edits: [["server/src/start/readiness.ts", 'return this.#isMet("state");', "return true;"]],
-    seed: 3,
+    seed: 10,
   },
   {
     commit: "31f4479b",
@@ -143,7 +143,7 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "a member with a hung disk keeps its streams open",
     edits: [["server/src/member/etcd-server.ts", " || isStalled()", ""]],
     client: true,
-    seed: 174,
+    seed: 221,
   },
   {
     commit: "0cff997c",
@@ -186,7 +186,7 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "a delayed heartbeat restores an older expiration",
     edits: [["client/src/recipes/key-refresher.ts", "prevValue: value, prevIndex,", "prevValue: value,"]],
     client: true,
-    seed: 1,
+    seed: 7,
   },
   {
     commit: "bf864371",
