@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { Client } from "../client.ts";
 import type { Clock } from "../clock.ts";
 import { abortAfter, NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
@@ -340,4 +340,23 @@ test("leaves another process's identical key alone if already aborted", async ()
 
   await expect(time.run(writing)).rejects.toBe("enough");
   expect([...server.files.keys()]).toEqual(["/web/1"]);
+});
+
+test.each([
+  { source: "a restore", epoch: 1000, modifiedIndex: 1, value: "updated" },
+  { source: "another client after a restore", epoch: 1000, modifiedIndex: 1001, value: "first" },
+  { source: "another client of a new cluster", epoch: 0, modifiedIndex: 1, value: "first" },
+])("the key holds $value if $source reverts an update", async ({ epoch, modifiedIndex, value }) => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
+  const client = connect();
+  const registration = await time.run(register(client, "/web/1", "first", { ttl: TTL }));
+  await time.run(registration.update("updated"));
+
+  vi.spyOn(client, "recoveryEpoch", "get").mockReturnValue(epoch);
+  const expiresAtMs = time.nowMs + 60_000;
+  server.files.set("/web/1", { value: "first", createdIndex: 1, modifiedIndex, expiresAtMs });
+  await time.run(time.delay(20_000));
+
+  expect(server.files.get("/web/1")?.value).toBe(value);
+  expect(registration.signal.aborted).toBe(value !== "updated");
 });

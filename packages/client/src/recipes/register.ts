@@ -56,6 +56,8 @@ export class Registration implements AsyncDisposable {
   readonly #closed = new AbortController();
   /** The last queued write. Updates and recreations run one at a time. */
   #running: Promise<unknown> = Promise.resolve();
+  /** The index of the last acknowledged update, or 0. */
+  #updatedIndex = 0;
   #own: OwnKey;
   #keepAlive: HeldKey;
 
@@ -157,6 +159,7 @@ export class Registration implements AsyncDisposable {
         finishWrite(options.signal, (signal) => this.#client.keys.set(key, value, { ...swap, signal })),
       );
       written = writtenAs(own, node);
+      this.#updatedIndex = node.modifiedIndex;
     } catch (error) {
       if (this.#closed.signal.aborted) await tryCleanup((limit) => removeOwn(this.#client, own, limit));
       if (!isGone(error)) throw error;
@@ -171,8 +174,10 @@ export class Registration implements AsyncDisposable {
     const closed = this.#closed.signal;
     try {
       let held = written === null ? null : await startAgain(client, written, closed);
-      while (held === null)
-        held = await startAgain(client, await createWithinLimits(client, own, options), closed);
+      while (held === null) {
+        const created = await createWithinLimits(client, own, options, this.#updatedIndex);
+        held = await startAgain(client, created, closed);
+      }
       this.#own = own;
       this.#keepAlive = held;
       this.#recreateOnLoss();
@@ -255,11 +260,16 @@ async function startFirst(client: Client, own: OwnKey, options: RequestOptions):
 }
 
 /** Waits for capacity in a full store or quota, because a registration must return without its owner's help. */
-async function createWithinLimits(client: Client, own: OwnKey, options: RequestOptions): Promise<OwnKey> {
+async function createWithinLimits(
+  client: Client,
+  own: OwnKey,
+  options: RequestOptions,
+  updatedIndex: number,
+): Promise<OwnKey> {
   const ended = options.signal === undefined ? client.closed : [options.signal, client.closed];
   for (let failures = 1; ; failures++) {
     try {
-      return await createAgain(client, own, options);
+      return await createAgain(client, own, options, updatedIndex);
     } catch (error) {
       if (!isOverLimit(error)) throw error;
     }
@@ -269,7 +279,8 @@ async function createWithinLimits(client: Client, own: OwnKey, options: RequestO
 
 /**
  * Recreates the key and returns the new ownership record. If another client's value is about to expire, this
- * waits for it, because a restore can bring back an expired key until the leader deletes it.
+ * waits for it, because a restore can bring back an expired key until the leader deletes it. If a recovery
+ * lost the update at `updatedIndex`, this replaces the older value that it brought back.
  *
  * @throws {ClientError} E_TAKEN
  */
@@ -277,6 +288,7 @@ async function createAgain(
   client: Client,
   { key, value, ttl }: OwnKey,
   options: RequestOptions,
+  updatedIndex = 0,
 ): Promise<OwnKey> {
   const { signal } = options;
   const create = (): Promise<KeyResult> =>
@@ -296,6 +308,11 @@ async function createAgain(
       if (node === null) return { key, value, ttl };
       // The server returns well-formed strings.
       if (node.value === value.toWellFormed()) return writtenAs({ key, value, ttl }, node);
+      if (node.modifiedIndex < updatedIndex && updatedIndex < client.recoveryEpoch) {
+        const replaced = await replaceNode(client, { key, value, ttl }, node, options);
+        if (replaced !== null) return replaced;
+        continue;
+      }
       const isKept = others !== null && others.expiration !== node.expiration;
       if (isKept || !isExpiring(node)) {
         throw new ClientError("E_TAKEN", `${key} was overwritten by another client`, { cause: error });
@@ -307,6 +324,25 @@ async function createAgain(
       POLL_INTERVAL_MS,
       signal === undefined ? client.closed : [signal, client.closed],
     );
+  }
+}
+
+/** Overwrites `previous`. Returns null if the key has changed since it was read. */
+async function replaceNode(
+  client: Client,
+  own: OwnKey,
+  previous: Node,
+  options: RequestOptions,
+): Promise<OwnKey | null> {
+  const swap = { ttl: own.ttl, prevIndex: previous.modifiedIndex, idempotent: true, ...options };
+  try {
+    const { node } = await retry(client, options.signal, () =>
+      finishWrite(options.signal, (signal) => client.keys.set(own.key, own.value, { ...swap, signal })),
+    );
+    return writtenAs(own, node);
+  } catch (error) {
+    if (isGone(error)) return null;
+    throw error;
   }
 }
 
