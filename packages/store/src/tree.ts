@@ -305,10 +305,12 @@ const COPIED_UNITS = 8_192;
 
 function copyOf(text: string): string {
   let copy = "";
+  // The chunks share one array. Otherwise the garbage is over 25 times the name's size, which can exhaust a full heap.
+  const units: number[] = [];
   for (let start = 0; start < text.length; start += COPIED_UNITS) {
-    const units: number[] = [];
     const end = Math.min(text.length, start + COPIED_UNITS);
-    for (let i = start; i < end; i++) units.push(text.charCodeAt(i));
+    for (let i = start; i < end; i++) units[i - start] = text.charCodeAt(i);
+    if (units.length > end - start) units.length = end - start;
     copy += String.fromCharCode(...units);
   }
   return copy;
