@@ -2,6 +2,7 @@
 
 import { readFile } from "node:fs/promises";
 import process from "node:process";
+import { Pool } from "undici";
 import { expect, test } from "vitest";
 import { TestCluster } from "../../../../testing/harness/cluster.ts";
 import { get, keys, put } from "../../../../testing/harness/keys.ts";
@@ -29,20 +30,24 @@ const CASES: readonly (readonly [Limit, number])[] =
         ["256 MiB container", 1_100_000],
       ];
 
-/** Writes new keys until the member rejects one. */
+/** Writes new keys until the member rejects one. The harness's client is too slow for a million keys. */
 async function fill(member: Member, value: string): Promise<void> {
   let count = 0;
+  const pool = new Pool(member.clientUrl);
+  const headers = { "content-type": "application/x-www-form-urlencoded" };
   const write = async (): Promise<void> => {
     for (;;) {
-      const path = `/full/${count++}?noValueOnSuccess=true`;
-      const { status, body } = await keys("PUT", member.clientUrl, path, { form: { value } });
-      if (status === 201) continue;
+      const path = `/v2/keys/full/${count++}?noValueOnSuccess=true`;
+      const response = await pool.request({ method: "PUT", path, headers, body: `value=${value}` });
+      const body = await response.body.json();
+      if (response.statusCode === 201) continue;
       expect(body).toMatchObject({ errorCode: 300, cause: expect.stringContaining("nearly full") });
       return;
     }
   };
   if (value.length < MIB) await Promise.all(Array.from({ length: 16 }, write));
   await write();
+  await pool.close();
 }
 
 async function expectResidentWithin(limit: Limit, member: Member): Promise<void> {
