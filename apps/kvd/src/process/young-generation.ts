@@ -7,9 +7,12 @@
 import { PerformanceObserver } from "node:perf_hooks";
 import { setFlagsFromString } from "node:v8";
 
-/** V8's defaults apply while GC pauses take at least this share of a window. */
-const GC_SHARE = 0.04;
-const WINDOW_MS = 1_000;
+/**
+ * V8's defaults apply once GC pauses take the `start` share of a window, and until they take less than `stop`. The
+ * thresholds differ because the defaults themselves lower the share.
+ */
+const GC_SHARE = { start: 0.02, stop: 0.005 };
+const WINDOW_MS = 2_000;
 
 /** A GC pause, in milliseconds. */
 interface Pause {
@@ -26,7 +29,8 @@ export function growthPolicy(allowGrowth: (isAllowed: boolean) => void): (pause:
   return ({ startTime, duration }) => {
     pausedMs += duration;
     const elapsedMs = startTime - windowStartMs;
-    const isAllowed = pausedMs >= Math.max(elapsedMs, WINDOW_MS) * GC_SHARE;
+    const share = pausedMs / Math.max(elapsedMs, WINDOW_MS);
+    const isAllowed = share >= (wasAllowed ? GC_SHARE.stop : GC_SHARE.start);
     if (!isAllowed && elapsedMs < WINDOW_MS) return;
     if (isAllowed !== wasAllowed) allowGrowth(isAllowed);
     wasAllowed = isAllowed;
