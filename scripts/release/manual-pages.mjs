@@ -66,8 +66,8 @@ async function kvd() {
 
 async function kvctl() {
   const { COMMANDS } = await import("../../apps/kvctl/src/commands.ts");
-  const { GLOBAL_FLAGS, VERSION_FLAG } = await import("../../apps/kvctl/src/cli/global-flags.ts");
-  const { HELP_FLAG } = await import("../../apps/kvctl/src/cli/flags.ts");
+  const { GLOBAL_FLAGS, VERSION_FLAG } = await import("../../apps/kvctl/src/flags/global-flags.ts");
+  const { HELP_FLAG } = await import("../../apps/kvctl/src/flags/flags.ts");
   const { COMPLETION_SCRIPTS } = await import("../../apps/kvctl/src/completion/scripts.ts");
   const all = COMMANDS.flatMap((command) =>
     "commands" in command

@@ -5,7 +5,7 @@ import { auth } from "./commands/auth.ts";
 import { backup, restore } from "./commands/backup.ts";
 import { cluster } from "./commands/cluster.ts";
 import { clusterHealth } from "./commands/cluster-health.ts";
-import type { Command, CommandGroup } from "./commands/command.ts";
+import type { Command, CommandGroup } from "./cli/command.ts";
 import { completionOf } from "./commands/completion.ts";
 import { diff } from "./commands/diff.ts";
 import { execWatch } from "./commands/exec-watch.ts";
@@ -20,16 +20,16 @@ import { role } from "./commands/role.ts";
 import { user } from "./commands/user.ts";
 import { watch } from "./commands/watch.ts";
 import { mk, mkdir, set, setdir, update, updatedir } from "./commands/write.ts";
-import { du, quota, top } from "./usage/commands.ts";
-import { history, rollback } from "./history/commands.ts";
-import { tls } from "./pki/commands.ts";
-import { lock, register } from "./holders/commands.ts";
-import { exec } from "./exec/command.ts";
-import { pull } from "./pull/command.ts";
-import { dns } from "./dns/command.ts";
-import { lease } from "./transactions/lease.ts";
-import { txn } from "./transactions/txn.ts";
-import { data } from "./data/data-commands.ts";
+import { du, quota, top } from "./commands/usage.ts";
+import { history, rollback } from "./commands/history.ts";
+import { tls } from "./commands/pki.ts";
+import { lock, register } from "./commands/holders.ts";
+import { exec } from "./commands/exec.ts";
+import { pull } from "./commands/pull.ts";
+import { dns } from "./commands/dns.ts";
+import { lease } from "./commands/lease.ts";
+import { txn } from "./commands/txn.ts";
+import { data } from "./commands/data.ts";
 
 /** The commands by job, keyed by their heading in help. */
 export const SECTIONS: Readonly<Record<string, readonly (Command | CommandGroup)[]>> = {

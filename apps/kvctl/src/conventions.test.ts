@@ -5,7 +5,7 @@ import type { TestServer } from "@kv/client/testing";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { argumentLimit } from "./cli/ignored-input.ts";
 import { COMMANDS, SECTIONS } from "./commands.ts";
-import type { Call, Command } from "./commands/command.ts";
+import type { Call, Command } from "./cli/command.ts";
 import { kvctl } from "./run-program.test.support.ts";
 
 /** The commands that print only status messages, a script or another program's output. */

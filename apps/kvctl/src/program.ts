@@ -3,21 +3,21 @@
 import { COMMANDS, SECTIONS } from "./commands.ts";
 import { backup } from "./commands/backup.ts";
 import { execWatch } from "./commands/exec-watch.ts";
-import type { Command, CommandTree, Confirm } from "./commands/command.ts";
+import type { Command, CommandTree, Confirm } from "./cli/command.ts";
 import { credentialsOf } from "./connection/credentials.ts";
 import type { Credentials } from "./connection/credentials.ts";
 import type { Session } from "./connection/session.ts";
 import { diagnose, withDiagnosis } from "./cli/diagnosis.ts";
-import { ExitCode } from "./cli/exit-codes.ts";
-import { describeFailure, reasonsOf } from "./cli/format-error.ts";
-import { HELP_FLAG, parseCommandFlags, parseFlags, usageError } from "./cli/flags.ts";
-import type { Flag, Level } from "./cli/flags.ts";
-import { GLOBAL_FLAGS, VERSION_FLAG, parseGlobals } from "./cli/global-flags.ts";
+import { ExitCode } from "./errors/exit-codes.ts";
+import { describeFailure, reasonsOf } from "./errors/format-error.ts";
+import { HELP_FLAG, parseCommandFlags, parseFlags, usageError } from "./flags/flags.ts";
+import type { Flag, Level } from "./flags/flags.ts";
+import { GLOBAL_FLAGS, VERSION_FLAG, parseGlobals } from "./flags/global-flags.ts";
 import { commandHelp, groupHelp } from "./cli/help.ts";
 import { CERTIFICATE_HINT, hintFor, NO_QUORUM_HINT } from "./cli/hints.ts";
 import { warnAboutIgnoredInput } from "./cli/ignored-input.ts";
 import { equivalentOf } from "./cli/equivalents.ts";
-import { nearest } from "./cli/suggest.ts";
+import { nearest } from "./flags/suggest.ts";
 import type { Printer } from "./io/print.ts";
 import { ownVersion } from "./version.ts";
 
@@ -55,7 +55,7 @@ export async function runProgram(argv: readonly string[], deps: ProgramDeps): Pr
     return ExitCode.Success;
   } catch (error) {
     const failure = describeFailure(error, "keys");
-    deps.printer.errorLines(failure.text);
+    deps.printer.noteLines(failure.text);
     return failure.exitCode;
   }
 }
@@ -167,7 +167,7 @@ async function runCommand(
     const isBare = style === "members" && command !== backup && !printer.isStderrTerminal && !globals.debug;
     const reasons = style === "members" && !isBare ? reasonsOf(error).map((reason) => `${reason}\n`) : [];
     const labels = isBare ? [] : await diagnose(error, { hasSentWrite, session: lastSession });
-    printer.errorLines(withDiagnosis(failure.text + reasons.join(""), labels));
+    printer.noteLines(withDiagnosis(failure.text + reasons.join(""), labels));
     // Add a hint for common mistakes. Except for the certificate hint, scripts do not see it.
     const { hasDefaultEndpoints, caFile, certFile, proxy } = globals;
     const hint = hintFor(error, {
@@ -178,7 +178,7 @@ async function runCommand(
       hasProxy: proxy !== null,
     });
     if (labels.includes("no quorum")) printer.hint(NO_QUORUM_HINT);
-    else if (hint !== null && (printer.isStderrTerminal || hint === CERTIFICATE_HINT)) printer.error(hint);
+    else if (hint !== null && (printer.isStderrTerminal || hint === CERTIFICATE_HINT)) printer.note(hint);
     // Member commands print their own warning.
     if (labels.includes("outcome unknown") && !path.includes(" member "))
       printer.hint("The change may have been applied, or may still be applied. Check before you retry.");

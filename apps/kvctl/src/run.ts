@@ -1,7 +1,7 @@
 // Connects the program to the standard streams and exits with its exit code.
 
 import { asTyped } from "./cli/raw-argv.ts";
-import { ExitCode } from "./cli/exit-codes.ts";
+import { ExitCode } from "./errors/exit-codes.ts";
 import { isHangupIgnored } from "@kv/server/internal";
 import { Printer } from "./io/print.ts";
 import { runProgram } from "./program.ts";

@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import { KvctlError } from "./errors.ts";
+import { KvctlError } from "./errors/kvctl-error.ts";
 
 /** `+COMMIT`, or "" if the commit is unknown. The bundler defines it. */
 declare const BUILD_METADATA: string | undefined;

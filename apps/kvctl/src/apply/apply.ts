@@ -1,9 +1,9 @@
 // Reads the files of `apply`, and makes a directory match them.
 
 import type { Node } from "@kv/client";
-import type { Call } from "../commands/command.ts";
+import type { Call } from "../cli/command.ts";
 import type { Entry } from "../dump/format.ts";
-import { argumentError } from "../errors.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import { readTree } from "./layers.ts";
 import { isHidden, planChanges } from "./plan.ts";
 import { HAS_HIDDEN_KEYS, VERSION_KEY, reconcile } from "./reconcile.ts";

@@ -3,7 +3,7 @@
 
 import { lineError } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
-import { argumentError } from "../errors.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import { shellWord } from "../io/shell-quote.ts";
 import type { ParseOptions } from "./file-flags.ts";
 import { expandReferences } from "./references.ts";

@@ -1,7 +1,7 @@
 // Defines and parses the flags that control how `apply` and `diff` read files.
 
-import type { Flag, FlagValues } from "../cli/flags.ts";
-import { argumentError } from "../errors.ts";
+import type { Flag, FlagValues } from "../flags/flags.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import type { Lookup } from "./references.ts";
 
 export const FILE_FLAGS: readonly Flag[] = [

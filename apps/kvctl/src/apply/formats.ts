@@ -2,11 +2,11 @@
 
 import { basename } from "node:path";
 import stripJsonComments from "strip-json-comments";
-import { pluralize } from "../data/pluralize.ts";
+import { pluralize } from "../io/pluralize.ts";
 import { lineError } from "../dump/format.ts";
 import type { Entry, FileFormat } from "../dump/format.ts";
 import { checkJson, locatedEntries } from "../dump/read.ts";
-import { argumentError } from "../errors.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import { formatEnv, parseEnv } from "./env.ts";
 import type { ParseOptions } from "./file-flags.ts";
 import { DEPTH_MAX, Tree, parentsOf } from "./tree.ts";

@@ -1,10 +1,10 @@
 // Reads the files of `apply` and `diff`, and merges them into one tree.
 
-import type { Call } from "../commands/command.ts";
+import type { Call } from "../cli/command.ts";
 import { fileFormatOf } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
 import { parseEntries, readInput } from "../dump/read.ts";
-import { KvctlError, argumentError } from "../errors.ts";
+import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import { FILE_FLAGS, parseOptionsOf } from "./file-flags.ts";
 import { detectFormat, guessFormat, parseFile } from "./formats.ts";
 import { Tree, nameSome } from "./tree.ts";

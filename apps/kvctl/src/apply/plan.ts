@@ -2,7 +2,7 @@
 
 import type { Node } from "@kv/client";
 import type { Entry } from "../dump/format.ts";
-import { failure } from "../errors.ts";
+import { failure } from "../errors/kvctl-error.ts";
 import { parentsOf } from "./tree.ts";
 
 /** One write. It creates, replaces or deletes a file, or creates or deletes an empty directory. */

@@ -1,8 +1,8 @@
 // Prints an exported directory as a configuration file, for `export --format`.
 
 import { posix } from "node:path";
-import { nullOnFailure } from "../cli/format-error.ts";
-import type { Call } from "../commands/command.ts";
+import { nullOnFailure } from "../errors/format-error.ts";
+import type { Call } from "../cli/command.ts";
 import type { Session } from "../connection/session.ts";
 import type { Entry, FileFormat } from "../dump/format.ts";
 import { formatFile } from "./formats.ts";

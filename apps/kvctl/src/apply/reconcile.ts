@@ -8,14 +8,14 @@
 import { posix } from "node:path";
 import { EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Client, Node, Txn } from "@kv/client";
-import { withDeniedDirectory } from "../cli/format-error.ts";
-import type { Call } from "../commands/command.ts";
+import { withDeniedDirectory } from "../errors/format-error.ts";
+import type { Call } from "../cli/command.ts";
 import { printDifference } from "../commands/diff.ts";
 import type { Session } from "../connection/session.ts";
-import { pluralize } from "../data/pluralize.ts";
+import { pluralize } from "../io/pluralize.ts";
 import { BATCH_KEYS_MAX } from "../dump/batches.ts";
 import type { Entry } from "../dump/format.ts";
-import { failure } from "../errors.ts";
+import { failure } from "../errors/kvctl-error.ts";
 import { expires, isHidden } from "./plan.ts";
 import type { Change } from "./plan.ts";
 
@@ -97,7 +97,7 @@ export async function reconcile(
       if (obstacle !== null && !flags.has("batches"))
         throw failure(`nothing was written: ${obstacle}; pass --batches to write in several steps`);
       if (flags.has("dry-run")) {
-        printer.error(`dry run: ${pluralize(changes.length, "change")}`);
+        printer.note(`dry run: ${pluralize(changes.length, "change")}`);
         return;
       }
       if (changes.length > 0 && count === 0) await beforeFirstWrite?.();
@@ -105,13 +105,13 @@ export async function reconcile(
       const isAtomic = obstacle === null && !isOnlyCreation;
       if (changes.length === 0 || (await write(target, batches, version, isAtomic, report))) {
         if (isOnlyCreation) report(changes);
-        printer.error(count === 0 ? "no changes" : `applied ${pluralize(count, "change")}`);
+        printer.note(count === 0 ? "no changes" : `applied ${pluralize(count, "change")}`);
         return;
       }
     }
     throw failure(`other clients changed ${root || "/"} during each of ${ATTEMPTS_MAX} attempts`);
   } catch (error) {
-    if (count > 0) printer.error(`applied only ${pluralize(count, "change")}; run the command again`);
+    if (count > 0) printer.note(`applied only ${pluralize(count, "change")}; run the command again`);
     if (level < 1 && hasTxn && error instanceof EtcdError && error.errorCode === EtcdErrorCode.LimitExceeded)
       throw failure(`${error.etcdCause}; pass --batches to write in several steps`, error);
     throw withDeniedDirectory(error, `${root}/`, flags.has("dry-run") ? "read" : "read and write");

@@ -1,7 +1,7 @@
 // Maps keys to environment variables, for `export --format env` and `exec`.
 
 import type { Entry } from "../dump/format.ts";
-import { argumentError } from "../errors.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 
 /** A key as an environment variable. */
 export interface Variable {

@@ -4,7 +4,7 @@
 import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments, Scalar, visit } from "yaml";
 import type { Document, YAMLMap } from "yaml";
 import { lineError } from "../dump/format.ts";
-import { argumentError } from "../errors.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import type { ParseOptions } from "./file-flags.ts";
 import { expandReferences } from "./references.ts";
 import { DEPTH_MAX, Tree, itemName, nameSome } from "./tree.ts";

@@ -2,7 +2,7 @@
 
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
-import { KvctlError } from "../errors.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 import { formatMegabytes, type Progress } from "../io/progress.ts";
 import { standardInput } from "../io/stdin.ts";
 import { isTerminal } from "../io/terminal.ts";

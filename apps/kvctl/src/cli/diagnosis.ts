@@ -1,8 +1,8 @@
 // Tells apart the failures that etcdctl reports alike, as "cluster is unavailable or misconfigured".
 
 import type { Session } from "../connection/session.ts";
-import { KvctlError } from "../errors.ts";
-import { attemptsOf, isDeadline, isOutcomeUnknown } from "./format-error.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
+import { attemptsOf, isDeadline, isOutcomeUnknown } from "../errors/format-error.ts";
 
 /** Scripts may search stderr for these labels. */
 export type Diagnosis = "no connection" | "no quorum" | "outcome unknown";

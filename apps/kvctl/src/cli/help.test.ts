@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { COMMANDS } from "../commands.ts";
-import type { Command } from "../commands/command.ts";
-import { ExitCode } from "./exit-codes.ts";
-import { GLOBAL_FLAGS } from "./global-flags.ts";
+import type { Command } from "./command.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
+import { GLOBAL_FLAGS } from "../flags/global-flags.ts";
 import { commandHelp, groupHelp } from "./help.ts";
 
 const COMMAND: Command = {

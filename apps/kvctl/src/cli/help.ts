@@ -1,8 +1,8 @@
 // Renders help text.
 
-import type { Command, CommandTree } from "../commands/command.ts";
-import { HELP_FLAG, dashed } from "./flags.ts";
-import type { Flag } from "./flags.ts";
+import type { Command, CommandTree } from "./command.ts";
+import { HELP_FLAG, dashed } from "../flags/flags.ts";
+import type { Flag } from "../flags/flags.ts";
 
 /** The column at which help text wraps. */
 const WIDTH = 80;

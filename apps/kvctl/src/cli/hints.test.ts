@@ -1,6 +1,6 @@
 import { ClientError } from "@kv/client";
 import { expect, test } from "vitest";
-import { argumentError, KvctlError } from "../errors.ts";
+import { argumentError, KvctlError } from "../errors/kvctl-error.ts";
 import { hintFor } from "./hints.ts";
 import type { ConnectionContext } from "./hints.ts";
 

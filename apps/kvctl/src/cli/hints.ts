@@ -2,8 +2,8 @@
 // output.
 
 import { ClientError } from "@kv/client";
-import { KvctlError } from "../errors.ts";
-import { isClosedByTlsServer, isConnectionFailure, isDeadline } from "./format-error.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
+import { isClosedByTlsServer, isConnectionFailure, isDeadline } from "../errors/format-error.ts";
 
 /** The connection settings that determine which hint applies. */
 export interface ConnectionContext {

@@ -1,9 +1,9 @@
 // Warns about the parts of a command line that have no effect. They are not errors, because etcdctl and earlier
 // releases accept them.
 
-import type { Call, Command } from "../commands/command.ts";
+import type { Call, Command } from "./command.ts";
 import { shellWord } from "../io/shell-quote.ts";
-import { dashed } from "./flags.ts";
+import { dashed } from "../flags/flags.ts";
 
 /** Returns the most arguments that a synopsis such as `KEY [VALUE]` allows. */
 export function argumentLimit(usage: string): number {

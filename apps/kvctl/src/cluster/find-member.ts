@@ -1,7 +1,7 @@
 // Resolves a command's member argument.
 
 import type { Member } from "@kv/client";
-import { KvctlError } from "../errors.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 
 /** Finds a member by ID, or else by name. @throws {KvctlError} unless exactly one matches */
 export function findMember(members: readonly Member[], target: string): Member {

@@ -1,7 +1,7 @@
 // Reads a member's version, feature level and memory use for `cluster status`. Import this file lazily.
 
 import type { Client, Member } from "@kv/client";
-import { nullOnFailure } from "../cli/format-error.ts";
+import { nullOnFailure } from "../errors/format-error.ts";
 import type { MemberDetails } from "./responses.ts";
 
 const MIB = 1024 * 1024;

@@ -1,7 +1,7 @@
 // `member promote` makes a learner a voter.
 
-import type { Command } from "../commands/command.ts";
-import { KvctlError } from "../errors.ts";
+import type { Command } from "../cli/command.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 import { findMember } from "./find-member.ts";
 
 export const promote: Command = {

@@ -1,7 +1,7 @@
 // Detects endpoints that belong to different clusters. Import this file lazily.
 
 import type { Member, SelfStats } from "@kv/client";
-import { nullOnFailure } from "../cli/format-error.ts";
+import { nullOnFailure } from "../errors/format-error.ts";
 // oxlint-disable-next-line import/no-unassigned-import -- keeps the client in session.js instead of another chunk
 import "../connection/session.ts";
 import type { Session } from "../connection/session.ts";

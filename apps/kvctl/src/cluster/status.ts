@@ -1,11 +1,11 @@
 // `cluster status` prints each member's role, version, lag and health, then the feature level and memory use. It
 // needs no credentials. Fields that etcd or an older kvd does not report are null, or `-` in the table.
 
-import { ExitCode } from "../cli/exit-codes.ts";
-import { usageError } from "../cli/flags.ts";
-import { nullOnFailure } from "../cli/format-error.ts";
-import type { Call, Command } from "../commands/command.ts";
-import type { MemberHealth } from "../commands/member-health.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
+import { usageError } from "../flags/flags.ts";
+import { nullOnFailure } from "../errors/format-error.ts";
+import type { Call, Command } from "../cli/command.ts";
+import type { MemberHealth } from "./member-health.ts";
 import type { MemberMetrics } from "./member-metrics.ts";
 import type { MemberDetails } from "./responses.ts";
 
@@ -35,7 +35,7 @@ async function printStatus({ words, printer, globals, connect }: Call): Promise<
   printer.outliveReader(); // the exit code matters even if stdout is closed
   await using session = await connect();
   const { client, signal } = session;
-  const { allMembers, probeMembers } = await import("../commands/member-health.ts");
+  const { allMembers, probeMembers } = await import("./member-health.ts");
   const { listMemberDetails } = await import("./responses.ts");
   const { capacityWarnings, readMemberMetrics, summarizeMetrics } = await import("./member-metrics.ts");
   const { describeSplit } = await import("./split.ts");
@@ -67,7 +67,7 @@ async function printStatus({ words, printer, globals, connect }: Call): Promise<
     for (const line of summarizeMetrics(rows)) printer.line(line);
     for (const warning of warnings) printer.line(`Warning: ${warning}`);
   }
-  if (split !== null) printer.error(split);
+  if (split !== null) printer.note(split);
   return healthy ? ExitCode.Success : ExitCode.Unhealthy;
 }
 

@@ -1,9 +1,9 @@
 // `member transfer-leader` finds the leader and has it hand over to another member.
 
 import { EtcdError, EtcdErrorCode } from "@kv/client";
-import { nullOnFailure } from "../cli/format-error.ts";
-import type { Call, Command } from "../commands/command.ts";
-import { KvctlError } from "../errors.ts";
+import { nullOnFailure } from "../errors/format-error.ts";
+import type { Call, Command } from "../cli/command.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 import { findMember } from "./find-member.ts";
 
 /** More redirects than this mean that leadership is changing anyway. */

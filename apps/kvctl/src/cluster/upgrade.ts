@@ -1,9 +1,9 @@
 // `cluster upgrade` raises the feature level to 1. The step is permanent, so it needs confirmation.
 
 import { EtcdError } from "@kv/client";
-import { KvctlError } from "../errors.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 import { noArguments } from "../commands/auth-command.ts";
-import type { Call, Command } from "../commands/command.ts";
+import type { Call, Command } from "../cli/command.ts";
 
 const LEVEL = 1;
 const LEVEL_TOO_LOW = 600;

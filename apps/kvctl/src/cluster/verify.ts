@@ -1,9 +1,9 @@
 // `cluster verify` compares the members' state hashes.
 
-import { ExitCode } from "../cli/exit-codes.ts";
-import { usageError } from "../cli/flags.ts";
-import type { Call, Command } from "../commands/command.ts";
-import { KvctlError } from "../errors.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
+import { usageError } from "../flags/flags.ts";
+import type { Call, Command } from "../cli/command.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 
 const SHOWN_HASH_DIGITS = 16;
 

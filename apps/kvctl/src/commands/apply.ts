@@ -1,8 +1,8 @@
 // `apply` makes a directory match a YAML, JSON, .env or export file.
 
 import { FILE_FLAGS } from "../apply/file-flags.ts";
-import { argumentError } from "../errors.ts";
-import type { Command } from "./command.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
+import type { Command } from "../cli/command.ts";
 
 export const apply: Command = {
   name: "apply",

@@ -2,12 +2,12 @@
 // result.
 
 import { EtcdError } from "@kv/client";
-import { KvctlError } from "../errors.ts";
-import type { Flag } from "../cli/flags.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
+import type { Flag } from "../flags/flags.ts";
 import type { Printer } from "../io/print.ts";
 import { readPassword } from "../io/stdin.ts";
 import type { Session } from "../connection/session.ts";
-import type { Call, Command } from "./command.ts";
+import type { Call, Command } from "../cli/command.ts";
 
 export interface AuthCommand<T> extends Pick<Command, "name" | "usage" | "summary" | "example" | "hasJson"> {
   readonly flags?: readonly Flag[];

@@ -3,10 +3,10 @@
 
 import { credentialsOf } from "../connection/credentials.ts";
 import type { Credentials } from "../connection/credentials.ts";
-import { KvctlError } from "../errors.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 import { readPassword } from "../io/stdin.ts";
 import { isCreated, noArguments, promptNewPassword } from "./auth-command.ts";
-import type { Call, Command } from "./command.ts";
+import type { Call, Command } from "../cli/command.ts";
 
 export const init: Command = {
   name: "init",

@@ -4,7 +4,7 @@ import { ClientError, EtcdError } from "@kv/client";
 import type { Session } from "../connection/session.ts";
 import { init } from "./auth-init.ts";
 import { authCommand, noArguments } from "./auth-command.ts";
-import type { CommandGroup } from "./command.ts";
+import type { CommandGroup } from "../cli/command.ts";
 
 const enable = authCommand({
   name: "enable",

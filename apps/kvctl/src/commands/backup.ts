@@ -3,9 +3,9 @@
 // terminal, but the warning about omitted v3 keys is always printed.
 
 import { existsSync } from "node:fs";
-import { KvctlError } from "../errors.ts";
-import { usageError, type Flag, type FlagValues } from "../cli/flags.ts";
-import type { Call, Command } from "./command.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
+import { usageError, type Flag, type FlagValues } from "../flags/flags.ts";
+import type { Call, Command } from "../cli/command.ts";
 
 const DOWNLOAD_FLAGS: readonly Flag[] = [
   { name: "to", kind: "text", help: "directory to download a backup file to, or - for stdout" },

@@ -1,12 +1,12 @@
 // `cluster-health` probes each member on its own client URLs.
 
 import type { Client, Member } from "@kv/client";
-import { KvctlError, argumentError } from "../errors.ts";
-import { ExitCode } from "../cli/exit-codes.ts";
-import { bareMessage, describeFailure } from "../cli/format-error.ts";
+import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
+import { bareMessage, describeFailure } from "../errors/format-error.ts";
 import type { Printer } from "../io/print.ts";
 import type { Session } from "../connection/session.ts";
-import type { Call, Command } from "./command.ts";
+import type { Call, Command } from "../cli/command.ts";
 
 const CHECK_INTERVAL_SECONDS = 10;
 const WATCH_INTERVAL_MS = 2_000;
@@ -74,7 +74,7 @@ async function check(
 /** Prints one object per check. If it cannot list the members, a repeating check probes the previous ones. */
 async function printJson(call: Call): Promise<ExitCode> {
   const { flags, printer } = call;
-  const { allMembers, probeMembers } = await import("./member-health.ts");
+  const { allMembers, probeMembers } = await import("../cluster/member-health.ts");
   const intervalMs = intervalFlag(
     call,
     flags.has("watch") ? WATCH_INTERVAL_MS : CHECK_INTERVAL_SECONDS * 1_000,
@@ -95,7 +95,7 @@ async function printJson(call: Call): Promise<ExitCode> {
 }
 
 async function printTable({ printer, connect }: Call): Promise<ExitCode> {
-  const { probeMembers, healthTable } = await import("./member-health.ts");
+  const { probeMembers, healthTable } = await import("../cluster/member-health.ts");
   await using session = await connect();
   const members = await listMembers(session, printer);
   const { client, signal } = session;
@@ -109,7 +109,7 @@ async function printTable({ printer, connect }: Call): Promise<ExitCode> {
  * code.
  */
 async function watchMembers(call: Call): Promise<ExitCode> {
-  const { allMembers, probeMembers, healthTable, summarize } = await import("./member-health.ts");
+  const { allMembers, probeMembers, healthTable, summarize } = await import("../cluster/member-health.ts");
   const intervalMs = intervalFlag(call, WATCH_INTERVAL_MS);
   const signal = interrupt(call);
   let exitCode: ExitCode = ExitCode.Unhealthy;
@@ -152,7 +152,7 @@ async function listMembers(
   known: readonly Member[] = [],
 ): Promise<readonly Member[]> {
   try {
-    const { allMembers } = await import("./member-health.ts");
+    const { allMembers } = await import("../cluster/member-health.ts");
     return await allMembers(client, signal);
   } catch (cause) {
     const { text, exitCode } = describeFailure(cause, "keys");
@@ -188,7 +188,7 @@ async function isHealthy(
   members: readonly Member[],
   printer: Printer,
 ): Promise<boolean> {
-  const { isInOtherCluster } = await import("./member-health.ts");
+  const { isInOtherCluster } = await import("../cluster/member-health.ts");
   const { id, clientURLs } = member;
   if (clientURLs.length === 0) {
     printer.line(`member ${id} is unreachable: no available published client urls`);

@@ -3,8 +3,8 @@
 import { status } from "../cluster/status.ts";
 import { upgrade } from "../cluster/upgrade.ts";
 import { verify } from "../cluster/verify.ts";
-import { init } from "../pki/commands.ts";
-import type { CommandGroup } from "./command.ts";
+import { init } from "./pki.ts";
+import type { CommandGroup } from "../cli/command.ts";
 
 export const cluster: CommandGroup = {
   name: "cluster",

@@ -1,9 +1,9 @@
 // `completion SHELL` prints a shell completion script.
 
 import { SHELLS } from "../completion/spec.ts";
-import { KvctlError } from "../errors.ts";
-import { GLOBAL_FLAGS } from "../cli/global-flags.ts";
-import type { Command, CommandGroup } from "./command.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
+import { GLOBAL_FLAGS } from "../flags/global-flags.ts";
+import type { Command, CommandGroup } from "../cli/command.ts";
 
 /** Builds the completion command. `commands` is a function, because the table includes this command. */
 export function completionOf(commands: () => readonly (Command | CommandGroup)[]): Command {

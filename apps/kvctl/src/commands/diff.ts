@@ -2,11 +2,11 @@
 
 import { EtcdError, EtcdErrorCode } from "@kv/client";
 import { FILE_FLAGS } from "../apply/file-flags.ts";
-import { ExitCode } from "../cli/exit-codes.ts";
-import { argumentError } from "../errors.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import { exportSubtree, formatEntry, mayBeInexact, readSubtree } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
-import type { Call, Command } from "./command.ts";
+import type { Call, Command } from "../cli/command.ts";
 
 export const diff: Command = {
   name: "diff",

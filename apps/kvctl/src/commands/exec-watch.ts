@@ -2,9 +2,9 @@
 
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { argumentError } from "../errors.ts";
-import { ExitCode } from "../cli/exit-codes.ts";
-import type { Command } from "./command.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
+import type { Command } from "../cli/command.ts";
 import { WATCH_FLAGS, isDirectoryEvent, watchedEvents } from "./watched-events.ts";
 import type { ChangeEvent } from "./watched-events.ts";
 
@@ -20,14 +20,14 @@ export const execWatch: Command = {
     if (program === undefined) throw argumentError("key and command to exec required");
     const running = new Set<ChildProcess>();
     for await (const event of watchedEvents(call)) {
-      if (isDirectoryEvent(event)) call.printer.error(`Ignored dir ${event.node.key} change`);
+      if (isDirectoryEvent(event)) call.printer.note(`Ignored dir ${event.node.key} change`);
       else {
         const { variables, missing } = variablesOf(event);
         for (const reason of missing) call.printer.warn(reason);
         const problem = await start(running, [program, ...programArguments], variables);
         if (problem === null) continue;
         // etcdctl prints no newline here.
-        call.printer.errorText(`exec: ${JSON.stringify(program)}: ${problem}`);
+        call.printer.noteText(`exec: ${JSON.stringify(program)}: ${problem}`);
         return ExitCode.Failed;
       }
     }

@@ -1,12 +1,12 @@
 // `export` prints a subtree from a server or a data directory as JSON lines, which `import` reads.
 // With --format it prints a file for `apply`.
 
-import { argumentError } from "../errors.ts";
-import { ExitCode } from "../cli/exit-codes.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
 import { exportSubtree, fileFormatOf, formatEntry } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
-import { SOURCE_FLAGS } from "../history/commands.ts";
-import type { Command } from "./command.ts";
+import { SOURCE_FLAGS } from "./history.ts";
+import type { Command } from "../cli/command.ts";
 
 export const exportCommand: Command = {
   name: "export",

@@ -1,9 +1,9 @@
 // `gateway` migrates keys between etcd's v2 and v3 APIs and switches the running gateways (`kvd --gateway`).
 // The implementation in migration/ is loaded lazily.
 
-import { argumentError } from "../errors.ts";
-import type { Flag } from "../cli/flags.ts";
-import type { Command, CommandGroup } from "./command.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
+import type { Flag } from "../flags/flags.ts";
+import type { Command, CommandGroup } from "../cli/command.ts";
 
 const COMMON: readonly Flag[] = [
   { name: "prefix", kind: "text", help: "v3 key prefix; must match the gateways' --gateway-prefix" },

@@ -2,10 +2,10 @@
 
 import { EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Client, ReadOptions } from "@kv/client";
-import { KvctlError, argumentError, failure } from "../errors.ts";
+import { KvctlError, argumentError, failure } from "../errors/kvctl-error.ts";
 import { REPLACEMENT_CHARACTER } from "../dump/format.ts";
-import { keyArgument } from "./arguments.ts";
-import type { Command } from "./command.ts";
+import { keyArgument } from "../cli/arguments.ts";
+import type { Command } from "../cli/command.ts";
 
 export const get: Command = {
   name: "get",

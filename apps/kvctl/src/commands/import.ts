@@ -3,8 +3,8 @@
 
 import { readFileSync } from "node:fs";
 import { basename } from "node:path";
-import { argumentError } from "../errors.ts";
-import { ExitCode } from "../cli/exit-codes.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
 import { Progress } from "../io/progress.ts";
 import { queueWarning } from "../dump/in-order-keys.ts";
 import { readEntries } from "../dump/read.ts";
@@ -15,7 +15,7 @@ import { shouldBatch } from "../dump/batches.ts";
 import { IMPORT_RETRY_TIMEOUT_MS } from "../dump/bulk.ts";
 import { writeEntries } from "../dump/write.ts";
 import { checkAtomic, writeAtomically } from "../dump/write-atomic.ts";
-import type { Call, Command } from "./command.ts";
+import type { Call, Command } from "../cli/command.ts";
 
 const CONCURRENCY = 10;
 
@@ -69,7 +69,7 @@ export const importCommand: Command = {
     } finally {
       // Exported keys are relative, so a user who omitted KEY may look for them in their original location.
       const place = call.words.length === 0 && call.printer.isStderrTerminal ? " below /" : "";
-      call.printer.error(`imported ${count} of ${entries.length} keys${place}`);
+      call.printer.note(`imported ${count} of ${entries.length} keys${place}`);
     }
     return ExitCode.Success;
   },
@@ -84,8 +84,8 @@ async function importAtomically(
   await using session = await connect({ writes: true });
   const index = await writeAtomically(session.client, entries, { root, signal: session.signal });
   const warning = queueWarning(entries, root, index);
-  if (warning !== null) printer.error(warning);
-  printer.error(`imported ${entries.length} of ${entries.length} keys`);
+  if (warning !== null) printer.note(warning);
+  printer.note(`imported ${entries.length} of ${entries.length} keys`);
   return ExitCode.Success;
 }
 
@@ -109,7 +109,7 @@ async function importDump(call: Call, file: string, concurrency: number): Promis
   try {
     await write(call, entries, concurrency, onWritten);
   } catch (error) {
-    printer.error(`imported ${count} of ${total} keys`);
+    printer.note(`imported ${count} of ${total} keys`);
     throw error;
   }
   printer.line(`finished importing ${count} keys`);
@@ -146,5 +146,5 @@ async function write(
   });
   progress.end();
   const warning = queueWarning(entries, root, index);
-  if (warning !== null) printer.error(warning);
+  if (warning !== null) printer.note(warning);
 }

@@ -1,9 +1,9 @@
 // `ls` prints the keys of a directory, one per line, depth first.
 
 import type { Node } from "@kv/client";
-import { argumentError } from "../errors.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import { shellWord } from "../io/shell-quote.ts";
-import type { Call, Command } from "./command.ts";
+import type { Call, Command } from "../cli/command.ts";
 
 export const ls: Command = {
   name: "ls",

@@ -1,15 +1,15 @@
 // `member list|add|remove|update|promote|transfer-leader`.
 
 import type { Member } from "@kv/client";
-import { KvctlError } from "../errors.ts";
-import { ExitCode } from "../cli/exit-codes.ts";
-import { bareMessage, isOutcomeUnknown } from "../cli/format-error.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
+import { bareMessage, isOutcomeUnknown } from "../errors/format-error.ts";
 import { promote } from "../cluster/promote.ts";
 import { transferLeader } from "../cluster/transfer-leader.ts";
 import type { Printer } from "../io/print.ts";
-import type { Call, Command, CommandGroup } from "./command.ts";
-import { additionWarning, removalWarning } from "./quorum-warning.ts";
-import { checkPeerUrls, unreachableFrom } from "./peer-urls.ts";
+import type { Call, Command, CommandGroup } from "../cli/command.ts";
+import { additionWarning, removalWarning } from "../cluster/quorum-warning.ts";
+import { checkPeerUrls, unreachableFrom } from "../cluster/peer-urls.ts";
 
 /** The default --timeout of a removal. The server waits a second or two for an unresponsive member. */
 const REMOVAL_TIMEOUT_MS = 3_000;
@@ -106,7 +106,7 @@ const add: Command = {
     const waiting = present.find(({ name: own, peerURLs }) => own === "" && peerURLs.includes(peerUrl));
     if (waiting !== undefined && printer.isStderrTerminal) {
       // The user probably lost the earlier output, so print it again. Scripts still get the server's error.
-      printer.error(
+      printer.note(
         `This member was already added with ID ${waiting.id} and has not started yet. Start it with:`,
       );
       printSettings({ globals, printer }, { id: waiting.id, name }, present);
@@ -126,7 +126,7 @@ const add: Command = {
     const added = await changed(change, printer);
     // Report the ID before the next request, which may fail.
     const message = `Added ${isLearner ? "learner" : "member"} named ${name} with ID ${added.id} to cluster`;
-    if (globals.output === "json") printer.error(message);
+    if (globals.output === "json") printer.note(message);
     else printer.line(message);
     const listed = await client.members.list(limit);
     // Behind a load balancer, the list may come from a member that has not applied the change yet.
@@ -135,7 +135,7 @@ const add: Command = {
     const startedCount = members.filter(({ clientURLs }) => clientURLs.length > 0).length;
     // The new member already counts toward quorum. If its URL is wrong, it can neither start nor be removed.
     if (!isLearner && startedCount <= members.length / 2 && printer.isStderrTerminal) {
-      printer.error(
+      printer.note(
         `The cluster has no quorum until ${name} starts at ${peerUrl}. If that URL is wrong, restart one existing member once with --force-new-cluster.`,
       );
     }
@@ -223,7 +223,7 @@ const remove: Command = {
     printer.line(`Removed member ${id} from cluster`);
     if (members.length === 1 && printer.isStderrTerminal) {
       // Operators normally delete a removed member's data directory next.
-      printer.error(
+      printer.note(
         "This was the only member. Keep its data directory, which holds the only copy of the keys. To serve them again, " +
           "run kvctl backup on it and start the backup with --force-new-cluster.",
       );
@@ -271,7 +271,7 @@ async function changed<T>(change: Promise<T>, printer: Printer, hint: string = "
     return await change;
   } catch (error) {
     if (isOutcomeUnknown(error) && printer.isStderrTerminal) {
-      printer.error(`The change may still be applied. Check kvctl member list before you retry.${hint}`);
+      printer.note(`The change may still be applied. Check kvctl member list before you retry.${hint}`);
     }
     throw error;
   }

@@ -1,9 +1,9 @@
 // `rm` removes a key or, with --dir or --recursive, a directory. `rmdir` is `rm --dir`.
 
 import type { Node } from "@kv/client";
-import { ExitCode } from "../cli/exit-codes.ts";
-import { compareFlags, keyArgument } from "./arguments.ts";
-import type { Call, Command } from "./command.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
+import { compareFlags, keyArgument } from "../cli/arguments.ts";
+import type { Call, Command } from "../cli/command.ts";
 
 export const rm: Command = {
   name: "rm",
@@ -29,7 +29,7 @@ export const rm: Command = {
     const { prevValue, prevIndex } = compareFlags(call, { value: "with-value", index: "with-index" });
     const recursive = call.flags.has("recursive");
     if (recursive && !call.flags.has("yes") && !(await isConfirmed(call, key))) {
-      call.printer.error("nothing was removed");
+      call.printer.note("nothing was removed");
       return ExitCode.Failed;
     }
     await using session = await call.connect({ writes: true });

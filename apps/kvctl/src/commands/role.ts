@@ -2,11 +2,11 @@
 
 import { posix } from "node:path";
 import type { Permissions } from "@kv/client";
-import { KvctlError } from "../errors.ts";
-import type { Flag } from "../cli/flags.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
+import type { Flag } from "../flags/flags.ts";
 import { shellWord } from "../io/shell-quote.ts";
 import { authCommand, isCreated, noArguments, onlyArgument } from "./auth-command.ts";
-import type { Call, CommandGroup } from "./command.ts";
+import type { Call, CommandGroup } from "../cli/command.ts";
 
 const PERMISSION_FLAGS: readonly Flag[] = [
   { name: "path", kind: "texts", help: "key, or key prefix followed by *; may be repeated" },

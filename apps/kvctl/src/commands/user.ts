@@ -2,12 +2,12 @@
 
 import { EtcdError } from "@kv/client";
 import type { Client, Permissions } from "@kv/client";
-import { KvctlError } from "../errors.ts";
-import type { Flag } from "../cli/flags.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
+import type { Flag } from "../flags/flags.ts";
 import type { Session } from "../connection/session.ts";
 import { shellWord } from "../io/shell-quote.ts";
 import { authCommand, isCreated, noArguments, onlyArgument, promptNewPassword } from "./auth-command.ts";
-import type { Call, CommandGroup } from "./command.ts";
+import type { Call, CommandGroup } from "../cli/command.ts";
 import { directoryPatterns } from "./role.ts";
 
 const ROLES_FLAG: Flag = {

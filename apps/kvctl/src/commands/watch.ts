@@ -1,9 +1,9 @@
 // `watch` prints the next event, or all events with --forever.
 
-import { argumentError } from "../errors.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
-import { keyArgument } from "./arguments.ts";
-import type { Call, Command } from "./command.ts";
+import { keyArgument } from "../cli/arguments.ts";
+import type { Call, Command } from "../cli/command.ts";
 import { WATCH_FLAGS, isDirectoryEvent, watchedEvents } from "./watched-events.ts";
 import type { ChangeEvent } from "./watched-events.ts";
 

@@ -1,10 +1,10 @@
 // The event stream shared by `watch` and `exec-watch`.
 
 import type { WatchEvent } from "@kv/client";
-import { argumentError } from "../errors.ts";
-import type { Flag } from "../cli/flags.ts";
-import { keyArgument } from "./arguments.ts";
-import type { Call } from "./command.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
+import type { Flag } from "../flags/flags.ts";
+import { keyArgument } from "../cli/arguments.ts";
+import type { Call } from "../cli/command.ts";
 
 export type ChangeEvent = Extract<WatchEvent, { readonly type: "event" }>;
 

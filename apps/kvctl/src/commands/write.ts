@@ -1,10 +1,10 @@
 // The commands that write one key or directory: `set`, `mk`, `update`, `mkdir`, `setdir` and `updatedir`.
 
 import type { Client, KeyResult, Value, WriteOptions } from "@kv/client";
-import { argumentError } from "../errors.ts";
-import { checkLeaseId, setWithLease } from "../transactions/lease.ts";
-import { TTL_FLAG, compareFlags, keyArgument, ttlFlag, valueArgument } from "./arguments.ts";
-import type { Call, Command } from "./command.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
+import { checkLeaseId, setWithLease } from "./lease.ts";
+import { TTL_FLAG, compareFlags, keyArgument, ttlFlag, valueArgument } from "../cli/arguments.ts";
+import type { Call, Command } from "../cli/command.ts";
 
 export const set = valueCommand({
   name: "set",

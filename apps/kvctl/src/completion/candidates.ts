@@ -1,6 +1,6 @@
 // Generates the shell functions that the bash and zsh scripts share.
 
-import { dashed } from "../cli/flags.ts";
+import { dashed } from "../flags/flags.ts";
 import { flagNames, flagValue } from "./spec.ts";
 import type { CompletionContext } from "./spec.ts";
 

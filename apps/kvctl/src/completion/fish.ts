@@ -1,6 +1,6 @@
 // Completion for fish, which takes one `complete` command per candidate and handles flag values itself.
 
-import type { Flag } from "../cli/flags.ts";
+import type { Flag } from "../flags/flags.ts";
 import { flagNames, flagValue } from "./spec.ts";
 import type { CompletionContext } from "./spec.ts";
 

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { COMMANDS } from "../commands.ts";
 import { COMPLETION_SCRIPTS } from "./scripts.ts";
 import { flagValue } from "./spec.ts";
-import { GLOBAL_FLAGS } from "../cli/global-flags.ts";
+import { GLOBAL_FLAGS } from "../flags/global-flags.ts";
 
 const COMPLETABLE = { globalFlags: GLOBAL_FLAGS, commands: COMMANDS };
 const LEAVES = COMMANDS.flatMap((command) => ("commands" in command ? command.commands : [command]));

@@ -1,9 +1,9 @@
 // The shell-independent table of completion contexts from which all scripts are generated.
 
-import type { Command, CommandGroup } from "../commands/command.ts";
-import { HELP_FLAG } from "../cli/flags.ts";
-import type { Flag } from "../cli/flags.ts";
-import { VERSION_FLAG } from "../cli/global-flags.ts";
+import type { Command, CommandGroup } from "../cli/command.ts";
+import { HELP_FLAG } from "../flags/flags.ts";
+import type { Flag } from "../flags/flags.ts";
+import { VERSION_FLAG } from "../flags/global-flags.ts";
 
 export interface Completable {
   readonly globalFlags: readonly Flag[];

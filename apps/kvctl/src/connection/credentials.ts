@@ -1,7 +1,7 @@
 // Resolves the user name and password from flags, the environment, a file or a prompt.
 
-import { KvctlError } from "../errors.ts";
-import type { GlobalOptions } from "../cli/global-flags.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
+import type { GlobalOptions } from "../flags/global-flags.ts";
 import type { Printer } from "../io/print.ts";
 import { PASSWORD_PROMPT, readPassword } from "../io/stdin.ts";
 import { decodeText, readUserFile } from "../io/text-file.ts";

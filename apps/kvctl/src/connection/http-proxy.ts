@@ -1,7 +1,7 @@
 // Selects the HTTP proxy for an endpoint, following the rules of Go and curl.
 
-import { KvctlError } from "../errors.ts";
-import type { ProxySettings } from "../cli/global-flags.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
+import type { ProxySettings } from "../flags/global-flags.ts";
 import { LOOPBACK_URL } from "./is-local.ts";
 
 /**

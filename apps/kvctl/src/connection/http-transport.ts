@@ -6,7 +6,7 @@ import type { Socket } from "node:net";
 import type { SecureContextOptions } from "node:tls";
 import { checkServerIdentity, normalizePem } from "@kv/client";
 import type { TlsOptions, Transport, TransportRequest, TransportResponse } from "@kv/client";
-import type { ProxySettings } from "../cli/global-flags.ts";
+import type { ProxySettings } from "../flags/global-flags.ts";
 import { proxyFor } from "./http-proxy.ts";
 import { trustSystemCas } from "./system-ca.ts";
 

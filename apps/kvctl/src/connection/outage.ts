@@ -2,8 +2,8 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import { ClientError, EtcdError } from "@kv/client";
-import { bareMessage, isConnectionFailure, isTemporary } from "../cli/format-error.ts";
-import { KvctlError } from "../errors.ts";
+import { bareMessage, isConnectionFailure, isTemporary } from "../errors/format-error.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 
 const RETRY_MIN_MS = 100;
 const RETRY_MAX_MS = 1_000;

@@ -6,22 +6,22 @@ import { Client, ClientError, EtcdError, parseEndpoint } from "@kv/client";
 import type { TlsOptions } from "@kv/client";
 import { usableFromHere } from "./usable-urls.ts";
 import type { Credentials } from "./credentials.ts";
-import { KvctlError, messageOf } from "../errors.ts";
-import { ExitCode } from "../cli/exit-codes.ts";
+import { KvctlError, messageOf } from "../errors/kvctl-error.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
 import {
   describeFailure,
   isClosedByTlsServer,
   isConnectionFailure,
   isDeadline,
-} from "../cli/format-error.ts";
-import type { FailureStyle } from "../cli/format-error.ts";
-import type { GlobalOptions } from "../cli/global-flags.ts";
+} from "../errors/format-error.ts";
+import type { FailureStyle } from "../errors/format-error.ts";
+import type { GlobalOptions } from "../flags/global-flags.ts";
 import { HttpTransport, secureContextOptions } from "./http-transport.ts";
 import type { Printer } from "../io/print.ts";
 import { startAutoSync } from "./auto-sync.ts";
 import { trustSystemCas } from "./system-ca.ts";
 import { readUserFile } from "../io/text-file.ts";
-import type { ConnectOptions } from "../commands/command.ts";
+import type { ConnectOptions } from "../cli/command.ts";
 
 /** Leaves part of the default 5 s total timeout for the write itself. */
 const LEADER_SEARCH_MAX_MS = 3_000;
@@ -103,7 +103,7 @@ export async function openSession(options: SessionOptions): Promise<Session> {
   // until the timeout, and the write cannot be retried safely. If none is found, the write reports the error.
   if (writes && client.endpoints.length > 1)
     await client.chooseEndpoint({ timeoutMs: Math.min(globals.timeoutMs || Infinity, LEADER_SEARCH_MAX_MS) });
-  if (globals.debug) printer.error(`Cluster-Endpoints: ${client.endpoints.join(", ")}`);
+  if (globals.debug) printer.note(`Cluster-Endpoints: ${client.endpoints.join(", ")}`);
   const stopAutoSync = failsOver && isAdvertised ? startAutoSync(client) : null;
   const close = (): Promise<void> => {
     stopAutoSync?.();
@@ -157,7 +157,7 @@ async function syncEndpoints(
   { globals, printer, style }: SessionOptions,
   signal: AbortSignal | undefined,
 ): Promise<void> {
-  if (globals.debug) printer.error(`start to sync cluster using endpoints(${client.endpoints.join(",")})`);
+  if (globals.debug) printer.note(`start to sync cluster using endpoints(${client.endpoints.join(",")})`);
   try {
     await client.sync({ signal, timeoutMs: globals.timeoutMs });
   } catch (cause) {
@@ -178,7 +178,7 @@ async function syncEndpoints(
     }
     throw cause;
   }
-  if (globals.debug) printer.error(`got endpoints(${client.endpoints.join(",")}) after sync`);
+  if (globals.debug) printer.note(`got endpoints(${client.endpoints.join(",")}) after sync`);
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import type { SrvRecord } from "node:dns";
 import { Resolver } from "node:dns/promises";
-import { KvctlError } from "../errors.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 
 export type ResolveSrv = (name: string) => Promise<readonly SrvRecord[]>;
 

@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import type { Store, WalkedNode } from "@kv/store";
 import { formatTimestamp } from "@kv/store";
-import { pluralize } from "./pluralize.ts";
+import { pluralize } from "../io/pluralize.ts";
 import { readMember } from "./read-member.ts";
 import type { MemberPaths } from "./locate.ts";
 import type { Report } from "./report.ts";

@@ -3,9 +3,9 @@
 
 import { truncateLog, lockDirectory, nodeFileSystem, readAfterCorruption, WalError } from "@kv/wal";
 import type { TruncateResult, FramePosition } from "@kv/wal";
-import { argumentError, KvctlError } from "../errors.ts";
-import type { Call } from "../commands/command.ts";
-import { ExitCode } from "../cli/exit-codes.ts";
+import { argumentError, KvctlError } from "../errors/kvctl-error.ts";
+import type { Call } from "../cli/command.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
 import type { Printer } from "../io/print.ts";
 import { lineOf, formatPosition } from "./entry-text.ts";
 import { LineBuffer } from "./line-buffer.ts";

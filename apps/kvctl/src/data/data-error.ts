@@ -1,7 +1,7 @@
 // Errors that prevent any report on a data directory. Each kind has its own exit code.
 
-import { KvctlError } from "../errors.ts";
-import { ExitCode } from "../cli/exit-codes.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
 
 /**
  * - `unreadable`: permission was denied, the disk failed, or the data requires a newer release.

@@ -4,7 +4,7 @@ import { summarize, summarizeRequest, type RequestSummary, type TxnSummary } fro
 import type { Entry } from "@kv/raft";
 import type { FramePosition } from "@kv/wal";
 import { onOneLine } from "../io/escape.ts";
-import { pluralize } from "./pluralize.ts";
+import { pluralize } from "../io/pluralize.ts";
 
 /** Formats the index, term, position and summary, separated by tabs. `mark` prefixes the summary. */
 export function lineOf(entry: Entry, at: FramePosition, mark = ""): string {

@@ -2,11 +2,11 @@
 
 import { cleanPath, EtcdError } from "@kv/store";
 import type { Store, WalkedNode } from "@kv/store";
-import type { Call } from "../commands/command.ts";
-import { KvctlError } from "../errors.ts";
-import { ExitCode } from "../cli/exit-codes.ts";
+import type { Call } from "../cli/command.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
 import { formatEntry } from "../dump/format.ts";
-import { pluralize } from "./pluralize.ts";
+import { pluralize } from "../io/pluralize.ts";
 import { LineBuffer } from "./line-buffer.ts";
 import { findMember } from "./locate.ts";
 import { readMember } from "./read-member.ts";
@@ -27,7 +27,7 @@ export async function exportDirectory({ words, flags, printer }: Call): Promise<
   if (before !== null) checkStateIndex(data, before);
   const { store } = data.state;
   if (before !== null)
-    printer.error(
+    printer.note(
       `stopped before WAL entry ${before}, at index ${store.index}; for an index from history or the audit log, use --at`,
     );
   const now = BigInt(Date.now()) * 1_000_000n;

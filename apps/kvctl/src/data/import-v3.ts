@@ -1,13 +1,13 @@
 // `import --v3` writes an export as v3 keys. v3 has no directories, so keys keep their full paths and inherit
 // the TTLs of their directories.
 
-import type { Call } from "../commands/command.ts";
-import { argumentError } from "../errors.ts";
-import { ExitCode } from "../cli/exit-codes.ts";
+import type { Call } from "../cli/command.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
 import { Progress } from "../io/progress.ts";
 import type { Entry } from "../dump/format.ts";
 import { createRetrier, forEachConcurrently } from "../dump/bulk.ts";
-import { pluralize } from "./pluralize.ts";
+import { pluralize } from "../io/pluralize.ts";
 import { V3JsonClient } from "./v3-json-client.ts";
 
 interface V3Key {
@@ -53,7 +53,7 @@ export async function importIntoV3(
       directoryCount === 0
         ? ""
         : `; ${pluralize(directoryCount, "directory", "directories")} skipped (v3 has no directories)`;
-    printer.error(`imported ${count} of ${keys.length} keys${others}`);
+    printer.note(`imported ${count} of ${keys.length} keys${others}`);
   }
 }
 

@@ -1,8 +1,8 @@
 // `data inspect` reports on each directory or backup, and checks that the directories are consistent with each other.
 
-import type { Call } from "../commands/command.ts";
-import { ExitCode } from "../cli/exit-codes.ts";
-import { argumentError } from "../errors.ts";
+import type { Call } from "../cli/command.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import { compare, comparisonLines } from "./compare.ts";
 import type { Comparison } from "./compare.ts";
 import { DataError, STATUS_OF } from "./data-error.ts";
@@ -68,7 +68,7 @@ export async function inspectDirectories({ words, flags, globals, printer }: Cal
     } catch (error) {
       if (!(error instanceof DataError)) throw error;
       directories.push({ directory, status: error.kind, reason: error.reason });
-      if (!isJson) printer.error(error.message);
+      if (!isJson) printer.note(error.message);
     }
   }
   const comparison = words.length === 1 || words.every(isBackupSource) ? null : await compare(members);

@@ -5,8 +5,8 @@ import type { Entry } from "@kv/raft";
 import { nodeFileSystem, readAfterCorruption, scanLog } from "@kv/wal";
 import type { FramePosition, SnapshotPosition } from "@kv/wal";
 import { readSnapshots } from "@kv/wal/snap";
-import type { Call } from "../commands/command.ts";
-import { ExitCode } from "../cli/exit-codes.ts";
+import type { Call } from "../cli/command.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
 import { lineOf } from "./entry-text.ts";
 import { LineBuffer } from "./line-buffer.ts";
 import { findMember } from "./locate.ts";
@@ -43,9 +43,9 @@ export async function listLog({ words, flags, globals, printer }: Call): Promise
   const from = await startOf(place);
   const { error, oldError } = await scanLog(wal, { at: from, fileSystem: nodeFileSystem, visitor });
   lines.end();
-  if (oldError !== null) printer.error(`Warning:  ${oldError.message}; that segment is no longer needed`);
+  if (oldError !== null) printer.note(`Warning:  ${oldError.message}; that segment is no longer needed`);
   if (error === null) return ExitCode.Success;
-  printer.error(`Error:  ${error.message}`);
+  printer.note(`Error:  ${error.message}`);
   if (error.at !== null) {
     for await (const { entry, at } of readAfterCorruption(wal, error.at, nodeFileSystem))
       print(entry, at, true);

@@ -1,6 +1,6 @@
 // Formats a `data inspect` report as text, with one subject per line.
 
-import { pluralize } from "./pluralize.ts";
+import { pluralize } from "../io/pluralize.ts";
 import type { Problem, Report } from "./report.ts";
 
 const SUBJECT_WIDTH = 11;

@@ -4,7 +4,7 @@
 import { summarize } from "@kv/server/stored";
 import type { Entry } from "@kv/raft";
 import type { Store, WalkedNode } from "@kv/store";
-import { pluralize } from "./pluralize.ts";
+import { pluralize } from "../io/pluralize.ts";
 import type { MemberData } from "./read-member.ts";
 
 /** The v2 paths that etcd 3.6 accepts: member attributes and the cluster version. */

@@ -3,8 +3,8 @@
 
 import { textToBytes } from "@kv/store";
 import type { Credentials } from "../connection/credentials.ts";
-import { KvctlError, failure } from "../errors.ts";
-import { ExitCode } from "../cli/exit-codes.ts";
+import { KvctlError, failure } from "../errors/kvctl-error.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
 import type { HttpTransport } from "../connection/http-transport.ts";
 import { parseObject } from "./v3-database.ts";
 

@@ -3,13 +3,13 @@
 import { once } from "node:events";
 import { isIP } from "node:net";
 import type { ViewStatus } from "@kv/client";
-import type { FlagValues } from "../cli/flags.ts";
-import type { Call } from "../commands/command.ts";
-import { followDirectory } from "../connection/follow-directory.ts";
+import type { FlagValues } from "../flags/flags.ts";
+import type { Call } from "../cli/command.ts";
+import { followDirectory } from "../tree/follow-directory.ts";
 // oxlint-disable-next-line import/no-unassigned-import -- keeps the client in session.js instead of another chunk
 import "../connection/session.ts";
-import { directoryArgument } from "../dump/read-directories.ts";
-import { argumentError, messageOf } from "../errors.ts";
+import { directoryArgument } from "../tree/read-directories.ts";
+import { argumentError, messageOf } from "../errors/kvctl-error.ts";
 import { trapTermination } from "../process/signals.ts";
 import { listen } from "./listener.ts";
 import { Zone, instanceOf, isDnsName } from "./zone.ts";
@@ -41,7 +41,7 @@ export async function runDns(call: Call): Promise<void> {
     for (const [key, { value }] of cache.files) zone.update(key.slice(root.length), value);
     cache.onChange(({ key, file }) => zone.update(key.slice(root.length), file?.value ?? null));
     zone.isLoaded = true;
-    printer.error(`serving ${directory} as ${domain} on ${address}`);
+    printer.note(`serving ${directory} as ${domain} on ${address}`);
     if (!stop.aborted) await once(stop, "abort");
   });
 }

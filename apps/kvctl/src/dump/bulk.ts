@@ -1,8 +1,8 @@
 // Runs many idempotent requests concurrently, and retries them through a leader election or a restart.
 
 import { ClientError, EtcdError } from "@kv/client";
-import { isConnectionFailure, isTemporary } from "../cli/format-error.ts";
-import { KvctlError } from "../errors.ts";
+import { isConnectionFailure, isTemporary } from "../errors/format-error.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 
 /**
  * Runs `work` for each item, with up to `concurrency` calls in flight. After a failure no new call starts. It

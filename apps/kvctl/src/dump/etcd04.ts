@@ -1,7 +1,7 @@
 // Parses an etcd 0.4 snapshot (`GET /v2/migration/snapshot`). It contains the store's tree as JSON, in which
 // only directories have `Children`.
 
-import { KvctlError } from "../errors.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 import type { Entry } from "./format.ts";
 
 /** The minimum TTL of an imported key, as in etcdctl, because the snapshot may be old. */

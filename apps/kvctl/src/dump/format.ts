@@ -4,7 +4,7 @@
 import { ClientError, EtcdError } from "@kv/client";
 import type { Client, Node } from "@kv/client";
 import { bytesToText, textToBytes } from "@kv/store";
-import { KvctlError, argumentError } from "../errors.ts";
+import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import type { JsonPath } from "./json-scanner.ts";
 
 /** The character that the v2 API returns in place of non-UTF-8 bytes. */

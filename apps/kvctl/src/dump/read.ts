@@ -6,8 +6,8 @@
 //   [{"key":"a","flags":0,"value":"MQ=="}]   the output of `consul kv export`
 
 import { readFileSync } from "node:fs";
-import { KvctlError } from "../errors.ts";
-import type { Call } from "../commands/command.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
+import type { Call } from "../cli/command.ts";
 import { PASSWORD_PROMPT, standardInput } from "../io/stdin.ts";
 import { ConsulConverter, isConsulPair } from "./consul.ts";
 import { NODE_FIELDS, lineError, parseNode } from "./format.ts";
@@ -46,7 +46,7 @@ export async function readInput(
   if (file !== "-") return decodeText(readData(file), file);
   standardInput.hasKeys = true;
   await credentials();
-  if (isTerminal(STDIN)) printer.error(`reading ${expected} from the terminal; press Ctrl-D to finish`);
+  if (isTerminal(STDIN)) printer.note(`reading ${expected} from the terminal; press Ctrl-D to finish`);
   const chunks: Buffer[] = [];
   for await (const chunk of standardInput.rest()) chunks.push(chunk);
   return decodeText(Buffer.concat(chunks), "standard input");

@@ -1,7 +1,7 @@
 // Writes entries in one transaction, for `import --atomic` and for each batch of a large import.
 
 import type { Client, CommitOptions } from "@kv/client";
-import { argumentError } from "../errors.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import type { Entry } from "./format.ts";
 
 /**

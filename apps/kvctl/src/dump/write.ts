@@ -3,7 +3,7 @@
 import { dirname } from "node:path/posix";
 import { ClientError, EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Client, KeyResult } from "@kv/client";
-import { failure } from "../errors.ts";
+import { failure } from "../errors/kvctl-error.ts";
 import { batchesOf } from "./batches.ts";
 import { createRetrier, forEachConcurrently, isTransient } from "./bulk.ts";
 import type { Entry } from "./format.ts";

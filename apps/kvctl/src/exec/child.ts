@@ -1,7 +1,7 @@
 // Runs the command of `exec` as a child in kvctl's process group, where it keeps the terminal and job control. The
 // caller knows only kvctl's PID, so the two processes are signalled, suspended and killed together.
 
-import type { ExitCode } from "../cli/exit-codes.ts";
+import type { ExitCode } from "../errors/exit-codes.ts";
 import { watchGroupSignals } from "../process/group-signals.ts";
 import type { Invocation } from "../process/invocation.ts";
 import { prepareLaunch } from "../process/launcher.ts";

@@ -3,10 +3,10 @@
 
 import { existsSync } from "node:fs";
 import { loadsCode, toVariables } from "../apply/variables.ts";
-import type { ExitCode } from "../cli/exit-codes.ts";
-import type { Call } from "../commands/command.ts";
-import { directoryArgument, readDirectories } from "../dump/read-directories.ts";
-import { argumentError } from "../errors.ts";
+import type { ExitCode } from "../errors/exit-codes.ts";
+import type { Call } from "../cli/command.ts";
+import { directoryArgument, readDirectories } from "../tree/read-directories.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import { ENV_PROGRAM, isEnvArgument } from "../process/ignored-signals.ts";
 import { splitInvocation, warnIfInit } from "../process/invocation.ts";
 import type { Invocation } from "../process/invocation.ts";

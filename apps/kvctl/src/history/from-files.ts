@@ -9,7 +9,7 @@ import type { NodeExtern, Store, StoreEvent } from "@kv/store";
 import type { LogScan } from "@kv/wal";
 import { isHidden as isHiddenKey } from "../apply/plan.ts";
 import { VERSION_KEY } from "../apply/reconcile.ts";
-import { failure } from "../errors.ts";
+import { failure } from "../errors/kvctl-error.ts";
 import { formatTime } from "./moment.ts";
 import type { Moment } from "./moment.ts";
 import { checkNotInside, isRemoval } from "./past.ts";

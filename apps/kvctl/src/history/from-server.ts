@@ -6,7 +6,7 @@ import { compareText } from "@kv/store";
 import { expires } from "../apply/plan.ts";
 import { parentsOf } from "../apply/tree.ts";
 import type { Session } from "../connection/session.ts";
-import { failure } from "../errors.ts";
+import { failure } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import type { Moment } from "./moment.ts";
 import { checkNotInside, isRemoval, wasExpiring } from "./past.ts";

@@ -1,7 +1,7 @@
 // Parses the value of --at and --to.
 
-import { parseDurationMs } from "../cli/flags.ts";
-import { argumentError } from "../errors.ts";
+import { parseDurationMs } from "../flags/flags.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 
 /** Selects the state after a store index, or at a time. */
 export type Moment = { readonly index: number } | { readonly unixMs: number };

@@ -2,7 +2,7 @@
 
 import { parentsOf } from "../apply/tree.ts";
 import type { Entry } from "../dump/format.ts";
-import { failure } from "../errors.ts";
+import { failure } from "../errors/kvctl-error.ts";
 
 /** The content of a key at one time. */
 export interface Version {

@@ -1,6 +1,6 @@
 // `history` prints each revision of a subtree as a diff, or as one line of JSON.
 
-import type { Call } from "../commands/command.ts";
+import type { Call } from "../cli/command.ts";
 import { printDifference } from "../commands/diff.ts";
 import { contentField } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
@@ -19,7 +19,7 @@ export async function printHistory(call: Call): Promise<void> {
     onStart: (index) => {
       const hint = index === 0 ? "" : `; for older changes, try ${older}`;
       if (hasStarted) printer.warn(`the history has a gap, and continues after index ${index}`);
-      else printer.error(`history starts after index ${index}${hint}`);
+      else printer.note(`history starts after index ${index}${hint}`);
       hasStarted = true;
     },
     onRevision: (revision, unixMs) => print(revision, unixMs === null ? null : formatTime(unixMs), call),

@@ -6,9 +6,9 @@ import { expires, planChanges } from "../apply/plan.ts";
 import type { Change } from "../apply/plan.ts";
 import { VERSION_KEY, reconcile } from "../apply/reconcile.ts";
 import { parentsOf } from "../apply/tree.ts";
-import type { Call } from "../commands/command.ts";
+import type { Call } from "../cli/command.ts";
 import type { Session } from "../connection/session.ts";
-import { failure } from "../errors.ts";
+import { failure } from "../errors/kvctl-error.ts";
 import { wasExpiring } from "./past.ts";
 import { readPast, subtreeOf } from "./sources.ts";
 
@@ -59,7 +59,7 @@ export async function rollBack(call: Call): Promise<void> {
   try {
     await reconcile(call, session, { directory, entries, plan, beforeFirstWrite });
   } finally {
-    if (undoIndex !== undefined) printer.error(`undo with --to ${undoIndex}`);
+    if (undoIndex !== undefined) printer.note(`undo with --to ${undoIndex}`);
   }
 }
 

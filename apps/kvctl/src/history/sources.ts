@@ -3,10 +3,10 @@
 import { posix } from "node:path";
 import { StoreDataError } from "@kv/store";
 import { WalError } from "@kv/wal";
-import type { Call } from "../commands/command.ts";
-import { pluralize } from "../data/pluralize.ts";
+import type { Call } from "../cli/command.ts";
+import { pluralize } from "../io/pluralize.ts";
 import type { Entry } from "../dump/format.ts";
-import { argumentError, failure } from "../errors.ts";
+import { argumentError, failure } from "../errors/kvctl-error.ts";
 import { historyFromBackup, historyFromWal, stateFromBackup, stateFromWal } from "./from-files.ts";
 import { historyFromServer, stateFromServer } from "./from-server.ts";
 import { parseMoment } from "./moment.ts";
@@ -54,7 +54,7 @@ export async function readPast(
   for (const warning of past.warnings ?? []) printer.warn(warning);
   if (past.nodes.get("")?.expires === true)
     throw failure(`${subtree.root} had a TTL or lease at index ${past.index}; history shows its values`);
-  if (moment === null || "unixMs" in moment) printer.error(`using the state at index ${past.index}`);
+  if (moment === null || "unixMs" in moment) printer.note(`using the state at index ${past.index}`);
   const entries = permanentEntries(past);
   if (entries.length < past.nodes.size)
     printer.warn(`${pluralize(past.nodes.size - entries.length, "key")} with a TTL or lease omitted`);

@@ -14,7 +14,7 @@ import { readSnapshots, Snapshotter } from "@kv/wal/snap";
 import { sourceName } from "../backup/source.ts";
 import { decodeBackup } from "../data/inspect-backup.ts";
 import { findMember, unreadable } from "../data/locate.ts";
-import { failure } from "../errors.ts";
+import { failure } from "../errors/kvctl-error.ts";
 import type { Printer } from "../io/print.ts";
 
 /** A snapshot, a backup, or the empty state before the first entry. */

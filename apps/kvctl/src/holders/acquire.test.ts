@@ -2,7 +2,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { systemClock } from "@kv/client";
 import { startTestServer } from "@kv/client/testing";
 import { expect, onTestFinished, test, vi } from "vitest";
-import type { Call } from "../commands/command.ts";
+import type { Call } from "../cli/command.ts";
 import { Acquisition } from "./acquire.ts";
 
 test("a wait that is shorter than connecting acquires a free lock, and reports a held one", async () => {

@@ -2,11 +2,11 @@
 
 import { lock, systemClock, tryLock } from "@kv/client";
 import type { Client, Lock, LockOptions } from "@kv/client";
-import { nullOnFailure } from "../cli/format-error.ts";
-import type { Call } from "../commands/command.ts";
+import { nullOnFailure } from "../errors/format-error.ts";
+import type { Call } from "../cli/command.ts";
 import { isOutage, pause, retryOutages, untilAborted } from "../connection/outage.ts";
 import type { Session } from "../connection/session.ts";
-import { argumentError, failure } from "../errors.ts";
+import { argumentError, failure } from "../errors/kvctl-error.ts";
 
 /** A healthy cluster responds within this time. */
 const RESPONSE_MS = 1_000;

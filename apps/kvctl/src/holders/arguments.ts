@@ -1,8 +1,8 @@
 // Parses the arguments that `lock` and `register` share.
 
 import { posix } from "node:path";
-import type { Call } from "../commands/command.ts";
-import { argumentError } from "../errors.ts";
+import type { Call } from "../cli/command.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import { splitInvocation } from "../process/invocation.ts";
 import type { Invocation } from "../process/invocation.ts";
 

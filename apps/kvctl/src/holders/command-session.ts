@@ -4,8 +4,8 @@
 // of SIGTERM without stopping its children. After a request to exit, each process therefore gets SIGTERM once its
 // parent is gone.
 
-import { programStatus } from "../cli/exit-codes.ts";
-import type { ExitCode } from "../cli/exit-codes.ts";
+import { programStatus } from "../errors/exit-codes.ts";
+import type { ExitCode } from "../errors/exit-codes.ts";
 import type { Child } from "../process/launcher.ts";
 import { sendSignal, sessionExit, sessionRoots, signalSession } from "../process/session.ts";
 import { isTermination } from "../process/signals.ts";

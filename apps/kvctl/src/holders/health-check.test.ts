@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, test } from "vitest";
-import { FlagValues } from "../cli/flags.ts";
+import { FlagValues } from "../flags/flags.ts";
 import { healthChanges, probeOf } from "./health-check.ts";
 import type { Probe } from "./health-check.ts";
 

@@ -4,9 +4,9 @@ import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import { connect } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import type { FlagValues } from "../cli/flags.ts";
+import type { FlagValues } from "../flags/flags.ts";
 import { trustSystemCas } from "../connection/system-ca.ts";
-import { argumentError, codeOf, messageOf } from "../errors.ts";
+import { argumentError, codeOf, messageOf } from "../errors/kvctl-error.ts";
 import { runShell } from "../process/shell.ts";
 
 /** Probes a service once. Rejects if the service is unhealthy, or as soon as `signal` aborts. */

@@ -3,8 +3,8 @@
 import { spawn } from "node:child_process";
 import type { ChildProcess, StdioOptions } from "node:child_process";
 import { once } from "node:events";
-import { ExitCode } from "../cli/exit-codes.ts";
-import { KvctlError } from "../errors.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 import type { Printer } from "../io/print.ts";
 import { stdioOf, warnIfInit } from "../process/invocation.ts";
 import { killSession } from "../process/session.ts";

@@ -8,10 +8,10 @@
 
 import { hostname } from "node:os";
 import type { Lock } from "@kv/client";
-import { ExitCode, programStatus } from "../cli/exit-codes.ts";
-import { bareMessage } from "../cli/format-error.ts";
-import type { Call } from "../commands/command.ts";
-import { KvctlError, argumentError, messageOf } from "../errors.ts";
+import { ExitCode, programStatus } from "../errors/exit-codes.ts";
+import { bareMessage } from "../errors/format-error.ts";
+import type { Call } from "../cli/command.ts";
+import { KvctlError, argumentError, messageOf } from "../errors/kvctl-error.ts";
 import { isTermination, maybeRaiseInterrupt, trapSignals } from "../process/signals.ts";
 import { Acquisition } from "./acquire.ts";
 import { holderArguments } from "./arguments.ts";

@@ -6,12 +6,12 @@ import { once } from "node:events";
 import { ClientError, EtcdError, EtcdErrorCode, register } from "@kv/client";
 import type { Client, Lease, Registration } from "@kv/client";
 import { isHangupIgnored } from "@kv/server/internal";
-import { ExitCode } from "../cli/exit-codes.ts";
-import { bareMessage, isTemporary } from "../cli/format-error.ts";
-import type { Call } from "../commands/command.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
+import { bareMessage, isTemporary } from "../errors/format-error.ts";
+import type { Call } from "../cli/command.ts";
 import { failureLine, isOutage, pause, untilAborted } from "../connection/outage.ts";
 import type { Session } from "../connection/session.ts";
-import { KvctlError, argumentError } from "../errors.ts";
+import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import { isTermination, trapSignals } from "../process/signals.ts";
 import { holderArguments } from "./arguments.ts";
 import { healthChanges, probeOf } from "./health-check.ts";
@@ -184,7 +184,7 @@ class Registrar implements AsyncDisposable {
     }
     const lifetime = this.#lease === null ? { ttl } : { lease: this.#lease };
     const registration = await register(client, key, value, { ...lifetime, signal });
-    if (this.#warning !== null) this.#call.printer.error(`${key}: registered`);
+    if (this.#warning !== null) this.#call.printer.note(`${key}: registered`);
     this.#warning = null;
     this.#hasRegistered = true;
     return registration;

@@ -7,8 +7,8 @@
 // the deadline. In both cases the watchdog sends SIGTERM, and then kills the command's session. Because the
 // watchdog is the command's parent, the command never runs unsupervised.
 
-import { ExitCode } from "../cli/exit-codes.ts";
-import { KvctlError } from "../errors.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 import type { Invocation } from "../process/invocation.ts";
 import { prepareLaunch } from "../process/launcher.ts";
 import { FORWARDED_WHILE_RUNNING, forwardedSignals } from "../process/signals.ts";

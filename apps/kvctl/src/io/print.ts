@@ -2,8 +2,9 @@
 
 import { styleText } from "node:util";
 import type { KeyResult, Node, SentRequest } from "@kv/client";
-import type { OutputFormat } from "../cli/global-flags.ts";
 import { escapeControls, unicodeEscape } from "./escape.ts";
+
+export type OutputFormat = "simple" | "extended" | "json";
 
 /** An output stream. Its properties are functions so that they are probed only when needed. */
 export interface TextSink {
@@ -118,26 +119,27 @@ export class Printer {
     (isApart ? this.#stderr : this.#stdout).write(text);
   }
 
-  error(text: string): void {
-    this.errorLines(`${text}\n`);
+  /** Prints a line on stderr, which keeps progress, summaries and problems out of the data on stdout. */
+  note(text: string): void {
+    this.noteLines(`${text}\n`);
   }
 
   warn(text: string): void {
-    this.error(`Warning:  ${text}`);
+    this.note(`Warning:  ${text}`);
   }
 
   /** Prints a line on stderr only if that is a terminal, so that scripts see etcdctl's output. */
   hint(text: string): void {
-    if (this.isStderrTerminal) this.error(text);
+    if (this.isStderrTerminal) this.note(text);
   }
 
   /** Prints newline-terminated text on stderr. */
-  errorLines(text: string): void {
+  noteLines(text: string): void {
     this.#stderr.write(visible(text, this.#stderr));
   }
 
   /** Writes text to stderr without escaping. */
-  errorText(text: string): void {
+  noteText(text: string): void {
     this.#stderr.write(text);
   }
 
@@ -147,7 +149,7 @@ export class Printer {
 
   /** Prints a request as a curl command on stderr. */
   request(request: SentRequest): void {
-    this.error(`cURL Command: ${formatCurl(request)}`);
+    this.note(`cURL Command: ${formatCurl(request)}`);
   }
 }
 

@@ -31,7 +31,7 @@ export class Progress implements Disposable {
   end(): void {
     if (this.#width === 0) return;
     this.#write("");
-    this.#printer.errorText("\r");
+    this.#printer.noteText("\r");
     this.#width = 0;
   }
 
@@ -41,7 +41,7 @@ export class Progress implements Disposable {
 
   // Pads with spaces to erase the previous text, which works on any terminal.
   #write(text: string): void {
-    this.#printer.errorText(`\r${text.padEnd(this.#width)}`);
+    this.#printer.noteText(`\r${text.padEnd(this.#width)}`);
     this.#width = text.length;
   }
 }

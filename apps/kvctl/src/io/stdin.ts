@@ -1,7 +1,7 @@
 // Reads passwords, values, exports and confirmations from stdin. One stream may contain several of them in
 // sequence, as in `printf 'password\nvalue' | kvctl -u root set /a`.
 
-import { KvctlError, argumentError } from "../errors.ts";
+import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import type { Printer } from "./print.ts";
 import { decodeText, systemReason, utf16Of } from "./text-file.ts";
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { PassThrough } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import type { KvctlError } from "../errors.ts";
+import type { KvctlError } from "../errors/kvctl-error.ts";
 import { StandardStream, openPrivateStream } from "./stdout.ts";
 
 let directory: string;

@@ -3,7 +3,7 @@
 
 import { constants, fstatSync, openSync, writeSync } from "node:fs";
 import type { Writable } from "node:stream";
-import { KvctlError, codeOf, messageOf } from "../errors.ts";
+import { KvctlError, codeOf, messageOf } from "../errors/kvctl-error.ts";
 
 /** The errors for a closed pipe, and for a socket whose reader left unread data. */
 const READER_GONE: ReadonlySet<unknown> = new Set(["EPIPE", "ECONNRESET"]);

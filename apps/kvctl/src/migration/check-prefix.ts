@@ -3,8 +3,8 @@
 
 import { prefixOfControlKey } from "@kv/gateway/migration";
 import type { Difference, MigrationNode, V3Snapshot } from "@kv/gateway/migration";
-import type { Call } from "../commands/command.ts";
-import { failure } from "../errors.ts";
+import type { Call } from "../cli/command.ts";
+import { failure } from "../errors/kvctl-error.ts";
 import { keyOf } from "./connections.ts";
 
 /** Requires an explicit --prefix, which may be empty, if gateways with a prefix use this etcd. */

@@ -4,9 +4,9 @@
 import { EtcdError } from "@kv/client";
 import type { Client } from "@kv/client";
 import type { V3Snapshot } from "@kv/gateway/migration";
-import type { Call } from "../commands/command.ts";
+import type { Call } from "../cli/command.ts";
 import { INDEX_KEY } from "./index-key.ts";
-import { failure } from "../errors.ts";
+import { failure } from "../errors/kvctl-error.ts";
 import { isAuthEnabled, BUILT_IN_ROLE, isAuthOn } from "./auth-state.ts";
 
 /** Maps `user NAME` and `role NAME` to a canonical encoding of their permissions. */

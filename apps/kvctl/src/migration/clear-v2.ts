@@ -2,12 +2,12 @@
 // data exists.
 
 import type { Client } from "@kv/client";
-import type { Call } from "../commands/command.ts";
+import type { Call } from "../cli/command.ts";
 import type { Printer } from "../io/print.ts";
 import { checkSafeToClear, servesMigrated } from "./safety-checks.ts";
 import type { Snapshots } from "./safety-checks.ts";
 import { checkGatewayRunning, checkPrefixGiven } from "./check-prefix.ts";
-import { failure } from "../errors.ts";
+import { failure } from "../errors/kvctl-error.ts";
 import { removeNodes, sizeOf, warnIfAny, withConnections } from "./connections.ts";
 import type { Connections } from "./connections.ts";
 import { BUILT_IN_ROLE } from "./auth-state.ts";

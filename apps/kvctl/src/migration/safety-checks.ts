@@ -4,7 +4,7 @@
 import type { Difference, MigrationNode, NodeMap, V3Snapshot } from "@kv/gateway/migration";
 import { isMissingIn } from "./digests.ts";
 import { INDEX_KEY } from "./index-key.ts";
-import { failure } from "../errors.ts";
+import { failure } from "../errors/kvctl-error.ts";
 import { listKeys, unixNanos } from "./connections.ts";
 import { isAuthEnabled } from "./auth-state.ts";
 import { isListable, isListed, KEYS_ROOT } from "./v2-tree.ts";

@@ -5,7 +5,7 @@ import { EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Client } from "@kv/client";
 import { differenceOf } from "@kv/gateway/migration";
 import type { Difference, MigrationNode, NodeMap, V3Node, V3Snapshot } from "@kv/gateway/migration";
-import type { Call } from "../commands/command.ts";
+import type { Call } from "../cli/command.ts";
 import type { Printer } from "../io/print.ts";
 import { Progress } from "../io/progress.ts";
 import type { Entry } from "../dump/format.ts";
@@ -15,7 +15,7 @@ import { catchUp } from "./catch-up.ts";
 import { INDEX_KEY, IndexKey } from "./index-key.ts";
 import { checkSourceNotEmpty, checkNoMassDelete, checkNoV2Writes, revivedBy } from "./safety-checks.ts";
 import { checkPrefixGiven } from "./check-prefix.ts";
-import { failure } from "../errors.ts";
+import { failure } from "../errors/kvctl-error.ts";
 import {
   isEmpty,
   keyOf,
@@ -67,7 +67,7 @@ export function moveToV2(call: Call): Promise<void> {
       checkNoMassDelete(plan.steps, plan.tree.nodes, "v3");
     }
     const ofUsers = await checkUsers(before, client, call);
-    if (ofUsers !== null) printer.error(ofUsers);
+    if (ofUsers !== null) printer.note(ofUsers);
     const switchToV2 = (rest?: IncrementalCopy<V3Snapshot>): Promise<V3Snapshot> =>
       v3.whileHeld(migration, async () => {
         const now = await v3.read();

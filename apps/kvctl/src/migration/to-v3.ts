@@ -5,7 +5,7 @@
 import type { Client } from "@kv/client";
 import { differenceOf } from "@kv/gateway/migration";
 import type { Difference, MigrationNode, NodeMap, V3Snapshot } from "@kv/gateway/migration";
-import type { Call } from "../commands/command.ts";
+import type { Call } from "../cli/command.ts";
 import type { Printer } from "../io/print.ts";
 import { Progress } from "../io/progress.ts";
 import { CopyRollback, isCopied } from "./rollback.ts";
@@ -24,7 +24,7 @@ import {
   servesMigrated,
 } from "./safety-checks.ts";
 import { checkControlKeysUntouched, checkPrefixKnown, checkPrefixGiven } from "./check-prefix.ts";
-import { failure, messageOf } from "../errors.ts";
+import { failure, messageOf } from "../errors/kvctl-error.ts";
 import { isEmpty, listKeys, namesOf, sizeOf, unixNanos, warnIfAny, withConnections } from "./connections.ts";
 import type { Connections } from "./connections.ts";
 import { IncrementalCopy } from "./incremental-copy.ts";

@@ -7,8 +7,8 @@ import type { MigrationNode } from "@kv/gateway/migration";
 import type { MemberPaths } from "../data/locate.ts";
 import { readMember } from "../data/read-member.ts";
 import type { MemberData } from "../data/read-member.ts";
-import { KvctlError, failure } from "../errors.ts";
-import { ExitCode } from "../cli/exit-codes.ts";
+import { KvctlError, failure } from "../errors/kvctl-error.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
 
 /** The store paths of client keys, and of users and roles. */
 export const KEYS_ROOT = "/1";

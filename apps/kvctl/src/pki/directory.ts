@@ -10,8 +10,8 @@
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import type { Call } from "../commands/command.ts";
-import { argumentError, KvctlError, messageOf } from "../errors.ts";
+import type { Call } from "../cli/command.ts";
+import { argumentError, KvctlError, messageOf } from "../errors/kvctl-error.ts";
 import { readUserFile } from "../io/text-file.ts";
 import { CA_DAYS, createCa, issue, loadCa, subjectOf } from "./certificates.ts";
 import type { KeyPair } from "./certificates.ts";

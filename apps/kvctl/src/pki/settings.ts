@@ -2,7 +2,7 @@
 
 import { isIP } from "node:net";
 import { join, resolve } from "node:path";
-import { argumentError } from "../errors.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import { shellWord } from "../io/shell-quote.ts";
 
 /** A `NAME=HOST,…` argument. The member advertises the first host, and its certificate covers all. */

@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { chmodSync, chownSync, mkdirSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
-import { codeOf, KvctlError } from "../errors.ts";
+import { codeOf, KvctlError } from "../errors/kvctl-error.ts";
 import { systemReason } from "../io/text-file.ts";
 
 export interface OutputFile {

@@ -1,8 +1,8 @@
 // Describes the command after `--`, with the file descriptors and ignored signals that it inherits through kvctl.
 
 import { readdirSync, readlinkSync } from "node:fs";
-import type { Call } from "../commands/command.ts";
-import { argumentError } from "../errors.ts";
+import type { Call } from "../cli/command.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import type { Printer } from "../io/print.ts";
 import { isTerminal } from "../io/terminal.ts";
 import { restoreIgnoredSignals, withIgnoredSignals } from "./ignored-signals.ts";

@@ -7,8 +7,8 @@
 import type { SpawnOptions } from "node:child_process";
 import { on } from "node:events";
 import { Worker } from "node:worker_threads";
-import { ExitCode, programStatus } from "../cli/exit-codes.ts";
-import { KvctlError } from "../errors.ts";
+import { ExitCode, programStatus } from "../errors/exit-codes.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 import { stdioOf } from "./invocation.ts";
 import type { Invocation } from "./invocation.ts";
 import { processStat } from "./proc-stat.ts";

@@ -2,7 +2,7 @@
 // `timeout` and job control create. Without /proc, only the session leader's process group is visible.
 
 import { setTimeout as delay } from "node:timers/promises";
-import { codeOf } from "../errors.ts";
+import { codeOf } from "../errors/kvctl-error.ts";
 import { processIds, processStat } from "./proc-stat.ts";
 import type { ProcessStat } from "./proc-stat.ts";
 

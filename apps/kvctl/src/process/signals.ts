@@ -1,8 +1,8 @@
 // Decides which of kvctl's signals belong to the command that it runs.
 
 import { constants } from "node:os";
-import { programStatus } from "../cli/exit-codes.ts";
-import type { ExitCode } from "../cli/exit-codes.ts";
+import { programStatus } from "../errors/exit-codes.ts";
+import type { ExitCode } from "../errors/exit-codes.ts";
 import { isTerminal } from "../io/terminal.ts";
 import { processStat } from "./proc-stat.ts";
 

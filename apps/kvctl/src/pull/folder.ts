@@ -5,7 +5,7 @@
 
 import { chmod, mkdir, open, realpath, rename, rmdir, stat, unlink } from "node:fs/promises";
 import { join } from "node:path";
-import { codeOf } from "../errors.ts";
+import { codeOf } from "../errors/kvctl-error.ts";
 import { MANIFEST_NAME, readManifest } from "./manifest.ts";
 import type { Manifest } from "./manifest.ts";
 import { parentsOf, planUpdate } from "./plan.ts";

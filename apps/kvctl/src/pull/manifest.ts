@@ -3,7 +3,7 @@
 import { constants } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { argumentError, codeOf } from "../errors.ts";
+import { argumentError, codeOf } from "../errors/kvctl-error.ts";
 import { systemReason } from "../io/text-file.ts";
 
 /** It has a leading dot and no extension, so that patterns such as `*` and `*.json` do not match it. */

@@ -3,7 +3,7 @@
 import type { Stats } from "node:fs";
 import { lstat, readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { argumentError, codeOf } from "../errors.ts";
+import { argumentError, codeOf } from "../errors/kvctl-error.ts";
 import { isSafePath } from "./manifest.ts";
 
 /** Paths are relative to the folder. */

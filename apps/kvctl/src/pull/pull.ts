@@ -3,9 +3,9 @@
 
 import { EtcdError, EtcdErrorCode, systemClock } from "@kv/client";
 import { textToBytes } from "@kv/store";
-import { ExitCode, programStatus } from "../cli/exit-codes.ts";
-import type { Call } from "../commands/command.ts";
-import { followDirectory } from "../connection/follow-directory.ts";
+import { ExitCode, programStatus } from "../errors/exit-codes.ts";
+import type { Call } from "../cli/command.ts";
+import { followDirectory } from "../tree/follow-directory.ts";
 import { failureLine, untilAborted } from "../connection/outage.ts";
 // oxlint-disable-next-line import/no-unassigned-import -- keeps the client in session.js instead of another chunk
 import "../connection/session.ts";
@@ -14,9 +14,9 @@ import {
   directoryArgument,
   readDirectories,
   relativeKey,
-} from "../dump/read-directories.ts";
-import type { DirectoryState } from "../dump/read-directories.ts";
-import { KvctlError, argumentError, codeOf, failure, messageOf } from "../errors.ts";
+} from "../tree/read-directories.ts";
+import type { DirectoryState } from "../tree/read-directories.ts";
+import { KvctlError, argumentError, codeOf, failure, messageOf } from "../errors/kvctl-error.ts";
 import { systemReason } from "../io/text-file.ts";
 import { runShell } from "../process/shell.ts";
 import { trapTermination } from "../process/signals.ts";
@@ -134,7 +134,7 @@ async function update(
   );
   const plan = await folder.update(wanted, etcdIndex);
   if (plan !== null)
-    call.printer.error(
+    call.printer.note(
       `pulled index ${etcdIndex}: ${plan.writes.size} written, ${plan.deletions.length} deleted`,
     );
 }

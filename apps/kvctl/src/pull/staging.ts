@@ -2,7 +2,7 @@
 
 import { mkdir, mkdtemp, open, readdir, rename, rm } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { codeOf } from "../errors.ts";
+import { codeOf } from "../errors/kvctl-error.ts";
 import { sendSignal } from "../process/session.ts";
 import { MANIFEST_NAME } from "./manifest.ts";
 

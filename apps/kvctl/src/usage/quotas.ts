@@ -1,13 +1,13 @@
 // Runs `quota set`, `quota list` and `quota remove`. Import this file lazily.
 
 import * as z from "zod/mini";
-import { usageError } from "../cli/flags.ts";
+import { usageError } from "../flags/flags.ts";
 import { parse } from "../cluster/responses.ts";
-import { ownerFlag } from "../commands/arguments.ts";
-import type { Call } from "../commands/command.ts";
+import { ownerFlag } from "../cli/arguments.ts";
+import type { Call } from "../cli/command.ts";
 // oxlint-disable-next-line import/no-unassigned-import -- keeps the client in session.js instead of another chunk
 import "../connection/session.ts";
-import { argumentError } from "../errors.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import { formatTable } from "../io/table.ts";
 import { directoryPath, slowRequest } from "./requests.ts";
 import { formatShare, formatSize, parseSize } from "./sizes.ts";

@@ -2,10 +2,10 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import * as z from "zod/mini";
-import { usageError } from "../cli/flags.ts";
-import { attemptsOf, bareMessage } from "../cli/format-error.ts";
+import { usageError } from "../flags/flags.ts";
+import { attemptsOf, bareMessage } from "../errors/format-error.ts";
 import { parse } from "../cluster/responses.ts";
-import type { Call } from "../commands/command.ts";
+import type { Call } from "../cli/command.ts";
 // oxlint-disable-next-line import/no-unassigned-import -- keeps the client in session.js instead of another chunk
 import "../connection/session.ts";
 import { onOneLine } from "../io/escape.ts";
@@ -90,7 +90,7 @@ export async function printDirectory(call: Call): Promise<void> {
   ]);
   printer.text(formatTable(["SIZE", "BUDGET", "QUOTA", "KEYS", "PATH"], rows));
   if (usage.childCount > usage.children.length)
-    printer.error(`Showing the ${usage.children.length} largest of ${usage.childCount} children.`);
+    printer.note(`Showing the ${usage.children.length} largest of ${usage.childCount} children.`);
 }
 
 function clientTable({ clients }: Clients): string {

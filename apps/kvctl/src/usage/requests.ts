@@ -1,8 +1,8 @@
 // Builds the requests to the usage and quota routes.
 
 import type { RequestOptions } from "@kv/client";
-import type { Call } from "../commands/command.ts";
-import { argumentError } from "../errors.ts";
+import type { Call } from "../cli/command.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 
 /** A member waits up to two seconds for a hung peer before it responds. */
 const TIMEOUT_MIN_MS = 3_500;

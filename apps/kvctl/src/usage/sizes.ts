@@ -1,6 +1,6 @@
 // Parses and formats sizes such as 50MiB.
 
-import { argumentError } from "../errors.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 
 const PREFIXES = ["", "K", "M", "G", "T"];
 

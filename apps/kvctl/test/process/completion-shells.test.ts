@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { afterAll, afterEach, describe, expect, test } from "vitest";
 import { COMMANDS } from "../../src/commands.ts";
 import { COMPLETION_SCRIPTS } from "../../src/completion/scripts.ts";
-import { GLOBAL_FLAGS } from "../../src/cli/global-flags.ts";
+import { GLOBAL_FLAGS } from "../../src/flags/global-flags.ts";
 import { isInstalled } from "../../../../testing/support/prerequisites.mjs";
 
 /** The words after `kvctl`, the last of them partial, and the expected completions. */

@@ -2,8 +2,7 @@
 
 import { usageError } from "./flags.ts";
 import type { Flag, FlagValues } from "./flags.ts";
-
-export type OutputFormat = "simple" | "extended" | "json";
+import type { OutputFormat } from "../io/print.ts";
 
 export interface ProxySettings {
   readonly HTTP_PROXY?: string;

@@ -1,7 +1,7 @@
 // Declares `top`, `du` and `quota`. Their code is loaded on demand.
 
-import type { Flag } from "../cli/flags.ts";
-import type { Command, CommandGroup } from "../commands/command.ts";
+import type { Flag } from "../flags/flags.ts";
+import type { Command, CommandGroup } from "../cli/command.ts";
 
 const USER_FLAG: Flag = { name: "user", kind: "text", help: "the user whose leases are limited" };
 
@@ -13,7 +13,7 @@ export const top: Command = {
   flags: [{ name: "once", kind: "boolean", help: "print once, even on a terminal" }],
   hasJson: true,
   hasTable: true,
-  run: async (call) => (await import("./reports.ts")).printTop(call),
+  run: async (call) => (await import("../usage/reports.ts")).printTop(call),
 };
 
 export const du: Command = {
@@ -24,7 +24,7 @@ export const du: Command = {
   flags: [],
   hasJson: true,
   hasTable: true,
-  run: async (call) => (await import("./reports.ts")).printDirectory(call),
+  run: async (call) => (await import("../usage/reports.ts")).printDirectory(call),
 };
 
 export const quota: CommandGroup = {
@@ -39,7 +39,7 @@ export const quota: CommandGroup = {
       flags: [USER_FLAG, { name: "leases", kind: "integer", help: "the most leases that --user may hold" }],
       literalCount: 0,
       hasJson: true,
-      run: async (call) => (await import("./quotas.ts")).setQuota(call),
+      run: async (call) => (await import("../usage/quotas.ts")).setQuota(call),
     },
     {
       name: "list",
@@ -49,7 +49,7 @@ export const quota: CommandGroup = {
       flags: [],
       hasJson: true,
       hasTable: true,
-      run: async (call) => (await import("./quotas.ts")).listQuotas(call),
+      run: async (call) => (await import("../usage/quotas.ts")).listQuotas(call),
     },
     {
       name: "remove",
@@ -59,7 +59,7 @@ export const quota: CommandGroup = {
       flags: [USER_FLAG],
       literalCount: 0,
       hasJson: true,
-      run: async (call) => (await import("./quotas.ts")).removeQuota(call),
+      run: async (call) => (await import("../usage/quotas.ts")).removeQuota(call),
     },
   ],
 };

@@ -1,6 +1,6 @@
 // Declares `pull`. Its code loads on first use.
 
-import type { Command } from "../commands/command.ts";
+import type { Command } from "../cli/command.ts";
 
 export const pull: Command = {
   name: "pull",
@@ -17,5 +17,5 @@ export const pull: Command = {
     { name: "allow-empty", kind: "boolean", help: "delete the files if no keys remain" },
   ],
   literalCount: 0,
-  run: async (call) => (await import("./pull.ts")).runPull(call),
+  run: async (call) => (await import("../pull/pull.ts")).runPull(call),
 };

@@ -1,7 +1,7 @@
 // Argument parsing shared by the key commands.
 
-import { argumentError } from "../errors.ts";
-import type { Flag } from "../cli/flags.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
+import type { Flag } from "../flags/flags.ts";
 import { readValue } from "../io/stdin.ts";
 import { isTerminal } from "../io/terminal.ts";
 import type { Call } from "./command.ts";

@@ -2,9 +2,9 @@
 
 import { Cache } from "@kv/client";
 import type { CacheOptions, ViewStatus } from "@kv/client";
-import { withDeniedDirectory } from "../cli/format-error.ts";
-import type { Call } from "../commands/command.ts";
-import { failureLine, retryOutages, untilAborted } from "./outage.ts";
+import { withDeniedDirectory } from "../errors/format-error.ts";
+import type { Call } from "../cli/command.ts";
+import { failureLine, retryOutages, untilAborted } from "../connection/outage.ts";
 
 /**
  * Waits for the cluster, and then calls `use`, which must return when its signal aborts. Resolves after
@@ -27,7 +27,7 @@ export async function followDirectory(
   const onStatus = (status: ViewStatus): void => {
     if (status.type === "disconnected") onOutage(status.error);
     else if (status.type === "connected" && isDisconnected) {
-      call.printer.error(`${directory}: connected`);
+      call.printer.note(`${directory}: connected`);
       isDisconnected = false;
     }
     options.onStatus?.(status);

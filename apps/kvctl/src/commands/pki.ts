@@ -1,7 +1,7 @@
 // Defines `cluster init` and `tls issue`. Both work offline, and load the X.509 library only when they run.
 
-import type { Flag } from "../cli/flags.ts";
-import type { Command, CommandGroup } from "../commands/command.ts";
+import type { Flag } from "../flags/flags.ts";
+import type { Command, CommandGroup } from "../cli/command.ts";
 
 const COMMON_FLAGS: readonly Flag[] = [
   { name: "dir", kind: "text", help: "directory for the CAs, certificates and members' folders (required)" },
@@ -20,7 +20,7 @@ export const init: Command = {
     { name: "data-dir", kind: "text", help: "data directory on each host (default: data, in its folder)" },
   ],
   literalCount: 0,
-  run: async (call) => (await import("./directory.ts")).initCluster(call),
+  run: async (call) => (await import("../pki/directory.ts")).initCluster(call),
 };
 
 const issue: Command = {
@@ -34,7 +34,7 @@ const issue: Command = {
     { name: "renew", kind: "boolean", help: "replace the key and certificate, keeping the subject and SANs" },
   ],
   literalCount: 0,
-  run: async (call) => (await import("./directory.ts")).issueCertificates(call),
+  run: async (call) => (await import("../pki/directory.ts")).issueCertificates(call),
 };
 
 export const tls: CommandGroup = {

@@ -1,7 +1,7 @@
 // `txn` sends a transaction in the JSON format of POST /kv/txn and prints the response.
 
-import { argumentError, failure, messageOf } from "../errors.ts";
-import type { Command } from "../commands/command.ts";
+import { argumentError, failure, messageOf } from "../errors/kvctl-error.ts";
+import type { Command } from "../cli/command.ts";
 import { readInput } from "../dump/read.ts";
 
 const CHECK_FAILED_STATUS = 412;

@@ -1,6 +1,6 @@
 // Declares `exec`. Its code loads on first use.
 
-import type { Command } from "../commands/command.ts";
+import type { Command } from "../cli/command.ts";
 
 export const exec: Command = {
   name: "exec",

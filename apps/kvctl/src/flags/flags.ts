@@ -7,7 +7,7 @@
 // No library parses this syntax. Using commander for help and suggestions alone would add 19 to 27 ms to
 // startup.
 
-import { KvctlError } from "../errors.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 import { nearest } from "./suggest.ts";
 
 export interface Flag {

@@ -4,9 +4,9 @@ import { posix } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Node } from "@kv/client";
-import { withDeniedDirectory } from "../cli/format-error.ts";
+import { withDeniedDirectory } from "../errors/format-error.ts";
 import type { Session } from "../connection/session.ts";
-import { argumentError, failure } from "../errors.ts";
+import { argumentError, failure } from "../errors/kvctl-error.ts";
 
 /** A directory's files without the hidden ones, by relative key such as `/db/host`. */
 export interface DirectoryState {

@@ -1,6 +1,6 @@
-// kvctl's own errors, which carry their complete message. cli/format-error.ts formats client errors.
+// kvctl's own errors, which carry their complete message. format-error.ts formats client errors.
 
-import { ExitCode } from "./cli/exit-codes.ts";
+import { ExitCode } from "./exit-codes.ts";
 
 export type KvctlErrorCode = "E_USAGE" | "E_ARGUMENT" | "E_FILE" | "E_COMMAND" | "E_AWAY";
 

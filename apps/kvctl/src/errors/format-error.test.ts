@@ -1,7 +1,7 @@
 import { ClientError, EtcdError } from "@kv/client";
 import type { Attempt } from "@kv/client";
 import { describe, expect, test } from "vitest";
-import { argumentError } from "../errors.ts";
+import { argumentError } from "./kvctl-error.ts";
 import { describeFailure } from "./format-error.ts";
 
 const REFUSED: Attempt = {

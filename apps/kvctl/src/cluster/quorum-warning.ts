@@ -2,7 +2,7 @@
 // host. A cluster without quorum can neither accept writes nor undo the change.
 
 import type { Member } from "@kv/client";
-import { isDeadline, nullOnFailure } from "../cli/format-error.ts";
+import { isDeadline, nullOnFailure } from "../errors/format-error.ts";
 import type { Session } from "../connection/session.ts";
 
 /** Returns a warning to prepend to the removal prompt, or "" if removing `gone` looks safe. */
@@ -46,7 +46,7 @@ async function countVoters(
   members: readonly Member[],
 ): Promise<{ readonly voters: number; readonly reachable: number }> {
   const { probeMembers } = await import("./member-health.ts");
-  const { listMemberDetails } = await import("../cluster/responses.ts");
+  const { listMemberDetails } = await import("./responses.ts");
   try {
     const [healths, details] = await Promise.all([
       probeMembers(client, members, { signal, now: () => performance.now() }),

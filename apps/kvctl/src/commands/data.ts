@@ -1,8 +1,8 @@
 // `data` inspects and repairs data directories without a server. The implementation is loaded lazily.
 
-import { argumentError } from "../errors.ts";
-import type { Flag } from "../cli/flags.ts";
-import type { Command, CommandGroup } from "../commands/command.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
+import type { Flag } from "../flags/flags.ts";
+import type { Command, CommandGroup } from "../cli/command.ts";
 
 const WAL_DIR: Flag = { name: "wal-dir", kind: "text", help: "the dedicated WAL directory, if any" };
 
@@ -22,8 +22,8 @@ const inspect: Command = {
     if (words.length > 1 && (flags.has("log") || flags.has("wal-dir"))) {
       throw argumentError("--log and --wal-dir require a single directory");
     }
-    if (!flags.has("log")) return (await import("./lazy.ts")).inspectDirectories(call);
-    return (await import("./lazy.ts")).listLog(call);
+    if (!flags.has("log")) return (await import("../data/lazy.ts")).inspectDirectories(call);
+    return (await import("../data/lazy.ts")).listLog(call);
   },
 };
 
@@ -42,7 +42,7 @@ const cut: Command = {
   takesFiles: true,
   run: async (call) => {
     if (call.words.length !== 1) throw argumentError("exactly one data directory required");
-    return (await import("./lazy.ts")).cutDirectory(call);
+    return (await import("../data/lazy.ts")).cutDirectory(call);
   },
 };
 

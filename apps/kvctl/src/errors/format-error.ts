@@ -2,7 +2,7 @@
 
 import { ClientError, EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Attempt } from "@kv/client";
-import { KvctlError, failure } from "../errors.ts";
+import { KvctlError, failure } from "./kvctl-error.ts";
 import { ExitCode } from "./exit-codes.ts";
 
 /**

@@ -2,10 +2,10 @@
 
 import { EtcdErrorCode } from "@kv/client";
 import type { Client, KeyResult, RequestOptions, Value } from "@kv/client";
-import { parseSeconds } from "../cli/flags.ts";
-import { argumentError, failure } from "../errors.ts";
-import { ownerFlag } from "../commands/arguments.ts";
-import type { Call, Command, CommandGroup } from "../commands/command.ts";
+import { parseSeconds } from "../flags/flags.ts";
+import { argumentError, failure } from "../errors/kvctl-error.ts";
+import { ownerFlag } from "../cli/arguments.ts";
+import type { Call, Command, CommandGroup } from "../cli/command.ts";
 import { createRetrier } from "../dump/bulk.ts";
 
 /** The fraction of the TTL after which an unrenewed lease is presumed lost, as in @kv/client. */
@@ -62,14 +62,14 @@ const renew: Command = {
       let hasWarned = false;
       const deadline = setTimeout(() => {
         hasWarned = true;
-        call.printer.error(`warning: lease ${id} was not renewed in time and may expire; retrying`);
+        call.printer.note(`warning: lease ${id} was not renewed in time and may expire; retrying`);
       }, msUntil(DEADLINE_FRACTION));
       await delay(msUntil(1 / 3));
       // Extend the timeout with each attempt, so that a slow cluster's renewals are acknowledged.
       let attempts = 0;
       const renewed = retry(() => send({ timeoutMs: Math.min(call.globals.timeoutMs * ++attempts, ttlMs) }));
       await renewed.finally(() => clearTimeout(deadline));
-      if (hasWarned) call.printer.error(`lease ${id} is being renewed again`);
+      if (hasWarned) call.printer.note(`lease ${id} is being renewed again`);
     }
   },
 };

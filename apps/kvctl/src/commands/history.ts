@@ -1,8 +1,8 @@
 // `history` and `rollback`. The implementation is loaded lazily.
 
-import type { Flag } from "../cli/flags.ts";
-import type { Command } from "../commands/command.ts";
-import { argumentError } from "../errors.ts";
+import type { Flag } from "../flags/flags.ts";
+import type { Command } from "../cli/command.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 
 /** The flags that select where history is read. */
 export const SOURCE_FLAGS: readonly Flag[] = [

@@ -1,7 +1,7 @@
 // Probes all members concurrently and formats the results for `cluster-health`.
 
 import type { Client, Member, ServerOptions } from "@kv/client";
-import { nullOnFailure } from "../cli/format-error.ts";
+import { nullOnFailure } from "../errors/format-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { formatTable } from "../io/table.ts";
 

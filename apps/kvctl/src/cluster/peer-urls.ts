@@ -2,7 +2,7 @@
 // version.
 
 import type { Member } from "@kv/client";
-import { KvctlError } from "../errors.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 import { isLocalUrl, LOOPBACK_URL } from "../connection/is-local.ts";
 
 /** Throws E_ARGUMENT for the first invalid peer URL. */

@@ -1,6 +1,6 @@
 // Declares `dns`. Its code and dns-packet load on first use.
 
-import type { Command } from "../commands/command.ts";
+import type { Command } from "../cli/command.ts";
 
 export const dns: Command = {
   name: "dns",
@@ -13,5 +13,5 @@ export const dns: Command = {
     { name: "ttl", kind: "duration", help: "how long resolvers may cache a record (default: 5s)" },
   ],
   literalCount: 0,
-  run: async (call) => (await import("./dns.ts")).runDns(call),
+  run: async (call) => (await import("../dns/dns.ts")).runDns(call),
 };

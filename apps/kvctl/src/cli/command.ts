@@ -1,10 +1,10 @@
 // Types that define commands and their invocations.
 
 import type { Credentials } from "../connection/credentials.ts";
-import type { ExitCode } from "../cli/exit-codes.ts";
-import type { FailureStyle } from "../cli/format-error.ts";
-import type { Flag, FlagValues } from "../cli/flags.ts";
-import type { GlobalOptions } from "../cli/global-flags.ts";
+import type { ExitCode } from "../errors/exit-codes.ts";
+import type { FailureStyle } from "../errors/format-error.ts";
+import type { Flag, FlagValues } from "../flags/flags.ts";
+import type { GlobalOptions } from "../flags/global-flags.ts";
 import type { Printer } from "../io/print.ts";
 import type { Session } from "../connection/session.ts";
 

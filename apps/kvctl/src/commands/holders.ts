@@ -1,6 +1,6 @@
 // Declares `lock` and `register`. Their code loads on first use, so that other commands do not pay for it.
 
-import type { Command } from "../commands/command.ts";
+import type { Command } from "../cli/command.ts";
 
 export const lock: Command = {
   name: "lock",
@@ -17,7 +17,7 @@ export const lock: Command = {
   ],
   literalCount: 0,
   takesProgram: true,
-  run: async (call) => (await import("./lazy.ts")).runLock(call),
+  run: async (call) => (await import("../holders/lazy.ts")).runLock(call),
 };
 
 export const register: Command = {
@@ -34,5 +34,5 @@ export const register: Command = {
   ],
   literalCount: 0,
   takesProgram: true,
-  run: async (call) => (await import("./lazy.ts")).runRegister(call),
+  run: async (call) => (await import("../holders/lazy.ts")).runRegister(call),
 };
