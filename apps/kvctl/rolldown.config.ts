@@ -27,12 +27,24 @@ const output: OutputOptions = {
 /** Marks dist/ as CommonJS, because the enclosing package is ESM. */
 const COMMONJS = { type: "asset", fileName: "package.json", source: '{ "type": "commonjs" }\n' } as const;
 
-// Each loaded file adds 1 to 2 ms to startup. Help and --version need only main.js and run.js; commands load
-// the other chunks on demand.
-//
-// session.js loads the runtime chunk unless Rolldown can merge the client into it. For that, each lazily loaded
-// module that depends on session.ts must import it directly, and the client must not reach its own code through
-// a re-export in another chunk.
+/**
+ * The chunks. Each loaded file adds 1 to 2 ms to startup, and by default every module that two commands
+ * share would be a file of its own. A chunk gets the matching modules and everything that they import, except what
+ * an earlier chunk has taken.
+ */
+const CHUNKS = {
+  run: /kvctl\/src\/run\.ts/, // all that help and --version need
+  session: /kvctl\/src\/connection\/session\.ts/,
+  table: /kvctl\/src\/io\/table\.ts/,
+  cluster: /kvctl\/src\/cluster\//,
+  variables: /kvctl\/src\/apply\/variables\.ts/,
+  apply: /kvctl\/src\/apply\/(?!yaml)/,
+  service: /kvctl\/src\/(?:process|tree)\//,
+  holders: /kvctl\/src\/(?:holders|exec)\//,
+  offline: /kvctl\/src\/(?:data\/|history\/|backup\/restore\.ts)/,
+  migration: /kvctl\/src\/migration\//,
+};
+
 export default defineConfig([
   {
     ...input,
@@ -55,7 +67,8 @@ export default defineConfig([
   },
   {
     ...input,
-    input: { run: "src/run.ts" },
+    // As an entry, session.js exports its functions directly, and so needs no helper from the runtime chunk.
+    input: { run: "src/run.ts", session: "src/connection/session.ts" },
     // Let run.js export shared code, which would otherwise need an extra chunk.
     preserveEntrySignatures: "allow-extension",
     // undici is the client's default transport. kvctl never loads it (see src/connection/http-transport.ts).
@@ -65,8 +78,7 @@ export default defineConfig([
     output: {
       ...output,
       intro: OLDER_NODE,
-      // Keep everything that run.js imports statically in that file, whichever other chunks share it.
-      codeSplitting: { groups: [{ name: "run", tags: ["$initial"] }] },
+      codeSplitting: { groups: Object.entries(CHUNKS).map(([name, test]) => ({ name, test })) },
     },
   },
 ]);

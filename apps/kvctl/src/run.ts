@@ -16,7 +16,7 @@ const STDERR = 2;
 export async function run(): Promise<never> {
   // `lock` and `register` start this program again, with an IPC channel, to supervise their command.
   if (process.argv[2] === "--watchdog" && process.send !== undefined)
-    await (await import("./holders/lazy.ts")).runWatchdog();
+    await (await import("./holders/watchdog.ts")).runWatchdog();
   if (isHangupIgnored()) process.on("SIGHUP", () => undefined);
   const { env: environment } = process;
   const stderr = new StandardStream({

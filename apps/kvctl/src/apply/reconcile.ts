@@ -10,7 +10,7 @@ import { EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Client, Node, Txn } from "@kv/client";
 import { withDeniedDirectory } from "../errors/format-error.ts";
 import type { Call } from "../cli/command.ts";
-import { printDifference } from "../commands/diff.ts";
+import { printDifference } from "../dump/difference.ts";
 import type { Session } from "../connection/session.ts";
 import { pluralize } from "../io/pluralize.ts";
 import { BATCH_KEYS_MAX } from "../dump/batches.ts";

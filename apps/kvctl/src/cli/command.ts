@@ -6,7 +6,7 @@ import type { FailureStyle } from "../errors/format-error.ts";
 import type { Flag, FlagValues } from "../flags/flags.ts";
 import type { GlobalOptions } from "../flags/global-flags.ts";
 import type { Printer } from "../io/print.ts";
-import type { Session } from "../connection/session.ts";
+import type { ConnectOptions, Session } from "../connection/session.ts";
 
 export interface Command {
   readonly name: string;
@@ -50,20 +50,6 @@ export interface CommandTree {
   readonly commands: readonly (Command | CommandGroup)[];
   /** The same commands by job, keyed by their heading in help. Default: one list. */
   readonly sections?: Readonly<Record<string, readonly (Command | CommandGroup)[]>>;
-}
-
-/** Connection options that deviate from etcdctl's behavior. */
-export interface ConnectOptions {
-  /** Replaces the credentials from the global flags. */
-  readonly credentials?: Credentials | undefined;
-  /** Fail over from an unresponsive endpoint instead of waiting for it, and periodically discover new members. */
-  readonly failsOver?: boolean;
-  /** Apply --timeout only to connecting, because a watch may wait indefinitely for a response. */
-  readonly limitsDialing?: boolean;
-  /** Use the longer timeouts for recursive reads, whose duration grows with the number of keys. */
-  readonly lists?: boolean;
-  /** The command writes, so it needs a member that has a leader. */
-  readonly writes?: boolean;
 }
 
 export interface Call {

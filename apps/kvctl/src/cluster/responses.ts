@@ -1,8 +1,5 @@
 // Calls the /kv/ routes for cluster maintenance and validates their responses. Import this file lazily.
 
-// Makes the bundler leave zod in the session's chunk. Every command would have to load a separate one.
-// oxlint-disable-next-line import/no-unassigned-import
-import "../connection/session.ts";
 import { ClientError, type Client, type RequestOptions } from "@kv/client";
 import * as z from "zod/mini";
 

@@ -2,8 +2,6 @@
 
 import type { Member, SelfStats } from "@kv/client";
 import { nullOnFailure } from "../errors/format-error.ts";
-// oxlint-disable-next-line import/no-unassigned-import -- keeps the client in session.js instead of another chunk
-import "../connection/session.ts";
 import type { Session } from "../connection/session.ts";
 import { onOneLine } from "../io/escape.ts";
 import { readRecoveryEpoch } from "./responses.ts";

@@ -4,10 +4,15 @@
 import { ExitCode } from "../errors/exit-codes.ts";
 import { usageError } from "../flags/flags.ts";
 import { nullOnFailure } from "../errors/format-error.ts";
-import type { Call, Command } from "../cli/command.ts";
+import type { Call } from "../cli/command.ts";
 import type { MemberHealth } from "./member-health.ts";
 import type { MemberMetrics } from "./member-metrics.ts";
 import type { MemberDetails } from "./responses.ts";
+import { allMembers, probeMembers } from "./member-health.ts";
+import { listMemberDetails } from "./responses.ts";
+import { capacityWarnings, readMemberMetrics, summarizeMetrics } from "./member-metrics.ts";
+import { describeSplit } from "./split.ts";
+import { formatTable } from "../io/table.ts";
 
 interface MemberRow extends MemberMetrics {
   readonly name: string;
@@ -19,26 +24,12 @@ interface MemberRow extends MemberMetrics {
   readonly clientURLs: readonly string[];
 }
 
-export const status: Command = {
-  name: "status",
-  usage: "",
-  summary: "show each member's role, version, lag and health; fails unless all are healthy",
-  example: "kvctl cluster status",
-  hasJson: true,
-  flags: [],
-  hasTable: true,
-  run: printStatus,
-};
-
-async function printStatus({ words, printer, globals, connect }: Call): Promise<ExitCode> {
+/** Runs `kvctl cluster status`. */
+export async function printStatus({ words, printer, globals, connect }: Call): Promise<ExitCode> {
   if (words.length > 0) throw usageError("no arguments accepted", "kvctl cluster status");
   printer.outliveReader(); // the exit code matters even if stdout is closed
   await using session = await connect();
   const { client, signal } = session;
-  const { allMembers, probeMembers } = await import("./member-health.ts");
-  const { listMemberDetails } = await import("./responses.ts");
-  const { capacityWarnings, readMemberMetrics, summarizeMetrics } = await import("./member-metrics.ts");
-  const { describeSplit } = await import("./split.ts");
   const members = await allMembers(client, signal);
   const listing = listMemberDetails(client, globals.timeoutMs).catch(nullOnFailure);
   // Each probe has its own --timeout. With the total timeout, one hung member would hide all the others.
@@ -62,7 +53,6 @@ async function printStatus({ words, printer, globals, connect }: Call): Promise<
     const cells = rows.map(({ name, id, role, version, lag, health }) =>
       [name === "" ? null : name, id, role, version, lag, health].map((cell) => String(cell ?? "-")),
     );
-    const { formatTable } = await import("../io/table.ts");
     printer.text(formatTable(["NAME", "ID", "ROLE", "VERSION", "LAG", "HEALTH"], cells));
     for (const line of summarizeMetrics(rows)) printer.line(line);
     for (const warning of warnings) printer.line(`Warning: ${warning}`);

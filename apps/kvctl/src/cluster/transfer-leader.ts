@@ -2,31 +2,21 @@
 
 import { EtcdError, EtcdErrorCode } from "@kv/client";
 import { nullOnFailure } from "../errors/format-error.ts";
-import type { Call, Command } from "../cli/command.ts";
+import type { Call } from "../cli/command.ts";
 import { KvctlError } from "../errors/kvctl-error.ts";
 import { findMember } from "./find-member.ts";
+import { requestTransfer } from "./responses.ts";
 
 /** More redirects than this mean that leadership is changing anyway. */
 const REDIRECTS_MAX = 3;
 
-export const transferLeader: Command = {
-  name: "transfer-leader",
-  usage: "[ID|NAME]",
-  summary: "transfer leadership to a member (default: the most up-to-date one)",
-  example: "kvctl member transfer-leader b",
-  hasJson: true,
-  flags: [],
-  style: "members",
-  run: transfer,
-};
-
-async function transfer({ words, globals, printer, connect }: Call): Promise<void> {
+/** Runs `kvctl member transfer-leader`. */
+export async function transfer({ words, globals, printer, connect }: Call): Promise<void> {
   const [target] = words;
   if (words.length > 1) throw new KvctlError("E_ARGUMENT", "Provide at most one member ID or name");
   // The server responds within two election timeouts, which can exceed the default --timeout.
   await using session = await connect({ lists: true, writes: true });
   const { client, signal } = session;
-  const { requestTransfer } = await import("./responses.ts");
   const members = await client.members.list({ signal });
   const id = target === undefined ? undefined : findMember(members, target).id;
   let endpoint: string | undefined;

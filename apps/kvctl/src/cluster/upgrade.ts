@@ -1,39 +1,29 @@
 // `cluster upgrade` raises the feature level to 1. The step is permanent, so it needs confirmation.
 
-import { EtcdError } from "@kv/client";
+import { EtcdError, EtcdErrorCode } from "@kv/client";
 import { KvctlError } from "../errors/kvctl-error.ts";
-import { noArguments } from "../commands/auth-command.ts";
-import type { Call, Command } from "../cli/command.ts";
+import type { Call } from "../cli/command.ts";
 
 const LEVEL = 1;
-const LEVEL_TOO_LOW = 600;
 const CONSEQUENCE =
   "This cannot be undone: etcd and older versions of kvd can no longer join or open the data.";
 
-export const upgrade: Command = {
-  name: "upgrade",
-  usage: "",
-  summary: "permanently raise the feature level to 1, which enables transactions, leases and learners",
-  example: "kvctl cluster upgrade --yes",
-  flags: [{ name: "yes", kind: "boolean", help: "do not ask for confirmation" }],
-  style: "members",
-  run: async (call) => {
-    noArguments(call);
-    const { level, endpoint } = await currentLevel(call);
-    if (level >= LEVEL) return call.printer.line(`The cluster is already at feature level ${level}`);
-    if (!call.flags.has("yes")) await confirmUpgrade(call, endpoint);
-    // A new session, because the prompt may have outlasted --total-timeout.
-    await using session = await call.connect({ writes: true });
-    try {
-      const options = { json: { level: LEVEL }, idempotent: true, signal: session.signal };
-      await session.client.request("PUT", "/kv/level", options);
-    } catch (cause) {
-      if (!(cause instanceof EtcdError) || cause.errorCode !== LEVEL_TOO_LOW) throw cause;
-      throw new KvctlError("E_ARGUMENT", `The feature level was not raised: ${cause.etcdCause}`, { cause });
-    }
-    call.printer.line(`Raised the feature level to ${LEVEL}`);
-  },
-};
+/** Runs `kvctl cluster upgrade`. */
+export async function upgradeCluster(call: Call): Promise<void> {
+  const { level, endpoint } = await currentLevel(call);
+  if (level >= LEVEL) return call.printer.line(`The cluster is already at feature level ${level}`);
+  if (!call.flags.has("yes")) await confirmUpgrade(call, endpoint);
+  // A new session, because the prompt may have outlasted --total-timeout.
+  await using session = await call.connect({ writes: true });
+  try {
+    const options = { json: { level: LEVEL }, idempotent: true, signal: session.signal };
+    await session.client.request("PUT", "/kv/level", options);
+  } catch (cause) {
+    if (!(cause instanceof EtcdError) || cause.errorCode !== EtcdErrorCode.FeatureLevelTooLow) throw cause;
+    throw new KvctlError("E_ARGUMENT", `The feature level was not raised: ${cause.etcdCause}`, { cause });
+  }
+  call.printer.line(`Raised the feature level to ${LEVEL}`);
+}
 
 async function currentLevel(call: Call): Promise<{ level: number; endpoint: string }> {
   await using session = await call.connect();

@@ -2,30 +2,21 @@
 
 import { ExitCode } from "../errors/exit-codes.ts";
 import { usageError } from "../flags/flags.ts";
-import type { Call, Command } from "../cli/command.ts";
+import type { Call } from "../cli/command.ts";
 import { KvctlError } from "../errors/kvctl-error.ts";
+import { compareStates } from "./responses.ts";
+import { describeSplit } from "./split.ts";
+import { formatTable } from "../io/table.ts";
 
 const SHOWN_HASH_DIGITS = 16;
 
-export const verify: Command = {
-  name: "verify",
-  usage: "",
-  summary: "compare the members' state hashes; fails unless all are known and equal",
-  example: "kvctl cluster verify",
-  hasJson: true,
-  flags: [],
-  hasTable: true,
-  run: verifyCluster,
-};
-
-async function verifyCluster({ words, printer, globals, connect }: Call): Promise<ExitCode> {
+/** Runs `kvctl cluster verify`. */
+export async function verifyCluster({ words, printer, globals, connect }: Call): Promise<ExitCode> {
   if (words.length > 0) throw usageError("no arguments accepted", "kvctl cluster verify");
   printer.outliveReader(); // the exit code matters even if stdout is closed
   // Hashing takes time in proportion to the number of keys, like a listing.
   await using session = await connect({ lists: true, writes: true });
   const { client, signal } = session;
-  const { compareStates } = await import("./responses.ts");
-  const { describeSplit } = await import("./split.ts");
   const split = await describeSplit(session, globals.timeoutMs);
   if (split !== null) throw new KvctlError("E_COMMAND", split, { exitCode: ExitCode.Different });
   const comparison = await compareStates(client, { signal });
@@ -38,7 +29,6 @@ async function verifyCluster({ words, printer, globals, connect }: Call): Promis
     const rows = hashes
       .map(([id, hash]) => [names.get(id) || "-", id, hash?.slice(0, SHOWN_HASH_DIGITS) ?? "unknown"])
       .toSorted(([a = ""], [b = ""]) => a.localeCompare(b, "en", { numeric: true }));
-    const { formatTable } = await import("../io/table.ts");
     printer.text(formatTable(["NAME", "ID", "HASH"], rows));
     if (equal) printer.line(`All members have the same state at raft index ${raftIndex}`);
     else if (differs) printer.line(`Members have different state at raft index ${raftIndex}`);

@@ -21,6 +21,6 @@ export const apply: Command = {
     const [directory = "", ...rest] = call.words;
     if (directory === "" || rest.length > 0 || call.flags.texts("file").length === 0)
       throw argumentError("expected one directory and --file");
-    await (await import("../data/lazy.ts")).applyFile(call, directory);
+    await (await import("../apply/apply.ts")).applyFile(call, directory);
   },
 };

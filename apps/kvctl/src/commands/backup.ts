@@ -1,11 +1,8 @@
 // `backup --to` downloads a backup file, and `restore` writes a data directory from one. `backup --data-dir`
-// copies a member's data directory, even while the member is running. Progress goes to stderr only on a
-// terminal, but the warning about omitted v3 keys is always printed.
+// copies a member's data directory, even while the member is running.
 
-import { existsSync } from "node:fs";
-import { KvctlError } from "../errors/kvctl-error.ts";
-import { usageError, type Flag, type FlagValues } from "../flags/flags.ts";
-import type { Call, Command } from "../cli/command.ts";
+import { type Flag, usageError } from "../flags/flags.ts";
+import type { Command } from "../cli/command.ts";
 
 const DOWNLOAD_FLAGS: readonly Flag[] = [
   { name: "to", kind: "text", help: "directory to download a backup file to, or - for stdout" },
@@ -47,14 +44,14 @@ export const backup: Command = {
       const rule = directory === undefined ? "requires" : "cannot be combined with";
       throw usageError(`--${misplaced.name} ${rule} --to`, "kvctl backup");
     }
-    if (directory === undefined) return copyDataDir(call);
+    if (directory === undefined) return (await import("../data/copy.ts")).copyDataDir(call);
     const keep = flags.integer("keep");
     if (directory === "") throw usageError("--to must name a directory", "kvctl backup");
     if (keep !== undefined && keep < 1) throw usageError("--keep must be at least 1", "kvctl backup");
     if (keep !== undefined && directory === "-")
       throw usageError("--keep cannot be combined with --to -", "kvctl backup");
     if (words.length > 0) throw usageError(`unexpected argument ${words[0]}`, "kvctl backup");
-    const { downloadBackup } = await import("../data/lazy.ts");
+    const { downloadBackup } = await import("../backup/download.ts");
     return downloadBackup(call, { directory, keep, isStale: flags.has("stale") });
   },
 };
@@ -112,54 +109,7 @@ export const restore: Command = {
       bumpIndex: flags.integer("bump-index"),
       level: flags.integer("level"),
     };
-    const { restoreFrom } = await import("../data/lazy.ts");
+    const { restoreFrom } = await import("../backup/restore.ts");
     await restoreFrom(source, options, call);
   },
 };
-
-async function copyDataDir({ words, flags, printer }: Call): Promise<void> {
-  checkNoStrayArgument(words, flags);
-  // Loaded lazily, because few commands read data directories.
-  const { backUp, mayHaveV3Keys, nodeFileSystem, pathsOf, missingWalReason, WalError } =
-    await import("../data/lazy.ts");
-  const dataDir = flags.text("data-dir") ?? "";
-  const source = pathsOf(dataDir, { walDir: flags.text("wal-dir") ?? "" });
-  const target = pathsOf(flags.text("backup-dir") ?? "", { walDir: flags.text("backup-wal-dir") ?? "" });
-  try {
-    const made = await backUp(
-      { source, target },
-      {
-        fileSystem: nodeFileSystem,
-        random: (bytes) => crypto.getRandomValues(bytes),
-        onStep: (step) => printer.hint(`${step} ...`),
-      },
-    );
-    printer.hint(
-      `snapshot at index ${made.snapshotIndex}, ${made.entryCount} entries up to index ${made.lastIndex}, ` +
-        `committed up to index ${made.commit}; as member ${made.metadata.nodeId} of cluster ${made.metadata.clusterId}`,
-    );
-    if (existsSync(source.v3Database) && (await mayHaveV3Keys(dataDir, flags.text("wal-dir") ?? ""))) {
-      printer.warn(
-        "this backup contains only v2 keys. Back up v3 keys with 'etcdctl snapshot save'. Gateways serve v3 keys after 'gateway to-v3', and v2 keys after 'gateway to-v2'",
-      );
-    }
-  } catch (cause) {
-    if (!(cause instanceof WalError)) throw cause;
-    const reason =
-      cause.code === "E_EXISTS"
-        ? `${cause.message} (${target.member}). Choose another directory, or remove this one first`
-        : (missingWalReason(dataDir, source.wal) ?? cause.message);
-    throw new KvctlError("E_FILE", reason, { cause });
-  }
-}
-
-/**
- * Rejects a stray argument if a directory flag is missing. The flag would default to the working directory,
- * so the backup would end up where the user does not expect it.
- */
-function checkNoStrayArgument([word]: readonly string[], flags: FlagValues): void {
-  const missing = ["data-dir", "backup-dir"].find((name) => flags.text(name) === undefined);
-  if (word === undefined || missing === undefined) return;
-  const message = `nothing was copied: unexpected argument ${word}, and --${missing} is missing`;
-  throw new KvctlError("E_ARGUMENT", message);
-}

@@ -1,10 +1,43 @@
 // The `cluster` command group.
 
-import { status } from "../cluster/status.ts";
-import { upgrade } from "../cluster/upgrade.ts";
-import { verify } from "../cluster/verify.ts";
+import { noArguments } from "./auth-command.ts";
 import { init } from "./pki.ts";
-import type { CommandGroup } from "../cli/command.ts";
+import type { Command, CommandGroup } from "../cli/command.ts";
+
+const status: Command = {
+  name: "status",
+  usage: "",
+  summary: "show each member's role, version, lag and health; fails unless all are healthy",
+  example: "kvctl cluster status",
+  hasJson: true,
+  flags: [],
+  hasTable: true,
+  run: async (call) => (await import("../cluster/status.ts")).printStatus(call),
+};
+
+const verify: Command = {
+  name: "verify",
+  usage: "",
+  summary: "compare the members' state hashes; fails unless all are known and equal",
+  example: "kvctl cluster verify",
+  hasJson: true,
+  flags: [],
+  hasTable: true,
+  run: async (call) => (await import("../cluster/verify.ts")).verifyCluster(call),
+};
+
+const upgrade: Command = {
+  name: "upgrade",
+  usage: "",
+  summary: "permanently raise the feature level to 1, which enables transactions, leases and learners",
+  example: "kvctl cluster upgrade --yes",
+  flags: [{ name: "yes", kind: "boolean", help: "do not ask for confirmation" }],
+  style: "members",
+  run: async (call) => {
+    noArguments(call);
+    await (await import("../cluster/upgrade.ts")).upgradeCluster(call);
+  },
+};
 
 export const cluster: CommandGroup = {
   name: "cluster",

@@ -1,4 +1,4 @@
-// `data` inspects and repairs data directories without a server. The implementation is loaded lazily.
+// `data` inspects and repairs data directories without a server.
 
 import { argumentError } from "../errors/kvctl-error.ts";
 import type { Flag } from "../flags/flags.ts";
@@ -22,8 +22,8 @@ const inspect: Command = {
     if (words.length > 1 && (flags.has("log") || flags.has("wal-dir"))) {
       throw argumentError("--log and --wal-dir require a single directory");
     }
-    if (!flags.has("log")) return (await import("../data/lazy.ts")).inspectDirectories(call);
-    return (await import("../data/lazy.ts")).listLog(call);
+    if (!flags.has("log")) return (await import("../data/inspect.ts")).inspectDirectories(call);
+    return (await import("../data/list-log.ts")).listLog(call);
   },
 };
 
@@ -42,7 +42,7 @@ const cut: Command = {
   takesFiles: true,
   run: async (call) => {
     if (call.words.length !== 1) throw argumentError("exactly one data directory required");
-    return (await import("../data/lazy.ts")).cutDirectory(call);
+    return (await import("../data/cut.ts")).cutDirectory(call);
   },
 };
 

@@ -4,9 +4,10 @@ import { EtcdError, EtcdErrorCode } from "@kv/client";
 import { FILE_FLAGS } from "../apply/file-flags.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
-import { exportSubtree, formatEntry, mayBeInexact, readSubtree } from "../dump/format.ts";
+import { exportSubtree, mayBeInexact, readSubtree } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
 import type { Call, Command } from "../cli/command.ts";
+import { printDifference } from "../dump/difference.ts";
 
 export const diff: Command = {
   name: "diff",
@@ -31,7 +32,7 @@ export const diff: Command = {
     const exported =
       file === undefined
         ? null
-        : withDirectories(await (await import("../data/lazy.ts")).readComparable(call));
+        : withDirectories(await (await import("../apply/layers.ts")).readComparable(call));
     await using session = await connect({ lists: true });
     const { client, signal } = session;
     const options = { quorum: flags.has("quorum"), signal };
@@ -51,7 +52,7 @@ export const diff: Command = {
     const hidden =
       exported === null
         ? []
-        : await (await import("../data/lazy.ts")).readHiddenKeys(session, left, exported, options);
+        : await (await import("../apply/reconcile.ts")).readHiddenKeys(session, left, exported, options);
     const after = exported ?? (await read(right));
     // The user may delete the original after a clean diff.
     for (const key of inexact)
@@ -92,31 +93,4 @@ function printDifferences(before: readonly Entry[], after: readonly Entry[], cal
     printDifference(removed, added, call);
   }
   return isDifferent;
-}
-
-/** Prints the previous and the new state of one key. With `marksTtls`, it shows which of them expire. */
-export function printDifference(
-  removed: Entry | undefined,
-  added: Entry | undefined,
-  { globals, printer }: Pick<Call, "globals" | "printer">,
-  { marksTtls = false }: { readonly marksTtls?: boolean } = {},
-): void {
-  if (globals.output === "json")
-    return printer.json({ key: (removed ?? added)?.key, before: stateOf(removed), after: stateOf(added) });
-  const print = (sign: string, entry: Entry, color: "red" | "green"): void => {
-    const mark = marksTtls && entry.ttl !== null ? " (expires)" : "";
-    printer.text(`${printer.colorize(`${sign} ${describe(entry)}${mark}`, color)}\n`);
-  };
-  if (removed !== undefined) print("-", removed, "red");
-  if (added !== undefined) print("+", added, "green");
-}
-
-/** Returns an entry's `value`, `valueBase64` or `dir`, as in an export. */
-function stateOf(entry: Entry | undefined): object | null {
-  return entry === undefined ? null : { ...JSON.parse(formatEntry(entry)), key: undefined, ttl: undefined };
-}
-
-/** Formats an entry. The root of the subtree is shown as `.`, or as `/` if it is a directory. */
-function describe({ key, value }: Entry): string {
-  return value === null ? `${key}/` : `${key === "" ? "." : key} ${JSON.stringify(value)}`;
 }

@@ -1,4 +1,4 @@
-// Declares `dns`. Its code and dns-packet load on first use.
+// Declares `dns`.
 
 import type { Command } from "../cli/command.ts";
 

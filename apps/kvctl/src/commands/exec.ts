@@ -1,4 +1,4 @@
-// Declares `exec`. Its code loads on first use.
+// Declares `exec`.
 
 import type { Command } from "../cli/command.ts";
 
@@ -10,5 +10,5 @@ export const exec: Command = {
   flags: [{ name: "allow-env", kind: "texts", help: "allow this variable, although it can load code" }],
   literalCount: 0,
   takesProgram: true,
-  run: async (call) => (await import("../holders/lazy.ts")).runExec(call),
+  run: async (call) => (await import("../exec/exec.ts")).runExec(call),
 };

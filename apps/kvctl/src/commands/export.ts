@@ -53,15 +53,15 @@ export const exportCommand: Command = {
       call.printer.warn(`-o json is ignored with --format ${format}`);
     const print = async (entries: readonly Entry[]): Promise<ExitCode> => {
       if (format === "jsonl") for (const entry of entries) printer.line(formatEntry(entry));
-      else await (await import("../data/lazy.ts")).printFile(call, entries, format);
+      else await (await import("../apply/print-file.ts")).printFile(call, entries, format);
       return ExitCode.Success;
     };
     if ((flags.text("at") ?? flags.text("backup")) !== undefined)
-      return print(await (await import("../data/lazy.ts")).exportPast(call));
+      return print(await (await import("../history/sources.ts")).exportPast(call));
     if (flags.text("data-dir") !== undefined) {
       if (format !== "jsonl") throw argumentError(`--format ${format} cannot be used with --data-dir`);
       if (flags.has("quorum")) throw argumentError("--quorum cannot be used with --data-dir");
-      return (await import("../data/lazy.ts")).exportDirectory(call);
+      return (await import("../data/export.ts")).exportDirectory(call);
     }
     if (flags.has("hidden") || flags.has("wal-dir")) {
       throw argumentError("--hidden and --wal-dir require --data-dir");
@@ -88,7 +88,8 @@ export const exportCommand: Command = {
           `${key}: exported with a TTL of 1 s, because its lease expired or belongs to another user`,
         );
     await print(entries);
-    if (format !== "jsonl") await (await import("../data/lazy.ts")).warnAboutHiddenKeys(call, session, root);
+    if (format !== "jsonl")
+      await (await import("../apply/print-file.ts")).warnAboutHiddenKeys(call, session, root);
     return ExitCode.Success;
   },
 };

@@ -1,5 +1,4 @@
 // `gateway` migrates keys between etcd's v2 and v3 APIs and switches the running gateways (`kvd --gateway`).
-// The implementation in migration/ is loaded lazily.
 
 import { argumentError } from "../errors/kvctl-error.ts";
 import type { Flag } from "../flags/flags.ts";
@@ -38,7 +37,7 @@ const toV3: Command = {
   ],
   run: async (call) => {
     if (call.words.length > 0) throw argumentError("unexpected argument: this command migrates all keys");
-    return (await import("../data/lazy.ts")).moveToV3(call);
+    return (await import("../migration/to-v3.ts")).moveToV3(call);
   },
 };
 
@@ -63,7 +62,7 @@ const toV2: Command = {
   ],
   run: async (call) => {
     if (call.words.length > 0) throw argumentError("unexpected argument: this command migrates all keys");
-    return (await import("../data/lazy.ts")).moveToV2(call);
+    return (await import("../migration/to-v2.ts")).moveToV2(call);
   },
 };
 
@@ -80,7 +79,7 @@ const clearV2: Command = {
   ],
   run: async (call) => {
     if (call.words.length > 0) throw argumentError("unexpected argument: this command removes all v2 keys");
-    return (await import("../data/lazy.ts")).clearV2(call);
+    return (await import("../migration/clear-v2.ts")).clearV2(call);
   },
 };
 

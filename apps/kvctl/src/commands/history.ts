@@ -1,4 +1,4 @@
-// `history` and `rollback`. The implementation is loaded lazily.
+// Declares `history` and `rollback`.
 
 import type { Flag } from "../flags/flags.ts";
 import type { Command } from "../cli/command.ts";
@@ -26,7 +26,7 @@ export const history: Command = {
   flags: SOURCE_FLAGS,
   run: async (call) => {
     if (call.words.length !== 1) throw argumentError("expected one key");
-    await (await import("../data/lazy.ts")).printHistory(call);
+    await (await import("../history/print-history.ts")).printHistory(call);
   },
 };
 
@@ -45,6 +45,6 @@ export const rollback: Command = {
   ],
   run: async (call) => {
     if (call.words.length !== 1 || call.words[0] === "") throw argumentError("expected one directory or key");
-    await (await import("../data/lazy.ts")).rollBack(call);
+    await (await import("../history/rollback.ts")).rollBack(call);
   },
 };

@@ -1,4 +1,4 @@
-// Declares `lock` and `register`. Their code loads on first use, so that other commands do not pay for it.
+// Declares `lock` and `register`.
 
 import type { Command } from "../cli/command.ts";
 
@@ -17,7 +17,7 @@ export const lock: Command = {
   ],
   literalCount: 0,
   takesProgram: true,
-  run: async (call) => (await import("../holders/lazy.ts")).runLock(call),
+  run: async (call) => (await import("../holders/lock.ts")).runLock(call),
 };
 
 export const register: Command = {
@@ -34,5 +34,5 @@ export const register: Command = {
   ],
   literalCount: 0,
   takesProgram: true,
-  run: async (call) => (await import("../holders/lazy.ts")).runRegister(call),
+  run: async (call) => (await import("../holders/register.ts")).runRegister(call),
 };

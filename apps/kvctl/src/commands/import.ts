@@ -61,7 +61,7 @@ export const importCommand: Command = {
     if (entries.length === 0) {
       throw argumentError(`nothing to import: ${source === "-" ? "standard input" : source} has no keys`);
     }
-    if (isV3) return (await import("../data/lazy.ts")).importIntoV3(call, entries, concurrency);
+    if (isV3) return (await import("../migration/import-v3.ts")).importIntoV3(call, entries, concurrency);
     if (isAtomic) return importAtomically(call, entries);
     let count = 0;
     try {

@@ -4,8 +4,7 @@ import type { Member } from "@kv/client";
 import { KvctlError } from "../errors/kvctl-error.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
 import { bareMessage, isOutcomeUnknown } from "../errors/format-error.ts";
-import { promote } from "../cluster/promote.ts";
-import { transferLeader } from "../cluster/transfer-leader.ts";
+import { findMember } from "../cluster/find-member.ts";
 import type { Printer } from "../io/print.ts";
 import type { Call, Command, CommandGroup } from "../cli/command.ts";
 import { additionWarning, removalWarning } from "../cluster/quorum-warning.ts";
@@ -254,6 +253,37 @@ const update: Command = {
     printer.line(`Updated member with ID ${id} in cluster`);
     return ExitCode.Success;
   },
+};
+
+const promote: Command = {
+  name: "promote",
+  usage: "ID|NAME",
+  summary: "make a learner a voter; fails unless it has caught up",
+  example: "kvctl member promote d",
+  flags: [],
+  style: "members",
+  run: async ({ words, printer, connect }) => {
+    const [target] = words;
+    if (target === undefined || words.length > 1)
+      throw new KvctlError("E_ARGUMENT", "Provide a single member ID or name");
+    // The server gives the learner time to catch up, which can exceed the default --timeout.
+    await using session = await connect({ lists: true, writes: true });
+    const { client, signal } = session;
+    const { id } = findMember(await client.members.list({ signal }), target);
+    await client.request("POST", "/kv/members/promote", { signal, json: { id } });
+    printer.line(`Promoted member ${id} to voter`);
+  },
+};
+
+const transferLeader: Command = {
+  name: "transfer-leader",
+  usage: "[ID|NAME]",
+  summary: "transfer leadership to a member (default: the most up-to-date one)",
+  example: "kvctl member transfer-leader b",
+  hasJson: true,
+  flags: [],
+  style: "members",
+  run: async (call) => (await import("../cluster/transfer-leader.ts")).transfer(call),
 };
 
 export const member: CommandGroup = {

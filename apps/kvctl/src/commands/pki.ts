@@ -1,4 +1,4 @@
-// Defines `cluster init` and `tls issue`. Both work offline, and load the X.509 library only when they run.
+// Declares `cluster init` and `tls issue`. Both work offline.
 
 import type { Flag } from "../flags/flags.ts";
 import type { Command, CommandGroup } from "../cli/command.ts";

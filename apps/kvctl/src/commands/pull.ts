@@ -1,4 +1,4 @@
-// Declares `pull`. Its code loads on first use.
+// Declares `pull`.
 
 import type { Command } from "../cli/command.ts";
 

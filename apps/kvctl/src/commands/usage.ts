@@ -1,4 +1,4 @@
-// Declares `top`, `du` and `quota`. Their code is loaded on demand.
+// Declares `top`, `du` and `quota`.
 
 import type { Flag } from "../flags/flags.ts";
 import type { Command, CommandGroup } from "../cli/command.ts";

@@ -21,7 +21,6 @@ import type { Printer } from "../io/print.ts";
 import { startAutoSync } from "./auto-sync.ts";
 import { trustSystemCas } from "./system-ca.ts";
 import { readUserFile } from "../io/text-file.ts";
-import type { ConnectOptions } from "../cli/command.ts";
 
 /** Leaves part of the default 5 s total timeout for the write itself. */
 const LEADER_SEARCH_MAX_MS = 3_000;
@@ -42,6 +41,20 @@ export interface Session extends AsyncDisposable {
   readonly clusterIds: ReadonlyMap<string, string>;
   /** Whether a member reports that it has no leader, and none reports one. Works after the session is closed. */
   readonly isLeaderless: () => Promise<boolean>;
+}
+
+/** Connection options that deviate from etcdctl's behavior. */
+export interface ConnectOptions {
+  /** Replaces the credentials from the global flags. */
+  readonly credentials?: Credentials | undefined;
+  /** Fail over from an unresponsive endpoint instead of waiting for it, and periodically discover new members. */
+  readonly failsOver?: boolean;
+  /** Apply --timeout only to connecting, because a watch may wait indefinitely for a response. */
+  readonly limitsDialing?: boolean;
+  /** Use the longer timeouts for recursive reads, whose duration grows with the number of keys. */
+  readonly lists?: boolean;
+  /** The command writes, so it needs a member that has a leader. */
+  readonly writes?: boolean;
 }
 
 export interface SessionOptions extends ConnectOptions {

@@ -6,8 +6,6 @@ import type { ViewStatus } from "@kv/client";
 import type { FlagValues } from "../flags/flags.ts";
 import type { Call } from "../cli/command.ts";
 import { followDirectory } from "../tree/follow-directory.ts";
-// oxlint-disable-next-line import/no-unassigned-import -- keeps the client in session.js instead of another chunk
-import "../connection/session.ts";
 import { directoryArgument } from "../tree/read-directories.ts";
 import { argumentError, messageOf } from "../errors/kvctl-error.ts";
 import { trapTermination } from "../process/signals.ts";

@@ -1,7 +1,7 @@
 // `history` prints each revision of a subtree as a diff, or as one line of JSON.
 
 import type { Call } from "../cli/command.ts";
-import { printDifference } from "../commands/diff.ts";
+import { printDifference } from "../dump/difference.ts";
 import { contentField } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
 import { onOneLine } from "../io/escape.ts";

@@ -12,6 +12,7 @@ import type { Printer } from "../io/print.ts";
 import { createRetrier, forEachConcurrently } from "../dump/bulk.ts";
 import { directoryReader, KEYS_ROOT, listingReader } from "./v2-tree.ts";
 import type { V2Reader } from "./v2-tree.ts";
+import { dialOptions, openSession } from "../connection/session.ts";
 
 export interface Connections {
   readonly client: Client;
@@ -43,7 +44,6 @@ export async function withConnections(
   const from = flags.text("from")?.split(",") ?? globals.endpoints;
   const timeoutMs = Math.max(globals.timeoutMs, TIMEOUT_MS);
   const user = await credentials();
-  const { dialOptions, openSession } = await import("../connection/session.ts");
   const options = {
     globals: { ...globals, endpoints: from, timeoutMs, totalTimeoutMs: 0 },
     printer,

@@ -7,8 +7,6 @@ import { ExitCode, programStatus } from "../errors/exit-codes.ts";
 import type { Call } from "../cli/command.ts";
 import { followDirectory } from "../tree/follow-directory.ts";
 import { failureLine, untilAborted } from "../connection/outage.ts";
-// oxlint-disable-next-line import/no-unassigned-import -- keeps the client in session.js instead of another chunk
-import "../connection/session.ts";
 import {
   checkExactBytes,
   directoryArgument,

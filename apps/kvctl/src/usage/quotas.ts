@@ -5,8 +5,6 @@ import { usageError } from "../flags/flags.ts";
 import { parse } from "../cluster/responses.ts";
 import { ownerFlag } from "../cli/arguments.ts";
 import type { Call } from "../cli/command.ts";
-// oxlint-disable-next-line import/no-unassigned-import -- keeps the client in session.js instead of another chunk
-import "../connection/session.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { formatTable } from "../io/table.ts";
 import { directoryPath, slowRequest } from "./requests.ts";

@@ -6,8 +6,6 @@ import { usageError } from "../flags/flags.ts";
 import { attemptsOf, bareMessage } from "../errors/format-error.ts";
 import { parse } from "../cluster/responses.ts";
 import type { Call } from "../cli/command.ts";
-// oxlint-disable-next-line import/no-unassigned-import -- keeps the client in session.js instead of another chunk
-import "../connection/session.ts";
 import { onOneLine } from "../io/escape.ts";
 import { formatTable } from "../io/table.ts";
 import { directoryPath, slowRequest } from "./requests.ts";

@@ -6,7 +6,7 @@ import type { Credentials } from "../connection/credentials.ts";
 import { KvctlError, failure } from "../errors/kvctl-error.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
 import type { HttpTransport } from "../connection/http-transport.ts";
-import { parseObject } from "./v3-database.ts";
+import { parseObject } from "../data/v3-database.ts";
 
 /** Keys with the same TTL that are written within this window share a lease. */
 const LEASE_SHARED_MS = 500;

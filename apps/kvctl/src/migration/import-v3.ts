@@ -9,6 +9,7 @@ import type { Entry } from "../dump/format.ts";
 import { createRetrier, forEachConcurrently } from "../dump/bulk.ts";
 import { pluralize } from "../io/pluralize.ts";
 import { V3JsonClient } from "./v3-json-client.ts";
+import { dialOptions, openTransport } from "../connection/session.ts";
 
 interface V3Key {
   readonly key: string;
@@ -31,7 +32,6 @@ export async function importIntoV3(
     const effect = "gateways without --gateway-prefix will not serve them";
     printer.warn(`the keys begin with ${root}, not with /${root}: ${effect}`);
   }
-  const { dialOptions, openTransport } = await import("../connection/session.ts");
   const { endpoints } = dialOptions(globals);
   const gateway = new V3JsonClient(openTransport(globals), { endpoints, timeoutMs: globals.timeoutMs });
   const progress = new Progress(printer);

@@ -1,0 +1,71 @@
+// Copies a member's data directory, even while the member is running. Progress goes to stderr only on a terminal,
+// but the warning about omitted v3 keys is always printed.
+
+import { existsSync } from "node:fs";
+import { WalError, backUp, nodeFileSystem, pathsOf } from "@kv/wal";
+import type { Call } from "../cli/command.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
+import type { FlagValues } from "../flags/flags.ts";
+import { DataError } from "./data-error.ts";
+import { findMember, missingWalReason } from "./locate.ts";
+import { readMember } from "./read-member.ts";
+
+/** Runs `kvctl backup --data-dir`. */
+export async function copyDataDir({ words, flags, printer }: Call): Promise<void> {
+  checkNoStrayArgument(words, flags);
+  const dataDir = flags.text("data-dir") ?? "";
+  const source = pathsOf(dataDir, { walDir: flags.text("wal-dir") ?? "" });
+  const target = pathsOf(flags.text("backup-dir") ?? "", { walDir: flags.text("backup-wal-dir") ?? "" });
+  try {
+    const made = await backUp(
+      { source, target },
+      {
+        fileSystem: nodeFileSystem,
+        random: (bytes) => crypto.getRandomValues(bytes),
+        onStep: (step) => printer.hint(`${step} ...`),
+      },
+    );
+    printer.hint(
+      `snapshot at index ${made.snapshotIndex}, ${made.entryCount} entries up to index ${made.lastIndex}, ` +
+        `committed up to index ${made.commit}; as member ${made.metadata.nodeId} of cluster ${made.metadata.clusterId}`,
+    );
+    if (existsSync(source.v3Database) && (await mayHaveV3Keys(dataDir, flags.text("wal-dir") ?? ""))) {
+      printer.warn(
+        "this backup contains only v2 keys. Back up v3 keys with 'etcdctl snapshot save'. Gateways serve v3 keys after 'gateway to-v3', and v2 keys after 'gateway to-v2'",
+      );
+    }
+  } catch (cause) {
+    if (!(cause instanceof WalError)) throw cause;
+    const reason =
+      cause.code === "E_EXISTS"
+        ? `${cause.message} (${target.member}). Choose another directory, or remove this one first`
+        : (missingWalReason(dataDir, source.wal) ?? cause.message);
+    throw new KvctlError("E_FILE", reason, { cause });
+  }
+}
+
+/**
+ * Rejects a stray argument if a directory flag is missing. The flag would default to the working directory,
+ * so the backup would end up where the user does not expect it.
+ */
+function checkNoStrayArgument([word]: readonly string[], flags: FlagValues): void {
+  const missing = ["data-dir", "backup-dir"].find((name) => flags.text(name) === undefined);
+  if (word === undefined || missing === undefined) return;
+  const message = `nothing was copied: unexpected argument ${word}, and --${missing} is missing`;
+  throw new KvctlError("E_ARGUMENT", message);
+}
+
+/**
+ * Reports whether a member that has a v3 database may have keys in it. Returns true if that cannot be
+ * determined, and false if kvd has taken over the directory, because the database is then stale.
+ */
+async function mayHaveV3Keys(dataDir: string, walDir: string): Promise<boolean> {
+  try {
+    const place = await findMember(dataDir, walDir);
+    const { log, v3 } = await readMember(place);
+    return log.hasPadding && v3?.hasKeys !== false;
+  } catch (error) {
+    if (error instanceof DataError) return true;
+    throw error;
+  }
+}

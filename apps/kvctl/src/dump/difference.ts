@@ -1,0 +1,32 @@
+// Prints how a key differs between two states, for `diff`, `apply`, `history` and `rollback`.
+
+import type { Call } from "../cli/command.ts";
+import { formatEntry } from "./format.ts";
+import type { Entry } from "./format.ts";
+
+/** Prints the previous and the new state of one key. With `marksTtls`, it shows which of them expire. */
+export function printDifference(
+  removed: Entry | undefined,
+  added: Entry | undefined,
+  { globals, printer }: Pick<Call, "globals" | "printer">,
+  { marksTtls = false }: { readonly marksTtls?: boolean } = {},
+): void {
+  if (globals.output === "json")
+    return printer.json({ key: (removed ?? added)?.key, before: stateOf(removed), after: stateOf(added) });
+  const print = (sign: string, entry: Entry, color: "red" | "green"): void => {
+    const mark = marksTtls && entry.ttl !== null ? " (expires)" : "";
+    printer.text(`${printer.colorize(`${sign} ${describe(entry)}${mark}`, color)}\n`);
+  };
+  if (removed !== undefined) print("-", removed, "red");
+  if (added !== undefined) print("+", added, "green");
+}
+
+/** Returns an entry's `value`, `valueBase64` or `dir`, as in an export. */
+function stateOf(entry: Entry | undefined): object | null {
+  return entry === undefined ? null : { ...JSON.parse(formatEntry(entry)), key: undefined, ttl: undefined };
+}
+
+/** Formats an entry. The root of the subtree is shown as `.`, or as `/` if it is a directory. */
+function describe({ key, value }: Entry): string {
+  return value === null ? `${key}/` : `${key === "" ? "." : key} ${JSON.stringify(value)}`;
+}
