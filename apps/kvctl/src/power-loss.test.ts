@@ -1,0 +1,97 @@
+// Checks what a power loss leaves of the files that kvctl writes, during a command and after it.
+
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { startTestServer } from "@kv/client/testing";
+import type { TestServer } from "@kv/client/testing";
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { PowerLossModel } from "../../../testing/support/power-loss.mjs";
+import type { Tree } from "../../../testing/support/power-loss.mjs";
+import { kvctl } from "./run-program.test.support.ts";
+
+let disk: PowerLossModel;
+let server: TestServer;
+
+beforeEach(async () => {
+  server = await startTestServer();
+  disk = await PowerLossModel.start();
+  mkdirSync(at("out"));
+  disk.settle();
+});
+
+afterEach(async () => {
+  disk[Symbol.dispose]();
+  await server.close();
+});
+
+const at = (name: string): string => join(disk.path, name);
+
+async function run(...argv: readonly string[]): Promise<void> {
+  expect(await kvctl(["--endpoints", server.url, ...argv])).toMatchObject({ exitCode: 0 });
+}
+
+function filesOf(tree: Tree, pattern: RegExp): Tree {
+  return Object.fromEntries(
+    Object.entries(tree).filter(([name, text]) => text !== null && pattern.test(name)),
+  );
+}
+
+const pulled = (tree: Tree): Tree => filesOf(tree, /^out\/[^.]/);
+const inFolder = (keys: Tree): Tree =>
+  Object.fromEntries(Object.entries(keys).map(([name, value]) => [`out/${name}`, value]));
+
+async function pull(keys: Readonly<Record<string, string>>): Promise<void> {
+  const txn = server.client.txn().delete("/app", { recursive: true }).set("/app/_exists", "");
+  for (const [name, value] of Object.entries(keys)) txn.set(`/app/${name}`, value);
+  await txn.commit();
+  await run("pull", "/app", "--to", at("out"));
+}
+
+describe("pull", () => {
+  const OLD = {
+    top: "1",
+    "kept/a": "1",
+    "kept/gone": "1",
+    "kept/emptied/a": "1",
+    "other/gone": "1",
+    "other/a": "0",
+  };
+  const NEW = { top: "2", "kept/a": "2", "new/deep/a": "2", added: "2", "other/a": "0" };
+
+  async function update(): Promise<readonly Tree[]> {
+    await pull(OLD);
+    disk.settle();
+    await pull(NEW);
+    return disk.crashStates();
+  }
+
+  test("the files and the manifest are durable when it exits", async () => {
+    for (const keys of [OLD, NEW]) {
+      await pull(keys);
+
+      expect(pulled(disk.durable())).toEqual(inFolder(keys));
+      expect(filesOf(disk.durable(), /^out\//)).toEqual(filesOf(disk.visible(), /^out\//));
+    }
+  });
+
+  test("each file is whole, and none is deleted before all new files are durable", async () => {
+    const [before, after] = [inFolder(OLD), inFolder(NEW)];
+    const states = (await update()).map(pulled);
+
+    for (const files of states)
+      for (const name of Object.keys({ ...before, ...after }))
+        expect([before[name], after[name]], name).toContain(files[name]);
+    for (const files of states.filter((state) => Object.keys(before).some((name) => !(name in state))))
+      expect(files).toMatchObject(after);
+  });
+
+  test("the next run still knows which files are its own", async () => {
+    const states = new Map((await update()).map((tree) => [JSON.stringify(filesOf(tree, /^out\//)), tree]));
+
+    for (const state of states.values()) {
+      disk.restore(state);
+      await pull({ last: "3" });
+      expect(pulled(disk.visible())).toEqual({ "out/last": "3" });
+    }
+  });
+});
