@@ -6,8 +6,9 @@
 // the directory. The run that loses compares again.
 
 import { posix } from "node:path";
-import { EtcdError, EtcdErrorCode } from "@kv/client";
+import { EtcdErrorCode } from "@kv/client";
 import type { Client, Node, Txn } from "@kv/client";
+import { isCode } from "@kv/client/internal";
 import { withDeniedDirectory } from "../errors/format-error.ts";
 import type { Call } from "../cli/command.ts";
 import { printDifference } from "../dump/difference.ts";
@@ -112,7 +113,7 @@ export async function reconcile(
     throw failure(`other clients changed ${root || "/"} during each of ${ATTEMPTS_MAX} attempts`);
   } catch (error) {
     if (count > 0) printer.note(`applied only ${pluralize(count, "change")}; run the command again`);
-    if (level < 1 && hasTxn && error instanceof EtcdError && error.errorCode === EtcdErrorCode.LimitExceeded)
+    if (level < 1 && hasTxn && isCode(error, EtcdErrorCode.LimitExceeded))
       throw failure(`${error.etcdCause}; pass --batches to write in several steps`, error);
     throw withDeniedDirectory(error, `${root}/`, flags.has("dry-run") ? "read" : "read and write");
   }
@@ -179,7 +180,7 @@ async function readDirectory(
     if (hasKvApi) for await (const node of client.keys.list(`${root}/`, options)) add(node);
     else add((await client.keys.get(`${root}/`, { ...options, sorted: true })).node);
   } catch (error) {
-    if (!hasCode(error, EtcdErrorCode.KeyNotFound)) throw error;
+    if (!isCode(error, EtcdErrorCode.KeyNotFound)) throw error;
     return null;
   }
   for (const node of await readKeys(target, [...wanted.keys()].filter(isHidden)))
@@ -251,7 +252,7 @@ async function write(
     return true;
   } catch (error) {
     const { CompareFailed, KeyExists, KeyNotFound } = EtcdErrorCode;
-    if (hasCode(error, CompareFailed, KeyExists, KeyNotFound)) return false;
+    if (isCode(error, CompareFailed, KeyExists, KeyNotFound)) return false;
     throw error;
   }
 }
@@ -287,12 +288,8 @@ async function writeOne(target: Target, { key, before, after, isReplaced }: Chan
     const condition = before?.dir === true ? { dir: true } : { prevIndex: before?.modifiedIndex };
     return (await client.keys.delete(path, { ...condition, signal })).node;
   } catch (error) {
-    if (!hasCode(error, EtcdErrorCode.DirectoryNotEmpty)) throw error;
+    if (!isCode(error, EtcdErrorCode.DirectoryNotEmpty)) throw error;
     if (isReplaced === true) throw failure(`cannot replace ${path}, which has hidden or new keys`, error);
     return null;
   }
-}
-
-function hasCode(error: unknown, ...codes: readonly number[]): boolean {
-  return error instanceof EtcdError && codes.some((code) => code === error.errorCode);
 }

@@ -1,6 +1,7 @@
 // `member transfer-leader` finds the leader and has it hand over to another member.
 
-import { EtcdError, EtcdErrorCode } from "@kv/client";
+import { EtcdErrorCode } from "@kv/client";
+import { isCode } from "@kv/client/internal";
 import { nullOnFailure } from "../errors/format-error.ts";
 import type { Call } from "../cli/command.ts";
 import { KvctlError } from "../errors/kvctl-error.ts";
@@ -28,7 +29,7 @@ export async function transfer({ words, globals, printer, connect }: Call): Prom
       else printer.line(`The leader is now ${name} (${leader})`);
       return;
     } catch (error) {
-      const isRedirect = error instanceof EtcdError && error.errorCode === EtcdErrorCode.NotLeader;
+      const isRedirect = isCode(error, EtcdErrorCode.NotLeader);
       if (!isRedirect || redirects === REDIRECTS_MAX) throw error;
       const urls = members.find((member) => member.id === error.etcdCause)?.clientURLs;
       if (urls === undefined)

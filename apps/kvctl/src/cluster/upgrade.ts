@@ -1,6 +1,7 @@
 // `cluster upgrade` raises the feature level to 1. The step is permanent, so it needs confirmation.
 
-import { EtcdError, EtcdErrorCode } from "@kv/client";
+import { EtcdErrorCode } from "@kv/client";
+import { isCode } from "@kv/client/internal";
 import { KvctlError } from "../errors/kvctl-error.ts";
 import type { Call } from "../cli/command.ts";
 
@@ -19,7 +20,7 @@ export async function upgradeCluster(call: Call): Promise<void> {
     const options = { json: { level: LEVEL }, idempotent: true, signal: session.signal };
     await session.client.request("PUT", "/kv/level", options);
   } catch (cause) {
-    if (!(cause instanceof EtcdError) || cause.errorCode !== EtcdErrorCode.FeatureLevelTooLow) throw cause;
+    if (!isCode(cause, EtcdErrorCode.FeatureLevelTooLow)) throw cause;
     throw new KvctlError("E_ARGUMENT", `The feature level was not raised: ${cause.etcdCause}`, { cause });
   }
   call.printer.line(`Raised the feature level to ${LEVEL}`);

@@ -1,6 +1,7 @@
 // `diff` compares a subtree with another subtree or with the files that `apply` and `import` read.
 
-import { EtcdError, EtcdErrorCode } from "@kv/client";
+import { EtcdErrorCode } from "@kv/client";
+import { isCode } from "@kv/client/internal";
 import { FILE_FLAGS } from "../apply/file-flags.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
@@ -45,7 +46,7 @@ export const diff: Command = {
     // Treat a missing subtree as empty, so that a backup can be compared after a deletion. If the file is
     // empty too, fail instead of reporting a match.
     const before = await read(left).catch((error: unknown) => {
-      const isGone = error instanceof EtcdError && error.errorCode === EtcdErrorCode.KeyNotFound;
+      const isGone = isCode(error, EtcdErrorCode.KeyNotFound);
       if (isGone && exported !== null && exported.length > 0) return [];
       throw error;
     });

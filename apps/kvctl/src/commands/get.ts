@@ -1,7 +1,8 @@
 // `get` prints the value of a key.
 
-import { EtcdError, EtcdErrorCode } from "@kv/client";
+import { EtcdErrorCode } from "@kv/client";
 import type { Client, ReadOptions } from "@kv/client";
+import { isCode } from "@kv/client/internal";
 import { KvctlError, argumentError, failure } from "../errors/kvctl-error.ts";
 import { REPLACEMENT_CHARACTER } from "../dump/format.ts";
 import { keyArgument } from "../cli/arguments.ts";
@@ -54,7 +55,7 @@ export const get: Command = {
 async function readBytes(client: Client, key: string, options: ReadOptions): Promise<Buffer> {
   const txn = client.txn().get(key);
   const { reads } = await txn.commit(options).catch((error: unknown) => {
-    if (!(error instanceof EtcdError && error.errorCode === EtcdErrorCode.NotImplemented)) throw error;
+    if (!isCode(error, EtcdErrorCode.NotImplemented)) throw error;
     throw failure(`${key} may contain non-UTF-8 bytes, which this server cannot return`, error);
   });
   const value = reads[0]?.value ?? null;

@@ -1,21 +1,10 @@
 // Lets a long-running command start before the cluster, and keep running through outages.
 
 import { setTimeout as delay } from "node:timers/promises";
-import { ClientError, EtcdError } from "@kv/client";
-import { bareMessage, isConnectionFailure, isTemporary } from "../errors/format-error.ts";
-import { KvctlError } from "../errors/kvctl-error.ts";
+import { bareMessage, isTemporary } from "../errors/format-error.ts";
 
 const RETRY_MIN_MS = 100;
 const RETRY_MAX_MS = 1_000;
-
-/** Returns whether connecting or a request failed because the cluster is unavailable for now. */
-export function isOutage(error: unknown): error is Error {
-  if (error instanceof KvctlError) return error.code === "E_COMMAND";
-  if (error instanceof EtcdError) return isTemporary(error);
-  // A load balancer without a backend sends its own error page.
-  const status = error instanceof ClientError ? error.attempts.at(-1)?.status : null;
-  return isConnectionFailure(error) || (status ?? 0) >= 502;
-}
 
 /** Describes a failure in one line, for a warning. */
 export function failureLine(error: unknown): string {
@@ -35,7 +24,7 @@ export async function retryOutages<T>(
     try {
       return await attempt();
     } catch (error) {
-      if (!isOutage(error)) throw error;
+      if (!isTemporary(error)) throw error;
       onOutage(error);
     }
     await pause(delayMs, signal);

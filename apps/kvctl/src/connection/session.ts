@@ -179,7 +179,7 @@ async function syncEndpoints(
         "etcd cluster has no published client endpoints.\n" +
         `Try '--no-sync' if you want to access non-published client endpoints(${client.endpoints.join(",")}).\n` +
         `Error:  ${cause.message}`;
-      throw new KvctlError("E_COMMAND", message, { exitCode: ExitCode.ServerError, cause });
+      throw new KvctlError("E_AWAY", message, { exitCode: ExitCode.ServerError, cause });
     }
     // etcdctl treats a rejected certificate as a server error (4), not as a connection failure (2).
     if (globals.certFile !== null && isClosedByTlsServer(cause)) throw cause;
@@ -187,7 +187,7 @@ async function syncEndpoints(
     // not found".
     if (style === "keys" && (isConnectionFailure(cause) || isDeadline(cause))) {
       const message = describeFailure(cause, style).text.replace(/\n$/, "");
-      throw new KvctlError("E_COMMAND", message, { exitCode: ExitCode.NoConnection, cause });
+      throw new KvctlError("E_AWAY", message, { exitCode: ExitCode.NoConnection, cause });
     }
     throw cause;
   }

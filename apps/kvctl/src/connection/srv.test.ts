@@ -25,7 +25,7 @@ const resolveNothing: ResolveSrv = (name) => Promise.reject(new Error(`querySrv 
 
 test("fails without a fallback if both lookups fail", async () => {
   await expect(srvEndpoints("gone.test", resolveNothing)).rejects.toMatchObject({
-    code: "E_COMMAND",
+    code: "E_AWAY",
     exitCode: 1,
     message:
       "Error:  SRV discovery failed for gone.test: Error: querySrv ENOTFOUND _etcd-client-ssl._tcp.gone.test; " +
@@ -57,7 +57,7 @@ test('sorts by priority and skips the target "."', async () => {
 const resolveRoot: ResolveSrv = () => Promise.resolve([{ name: "", port: 0, priority: 0, weight: 0 }]);
 
 test("fails if the domain offers neither service", async () => {
-  await expect(srvEndpoints("example.test", resolveRoot)).rejects.toMatchObject({ code: "E_COMMAND" });
+  await expect(srvEndpoints("example.test", resolveRoot)).rejects.toMatchObject({ code: "E_AWAY" });
 });
 
 const resolveUnreadable: ResolveSrv = (name) => Promise.reject(new Error(`querySrv EBADRESP ${name}`));

@@ -55,5 +55,5 @@ export async function srvEndpoints(domain: string, resolve: ResolveSrv): Promise
 }
 
 function srvError(domain: string, reason: string, cause?: unknown): KvctlError {
-  return new KvctlError("E_COMMAND", `Error:  SRV discovery failed for ${domain}: ${reason}`, { cause });
+  return new KvctlError("E_AWAY", `Error:  SRV discovery failed for ${domain}: ${reason}`, { cause });
 }

@@ -1,8 +1,6 @@
 // Runs many idempotent requests concurrently, and retries them through a leader election or a restart.
 
-import { ClientError, EtcdError } from "@kv/client";
-import { isConnectionFailure, isTemporary } from "../errors/format-error.ts";
-import { KvctlError } from "../errors/kvctl-error.ts";
+import { isTemporary } from "../errors/format-error.ts";
 
 /**
  * Runs `work` for each item, with up to `concurrency` calls in flight. After a failure no new call starts. It
@@ -48,19 +46,11 @@ export function createRetrier(
         succeededAtMs = performance.now();
         return result;
       } catch (error) {
-        if (!isTransient(error) || performance.now() - succeededAtMs >= retryTimeoutMs) throw error;
+        if (!isTemporary(error) || performance.now() - succeededAtMs >= retryTimeoutMs) throw error;
       }
       // loaded lazily to keep startup fast
       const { setTimeout: delay } = await import("node:timers/promises");
       await delay(RETRY_MS);
     }
   };
-}
-
-export function isTransient(error: unknown): boolean {
-  if (error instanceof KvctlError) return error.code === "E_AWAY";
-  if (error instanceof EtcdError) return isTemporary(error);
-  // A proxy without a healthy backend returns a 5xx status with its own body.
-  const isProxy = error instanceof ClientError && error.code === "E_BAD_RESPONSE";
-  return isConnectionFailure(error) || (isProxy && (error.attempts.at(-1)?.status ?? 0) >= 500);
 }

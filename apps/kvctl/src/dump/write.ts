@@ -3,11 +3,13 @@
 import { dirname } from "node:path/posix";
 import { ClientError, EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Client, KeyResult } from "@kv/client";
+import { isCode } from "@kv/client/internal";
 import { failure } from "../errors/kvctl-error.ts";
 import { batchesOf } from "./batches.ts";
-import { createRetrier, forEachConcurrently, isTransient } from "./bulk.ts";
+import { createRetrier, forEachConcurrently } from "./bulk.ts";
 import type { Entry } from "./format.ts";
 import { writeAtomically } from "./write-atomic.ts";
+import { isTemporary } from "../errors/format-error.ts";
 
 export interface WriteEntriesOptions {
   /**
@@ -122,7 +124,7 @@ function guestFirstSetter(
 }
 
 function isRejection(error: unknown): boolean {
-  return (error instanceof EtcdError || error instanceof ClientError) && !isTransient(error);
+  return (error instanceof EtcdError || error instanceof ClientError) && !isTemporary(error);
 }
 
 /** The allowance for clock skew between the member that set a TTL and the leader that expires it. */
@@ -136,7 +138,7 @@ async function restoreDirectoryTtl(client: Client, path: string, ttl: number): P
     if (node.dir && node.expiration === null) await setDirectoryTtl(client, path, ttl);
   } catch (error) {
     // The directory expired and was not recreated.
-    if (!(error instanceof EtcdError && error.errorCode === EtcdErrorCode.KeyNotFound)) throw error;
+    if (!isCode(error, EtcdErrorCode.KeyNotFound)) throw error;
   }
 }
 
@@ -147,7 +149,7 @@ async function writeDirectory(client: Client, path: string, ttl: number | null):
     await client.keys.setDir(path, { ttl: ttl ?? undefined, idempotent: true });
     return true;
   } catch (error) {
-    if (!(error instanceof EtcdError && error.errorCode === EtcdErrorCode.NotFile)) throw error;
+    if (!isCode(error, EtcdErrorCode.NotFile)) throw error;
     if (ttl !== null || (await mayHaveTtl(client, path))) await setDirectoryTtl(client, path, ttl);
     return false;
   }

@@ -2,6 +2,7 @@
 
 import { ClientError, EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Attempt } from "@kv/client";
+import { isCode, isRetryable } from "@kv/client/internal";
 import { KvctlError, failure } from "./kvctl-error.ts";
 import { ExitCode } from "./exit-codes.ts";
 
@@ -56,7 +57,7 @@ export function withDeniedDirectory(
   directory: string,
   access: "read" | "read and write",
 ): unknown {
-  if (!(error instanceof EtcdError) || error.errorCode !== EtcdErrorCode.Unauthorized) return error;
+  if (!isCode(error, EtcdErrorCode.Unauthorized)) return error;
   return failure(
     `${bareMessage(error)}\nThis command needs a user with ${access} permission for ${directory}*`,
     error,
@@ -87,9 +88,9 @@ function isOutage({ rejection, outcomeUnknown }: EtcdError): boolean {
   return rejection === undefined ? outcomeUnknown : rejection === "unavailable";
 }
 
-/** Reports whether a server's error is worth a retry. A full store or an exceeded quota is not. */
-export function isTemporary(error: EtcdError): boolean {
-  return isOutage(error) || error.rejection === "overloaded";
+/** Reports whether a retry may succeed, by the client's rule. A full store or an exceeded quota is not temporary. */
+export function isTemporary(error: unknown): error is Error {
+  return error instanceof KvctlError ? error.code === "E_AWAY" : isRetryable(error);
 }
 
 /** Reports whether --total-timeout expired. */

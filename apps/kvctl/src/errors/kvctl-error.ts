@@ -2,6 +2,7 @@
 
 import { ExitCode } from "./exit-codes.ts";
 
+/** `E_AWAY` means that the cluster is unavailable for now, so a retry may succeed. */
 export type KvctlErrorCode = "E_USAGE" | "E_ARGUMENT" | "E_FILE" | "E_COMMAND" | "E_AWAY";
 
 /** An error whose message is the complete text for stderr, without the final newline. */

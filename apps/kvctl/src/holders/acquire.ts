@@ -2,9 +2,9 @@
 
 import { lock, systemClock, tryLock } from "@kv/client";
 import type { Client, Lock, LockOptions } from "@kv/client";
-import { nullOnFailure } from "../errors/format-error.ts";
+import { isTemporary, nullOnFailure } from "../errors/format-error.ts";
 import type { Call } from "../cli/command.ts";
-import { isOutage, pause, retryOutages, untilAborted } from "../connection/outage.ts";
+import { pause, retryOutages, untilAborted } from "../connection/outage.ts";
 import type { Session } from "../connection/session.ts";
 import { argumentError, failure } from "../errors/kvctl-error.ts";
 
@@ -100,7 +100,7 @@ export class Acquisition implements AsyncDisposable {
     keys.get(`${this.#directory}/`, { quorum: true, signal }).then(
       () => (this.#problem = null),
       (error: unknown) => {
-        if (!signal.aborted) this.#problem = isOutage(error) ? error : null;
+        if (!signal.aborted) this.#problem = isTemporary(error) ? error : null;
       },
     );
   }

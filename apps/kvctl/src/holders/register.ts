@@ -5,11 +5,12 @@
 import { once } from "node:events";
 import { ClientError, EtcdError, EtcdErrorCode, register } from "@kv/client";
 import type { Client, Lease, Registration } from "@kv/client";
+import { isCode } from "@kv/client/internal";
 import { isHangupIgnored } from "@kv/server/internal";
 import { ExitCode } from "../errors/exit-codes.ts";
 import { bareMessage, isTemporary } from "../errors/format-error.ts";
 import type { Call } from "../cli/command.ts";
-import { failureLine, isOutage, pause, untilAborted } from "../connection/outage.ts";
+import { failureLine, pause, untilAborted } from "../connection/outage.ts";
 import type { Session } from "../connection/session.ts";
 import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import { isTermination, trapSignals } from "../process/signals.ts";
@@ -92,7 +93,7 @@ class Registrar implements AsyncDisposable {
     try {
       return (this.#session ??= await this.#call.connect({ failsOver: true }));
     } catch (error) {
-      if (!isOutage(error)) throw error;
+      if (!isTemporary(error)) throw error;
       this.#warn(`${failureLine(error)}; retrying`);
       return null;
     }
@@ -167,7 +168,7 @@ class Registrar implements AsyncDisposable {
     const { key, value } = this.#entry;
     const found = await keys.find(key, { quorum: true, signal }).catch((error: unknown) => {
       // A role may have write permission without read permission.
-      if (error instanceof EtcdError && error.errorCode === EtcdErrorCode.Unauthorized) return null;
+      if (isCode(error, EtcdErrorCode.Unauthorized)) return null;
       throw error;
     });
     return found === null || found.node.value === value.toWellFormed() ? null : found.node.value;

@@ -2,8 +2,9 @@
 
 import { GatewayError, V3Keys } from "@kv/gateway/migration";
 import type { Difference, MigrationNode, NodeMap } from "@kv/gateway/migration";
-import { EtcdError, EtcdErrorCode } from "@kv/client";
+import { EtcdErrorCode } from "@kv/client";
 import type { Client } from "@kv/client";
+import { isCode } from "@kv/client/internal";
 import type { Call } from "../cli/command.ts";
 import { pluralize } from "../io/pluralize.ts";
 import { findMember } from "../data/locate.ts";
@@ -133,6 +134,6 @@ async function removeNode(client: Client, { path, value }: MigrationNode): Promi
   try {
     await client.keys.delete(keyOf(path), { recursive: value === null, idempotent: true });
   } catch (error) {
-    if (!(error instanceof EtcdError && error.errorCode === EtcdErrorCode.KeyNotFound)) throw error;
+    if (!isCode(error, EtcdErrorCode.KeyNotFound)) throw error;
   }
 }

@@ -4,6 +4,7 @@
 
 import { ClientError, EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Client } from "@kv/client";
+import { isCode } from "@kv/client/internal";
 import type { Progress } from "../io/progress.ts";
 import { createRetrier } from "../dump/bulk.ts";
 import { isAuthOn } from "./auth-state.ts";
@@ -79,7 +80,7 @@ export class IndexKey implements AsyncDisposable {
     try {
       return (await this.#guest.keys.set(INDEX_KEY, "", { idempotent: true })).etcdIndex;
     } catch (error) {
-      if (!(error instanceof EtcdError && error.errorCode === EtcdErrorCode.Unauthorized)) throw error;
+      if (!isCode(error, EtcdErrorCode.Unauthorized)) throw error;
       return (await this.#client.keys.set(INDEX_KEY, "", { idempotent: true })).etcdIndex;
     }
   }

@@ -1,8 +1,9 @@
 // `gateway to-v2` rolls a migration back. It is also the first step of one: it makes gateways forward
 // requests to a cluster whose keys are still in v2.
 
-import { EtcdError, EtcdErrorCode } from "@kv/client";
+import { EtcdErrorCode } from "@kv/client";
 import type { Client } from "@kv/client";
+import { isCode } from "@kv/client/internal";
 import { differenceOf } from "@kv/gateway/migration";
 import type { Difference, MigrationNode, NodeMap, V3Node, V3Snapshot } from "@kv/gateway/migration";
 import type { Call } from "../cli/command.ts";
@@ -303,7 +304,7 @@ async function isTaken({ keys }: Client, path: string): Promise<boolean> {
   try {
     return (await keys.find(keyOf(path), { quorum: true })) !== null;
   } catch (error) {
-    if (error instanceof EtcdError && error.errorCode === EtcdErrorCode.NotDirectory) return true;
+    if (isCode(error, EtcdErrorCode.NotDirectory)) return true;
     throw error;
   }
 }

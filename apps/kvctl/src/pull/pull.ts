@@ -1,7 +1,8 @@
 // `pull` writes a directory's keys to files. It starts from a linearizable read, because a stale member could roll
 // back the files, which serve the program in the meantime.
 
-import { EtcdError, EtcdErrorCode, systemClock } from "@kv/client";
+import { EtcdErrorCode, systemClock } from "@kv/client";
+import { isCode } from "@kv/client/internal";
 import { textToBytes } from "@kv/store";
 import { ExitCode, programStatus } from "../errors/exit-codes.ts";
 import type { Call } from "../cli/command.ts";
@@ -66,7 +67,7 @@ async function pullOnce(pull: Pull): Promise<void> {
   await using session = await untilAborted(call.connect({ lists: true }), signal);
   const [state] = await untilAborted(readDirectories(session, [directory]), signal).catch(
     (error: unknown) => {
-      if (!(error instanceof EtcdError) || error.errorCode !== EtcdErrorCode.KeyNotFound) throw error;
+      if (!isCode(error, EtcdErrorCode.KeyNotFound)) throw error;
       return [{ files: new Map<string, string>(), etcdIndex: error.index ?? 0 }];
     },
   );
@@ -113,7 +114,7 @@ async function watch(pull: Pull): Promise<void> {
   try {
     await follow(true);
   } catch (error) {
-    if (!(error instanceof EtcdError) || error.errorCode !== EtcdErrorCode.NotImplemented) throw error;
+    if (!isCode(error, EtcdErrorCode.NotImplemented)) throw error;
     // etcd cannot return a binary value. Keep the files and keep watching until the value is replaced.
     await follow(false);
   }
