@@ -2,6 +2,7 @@
 
 import { once } from "node:events";
 import { isIP } from "node:net";
+import { networkInterfaces } from "node:os";
 import type { ViewStatus } from "@kv/client";
 import type { FlagValues } from "../flags/flags.ts";
 import type { Call } from "../cli/command.ts";
@@ -27,7 +28,7 @@ export async function runDns(call: Call): Promise<void> {
 
   const warn = (key: string, problem: string): void =>
     printer.warn(`${JSON.stringify(root + key)} ${problem}`);
-  const zone = new Zone({ domain, ttl, warn });
+  const zone = new Zone({ domain, ttl, addresses: addressesOf(ip), warn });
   const onError = ({ message }: Error): void => printer.warn(`${address}: ${message}`);
   using _ = await listen(zone, { ip, port, onError }).catch((error: unknown) => {
     throw argumentError(`cannot listen on ${address}: ${messageOf(error)}`);
@@ -42,6 +43,21 @@ export async function runDns(call: Call): Promise<void> {
     printer.note(`serving ${directory} as ${domain} on ${address}`);
     if (!stop.aborted) await once(stop, "abort");
   });
+}
+
+/** Returns the addresses at which resolvers reach a socket that is bound to `ip`. */
+function addressesOf(ip: string): readonly string[] {
+  if (ip !== "0.0.0.0" && ip !== "::") return [ip];
+  try {
+    const addresses = Object.values(networkInterfaces())
+      .flatMap((entries) => entries ?? [])
+      .filter(({ internal, scopeid, family }) => !internal && !scopeid && (ip === "::" || family === "IPv4"))
+      .map(({ address }) => address);
+    if (addresses.length > 0) return [...new Set(addresses)];
+  } catch {
+    // A sandbox may deny access to the list. The loopback address is always valid.
+  }
+  return [ip === "::" ? "::1" : "127.0.0.1"];
 }
 
 function settingsOf(flags: FlagValues): {

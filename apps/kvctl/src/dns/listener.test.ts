@@ -18,7 +18,12 @@ let port: number;
 let listener: Disposable;
 
 beforeEach(async () => {
-  const zone = new Zone({ domain: "kv.internal", ttl: 5, warn: () => expect.unreachable() });
+  const zone = new Zone({
+    domain: "kv.internal",
+    ttl: 5,
+    addresses: ["10.0.0.53"],
+    warn: () => expect.unreachable(),
+  });
   zone.update("/web/a", "10.0.0.1:80");
   zone.isLoaded = true;
   port = await freePort();

@@ -83,6 +83,11 @@ export function serviceRecord(target: string, port: number, ttl: number): Buffer
   return withQuestionName(encodeRecord({ type: "SRV", name: ".", ttl, data }));
 }
 
+/** Encodes an NS record with the question's name. */
+export function nameServerRecord(target: string, ttl: number): Buffer {
+  return withQuestionName(encodeRecord({ type: "NS", name: ".", ttl, data: target }));
+}
+
 /** Encodes the SOA record, which makes resolvers cache a negative answer for `ttl` seconds (RFC 2308). */
 export function soaRecord(domain: string, ttl: number): Buffer {
   // The zone has no secondary servers, so the serial and the transfer timers have no effect.

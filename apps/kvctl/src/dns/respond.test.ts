@@ -7,7 +7,12 @@ import { Zone } from "./zone.ts";
 afterEach(() => void vi.useRealTimers());
 
 function zoneOf(keys: Readonly<Record<string, string>>, warnings: string[] = []): Zone {
-  const zone = new Zone({ domain: "kv.internal", ttl: 5, warn: (key) => warnings.push(key) });
+  const zone = new Zone({
+    domain: "kv.internal",
+    ttl: 5,
+    addresses: ["10.0.0.53"],
+    warn: (key) => warnings.push(key),
+  });
   for (const [key, value] of Object.entries(keys)) zone.update(key, value);
   zone.isLoaded = true;
   return zone;
@@ -63,6 +68,17 @@ test("serves A, AAAA and SRV records without duplicates, and resolves the SRV ta
   expect(resolve(zone, "api.prod", "AAAA")).toBe("fd00::a00:1");
   expect(resolve(zone, "_api._tcp.prod", "SRV")).toBe(`${v6}.kv.internal:443`);
   expect(resolve(zone, v6, "AAAA")).toBe("fd00::a00:1");
+});
+
+test("the NS record names this server, with its address as glue", () => {
+  const zone = zoneOf({});
+
+  expect(query(zone, "kv.internal.", "NS")).toMatchObject({
+    flag_aa: true,
+    answers: [{ type: "NS", name: "kv.internal", data: "0a000035.addr.kv.internal" }],
+    additionals: [{ name: "0a000035.addr.kv.internal", data: "10.0.0.53" }],
+  });
+  expect(resolve(zone, "0a000035.addr")).toBe("10.0.0.53");
 });
 
 test("warns once about each key that it cannot fully publish", () => {

@@ -2,11 +2,11 @@
 //
 //   /prod/api/a = 10.0.0.1:80    api.prod.DOMAIN          A, SRV
 //                                _api._tcp.prod.DOMAIN    SRV
-//                                0a000001.addr.DOMAIN     A, as the SRV record's target
+//                                0a000001.addr.DOMAIN     A, as the target of an SRV or NS record
 
 import { isIP, isIPv4 } from "node:net";
 import { addressOf } from "@kv/server/internal";
-import { addressRecord, hexOf, ipOf, serviceRecord, soaRecord } from "./records.ts";
+import { addressRecord, hexOf, ipOf, nameServerRecord, serviceRecord, soaRecord } from "./records.ts";
 
 /** Encoded records, in an order that depends only on their contents. */
 export interface RecordSet {
@@ -19,6 +19,8 @@ export interface ZoneOptions {
   readonly domain: string;
   /** The TTL of all records, in seconds. */
   readonly ttl: number;
+  /** The IP addresses of this server, for the NS records. */
+  readonly addresses: readonly string[];
   /** Called once for a key that is not fully published. */
   readonly warn: (key: string, problem: string) => void;
 }
@@ -54,6 +56,7 @@ export class Zone {
   isLoaded = false;
   readonly #options: ZoneOptions;
   readonly #suffix: string;
+  readonly #nameServers: RecordSet;
   /** Each service, under both of its names. */
   readonly #services = new Map<string, Service>();
   /** The number of service names below each name. NXDOMAIN would deny those too (RFC 8020). */
@@ -67,6 +70,10 @@ export class Zone {
     this.#options = options;
     this.#suffix = `.${options.domain}`;
     this.soa = soaRecord(options.domain, options.ttl);
+    this.#nameServers = {
+      answers: options.addresses.map((ip) => nameServerRecord(this.#nameOf(ip), options.ttl)),
+      additionals: options.addresses.map((ip) => addressRecord(ip, options.ttl, this.#nameOf(ip))),
+    };
   }
 
   /** Returns whether a name is in the domain. */
@@ -85,6 +92,7 @@ export class Zone {
         : NO_RECORDS;
     }
     const { domain, ttl } = this.#options;
+    if (name === domain && type === "NS") return this.#nameServers;
     if (name === domain) return type === "SOA" || type === "ANY" ? only(this.soa) : NO_RECORDS;
     const relative = name.slice(0, -this.#suffix.length);
     const hex = ADDRESS_NAME.exec(relative)?.[1];
@@ -120,6 +128,10 @@ export class Zone {
         for (const [service, key] of deferred) this.#remove(service, key);
       }, RECONNECT_GRACE_MS).unref();
     }
+  }
+
+  #nameOf(ip: string): string {
+    return `${hexOf(ip)}.addr${this.#suffix}`;
   }
 
   #serviceName(key: string): string | null {
@@ -175,7 +187,7 @@ export class Zone {
     for (const { host, port } of instances.values()) {
       const isAddress = isIP(host) !== 0;
       if (type === "SRV") {
-        const target = isAddress ? `${hexOf(host)}.addr${this.#suffix}` : host;
+        const target = isAddress ? this.#nameOf(host) : host;
         answers.push(serviceRecord(target, port, ttl));
         if (isAddress) additionals.push(addressRecord(host, ttl, target));
       } else if (isAddress && type === addressType(host)) answers.push(addressRecord(host, ttl));
