@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import type { Client } from "@kv/client";
 import { BackupDecoder, BackupError, backupFileName } from "@kv/server/stored";
+import { nodeFileSystem } from "@kv/wal";
 import { usageError } from "../flags/flags.ts";
 import { bareMessage, isConnectionFailure } from "../errors/format-error.ts";
 import { readAppliedIndex } from "../cluster/member-metrics.ts";
@@ -134,8 +135,7 @@ async function save(chunks: Download, directory: string): Promise<string> {
     for (; next.done !== true; next = await chunks.next()) await file.appendFile(next.value);
     await file.sync();
     await rename(partial, join(directory, next.value));
-    await using parent = await open(directory, "r");
-    await parent.sync();
+    await nodeFileSystem.syncDirectory(directory);
     return next.value;
   } finally {
     await chunks.return("");

@@ -13,7 +13,12 @@ export const pull: Command = {
     { name: "check-cmd", kind: "text", help: "shell command that validates the new files in $KV_DIR" },
     { name: "reload-cmd", kind: "text", help: "shell command to run after files have changed" },
     { name: "cmd-timeout", kind: "duration", help: "kill either command after this long (default: 30s)" },
-    { name: "mode", kind: "text", help: "octal permissions of the files (default: 0600)" },
+    {
+      name: "mode",
+      kind: "text",
+      help: "octal permissions of all files (default: unchanged, or 0600 if new)",
+    },
+    { name: "owner", kind: "text", help: "USER[:GROUP] of new files and directories" },
     { name: "allow-empty", kind: "boolean", help: "delete the files if no keys remain" },
   ],
   literalCount: 0,

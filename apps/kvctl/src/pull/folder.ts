@@ -1,16 +1,20 @@
-// Updates the target folder of `pull`: stage, check, rename, reload.
+// Updates the target folder of `pull`: check, stage, rename, reload.
 //
 // Files are renamed one by one. With a swapped directory symlink, Traefik 3.7 missed three of four updates. The
 // manifest is written before the first rename, so the next run completes an update that a crash has interrupted.
 
-import { chmod, mkdir, open, realpath, rename, rmdir, stat, unlink } from "node:fs/promises";
-import { join } from "node:path";
+import { realpath, rmdir, unlink } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { nodeFileSystem } from "@kv/wal";
 import { codeOf } from "../errors/kvctl-error.ts";
-import { MANIFEST_NAME, readManifest } from "./manifest.ts";
+import { MANIFEST_NAME, parentsOf, readManifest } from "./manifest.ts";
 import type { Manifest } from "./manifest.ts";
-import { parentsOf, planUpdate } from "./plan.ts";
+import { makeDirectory, permissionsOf } from "./permissions.ts";
+import type { Permissions } from "./permissions.ts";
+import { find, planUpdate } from "./plan.ts";
 import type { Plan } from "./plan.ts";
 import { Staging } from "./staging.ts";
+import type { CopiedFile } from "./staging.ts";
 
 /** Runs a command for the files in `path`, and rejects if it fails. */
 export type Hook = (path: string, etcdIndex: number) => Promise<void>;
@@ -18,7 +22,8 @@ export type Hook = (path: string, etcdIndex: number) => Promise<void>;
 export interface FolderOptions {
   /** The directory in kv. */
   readonly directory: string;
-  readonly mode: number;
+  /** The mode applies to every file, and the owner to new ones. */
+  readonly permissions: Permissions;
   readonly check: Hook | null;
   readonly reload: Hook | null;
 }
@@ -35,7 +40,7 @@ export class Folder {
 
   /** Creates the folder if necessary, and validates its manifest. */
   static async open(path: string, options: FolderOptions): Promise<Folder> {
-    await makeDirectory(path, options.mode);
+    await makeDirectory(path, options.permissions);
     const folder = new Folder(await realpath(path), options);
     await folder.manifest();
     return folder;
@@ -47,30 +52,42 @@ export class Folder {
 
   /** Makes the folder match `wanted`. Returns null if it already does. If the check fails, no file changes. */
   async update(wanted: ReadonlyMap<string, Buffer>, etcdIndex: number): Promise<Plan | null> {
-    const { directory, mode, check, reload } = this.#options;
-    await makeDirectory(this.#path, mode);
+    const { directory, permissions, check, reload } = this.#options;
+    await makeDirectory(this.#path, permissions);
     const previous = await this.manifest();
     const owned = new Set(previous.files);
-    const plan = await planUpdate(this.#path, wanted, owned, mode);
+    const plan = await planUpdate(this.#path, wanted, previous, permissions.mode);
     const files = [...wanted.keys()].toSorted();
-    const isChanged = plan.writes.size + plan.deletions.length > 0 || previous.state === "installing";
-    if (!isChanged && files.length === owned.size && files.every((name) => owned.has(name))) return null;
-
-    await using staging = await Staging.create(this.#path);
-    if (!isChanged) {
-      await this.#record(staging, { ...previous, files });
+    if (plan.writes.size + plan.deletions.length === 0 && previous.state !== "installing") {
+      if (files.length !== owned.size || !files.every((name) => owned.has(name)))
+        await this.#record({ ...previous, files });
       return null;
     }
+
+    await using staging = new Staging(this.#path);
+    const used = Array.from(plan.writes.values(), ({ name }) => dirname(name));
+    for (const name of new Set(["..", ".", ...used, ...plan.removals]))
+      await staging.removeAbandoned(join(this.#path, name));
+    await check?.(await staging.copyOutside(await this.#withModes(wanted)), etcdIndex);
     for (const [name, content] of wanted) {
-      const isWritten = plan.writes.has(name);
-      if (isWritten || check !== null) await staging.write(name, content, { mode, fsync: isWritten });
+      const entry = plan.writes.get(name);
+      if (entry !== undefined)
+        await staging.write(name, content, dirname(entry.name), await this.#permissionsOf(name));
     }
-    await check?.(staging.path, etcdIndex);
+
+    const created = [...new Set([...previous.created, ...plan.creations])];
     const both = [...new Set([...owned, ...files])];
-    await this.#record(staging, { directory, etcdIndex, state: "installing", files: both });
+    await this.#record({ ...previous, etcdIndex, state: "installing", files: both, created });
     await this.#install(staging, plan);
-    const state = reload === null && previous.state === "done" ? "done" : "reloading";
-    await this.#record(staging, { directory, etcdIndex, state, files });
+    const needed = new Set(files.flatMap(parentsOf));
+    await this.#record({
+      directory,
+      etcdIndex,
+      state: reload === null && previous.state === "done" ? "done" : "reloading",
+      files,
+      created: created.filter((name) => needed.has(name)),
+      unrecorded: previous.unrecorded.filter((name) => !plan.removals.includes(name)),
+    });
     return plan;
   }
 
@@ -80,54 +97,61 @@ export class Folder {
     const manifest = await this.manifest();
     if (reload === null || manifest.state !== "reloading") return;
     await reload(this.#path, manifest.etcdIndex);
-    await using staging = await Staging.create(this.#path);
-    await this.#record(staging, { ...manifest, state: "done" });
+    await this.#record({ ...manifest, state: "done" });
   }
 
-  async #install(staging: Staging, { writes, deletions }: Plan): Promise<void> {
-    const directories = new Set([...writes].flatMap(parentsOf));
+  async #withModes(wanted: ReadonlyMap<string, Buffer>): Promise<CopiedFile[]> {
+    const files = [];
+    for (const [name, content] of wanted)
+      files.push({ name, content, mode: (await this.#permissionsOf(name)).mode & 0o777 });
+    return files;
+  }
+
+  async #permissionsOf(
+    name: string,
+    given = this.#options.permissions,
+  ): Promise<Permissions & { mode: number }> {
+    const found = await find(this.#path, name);
+    return permissionsOf(found.name === name ? found.stats : null, given);
+  }
+
+  async #install(staging: Staging, { writes, creations, deletions, removals }: Plan): Promise<void> {
+    const directories = new Set([...writes.keys()].flatMap(parentsOf));
     // Delete last, because an old file may refer to another. Only a path that a write needs is cleared first.
-    const cleared = new Set([...writes, ...directories].map((name) => name.toLowerCase()));
+    const cleared = new Set([...writes.keys(), ...directories].map((name) => name.toLowerCase()));
     const isObstacle = (name: string): boolean =>
       cleared.has(name.toLowerCase()) || parentsOf(name).some((parent) => writes.has(parent));
-    for (const name of deletions) if (isObstacle(name)) await this.#delete(name);
-    for (const name of directories) await makeDirectory(join(this.#path, name), this.#options.mode);
-    for (const name of writes) await rename(join(staging.path, name), join(this.#path, name));
-    for (const name of [...directories, "."]) await fsyncDirectory(join(this.#path, name));
-    for (const name of deletions) if (!isObstacle(name)) await this.#delete(name);
+    const isOther = (name: string): boolean => !isObstacle(name);
+    await this.#delete(deletions.filter(isObstacle), removals.filter(isObstacle));
+    for (const name of creations) await makeDirectory(join(this.#path, name), this.#options.permissions);
+    for (const name of writes.keys()) await staging.install(name);
+    for (const name of [...directories, "."]) await nodeFileSystem.syncDirectory(join(this.#path, name));
+    await this.#delete(deletions.filter(isOther), removals.filter(isOther));
   }
 
-  /** Deletes a file, and the directories that this empties. */
-  async #delete(name: string): Promise<void> {
-    await unlink(join(this.#path, name));
-    for (const parent of parentsOf(name).toReversed()) {
+  /** Deletes files, and then each of `directories` that is empty. */
+  async #delete(files: readonly string[], directories: readonly string[]): Promise<void> {
+    const changed = new Set([...files, ...directories].map((name) => dirname(name)));
+    for (const name of files) await unlink(join(this.#path, name));
+    for (const name of directories) {
       try {
-        await rmdir(join(this.#path, parent));
+        await rmdir(join(this.#path, name));
+        changed.delete(name);
       } catch (error) {
         if (codeOf(error) !== "ENOTEMPTY") throw error;
-        return fsyncDirectory(join(this.#path, parent));
       }
     }
+    for (const name of changed) await nodeFileSystem.syncDirectory(join(this.#path, name));
   }
 
-  async #record(staging: Staging, manifest: Manifest): Promise<void> {
+  async #record(manifest: Manifest): Promise<void> {
+    const { mode, ...owner } = await this.#permissionsOf(MANIFEST_NAME, {
+      mode: this.#options.permissions.mode,
+    });
     const content = Buffer.from(`${JSON.stringify(manifest, null, 2)}\n`);
-    await staging.write(MANIFEST_NAME, content, { mode: this.#options.mode & 0o644, fsync: true });
-    await rename(join(staging.path, MANIFEST_NAME), join(this.#path, MANIFEST_NAME));
-    await fsyncDirectory(this.#path);
+    await using staging = new Staging(this.#path);
+    await staging.write(MANIFEST_NAME, content, ".", { ...owner, mode: mode & 0o644 });
+    await staging.install(MANIFEST_NAME);
+    await nodeFileSystem.syncDirectory(this.#path);
   }
-}
-
-/** Creates a missing directory, which every user who may read the files can list. */
-async function makeDirectory(path: string, fileMode: number): Promise<void> {
-  const readers = fileMode & 0o044;
-  const mode = 0o700 | readers | (readers >> 2);
-  if ((await mkdir(path, { recursive: true, mode })) === undefined) return;
-  // Override the umask, but keep an inherited setgid bit.
-  await chmod(path, (await stat(path)).mode | mode);
-}
-
-async function fsyncDirectory(path: string): Promise<void> {
-  await using directory = await open(path);
-  await directory.sync();
 }

@@ -1,4 +1,4 @@
-// The manifest records which files of a folder belong to `pull`, and whether their reload is outstanding.
+// The manifest records which files and directories of a folder belong to `pull`, and whether their reload is outstanding.
 
 import { constants } from "node:fs";
 import { readFile } from "node:fs/promises";
@@ -14,6 +14,13 @@ export interface Manifest {
   readonly directory: string;
   /** Relative paths, with slashes. */
   readonly files: readonly string[];
+  /** The directories that `pull` has created. It removes them when their last key is gone. */
+  readonly created: readonly string[];
+  /**
+   * The directories from a manifest of kvctl 1.1, which does not record who created them. `pull` removes one only
+   * if a file needs its path.
+   */
+  readonly unrecorded: readonly string[];
   readonly etcdIndex: number;
   /** While `installing`, the folder may mix two versions, and `files` lists both. */
   readonly state: "installing" | "reloading" | "done";
@@ -28,6 +35,11 @@ function isSafeName(name: string): boolean {
   return !["", ".", "..", ".git"].includes(name) && !name.includes(MANIFEST_NAME);
 }
 
+/** Returns the directories above a relative path, outermost first. */
+export function parentsOf(name: string): readonly string[] {
+  return Array.from(name.matchAll(/\//g), ({ index }) => name.slice(0, index));
+}
+
 /**
  * Returns the folder's manifest, or an empty one.
  *
@@ -38,9 +50,14 @@ export async function readManifest(folder: string, directory: string): Promise<M
   let manifest: Manifest;
   try {
     manifest = JSON.parse(await readFile(path, { encoding: "utf8", flag: constants.O_NOFOLLOW }));
-    if (!manifest.files.every(isSafePath)) throw new Error("it lists an invalid path");
+    if (!Object.hasOwn(manifest, "created"))
+      manifest = { ...manifest, created: [], unrecorded: [...new Set(manifest.files.flatMap(parentsOf))] };
+    const { files, created, unrecorded } = manifest;
+    if (![files, created, unrecorded].every((paths) => paths.every(isSafePath)))
+      throw new Error("it lists an invalid path");
   } catch (error) {
-    if (codeOf(error) === "ENOENT") return { directory, files: [], etcdIndex: 0, state: "done" };
+    if (codeOf(error) === "ENOENT")
+      return { directory, files: [], created: [], unrecorded: [], etcdIndex: 0, state: "done" };
     const hint = codeOf(error) === "EACCES" ? "run pull as its owner" : "repair it, or empty the folder";
     throw argumentError(`cannot read ${path}: ${systemReason(error)}; ${hint}`);
   }

@@ -2,74 +2,103 @@
 
 import type { Stats } from "node:fs";
 import { lstat, readFile, readdir } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { argumentError, codeOf } from "../errors/kvctl-error.ts";
-import { isSafePath } from "./manifest.ts";
+import { MANIFEST_NAME, isSafePath, parentsOf } from "./manifest.ts";
+import type { Manifest } from "./manifest.ts";
+
+/** A path, and what is there. Its parent is a directory. */
+export interface Entry {
+  readonly name: string;
+  readonly stats: Stats | null;
+}
 
 /** Paths are relative to the folder. */
 export interface Plan {
-  readonly writes: ReadonlySet<string>;
+  /** The files to write, with the result of {@link find} for each. */
+  readonly writes: ReadonlyMap<string, Entry>;
+  /** The directories that the writes need and that do not exist. */
+  readonly creations: ReadonlySet<string>;
   readonly deletions: readonly string[];
+  /** The directories to remove if they are empty, innermost first. */
+  readonly removals: readonly string[];
 }
 
-/** @throws {KvctlError} if a name is invalid, or a write would replace something that is not in `owned` */
+/** @throws {KvctlError} if a name is invalid, or a write would replace something that is not in the manifest */
 export async function planUpdate(
   folder: string,
   wanted: ReadonlyMap<string, Buffer>,
-  owned: ReadonlySet<string>,
-  mode: number,
+  { files, created, unrecorded }: Manifest,
+  mode: number | undefined,
 ): Promise<Plan> {
-  const writes = new Set<string>();
+  const owned = { files: new Set(files), directories: new Set([...created, ...unrecorded]) };
+  const writes = new Map<string, Entry>();
+  const creations = new Set<string>();
   for (const [name, content] of wanted) {
     if (!isSafePath(name))
       throw argumentError(`${JSON.stringify(name)} is not allowed as a file name; rename the key`);
     const found = await find(folder, name);
-    if (found !== null) {
-      const { stats } = found;
+    const { stats } = found;
+    if (stats !== null) {
       const mayMatch = found.name === name && stats.isFile() && stats.size === content.length;
       if (!mayMatch || !content.equals(await readFile(join(folder, name))))
         await checkOwned(folder, found.name, owned);
-      else if ((stats.mode & 0o777) === mode) continue;
+      else if (mode === undefined || (stats.mode & 0o777) === mode) continue;
     }
-    writes.add(name);
+    writes.set(name, found);
+    for (const parent of parentsOf(name)) if (parent.length >= found.name.length) creations.add(parent);
+    // Let the file system reject a name that is too long now, rather than in the middle of the update.
+    for (const part of name.slice(found.name.length).split("/").slice(1))
+      await find(join(folder, dirname(found.name)), part);
   }
-  const deletions = [];
-  for (const name of owned) {
-    const found = wanted.has(name) ? null : await find(folder, name);
-    if (found?.name === name && found.stats.isFile()) deletions.push(name);
-  }
-  return { writes, deletions };
-}
 
-/** Returns the directories above a relative path, outermost first. */
-export function parentsOf(name: string): readonly string[] {
-  return Array.from(name.matchAll(/\//g), ({ index }) => name.slice(0, index));
+  const statsOf = async (name: string): Promise<Stats | null> => {
+    const found = await find(folder, name);
+    return found.name === name ? found.stats : null;
+  };
+  const deletions = [];
+  for (const name of files) if (!wanted.has(name) && (await statsOf(name))?.isFile()) deletions.push(name);
+  const needed = new Set([...wanted.keys()].flatMap(parentsOf));
+  const replaced = unrecorded.filter((name) => [name, ...parentsOf(name)].some((path) => wanted.has(path)));
+  const removals = [];
+  for (const name of new Set([...created, ...replaced].toSorted().toReversed()))
+    if (!needed.has(name) && (await statsOf(name))?.isDirectory()) removals.push(name);
+  return { writes, creations, deletions, removals };
 }
 
 /** Returns the entry at `name`, or the first one above it that is not a directory. */
-async function find(folder: string, name: string): Promise<{ name: string; stats: Stats } | null> {
-  try {
-    for (const parent of parentsOf(name)) {
-      const stats = await lstat(join(folder, parent));
-      if (!stats.isDirectory()) return { name: parent, stats };
+export async function find(folder: string, name: string): Promise<Entry> {
+  const at = async (path: string): Promise<Entry> => {
+    try {
+      return { name: path, stats: await lstat(join(folder, path)) };
+    } catch (error) {
+      if (codeOf(error) === "ENOENT") return { name: path, stats: null };
+      throw error;
     }
-    return { name, stats: await lstat(join(folder, name)) };
-  } catch (error) {
-    if (codeOf(error) === "ENOENT") return null;
-    throw error;
+  };
+  for (const parent of parentsOf(name)) {
+    const entry = await at(parent);
+    if (entry.stats?.isDirectory() !== true) return entry;
   }
+  return at(name);
 }
 
-/** Throws unless deleting the owned files, and the directories that this empties, removes `root`. */
-async function checkOwned(folder: string, root: string, owned: ReadonlySet<string>): Promise<void> {
+/** Throws unless `root` and everything below it belongs to `pull`. */
+async function checkOwned(
+  folder: string,
+  root: string,
+  owned: Readonly<Record<"files" | "directories", ReadonlySet<string>>>,
+): Promise<void> {
   const names = [root];
   for (const name of names) {
     const path = join(folder, name);
     const stats = await lstat(path);
-    if (stats.isFile() && owned.has(name)) continue;
-    const children = stats.isDirectory() ? await readdir(path) : [];
-    const problem = stats.isSymbolicLink() ? "is a symlink" : "was not written by kvctl pull";
-    if (children.length === 0) throw argumentError(`${path} ${problem}; move it away, or rename the key`);
-    for (const child of children) names.push(`${name}/${child}`);
+    if (stats.isDirectory() && owned.directories.has(name)) {
+      for (const child of await readdir(path))
+        if (!child.includes(MANIFEST_NAME)) names.push(`${name}/${child}`);
+    } else if (!stats.isFile() || !owned.files.has(name)) {
+      const problem = stats.isSymbolicLink() ? "is a symlink" : "was not written by kvctl pull";
+      throw argumentError(`${path} ${problem}; move it away, or rename the key`);
+    }
   }
 }

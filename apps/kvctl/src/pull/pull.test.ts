@@ -1,10 +1,11 @@
 import * as fs from "node:fs";
-import { rename } from "node:fs/promises";
+import { open, rename } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { startTestServer } from "@kv/client/testing";
 import type { TestServer } from "@kv/client/testing";
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { kvctl } from "../run-program.test.support.ts";
 
 vi.mock(import("node:fs/promises"), async (original) => {
@@ -22,6 +23,7 @@ beforeEach(async () => {
 
 afterEach(async () => {
   vi.mocked(rename).mockReset();
+  vi.restoreAllMocks();
   await server.close();
   fs.rmSync(root, { recursive: true });
 });
@@ -29,6 +31,7 @@ afterEach(async () => {
 const at = (name: string): string => join(root, "out", name);
 const read = (name: string): string => fs.readFileSync(at(name), "latin1");
 const inodes = (): number[] => ["", "a", "b"].map((name) => fs.lstatSync(at(name)).ino);
+const ownerOf = (name: string): string => `${fs.statSync(at(name)).uid}:${fs.statSync(at(name)).gid}`;
 const RELOAD = ["--reload-cmd", 'cd "$KV_DIR" && cat * >>../reloads'];
 
 /** Replaces the directory's keys, and pulls them. */
@@ -45,6 +48,11 @@ function names(): string {
     .filter((name) => name !== ".kvctl-pull")
     .toSorted()
     .join(" ");
+}
+
+async function fileHandles(): Promise<FileHandle> {
+  await using handle = await open(root);
+  return Object.getPrototypeOf(handle);
 }
 
 function failRenames(code: string, isFailing: (to: string) => boolean): void {
@@ -105,6 +113,7 @@ test("the next run cleans up after an interrupted update, and never reloads a mi
   failRenames("EIO", (to) => to === at("b"));
   expect(await pull({ a: "1", b: "2" }, ...RELOAD)).toMatchObject({ exitCode: 1 });
   fs.mkdirSync(at("../.out.kvctl-pull-999999999-abcdef"));
+  fs.writeFileSync(at(".out.kvctl-pull-999999999-0123456789"), "");
 
   await pull({}, ...RELOAD);
   await pull({ c: "3" }, ...RELOAD);
@@ -112,10 +121,107 @@ test("the next run cleans up after an interrupted update, and never reloads a mi
   expect([names(), read("../reloads"), fs.readdirSync(root)]).toStrictEqual(["c", "3", ["out", "reloads"]]);
 });
 
-test("works if the folder is a mount point", async () => {
-  failRenames("EXDEV", (to) => dirname(to) === root);
+test("a replaced file keeps its mode, also in the check", async () => {
+  await pull({ a: "1", b: "1" });
+  for (const name of ["a", "b"]) fs.chmodSync(at(name), 0o754);
 
-  expect([(await pull({ a: "1" })).exitCode, names()]).toStrictEqual([0, "a"]);
+  const { stderr } = await pull({ a: "2", b: "1" }, "--check-cmd", 'test -x "$KV_DIR/a"');
+
+  expect(stderr).toContain("1 written");
+  expect(["a", "b"].map((name) => fs.statSync(at(name)).mode & 0o777)).toStrictEqual([0o754, 0o754]);
+});
+
+describe.runIf(process.getuid?.() === 0)("as root", () => {
+  test("a replaced file keeps its owner, and --owner applies to new files and directories", async () => {
+    await pull({ a: "1" }, "--owner=7:8");
+    await pull({ a: "2", "sub/b": "2" }, "--owner=9:root");
+    await pull({ a: "3", "sub/b": "3", c: "3" }, "--mode=0640");
+
+    expect(["", "a", "sub", "sub/b", "c"].map(ownerOf)).toStrictEqual(["7:8", "7:8", "9:0", "9:0", "0:0"]);
+  });
+
+  test("new files get the group of a setgid subdirectory", async () => {
+    fs.mkdirSync(at("sub"), { recursive: true });
+    fs.chownSync(at("sub"), 0, 8);
+    fs.chmodSync(at("sub"), 0o2750);
+
+    await pull({ "sub/a": "1", "sub/new/b": "1" });
+
+    expect(["sub/a", "sub/new", "sub/new/b"].map(ownerOf)).toStrictEqual(["0:8", "0:8", "0:8"]);
+  });
+
+  test("changes no file if it cannot keep an owner", async () => {
+    await pull({ a: "1", b: "1" });
+    fs.chownSync(at("b"), 7, 8);
+    vi.spyOn(await fileHandles(), "chown").mockRejectedValue(new Error("EPERM: operation not permitted"));
+
+    const { exitCode, stderr } = await pull({ a: "2", b: "2" });
+
+    expect([exitCode, names(), read("a"), read("b")]).toStrictEqual([1, "a b", "1", "1"]);
+    expect(stderr).toContain(`cannot give ${at("b")} the owner and group 7:8`);
+  });
+});
+
+test.each(["", "root:", ":root", "no-such-user", "root:no-such-group"])(
+  "rejects --owner=%s",
+  async (owner) => {
+    expect(await pull({ a: "1" }, `--owner=${owner}`)).toMatchObject({
+      exitCode: 1,
+      stderr: expect.stringContaining("--owner"),
+    });
+  },
+);
+
+test("removes only the directories that it created", async () => {
+  fs.mkdirSync(at("prepared"), { recursive: true });
+  await pull({ "prepared/new/a": "1" });
+
+  expect((await pull({ prepared: "2" })).stderr).toContain("was not written by kvctl");
+  await pull({ b: "2" });
+  expect(names()).toBe("b prepared");
+});
+
+test("removes a directory from a manifest of kvctl 1.1 only if a file needs its path", async () => {
+  const files = ["a/b/c", "d/e"];
+  await pull(Object.fromEntries(files.map((name) => [name, "1"])));
+  fs.writeFileSync(
+    at(".kvctl-pull"),
+    JSON.stringify({ directory: "/app/", etcdIndex: 1, state: "done", files }),
+  );
+
+  await pull({ "a/b/c": "2" });
+  await pull({ a: "3" });
+
+  expect([names(), read("a")]).toStrictEqual(["a d", "3"]);
+});
+
+// /dev/shm is a mounted volume that needs no privileges.
+const hasVolume = fs.existsSync("/dev/shm") && fs.statSync("/dev/shm").dev !== fs.statSync(tmpdir()).dev;
+
+test.runIf(hasVolume)("a volume never has unchecked files", async () => {
+  const volume = fs.mkdtempSync("/dev/shm/kvctl-pull-");
+  onTestFinished(() => fs.rmSync(volume, { recursive: true }));
+  fs.symlinkSync(volume, at(""));
+  fs.writeFileSync(at("shared"), "s");
+  await server.client.keys.set("/app/a", "unchecked");
+  const check = `cd "$KV_DIR"; cat a ../shared >${root}/seen; grep -rl unchecked ${volume} >>${root}/seen`;
+
+  await kvctl(["--endpoints", server.url, "pull", "/app", "--to", at("sub"), "--check-cmd", check]);
+
+  expect([fs.readFileSync(join(root, "seen"), "utf8"), names()]).toStrictEqual(["uncheckeds", "shared sub"]);
+});
+
+test("pull and backup work on a file system without directory fsync, chmod and chown", async () => {
+  const handles = await fileHandles();
+  const unsupported = Object.assign(new Error("EINVAL"), { code: "EINVAL" });
+  for (const name of ["chmod", "chown"] as const) vi.spyOn(handles, name).mockRejectedValue(unsupported);
+  vi.spyOn(handles, "sync").mockImplementation(async function (this: FileHandle) {
+    if ((await this.stat()).isDirectory()) throw unsupported;
+  });
+
+  await pull({ "a/b": "1", c: "1" });
+  expect([(await pull({ c: "2" })).exitCode, names(), read("c")]).toStrictEqual([0, "c", "2"]);
+  expect(await kvctl(["--endpoints", server.url, "backup", "--to", root])).toMatchObject({ exitCode: 0 });
 });
 
 test("without keys, it keeps the files unless --allow-empty is given, and deletes only its own", async () => {
@@ -148,7 +254,7 @@ test("neither writes nor deletes through a symlink, and overwrites no foreign fi
   expect([read("../elsewhere/a"), read("foreign")]).toStrictEqual(["1", "mine"]);
 });
 
-test.each([".kvctl-pull", ".Git/config", "a\nb", "\udcff", "x".repeat(300)])(
+test.each([".kvctl-pull", ".Git/config", "a\nb", "\udcff", "x".repeat(300), `new/${"x".repeat(300)}`])(
   "rejects name %#",
   async (name) => {
     expect([(await pull({ a: "1", [name]: "2" })).exitCode, names()]).toStrictEqual([1, ""]);

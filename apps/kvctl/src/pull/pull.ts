@@ -23,6 +23,7 @@ import { runDebounced } from "./debounce.ts";
 import { Folder } from "./folder.ts";
 import type { Hook } from "./folder.ts";
 import { MANIFEST_NAME } from "./manifest.ts";
+import { parseOwner } from "./permissions.ts";
 
 const DEFAULT_COMMAND_TIMEOUT_MS = 30_000;
 
@@ -40,20 +41,25 @@ export async function runPull(call: Call): Promise<ExitCode> {
   if (!path.isWellFormed()) throw argumentError("--to must be valid UTF-8");
   if (process.platform === "win32") throw argumentError("pull needs POSIX file permissions");
   const directory = directoryArgument(words[0]);
-  const mode = flags.text("mode") ?? "0600";
-  if (!/^0?[4-7][0-7]{2}$/.test(mode))
+  const mode = flags.text("mode");
+  if (mode !== undefined && !/^0?[4-7][0-7]{2}$/.test(mode))
     throw argumentError(
       `--mode needs octal permissions that let the owner read, such as 0644, got '${mode}'`,
     );
   if (flags.has("cmd-timeout") && !flags.has("check-cmd") && !flags.has("reload-cmd"))
     throw argumentError("--cmd-timeout requires --check-cmd or --reload-cmd");
+  const owner = flags.text("owner");
+  const permissions = {
+    ...(owner === undefined ? {} : await parseOwner(owner)),
+    mode: mode === undefined ? undefined : Number.parseInt(mode, 8),
+  };
   await call.credentials();
 
   using termination = trapTermination();
   const { signal } = termination;
   const hooks = { check: hookOf(call, "check-cmd", signal), reload: hookOf(call, "reload-cmd", signal) };
   try {
-    const folder = await Folder.open(path, { directory, mode: Number.parseInt(mode, 8), ...hooks });
+    const folder = await Folder.open(path, { directory, permissions, ...hooks });
     await (flags.has("watch") ? watch : pullOnce)({ call, directory, folder, signal });
     return ExitCode.Success;
   } catch (error) {

@@ -1,63 +1,121 @@
-// A private directory in which `pull` prepares files before it renames them into the target folder.
+// Holds the files that `pull` has not installed yet: a private copy for the check, and then temporary files.
 
-import { mkdir, mkdtemp, open, readdir, rename, rm } from "node:fs/promises";
+import { randomBytes } from "node:crypto";
+import { lstat, mkdir, mkdtemp, open, readdir, rename, rm, stat, symlink } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
-import { codeOf } from "../errors/kvctl-error.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import { sendSignal } from "../process/session.ts";
 import { MANIFEST_NAME } from "./manifest.ts";
+import { setPermissions } from "./permissions.ts";
+import type { Permissions } from "./permissions.ts";
 
+export interface CopiedFile {
+  readonly name: string;
+  readonly content: Buffer;
+  readonly mode: number;
+}
+
+/** The temporary files of one update. Disposal removes those that remain. */
 export class Staging implements AsyncDisposable {
-  readonly path: string;
+  readonly #folder: string;
+  readonly #prefix: string;
+  /** The temporary path of each relative name. */
+  readonly #files = new Map<string, string>();
+  readonly #foldedNames = new Set<string>();
+  #copy: string | null = null;
 
-  private constructor(path: string) {
-    this.path = path;
+  constructor(folder: string) {
+    this.#folder = folder;
+    this.#prefix = `.${basename(folder)}${MANIFEST_NAME}-`;
   }
 
   /**
-   * Creates the directory alongside `folder`, where a program that watches the folder does not see it. If the
-   * parent is read-only or the folder is a mount point, creates it inside.
+   * Writes files to a private directory outside the folder, and returns its path. From there, `../NAME` leads to
+   * the same file as from the folder.
    */
-  static async create(folder: string): Promise<Staging> {
-    const prefix = `.${basename(folder)}${MANIFEST_NAME}-`;
-    await removeAbandoned(folder, prefix);
-    const inside = await mkdtemp(join(folder, `${prefix}${process.pid}-`));
-    const sibling = join(dirname(folder), basename(inside));
-    try {
-      await removeAbandoned(dirname(folder), prefix);
-      await rename(inside, sibling);
-      return new Staging(sibling);
-    } catch (error) {
-      if (!["EXDEV", "EACCES", "EPERM", "EROFS"].includes(String(codeOf(error)))) throw error;
-      return new Staging(inside);
+  async copyOutside(files: readonly CopiedFile[]): Promise<string> {
+    const parent = dirname(this.#folder);
+    let path = (this.#copy = await this.#makePrivateDirectory());
+    if (dirname(path) !== parent) {
+      for (const name of await readdir(parent).catch(() => []))
+        if (name !== basename(this.#folder)) await symlink(join(parent, name), join(path, name));
+      path = join(path, basename(this.#folder));
+    }
+    await mkdir(path, { recursive: true });
+    for (const { name, content, mode } of files) {
+      if (name.includes("/")) await mkdir(dirname(join(path, name)), { recursive: true });
+      await using file = await open(join(path, name), "wx", mode);
+      await file.writeFile(content);
+      await setPermissions(file, { mode }, name);
+    }
+    return path;
+  }
+
+  /**
+   * Writes and fsyncs a hidden file in `nearest`, the innermost existing directory above `name`. It thus gets the same
+   * group, default ACL and file system as a file that is created in place.
+   */
+  async write(name: string, content: Buffer, nearest: string, permissions: Permissions): Promise<void> {
+    const directory = join(this.#folder, nearest);
+    const temporary = `${this.#prefix}${process.pid}-${randomBytes(5).toString("hex")}`;
+    await using file = await open(join(directory, temporary), "wx", (permissions.mode ?? 0) & 0o700);
+    this.#files.set(name, join(directory, temporary));
+    const folded = name.normalize().toLowerCase();
+    if (
+      this.#foldedNames.has(folded) &&
+      (await lstat(join(directory, temporary.toUpperCase())).catch(() => null))
+    )
+      throw argumentError(
+        `${name} has the same file name as another key, because the file system ignores case`,
+      );
+    this.#foldedNames.add(folded);
+    await file.writeFile(content);
+    await setPermissions(file, permissions, join(this.#folder, name));
+    await file.sync();
+  }
+
+  /** Renames a file from {@link write} into place. */
+  async install(name: string): Promise<void> {
+    await rename(this.#files.get(name) ?? "", join(this.#folder, name));
+    this.#files.delete(name);
+  }
+
+  /** Deletes what killed runs have left in a directory. A restarted container has the same PID again. */
+  async removeAbandoned(directory: string): Promise<void> {
+    for (const name of await readdir(directory).catch(() => [])) {
+      if (!name.startsWith(this.#prefix)) continue;
+      const pid = /^(\d{1,9})-\w+$/.exec(name.slice(this.#prefix.length))?.[1];
+      if (pid === undefined || (Number(pid) !== process.pid && sendSignal(Number(pid), 0))) continue;
+      const stats = await lstat(join(directory, name)).catch(() => null);
+      // In a shared directory such as /tmp, the name may be another user's.
+      if (stats?.uid === process.geteuid?.() || this.#isInside(directory))
+        await rm(join(directory, name), { recursive: true, force: true });
     }
   }
 
-  /** Creates a file. It fails if two names collide, as on a file system that ignores case. */
-  async write(
-    name: string,
-    content: Buffer,
-    { mode, fsync }: { mode: number; fsync: boolean },
-  ): Promise<void> {
-    const path = join(this.path, name);
-    if (name.includes("/")) await mkdir(dirname(path), { recursive: true });
-    await using file = await open(path, "wx", mode);
-    await file.writeFile(content);
-    await file.chmod(mode); // regardless of the umask
-    if (fsync) await file.sync();
-  }
-
   async [Symbol.asyncDispose](): Promise<void> {
-    await rm(this.path, { recursive: true, force: true });
+    for (const path of this.#files.values()) await rm(path, { force: true });
+    if (this.#copy !== null) await rm(this.#copy, { recursive: true, force: true });
   }
-}
 
-/** Deletes the staging directories of killed runs. A restarted container has the same PID again. */
-async function removeAbandoned(parent: string, prefix: string): Promise<void> {
-  for (const name of await readdir(parent)) {
-    const pid = name.startsWith(prefix)
-      ? /^(\d{1,9})-\w{6}$/.exec(name.slice(prefix.length))?.[1]
-      : undefined;
-    if (pid !== undefined && (Number(pid) === process.pid || !sendSignal(Number(pid), 0)))
-      await rm(join(parent, name), { recursive: true, force: true });
+  /** Prefers the folder's parent, unless that is in a mounted volume, all of which another program may read. */
+  async #makePrivateDirectory(): Promise<string> {
+    const parent = dirname(this.#folder);
+    const [device, ...local] = await Promise.all(
+      [parent, "/", tmpdir()].map(async (path) => (await stat(path).catch(() => null))?.dev),
+    );
+    // A container with a read-only root file system can still write to /dev/shm.
+    for (const directory of [...(local.includes(device) ? [parent] : []), tmpdir(), "/dev/shm"]) {
+      if (this.#isInside(directory)) continue;
+      await this.removeAbandoned(directory);
+      const path = await mkdtemp(join(directory, `${this.#prefix}${process.pid}-`)).catch(() => null);
+      if (path !== null) return path;
+    }
+    throw argumentError("--check-cmd needs a writable directory outside the folder; set TMPDIR to one");
+  }
+
+  #isInside(path: string): boolean {
+    return join(path, "/").startsWith(join(this.#folder, "/"));
   }
 }

@@ -1,0 +1,76 @@
+// Decides the owner, group and mode of the files and directories that `pull` creates.
+
+import { execFile } from "node:child_process";
+import type { Stats } from "node:fs";
+import { constants, mkdir, open, rmdir, stat } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
+import { dirname } from "node:path";
+import { promisify } from "node:util";
+import { argumentError } from "../errors/kvctl-error.ts";
+import { systemReason } from "../io/text-file.ts";
+
+const DEFAULT_MODE = 0o600;
+const ID_MAX = 2 ** 32 - 2;
+
+/** An ID that is not specified stays as the kernel assigns it, for example from a setgid directory. */
+export interface Permissions {
+  readonly mode?: number | undefined;
+  readonly uid?: number | undefined;
+  readonly gid?: number | undefined;
+}
+
+/** Resolves `USER[:GROUP]`, where each part is a name or a numeric ID. */
+export async function parseOwner(text: string): Promise<Permissions> {
+  const [, user, group] = /^([^:]+)(?::([^:]+))?$/.exec(text) ?? [];
+  if (user === undefined) throw argumentError(`--owner needs USER or USER:GROUP, got '${text}'`);
+  return { uid: await idOf("user", user), gid: group === undefined ? undefined : await idOf("group", group) };
+}
+
+/** Node.js cannot look up names. The system's programs also find those in LDAP. */
+async function idOf(kind: "user" | "group", name: string): Promise<number> {
+  if (/^\d+$/.test(name) && Number(name) <= ID_MAX) return Number(name);
+  const [program, argument] = kind === "user" ? ["id", "-u"] : ["getent", "group"];
+  const found = await promisify(execFile)(program, [argument, "--", name]).catch(() => null);
+  const id = /^(?:[^:]*:[^:]*:)?(\d+)/.exec(found?.stdout ?? "")?.[1];
+  if (id === undefined)
+    throw argumentError(`--owner: cannot find the ${kind} '${name}'; check the name, or use a numeric ID`);
+  return Number(id);
+}
+
+/** Returns the permissions of a file that takes the place of `previous`. */
+export function permissionsOf(previous: Stats | null, given: Permissions): Permissions & { mode: number } {
+  if (previous?.isFile() !== true) return { ...given, mode: given.mode ?? DEFAULT_MODE };
+  return { uid: previous.uid, gid: previous.gid, mode: given.mode ?? previous.mode & 0o7777 };
+}
+
+/**
+ * Sets the owner of a new entry, and adds the mode bits that it lacks. It makes no call that is unnecessary, because
+ * some file systems support neither. `target` is the path for the error message.
+ */
+export async function setPermissions(entry: FileHandle, wanted: Permissions, target: string): Promise<void> {
+  const actual = await entry.stat();
+  const { uid = actual.uid, gid = actual.gid, mode = 0 } = wanted;
+  if (uid !== actual.uid || gid !== actual.gid)
+    await entry.chown(uid, gid).catch((error: unknown) => {
+      const problem = `cannot give ${target} the owner and group ${uid}:${gid}: ${systemReason(error)}`;
+      throw argumentError(`${problem}; run pull as root, or as that user`);
+    });
+  if ((actual.mode & mode) !== mode) await entry.chmod(actual.mode | mode);
+}
+
+/** Creates a missing directory and its parents, which every user who may read new files can list. */
+export async function makeDirectory(path: string, files: Permissions): Promise<void> {
+  if ((await stat(path).catch(() => null))?.isDirectory() === true) return;
+  if (dirname(path) !== path) await makeDirectory(dirname(path), files);
+  const readers = (files.mode ?? DEFAULT_MODE) & 0o044;
+  const mode = 0o700 | readers | (readers >> 2);
+  // With `recursive`, a directory that another process has just created is not an error.
+  if ((await mkdir(path, { recursive: true, mode })) === undefined) return;
+  try {
+    await using directory = await open(path, constants.O_NOFOLLOW);
+    await setPermissions(directory, { ...files, mode }, path);
+  } catch (error) {
+    await rmdir(path); // the next run would keep it as it is
+    throw error;
+  }
+}
