@@ -10,6 +10,7 @@
 //   .kvd/2/users/x    v2 users and roles
 //   .kvd/gateways/ID  registry entry of a running gateway
 //   .kvd/barrier      written so that the watch reports a revision
+//   .kvd/abort/N      never exists; updating it aborts a large transaction
 //   .kvd/offset       added to a revision to get the v2 index
 //   .kvd/serves       "v2" if gateways proxy to etcd's v2 API
 //   .kvd/move         the migration lock
@@ -81,6 +82,8 @@ export class Layout {
   readonly serves: Uint8Array;
   readonly hold: Uint8Array;
   readonly barrier: Uint8Array;
+  /** The prefix of keys that never exist. */
+  readonly abort: Uint8Array;
   readonly migration: Uint8Array;
   readonly listed: Uint8Array;
   readonly v2Index: Uint8Array;
@@ -98,6 +101,7 @@ export class Layout {
     this.serves = textToBytes(`${prefix}${OWN}serves`);
     this.hold = textToBytes(`${prefix}${OWN}hold`);
     this.barrier = textToBytes(`${prefix}${OWN}barrier`);
+    this.abort = textToBytes(`${prefix}${OWN}abort/`);
     this.migration = textToBytes(`${prefix}${OWN}move`);
     this.listed = textToBytes(`${prefix}${OWN}listed`);
     this.v2Index = textToBytes(`${prefix}${OWN}v2-index`);

@@ -15,6 +15,7 @@ import {
   encodeLeaseGrant,
   encodeLeaseId,
   encodeRange,
+  encodeSplitTxn,
   encodeTxn,
   encodeWatch,
   type KeyRange,
@@ -25,6 +26,7 @@ import {
   type TxnResponse,
   type WatchResponse,
 } from "./messages.ts";
+import { splitTxn, TXN_OPS_MAX } from "./split-txn.ts";
 import { WatchFrameReader } from "./watch-frames.ts";
 
 /** The credentials of an etcd v3 user. */
@@ -128,8 +130,36 @@ export class EtcdClient {
    * @throws {RpcError} also if the outcome is unknown
    */
   async txn(request: TxnRequest, isCancelled: () => boolean = never): Promise<TxnResponse> {
-    const frame = encodeTxn(request);
-    const kind = request.changes.length === 0 ? "read" : "write";
+    return this.#sendTxn(request, encodeTxn(request), isCancelled);
+  }
+
+  /**
+   * Like `txn`, but accepts more compares than etcd's `--max-txn-ops`. No key may start with `missingPrefix`, and the
+   * user needs write permission there.
+   *
+   * @returns The transaction's revision, or null if a compare failed.
+   * @internal
+   */
+  async commit(
+    request: TxnRequest,
+    missingPrefix: Uint8Array,
+    isCancelled: () => boolean = never,
+  ): Promise<number | null> {
+    if (request.compares.length <= TXN_OPS_MAX) {
+      const { succeeded, header } = await this.txn(request, isCancelled);
+      return succeeded ? header.revision : null;
+    }
+    try {
+      const frame = encodeSplitTxn(splitTxn(request), missingPrefix);
+      return (await this.#sendTxn(request, frame, isCancelled)).header.revision;
+    } catch (error) {
+      if (error instanceof RpcError && error.isKeyNotFound) return null;
+      throw error;
+    }
+  }
+
+  async #sendTxn({ changes }: TxnRequest, frame: Buffer, isCancelled: () => boolean): Promise<TxnResponse> {
+    const kind = changes.length === 0 ? "read" : "write";
     const response = decodeTxn(await this.#call(kind, "/etcdserverpb.KV/Txn", frame, isCancelled));
     this.raftTerm = response.header.raftTerm;
     return response;

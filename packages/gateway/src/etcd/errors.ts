@@ -88,6 +88,11 @@ export class RpcError extends Error {
     return this.status === RpcStatus.OutOfRange && this.message.includes("future revision");
   }
 
+  /** A put that keeps the current value named a missing key. etcd applied nothing. */
+  get isKeyNotFound(): boolean {
+    return this.message === "etcdserver: key not found";
+  }
+
   /** gRPC rejected a request or response for its size. */
   get isMessageTooLarge(): boolean {
     return /message (larger than max|too large)/.test(this.message);

@@ -1,6 +1,7 @@
 // Encodes and decodes the v3 API messages that a gateway uses. Field numbers come from etcd's rpc.proto,
-// kv.proto and auth.proto. Range compares need etcd 3.3; everything else is older. Hot path.
+// kv.proto and auth.proto. Range compares and nested transactions need etcd 3.3. Hot path.
 
+import type { SplitTxn } from "./split-txn.ts";
 import { Reader, Writer } from "./wire.ts";
 
 /** The responding member's revision and term. */
@@ -109,6 +110,7 @@ const COMPARE_TARGETS = { create: 1, mod: 2, value: 3 } as const;
 const COMPARE_REVISION_FIELDS = { create: 5, mod: 6 } as const;
 const COMPARE_VALUE = 7;
 const COMPARE_RANGE_END = 64;
+const PUT_IGNORE_VALUE = 5;
 
 export function encodeRange(request: RangeRequest): Buffer {
   const writer = new Writer();
@@ -130,6 +132,29 @@ export function encodeTxn({ compares, changes }: TxnRequest): Buffer {
     for (const field of [2, 3])
       writer.message(field, (inner) => inner.message(1, (range) => writeRange(range, read)));
   }
+  return writer.frame();
+}
+
+/**
+ * Encodes a split transaction. If a guard's compares fail, it updates a key that does not exist, so etcd rejects the
+ * request with "key not found". A range at a future revision would not be safe: members that do not respond to the
+ * client may skip ranges, and would then apply the changes.
+ */
+export function encodeSplitTxn({ guards, groups, last }: SplitTxn, missingPrefix: Uint8Array): Buffer {
+  const writer = new Writer();
+  const nest = (write: () => void): void => void writer.message(2, () => writer.message(4, write));
+  const writeChanges = (changes: readonly Change[]): void => {
+    for (const change of changes) writer.message(2, () => writeChange(writer, change));
+  };
+  for (const [position, compares] of guards.entries())
+    nest(() => {
+      for (const compare of compares) writer.message(1, () => writeCompare(writer, compare));
+      // etcd rejects two puts of the same key.
+      const key = Buffer.concat([missingPrefix, Buffer.from(String(position))]);
+      writer.message(3, () => writer.message(2, () => writer.bytes(1, key).flag(PUT_IGNORE_VALUE, true)));
+    });
+  for (const changes of groups) nest(() => writeChanges(changes));
+  writeChanges(last);
   return writer.frame();
 }
 

@@ -29,9 +29,6 @@ interface Step extends TxnWrite {
   readonly target: "file" | "directory" | null;
 }
 
-/** etcd's default `--max-txn-ops`, less the compare that the writer adds. */
-const COMPARES_BUDGET = 127;
-
 const ACTIONS = { set: "set", append: "create", delete: "delete" } as const;
 
 /**
@@ -56,11 +53,11 @@ export function planKvTxn(
   );
   const steps = result.failure ?? validate(store, writes, readSet);
   if (!Array.isArray(steps)) {
-    const compares = readSet.compares(revision, COMPARES_BUDGET);
+    const compares = readSet.compares(revision);
     return { compares, changes: [], result: { ...result, failure: steps }, steps: [] };
   }
   const own = translate(deps, steps.filter(hasEffect), revision, leases);
-  const compares = [...own.compares, ...readSet.compares(revision, COMPARES_BUDGET - own.compares.length)];
+  const compares = [...own.compares, ...readSet.compares(revision)];
   return { compares, changes: own.changes, result, steps };
 }
 

@@ -86,7 +86,7 @@ export class KvTxnWriter {
   async #commit(plan: KvPlan, isCancelled: () => boolean): Promise<number | null> {
     const { client, layout, writer } = this.#deps;
     if (plan.changes.length === 0) {
-      const { succeeded } = await client.txn({
+      const succeeded = await writer.comparesHold({
         compares: [absent(layout.serves), ...plan.compares],
         changes: [],
       });

@@ -1,9 +1,9 @@
-// Collects the mirror state on which a /kv/ transaction depends, and turns it into etcd compares. etcd limits
-// their number, so each fact is compared once.
+// Collects the mirror state on which a /kv/ transaction depends, and turns it into etcd compares. They name
+// only the paths that the transaction touches, so it never conflicts with writes to neighboring keys.
 
 import type { Mirror } from "../cache/mirror.ts";
 import { missingAbove, parentOf } from "../cache/revision-snapshot.ts";
-import type { Compare, KeyRange } from "../etcd/messages.ts";
+import type { Compare } from "../etcd/messages.ts";
 import { absent, exists, notModifiedAfter } from "../etcd/txn.ts";
 import type { Layout } from "../layout.ts";
 import type { Planner } from "./txn-planner.ts";
@@ -39,11 +39,8 @@ export class ReadSet {
     else this.#missing.add(top);
   }
 
-  /**
-   * Returns compares that hold if etcd agrees with the mirror at `revision`. A missing path takes three. If the total
-   * exceeds `budget`, two range compares cover all missing paths, but conflict with any new key near them.
-   */
-  compares(revision: number, budget: number): Compare[] {
+  /** Returns compares that hold if etcd agrees with the mirror at `revision`. */
+  compares(revision: number): Compare[] {
     const { mirror, layout, planner } = this.#deps;
     const present = [...this.#present].flatMap(([path, needsContent]) => {
       if (mirror.store.peekNode(path)?.children === null)
@@ -51,16 +48,10 @@ export class ReadSet {
       const sameMarker = needsContent ? [notModifiedAfter(layout.directory(path), revision)] : [];
       return [...planner.unchanged(path), ...sameMarker];
     });
-    const paths = [...this.#missing];
-    const missing = paths.flatMap((path) => [absent(layout.file(path)), ...planner.nothingFrom(path)]);
-    if (paths[0] === undefined || present.length + missing.length <= budget) return [...present, ...missing];
-    let ancestor = parentOf(paths[0]);
-    for (const path of paths) while (!path.startsWith(`${ancestor}/`)) ancestor = parentOf(ancestor);
-    const ranges = [layout.filesBelow(ancestor), layout.directoriesFrom(ancestor)];
-    return [...present, ...ranges.map((range) => notCreatedAfter(range, revision))];
+    const missing = [...this.#missing].flatMap((path) => [
+      absent(layout.file(path)),
+      ...planner.nothingFrom(path),
+    ]);
+    return [...present, ...missing];
   }
-}
-
-function notCreatedAfter({ key, end }: KeyRange, revision: number): Compare {
-  return { key, end, target: "create", result: "<", revision: revision + 1 };
 }

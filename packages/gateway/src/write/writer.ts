@@ -50,7 +50,7 @@ export class Writer {
       if (plan.rejection === null) {
         const event = await this.commit(plan, isCancelled);
         if (event !== null) return event;
-      } else if (await this.#comparesHold(plan)) {
+      } else if (await this.comparesHold(plan)) {
         if (lease !== null && lease !== 0n) void this.#deps.leases.release(lease);
         throw plan.rejection;
       }
@@ -59,9 +59,10 @@ export class Writer {
     throw raftError("etcdserver: request timed out after repeated transaction conflicts");
   }
 
-  /** Reports whether the compares that confirm a rejection hold in etcd. */
-  async #comparesHold({ compares }: TxnRequest): Promise<boolean> {
-    return compares.length === 0 || (await this.#deps.client.txn({ compares, changes: [] })).succeeded;
+  /** Reports whether the compares that confirm a result without changes hold in etcd. */
+  async comparesHold({ compares }: TxnRequest): Promise<boolean> {
+    const { client, layout } = this.#deps;
+    return compares.length === 0 || (await client.commit({ compares, changes: [] }, layout.abort)) !== null;
   }
 
   /** Commits a transaction and returns its event, or null if a compare failed. */
@@ -69,8 +70,8 @@ export class Writer {
     const inflight = this.#deps.revisions.beginWrite();
     try {
       const request = { compares: [this.#servesV3, ...compares], changes };
-      const { succeeded, header } = await this.#deps.client.txn(request, isCancelled);
-      return succeeded ? await this.#deps.revisions.eventAt(header.revision) : null;
+      const revision = await this.#deps.client.commit(request, this.#deps.layout.abort, isCancelled);
+      return revision === null ? null : await this.#deps.revisions.eventAt(revision);
     } finally {
       this.#deps.revisions.endWrite(inflight);
     }
