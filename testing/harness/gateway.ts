@@ -53,6 +53,14 @@ export class TestGateway implements AsyncDisposable {
   }
 }
 
+/** Returns the sum of the samples of an etcd metric whose name and labels match `pattern`. */
+export async function etcdMetric({ clientUrl }: Member, pattern: RegExp): Promise<number> {
+  const lines = (await (await fetch(`${clientUrl}/metrics`)).text()).split("\n");
+  const samples = lines.filter((line) => !line.startsWith("#") && pattern.test(line));
+  if (samples.length === 0) throw new Error(`etcd has no metric that matches ${pattern}`);
+  return samples.reduce((sum, line) => sum + Number(line.split(" ").at(-1)), 0);
+}
+
 /** Starts an etcd 3 cluster and waits until it serves. Every member gets `extraFlags`. */
 export async function startEtcd(size = 1, extraFlags: readonly string[] = []): Promise<readonly Member[]> {
   const members: Member[] = [];

@@ -16,7 +16,7 @@ export interface InProcessGatewayOptions {
 export async function startInProcessGateway(
   endpoints: readonly string[],
   { prefix = "", aheadSeconds = 0 }: InProcessGatewayOptions = {},
-): Promise<{ readonly baseUrl: string; readonly stop: () => Promise<void> }> {
+): Promise<{ readonly baseUrl: string; readonly gateway: Gateway; readonly stop: () => Promise<void> }> {
   const logger = recordingLogger([]);
   const now = (): bigint => systemClock.unixNanos() + BigInt(aheadSeconds) * 1_000_000_000n;
   const name = `inside${aheadSeconds}`;
@@ -29,5 +29,5 @@ export async function startInProcessGateway(
     await listener.close();
     await gateway.close();
   };
-  return { baseUrl: listener.url, stop };
+  return { baseUrl: listener.url, gateway, stop };
 }
