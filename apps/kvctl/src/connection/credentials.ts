@@ -4,11 +4,13 @@ import { KvctlError } from "../errors/kvctl-error.ts";
 import type { GlobalOptions } from "../flags/global-flags.ts";
 import type { Printer } from "../io/print.ts";
 import { PASSWORD_PROMPT, readPassword } from "../io/stdin.ts";
-import { decodeText, readUserFile } from "../io/text-file.ts";
+import { decodeText, isRereadable, readUserFile } from "../io/text-file.ts";
 
 export interface Credentials {
   readonly username: string;
   readonly password: string;
+  /** Returns the credentials with the password file's current content, if the password is from a file. */
+  readonly reread?: () => Credentials;
 }
 
 /**
@@ -29,9 +31,22 @@ export async function credentialsOf(
   }
   const colon = username.indexOf(":");
   if (colon >= 0) return { username: username.slice(0, colon), password: username.slice(colon + 1) };
-  if (passwordFile !== null) return { username, password: readPasswordFile(passwordFile) };
+  if (passwordFile !== null) return fromFile(username, passwordFile);
   if (password !== null) return { username, password };
   return { username, password: await readPassword(PASSWORD_PROMPT, printer) };
+}
+
+function fromFile(username: string, path: string): Credentials {
+  let password = readPasswordFile(path);
+  const reread = (): Credentials => {
+    try {
+      if (isRereadable(path)) password = readPasswordFile(path);
+    } catch {
+      // The file is being replaced, or is gone. The command reports the server's rejection of the last password.
+    }
+    return { username, password };
+  };
+  return { username, password, reread };
 }
 
 /**

@@ -30,11 +30,21 @@ const FIRST_PROBE_MS = 290_000;
 const ATTEMPT_MS = 500;
 const RETRY_ATTEMPT_MS = 2_500;
 
+/** The TLS alerts with which a server rejects a client certificate. It has not read the request then. */
+const CERTIFICATE_ALERT = /alert (?:bad certificate|certificate|unknown ca)/;
+
+export interface TlsFiles extends TlsOptions {
+  /** Returns the files if they have changed and are valid, and otherwise null. */
+  readonly reread: () => TlsFiles | null;
+}
+
 export class HttpTransport implements Transport {
   readonly reportsSending = true;
   /** The cluster ID that each endpoint reported last. */
   readonly clusterIds: Map<string, string> = new Map();
-  readonly #tls: TlsOptions | null;
+  #tls: TlsFiles | null;
+  /** Counts the changes of the TLS files. Requests on the previous agents continue. */
+  #tlsVersion = 0;
   readonly #proxy: ProxySettings | null;
   readonly #dialTimeoutMs: number;
   /** Agents by scheme and proxy. They are created lazily, because loading TLS doubles the startup cost. */
@@ -43,10 +53,45 @@ export class HttpTransport implements Transport {
   /**
    * `dialTimeoutMs` limits connecting, for requests without a timeout of their own. 0 uses the OS default.
    */
-  constructor(tls: TlsOptions | null, proxy: ProxySettings | null, dialTimeoutMs: number = 0) {
+  constructor(tls: TlsFiles | null, proxy: ProxySettings | null, dialTimeoutMs: number = 0) {
     this.#tls = tls;
     this.#proxy = proxy;
     this.#dialTimeoutMs = dialTimeoutMs;
+  }
+
+  /**
+   * Sends a request. If either side may have rejected a certificate, rereads the TLS files. If they have changed,
+   * repeats the request, unless the server may have applied it.
+   */
+  async send(request: TransportRequest): Promise<TransportResponse> {
+    const tls = this.#tls;
+    if (tls === null || !request.endpoint.startsWith("https:")) return this.#dialAndSend(request);
+    let isSent = false;
+    const onSending = (): void => {
+      isSent = true;
+      request.onSending?.();
+    };
+    try {
+      const response = await this.#dialAndSend({ ...request, onSending });
+      // The certificate may also name the user.
+      if (response.status !== 401 || !this.#maybeReplaceTls(tls)) return response;
+      for await (const _ of response.body);
+    } catch (error) {
+      // A Node.js server rejects a certificate by closing the connection, so any failure after connecting counts.
+      if (request.signal.aborted || isDialError(error) || !this.#maybeReplaceTls(tls)) throw error;
+      if (isSent && request.method !== "GET" && !CERTIFICATE_ALERT.test(String(error))) throw error;
+    }
+    return this.#dialAndSend(request);
+  }
+
+  /** Returns whether there are newer files than `used`. */
+  #maybeReplaceTls(used: TlsFiles): boolean {
+    if (this.#tls !== used) return true;
+    const latest = used.reread();
+    if (latest === null) return false;
+    this.#tls = latest;
+    this.#tlsVersion++;
+    return true;
   }
 
   /**
@@ -56,7 +101,7 @@ export class HttpTransport implements Transport {
    * would be unreachable if its name also had a dead address, such as IPv6 on an IPv4-only network. The retry
    * is safe because nothing has been sent.
    */
-  async send(request: TransportRequest): Promise<TransportResponse> {
+  async #dialAndSend(request: TransportRequest): Promise<TransportResponse> {
     try {
       return await this.#send(request, false);
     } catch (error) {
@@ -121,7 +166,7 @@ export class HttpTransport implements Transport {
 
   #agentFor(endpoint: string, isTls: boolean, isRetry: boolean): Agent {
     const proxy = this.#proxy === null ? null : proxyFor(endpoint, this.#proxy);
-    const kind = `${isTls ? "tls" : "plain"} ${isRetry ? "patient" : ""} ${proxy ?? ""}`;
+    const kind = `${isTls ? `tls ${this.#tlsVersion}` : "plain"} ${isRetry ? "patient" : ""} ${proxy ?? ""}`;
     let agent = this.#agents.get(kind);
     if (agent === undefined) {
       const options = {
@@ -151,6 +196,13 @@ function ignoreLateAbort(): void {}
 
 /** Node.js treats a longer delay as 1 ms. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
+
+function isDialError(error: unknown): boolean {
+  return (
+    error instanceof AggregateError ||
+    ["connect", "getaddrinfo"].includes(Reflect.get(Object(error), "syscall"))
+  );
+}
 
 /** Reports whether any address of a multi-address name timed out. */
 function hasAttemptTimedOut(error: unknown): boolean {

@@ -3,10 +3,9 @@
 
 import { constants } from "node:buffer";
 import { Client, ClientError, EtcdError, parseEndpoint } from "@kv/client";
-import type { TlsOptions } from "@kv/client";
 import { usableFromHere } from "./usable-urls.ts";
 import type { Credentials } from "./credentials.ts";
-import { KvctlError, messageOf } from "../errors/kvctl-error.ts";
+import { KvctlError } from "../errors/kvctl-error.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
 import {
   describeFailure,
@@ -20,7 +19,7 @@ import { HttpTransport, secureContextOptions } from "./http-transport.ts";
 import type { Printer } from "../io/print.ts";
 import { startAutoSync } from "./auto-sync.ts";
 import { trustSystemCas } from "./system-ca.ts";
-import { readUserFile } from "../io/text-file.ts";
+import { readTlsFiles } from "./tls-files.ts";
 
 /** Leaves part of the default 5 s total timeout for the write itself. */
 const LEADER_SEARCH_MAX_MS = 3_000;
@@ -97,6 +96,7 @@ export async function openSession(options: SessionOptions): Promise<Session> {
       responseLimitBytes: constants.MAX_STRING_LENGTH,
       transport,
       credentials,
+      refreshCredentials: credentials?.reread,
       onRequest: (request) => {
         if (request.method !== "GET" && request.method !== "HEAD") options.onChange?.();
         if (globals.debug) printer.request(request);
@@ -235,28 +235,4 @@ export function dialOptions(globals: GlobalOptions): DialOptions {
     endpoints: globals.endpoints.map(parseEndpoint),
     tls: tls === null ? null : secureContextOptions(tls),
   };
-}
-
-function readTlsFiles(globals: GlobalOptions): TlsOptions | null {
-  const { certFile, keyFile, caFile } = globals;
-  if ((certFile === null) !== (keyFile === null)) {
-    const files = `key: ${keyFile ?? ""}, cert: ${certFile ?? ""}`;
-    throw new KvctlError("E_FILE", `KeyFile and CertFile must both be present[${files}]`);
-  }
-  if (certFile === null && caFile === null) return null;
-  const tls = { ca: readTlsFile(caFile), cert: readTlsFile(certFile), key: readTlsFile(keyFile) };
-  try {
-    process.getBuiltinModule("node:tls").createSecureContext(secureContextOptions(tls));
-  } catch (cause) {
-    const files = [caFile, certFile, keyFile].filter((file) => file !== null).join(", ");
-    const help = Buffer.from(tls.key ?? "").includes("ENCRYPTED")
-      ? ": the private key is encrypted; decrypt it with `openssl pkey -in OLD -out NEW`"
-      : "";
-    throw new KvctlError("E_FILE", `Error:  ${files}: ${messageOf(cause)}${help}`, { cause });
-  }
-  return tls;
-}
-
-function readTlsFile(path: string | null): Uint8Array | undefined {
-  return path === null ? undefined : readUserFile(path);
 }

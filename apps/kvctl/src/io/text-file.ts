@@ -1,7 +1,7 @@
 // Reads user-supplied files and decodes them as UTF-8 or UTF-16.
 
 import { isUtf8 } from "node:buffer";
-import { readFileSync } from "node:fs";
+import { readFileSync, statSync } from "node:fs";
 import { KvctlError } from "../errors/kvctl-error.ts";
 
 /**
@@ -16,6 +16,11 @@ export function readUserFile(path: string): Buffer {
   } catch (cause) {
     throw new KvctlError("E_FILE", `open ${path}: ${systemReason(cause)}`, { cause });
   }
+}
+
+/** Reports whether a file can be read again. A pipe would be empty, or would block. */
+export function isRereadable(path: string): boolean {
+  return statSync(path).isFile();
 }
 
 /** Returns the description in a system error, such as `permission denied`, without the code and syscall. */
