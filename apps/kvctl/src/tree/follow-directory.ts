@@ -6,6 +6,9 @@ import { withDeniedDirectory } from "../errors/format-error.ts";
 import type { Call } from "../cli/command.ts";
 import { failureLine, retryOutages, untilAborted } from "../connection/outage.ts";
 
+/** If a member restarts, the cache reconnects to another within this time, even after a leader election. */
+const FAILOVER_MS = 5_000;
+
 /**
  * Waits for the cluster, and then calls `use`, which must return when its signal aborts. Resolves after
  * `options.signal` has aborted.
@@ -19,16 +22,21 @@ export async function followDirectory(
   use: (cache: Cache, stop: AbortSignal) => Promise<void>,
 ): Promise<void> {
   const { signal } = options;
-  let isDisconnected = false;
+  let hasConnected = false;
+  let hasWarned = false;
+  let failover: NodeJS.Timeout | undefined;
   const onOutage = (error: unknown): void => {
-    if (!isDisconnected) call.printer.warn(`${directory}: ${failureLine(error)}; retrying`);
-    isDisconnected = true;
+    if (!hasWarned) call.printer.warn(`${directory}: ${failureLine(error)}; retrying`);
+    hasWarned = true;
   };
   const onStatus = (status: ViewStatus): void => {
-    if (status.type === "disconnected") onOutage(status.error);
-    else if (status.type === "connected" && isDisconnected) {
-      call.printer.note(`${directory}: connected`);
-      isDisconnected = false;
+    if (status.type === "connected") {
+      if (hasWarned) call.printer.note(`${directory}: connected`);
+      clearTimeout(failover);
+      [hasConnected, hasWarned, failover] = [true, false, undefined];
+    } else if (status.type === "disconnected") {
+      if (hasConnected) failover ??= setTimeout(onOutage, FAILOVER_MS, status.error);
+      else onOutage(status.error);
     }
     options.onStatus?.(status);
   };
@@ -40,5 +48,7 @@ export async function followDirectory(
     cache.stopped.throwIfAborted();
   } catch (error) {
     if (!signal.aborted || error !== signal.reason) throw withDeniedDirectory(error, directory, "read");
+  } finally {
+    clearTimeout(failover);
   }
 }
