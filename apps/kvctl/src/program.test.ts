@@ -860,6 +860,7 @@ describe("with a server", () => {
     const reply = (response: ServerResponse): void => {
       const { host } = response.req.headers;
       hanging ??= host; // whichever server is contacted first
+      if (response.req.url?.startsWith("/kv/") === true) response.statusCode = 404; // as on etcd
       if (host !== hanging) response.end(JSON.stringify(KEY));
     };
     await using one = await serve(reply);

@@ -2,6 +2,10 @@
 
 import { Printer } from "./io/print.ts";
 import { runProgram } from "./program.ts";
+import type { Client } from "@kv/client";
+import { entryOf } from "./dump/export-subtree.ts";
+import type { Entry } from "./dump/format.ts";
+import { walk } from "./tree/walk.ts";
 
 /** Runs a command line, with timeouts that suffice on a loaded machine. */
 export async function kvctl(
@@ -16,4 +20,10 @@ export async function kvctl(
   const words = ["--timeout=1m", "--total-timeout=0", ...argv];
   const exitCode = await runProgram(words, { printer, confirm: () => null, environment });
   return { exitCode, ...output };
+}
+
+/** Returns a subtree as the v2 API shows it. */
+export async function readSubtree(client: Client, key: string): Promise<Entry[]> {
+  const { node: root } = await client.keys.get(key, { recursive: true, sorted: true, quorum: true });
+  return Array.from(walk(root), (node) => entryOf(node, root.key.length));
 }

@@ -7,9 +7,9 @@ import { Client } from "@kv/client";
 import { startTestServer } from "@kv/client/testing";
 import type { TestServer } from "@kv/client/testing";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { readSubtree } from "../dump/format.ts";
 import { Printer } from "../io/print.ts";
 import { runProgram } from "../program.ts";
+import { readSubtree } from "../run-program.test.support.ts";
 
 let server: TestServer;
 
@@ -49,7 +49,7 @@ async function apply(content: string | Buffer, ...flags: readonly string[]): Pro
 }
 
 async function state(): Promise<Record<string, string | null>> {
-  const entries = await readSubtree(server.client, "/app", { quorum: true, signal: undefined });
+  const entries = await readSubtree(server.client, "/app");
   return Object.fromEntries(entries.slice(1).map(({ key, value }) => [key, value]));
 }
 

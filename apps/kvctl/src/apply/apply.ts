@@ -4,10 +4,11 @@ import type { Node } from "@kv/client";
 import type { Call } from "../cli/command.ts";
 import type { Entry } from "../dump/format.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
-import { readTree } from "./layers.ts";
-import { isHidden, planChanges } from "./plan.ts";
+import { readFiles } from "./layers.ts";
+import { planChanges } from "./plan.ts";
 import { HAS_HIDDEN_KEYS, VERSION_KEY, reconcile } from "./reconcile.ts";
 import { nameSome } from "./tree.ts";
+import { isHidden } from "../tree/key-path.ts";
 
 /** Runs `kvctl apply`. */
 export async function applyFile(call: Call, directory: string): Promise<void> {
@@ -15,7 +16,7 @@ export async function applyFile(call: Call, directory: string): Promise<void> {
   const prune = flags.has("prune");
   printer.keepPromptsOffStdout();
   printer.outliveReader();
-  const tree = await readTree(call);
+  const tree = await readFiles(call);
   const { entries } = tree;
   // `export --hidden` includes the version key.
   const own = entries.get(VERSION_KEY);

@@ -9,7 +9,8 @@ import { checkJson, locatedEntries } from "../dump/read.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { formatEnv, parseEnv } from "./env.ts";
 import type { ParseOptions } from "./file-flags.ts";
-import { DEPTH_MAX, Tree, parentsOf } from "./tree.ts";
+import { DEPTH_MAX, Tree } from "./tree.ts";
+import { parentsOf } from "../tree/key-path.ts";
 
 /** The YAML parser needs up to a hundred times the size of its input in memory. */
 const FILE_UNITS_MAX = 16 * 1024 * 1024;

@@ -6,8 +6,7 @@ import { join } from "node:path";
 import { startTestServer } from "@kv/client/testing";
 import type { TestServer } from "@kv/client/testing";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { readSubtree } from "../dump/format.ts";
-import { kvctl } from "../run-program.test.support.ts";
+import { kvctl, readSubtree } from "../run-program.test.support.ts";
 
 type Texts = Readonly<Record<string, string>>;
 
@@ -27,7 +26,7 @@ async function run(command: string, files: Texts = {}): ReturnType<typeof kvctl>
 }
 
 async function values(): Promise<Texts> {
-  const entries = await readSubtree(server.client, root, { quorum: true, signal: undefined });
+  const entries = await readSubtree(server.client, root);
   return Object.fromEntries(
     entries.flatMap(({ key, value }) => (value === null ? [] : [[key.slice(1), value]])),
   );

@@ -18,11 +18,11 @@ interface Layer {
 const FLAG_FORMATS = { lists: ["yaml", "json"], documents: ["yaml"], variables: ["yaml", "json", "env"] };
 
 /** Returns the keys that the --file flags describe. */
-export async function readTree(call: Call): Promise<Tree> {
+export async function readFiles(call: Call): Promise<Tree> {
   return mergeLayers(await readLayers(call), call);
 }
 
-/** Like {@link readTree}, but a single file may also be anything that `import` accepts, under any name. */
+/** Like {@link readFiles}, but a single file may also be anything that `import` accepts, under any name. */
 export async function readComparable(call: Call): Promise<readonly Entry[]> {
   const { flags, printer } = call;
   const layers = await readLayers(call);

@@ -3,7 +3,7 @@
 import type { Node } from "@kv/client";
 import type { Entry } from "../dump/format.ts";
 import { failure } from "../errors/kvctl-error.ts";
-import { parentsOf } from "./tree.ts";
+import { isHidden, parentsOf } from "../tree/key-path.ts";
 
 /** One write. It creates, replaces or deletes a file, or creates or deletes an empty directory. */
 export interface Change {
@@ -30,11 +30,6 @@ export interface PlanOptions {
 /** Reports whether a node has a TTL or a lease. */
 export function expires(node: Node | undefined): boolean {
   return node !== undefined && (node.expiration !== null || node.lease !== undefined);
-}
-
-/** Reports whether listings omit a relative key. */
-export function isHidden(key: string): boolean {
-  return key.includes("/_");
 }
 
 /**

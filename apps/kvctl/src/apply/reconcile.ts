@@ -5,7 +5,6 @@
 // mixture of their files. Every run that writes therefore also swaps a hidden version key, which it read before
 // the directory. The run that loses compares again.
 
-import { posix } from "node:path";
 import { EtcdErrorCode } from "@kv/client";
 import type { Client, Node, Txn } from "@kv/client";
 import { isCode } from "@kv/client/internal";
@@ -14,11 +13,15 @@ import type { Call } from "../cli/command.ts";
 import { printDifference } from "../dump/difference.ts";
 import type { Session } from "../connection/session.ts";
 import { pluralize } from "../io/pluralize.ts";
-import { BATCH_KEYS_MAX } from "../dump/batches.ts";
+import { TXN_LIMITS, splitIntoBatches } from "../tree/batches.ts";
+import type { Batch, TxnCost } from "../tree/batches.ts";
 import type { Entry } from "../dump/format.ts";
 import { failure } from "../errors/kvctl-error.ts";
-import { expires, isHidden } from "./plan.ts";
+import { expires } from "./plan.ts";
 import type { Change } from "./plan.ts";
+import { entryOf } from "../dump/export-subtree.ts";
+import { isHidden, rootOf } from "../tree/key-path.ts";
+import { hasListings, readTree } from "../tree/read-tree.ts";
 
 /** The relative key that every run swaps. */
 export const VERSION_KEY = "/_apply";
@@ -30,9 +33,7 @@ export const HAS_HIDDEN_KEYS = "hidden";
 const ATTEMPTS_MAX = 10;
 
 /** The server's limits on a transaction, less what the version key needs. */
-const TXN_CHANGES_MAX = BATCH_KEYS_MAX - 1;
-const TXN_BYTES_MAX = 1024 * 1024 - 4096;
-const TXN_RECURSIVE_DELETES_MAX = 8;
+const LIMITS = { ...TXN_LIMITS, writes: TXN_LIMITS.writes - 1, bytes: TXN_LIMITS.bytes - 4096 };
 
 /** An upper bound on the JSON of one check and one write, apart from the key and the value. */
 const CHANGE_OVERHEAD_BYTES = 128;
@@ -44,12 +45,6 @@ interface Target {
   readonly root: string;
   /** Whether the server has listings and read-only transactions. Only those report leases. */
   readonly hasKvApi: boolean;
-}
-
-/** Changes that are written in one request. */
-interface Batch {
-  readonly changes: Change[];
-  readonly isTxn: boolean;
 }
 
 /** The state that a directory should have. */
@@ -78,7 +73,7 @@ export async function reconcile(
   const noTxn = features.includes("level")
     ? "transactions require feature level 1"
     : "this server has no transactions";
-  const root = posix.join("/", directory, "/").slice(0, -1);
+  const root = rootOf(directory);
   const target = { client, signal, root, hasKvApi: features.includes("list") };
   let count = 0;
   const report = (changes: readonly Change[]): void => {
@@ -90,7 +85,7 @@ export async function reconcile(
       const [version = null] = await readKeys(target, [VERSION_KEY]);
       const live = await readDirectory(target, entries);
       const changes = plan(live ?? new Map());
-      const batches = splitIntoBatches(changes, root, hasTxn);
+      const batches = splitIntoBatches(changes, (change) => (hasTxn ? costOf(change, root) : null), LIMITS);
       const isOnlyCreation = createsEmpty && live === null && changes.length === 0;
       if (isOnlyCreation) changes.push({ key: "", before: null, after: { key: "", value: null, ttl: null } });
       const obstacle = hasTxn || batches.length === 0 ? obstacleToTxn(batches) : noTxn;
@@ -130,20 +125,14 @@ export async function readHiddenKeys(
   { client, signal }: Session,
   directory: string,
   entries: readonly Entry[],
-  { quorum }: { readonly quorum: boolean },
+  { stale }: { readonly stale: boolean },
 ): Promise<Entry[]> {
   const keys = entries.map(({ key }) => key).filter(isHidden);
   if (keys.length === 0) return [];
-  const root = posix.join("/", directory, "/").slice(0, -1);
-  const hasKvApi = (await client.features({ signal })).features.includes("list");
-  const nodes = await readKeys({ client, signal, root, hasKvApi }, keys, !quorum);
-  return nodes
-    .filter((node) => node !== null)
-    .map(({ key, dir, value, ttl }) => ({
-      key: key.slice(root.length),
-      value: dir ? null : (value ?? ""),
-      ttl,
-    }));
+  const root = rootOf(directory);
+  const hasKvApi = await hasListings(client, signal);
+  const nodes = await readKeys({ client, signal, root, hasKvApi }, keys, stale);
+  return nodes.filter((node) => node !== null).map((node) => entryOf(node, root.length));
 }
 
 async function readKeys(target: Target, keys: readonly string[], stale = false): Promise<(Node | null)[]> {
@@ -152,7 +141,7 @@ async function readKeys(target: Target, keys: readonly string[], stale = false):
   const paths = keys.map((key) => root + key);
   const nodes: (Node | null)[] = [];
   while (paths.length > 0) {
-    const chunk = paths.splice(0, BATCH_KEYS_MAX);
+    const chunk = paths.splice(0, TXN_LIMITS.writes);
     if (hasKvApi) nodes.push(...(await client.keys.getMany(chunk, options)));
     else for (const path of chunk) nodes.push((await client.keys.find(path, options))?.node ?? null);
   }
@@ -167,24 +156,20 @@ async function readDirectory(
   target: Target,
   wanted: ReadonlyMap<string, Entry>,
 ): Promise<Map<string, Node> | null> {
-  const { client, signal, root, hasKvApi } = target;
+  const { client, signal, root } = target;
   const live = new Map<string, Node>();
-  const add = (node: Node): void => {
-    if (node.key.length > root.length) live.set(node.key.slice(root.length), node);
-    else if (!node.dir) throw failure(`${root} is not a directory`);
-    for (const child of node.nodes ?? []) add(child);
-  };
-  // With the trailing slash, a permission for DIR/* is sufficient on /v2.
-  const options = { recursive: true, stale: false, signal };
   try {
-    if (hasKvApi) for await (const node of client.keys.list(`${root}/`, options)) add(node);
-    else add((await client.keys.get(`${root}/`, { ...options, sorted: true })).node);
+    // With the trailing slash, a permission for DIR/* is sufficient on /v2.
+    for (const node of (await readTree(client, `${root}/`, { stale: false, signal })).nodes) {
+      if (node.key.length <= root.length) throw failure(`${root} is not a directory`);
+      live.set(node.key.slice(root.length), node);
+    }
   } catch (error) {
     if (!isCode(error, EtcdErrorCode.KeyNotFound)) throw error;
     return null;
   }
   for (const node of await readKeys(target, [...wanted.keys()].filter(isHidden)))
-    if (node !== null) add({ ...node, nodes: null });
+    if (node !== null) live.set(node.key.slice(root.length), node);
   return live;
 }
 
@@ -193,53 +178,39 @@ function isDirectory({ before, after }: Change): boolean {
   return before?.dir === true || after?.value === null;
 }
 
-function splitIntoBatches(changes: readonly Change[], root: string, hasTxn: boolean): Batch[] {
-  const batches: Batch[] = [];
-  let [bytes, recursiveDeletes] = [0, 0];
-  for (const change of changes) {
-    const path = root + change.key;
-    const size = Buffer.byteLength(JSON.stringify([path, path, change.after?.value])) + CHANGE_OVERHEAD_BYTES;
-    const isTxn = hasTxn && !isDirectory(change) && size <= TXN_BYTES_MAX;
-    const batch = batches.at(-1);
-    bytes += size;
-    recursiveDeletes += Number(change.isReplaced === true);
-    const fits = bytes <= TXN_BYTES_MAX && recursiveDeletes <= TXN_RECURSIVE_DELETES_MAX;
-    if (isTxn && fits && batch?.isTxn === true && batch.changes.length < TXN_CHANGES_MAX) {
-      batch.changes.push(change);
-      continue;
-    }
-    batches.push({ changes: [change], isTxn });
-    [bytes, recursiveDeletes] = [size, Number(change.isReplaced === true)];
-  }
-  return batches;
+function costOf(change: Change, root: string): TxnCost | null {
+  if (isDirectory(change)) return null;
+  const path = root + change.key;
+  const bytes = Buffer.byteLength(JSON.stringify([path, path, change.after?.value])) + CHANGE_OVERHEAD_BYTES;
+  return { writes: 1, bytes, recursiveDeletes: Number(change.isReplaced === true) };
 }
 
 /** Returns why the values cannot be written in one transaction, or null if they can. */
-function obstacleToTxn(batches: readonly Batch[]): string | null {
-  const replaced = batches.flatMap(({ changes }) => changes).findLast(({ isReplaced }) => isReplaced);
+function obstacleToTxn(batches: readonly Batch<Change>[]): string | null {
+  const replaced = batches.flatMap(({ items }) => items).findLast(({ isReplaced }) => isReplaced);
   if (replaced?.before?.dir === true)
     return `a transaction cannot replace the directory ${replaced.before.key} with a key`;
-  const [first, second] = batches.filter(({ changes }) => !changes.every(isDirectory));
+  const [first, second] = batches.filter(({ items }) => !items.every(isDirectory));
   if (second === undefined && first?.isTxn !== false) return null;
-  return `the change exceeds one transaction (${TXN_CHANGES_MAX} keys, 1 MiB, ${TXN_RECURSIVE_DELETES_MAX} keys that become directories)`;
+  return `the change exceeds one transaction (${LIMITS.writes} keys, 1 MiB, ${LIMITS.recursiveDeletes} keys that become directories)`;
 }
 
 /** Writes the batches and reports each. Returns false if another client interfered. */
 async function write(
   target: Target,
-  batches: readonly Batch[],
+  batches: readonly Batch<Change>[],
   version: Node | null,
   isAtomic: boolean,
   report: (changes: readonly Change[]) => void,
 ): Promise<boolean> {
-  const storesHidden = batches.some(({ changes }) =>
-    changes.some(({ key, after }) => after !== null && isHidden(key)),
+  const storesHidden = batches.some(({ items }) =>
+    items.some(({ key, after }) => after !== null && isHidden(key)),
   );
   const value = storesHidden || version?.value === HAS_HIDDEN_KEYS ? HAS_HIDDEN_KEYS : "";
   try {
     // A run in several steps swaps the version before and after them, so that it notices any overlapping run.
     const claimed = isAtomic ? null : await writeOne(target, swap(version, value));
-    for (const { changes, isTxn } of batches) {
+    for (const { items: changes, isTxn } of batches) {
       if (isTxn) {
         const txn = target.client.txn();
         for (const change of isAtomic ? [...changes, swap(version, value)] : changes)

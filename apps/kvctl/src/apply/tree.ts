@@ -2,6 +2,7 @@
 
 import { lineError } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
+import { parentOf, parentsOf } from "../tree/key-path.ts";
 
 /** The most levels of nesting, which bounds the recursion over a file and stops circular YAML aliases. */
 export const DEPTH_MAX = 64;
@@ -10,14 +11,6 @@ const NAMED_KEYS_MAX = 3;
 
 /** Matches an unpaired surrogate, except those that represent non-UTF-8 bytes. */
 const INVALID_SURROGATE = /[\u{d800}-\u{dc7f}\u{dd00}-\u{dfff}]/u;
-
-/** Returns the directories above a relative key, outermost first and without the root. */
-export function parentsOf(key: string): string[] {
-  const parents: string[] = [];
-  for (let end = key.indexOf("/", 1); end > 0; end = key.indexOf("/", end + 1))
-    parents.push(key.slice(0, end));
-  return parents;
-}
 
 /** Names a list's item. Traefik and listings sort keys as text, so all names in a list have the same width. */
 export function itemName(index: number, count: number): string {
@@ -66,7 +59,7 @@ export class Tree {
   overlay(layer: Tree, warn: (text: string) => void): void {
     const replaced = new Set<string>();
     for (const key of this.entries.keys()) {
-      const parent = key.slice(0, key.lastIndexOf("/"));
+      const parent = parentOf(key);
       if (replaced.has(parent)) replaced.add(key);
       else if (layer.entries.has(key) && !(this.#isMapping(key) && layer.#isMapping(key))) {
         // This happens by accident if all of a section's lines are commented out.
@@ -84,7 +77,7 @@ export class Tree {
 
   /** Returns the keys of the mappings that have no contents. */
   emptyMappings(): string[] {
-    const filled = new Set(Array.from(this.entries.keys(), (key) => key.slice(0, key.lastIndexOf("/"))));
+    const filled = new Set(Array.from(this.entries.keys(), parentOf));
     return [...this.collections.keys()].filter((key) => this.#isMapping(key) && !filled.has(key));
   }
 

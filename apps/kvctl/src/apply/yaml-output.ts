@@ -7,7 +7,8 @@ import type { Entry } from "../dump/format.ts";
 import { scanJson } from "../dump/json-scanner.ts";
 import { unicodeEscape } from "../io/escape.ts";
 import type { ParseOptions } from "./file-flags.ts";
-import { DEPTH_MAX, itemName, parentsOf } from "./tree.ts";
+import { DEPTH_MAX, itemName } from "./tree.ts";
+import { parentsOf } from "../tree/key-path.ts";
 
 /** A number, a boolean or null, which is printed without quotes. */
 interface Literal {

@@ -5,10 +5,11 @@ import { isCode } from "@kv/client/internal";
 import { FILE_FLAGS } from "../apply/file-flags.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
-import { exportSubtree, mayBeInexact, readSubtree } from "../dump/format.ts";
+import { exportSubtree } from "../dump/export-subtree.ts";
 import type { Entry } from "../dump/format.ts";
 import type { Call, Command } from "../cli/command.ts";
 import { printDifference } from "../dump/difference.ts";
+import { parentsOf } from "../tree/key-path.ts";
 
 export const diff: Command = {
   name: "diff",
@@ -36,13 +37,15 @@ export const diff: Command = {
         : withDirectories(await (await import("../apply/layers.ts")).readComparable(call));
     await using session = await connect({ lists: true });
     const { client, signal } = session;
-    const options = { quorum: flags.has("quorum"), signal };
+    const options = { stale: !flags.has("quorum"), signal };
     const inexact = new Set<string>();
-    const read = async (root: string): Promise<readonly Entry[]> => {
-      const entries = await readSubtree(client, root, options);
-      if (!entries.some(mayBeInexact)) return entries;
-      return exportSubtree(client, root, { ...options, onInexact: (key) => inexact.add(key) });
-    };
+    const read = (root: string): Promise<readonly Entry[]> =>
+      exportSubtree(client, root, {
+        ...options,
+        ignoresLeases: true,
+        onBlocked: () => undefined,
+        onInexact: (key) => inexact.add(key),
+      });
     // Treat a missing subtree as empty, so that a backup can be compared after a deletion. If the file is
     // empty too, fail instead of reporting a match.
     const before = await read(left).catch((error: unknown) => {
@@ -66,17 +69,9 @@ export const diff: Command = {
 
 /** Adds the parent directories that a file may omit, because an import would create them. */
 function withDirectories(entries: readonly Entry[]): readonly Entry[] {
-  const known = new Set(entries.map(({ key }) => key));
-  const missing: Entry[] = [];
-  for (const { key } of entries) {
-    for (let end = key.lastIndexOf("/"); end >= 0; end = key.lastIndexOf("/", end - 1)) {
-      const above = key.slice(0, end);
-      if (!known.has(above)) missing.push({ key: above, value: null, ttl: null });
-      known.add(above);
-      if (end === 0) break;
-    }
-  }
-  return [...entries, ...missing];
+  const missing = new Set(entries.flatMap(({ key }) => (key === "" ? [] : ["", ...parentsOf(key)])));
+  for (const { key } of entries) missing.delete(key);
+  return [...entries, ...Array.from(missing, (key) => ({ key, value: null, ttl: null }))];
 }
 
 /**

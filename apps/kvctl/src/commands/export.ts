@@ -3,10 +3,13 @@
 
 import { argumentError } from "../errors/kvctl-error.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
-import { exportSubtree, fileFormatOf, formatEntry } from "../dump/format.ts";
+import { fileFormatOf, formatEntry } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
 import { SOURCE_FLAGS } from "./history.ts";
 import type { Command } from "../cli/command.ts";
+import { exportSubtree } from "../dump/export-subtree.ts";
+import { bareMessage } from "../errors/format-error.ts";
+import { trimSlashes } from "../tree/key-path.ts";
 
 export const exportCommand: Command = {
   name: "export",
@@ -73,11 +76,15 @@ export const exportCommand: Command = {
     printer.keepPromptsOffStdout();
     await using session = await connect({ lists: true });
     const { client, signal } = session;
-    const above = root.replace(/\/+$/, "");
+    const above = trimSlashes(root);
     const shortened = new Set<string>();
     const entries = await exportSubtree(client, root, {
-      quorum: flags.has("quorum"),
+      stale: !flags.has("quorum"),
       signal,
+      onBlocked: (error) =>
+        printer.warn(
+          `any key with a lease is exported as permanent, because a proxy blocks /kv/: ${bareMessage(error)}`,
+        ),
       onUnknownLease: (key) => shortened.add(key),
       onInexact: (key) =>
         printer.warn(`${above}${key}: may contain non-UTF-8 bytes, which the server replaces with U+FFFD`),

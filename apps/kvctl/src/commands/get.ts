@@ -4,7 +4,7 @@ import { EtcdErrorCode } from "@kv/client";
 import type { Client, ReadOptions } from "@kv/client";
 import { isCode } from "@kv/client/internal";
 import { KvctlError, argumentError, failure } from "../errors/kvctl-error.ts";
-import { REPLACEMENT_CHARACTER } from "../dump/format.ts";
+import { REPLACEMENT_CHARACTER } from "../tree/read-tree.ts";
 import { keyArgument } from "../cli/arguments.ts";
 import type { Command } from "../cli/command.ts";
 

@@ -11,9 +11,8 @@ import { readEntries } from "../dump/read.ts";
 import { parseDump } from "../dump/etcd04.ts";
 import type { Entry } from "../dump/format.ts";
 import { decodeText } from "../io/text-file.ts";
-import { shouldBatch } from "../dump/batches.ts";
 import { IMPORT_RETRY_TIMEOUT_MS } from "../dump/bulk.ts";
-import { writeEntries } from "../dump/write.ts";
+import { shouldBatch, writeEntries } from "../dump/write.ts";
 import { checkAtomic, writeAtomically } from "../dump/write-atomic.ts";
 import type { Call, Command } from "../cli/command.ts";
 

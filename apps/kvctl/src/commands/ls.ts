@@ -4,6 +4,7 @@ import type { Node } from "@kv/client";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { shellWord } from "../io/shell-quote.ts";
 import type { Call, Command } from "../cli/command.ts";
+import { walk } from "../tree/walk.ts";
 
 export const ls: Command = {
   name: "ls",
@@ -30,15 +31,15 @@ export const ls: Command = {
       quorum: flags.has("quorum"),
       signal: session.signal,
     });
-    if (globals.output === "json")
-      return printer.json({ nodes: Array.from(nodesOf(node), jsonOf), more: false });
+    const nodes = [...walk(node)].slice(node.dir ? 1 : 0);
+    if (globals.output === "json") return printer.json({ nodes: nodes.map(jsonOf), more: false });
     if (globals.table) {
       const { formatTable } = await import("../io/table.ts");
-      printer.text(formatTable(HEADINGS, Array.from(nodesOf(node), rowOf)));
+      printer.text(formatTable(HEADINGS, nodes.map(rowOf)));
       return;
     }
     const slash = flags.has("p") ? "/" : "";
-    for (const key of node.dir ? keysBelow(node, slash) : [node.key]) printer.line(key);
+    for (const { key, dir } of nodes) printer.line(dir ? key + slash : key);
   },
 };
 
@@ -69,22 +70,7 @@ async function listPage({ words, flags, globals, printer, connect }: Call): Prom
   if (page.more) printer.hint(`More keys follow. Continue with --after ${shellWord(last)}`);
 }
 
-function* keysBelow(directory: Node, slash: string): Generator<string> {
-  for (const child of directory.nodes ?? []) {
-    yield child.dir ? child.key + slash : child.key;
-    yield* keysBelow(child, slash);
-  }
-}
-
 const HEADINGS = ["KEY", "TYPE", "VALUE", "TTL", "CREATED", "MODIFIED"];
-
-function* nodesOf(listed: Node): Generator<Node> {
-  if (!listed.dir) yield listed;
-  for (const child of listed.nodes ?? []) {
-    if (child.dir) yield child;
-    yield* nodesOf(child);
-  }
-}
 
 function jsonOf({ key, value, dir, ttl, createdIndex, modifiedIndex }: Node): object {
   return {

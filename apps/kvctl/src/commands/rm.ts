@@ -4,6 +4,8 @@ import type { Node } from "@kv/client";
 import { ExitCode } from "../errors/exit-codes.ts";
 import { compareFlags, keyArgument } from "../cli/arguments.ts";
 import type { Call, Command } from "../cli/command.ts";
+import { pluralize } from "../io/pluralize.ts";
+import { walk } from "../tree/walk.ts";
 
 export const rm: Command = {
   name: "rm",
@@ -69,11 +71,11 @@ async function isConfirmed(call: Call, key: string): Promise<boolean> {
   if (confirm === null) return true;
   const { node, endpoint } = await read(call, key);
   if (!node.dir) return true;
-  const count = countKeys(node) - 1;
+  const count = [...walk(node)].length - 1;
   // Show the endpoint, because a stale environment variable may point to another cluster. The root's key is
   // "".
   return confirm(
-    `At ${endpoint}: Remove ${node.key === "" ? "/" : node.key} with ${count} ${count === 1 ? "key" : "keys"} in it? [y/N] `,
+    `At ${endpoint}: Remove ${node.key === "" ? "/" : node.key} with ${pluralize(count, "key")} in it? [y/N] `,
   );
 }
 
@@ -86,8 +88,4 @@ async function read({ connect }: Call, key: string): Promise<{ node: Node; endpo
   const { client, signal } = session;
   const { node } = await client.keys.get(key, { recursive: true, signal });
   return { node, endpoint: client.endpoints[0] ?? "" };
-}
-
-function countKeys(node: Node): number {
-  return (node.nodes ?? []).reduce((count, child) => count + countKeys(child), 1);
 }

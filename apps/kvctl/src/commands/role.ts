@@ -7,6 +7,7 @@ import type { Flag } from "../flags/flags.ts";
 import { shellWord } from "../io/shell-quote.ts";
 import { authCommand, isCreated, noArguments, onlyArgument } from "./auth-command.ts";
 import type { Call, CommandGroup } from "../cli/command.ts";
+import { trimSlashes } from "../tree/key-path.ts";
 
 const PERMISSION_FLAGS: readonly Flag[] = [
   { name: "path", kind: "texts", help: "key, or key prefix followed by *; may be repeated" },
@@ -79,7 +80,7 @@ const grant = authCommand({
     await client.auth.grantPermissions(name, permissions, { signal });
     for (const pattern of pathsIn(permissions)) {
       if (pattern.endsWith("*")) continue;
-      const below = `${pattern.replace(/\/+$/, "")}/*`;
+      const below = `${trimSlashes(pattern)}/*`;
       printer.hint(
         `This grants access to the key ${pattern} only. For the keys under it, use --path ${shellWord(below)}`,
       );

@@ -6,9 +6,10 @@ import { join } from "node:path";
 import { startTestServer } from "@kv/client/testing";
 import type { TestServer } from "@kv/client/testing";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { formatEntry, readSubtree } from "../dump/format.ts";
+import { formatEntry } from "../dump/format.ts";
 import { Printer } from "../io/print.ts";
 import { runProgram } from "../program.ts";
+import { readSubtree } from "../run-program.test.support.ts";
 
 let server: TestServer;
 
@@ -121,12 +122,12 @@ test.each(["/", "/d", "d/", "/d/a", "/d/empty"])("export %s prints what a v2 rea
   await keys.mkdir("/d", { ttl: 1_000 });
   await keys.mkdir("/d/empty");
   for (const key of ["/d/a", "/d/a-b", "/d/_hidden", "/d/é/ü", "/d/😀"]) await keys.set(key, `${key}\n€`);
-  const expected = await readSubtree(server.client, root, { quorum: true, signal: undefined });
+  const expected = await readSubtree(server.client, root);
   const { stdout, stderr } = await run("--debug", "export", root);
   expect(withoutSeconds(stdout)).toBe(
     withoutSeconds(expected.map((entry) => `${formatEntry(entry)}\n`).join("")),
   );
-  expect(stderr.includes("/v2/keys")).toBe(root === "/d/empty");
+  expect(stderr).not.toContain("/v2/keys");
 });
 
 test.each(["/d", "/d/a"])("export %s gives a leased key the remaining time of its lease", async (root) => {

@@ -1,6 +1,6 @@
 // `export --data-dir` prints the lines that `export` would get from a server started on that directory.
 
-import { cleanPath, EtcdError } from "@kv/store";
+import { EtcdError } from "@kv/store";
 import type { Store, WalkedNode } from "@kv/store";
 import type { Call } from "../cli/command.ts";
 import { KvctlError } from "../errors/kvctl-error.ts";
@@ -12,6 +12,7 @@ import { findMember } from "./locate.ts";
 import { readMember } from "./read-member.ts";
 import type { MemberData } from "./read-member.ts";
 import { isIncomplete } from "./report.ts";
+import { rootOf } from "../tree/key-path.ts";
 
 const NANOS_PER_SECOND = 1_000_000_000n;
 /** The store path that holds client keys. */
@@ -31,7 +32,7 @@ export async function exportDirectory({ words, flags, printer }: Call): Promise<
       `stopped before WAL entry ${before}, at index ${store.index}; for an index from history or the audit log, use --at`,
     );
   const now = BigInt(Date.now()) * 1_000_000n;
-  const root = (NAMESPACE + cleanPath(`/${key}`)).replace(/\/$/, "");
+  const root = NAMESPACE + rootOf(key);
   const count = countAt(store, root);
   store.deleteExpired(now); // as a server does on startup
   store.leases.replaceWithTtls(now); // otherwise an import would make leased keys permanent

@@ -3,6 +3,7 @@
 
 import { KvctlError } from "../errors/kvctl-error.ts";
 import type { Entry } from "./format.ts";
+import { isWithin } from "../tree/key-path.ts";
 
 /** The minimum TTL of an imported key, as in etcdctl, because the snapshot may be old. */
 const MINIMUM_TTL_SECONDS = 300;
@@ -61,8 +62,7 @@ function ttlOf(expireTime: unknown, key: string, nowMs: number): number | null {
 }
 
 function isAtOrBelow(key: string, directory: string): boolean {
-  const wanted = `/${directory.replaceAll(/^\/+|\/+$/g, "")}`;
-  return key === wanted || key.startsWith(`${wanted}/`);
+  return isWithin(key, `/${directory.replaceAll(/^\/+|\/+$/g, "")}`);
 }
 
 function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {

@@ -1,30 +1,75 @@
-import { ClientError, type Client } from "@kv/client";
-import { expect, test } from "vitest";
-import { exportSubtree } from "./format.ts";
+import { once } from "node:events";
+import { createServer, request } from "node:http";
+import type { ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import { startTestServer } from "@kv/client/testing";
+import type { TestServer } from "@kv/client/testing";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { kvctl } from "../run-program.test.support.ts";
 
-const file = (key: string) => ({ key, dir: false, value: "v", ttl: null, expiration: null });
+type Fault = (response: ServerResponse) => void;
 
-/** A client whose first `failures` listings break after one node. */
-function interrupted(failures: number): Client {
-  let listings = 0;
-  const keys = {
-    getMany: async () => [{ ...file("/d"), dir: true }],
-    async *list() {
-      yield file("/d/a");
-      if (listings++ < failures) throw new ClientError("E_CONNECTION", "connection reset");
-      yield file("/d/b");
-    },
-  };
-  return { features: async () => ({ features: ["list"] }), keys } as unknown as Client;
+const status =
+  (code: number): Fault =>
+  (response) =>
+    response.writeHead(code).end("the proxy's own page");
+
+let server: TestServer;
+
+beforeAll(async () => {
+  server = await startTestServer();
+  const lease = await server.client.request("POST", "/kv/leases", { json: { ttl: 600 } });
+  await server.client
+    .txn()
+    .set("/app/web", "10.0.0.1", { lease: (lease as { id: string }).id })
+    .commit();
+});
+
+afterAll(() => server[Symbol.asyncDispose]());
+
+/** Runs kvctl through a proxy that fails the first `count` requests for `route`. */
+async function throughProxy(argv: readonly string[], route: string, fault: Fault, count: number) {
+  await using proxy = createServer((incoming, outgoing) => {
+    const { url = "", method, headers } = incoming;
+    if (url.startsWith(route) && count-- > 0) return fault(outgoing);
+    const forwarded = request(server.client.endpoints[0] + url, { method, headers }, (reply) =>
+      reply.pipe(outgoing.writeHead(reply.statusCode ?? 502, reply.headers)),
+    );
+    incoming.pipe(forwarded);
+  });
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  const { port } = proxy.address() as AddressInfo;
+  return await kvctl(["--no-sync", "--endpoints", `http://127.0.0.1:${port}`, ...argv]);
 }
 
-test("repeats an interrupted listing, and never returns part of one", async () => {
-  const options = { quorum: false, signal: undefined };
+const EXPORT = ["export", "/app"];
 
-  expect((await exportSubtree(interrupted(2), "/d", options)).map(({ key }) => key)).toEqual([
-    "",
-    "/a",
-    "/b",
-  ]);
-  await expect(exportSubtree(interrupted(3), "/d", options)).rejects.toMatchObject({ code: "E_CONNECTION" });
+describe.each<[string, Fault]>([
+  ["500", status(500)],
+  ["502", status(502)],
+  ["a reset", (response) => response.destroy()],
+  ["a truncated body", (response) => response.write('{"index":1}\n', () => response.destroy())],
+])("after %s", (_, fault) => {
+  test.each(["/kv/features", "/kv/list", "/kv/txn", "/kv/leases"])(
+    "from %s, export has the lease's TTL or fails",
+    async (route) => {
+      expect(await throughProxy(EXPORT, route, fault, 1)).toMatchObject({
+        stdout: expect.stringMatching(/"\/web".*"ttl":\d+/),
+        stderr: "",
+      });
+      const failed = await throughProxy(EXPORT, route, fault, Infinity);
+      expect(failed).toMatchObject({ stdout: "", stderr: expect.stringContaining("Error:") });
+    },
+  );
+});
+
+test.each([
+  ["/kv/", 403],
+  ["/kv/list", 404],
+  ["/kv/txn", 405],
+])("if a proxy rejects %s with %i, export uses the v2 API and warns", async (route, code) => {
+  expect(await throughProxy(EXPORT, route, status(code), Infinity)).toMatchObject({
+    stdout: expect.stringContaining('"/web"'),
+    stderr: expect.stringMatching(/^Warning: .* lease/),
+  });
 });

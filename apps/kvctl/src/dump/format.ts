@@ -1,16 +1,9 @@
 // The export format: a subtree as a list of entries, one JSON object per line. Keys are relative to the
 // subtree's root, so that an import can relocate them.
 
-import { ClientError, EtcdError } from "@kv/client";
-import type { Client, Node } from "@kv/client";
 import { bytesToText, textToBytes } from "@kv/store";
 import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import type { JsonPath } from "./json-scanner.ts";
-
-/** The character that the v2 API returns in place of non-UTF-8 bytes. */
-export const REPLACEMENT_CHARACTER = "\ufffd";
-
-const LISTING_ATTEMPTS = 3;
 
 const FILE_FORMATS = ["yaml", "json", "env", "jsonl"] as const;
 
@@ -52,120 +45,6 @@ export const NODE_FIELDS: ReadonlySet<string> = new Set([
   "createdIndex",
   "modifiedIndex",
 ]);
-
-export interface ReadSubtreeOptions {
-  readonly quorum: boolean;
-  readonly signal: AbortSignal | undefined;
-}
-
-export interface ExportOptions extends ReadSubtreeOptions {
-  /** Called for each key whose lease has expired or belongs to another user. Its TTL is exported as 1. */
-  readonly onUnknownLease?: (key: string) => void;
-  /** Called for each relative key whose name or value a server without listings may have altered. */
-  readonly onInexact?: (key: string) => void;
-}
-
-/**
- * Reads a key and its descendants, sorted by key. Hidden keys are omitted, because servers do not list them.
- *
- * @throws any error of the client
- */
-export async function readSubtree(
-  client: Client,
-  key: string,
-  { quorum, signal }: ReadSubtreeOptions,
-): Promise<readonly Entry[]> {
-  const { node } = await client.keys.get(key, { recursive: true, sorted: true, quorum, signal });
-  return [...entriesOf(node, node.key.length)];
-}
-
-/**
- * Returns the entries of {@link readSubtree}, from a listing if the server offers them, so that leased keys get
- * a TTL and all bytes are exact. The result is complete or an error: a truncated export
- * would look valid to `import`.
- *
- * @throws any error of the client
- */
-export async function exportSubtree(
-  client: Client,
-  key: string,
-  options: ExportOptions,
-): Promise<readonly Entry[]> {
-  // A listing cannot fail over once it has begun, so it is repeated as a whole.
-  for (let attempt = 1; ; attempt++) {
-    const entries: Entry[] = [];
-    try {
-      for await (const entry of listSubtree(client, key, options)) entries.push(entry);
-      if (entries.length > 0) return entries;
-    } catch (error) {
-      if (!(error instanceof EtcdError || error instanceof ClientError)) throw error;
-      if (entries.length > 0 && attempt < LISTING_ATTEMPTS) continue;
-      if (entries.length > 0) throw error;
-    }
-    // The v2 read reports any error that is not specific to /kv/, in etcdctl's words.
-    const read = await readSubtree(client, key, options);
-    for (const entry of read) if (mayBeInexact(entry)) options.onInexact?.(entry.key);
-    return read;
-  }
-}
-
-/** Reports whether the v2 API may have replaced bytes in an entry that it returned. */
-export function mayBeInexact({ key, value }: Entry): boolean {
-  return key.includes(REPLACEMENT_CHARACTER) || value?.includes(REPLACEMENT_CHARACTER) === true;
-}
-
-/** Yields nothing if the server has no listings, or if `key` is missing or an empty directory. */
-async function* listSubtree(
-  client: Client,
-  key: string,
-  { quorum, signal, onUnknownLease }: ExportOptions,
-): AsyncGenerator<Entry, void, void> {
-  if (!(await client.features({ signal })).features.includes("list")) return;
-  const options = { stale: !quorum, signal };
-  // A listing omits the directory itself, whose TTL is part of the export.
-  const [root = null] = await client.keys.getMany([key], options);
-  if (root === null) return;
-  const leaseTtls = new Map<string, number | null>();
-  let isFirst = true;
-  for await (const node of client.keys.list(key, { ...options, recursive: true })) {
-    if (isFirst && root.dir) yield* entriesOf(root, root.key.length);
-    isFirst = false;
-    const { lease } = node;
-    if (lease !== undefined && !leaseTtls.has(lease))
-      leaseTtls.set(lease, await leaseTtl(client, lease, signal));
-    if (lease !== undefined && leaseTtls.get(lease) === null) onUnknownLease?.(node.key);
-    yield {
-      key: node.key.slice(root.key.length),
-      value: node.dir ? null : (node.value ?? ""),
-      // Without a TTL, an import would make a leased key permanent.
-      ttl: lease === undefined ? secondsLeft(node) : (leaseTtls.get(lease) ?? 1),
-    };
-  }
-}
-
-/** Returns a lease's remaining seconds, at least 1, or null if the lease is gone or not the user's. */
-async function leaseTtl(client: Client, id: string, signal: AbortSignal | undefined): Promise<number | null> {
-  const lease = await client.request("GET", `/kv/leases/${id}?stale=true`, { accept: [404], signal });
-  const remaining: unknown = Reflect.get(Object(lease), "remaining");
-  return typeof remaining === "number" ? Math.max(1, remaining) : null;
-}
-
-function* entriesOf(node: Node, rootLength: number): Generator<Entry> {
-  yield {
-    key: node.key.slice(rootLength),
-    value: node.dir ? null : (node.value ?? ""),
-    ttl: secondsLeft(node),
-  };
-  for (const child of node.nodes ?? []) yield* entriesOf(child, rootLength);
-}
-
-/**
- * Returns the TTL, at least 1. An expired key is listed until the leader deletes it, first without `ttl` and
- * then with a negative one, which an import would treat as permanent or reject.
- */
-function secondsLeft({ expiration, ttl }: Node): number | null {
-  return expiration === null ? ttl : Math.max(1, ttl ?? 1);
-}
 
 /** Formats an entry as one JSON line with `key`, then `value`, `valueBase64` or `dir`, then `ttl` if set. */
 export function formatEntry({ key, value, ttl }: Entry): string {

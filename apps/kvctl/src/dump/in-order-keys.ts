@@ -2,6 +2,7 @@
 // imported names can sort after, and collide with, future keys.
 
 import type { Entry } from "./format.ts";
+import { trimSlashes } from "../tree/key-path.ts";
 
 /** Matches a 20-digit name. One with fewer leading zeros is more likely an application's timestamp. */
 const QUEUE_NAME = /\/0{8}(\d{12})$/;
@@ -15,6 +16,6 @@ export function queueWarning(entries: readonly Entry[], root: string, index: num
     if (named > (newest?.index ?? index)) newest = { key, index: named };
   }
   if (newest === null) return null;
-  const what = `${root.replace(/\/+$/, "")}${newest.key} looks like an in-order key with an index above this cluster's (${index})`;
+  const what = `${trimSlashes(root)}${newest.key} looks like an in-order key with an index above this cluster's (${index})`;
   return `Warning:  ${what}: new in-order keys will sort before it and may collide with it. If this is a queue, drain it before migrating`;
 }

@@ -3,6 +3,7 @@
 import type { Client, CommitOptions } from "@kv/client";
 import { argumentError } from "../errors/kvctl-error.ts";
 import type { Entry } from "./format.ts";
+import { parentsOf, trimSlashes } from "../tree/key-path.ts";
 
 /**
  * Checks that a transaction can express the entries. It writes only files, which create their directories.
@@ -10,13 +11,11 @@ import type { Entry } from "./format.ts";
  * @throws {KvctlError} E_ARGUMENT for an empty directory or a directory with a TTL
  */
 export function checkAtomic(entries: readonly Entry[]): void {
-  const filled = new Set<string>();
-  for (const { key, value } of entries) {
-    if (value === null) continue;
-    for (let end = 0; end >= 0; end = key.indexOf("/", end + 1)) filled.add(key.slice(0, end));
-  }
+  const filled = new Set(
+    entries.flatMap(({ key, value }) => (value === null ? [] : ["", ...parentsOf(key)])),
+  );
   for (const { key, value, ttl } of entries) {
-    if (value !== null || (ttl === null && filled.has(key.replace(/\/+$/, "")))) continue;
+    if (value !== null || (ttl === null && filled.has(trimSlashes(key)))) continue;
     const problem = ttl === null ? "is empty" : "has a TTL";
     throw argumentError(`--atomic cannot import the directory ${key || "/"}, which ${problem}`);
   }
@@ -34,7 +33,7 @@ export async function writeAtomically(
 ): Promise<number> {
   const txn = client.txn();
   for (const { key, value, ttl } of entries) {
-    if (value !== null) txn.set(root.replace(/\/+$/, "") + key, value, { ttl: ttl ?? undefined });
+    if (value !== null) txn.set(trimSlashes(root) + key, value, { ttl: ttl ?? undefined });
   }
   return (await txn.commit(options)).index;
 }

@@ -5,11 +5,13 @@ import { ClientError, EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Client, KeyResult } from "@kv/client";
 import { isCode } from "@kv/client/internal";
 import { failure } from "../errors/kvctl-error.ts";
-import { batchesOf } from "./batches.ts";
+import { TXN_LIMITS, splitIntoBatches } from "../tree/batches.ts";
 import { createRetrier, forEachConcurrently } from "./bulk.ts";
 import type { Entry } from "./format.ts";
 import { writeAtomically } from "./write-atomic.ts";
-import { isTemporary } from "../errors/format-error.ts";
+import { isTemporary, nullOnFailure } from "../errors/format-error.ts";
+import type { TxnCost } from "../tree/batches.ts";
+import { parentOf, trimSlashes } from "../tree/key-path.ts";
 
 export interface WriteEntriesOptions {
   /**
@@ -45,7 +47,7 @@ export async function writeEntries(
 ): Promise<number> {
   const startMs = performance.now();
   const retry = createRetrier(retryTimeoutMs);
-  const above = root.replace(/\/+$/, "");
+  const above = trimSlashes(root);
   const pathOf = (key: string): string => (key === "" && above !== "" ? root : above + key);
   const parents = new Set(isBatched ? entries.map(({ key }) => dirname(above + key)) : []);
   const created = new Set<string>();
@@ -68,7 +70,7 @@ export async function writeEntries(
   let index = 0;
   const files = entries.filter(({ value }) => value !== null);
   await forEachConcurrently(
-    isBatched ? batchesOf(files) : files.map((file) => [file]),
+    isBatched ? splitIntoBatches(files, costOf).map(({ items }) => items) : files.map((file) => [file]),
     concurrency,
     async (batch) => {
       if (batch.length > 1) {
@@ -98,6 +100,18 @@ export async function writeEntries(
   return index;
 }
 
+/** Reports whether the entries fill more than one batch, and the server accepts transactions with writes. */
+export async function shouldBatch(client: Client, entries: readonly Entry[]): Promise<boolean> {
+  if (entries.length <= TXN_LIMITS.writes) return false;
+  // A proxy may serve only /v2. The first write reports any other problem.
+  return ((await client.features().catch(nullOnFailure))?.level ?? 0) >= 1;
+}
+
+/** JSON takes up to six bytes per UTF-16 unit, and the rest covers the root and the field names. */
+function costOf({ key, value }: Entry): TxnCost {
+  return { writes: 1, bytes: 8 * (key.length + (value?.length ?? 0)), recursiveDeletes: 0 };
+}
+
 /**
  * Returns a function that writes as guest where allowed. etcd logs each denial, so each directory is tried
  * only once.
@@ -109,7 +123,7 @@ function guestFirstSetter(
   const closed = new Set<string>();
   return async (path, value, ttl) => {
     const options = { ttl: ttl ?? undefined, idempotent: true };
-    const directory = path.slice(0, path.lastIndexOf("/"));
+    const directory = parentOf(path);
     if (guest !== undefined && !closed.has(directory)) {
       try {
         return await guest.keys.set(path, value, options);

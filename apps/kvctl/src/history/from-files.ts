@@ -7,7 +7,6 @@ import type { Entry } from "@kv/raft";
 import type { StoredState } from "@kv/server/stored";
 import type { NodeExtern, Store, StoreEvent } from "@kv/store";
 import type { LogScan } from "@kv/wal";
-import { isHidden as isHiddenKey } from "../apply/plan.ts";
 import { VERSION_KEY } from "../apply/reconcile.ts";
 import { failure } from "../errors/kvctl-error.ts";
 import { formatTime } from "./moment.ts";
@@ -16,6 +15,7 @@ import { checkNotInside, isRemoval } from "./past.ts";
 import type { HistoryVisitor, KeyChange, PastState, Revision, Subtree, Version } from "./past.ts";
 import { readCommitted, timeOf } from "./timeline.ts";
 import type { Backup, Base, Timeline } from "./timeline.ts";
+import { isHidden as isHiddenKey, isWithin } from "../tree/key-path.ts";
 
 /** The store path that holds client keys. */
 const NAMESPACE = "/1";
@@ -211,7 +211,7 @@ function revisionsAfter(
     // Skip heartbeats, but not the refresh that gives a permanent key a TTL.
     if (refresh && prevNode !== null && versionOf(prevNode).expires) continue;
     const isIncluded =
-      `${node.key}/`.startsWith(`${path}/`) && (includesHidden || !isHiddenKey(node.key.slice(path.length)));
+      isWithin(node.key, path) && (includesHidden || !isHiddenKey(node.key.slice(path.length)));
     if (!isIncluded && !log.matches(event, path, true)) continue;
     const last = revisions.at(-1);
     if (last?.index === event.groupThrough) last.changes.push(changeOf(event));

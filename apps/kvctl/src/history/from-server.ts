@@ -1,16 +1,18 @@
 // Reads history from a server's change log. A past state is the current one with each later change undone.
 
-import { EtcdError, EtcdErrorCode } from "@kv/client";
+import { EtcdErrorCode } from "@kv/client";
 import type { KeyEvent, Node } from "@kv/client";
+import { isCode } from "@kv/client/internal";
 import { compareText } from "@kv/store";
 import { expires } from "../apply/plan.ts";
-import { parentsOf } from "../apply/tree.ts";
+import { parentsOf } from "../tree/key-path.ts";
 import type { Session } from "../connection/session.ts";
 import { failure } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import type { Moment } from "./moment.ts";
 import { checkNotInside, isRemoval, wasExpiring } from "./past.ts";
 import type { HistoryVisitor, PastState, Revision, Version } from "./past.ts";
+import { readTree } from "../tree/read-tree.ts";
 
 const NEXT_SOURCE = "run the command on a member with --data-dir, or pass --backup";
 const NAMED_KEYS_MAX = 5;
@@ -106,13 +108,13 @@ async function listInto(
   { client, signal }: Session,
   root: string,
 ): Promise<number> {
-  const listing = client.keys.list(root, { recursive: true, stale: false, signal });
   try {
-    for await (const node of listing) nodes.set(node.key, node);
-    return listing.index;
+    const tree = await readTree(client, root, { stale: false, signal });
+    if (!tree.isExact) throw unavailable("this server does not offer listings");
+    for (const node of tree.nodes) nodes.set(node.key, node);
+    return tree.index;
   } catch (error) {
-    if (!(error instanceof EtcdError) || error.index === null) throw error;
-    if (error.errorCode !== EtcdErrorCode.KeyNotFound && error.errorCode !== EtcdErrorCode.NotDirectory)
+    if (!isCode(error, EtcdErrorCode.KeyNotFound, EtcdErrorCode.NotDirectory) || error.index === null)
       throw error;
     return error.index;
   }

@@ -1,6 +1,6 @@
 // The types that all sources of history share.
 
-import { parentsOf } from "../apply/tree.ts";
+import { parentsOf } from "../tree/key-path.ts";
 import type { Entry } from "../dump/format.ts";
 import { failure } from "../errors/kvctl-error.ts";
 

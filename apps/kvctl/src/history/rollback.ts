@@ -5,12 +5,13 @@ import type { Node } from "@kv/client";
 import { expires, planChanges } from "../apply/plan.ts";
 import type { Change } from "../apply/plan.ts";
 import { VERSION_KEY, reconcile } from "../apply/reconcile.ts";
-import { parentsOf } from "../apply/tree.ts";
+import { isWithin, parentOf, parentsOf } from "../tree/key-path.ts";
 import type { Call } from "../cli/command.ts";
 import type { Session } from "../connection/session.ts";
 import { failure } from "../errors/kvctl-error.ts";
 import { wasExpiring } from "./past.ts";
 import { readPast, subtreeOf } from "./sources.ts";
+import { hasListings } from "../tree/read-tree.ts";
 
 /** Runs `kvctl rollback`. */
 export async function rollBack(call: Call): Promise<void> {
@@ -26,7 +27,7 @@ export async function rollBack(call: Call): Promise<void> {
     current.kind === "file" ||
     typeof past.nodes.get("")?.value === "string" ||
     (current.kind === "missing" && past.entries.length === 1);
-  const directory = isSingle ? root.slice(0, root.lastIndexOf("/")) : root;
+  const directory = isSingle ? parentOf(root) : root;
   const name = root.slice(directory.length);
   const entries = new Map(
     past.entries.map((entry) => [name + entry.key, { ...entry, key: name + entry.key }]),
@@ -34,7 +35,7 @@ export async function rollBack(call: Call): Promise<void> {
   entries.delete("");
   entries.delete(VERSION_KEY);
   const keeps = (key: string): boolean =>
-    !`${key}/`.startsWith(`${name}/`) || wasExpiring(past.nodes, key.slice(name.length));
+    !isWithin(key, name) || wasExpiring(past.nodes, key.slice(name.length));
 
   const plan = (live: ReadonlyMap<string, Node>): Change[] => {
     if (past.nodes.size === 0 && live.size === 0)
@@ -66,7 +67,7 @@ export async function rollBack(call: Call): Promise<void> {
 /** @throws {KvctlError} if the directory has a TTL, with which the restored keys would expire */
 async function checkPermanent({ client, signal }: Session, root: string): Promise<void> {
   const options = { stale: false, signal };
-  const [node] = (await client.features({ signal })).features.includes("list")
+  const [node] = (await hasListings(client, signal))
     ? await client.keys.getMany([`${root}/`], options)
     : [(await client.keys.find(`${root}/`, options))?.node];
   if (expires(node ?? undefined))

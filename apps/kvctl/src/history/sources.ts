@@ -1,6 +1,5 @@
 // Reads history from the source that the flags select: a server, --data-dir, --backup, or both files.
 
-import { posix } from "node:path";
 import { StoreDataError } from "@kv/store";
 import { WalError } from "@kv/wal";
 import type { Call } from "../cli/command.ts";
@@ -14,10 +13,11 @@ import { permanentEntries } from "./past.ts";
 import type { HistoryVisitor, PastState, Subtree } from "./past.ts";
 import { openBackup, openTimeline } from "./timeline.ts";
 import type { Backup, Timeline } from "./timeline.ts";
+import { rootOf } from "../tree/key-path.ts";
 
 /** Returns the subtree that the command's argument names. */
 export function subtreeOf({ words, flags }: Call): Subtree {
-  return { root: posix.join("/", words[0] ?? "", "/").slice(0, -1), includesHidden: flags.has("hidden") };
+  return { root: rootOf(words[0] ?? ""), includesHidden: flags.has("hidden") };
 }
 
 /** Visits every revision of the subtree that the source has. */

@@ -10,6 +10,7 @@ import { createRetrier, forEachConcurrently } from "../dump/bulk.ts";
 import { pluralize } from "../io/pluralize.ts";
 import { V3JsonClient } from "./v3-json-client.ts";
 import { dialOptions, openTransport } from "../connection/session.ts";
+import { parentOf, trimSlashes } from "../tree/key-path.ts";
 
 interface V3Key {
   readonly key: string;
@@ -23,7 +24,7 @@ export async function importIntoV3(
   entries: readonly Entry[],
   concurrency: number,
 ): Promise<ExitCode> {
-  const root = (words[0] ?? "").replace(/\/+$/, "");
+  const root = trimSlashes(words[0] ?? "");
   const keys = v3KeysOf(entries, root);
   if (keys.some(({ key }) => key === ""))
     throw argumentError("the input is an export of a single key; specify KEY");
@@ -62,7 +63,7 @@ export function v3KeysOf(entries: readonly Entry[], root: string): readonly V3Ke
   const directoryTtls = new Map<string, number>();
   const keys: V3Key[] = [];
   for (const { key, value, ttl } of entries) {
-    const ttls = [ttl, directoryTtls.get(key.slice(0, key.lastIndexOf("/")))].filter(
+    const ttls = [ttl, directoryTtls.get(parentOf(key))].filter(
       (seconds) => seconds !== null && seconds !== undefined,
     );
     const shortest = ttls.length === 0 ? null : Math.min(...ttls);

@@ -9,6 +9,7 @@ import { listKeys, unixNanos } from "./connections.ts";
 import { isAuthEnabled } from "./auth-state.ts";
 import { isListable, isListed, KEYS_ROOT } from "./v2-tree.ts";
 import type { V2Tree } from "./v2-tree.ts";
+import { parentsOf } from "../tree/key-path.ts";
 
 /** The state of both sides before a copy. */
 export interface Snapshots {
@@ -235,12 +236,8 @@ export function checkUsersUnchanged({ gone, changed }: Difference, found: V3Snap
  * `to-v2` would then delete it from v2.
  */
 export function checkNoPathConflicts(nodes: NodeMap, kept: readonly MigrationNode[]): void {
-  const isBelowFile = ({ path }: MigrationNode): boolean => {
-    for (let end = path.lastIndexOf("/"); end > 0; end = path.lastIndexOf("/", end - 1))
-      if ((nodes.get(path.slice(0, end))?.value ?? null) !== null) return true;
-    return false;
-  };
-  const below = kept.filter(isBelowFile);
+  const isFile = (path: string): boolean => (nodes.get(path)?.value ?? null) !== null;
+  const below = kept.filter(({ path }) => parentsOf(path).some(isFile));
   if (below.length === 0) return;
   const what = `only v3 has ${listKeys(below)}, under a path that is a key, not a directory, in v2`;
   throw failure(`nothing was switched: ${what}: remove one of the two`);

@@ -9,6 +9,8 @@ import { readMember } from "../data/read-member.ts";
 import type { MemberData } from "../data/read-member.ts";
 import { KvctlError, failure } from "../errors/kvctl-error.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
+import { isHidden } from "../tree/key-path.ts";
+import { walk } from "../tree/walk.ts";
 
 /** The store paths of client keys, and of users and roles. */
 export const KEYS_ROOT = "/1";
@@ -51,7 +53,8 @@ export function listingReader(client: Client): V2Reader {
     read: async () => {
       await requireV2(client, "start etcd with --enable-v2, or use --data-dir");
       const { node, etcdIndex } = await client.keys.get("/", { recursive: true, quorum: true });
-      return { index: etcdIndex, nodes: new Map(nodesIn(node).map((one) => [one.path, one])) };
+      const nodes = Array.from(walk(node), v2NodeOf).slice(1);
+      return { index: etcdIndex, nodes: new Map(nodes.map((one) => [one.path, one])) };
     },
   };
 }
@@ -111,7 +114,7 @@ export async function requireV2(
 
 /** Reports whether a listing includes `path`, which requires that no segment starts with `_`. */
 export function isListed(path: string): boolean {
-  return path.startsWith(`${KEYS_ROOT}/`) && !path.includes("/_");
+  return path.startsWith(`${KEYS_ROOT}/`) && !isHidden(path);
 }
 
 /** Reports whether a listing includes `path` without replacing any of its bytes. */
@@ -146,15 +149,11 @@ function treeOf({ place, log, state, stateProblem }: MemberData): V2Tree {
   return { index: state.store.index, nodes };
 }
 
-/** Flattens a listing, with each directory before its contents. */
-function nodesIn(top: Node): V2Node[] {
-  const found: V2Node[] = [];
-  const waiting = [...(top.nodes ?? [])];
-  for (let node = waiting.pop(); node !== undefined; node = waiting.pop()) {
-    const expiration = node.expiration === null ? null : BigInt(Date.parse(node.expiration)) * 1_000_000n;
-    const value = node.dir ? null : (node.value ?? "");
-    found.push({ path: KEYS_ROOT + node.key, value, expiration, modifiedIndex: node.modifiedIndex });
-    for (const child of node.nodes ?? []) waiting.push(child);
-  }
-  return found;
+function v2NodeOf({ key, dir, value, expiration, modifiedIndex }: Node): V2Node {
+  return {
+    path: KEYS_ROOT + key,
+    value: dir ? null : (value ?? ""),
+    expiration: expiration === null ? null : BigInt(Date.parse(expiration)) * 1_000_000n,
+    modifiedIndex,
+  };
 }

@@ -1,12 +1,14 @@
 // Reads several directories at one store index, linearizably and with their exact bytes.
 
-import { posix } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { EtcdError, EtcdErrorCode } from "@kv/client";
+import { EtcdErrorCode } from "@kv/client";
 import type { Node } from "@kv/client";
+import { isCode } from "@kv/client/internal";
 import { withDeniedDirectory } from "../errors/format-error.ts";
 import type { Session } from "../connection/session.ts";
 import { argumentError, failure } from "../errors/kvctl-error.ts";
+import { rootOf } from "./key-path.ts";
+import { mayBeInexact, readTree } from "./read-tree.ts";
 
 /** A directory's files without the hidden ones, by relative key such as `/db/host`. */
 export interface DirectoryState {
@@ -30,7 +32,7 @@ const ATTEMPTS_MAX = 100;
  */
 export function directoryArgument(word: string | undefined): string {
   if (word === undefined || word === "") throw argumentError("directory required");
-  return posix.join("/", word, "/");
+  return `${rootOf(word)}/`;
 }
 
 /**
@@ -71,52 +73,31 @@ export async function readDirectories(
 }
 
 async function read(session: Pick<Session, "client" | "signal">, directory: string): Promise<Read> {
-  const { keys } = session.client;
-  const options = { recursive: true, stale: false, signal: session.signal };
-  const listing = keys.list(directory, options);
-  const nodes = await filesOf(listing).catch(nullOn(EtcdErrorCode.NotImplemented));
-  if (nodes === null) return readV2(session, directory);
-  const again = keys.list(directory, { ...options, unchangedSince: listing.index, limit: 1, values: false });
-  return {
-    nodes,
-    etcdIndex: listing.index,
-    isUnchanged: async () => (await filesOf(again).catch(nullOn(EtcdErrorCode.DirectoryChanged))) !== null,
+  const { client, signal } = session;
+  const options = { stale: false, signal };
+  // Leases do not matter here, so the v2 API will do if its bytes are exact.
+  const tree = await readTree(client, directory, { ...options, onBlocked: () => undefined });
+  const nodes = tree.nodes.filter(({ dir }) => !dir);
+  if (!tree.isExact) checkExactBytes(nodes);
+  const isUnchanged = async (): Promise<boolean> => {
+    if (!tree.isExact) return isDeepStrictEqual(nodes, (await read(session, directory)).nodes);
+    const probe = { ...options, recursive: true, unchangedSince: tree.index, limit: 1, values: false };
+    try {
+      for await (const _ of client.keys.list(directory, probe));
+      return true;
+    } catch (error) {
+      if (isCode(error, EtcdErrorCode.DirectoryChanged)) return false;
+      throw error;
+    }
   };
-}
-
-/** Reads from etcd, which has no listings and no transactions. */
-async function readV2(session: Pick<Session, "client" | "signal">, directory: string): Promise<Read> {
-  const options = { recursive: true, sorted: true, quorum: true, signal: session.signal };
-  const { node: root, etcdIndex } = await session.client.keys.get(directory, options);
-  const tree = [root];
-  for (const node of tree) for (const child of node.nodes ?? []) tree.push(child);
-  const nodes = tree.filter(({ dir }) => !dir);
-  checkExactBytes(nodes);
-  return {
-    nodes,
-    etcdIndex,
-    isUnchanged: async () => isDeepStrictEqual(nodes, (await readV2(session, directory)).nodes),
-  };
+  return { nodes, etcdIndex: tree.index, isUnchanged };
 }
 
 /** @throws {KvctlError} if a node from the v2 API contains U+FFFD, with which that API replaces invalid UTF-8 */
 export function checkExactBytes(nodes: readonly Pick<Node, "key" | "value">[]): void {
-  for (const { key, value } of nodes)
-    if (`${key}${value}`.includes("\ufffd"))
-      throw failure(
-        `${key} may contain non-UTF-8 bytes, which this server cannot return; store it as text, such as base64`,
-      );
-}
-
-async function filesOf(listing: AsyncIterable<Node>): Promise<readonly Node[]> {
-  const nodes = [];
-  for await (const node of listing) if (!node.dir) nodes.push(node);
-  return nodes;
-}
-
-function nullOn(errorCode: number): (error: unknown) => null {
-  return (error) => {
-    if (error instanceof EtcdError && error.errorCode === errorCode) return null;
-    throw error;
-  };
+  const inexact = nodes.find(mayBeInexact);
+  if (inexact !== undefined)
+    throw failure(
+      `${inexact.key} may contain non-UTF-8 bytes, which this server cannot return; store it as text, such as base64`,
+    );
 }

@@ -6,4 +6,4 @@
  */
 
 export { isCode } from "../errors.ts";
-export { isRetryable } from "../transport/retry.ts";
+export { isRetryable, isTimeout } from "../transport/retry.ts";

@@ -5,15 +5,7 @@ import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { expandedPathBytes } from "../write-cost.ts";
 import { KEY_MAX_BYTES } from "../v2/validate-request.ts";
 import { KEY_TTL_MAX } from "./txn-request.ts";
-
-/** The most checks, reads and writes in a transaction, each. Applying it blocks the event loop. */
-export const TXN_ITEMS_MAX = 128;
-
-/** The largest transaction. The HTTP API applies this limit to the body. */
-export const TXN_MAX_BYTES: number = 1024 * 1024;
-
-/** A recursive delete takes time in proportion to its subtree. */
-const RECURSIVE_DELETES_MAX = 8;
+import { RECURSIVE_DELETES_MAX, TXN_ITEMS_MAX, TXN_MAX_BYTES } from "./txn-size.ts";
 
 /** The longest TTL of a lease in seconds: 24 hours. */
 const LEASE_TTL_MAX = 86_400;

@@ -10,7 +10,7 @@ import { overwrittenFiles, type MemoryHolder } from "../../memory/memory-holder.
 import { chunksOf, nodeParts } from "../../streams/chunks.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
 import type { LeaseService, TxnService } from "../../api/txn-api.ts";
-import { TXN_MAX_BYTES } from "../../entries/txn/txn-limits.ts";
+import { TXN_MAX_BYTES } from "../../entries/txn/txn-size.ts";
 import { nextIteration, SLICE_UNITS } from "../../scheduling/time-slicing.ts";
 import { markRead } from "../request-meter.ts";
 import type { KvCall } from "./call.ts";

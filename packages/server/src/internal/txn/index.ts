@@ -1,9 +1,14 @@
 /**
- * `@kv/server/internal/txn`: what the gateway needs to validate and reject transactions as a member does.
+ * `@kv/server/internal/txn`: the limits and errors of transactions, for the gateway and kvctl.
  *
  * @internal
  * @module
  */
 
-export { checkTxnLimits } from "../../entries/txn/txn-limits.ts";
+export {
+  RECURSIVE_DELETES_MAX,
+  TXN_ITEMS_MAX,
+  TXN_MAX_BYTES,
+  checkTxnLimits,
+} from "../../entries/txn/txn-limits.ts";
 export { KvError, KvErrorCode } from "../../errors/kv-error.ts";

@@ -1,0 +1,37 @@
+// Key paths. A root is a clean key without a trailing slash, and "" is the top directory. A relative key starts with
+// a slash, or is "" for the root itself, so `root + key` is always the absolute key.
+
+import { posix } from "node:path";
+
+/** Cleans a key as the server does, and returns it as a root. */
+export function rootOf(key: string): string {
+  return posix.join("/", key, "/").slice(0, -1);
+}
+
+/** Removes trailing slashes, and leaves the rest as the user typed it. */
+export function trimSlashes(key: string): string {
+  return key.replace(/\/+$/, "");
+}
+
+/** Returns the directory of a key: "" for a key in the root. */
+export function parentOf(key: string): string {
+  return key.slice(0, Math.max(0, key.lastIndexOf("/")));
+}
+
+/** Returns the directories above a key, outermost first and without the root. */
+export function parentsOf(key: string): string[] {
+  const parents: string[] = [];
+  for (let end = key.indexOf("/", 1); end > 0; end = key.indexOf("/", end + 1))
+    parents.push(key.slice(0, end));
+  return parents;
+}
+
+/** Reports whether `key` is `root` or below it. */
+export function isWithin(key: string, root: string): boolean {
+  return key === root || key.startsWith(`${root}/`);
+}
+
+/** Reports whether listings omit a relative key. */
+export function isHidden(key: string): boolean {
+  return key.includes("/_");
+}

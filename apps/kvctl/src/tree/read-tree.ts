@@ -1,0 +1,96 @@
+// Reads a subtree at one store index, from a listing if the server offers them. Otherwise it uses the v2 API, which
+// shows no leases and replaces bytes that are not UTF-8.
+
+import { ClientError, EtcdError, EtcdErrorCode } from "@kv/client";
+import type { Client, Node } from "@kv/client";
+import { isRetryable, isTimeout } from "@kv/client/internal";
+import { failure } from "../errors/kvctl-error.ts";
+import { walk } from "./walk.ts";
+
+/** The character that the v2 API returns in place of non-UTF-8 bytes. */
+export const REPLACEMENT_CHARACTER = "\ufffd";
+
+/** Outlasts one broken connection and one failed backend of a proxy. */
+const ATTEMPTS_MAX = 3;
+
+export interface KeyTree {
+  /** The file, or the directory's descendants without the hidden ones, depth first and sorted. */
+  readonly nodes: readonly Node[];
+  /** The store index of `nodes`. */
+  readonly index: number;
+  /** Whether the nodes show leases and exact bytes. */
+  readonly isExact: boolean;
+}
+
+export interface ReadTreeOptions {
+  /** Whether a member may respond without a quorum. */
+  readonly stale: boolean;
+  readonly signal: AbortSignal | undefined;
+  /** Whether `nodes` starts with the directory itself, which may be older than `index`. Default: false. */
+  readonly withRoot?: boolean;
+  /** Called after the v2 API was used because a proxy blocks /kv/. Default: the proxy's error is thrown. */
+  readonly onBlocked?: (error: Error) => void;
+}
+
+/**
+ * Returns the whole subtree or throws. A temporary error never causes a fallback to the v2 API.
+ *
+ * @throws any error of the client
+ */
+export async function readTree(client: Client, key: string, options: ReadTreeOptions): Promise<KeyTree> {
+  const { stale, signal, withRoot = false, onBlocked } = options;
+  let blocked: Error | null = null;
+  try {
+    const listed = await repeatRead(async () =>
+      (await hasListings(client, signal)) ? list(client, key, options) : null,
+    );
+    if (listed !== null) return listed;
+  } catch (error) {
+    if (onBlocked === undefined || !isBlocked(error)) throw error;
+    blocked = error;
+  }
+  const { node, etcdIndex } = await client.keys.get(key, { recursive: true, sorted: true, stale, signal });
+  if (blocked !== null) onBlocked?.(blocked);
+  return { nodes: [...walk(node)].slice(node.dir && !withRoot ? 1 : 0), index: etcdIndex, isExact: false };
+}
+
+/** Reports whether the server has listings and read-only transactions. */
+export async function hasListings(client: Client, signal: AbortSignal | undefined): Promise<boolean> {
+  return (await client.features({ signal })).features.includes("list");
+}
+
+/** Repeats a read after a temporary error other than a timeout. A listing cannot fail over once it has begun. */
+export async function repeatRead<T>(read: () => Promise<T>): Promise<T> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await read();
+    } catch (error) {
+      if (attempt === ATTEMPTS_MAX || !isRetryable(error) || isTimeout(error)) throw error;
+    }
+  }
+}
+
+/** Reports whether the v2 API may have replaced bytes in a node that it returned. */
+export function mayBeInexact({ key, value }: Pick<Node, "key" | "value">): boolean {
+  return key.includes(REPLACEMENT_CHARACTER) || value?.includes(REPLACEMENT_CHARACTER) === true;
+}
+
+async function list(client: Client, key: string, options: ReadTreeOptions): Promise<KeyTree> {
+  const { stale, signal, withRoot = false } = options;
+  // A listing has a file itself, but omits a directory.
+  const [root] = withRoot ? await client.keys.getMany([key], { stale, signal }) : [];
+  const nodes = root?.dir === true ? [root] : [];
+  const listing = client.keys.list(key, { recursive: true, stale, signal });
+  for await (const node of listing) nodes.push(node);
+  if (root === null) throw failure(`${key} was created while it was read; run the command again`);
+  return { nodes, index: listing.index, isExact: true };
+}
+
+/** Reports whether a response to a /kv/ request is a permanent rejection that kvd did not send. */
+function isBlocked(error: unknown): error is Error {
+  const isForeign =
+    error instanceof EtcdError
+      ? error.errorCode === null || error.errorCode === EtcdErrorCode.NotImplemented
+      : error instanceof ClientError && error.code === "E_BAD_RESPONSE";
+  return isForeign && !isRetryable(error);
+}
