@@ -5,10 +5,6 @@
  * @module
  */
 
-export {
-  RECURSIVE_DELETES_MAX,
-  TXN_ITEMS_MAX,
-  TXN_MAX_BYTES,
-  checkTxnLimits,
-} from "../../entries/txn/txn-limits.ts";
+export { checkTxnLimits } from "../../entries/txn/txn-limits.ts";
+export { RECURSIVE_DELETES_MAX, TXN_ITEMS_MAX, TXN_MAX_BYTES } from "../../entries/txn/txn-size.ts";
 export { KvError, KvErrorCode } from "../../errors/kv-error.ts";
