@@ -1,14 +1,14 @@
 // Stores the cluster's peer URLs in `<data dir>/proxy/cluster`. Once the file exists, it overrides the flags.
 
-import { mkdir, open, readFile, rename } from "node:fs/promises";
+import { open, readFile, rename } from "node:fs/promises";
 import { join } from "node:path";
+import { nodeFileSystem } from "@kv/server";
 import { z } from "zod";
 import { KvdError } from "../errors.ts";
 import { isSystemError } from "../log/system-error.ts";
 import { inaccessibleDataDir } from "../member/data-dir.ts";
 import { parseJson } from "../parse-json.ts";
 
-const DIRECTORY_MODE = 0o700;
 const FILE_MODE = 0o600;
 
 const content = z.object({ PeerURLs: z.array(z.string()).min(1) });
@@ -32,7 +32,7 @@ export class ClusterFile {
   async read(): Promise<readonly string[] | null> {
     let text: string;
     try {
-      await mkdir(this.#directory, { recursive: true, mode: DIRECTORY_MODE });
+      await nodeFileSystem.makeDirectory(this.#directory);
       text = await readFile(this.path, "utf8");
     } catch (error) {
       if (!isSystemError(error)) throw error;
@@ -46,7 +46,7 @@ export class ClusterFile {
     });
   }
 
-  /** Replaces the file atomically. */
+  /** Replaces the file atomically and durably. */
   async write(peerUrls: readonly string[]): Promise<void> {
     const backup = `${this.path}.bak`;
     const file = await open(backup, "w", FILE_MODE);
@@ -57,5 +57,6 @@ export class ClusterFile {
       await file.close();
     }
     await rename(backup, this.path);
+    await nodeFileSystem.syncDirectory(this.#directory);
   }
 }
