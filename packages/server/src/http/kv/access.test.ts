@@ -1,4 +1,5 @@
-// Checks the access rules of every route in the table. Requests are generated from the route declarations.
+// Checks the access rules of every route in the table and of the console. Requests are generated from the route
+// declarations.
 
 import { setImmediate } from "node:timers/promises";
 import type { HttpResponse } from "@kv/rafthttp/http";
@@ -7,22 +8,32 @@ import { expect, test, vi } from "vitest";
 import { z } from "zod";
 import { setVerifiedUser } from "../../auth/audit-record.ts";
 import { newRequest } from "../../entries/v2/request.ts";
+import { StreamMetrics } from "../../streams/metrics.ts";
+import { ManualClock } from "../../testing/manual-clock.ts";
+import { ReaderBudget } from "../reader-budget.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
-import type { Route } from "./route.ts";
+import { consoleRoutes } from "../ui/api.ts";
+import type { KvDeps, Route } from "./route.ts";
 import { kvRouter } from "./router.ts";
-import { routeTable } from "./routes.ts";
+import { localReads, routeTable } from "./routes.ts";
 import { kvDepsOf, set, TestApi } from "./txn.test.support.ts";
 
-const FILES = ["/a/x", "/a/b/y", "/ab", "/c"];
-const KEYS = ["/", "/a", "/a/b", ...FILES];
+/** Has the name and the value of a lock's key, so that the console lists its directory as a lock. */
+const LOCK_FILE = "/a/b/1";
+const FILES = ["/a/x", "/a/b/y", LOCK_FILE, "/ab", "/c"];
+const DIRECTORIES = ["/", "/a", "/a/b"];
+const KEYS = [...DIRECTORIES, ...FILES];
 /** Stands for the ID of the lease that each case creates. */
 const LEASE = "LEASE";
+/** No other number in a response is close to the lease's TTL. */
+const LEASE_TTL = 55_555;
+const LEASE_TIME = /\b5555[45]\b/;
 
 /** Features whose requests vary in little but their key need fewer cases. */
-const RUNS: Readonly<Record<string, number>> = { raw: 30, targets: 30, consul: 60 };
+const RUNS: Readonly<Record<string, number>> = { raw: 30, targets: 30, consul: 60, console: 30 };
 
-const keys = fc.constantFrom("/", "/a/", "//a", "/a/../c", ...KEYS);
+const anyKey = fc.constantFrom("/", "/a/", "//a", "/a/../c", ...KEYS);
 const patterns = fc.array(
   fc
     .tuple(fc.constantFrom("/", ...KEYS), fc.constantFrom("", "/", "*", "/*", "//*"))
@@ -31,14 +42,26 @@ const patterns = fc.array(
 );
 
 const basic = (credentials: string) => ({ authorization: `Basic ${btoa(credentials)}` });
-const secretOf = (file: string): string => `secret-${FILES.indexOf(file)}:80`;
+const secretOf = (file: string): string =>
+  `${file === LOCK_FILE ? "00000000-0000-0000-0000-000000000000/" : ""}secret-${FILES.indexOf(file)}:80`;
 const lineOf = ({ method, path }: Route): string => `${method} ${path}`;
+
+function allRoutes(deps: KvDeps): readonly Route[] {
+  const readers = new ReaderBudget({
+    limitBytes: 1_000_000,
+    clock: new ManualClock(),
+    logger: silentLogger,
+    metrics: new StreamMetrics(),
+  });
+  const consoleDeps = { ...deps, readers, reads: localReads(deps) };
+  return [...routeTable(deps), ...consoleRoutes(consoleDeps, false)];
+}
 
 test("every non-public route rejects a wrong password, and a large body without permissions, unread", async () => {
   await using api = await TestApi.start();
   await api.enableAuth();
   await api.send("DELETE /v2/auth/roles/guest", undefined, "root");
-  const routes = routeTable(kvDepsOf(api.server));
+  const routes = allRoutes(kvDepsOf(api.server));
   for (const route of routes.filter(({ access }) => access !== "public")) {
     for (const credentials of [basic("root:wrong"), {}]) {
       const request = fakeRequest(route.method, route.path, {
@@ -56,7 +79,7 @@ test("every root route that changes state or exports data logs its user", async 
   const notice = vi.fn<typeof silentLogger.notice>();
   const deps = { ...kvDepsOf(api.server), logger: { ...silentLogger, notice } };
   const unlogged: string[] = [];
-  for (const { body: _, query: _query, ...route } of routeTable(deps).filter(
+  for (const { body: _, query: _query, ...route } of allRoutes(deps).filter(
     ({ access }) => access === "root",
   )) {
     const router = kvRouter([{ ...route, handle: (call) => call.json({}) }], deps);
@@ -72,70 +95,95 @@ test("every root route that changes state or exports data logs its user", async 
     "GET /kv/top",
     "GET /kv/usage/*",
     "GET /kv/quotas",
+    "GET /ui/api/leases",
   ]);
 });
 
-test(
-  "no route reveals, changes or refreshes a key that /v2 denies to the caller",
+/** The routes by request line. Each test sends requests to its own member. */
+async function declaredRoutes(): Promise<[string, Route][]> {
+  await using api = await TestApi.start();
+  return allRoutes(kvDepsOf(api.server)).map((route) => [lineOf(route), route]);
+}
+
+test.each(await declaredRoutes())(
+  "%s exposes no key that /v2 denies, and no other user's lease",
   { timeout: 120_000 },
-  async () => {
-    await using first = await TestApi.start();
-    for (const route of routeTable(kvDepsOf(first.server))) {
-      // A member per route keeps the raft log short, which each call of metrics() scans.
-      await using api = await TestApi.start();
-      await api.enableAuth();
-      const { server } = api;
-      let successCount = 0;
-      const cases = fc.record({
-        role: fc.constantFrom("alice", "guest"),
-        kv: fc.record({ read: patterns, write: patterns }),
-        owner: fc.constantFrom(null, "alice", "root"),
-        leased: fc.constantFrom(...FILES),
-        request: requestsOf(route),
+  async (_line, route) => {
+    await using api = await TestApi.start();
+    await api.enableAuth();
+    const { server } = api;
+    let successCount = 0;
+    const check = async ({ role, kv, owner, leased, request }: Case): Promise<void> => {
+      await server.do({
+        ...newRequest("PUT", `/2/roles/${role}`),
+        val: JSON.stringify({ role, permissions: { kv } }),
       });
-      const property = fc.asyncProperty(cases, async ({ role, kv, owner, leased, request }) => {
-        await server.do({
-          ...newRequest("PUT", `/2/roles/${role}`),
-          val: JSON.stringify({ role, permissions: { kv } }),
-        });
-        const { id } = await server.leases.grant(60, owner);
-        await resetKeys(api, leased, id);
-        const user = role === "guest" ? undefined : role;
-        const { unreadable, unwritable } = await deniedByV2(api, user);
-        const stateOf = (file: string): unknown => [
-          server.txn.read({ checks: [], reads: [`/1${file}`] }).reads,
-          file === leased && server.metrics().txns?.renewed,
-        ];
-        const before = unwritable.map(stateOf);
-        api.clock.advance(10); // a renewal then needs no timer
+      const { id } = await server.leases.grant(LEASE_TTL, owner);
+      await resetKeys(api, leased, id);
+      const user = role === "guest" ? undefined : role;
+      const { unreadable, unwritable } = await deniedByV2(api, user);
+      const stateOf = (file: string): unknown => [
+        server.txn.read({ checks: [], reads: [`/1${file}`] }).reads,
+        file === leased && server.metrics().txns?.renewed,
+      ];
+      const before = unwritable.map(stateOf);
+      api.clock.advance(10); // a renewal then needs no timer
 
-        const headers = user === undefined ? {} : basic(`${user}:secret`);
-        const response = await api.handler(
-          fakeRequest(route.method, request.url.replaceAll(LEASE, id), {
-            headers,
-            body: request.body.replaceAll(LEASE, id),
-          }),
-        );
+      const headers = user === undefined ? {} : basic(`${user}:secret`);
+      const response = await api.handler(
+        fakeRequest(route.method, request.url.replaceAll(LEASE, id), {
+          headers,
+          body: request.body.replaceAll(LEASE, id),
+        }),
+      );
 
-        const text = await textOf(response);
-        for (const file of unreadable) {
-          for (const secret of [secretOf(file), btoa(secretOf(file))])
-            expect(text, lineOf(route)).not.toContain(secret);
-          if (!decodeURIComponent(request.url + request.body).includes(file))
-            expect(text, lineOf(route)).not.toMatch(new RegExp(`"/?${file.slice(1)}"`));
-        }
-        expect(unwritable.map(stateOf), lineOf(route)).toEqual(before);
-        if (response.status < 300) successCount++;
-      });
-      await fc.assert(property, {
-        seed: 1,
-        numRuns: route.access === "caller" ? (RUNS[route.feature ?? ""] ?? 200) : 5,
-      });
-      // A route whose generated requests are all invalid would pass without being tested.
-      expect(successCount > 0, lineOf(route)).toBe(route.access !== "root");
-    }
+      const text = await textOf(response);
+      for (const file of unreadable) {
+        for (const secret of [secretOf(file), btoa(secretOf(file))]) expect(text).not.toContain(secret);
+        if (!decodeURIComponent(request.url + request.body).includes(file))
+          expect(text).not.toMatch(new RegExp(`"/?${file.slice(1)}"`));
+      }
+      if (owner !== null && owner !== user) expect(text).not.toMatch(LEASE_TIME);
+      expect(unwritable.map(stateOf)).toEqual(before);
+      if (response.status < 300) successCount++;
+    };
+    const numRuns =
+      route.access === "caller"
+        ? (RUNS[route.path.startsWith("/ui/") ? "console" : (route.feature ?? "")] ?? 200)
+        : 5;
+    const anyGrant = casesOf(route, anyKey, fc.record({ read: patterns, write: patterns }));
+    await fc.assert(fc.asyncProperty(anyGrant, check), { seed: 1, numRuns });
+    // Random grants rarely match the request. These cover exactly the requested directory, or every key.
+    const exactGrant = fc.constantFrom(...DIRECTORIES).chain((directory) => {
+      const spellings = [directory, directory.replace(/\/?$/, "/")];
+      const grants = fc.constantFrom(spellings, spellings, ["/*"]).map((all) => ({ read: all, write: all }));
+      return casesOf(route, fc.constantFrom(...spellings), grants);
+    });
+    await fc.assert(fc.asyncProperty(exactGrant, check), { seed: 1, numRuns: Math.min(numRuns, 30) });
+    // A route whose generated requests are all invalid would pass without being tested.
+    expect(successCount > 0).toBe(route.access !== "root");
   },
 );
+
+interface Case {
+  /** The caller, whose role has the permissions `kv`. */
+  readonly role: string;
+  readonly kv: object;
+  /** The owner of the lease, and the file that it holds. */
+  readonly owner: string | null;
+  readonly leased: string;
+  readonly request: { readonly url: string; readonly body: string };
+}
+
+function casesOf(route: Route, keys: fc.Arbitrary<string>, kv: fc.Arbitrary<object>): fc.Arbitrary<Case> {
+  return fc.record({
+    role: fc.constantFrom("alice", "guest"),
+    kv,
+    owner: fc.constantFrom(null, "alice", "root"),
+    leased: fc.constantFrom(...FILES),
+    request: requestsOf(route, keys),
+  });
+}
 
 async function resetKeys(api: TestApi, leased: string, lease: string): Promise<void> {
   await api.txn(
@@ -167,13 +215,18 @@ async function deniedByV2(
   };
 }
 
-function requestsOf({ path, query, body, dialect }: Route): fc.Arbitrary<{ url: string; body: string }> {
+function requestsOf(
+  { path, query, body, dialect }: Route,
+  keys: fc.Arbitrary<string>,
+): fc.Arbitrary<Case["request"]> {
   // Consul's flags have no value, and a blocking query would not return.
   const flags = fc
     .subarray(["recurse", "keys", "raw", "stale"])
     .map((names) => Object.fromEntries(names.map((name) => [name, ""])));
-  const queries = dialect ? flags : valuesOf({ ...z.toJSONSchema(query ?? z.object({})), required: [] });
-  const bodies = body ? valuesOf(z.toJSONSchema(body.schema, { io: "input" })) : fc.constant({});
+  const queries = dialect
+    ? flags
+    : valuesOf({ ...z.toJSONSchema(query ?? z.object({})), required: [] }, keys);
+  const bodies = body ? valuesOf(z.toJSONSchema(body.schema, { io: "input" }), keys) : fc.constant({});
   return fc.tuple(keys, queries, bodies).map(([key, parameters, json]) => {
     const pairs = Object.entries(parameters ?? {}).flatMap(([name, values]) =>
       [values].flat().map((value) => `${name}=${encodeURIComponent(String(value))}`),
@@ -186,14 +239,17 @@ function requestsOf({ path, query, body, dialect }: Route): fc.Arbitrary<{ url: 
 }
 
 /** Generates values of a JSON schema. Every free-form string is a key. */
-function valuesOf(schema: z.core.JSONSchema._JSONSchema | undefined): fc.Arbitrary<unknown> {
+function valuesOf(
+  schema: z.core.JSONSchema._JSONSchema | undefined,
+  keys: fc.Arbitrary<string>,
+): fc.Arbitrary<unknown> {
   if (typeof schema !== "object") return keys;
   const variants = schema.oneOf ?? schema.anyOf;
-  if (variants) return fc.oneof(...variants.map(valuesOf));
+  if (variants) return fc.oneof(...variants.map((variant) => valuesOf(variant, keys)));
   if (schema.enum ?? schema.const) return fc.constantFrom(...(schema.enum ?? [schema.const]));
   if (schema.type === "boolean") return fc.boolean();
   if (schema.type === "integer") return fc.integer({ min: 1, max: 60 });
-  if (schema.type === "array") return fc.array(valuesOf([schema.items].flat()[0]), { maxLength: 2 });
+  if (schema.type === "array") return fc.array(valuesOf([schema.items].flat()[0], keys), { maxLength: 2 });
   if (schema.type !== "object") return schema.pattern === undefined ? keys : fc.constant(LEASE);
   // Base64 fields exclude their plain forms, and most numeric options only narrow or fail a request.
   const fields = Object.entries(schema.properties ?? {}).filter(([name]) => !name.endsWith("Base64"));
@@ -205,7 +261,7 @@ function valuesOf(schema: z.core.JSONSchema._JSONSchema | undefined): fc.Arbitra
         : 1;
     return fc.oneof(
       { weight, arbitrary: fc.constant([]) },
-      { weight: 4, arbitrary: valuesOf(field).map((value) => [[name, value]]) },
+      { weight: 4, arbitrary: valuesOf(field, keys).map((value) => [[name, value]]) },
     );
   });
   return fc.tuple(...entries).map((chosen) => Object.fromEntries(chosen.flat()));

@@ -25,7 +25,12 @@ export class TestApi implements AsyncDisposable {
     const logger = rememberingLogger(this.lines);
     const config = { name: "memory", advertiseClientUrls: ["http://127.0.0.1:2379"], featureLevel };
     this.server = createMemoryServer(config, { logger, clock: this.clock });
-    this.handler = clientHandler(this.server, { logger, now: () => this.clock.unixNanos(), consulApi: true });
+    this.handler = clientHandler(this.server, {
+      logger,
+      now: () => this.clock.unixNanos(),
+      consulApi: true,
+      console: { isReadOnly: false, load: async () => ({ build: "test", files: new Map() }) },
+    });
   }
 
   static async start(featureLevel: 0 | 1 = 1): Promise<TestApi> {
