@@ -107,7 +107,8 @@ export class PowerLossModel {
     for (const directory of inodes.filter(({ isDirectory }) => isDirectory)) {
       const { cached, durable } = directory;
       for (const name of new Set([...cached.keys(), ...durable.keys()])) {
-        if (cached.get(name) === durable.get(name)) continue;
+        // A rename is atomic, so the old name of a file that still exists does not vanish by itself.
+        if (cached.get(name) === durable.get(name) || inodes.includes(durable.get(name))) continue;
         const entries = new Map(durable).set(name, cached.get(name));
         record((inode) => (inode === directory ? entries : inode.durable));
       }

@@ -7,6 +7,7 @@ import type { TestServer } from "@kv/client/testing";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { PowerLossModel } from "../../../testing/support/power-loss.mjs";
 import type { Tree } from "../../../testing/support/power-loss.mjs";
+import { request, writeMember } from "./data/data.test.support.ts";
 import { kvctl } from "./run-program.test.support.ts";
 
 let disk: PowerLossModel;
@@ -94,4 +95,68 @@ describe("pull", () => {
       expect(pulled(disk.visible())).toEqual({ "out/last": "3" });
     }
   });
+});
+
+describe("backups", () => {
+  const BACKUPS = /\.backup$/;
+
+  test("backup --keep always leaves a complete backup", async () => {
+    await run("backup", "--to", at("out"));
+    const first = filesOf(disk.durable(), BACKUPS);
+    expect(first).toEqual(filesOf(disk.visible(), BACKUPS));
+    disk.settle();
+    await server.client.keys.set("/later", "");
+
+    await run("backup", "--to", at("out"), "--keep=1");
+
+    const second = filesOf(disk.visible(), BACKUPS);
+    expect(disk.durable()).toMatchObject(second);
+    for (const state of disk.crashStates())
+      expect([first, second, { ...first, ...second }]).toContainEqual(filesOf(state, BACKUPS));
+  });
+
+  test.each([false, true])(
+    "restore and backup --data-dir are durable (dedicated WAL: %s)",
+    async (hasWalDir) => {
+      const walFlag = (flag: string, name: string): string[] => (hasWalDir ? [flag, at(name)] : []);
+      const source = ["--data-dir", at("new/data"), ...walFlag("--wal-dir", "new-wal/wal")];
+      await run("backup", "--to", at("out"));
+
+      await run("restore", at("out"), ...source);
+      expect(disk.durable()).toMatchObject(disk.visible());
+
+      await run(
+        "backup",
+        ...source,
+        "--backup-dir",
+        at("copy/data"),
+        ...walFlag("--backup-wal-dir", "copy-wal/wal"),
+      );
+      expect(disk.durable()).toMatchObject(disk.visible());
+    },
+  );
+});
+
+test("data cut saves the corrupt segment before it truncates it", async () => {
+  await writeMember(at("out"), [request("PUT", "/1/a", "first"), request("PUT", "/1/b", "second")]);
+  const [name = "", intact] = Object.entries(filesOf(disk.visible(), /\.wal$/))[0] ?? [];
+  const corrupt = intact?.replace("first", "FIRST") ?? "";
+  disk.restore({ ...disk.visible(), [name]: corrupt });
+  const { stdout } = await kvctl(["-o", "json", "data", "inspect", at("out")]);
+
+  await run("data", "cut", at("out"), "--at", `0:${JSON.parse(stdout).directories[0].problems[0].at.offset}`);
+
+  expect(disk.durable()).toMatchObject(disk.visible());
+  for (const state of disk.crashStates()) expect(Object.values(state)).toContain(corrupt);
+});
+
+test("tls issue --renew never leaves an empty key or certificate", async () => {
+  await run("cluster", "init", "--dir", at("out"), "a=127.0.0.1");
+  disk.settle();
+
+  await run("tls", "issue", "--dir", at("out"), "--renew", "a");
+
+  expect(disk.crashStates().length).toBeGreaterThan(1);
+  for (const state of disk.crashStates())
+    expect(Object.values(filesOf(state, /\.(key|crt)$/))).not.toContain("");
 });

@@ -4,6 +4,7 @@ import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from "no
 import { join } from "node:path";
 import { forceNewCluster, pathsOf, reopenStorage } from "@kv/wal";
 import { expect, test, vi } from "vitest";
+import { PowerLossModel } from "../../../testing/support/power-loss.mjs";
 import { restoreBackup } from "../src/index.ts";
 import { linesOf, PATIENT, Site } from "./cluster.test.support.ts";
 
@@ -23,6 +24,23 @@ test("a restored cluster has the state and request IDs, can grow, and is separat
 
   expect([await replica.propose("once", once), await replica.propose("new", PATIENT)]).toEqual([4, 5]);
   expect(await linesOf(a)).toHaveLength(4);
+});
+
+test("a new member, its backup and a restored directory survive a power loss", async () => {
+  using disk = await PowerLossModel.start();
+  const site = new Site();
+  const members = await site.addresses(["a"]);
+  const file = join(disk.path, "backup");
+  const { replica } = await site.start("a", members, { dir: join(disk.path, "new/a") });
+  await replica.propose("line", PATIENT);
+
+  await replica.backup(file, PATIENT);
+  expect(disk.durable()["backup"]).toBe(readFileSync(file, "latin1"));
+  await site.stopAll();
+  expect(disk.durable()).toMatchObject(disk.visible());
+
+  await restoreBackup({ file, dir: join(disk.path, "restored/a"), cluster: "test", id: "a", url: members.a });
+  expect(disk.durable()).toMatchObject(disk.visible());
 });
 
 test("a failed backup keeps the previous file, and a failed restore writes nothing", async () => {

@@ -55,6 +55,26 @@ test("concurrent writes fill the tightest of nested quotas without exceeding it,
   expect(api.lines.join("\n")).toContain("80% of a quota");
 });
 
+test.each([
+  ["a failed comparison", "PUT /v2/keys/app/k?prevValue=other&value=", 412],
+  ["a failed check", "POST /kv/txn", 412],
+])("a write that ends in %s returns its reservation to the quota", async (_name, line, status) => {
+  await using api = await TestApi.start();
+  await api.txn({ writes: [set("/app/k")] });
+  await api.send("PUT /kv/quotas/bytes/app", { limit: 10_000 });
+  const value = "x".repeat(6_000);
+  const writes = [set("/app/k", { value })];
+
+  for (let attempt = 0; attempt < 2; attempt++) {
+    const reply = line.startsWith("PUT")
+      ? api.send(line + value)
+      : api.txn({ checks: [{ key: "/app/k", exists: false }], writes });
+    expect((await reply)[0]).toBe(status);
+  }
+
+  expect((await api.txn({ writes }))[0]).toBe(200);
+});
+
 test("a lease quota limits one user until its leases expire or are revoked", async () => {
   await using api = await TestApi.start();
   await api.enableAuth();
