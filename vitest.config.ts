@@ -13,6 +13,7 @@ const PROCESS = { testTimeout: 180_000, hookTimeout: 180_000 };
 
 // These unit test files run in the CI tier. Each spends many seconds on sockets, large files or simulations.
 const SLOW = [
+  "apps/kvctl/src/history-boundary.test.ts",
   "apps/kvctl/src/history/history.test.ts",
   "apps/kvd/src/proxy/proxy-handler.test.ts",
   "apps/kvd/src/proxy/upstream.test.ts",

@@ -15,3 +15,6 @@ export function startLaggingMember<Client>(
   startServer: () => Promise<AsyncDisposable & { readonly url: string; readonly client: Client }>,
   options?: { readonly api?: "kv" | "v2" },
 ): Promise<LaggingMember<Client>>;
+
+/** Returns whether the API allows a member to serve a request from its local state. */
+export function isLocalRead(method: string, url: URL): boolean;

@@ -33,7 +33,7 @@ export async function startLaggingMember(startServer, { api = "kv" } = {}) {
   };
 }
 
-function isLocalRead(method, { pathname, searchParams }) {
+export function isLocalRead(method, { pathname, searchParams }) {
   const isSet = (name) => searchParams.get(name) === "true";
   if (pathname.startsWith("/kv/")) return isSet("stale");
   const isRead = pathname.startsWith("/v2/keys") && (method === "GET" || method === "HEAD");

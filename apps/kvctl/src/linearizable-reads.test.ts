@@ -95,6 +95,13 @@ describe.each(["kv", "v2"] as const)("on the %s API", (api) => {
 
     expect((await member.cluster.keys.get("/copy/empty")).node.expiration).toBeNull();
   });
+
+  test("import checks whether a directory with a short TTL has expired meanwhile", async () => {
+    await member.cluster.keys.setDir("/copy/brief", { ttl: 600 });
+    const dump = (await run("export", "--quorum", "/copy")).replace(/"ttl":\d+/, '"ttl":2');
+
+    expect(await run("import", "/other", "--file", file("dump.jsonl", dump))).not.toContain("Error");
+  });
 });
 
 describe("with kvd's own features", () => {

@@ -53,7 +53,7 @@ describe("pull", () => {
     top: "1",
     "kept/a": "1",
     "kept/gone": "1",
-    "kept/emptied/a": "1",
+    "emptied/a": "1",
     "other/gone": "1",
     "other/a": "0",
   };

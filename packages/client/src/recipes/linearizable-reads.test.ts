@@ -6,6 +6,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { z } from "zod";
 import { startLaggingMember } from "../../../../testing/support/lagging-member.mjs";
 import type { LaggingMember } from "../../../../testing/support/lagging-member.mjs";
+import { startRouter } from "../../../../testing/support/request-router.mjs";
 import { Cache, Client, Counter, Queue, TypedDirectory, TypedKey } from "../index.ts";
 import { campaign, leader, leaders, lock, register, tryLock } from "../index.ts";
 import { SimulatedTime } from "../simulation.test.support.ts";
@@ -105,6 +106,22 @@ describe("reads that only /kv/ offers", () => {
     await using cache = await Cache.open(client, "/app", { preserveBytes: true });
 
     expect(cache.get("/app/binary")).toBe("\udcff");
+  });
+
+  test("a cancelled registration deletes its key although the write's response was lost", async () => {
+    const cancel = new AbortController();
+    await using router = await startRouter(async ({ url, body }) => {
+      if (url.pathname !== "/kv/txn" || cancel.signal.aborted) return member.url;
+      await member.cluster.request("POST", "/kv/txn", { json: JSON.parse(body) });
+      cancel.abort(new Error("cancelled"));
+      return null;
+    });
+    await using own = new Client({ endpoints: [router.url], consistency: "stale", timeoutMs: 0 });
+    const options = { lease: await own.lease({ ttl: 600 }), signal: cancel.signal };
+
+    await expect(register(own, "/services/a", "1", options)).rejects.toBeInstanceOf(Error);
+
+    await expect.poll(() => member.cluster.keys.find("/services/a"), { timeout: 10_000 }).toBeNull();
   });
 
   test("an imported lock key without a lease does not lead", async () => {
