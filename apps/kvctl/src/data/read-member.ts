@@ -3,8 +3,8 @@
 
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { EntryType } from "@kv/raft";
 import type { Entry } from "@kv/raft";
+import { entriesAppliedAtStart } from "@kv/server/internal";
 import { isNewerKvdRequired, StoredState } from "@kv/server/stored";
 import { nodeFileSystem, scanLog, WalError } from "@kv/wal";
 import type { LogScan } from "@kv/wal";
@@ -141,22 +141,8 @@ async function readOnce(
   };
   const visitor = { onSettled };
   const log = await scanLog(place.wal, { at: base ?? BEGINNING, fileSystem: nodeFileSystem, visitor });
-  const self = log.metadata?.nodeId;
-  let isFounding = state.index === 0;
-  let hasOpenChange = false;
-  for (const entry of log.open) {
-    const isCommitted = entry.index <= log.hardState.commit;
-    upgrade?.noteEntry(entry);
-    // The initial membership entries are committed by definition.
-    isFounding &&= entry.type === EntryType.ConfChange;
-    // A single voter commits its whole log on the next start.
-    const isAlone = state.voters.length === 1 && state.voters[0] === self;
-    // A backup always starts a new cluster, which keeps possibly acknowledged writes up to the first
-    // uncommitted membership change.
-    hasOpenChange ||= !isCommitted && entry.type === EntryType.ConfChange;
-    const isBackup = !hasOpenChange && self !== undefined && !state.hasKnown(self);
-    if (isFounding || isAlone || isBackup || isCommitted) apply(entry);
-  }
+  for (const entry of log.open) upgrade?.noteEntry(entry);
+  for (const entry of entriesAppliedAtStart(log, state)) apply(entry);
   return { place, snapshots, base, log, state, stateProblem, upgrade, ...v3 };
 }
 

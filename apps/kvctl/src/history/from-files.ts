@@ -172,12 +172,7 @@ async function replay(
   state: StoredState,
   visit: (entry: Entry) => boolean,
 ): Promise<LogScan> {
-  const log = await readCommitted(timeline, base, visit);
-  // The WAL records a commit only with a later write, but every entry of a sole voter is committed.
-  for (const entry of log.error === null ? log.open : []) {
-    const isAlone = state.members.length === 1 && state.members[0]?.id === log.metadata?.nodeId;
-    if (isAlone && entry.index === state.index + 1) visit(entry);
-  }
+  const log = await readCommitted(timeline, base, visit, state);
   if (state.revisedAt === null) return log;
   throw failure("the upgrade to etcd 3.5 changed the effect of earlier entries; use export --before");
 }

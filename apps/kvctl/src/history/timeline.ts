@@ -6,6 +6,7 @@
 import { Readable } from "node:stream";
 import { setImmediate } from "node:timers/promises";
 import type { Entry, SnapshotMeta } from "@kv/raft";
+import { committedEntries } from "@kv/server/internal";
 import { BackupError, StoredState, summarize } from "@kv/server/stored";
 import type { BackupHeader } from "@kv/server/stored";
 import { nodeFileSystem, scanLog } from "@kv/wal";
@@ -74,20 +75,22 @@ export async function openTimeline(
   return { walDir: place.wal, bases: bases.toSorted((a, b) => a.position.index - b.position.index) };
 }
 
-/** Passes each committed entry after `base` to `visit`, until it returns false or the WAL ends or breaks. */
+/**
+ * Passes each committed entry after `base` to `visit`, until it returns false or the WAL ends or breaks. If `visit`
+ * applies the entries, pass their `state`, which can prove more of them committed.
+ */
 export async function readCommitted(
   { walDir }: Timeline,
   base: Base,
   visit: (entry: Entry) => boolean,
+  state: StoredState | null = null,
 ): Promise<LogScan> {
   let isWanted = true;
-  const onSettled = (entries: readonly Entry[]): void => {
+  const onSettled = (entries: Iterable<Entry>): void => {
     for (const entry of entries) isWanted &&= visit(entry);
   };
   const log = await scan(walDir, base, { onSettled, isDone: () => !isWanted });
-  // Before a gap, etcd 3 may record a commit index that does not refer to these entries.
-  if (log.error === null || !log.hasPadding)
-    onSettled(log.open.filter(({ index }) => index <= log.hardState.commit));
+  onSettled(committedEntries(log, state));
   return log;
 }
 

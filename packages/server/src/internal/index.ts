@@ -11,3 +11,4 @@ export { addressOf } from "../http/kv/address.ts";
 export { warningsOnly } from "../runtime/logger.ts";
 export { isHangupIgnored, isIgnoredByParent } from "../runtime/nohup.ts";
 export { MessageGate } from "../start/checks/message-gate.ts";
+export { committedEntries, entriesAppliedAtStart } from "../stored/committed.ts";
