@@ -361,6 +361,19 @@ describe("rm --recursive", () => {
     });
   });
 
+  test.each([
+    ["--recursive /d --with-value WRONG", tree, /^Warning: .* without checking --with-value;/],
+    ["--dir /d/a --with-index=1", leaf, /^Warning: .* without checking --with-index;/],
+    ["--dir /d --with-index 3", tree, /^$/], // as recorded from etcdctl
+    ["--recursive --with-value v /d/a", leaf, /^$/],
+  ])("warns a script if rm %s loses a condition", async (line, node, stderr) => {
+    await using server = await serve((response) => response.end(JSON.stringify({ action: "delete", node })));
+
+    expect((await run(["--no-sync", "--endpoints", server.url, "rm", ...line.split(" ")])).stderr).toMatch(
+      stderr,
+    );
+  });
+
   test("reconnects after the prompt, so that --total-timeout restarts", async () => {
     let url = "";
     await using server = await serve((response, { method, url: path }) => {
