@@ -3,8 +3,7 @@
 import { apply } from "./commands/apply.ts";
 import { auth } from "./commands/auth.ts";
 import { backup, restore } from "./commands/backup.ts";
-import { cluster } from "./commands/cluster.ts";
-import { clusterHealth } from "./commands/cluster-health.ts";
+import { cluster, clusterHealth } from "./commands/cluster.ts";
 import type { Command, CommandGroup } from "./cli/command.ts";
 import { completionOf } from "./commands/completion.ts";
 import { diff } from "./commands/diff.ts";

@@ -7,8 +7,8 @@ import { argumentError } from "../errors/kvctl-error.ts";
 import { readFiles } from "./layers.ts";
 import { planChanges } from "./plan.ts";
 import { HAS_HIDDEN_KEYS, VERSION_KEY, reconcile } from "./reconcile.ts";
-import { nameSome } from "./tree.ts";
 import { isHidden } from "../tree/key-path.ts";
+import { nameSome } from "../io/pluralize.ts";
 
 /** Runs `kvctl apply`. */
 export async function applyFile(call: Call, directory: string): Promise<void> {

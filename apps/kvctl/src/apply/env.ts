@@ -7,9 +7,10 @@ import { argumentError } from "../errors/kvctl-error.ts";
 import { shellWord } from "../io/shell-quote.ts";
 import type { ParseOptions } from "./file-flags.ts";
 import { expandReferences } from "./references.ts";
-import { Tree, nameSome } from "./tree.ts";
+import { Tree } from "./tree.ts";
 import { loadsCode, toVariables } from "./variables.ts";
 import { parentsOf } from "../tree/key-path.ts";
+import { nameSome } from "../io/pluralize.ts";
 
 /** A carriage return in POSIX shell syntax. A literal one would be read back as a line break. */
 const CARRIAGE_RETURN = String.raw`"$(printf '\r')"`;

@@ -7,7 +7,8 @@ import { parseEntries, readInput } from "../dump/read.ts";
 import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import { FILE_FLAGS, parseOptionsOf } from "./file-flags.ts";
 import { detectFormat, guessFormat, parseFile } from "./formats.ts";
-import { Tree, nameSome } from "./tree.ts";
+import { Tree } from "./tree.ts";
+import { nameSome } from "../io/pluralize.ts";
 
 interface Layer {
   readonly file: string;

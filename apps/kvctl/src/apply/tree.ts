@@ -7,20 +7,12 @@ import { parentOf, parentsOf } from "../tree/key-path.ts";
 /** The most levels of nesting, which bounds the recursion over a file and stops circular YAML aliases. */
 export const DEPTH_MAX = 64;
 
-const NAMED_KEYS_MAX = 3;
-
 /** Matches an unpaired surrogate, except those that represent non-UTF-8 bytes. */
 const INVALID_SURROGATE = /[\u{d800}-\u{dc7f}\u{dd00}-\u{dfff}]/u;
 
 /** Names a list's item. Traefik and listings sort keys as text, so all names in a list have the same width. */
 export function itemName(index: number, count: number): string {
   return String(index).padStart(String(count - 1).length, "0");
-}
-
-/** Names the first few of `keys` for a message. */
-export function nameSome(keys: readonly string[]): string {
-  const rest = keys.length - NAMED_KEYS_MAX;
-  return keys.slice(0, NAMED_KEYS_MAX).join(", ") + (rest > 0 ? ` and ${rest} more` : "");
 }
 
 export class Tree {

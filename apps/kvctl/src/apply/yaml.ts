@@ -7,8 +7,9 @@ import { lineError } from "../dump/format.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import type { ParseOptions } from "./file-flags.ts";
 import { expandReferences } from "./references.ts";
-import { DEPTH_MAX, Tree, itemName, nameSome } from "./tree.ts";
+import { DEPTH_MAX, Tree, itemName } from "./tree.ts";
 import { NON_FINITE, NULL, plainToJson } from "./yaml-scalars.ts";
+import { nameSome } from "../io/pluralize.ts";
 
 /** The most nodes and characters after alias expansion, which can grow exponentially. */
 const NODES_MAX = 1_000_000;

@@ -42,29 +42,26 @@ export async function allMembers(
   return lists.find((list) => list !== null && list.length > 1 && list.some(isSole)) ?? listed;
 }
 
-/**
- * Probes the members and returns the results in order. Failures become states. `now` returns monotonic
- * milliseconds.
- */
+/** Probes the members and returns the results in order. Failures become states. */
 export function probeMembers(
   client: Client,
   members: readonly Member[],
-  options: { readonly signal: AbortSignal | undefined; readonly now: () => number },
+  signal?: AbortSignal,
 ): Promise<readonly MemberHealth[]> {
-  return Promise.all(members.map((member) => probeMember(client, member, members, options)));
+  return Promise.all(members.map((member) => probeMember(client, member, members, signal)));
 }
 
 async function probeMember(
   client: Client,
   member: Member,
   members: readonly Member[],
-  { signal, now }: { readonly signal: AbortSignal | undefined; readonly now: () => number },
+  signal: AbortSignal | undefined,
 ): Promise<MemberHealth> {
   for (const endpoint of member.clientURLs) {
-    const startMs = now();
+    const startMs = performance.now();
     const isHealthy = await client.health({ endpoint, signal }).catch(nullOnFailure);
     if (isHealthy === null) continue;
-    const latencyMs = now() - startMs;
+    const latencyMs = performance.now() - startMs;
     const isApart = isHealthy && (await isInOtherCluster(client, member, members, { endpoint, signal }));
     const [self, raft] = await Promise.all([
       client.stats.self({ endpoint, signal }).catch(nullOnFailure),

@@ -4,6 +4,8 @@
 import type { Member } from "@kv/client";
 import { isDeadline, nullOnFailure } from "../errors/format-error.ts";
 import type { Session } from "../connection/session.ts";
+import { probeMembers } from "./member-health.ts";
+import { listMemberDetails } from "./responses.ts";
 
 /** Returns a warning to prepend to the removal prompt, or "" if removing `gone` looks safe. */
 export async function removalWarning(
@@ -45,11 +47,9 @@ async function countVoters(
   { client, signal }: Session,
   members: readonly Member[],
 ): Promise<{ readonly voters: number; readonly reachable: number }> {
-  const { probeMembers } = await import("./member-health.ts");
-  const { listMemberDetails } = await import("./responses.ts");
   try {
     const [healths, details] = await Promise.all([
-      probeMembers(client, members, { signal, now: () => performance.now() }),
+      probeMembers(client, members, signal),
       listMemberDetails(client).catch(nullOnFailure),
     ]);
     const learners = new Set(details?.filter(({ isLearner }) => isLearner).map(({ id }) => id));

@@ -1,4 +1,4 @@
-// Calls the /kv/ routes for cluster maintenance and validates their responses. Import this file lazily.
+// Calls the /kv/ routes for cluster maintenance and validates their responses.
 
 import { ClientError, type Client, type RequestOptions } from "@kv/client";
 import * as z from "zod/mini";

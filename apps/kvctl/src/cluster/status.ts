@@ -34,7 +34,7 @@ export async function printStatus({ words, printer, globals, connect }: Call): P
   const listing = listMemberDetails(client, globals.timeoutMs).catch(nullOnFailure);
   // Each probe has its own --timeout. With the total timeout, one hung member would hide all the others.
   const [healths, details, metrics, split] = await Promise.all([
-    probeMembers(client, members, { signal: undefined, now: () => performance.now() }),
+    probeMembers(client, members),
     listing,
     Promise.all(members.map(async (member) => readMemberMetrics(client, member, await listing))),
     describeSplit(session, globals.timeoutMs),

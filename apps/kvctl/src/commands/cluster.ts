@@ -1,4 +1,4 @@
-// The `cluster` command group.
+// Declares the `cluster` command group and `cluster-health`.
 
 import { noArguments } from "./auth-command.ts";
 import { init } from "./pki.ts";
@@ -43,4 +43,25 @@ export const cluster: CommandGroup = {
   name: "cluster",
   summary: "inspect and manage the cluster as a whole",
   commands: [init, status, verify, upgrade],
+};
+
+export const clusterHealth: Command = {
+  name: "cluster-health",
+  usage: "",
+  summary: "check the health of each member",
+  example: "kvctl cluster-health --watch --interval 5s",
+  hasJson: true,
+  hidesSurplus: "all",
+  flags: [
+    { name: "forever", short: "f", kind: "boolean", help: "repeat the check until interrupted" },
+    {
+      name: "watch",
+      kind: "boolean",
+      help: "continuously show the leader, term, raft index and latency of each member",
+    },
+    { name: "interval", kind: "duration", help: "time between checks (default: 10s, or 2s with --watch)" },
+  ],
+  sync: false,
+  hasTable: true,
+  run: async (call) => (await import("../cluster/health.ts")).checkHealth(call),
 };

@@ -19,7 +19,6 @@ export function completionOf(commands: () => readonly (Command | CommandGroup)[]
       if (shell === undefined || more.length > 0) {
         throw new KvctlError("E_USAGE", `Error:  specify exactly one shell: ${SHELLS.join(", ")}`);
       }
-      // Loaded lazily to keep other commands fast.
       const { COMPLETION_SCRIPTS } = await import("../completion/scripts.ts");
       printer.text(COMPLETION_SCRIPTS[shell]({ globalFlags: GLOBAL_FLAGS, commands: commands() }));
     },

@@ -13,7 +13,6 @@ const inspect: Command = {
   example: "kvctl data inspect /var/lib/kv",
   hasJson: true,
   flags: [{ name: "log", kind: "boolean", help: "list the WAL entries instead" }, WAL_DIR],
-  style: "keys",
   sync: false,
   takesFiles: true,
   run: async (call) => {
@@ -37,7 +36,6 @@ const cut: Command = {
     { name: "alone", kind: "boolean", help: "confirm that all other members are permanently lost" },
     WAL_DIR,
   ],
-  style: "keys",
   sync: false,
   takesFiles: true,
   run: async (call) => {

@@ -2,12 +2,10 @@
 
 import type { Member } from "@kv/client";
 import { KvctlError } from "../errors/kvctl-error.ts";
-import { ExitCode } from "../errors/exit-codes.ts";
 import { bareMessage, isOutcomeUnknown } from "../errors/format-error.ts";
 import { findMember } from "../cluster/find-member.ts";
 import type { Printer } from "../io/print.ts";
 import type { Call, Command, CommandGroup } from "../cli/command.ts";
-import { additionWarning, removalWarning } from "../cluster/quorum-warning.ts";
 import { checkPeerUrls, unreachableFrom } from "../cluster/peer-urls.ts";
 
 /** The default --timeout of a removal. The server waits a second or two for an unresponsive member. */
@@ -21,7 +19,6 @@ const list: Command = {
   hasJson: true,
   flags: [],
   style: "members",
-  sync: true,
   hasTable: true,
   run: async ({ words, globals, printer, connect }) => {
     if (words.length > 0) throw wrongArguments("No arguments accepted");
@@ -36,7 +33,6 @@ const list: Command = {
     // outage.
     await printMembers(members, isKnown ? leader.id : null, { globals, printer });
     if (!isKnown) throw leader;
-    return ExitCode.Success;
   },
 };
 
@@ -83,7 +79,6 @@ const add: Command = {
     { name: "no-promote", kind: "boolean", help: "with --learner, keep it as a read replica" },
   ],
   style: "members",
-  sync: true,
   run: async ({ words, flags, globals, printer, confirm, connect }) => {
     const [name, peerUrl] = words;
     const isLearner = flags.has("learner");
@@ -109,12 +104,13 @@ const add: Command = {
         `This member was already added with ID ${waiting.id} and has not started yet. Start it with:`,
       );
       printSettings({ globals, printer }, { id: waiting.id, name }, present);
-      return ExitCode.Success;
+      return;
     }
     const prompt = isLearner ? null : confirm(); // a learner cannot cost quorum
-    const warning = prompt === null ? "" : await additionWarning(session, present);
-    if (prompt !== null && warning !== "" && !(await prompt(`${warning}Add ${name} anyway? [y/N] `))) {
-      throw wrongArguments("nothing was added");
+    if (prompt !== null) {
+      const warning = await (await import("../cluster/quorum-warning.ts")).additionWarning(session, present);
+      if (warning !== "" && !(await prompt(`${warning}Add ${name} anyway? [y/N] `)))
+        throw wrongArguments("nothing was added");
     }
     // The health probes and the prompt may have used up --total-timeout.
     const limit = prompt === null ? { signal } : {};
@@ -138,7 +134,6 @@ const add: Command = {
         `The cluster has no quorum until ${name} starts at ${peerUrl}. If that URL is wrong, restart one existing member once with --force-new-cluster.`,
       );
     }
-    return ExitCode.Success;
   },
 };
 
@@ -182,7 +177,6 @@ const remove: Command = {
   example: "kvctl member remove 8e9e05c52164694d",
   flags: [{ name: "yes", kind: "boolean", help: "skip the confirmation prompt" }],
   style: "members",
-  sync: true,
   run: async ({ words, flags, globals, printer, confirm, connect }) => {
     const [id] = words;
     if (id === undefined || words.length > 1) throw wrongArguments("Provide a single member ID");
@@ -202,6 +196,7 @@ const remove: Command = {
     }
     const prompt = flags.has("yes") ? null : confirm();
     if (prompt !== null) {
+      const { removalWarning } = await import("../cluster/quorum-warning.ts");
       const warning = await removalWarning(session, members, named);
       const who = `${id} (${named.name === "" ? "not started" : named.name})`;
       if (!(await prompt(`${warning}Remove member ${who} permanently? [y/N] `))) {
@@ -227,7 +222,6 @@ const remove: Command = {
           "run kvctl backup on it and start the backup with --force-new-cluster.",
       );
     }
-    return ExitCode.Success;
   },
 };
 
@@ -238,7 +232,6 @@ const update: Command = {
   example: "kvctl member update 8e9e05c52164694d http://10.0.0.5:2380",
   flags: [],
   style: "members",
-  sync: true,
   run: async ({ words, printer, connect }) => {
     const [id, peerUrls] = words;
     if (id === undefined || peerUrls === undefined || words.length > 2) {
@@ -251,7 +244,6 @@ const update: Command = {
     await using session = await connect({ writes: true });
     await changed(session.client.members.update(id, urls, { signal: session.signal }), printer);
     printer.line(`Updated member with ID ${id} in cluster`);
-    return ExitCode.Success;
   },
 };
 

@@ -1,6 +1,6 @@
 // Formats a `data inspect` report as text, with one subject per line.
 
-import { pluralize } from "../io/pluralize.ts";
+import { nameSome, pluralize } from "../io/pluralize.ts";
 import type { Problem, Report } from "./report.ts";
 
 const SUBJECT_WIDTH = 11;
@@ -13,15 +13,12 @@ export function reportLines(report: Report): readonly string[] {
   const names = members.map(
     ({ id, name, isLearner }) => `${name === "" ? id : name}${isLearner ? " (learner)" : ""}`,
   );
-  const indexes = snapshots
-    .slice(0, SNAPSHOTS_SHOWN)
-    .map(({ index, problem }) => (problem === null ? index : "corrupt"));
-  const more = snapshots.length > SNAPSHOTS_SHOWN ? ` and ${snapshots.length - SNAPSHOTS_SHOWN} more` : "";
+  const indexes = snapshots.map(({ index, problem }) => (problem === null ? index : "corrupt"));
   return [
     line("member", `${whose(report)}, written by ${report.writtenBy}${version(report)}`),
     ...(report.dataFormat > 1 ? [line("level", levelText(report))] : []),
     line("members", names.join(", ") || "none known"),
-    line("snapshots", `${indexes.join(", ") || "none"}${more}`),
+    line("snapshots", nameSome(indexes, SNAPSHOTS_SHOWN) || "none"),
     line("log", logText(log)),
     line("keys", keysText(keys)),
     ...(v3 === null ? [] : [line("v3 data", `up to entry ${v3.consistentIndex}`)]),

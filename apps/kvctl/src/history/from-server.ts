@@ -13,6 +13,7 @@ import type { Moment } from "./moment.ts";
 import { checkNotInside, isRemoval, wasExpiring } from "./past.ts";
 import type { HistoryVisitor, PastState, Revision, Version } from "./past.ts";
 import { readTree } from "../tree/read-tree.ts";
+import { nameSome } from "../io/pluralize.ts";
 
 const NEXT_SOURCE = "run the command on a member with --data-dir, or pass --backup";
 const NAMED_KEYS_MAX = 5;
@@ -87,9 +88,7 @@ export async function stateFromServer(session: Session, root: string, moment: Mo
 
 function warningAbout(keys: readonly string[], problem: string): string[] {
   if (keys.length === 0) return [];
-  const names = onOneLine(keys.slice(0, NAMED_KEYS_MAX).join(", "));
-  const more = keys.length > NAMED_KEYS_MAX ? ` and ${keys.length - NAMED_KEYS_MAX} more` : "";
-  return [`${problem}: ${names}${more}; to check, ${NEXT_SOURCE}`];
+  return [`${problem}: ${onOneLine(nameSome(keys, NAMED_KEYS_MAX))}; to check, ${NEXT_SOURCE}`];
 }
 
 async function readRoot(

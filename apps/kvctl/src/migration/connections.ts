@@ -6,7 +6,7 @@ import { EtcdErrorCode } from "@kv/client";
 import type { Client } from "@kv/client";
 import { isCode } from "@kv/client/internal";
 import type { Call } from "../cli/command.ts";
-import { pluralize } from "../io/pluralize.ts";
+import { nameSome, pluralize } from "../io/pluralize.ts";
 import { findMember } from "../data/locate.ts";
 import { argumentError, failure } from "../errors/kvctl-error.ts";
 import type { Printer } from "../io/print.ts";
@@ -79,9 +79,7 @@ export function unixNanos(): bigint {
 
 /** Formats keys for a message, such as `/a, /b and 3 more`. */
 export function listKeys(nodes: readonly MigrationNode[]): string {
-  const names = [...new Set(nodes.map(({ path }) => path))];
-  const shown = names.slice(0, NAMED_MAX).map(keyOf).join(", ");
-  return names.length <= NAMED_MAX ? shown : `${shown} and ${names.length - NAMED_MAX} more`;
+  return nameSome([...new Set(nodes.map(({ path }) => path))].map(keyOf), NAMED_MAX);
 }
 
 /** Prints a warning that names the nodes, if there are any. */

@@ -6,55 +6,31 @@ import { ExitCode } from "../errors/exit-codes.ts";
 import { bareMessage, describeFailure } from "../errors/format-error.ts";
 import type { Printer } from "../io/print.ts";
 import type { Session } from "../connection/session.ts";
-import type { Call, Command } from "../cli/command.ts";
+import type { Call } from "../cli/command.ts";
+import { pause } from "../connection/outage.ts";
+import { allMembers, healthTable, isInOtherCluster, probeMembers, summarize } from "./member-health.ts";
 
 const CHECK_INTERVAL_SECONDS = 10;
 const WATCH_INTERVAL_MS = 2_000;
-/** Node.js timers fire immediately if the delay exceeds this (24.8 days). */
-const LONGEST_TIMER_MS = 2 ** 31 - 1;
 
-export const clusterHealth: Command = {
-  name: "cluster-health",
-  usage: "",
-  summary: "check the health of each member",
-  example: "kvctl cluster-health --watch --interval 5s",
-  hasJson: true,
-  hidesSurplus: "all",
-  flags: [
-    {
-      name: "forever",
-      short: "f",
-      kind: "boolean",
-      help: "repeat the check until interrupted",
-    },
-    {
-      name: "watch",
-      kind: "boolean",
-      help: "continuously show the leader, term, raft index and latency of each member",
-    },
-    { name: "interval", kind: "duration", help: "time between checks (default: 10s, or 2s with --watch)" },
-  ],
-  style: "keys",
-  sync: false,
-  hasTable: true,
-  run: async (call) => {
-    if (call.globals.output === "json") return printJson(call);
-    if (call.flags.has("watch")) return watchMembers(call);
-    // the exit code matters even if stdout is closed
-    if (!call.flags.has("forever")) call.printer.outliveReader();
-    if (call.globals.table) return printTable(call);
-    if (!call.flags.has("forever")) return (await check(call, [])).exitCode;
-    const intervalMs = intervalFlag(call, CHECK_INTERVAL_SECONDS * 1_000);
-    const signal = interrupt(call);
-    let members: readonly Member[] = [];
-    for (;;) {
-      ({ members } = await check(call, members));
-      call.printer.text(`\nnext check after ${intervalMs / 1_000} second...\n\n`);
-      await pause(intervalMs, signal);
-      if (signal.aborted) return ExitCode.Success;
-    }
-  },
-};
+/** Runs `kvctl cluster-health`. */
+export async function checkHealth(call: Call): Promise<ExitCode> {
+  if (call.globals.output === "json") return printJson(call);
+  if (call.flags.has("watch")) return watchMembers(call);
+  // the exit code matters even if stdout is closed
+  if (!call.flags.has("forever")) call.printer.outliveReader();
+  if (call.globals.table) return printTable(call);
+  if (!call.flags.has("forever")) return (await check(call, [])).exitCode;
+  const intervalMs = intervalFlag(call, CHECK_INTERVAL_SECONDS * 1_000);
+  const signal = interrupt(call);
+  let members: readonly Member[] = [];
+  for (;;) {
+    ({ members } = await check(call, members));
+    call.printer.text(`\nnext check after ${intervalMs / 1_000} second...\n\n`);
+    await pause(intervalMs, signal);
+    if (signal.aborted) return ExitCode.Success;
+  }
+}
 
 /** Runs one check. `known` is the previous member list, which is used if listing the members fails. */
 async function check(
@@ -68,13 +44,12 @@ async function check(
     if (await isHealthy(session.client, member, members, printer)) healthyCount++;
   }
   printer.line(healthyCount > 0 ? "cluster is healthy" : "cluster is unhealthy");
-  return { members, exitCode: statusFor(healthyCount) };
+  return { members, exitCode: statusFor(healthyCount > 0) };
 }
 
 /** Prints one object per check. If it cannot list the members, a repeating check probes the previous ones. */
 async function printJson(call: Call): Promise<ExitCode> {
   const { flags, printer } = call;
-  const { allMembers, probeMembers } = await import("../cluster/member-health.ts");
   const intervalMs = intervalFlag(
     call,
     flags.has("watch") ? WATCH_INTERVAL_MS : CHECK_INTERVAL_SECONDS * 1_000,
@@ -85,8 +60,8 @@ async function printJson(call: Call): Promise<ExitCode> {
     await using session = await call.connect();
     const { client, signal } = session;
     known = await (known.length > 0 ? listMembers(session, printer, known) : allMembers(client, signal));
-    const healths = await probeMembers(client, known, { signal: undefined, now: () => performance.now() });
-    const exitCode = statusFor(healths.filter(({ state }) => state === "healthy").length);
+    const healths = await probeMembers(client, known);
+    const exitCode = statusFor(healths.some(({ state }) => state === "healthy"));
     const members = healths.map(({ member, state, ...probe }) => ({ ...member, health: state, ...probe }));
     printer.json({ healthy: exitCode === ExitCode.Success, members });
     if (stop !== null) await pause(intervalMs, stop);
@@ -95,13 +70,12 @@ async function printJson(call: Call): Promise<ExitCode> {
 }
 
 async function printTable({ printer, connect }: Call): Promise<ExitCode> {
-  const { probeMembers, healthTable } = await import("../cluster/member-health.ts");
   await using session = await connect();
   const members = await listMembers(session, printer);
   const { client, signal } = session;
-  const healths = await probeMembers(client, members, { signal, now: () => performance.now() });
+  const healths = await probeMembers(client, members, signal);
   for (const line of healthTable(healths)) printer.line(line);
-  return statusFor(healths.filter(({ state }) => state === "healthy").length);
+  return statusFor(healths.some(({ state }) => state === "healthy"));
 }
 
 /**
@@ -109,7 +83,6 @@ async function printTable({ printer, connect }: Call): Promise<ExitCode> {
  * code.
  */
 async function watchMembers(call: Call): Promise<ExitCode> {
-  const { allMembers, probeMembers, healthTable, summarize } = await import("../cluster/member-health.ts");
   const intervalMs = intervalFlag(call, WATCH_INTERVAL_MS);
   const signal = interrupt(call);
   let exitCode: ExitCode = ExitCode.Unhealthy;
@@ -118,7 +91,7 @@ async function watchMembers(call: Call): Promise<ExitCode> {
   for (;;) {
     try {
       const members = await allMembers(session.client, signal);
-      const healths = await probeMembers(session.client, members, { signal, now: () => performance.now() });
+      const healths = await probeMembers(session.client, members, signal);
       const [headings = "", ...rows] = healthTable(healths);
       const isGood = (row: number): boolean => healths[row]?.state === "healthy";
       call.printer.screen([
@@ -126,7 +99,7 @@ async function watchMembers(call: Call): Promise<ExitCode> {
         headings,
         ...rows.map((text, row) => call.printer.colorize(text, isGood(row) ? "green" : "red")),
       ]);
-      exitCode = statusFor(healths.filter(({ state }) => state === "healthy").length);
+      exitCode = statusFor(healths.some(({ state }) => state === "healthy"));
     } catch (error) {
       if (signal.aborted) return exitCode;
       // Keep watching, because the user is probably waiting for the cluster to recover.
@@ -152,7 +125,6 @@ async function listMembers(
   known: readonly Member[] = [],
 ): Promise<readonly Member[]> {
   try {
-    const { allMembers } = await import("../cluster/member-health.ts");
     return await allMembers(client, signal);
   } catch (cause) {
     const { text, exitCode } = describeFailure(cause, "keys");
@@ -163,8 +135,8 @@ async function listMembers(
 }
 
 /** As in etcdctl, the cluster counts as healthy if any member is. */
-function statusFor(healthyCount: number): ExitCode {
-  return healthyCount > 0 ? ExitCode.Success : ExitCode.Unhealthy;
+function statusFor(isAnyHealthy: boolean): ExitCode {
+  return isAnyHealthy ? ExitCode.Success : ExitCode.Unhealthy;
 }
 
 /** Returns a signal that the next SIGINT aborts instead of killing the process. */
@@ -175,12 +147,6 @@ function interrupt({ printer }: Call): AbortSignal {
   return controller.signal;
 }
 
-/** Waits for `delayMs` or until `signal` is aborted. */
-async function pause(delayMs: number, signal: AbortSignal): Promise<void> {
-  const { setTimeout: delay } = await import("node:timers/promises");
-  await delay(Math.min(delayMs, LONGEST_TIMER_MS), null, { signal }).catch(() => null);
-}
-
 /** Probes a member and prints the result. The first client URL that responds decides. */
 async function isHealthy(
   client: Client,
@@ -188,7 +154,6 @@ async function isHealthy(
   members: readonly Member[],
   printer: Printer,
 ): Promise<boolean> {
-  const { isInOtherCluster } = await import("../cluster/member-health.ts");
   const { id, clientURLs } = member;
   if (clientURLs.length === 0) {
     printer.line(`member ${id} is unreachable: no available published client urls`);
