@@ -143,11 +143,17 @@ describe.each(packages)("$manifest.name", ({ folder, manifest }) => {
   });
 });
 
-describe("the server's layout", () => {
-  const folder = join(ROOT, "packages/server");
-  const entryPoints = ["index.ts", "internal", "deprecated.ts", "server.ts"];
+describe.each([
+  ["Server layout", "packages/server", ["index.ts", "internal", "deprecated.ts", "server.ts"]],
+  [
+    "kvctl layout",
+    "apps/kvctl",
+    ["main.ts", "code-cache.ts", "run.ts", "program.ts", "version.ts", "commands.ts"],
+  ],
+])("%s", (heading, source, entryPoints) => {
+  const folder = join(ROOT, source);
   const page = readFileSync(join(ROOT, "docs/internals/architecture.md"), "utf8");
-  const table = /^## Server layout\n[^#]*/m.exec(page)[0];
+  const table = new RegExp(`^## ${heading}\\n[^#]*`, "m").exec(page)[0];
   const order = [...entryPoints, ...Array.from(table.matchAll(/^\| `(\w+)`/gm), ([, name]) => name)];
   const rank = (path) => order.indexOf(path.split("/")[1]);
 
