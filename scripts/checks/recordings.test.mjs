@@ -1,4 +1,4 @@
-// Checks that the recordings of etcd in conformance/ are unchanged.
+// Checks that the recordings in conformance/ are unchanged.
 
 import { hash } from "node:crypto";
 import { globSync, readFileSync, statSync } from "node:fs";

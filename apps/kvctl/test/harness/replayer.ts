@@ -1,7 +1,6 @@
 // Typed access to conformance/cli-replay.mjs, which starts servers and replays recorded commands.
 
 import net from "node:net";
-import { vi } from "vitest";
 import { freePort } from "../../../../testing/support/free-port.mjs";
 
 export interface Case {
@@ -9,6 +8,15 @@ export interface Case {
   readonly class?: string;
   readonly argv: readonly string[];
   readonly cluster?: object;
+}
+
+export interface CaseResult {
+  readonly status: string;
+  readonly reasons: readonly string[];
+  /** Absent if the case's setup failed. */
+  readonly actual?: { readonly code: number | null; readonly out: string; readonly err: string };
+  /** The values of the placeholders. */
+  readonly vars: Readonly<Record<string, string | number>>;
 }
 
 export interface ReplayOptions {
@@ -28,7 +36,7 @@ export interface Member {
 /** The exports that these tests use. */
 interface Replayer {
   loadCases(files: readonly string[]): Case[];
-  runCase(recorded: Case, options: ReplayOptions): Promise<{ status: string; reasons: readonly string[] }>;
+  runCase(recorded: Case, options: ReplayOptions): Promise<CaseResult>;
   startCluster(
     program: string,
     spec: object,
@@ -40,7 +48,7 @@ interface Replayer {
 
 // The replayer opens servers only to find free ports, and may get the same port twice. It is a verbatim copy,
 // so patch createServer instead of editing it.
-vi.spyOn(net, "createServer").mockImplementation(() => {
+net.createServer = () => {
   const server = new net.Server();
   const listen = server.listen.bind(server);
   return Object.assign(server, {
@@ -51,7 +59,7 @@ vi.spyOn(net, "createServer").mockImplementation(() => {
       );
     },
   });
-});
+};
 
 export const replayer: Replayer = await import(
   new URL("../../../../conformance/cli-replay.mjs", import.meta.url).href

@@ -1,0 +1,51 @@
+// The recorded cases whose output or exit status has changed since a release. A case that matches again must be
+// removed from this list.
+
+export interface Difference {
+  readonly reason: string;
+  readonly cases: readonly string[];
+}
+
+/** The differences from each release's recording. */
+export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
+  "1.0.0": [
+    {
+      reason: "Regression, not yet fixed: list items lose their digits or their notation.",
+      cases: ["apply/yaml list items with leading zeros", "apply/yaml list items in other notations"],
+    },
+    {
+      reason: "Regression, not yet fixed: a JSON export has typed values instead of strings.",
+      cases: ["export/json: booleans and numbers", "export/json: lists", "export/json: TTLs"],
+    },
+    {
+      reason:
+        "Regression, not yet fixed: a signal to kvctl's process group does not reach the command's group.",
+      cases: ["lock/timeout stops a script with a trap"],
+    },
+    {
+      reason: "An export keeps bytes that are not UTF-8, which 1.0.0 replaced with U+FFFD.",
+      cases: ["export/jsonl: binary"],
+    },
+    {
+      reason: "A YAML export has lists, numbers and booleans without quotes, as the applied file had them.",
+      cases: ["export/yaml: booleans and numbers", "export/yaml: lists", "export/yaml: TTLs"],
+    },
+    {
+      reason:
+        "apply stores null as an empty value. 1.0.0 stored its spelling, which programs took for a setting.",
+      cases: ["apply/yaml null", "apply/json null"],
+    },
+    {
+      reason: "True, FALSE and Null in a list are booleans and null, as YAML 1.2 defines them.",
+      cases: ["apply/yaml list items in capitals"],
+    },
+    { reason: "diff reads every format that apply reads. 1.0.0 rejected YAML.", cases: ["diff/file"] },
+    {
+      reason: "These commands print JSON with -o json, which 1.0.0 ignored.",
+      cases: ["apply", "diff", "ls", "member", "cluster-health", "user", "restore"].map(
+        (name) => `${name}/-o json`,
+      ),
+    },
+    { reason: "The status has the new field `warnings`.", cases: ["cluster/status -o json"] },
+  ],
+};
