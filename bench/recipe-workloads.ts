@@ -16,7 +16,7 @@ import {
 } from "../packages/client/src/index.ts";
 
 /** A build of `@kv/client`. */
-export type Library = Pick<typeof current, "Client" | "Queue">;
+export type Library = typeof current;
 
 /** Sets up a workload, and returns the part to measure, which returns its number of operations. */
 type Prepare = (size: number, connect: (library?: Library) => Client) => Promise<() => Promise<number>>;
@@ -30,14 +30,16 @@ export interface Workload {
 }
 
 /** Long enough that no heartbeat falls into a measurement. */
-const LONG = { ttl: 600 };
+export const LONG = { ttl: 600 };
 const SHORT = { ttl: 6 };
 const OPERATIONS = 200;
-const ANY_VALUE = {
+/** A schema that accepts everything. */
+export const ANY_VALUE = {
   "~standard": { version: 1, vendor: "bench", validate: (value: unknown) => ({ value }) },
 } as const;
 
-const times = <T>(length: number, make: (position: number) => T): T[] =>
+/** Returns a list of `length` results of `make`. */
+export const times = <T>(length: number, make: (position: number) => T): T[] =>
   Array.from({ length }, (_, i) => make(i));
 
 async function repeat(count: number, operation: (position: number) => Promise<unknown>): Promise<number> {
