@@ -3,18 +3,23 @@
 //   1. Every member holds its proposals, so the store does not change.
 //   2. The leader commits the floor and a raft position with an ordinary compare-and-swap.
 //   3. Every member that applies it builds the same snapshot, and passes it to raft as if it had been received.
+//   4. A member releases its proposals once an entry after the snapshot is committed.
 //
-// The position is far ahead in index and term. A member with the snapshot therefore wins against any member
-// without it, and sends it the snapshot. The step follows from the store alone, so a restart resumes it.
+// The position is far ahead in index and term, so that a member with the snapshot wins an election against the
+// members without it, and sends them the snapshot. The step follows from stored data, so a restart resumes it.
+//
+// No majority has acknowledged the snapshot before step 4, so the members without it can still elect a leader.
+// That leader must receive no write, which it would apply below the floor. It must also learn that step 2 is
+// committed, although it may never commit an entry itself: see `#maybeCommit`.
 //
 // An older kvd does not hold its proposals. Its first write cancels the agreement.
 
-import { Message, MessageType, NONE, Role, type NodeId } from "@kv/raft";
+import { EntryType, Message, MessageType, NONE, Role, type MemoryStorage, type NodeId } from "@kv/raft";
 import type { RaftNode } from "@kv/raft/node";
 import type { Store } from "@kv/store";
 import type { Clock } from "../runtime/clock.ts";
 import type { Logger } from "../runtime/logger.ts";
-import { encodeRequest } from "../entries/v2/request-codec.ts";
+import { decodeRequest, encodeRequest } from "../entries/v2/request-codec.ts";
 import { newRequest } from "../entries/v2/request.ts";
 import { recoveredIndex } from "./index-floor.ts";
 
@@ -32,6 +37,8 @@ const PROPOSAL_DELAY_MS = 500;
 export interface FloorAgreementDeps {
   readonly id: NodeId;
   readonly store: Store;
+  /** The durable part of the raft log. */
+  readonly memory: MemoryStorage;
   readonly node: () => RaftNode;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -47,7 +54,8 @@ export class FloorAgreement {
 
   constructor(deps: FloorAgreementDeps) {
     this.#deps = deps;
-    this.#isPending = this.#read()[0] === deps.store.index;
+    const { store, memory } = deps;
+    this.#isPending = this.#read()[0] === store.index || this.#isAtSnapshot(memory.initialState().hardState);
   }
 
   /** Whether the member must hold its proposals. */
@@ -58,14 +66,44 @@ export class FloorAgreement {
   /** Takes the next step. Call it several times per second. */
   tick(): void {
     if (!this.#isPending || this.#isInstalling) return;
+    const { store, node, onFatal } = this.#deps;
     const [etcdIndex, floor, raftIndex = 0, term = 0] = this.#read();
-    if (etcdIndex !== this.#deps.store.index) this.#finish(floor);
-    else if (floor === undefined) this.#maybePropose();
-    else this.#install(floor, raftIndex, term).catch(this.#deps.onFatal);
+    if (etcdIndex !== store.index) {
+      if (!this.#isAtSnapshot(node().status())) this.#finish(floor);
+    } else if (floor !== undefined) this.#install(floor, raftIndex, term).catch(onFatal);
+    else if (!this.#maybeCommit()) this.#maybePropose();
   }
 
   #read(): readonly number[] {
     return this.#deps.store.peek(AGREEMENT_PATH)?.split("/").map(Number) ?? [];
+  }
+
+  /** Whether the member is between steps 3 and 4. */
+  #isAtSnapshot({ commit }: { readonly commit: number }): boolean {
+    const [, floor, raftIndex = 0] = this.#read();
+    return floor === this.#deps.store.index && commit <= raftIndex;
+  }
+
+  /**
+   * Commits the compare-and-swap if the term has jumped after it in the raft log, and returns whether it has.
+   *
+   * Only step 3 makes the term jump, so a compare-and-swap is committed. The leader that appended the last entry
+   * had it, and it is the first one, because any later one fails. Raft cannot find that out by itself: the
+   * members with the snapshot acknowledge no entry of this raft log, yet lose every election against it.
+   */
+  #maybeCommit(): boolean {
+    const { memory } = this.#deps;
+    const entries = memory.entries(memory.firstIndex(), memory.lastIndex() + 1, Infinity);
+    if ("reason" in entries) return false;
+    const swap = entries.find(
+      ({ type, data }) =>
+        type === EntryType.Normal && data !== null && decodeRequest(data)?.path === AGREEMENT_PATH,
+    );
+    if (swap === undefined || entries.at(-1)!.term < swap.term + RAFT_JUMP / 2) return false;
+    const message = this.#messageFromLeader(MessageType.Heartbeat, 0);
+    message.commit = swap.index;
+    this.#deps.node().step(message);
+    return true;
   }
 
   #maybePropose(): void {
@@ -82,7 +120,7 @@ export class FloorAgreement {
   }
 
   async #install(floor: number, index: number, term: number): Promise<void> {
-    const { id, store, node, clock } = this.#deps;
+    const { store, node, clock } = this.#deps;
     const etcdIndex = store.index;
     const isDue = (): boolean => store.index === etcdIndex && node().status().commit < index;
     if (!isDue()) return;
@@ -92,15 +130,19 @@ export class FloorAgreement {
     for await (const chunk of store.freeze(floor).encode({ pause })) chunks.push(chunk);
     this.#isInstalling = false;
     if (!isDue()) return;
-    const status = node().status();
-    const message = new Message(MessageType.Snap, id, NONE);
-    // A leader accepts a snapshot only from a later term.
-    message.term = Math.max(term, status.term + (status.role === Role.Leader ? 1 : 0));
+    const message = this.#messageFromLeader(MessageType.Snap, term);
     message.snapshot = {
       meta: { index, term, confState: node().appliedConfState },
       data: Buffer.concat(chunks),
     };
     node().step(message);
+  }
+
+  /** Creates a message that raft accepts as a leader's. If this member leads, that requires a later term. */
+  #messageFromLeader(type: MessageType, minTerm: number): Message {
+    const { id, node } = this.#deps;
+    const { role, term } = node().status();
+    return new Message(type, id, NONE, Math.max(minTerm, term + (role === Role.Leader ? 1 : 0)));
   }
 
   #finish(floor: number = Infinity): void {

@@ -111,6 +111,7 @@ export class RaftStack {
     this.floorAgreement = new FloorAgreement({
       id: this.id,
       store: this.store,
+      memory: started.memory,
       node: () => this.node,
       clock,
       logger,
