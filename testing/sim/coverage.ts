@@ -29,6 +29,7 @@ export const COVERED = [
   "backup",
   "restore",
   "forceNewCluster",
+  "duringAgreement",
   // Their effects
   "crashAtDiskOperation",
   "unsyncedLost",
@@ -58,6 +59,7 @@ export const COVERED = [
   "restoreInterrupted",
   "forced",
   "forcedLagging",
+  "agreementDisturbed",
   // Paths in the server
   "snapshotSaved",
   "snapshotLoaded",

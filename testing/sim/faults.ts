@@ -1,6 +1,7 @@
 // Injects the faults of a plan into a cluster, and heals them.
 
 import { hasStarted } from "../../packages/server/src/start/checks/decide-start.ts";
+import { awaitStep } from "./agreement-steps.ts";
 import type { SimCluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Exit, Fault } from "./plan.ts";
@@ -30,7 +31,8 @@ export class Faults {
     return this.#recoveries.cluster;
   }
 
-  inject(fault: Fault): void {
+  /** `isAimed` means that all members have restored data, although none is ready. */
+  inject(fault: Fault, isAimed = false): void {
     const cluster = this.#cluster;
     const { world, network, machines } = cluster;
     const machine = cluster.machine("target" in fault ? fault.target : "from" in fault ? fault.from : 0);
@@ -46,7 +48,7 @@ export class Faults {
       case "crashInDiskOperation":
         return this.#crashAt(machine, fault.nth);
       case "loseMachine":
-        if (this.lost !== null || machine.running?.server.readiness.isReady !== true) return;
+        if (this.lost !== null || !(isAimed || machine.running?.server.readiness.isReady === true)) return;
         this.lost = machine;
         return machine.crash(true, Number.POSITIVE_INFINITY);
       case "pause":
@@ -102,6 +104,8 @@ export class Faults {
         return this.#recoveries.backUp(machine);
       case "restore":
         return this.#recoveries.restore(machine, fault);
+      case "duringAgreement":
+        return void this.#duringAgreement(fault);
       case "forceNewCluster":
         return this.#recoveries.force(machine, fault.crashAt);
     }
@@ -116,6 +120,18 @@ export class Faults {
       machine.disk.heal();
       if (machine !== this.lost && !machine.isRetired) machine.startAfter(0);
     }
+  }
+
+  async #duringAgreement({ step, victims, fault }: Fault & { kind: "duringAgreement" }): Promise<void> {
+    const cluster = this.#cluster;
+    const it = await awaitStep(cluster, step);
+    if (it === null) return;
+    cluster.world.count("agreementDisturbed");
+    const { members } = cluster;
+    const others = members.filter((one) => one !== it);
+    const other = others[this.#random.below(others.length)]!;
+    for (const victim of { it: [it], other: [other], others, all: members }[victims])
+      this.inject({ ...fault, target: members.indexOf(victim) }, true);
   }
 
   #restart(machine: Machine, exit: Exit, downMs: number): void {

@@ -1,6 +1,7 @@
 // Draws the plans in which a cluster starts in any order, loses disks, grows and recovers from disasters. They add
 // these faults to an ordinary plan, whose crashes and partitions interrupt them.
 
+import type { AgreementStep } from "./agreement-steps.ts";
 import { drawPlan, drawTarget, FAULTS, type Action, type Fault, type Shape, type Target } from "./plan.ts";
 import { RECOVERY_DELAY_MS } from "./recoveries.ts";
 import type { RandomStream } from "./shared.ts";
@@ -22,7 +23,12 @@ export function isLifecycleSeed(seed: number): boolean {
   return seed % 8 === 0 || seed % 8 === 7;
 }
 
-export function drawLifecycle(random: RandomStream, usual: Shape): { shape: Shape; plan: Action[] } {
+export function drawLifecycle(
+  random: RandomStream,
+  usual: Shape,
+  seed: number,
+): { shape: Shape; plan: Action[] } {
+  if (seed % 32 === 15) return drawAgreement(random, usual);
   const state = random.pick<Shape["state"]>(["new", "new", "existing", "auto", "auto", "auto"]);
   const delayMs = state === "auto" ? AUTO_BOOTSTRAP_MS : 0;
   const shape: Shape = {
@@ -47,6 +53,46 @@ export function drawLifecycle(random: RandomStream, usual: Shape): { shape: Shap
     .flatMap((step) => drawInterruptions(random, step))
     .filter(({ atMs, fault }) => atMs <= shape.planEndMs && isTolerable(fault, shape, recoveryCount));
   const steps = [...ordinary, ...added, ...interruptions].toSorted((a, b) => a.atMs - b.atMs);
+  return { shape, plan: steps.map((step, number) => ({ ...step, number })) };
+}
+
+/** Draws a restore on all members at level 1, whose only faults are aimed at the floor agreement. */
+function drawAgreement(random: RandomStream, usual: Shape): { shape: Shape; plan: Action[] } {
+  const shape: Shape = { ...usual, planEndMs: 13_000, options: { ...usual.options, featureLevel: 1 } };
+  const atMs = 3_000;
+  const crash = (downMs: number) => ({ kind: "restart", target: 0, exit: "power", downMs }) as const;
+  const aim = (step: AgreementStep): Fault => ({
+    kind: "duringAgreement",
+    step,
+    victims: random.pick(["it", "other", "others", "all"]),
+    fault: random.pick([
+      crash(random.between(10, random.pick([300, 3_000]))),
+      { kind: "crashInDiskOperation", target: 0, nth: random.between(1, 10) },
+      { kind: "slowDisk", target: 0, durationMs: 5_000, fsyncMs: 300 },
+      { kind: "loseMachine", target: 0 },
+      {
+        kind: random.pick(["isolate", "pause", "hungDisk"]),
+        target: 0,
+        durationMs: random.between(20, 3_000),
+      },
+    ]),
+  });
+  const faults: Fault[] = [{ kind: "restore", target: 0, backup: 0, isOnAll: true, crashAt: 0 }];
+  // These two faults usually elect a leader without the snapshot: the followers miss the commit of the floor, and
+  // then learn the new term from a leader that fails before it has sent the snapshot.
+  if (random.chance(0.8))
+    faults.push(
+      { kind: "duringAgreement", step: "floorApplied", victims: "others", fault: crash(100) },
+      { kind: "duringAgreement", step: "leaderWithSnapshot", victims: "it", fault: crash(300) },
+    );
+  for (const step of ["floorApplied", "termJumped", "snapshotInstalled", "leaderWithSnapshot"] as const)
+    if (random.chance(0.2)) faults.push(aim(step));
+  if (random.chance(0.6)) faults.push(aim("leaderWithoutSnapshot"));
+  const steps = [
+    { atMs: atMs - 500, fault: { kind: "backup", target: "leader" } as const },
+    ...faults.map((fault, i) => ({ atMs: atMs + i, fault })),
+    ...drawPlan(random, shape).filter((action) => "operation" in action),
+  ].toSorted((a, b) => a.atMs - b.atMs);
   return { shape, plan: steps.map((step, number) => ({ ...step, number })) };
 }
 

@@ -228,6 +228,9 @@ export class Machine implements Host {
       const kind = LOGGED.get(String(fields?.["code"] ?? message));
       if (kind !== undefined) this.#world.count(kind);
       if (kind === "snapshotRestored") this.restoredAtMs = this.#world.nowMs;
+      // No simulated member runs an older kvd, so the floor agreement must never be cancelled.
+      if (fields?.["code"] === "index-floor-skipped")
+        this.#world.violate("index-reused", `${this.name}: ${message}`);
       if (this.#world.isTracing)
         this.#world.trace(`  ${this.name}: ${message} ${JSON.stringify(fields ?? {})}`);
     };

@@ -2,6 +2,7 @@
 // plan, which makes shrinking possible. An action that does not apply when it is due does nothing.
 
 import type { ServerOptions } from "../../packages/server/src/config/config.ts";
+import type { AgreementStep } from "./agreement-steps.ts";
 import { drawSwarm, type RandomStream } from "./shared.ts";
 
 const PLAN_END_MS = 10_000;
@@ -73,6 +74,16 @@ export type Fault =
       readonly backup: number;
       readonly isOnAll: boolean;
       readonly crashAt: number;
+    }
+  /**
+   * Waits until a member reaches a step of the floor agreement, then injects `fault` on that member, on one other
+   * member, on all others or on all. The target of `fault` is ignored.
+   */
+  | {
+      readonly kind: "duringAgreement";
+      readonly step: AgreementStep;
+      readonly victims: "it" | "other" | "others" | "all";
+      readonly fault: Fault & { readonly target: Target };
     }
   /** All disks are lost except that of the target. */
   | { readonly kind: "forceNewCluster"; readonly target: Target; readonly crashAt: number }

@@ -62,7 +62,7 @@ function draw(
   const drawn = drawShape(world.random("shape"), seed);
   const usual: Shape = client ? { ...drawn, options: { ...drawn.options, featureLevel: 1 } } : drawn;
   const { shape, plan: base } = isLifecycleSeed(seed)
-    ? drawLifecycle(world.random("lifecycle"), usual)
+    ? drawLifecycle(world.random("lifecycle"), usual, seed)
     : { shape: usual, plan: drawPlan(world.random("plan"), usual) };
   const plan = [0, 2, 5].includes(seed % 7) ? withLevelActions(base, world.random("level")) : base;
   return client ? withClientFaults(world.random("client"), shape, plan) : { shape, plan };
