@@ -6,36 +6,40 @@ import { isHangupIgnored } from "@kv/server/internal";
 import { Printer } from "./io/print.ts";
 import { runProgram } from "./program.ts";
 import { confirmOnTerminal } from "./io/stdin.ts";
-import { StandardStream, openPrivateStream } from "./io/stdout.ts";
-import { hasColors, isScreen, isTerminal } from "./io/terminal.ts";
+import { StandardStream, openPrivateStream, replaceProcessStderr } from "./io/stdout.ts";
+import { exitProcess, hasColors, isScreen, isTerminal } from "./io/terminal.ts";
 
 const STDIN = 0;
 const STDOUT = 1;
 const STDERR = 2;
 
 export async function run(): Promise<never> {
+  // Node.js would open its debugger, through which any local user can run code.
+  process.on("SIGUSR1", () => undefined);
+  const stderr: StandardStream = new StandardStream({
+    fd: STDERR,
+    openStream: () => openPrivateStream(STDERR, openProcessStderr),
+    // stderr errors cannot be reported anywhere, and the exit code still shows the outcome.
+    onReaderGone: () => undefined,
+    onFailure: () => undefined,
+  });
+  const openProcessStderr = replaceProcessStderr(stderr);
   // `lock` and `register` start this program again, with an IPC channel, to supervise their command.
   if (process.argv[2] === "--watchdog" && process.send !== undefined)
     await (await import("./holders/watchdog.ts")).runWatchdog();
   if (isHangupIgnored()) process.on("SIGHUP", () => undefined);
   const { env: environment } = process;
-  const stderr = new StandardStream({
-    fd: STDERR,
-    openStream: () => openPrivateStream(STDERR, () => process.stderr),
-    // stderr errors cannot be reported anywhere, and the exit code still shows the outcome.
-    onReaderGone: () => undefined,
-    onFailure: () => undefined,
-  });
   let outlivesReader = false;
   const stdout = new StandardStream({
     fd: STDOUT,
     openStream: () => openPrivateStream(STDOUT, () => process.stdout),
     onReaderGone: () => {
-      if (!outlivesReader) process.exit(ExitCode.Success); // normal for `kvctl ls | head`
+      if (!outlivesReader) exitProcess(ExitCode.Success); // normal for `kvctl ls | head`
     },
     onFailure: ({ message }) => {
       stderr.write(`${message}\n`);
-      process.exit(ExitCode.Failed);
+      if (!stderr.isQueueing) exitProcess(ExitCode.Failed);
+      void stderr.written().then(() => exitProcess(ExitCode.Failed));
     },
   });
   const printer = new Printer({
@@ -62,5 +66,5 @@ export async function run(): Promise<never> {
   await stdout.written();
   await stderr.written();
   // Exit explicitly, because a natural shutdown spends milliseconds on teardown.
-  process.exit(exitCode);
+  exitProcess(exitCode);
 }

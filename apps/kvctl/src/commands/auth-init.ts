@@ -5,6 +5,7 @@ import { credentialsOf } from "../connection/credentials.ts";
 import type { Credentials } from "../connection/credentials.ts";
 import { KvctlError } from "../errors/kvctl-error.ts";
 import { readPassword } from "../io/stdin.ts";
+import { isTerminal } from "../io/terminal.ts";
 import { isCreated, noArguments, promptNewPassword } from "./auth-command.ts";
 import type { Call, Command } from "../cli/command.ts";
 
@@ -55,7 +56,7 @@ async function rootCredentials({ globals, printer }: Call): Promise<Credentials>
   if (given !== undefined) return given;
   const password = await promptNewPassword(printer);
   // A typing error would lock the administrator out.
-  if (process.stdin.isTTY && (await readPassword("Repeat the password: ", printer)) !== password)
+  if (isTerminal(0) && (await readPassword("Repeat the password: ", printer)) !== password)
     throw new KvctlError("E_ARGUMENT", "the passwords do not match");
   return { username, password };
 }

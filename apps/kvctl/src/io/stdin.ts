@@ -1,13 +1,18 @@
 // Reads passwords, values, exports and confirmations from stdin. One stream may contain several of them in
 // sequence, as in `printf 'password\nvalue' | kvctl -u root set /a`.
 
+import { constants, openSync } from "node:fs";
+import type { ReadStream } from "node:tty";
 import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import type { Printer } from "./print.ts";
+import { isTerminal } from "./terminal.ts";
 import { decodeText, systemReason, utf16Of } from "./text-file.ts";
 
 // The server rejects larger form bodies.
 const VALUE_LIMIT_BYTES = 10 * 1024 * 1024;
 const LINE_FEED = 0x0a;
+const STDIN = 0;
+const STDERR = 2;
 
 /** A buffered byte stream that several consumers read in turn. */
 export class InputBytes {
@@ -113,7 +118,7 @@ export const PASSWORD_PROMPT = "Password: ";
  * @throws {KvctlError} E_ARGUMENT if the user cancels the prompt on a terminal
  */
 export async function readPassword(prompt: string, printer: Pick<Printer, "question">): Promise<string> {
-  if (process.stdin.isTTY) {
+  if (isTerminal(STDIN)) {
     return readFromTerminal(prompt, (text) => printer.question(text, { isTyped: true }));
   }
   printer.question(prompt, { isTyped: false });
@@ -135,10 +140,11 @@ const typedAhead: string[] = [];
 async function readFromTerminal(prompt: string, show: (text: string) => void): Promise<string> {
   const { createInterface } = await import("node:readline");
   const { promise, resolve, reject } = Promise.withResolvers<string | null>();
+  using terminal = openTerminal();
+  const { input } = terminal;
   // Without an output stream, readline echoes nothing. Create it before showing the prompt, so that
   // immediately typed or pasted input is hidden too.
-  const lines = createInterface({ input: process.stdin, terminal: true });
-  process.stdin.ref(); // undoes an earlier prompt's unref; otherwise kvctl would exit with 0 while it waits
+  const lines = createInterface({ input, terminal: true });
   let isInterrupted = false;
   lines.on("line", (line) => {
     typedAhead.push(line);
@@ -149,7 +155,7 @@ async function readFromTerminal(prompt: string, show: (text: string) => void): P
     resolve(null);
   });
   lines.once("close", () => resolve(null));
-  process.stdin.once("error", reject); // the terminal was closed
+  input.once("error", reject); // the terminal was closed
   if (typedAhead.length > 0) resolve(null);
   show(prompt);
   try {
@@ -159,8 +165,7 @@ async function readFromTerminal(prompt: string, show: (text: string) => void): P
   } finally {
     show("\n");
     lines.close(); // restores echo
-    process.stdin.off("error", reject);
-    process.stdin.unref();
+    input.off("error", reject);
   }
   // This kills the process, unless the command handles SIGINT.
   if (isInterrupted) process.kill(process.pid, "SIGINT");
@@ -172,8 +177,9 @@ async function readFromTerminal(prompt: string, show: (text: string) => void): P
 /** Prompts on stderr. Only "y" and "yes" confirm; EOF and Ctrl-C decline. */
 export async function confirmOnTerminal(question: string): Promise<boolean> {
   const { createInterface } = await import("node:readline/promises");
-  const lines = createInterface({ input: process.stdin, output: process.stderr });
-  process.stdin.ref(); // undoes an earlier prompt's unref
+  using terminal = openTerminal();
+  const output = new (process.getBuiltinModule("node:tty").WriteStream)(STDERR);
+  const lines = createInterface({ input: terminal.input, output });
   const closed = new AbortController();
   lines.once("close", () => closed.abort());
   try {
@@ -183,6 +189,18 @@ export async function confirmOnTerminal(question: string): Promise<boolean> {
     throw error;
   } finally {
     lines.close();
-    process.stdin.unref();
+  }
+}
+
+/** Opens the terminal again for one prompt. `process.stdin` would leave it non-blocking for kvctl's command. */
+function openTerminal(): Disposable & { readonly input: ReadStream } {
+  const tty = process.getBuiltinModule("node:tty");
+  try {
+    const input = new tty.ReadStream(openSync("/dev/stdin", constants.O_RDONLY | constants.O_NOCTTY));
+    return { input, [Symbol.dispose]: () => void input.destroy() };
+  } catch {
+    // The terminal belongs to another user, as after su. Only the stream's handle can restore the flag.
+    const input = process.stdin.ref();
+    return { input, [Symbol.dispose]: () => Reflect.get(input.unref(), "_handle")?.setBlocking(true) };
   }
 }

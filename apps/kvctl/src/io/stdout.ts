@@ -1,7 +1,7 @@
 // Writes synchronously to stdout or stderr. Node.js's streams take 4 to 9 ms to load, and synchronous writes
 // let the program exit as soon as its work is done.
 
-import { constants, fstatSync, openSync, writeSync } from "node:fs";
+import { constants, fstatSync, openSync, write, writeSync } from "node:fs";
 import type { Writable } from "node:stream";
 import { KvctlError, codeOf, messageOf } from "../errors/kvctl-error.ts";
 
@@ -24,6 +24,11 @@ export class StandardStream {
 
   constructor(options: StandardStreamOptions) {
     this.#options = options;
+  }
+
+  /** Whether writes may complete later, so that the program must await {@link written} before it exits. */
+  get isQueueing(): boolean {
+    return this.#stream !== null;
   }
 
   write(data: string | Uint8Array): void {
@@ -67,24 +72,58 @@ export class StandardStream {
   }
 }
 
+/** The streams by inode. After `2>&1`, stdout and stderr share one, which keeps their output in order. */
+const threadStreams = new Map<number, Writable>();
+
 /**
- * Opens a stream for `openStream`, using `shared` for anything but a pipe.
+ * Opens a stream for `openStream`, using `shared` for a file or a terminal.
  *
- * A stream sets O_NONBLOCK on the open file description, which could make a service started by the same
- * script lose output or crash. A pipe is therefore reopened.
+ * Node.js's stream for a pipe or socket sets O_NONBLOCK on the open file description, so other programs that share
+ * it would lose output or crash. A pipe is therefore reopened. If that is impossible, a thread does the writing.
  */
 export function openPrivateStream(fd: number, shared: () => Writable): Writable {
-  const own = reopenPipe(fd);
-  if (own === null) return shared();
+  const stat = fstatSync(fd);
+  if (process.platform === "win32" || !(stat.isFIFO() || stat.isSocket())) return shared();
   const { Socket } = process.getBuiltinModule("node:net");
-  return new Socket({ fd: own, readable: false, writable: true });
+  try {
+    const own = openSync(`/proc/self/fd/${fd}`, constants.O_WRONLY | constants.O_NONBLOCK);
+    return new Socket({ fd: own, readable: false, writable: true });
+  } catch {
+    // a socket, another user's pipe, no reader, or no /proc
+    const stream = threadStreams.get(stat.ino) ?? openThreadStream(fd, shared);
+    if (stat.ino !== 0) threadStreams.set(stat.ino, stream);
+    return stream;
+  }
 }
 
-function reopenPipe(fd: number): number | null {
-  try {
-    if (!fstatSync(fd).isFIFO()) return null;
-    return openSync(`/proc/self/fd/${fd}`, constants.O_WRONLY | constants.O_NONBLOCK);
-  } catch {
-    return null; // another user's pipe, no reader, or no /proc
-  }
+function openThreadStream(fd: number, shared: () => Writable): Writable {
+  let overflow: Writable | undefined;
+  const writeAll = (bytes: Buffer, done: (error?: Error | null) => void): void =>
+    write(fd, bytes, (error, count) => {
+      // If the descriptor is already non-blocking, Node.js's stream does no harm. `done` gets its errors.
+      if (error?.code === "EAGAIN") (overflow ??= shared().on("error", () => undefined)).write(bytes, done);
+      else if (error !== null || count === bytes.length) done(error);
+      else writeAll(bytes.subarray(count), done);
+    });
+  return new (process.getBuiltinModule("node:stream").Writable)({
+    writev: (chunks, done) => writeAll(Buffer.concat(chunks.map(({ chunk }) => chunk)), done),
+  });
+}
+
+/**
+ * Redirects `process.stderr` to `stream`, and returns a function that opens the original. Node.js reads the property
+ * whenever a socket closes, and the original would then make a shared pipe non-blocking.
+ */
+export function replaceProcessStderr(stream: StandardStream): () => Writable {
+  const original = Object.getOwnPropertyDescriptor(process, "stderr");
+  let replacement: Writable | undefined;
+  const get = (): Writable =>
+    (replacement ??= new (process.getBuiltinModule("node:stream").Writable)({
+      write: (chunk: Buffer, _encoding, done) => {
+        stream.write(chunk);
+        done();
+      },
+    }));
+  Object.defineProperty(process, "stderr", { get });
+  return () => original?.get?.call(process);
 }
