@@ -34,6 +34,11 @@ export class Relay implements AsyncDisposable {
     return relay;
   }
 
+  /** Whether a connection is open. */
+  get isInUse(): boolean {
+    return this.#sockets.size > 0;
+  }
+
   /** Resolves when a single connection has sent `bytes` bytes to the target since it opened. */
   carried(bytes: number): Promise<void> {
     return new Promise((reached) => {

@@ -26,7 +26,7 @@ try {
     input: join(import.meta.dirname, "main.mjs"),
     platform: "node",
     resolve: { conditionNames: ["@kv/source", "import", "node", "default"] },
-    plugins: [ownVersion(), consoleInside(), nativePasswords(), bundledLicences()],
+    plugins: [globalProcess(), ownVersion(), consoleInside(), nativePasswords(), bundledLicences()],
     output: { file: main, format: "esm", codeSplitting: false },
   });
   const config = join(directory, "sea.json");
@@ -53,6 +53,16 @@ function smallNode() {
   const node = join(directory, "node");
   copyFileSync(process.execPath, node);
   return spawnSync("strip", [node]).status === 0 ? node : process.execPath;
+}
+
+/** Replaces `node:process`, whose ES module opens all standard streams and so makes shared pipes non-blocking. */
+function globalProcess() {
+  const stub = "\0process";
+  return {
+    name: "global-process",
+    resolveId: (id) => (id === "node:process" ? stub : null),
+    load: (id) => (id === stub ? "export default globalThis.process;" : null),
+  };
 }
 
 /** Inlines the version, because the executable has no package.json. */

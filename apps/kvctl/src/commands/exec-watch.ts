@@ -18,13 +18,20 @@ export const execWatch: Command = {
   run: async (call) => {
     const [, program, ...programArguments] = call.words;
     if (program === undefined) throw argumentError("key and command to exec required");
+    const [{ inheritance }, { startProgram }] = await Promise.all([
+      import("../process/inheritance.ts"),
+      import("../process/launcher.ts"),
+    ]);
+    inheritance();
     const running = new Set<ChildProcess>();
     for await (const event of watchedEvents(call)) {
       if (isDirectoryEvent(event)) call.printer.note(`Ignored dir ${event.node.key} change`);
       else {
         const { variables, missing } = variablesOf(event);
         for (const reason of missing) call.printer.warn(reason);
-        const problem = await start(running, [program, ...programArguments], variables);
+        const problem = await start(running, () =>
+          startProgram([program, ...programArguments], { variables, streams: [1, 2] }),
+        );
         if (problem === null) continue;
         // etcdctl prints no newline here.
         call.printer.noteText(`exec: ${JSON.stringify(program)}: ${problem}`);
@@ -75,19 +82,10 @@ function variablesOf({ action, node }: ChangeEvent): {
  * Spawns the program and keeps it in `running` until it exits. Resolves to null, or to the reason why
  * spawning failed. The program's exit code is ignored.
  */
-async function start(
-  running: Set<ChildProcess>,
-  [program, ...programArguments]: readonly [string, ...string[]],
-  variables: NodeJS.ProcessEnv,
-): Promise<string | null> {
-  // Loaded lazily, because it pulls in the networking modules.
-  const { spawn } = process.getBuiltinModule("node:child_process");
+async function start(running: Set<ChildProcess>, spawn: () => ChildProcess): Promise<string | null> {
   try {
     // spawn throws some errors synchronously, for example if the script is open for writing.
-    const child = spawn(program, programArguments, {
-      stdio: ["ignore", "inherit", "inherit"],
-      env: { ...process.env, ...variables },
-    });
+    const child = spawn();
     await once(child, "spawn");
     running.add(child);
     child.once("exit", () => running.delete(child));

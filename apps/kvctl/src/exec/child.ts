@@ -2,23 +2,19 @@
 // caller knows only kvctl's PID, so the two processes are signalled, suspended and killed together.
 
 import type { ExitCode } from "../errors/exit-codes.ts";
-import { watchGroupSignals } from "../process/group-signals.ts";
-import type { Invocation } from "../process/invocation.ts";
 import { prepareLaunch } from "../process/launcher.ts";
 import { processStat } from "../process/proc-stat.ts";
-import { sendSignal } from "../process/session.ts";
-import {
-  FORWARDED_WHILE_RUNNING,
-  forwardedSignals,
-  isFromTerminal,
-  trapSignals,
-} from "../process/signals.ts";
+import { deliver } from "../process/signal-router.ts";
+import { SignalWitness } from "../process/signal-witness.ts";
+import { FORWARDED_WHILE_RUNNING, trapSignals } from "../process/signals.ts";
+import { programOf } from "../process/trampoline.ts";
+import type { Argv } from "../process/trampoline.ts";
 
 /** Resolves to the command's exit status. */
-export async function runAsChild(command: Invocation, env: NodeJS.ProcessEnv): Promise<ExitCode> {
-  const launch = await prepareLaunch();
+export async function runAsChild(command: Argv, variables: NodeJS.ProcessEnv): Promise<ExitCode> {
   const otherSignals = [...FORWARDED_WHILE_RUNNING, "SIGTSTP"] as const;
-  await using group = await watchGroupSignals([...forwardedSignals(), ...otherSignals]);
+  await using witness = new SignalWitness();
+  const [launch] = await Promise.all([prepareLaunch(), witness.ready]);
   let isStarted = false;
   let isSuspending = false;
 
@@ -31,23 +27,24 @@ export async function runAsChild(command: Invocation, env: NodeJS.ProcessEnv): P
   };
   const forward = async (signal: NodeJS.Signals): Promise<void> => {
     if (signal === "SIGTSTP" || signal === "SIGCONT") isSuspending = signal === "SIGTSTP";
-    const mayBeDuplicate = isStarted && (isFromTerminal(signal) || (await group.includes(signal)));
+    const wasStarted = isStarted;
+    const received = await witness.classify(signal);
     const started = await child.catch(() => null); // a failure to start is thrown below
     // As in the kernel, SIGCONT cancels a pending SIGTSTP.
-    if (started === null || (signal === "SIGTSTP" && !isSuspending)) return;
+    if (received === null || started === null || (signal === "SIGTSTP" && !isSuspending)) return;
     // A command such as `timeout` leaves the group.
-    const isInGroup = processStat(started.pid)?.group === processStat(process.pid)?.group;
-    if (!mayBeDuplicate || !isInGroup) sendSignal(started.pid, signal);
+    const sharesGroup = wasStarted && processStat(started.pid)?.group === processStat(process.pid)?.group;
+    deliver(received, started.pid, { sharesGroup });
     maybeSuspend(started.pid);
   };
   const onSignal = (signal: NodeJS.Signals): void => void forward(signal);
   trapSignals(onSignal);
   for (const signal of otherSignals) process.on(signal, onSignal);
 
-  const child = launch(command, { env });
+  const child = launch(programOf(command, { variables }));
   const { pid, status } = await child;
   isStarted = true;
-  group.guard(pid);
+  witness.guard(pid);
   process.on("SIGCHLD", () => {
     if (processStat(pid)?.isStopped === true) maybeSuspend(pid);
   });

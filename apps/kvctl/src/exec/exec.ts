@@ -1,29 +1,27 @@
 // `exec` runs a command with the keys of some directories in its environment. If possible, the command replaces
 // kvctl. Otherwise it runs as a child.
 
-import { existsSync } from "node:fs";
 import { loadsCode, toVariables } from "../apply/variables.ts";
 import type { ExitCode } from "../errors/exit-codes.ts";
 import type { Call } from "../cli/command.ts";
 import { directoryArgument, readDirectories } from "../tree/read-directories.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
-import { ENV_PROGRAM, isEnvArgument } from "../process/ignored-signals.ts";
 import { splitInvocation, warnIfInit } from "../process/invocation.ts";
-import type { Invocation } from "../process/invocation.ts";
+import { maybeReplaceProcess } from "../process/launcher.ts";
 import { maybeRaiseInterrupt } from "../process/signals.ts";
 import { runAsChild } from "./child.ts";
 
-/** Linux's limit for one variable (MAX_ARG_STRLEN), and its lowest limit for all variables and arguments. */
+/** Linux's limit for one variable (MAX_ARG_STRLEN). */
 const VARIABLE_MAX_BYTES = 128 * 1_024;
 
 export async function runExec(call: Call): Promise<ExitCode> {
   const { words, command } = splitInvocation(call);
   if (command === null || words.length === 0) throw argumentError("expected DIR… -- COMMAND");
-  const env = { ...process.env, ...(await readVariables(call, words.map(directoryArgument))) };
-  maybeReplaceProcess(command, env);
+  const variables = await readVariables(call, words.map(directoryArgument));
+  maybeReplaceProcess(command, variables);
 
   warnIfInit(call.printer);
-  return maybeRaiseInterrupt(await runAsChild(command, env));
+  return maybeRaiseInterrupt(await runAsChild(command, variables));
 }
 
 async function readVariables(call: Call, directories: readonly string[]): Promise<Record<string, string>> {
@@ -48,14 +46,4 @@ async function readVariables(call: Call, directories: readonly string[]): Promis
       );
   }
   return Object.fromEntries(Array.from(variables, ([name, { value }]) => [name, value]));
-}
-
-/** Returns only if the command cannot replace kvctl. `process.execve` needs Node.js 22.15, and closes descriptors. */
-function maybeReplaceProcess({ argv, descriptors }: Invocation, env: NodeJS.ProcessEnv): void {
-  const mayBeTooLarge = Buffer.byteLength(JSON.stringify([argv, env])) > VARIABLE_MAX_BYTES / 2;
-  if (descriptors.length > 0 || mayBeTooLarge || isEnvArgument(argv[0]) || !existsSync(ENV_PROGRAM)) return;
-  // Node.js ignores these signals, which the command would inherit. A handled signal reverts to its default.
-  for (const signal of ["SIGPIPE", "SIGXFSZ"]) process.on(signal, () => undefined);
-  // Node.js aborts if `execve` fails, so env looks for the program.
-  process.execve?.(ENV_PROGRAM, ["env", ...argv], env);
 }

@@ -4,7 +4,7 @@ import { posix } from "node:path";
 import type { Call } from "../cli/command.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { splitInvocation } from "../process/invocation.ts";
-import type { Invocation } from "../process/invocation.ts";
+import type { Argv } from "../process/trampoline.ts";
 
 /** One day. It keeps every delay that derives from the TTL within the range of a timer. */
 const TTL_MAX_SECONDS = 86_400;
@@ -14,7 +14,7 @@ export interface HolderArguments {
   /** The other arguments before `--`. */
   readonly rest: readonly string[];
   /** The program and its arguments, or null if there is no `--`. */
-  readonly command: Invocation | null;
+  readonly command: Argv | null;
   /** The TTL in seconds. */
   readonly ttl: number;
 }

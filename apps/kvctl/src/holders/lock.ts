@@ -12,11 +12,12 @@ import { ExitCode, programStatus } from "../errors/exit-codes.ts";
 import { bareMessage } from "../errors/format-error.ts";
 import type { Call } from "../cli/command.ts";
 import { KvctlError, argumentError, messageOf } from "../errors/kvctl-error.ts";
-import { isTermination, maybeRaiseInterrupt, trapSignals } from "../process/signals.ts";
+import { inheritance } from "../process/inheritance.ts";
+import { isTermination, maybeRaiseInterrupt, monotonicMs, trapSignals } from "../process/signals.ts";
+import { programOf } from "../process/trampoline.ts";
 import { Acquisition } from "./acquire.ts";
 import { holderArguments } from "./arguments.ts";
 import { Job } from "./job.ts";
-import { monotonicMs } from "./watchdog.ts";
 
 const DEFAULT_TTL_SECONDS = 15;
 /** The time between SIGTERM and SIGKILL, as a fraction of the TTL. */
@@ -41,7 +42,7 @@ async function holdLock(call: Call): Promise<ExitCode> {
   const interrupt = new AbortController();
   trapSignals((name) => {
     if (job !== null) job.signal(name);
-    else if (isTermination(name) && !command.ignoredSignals.includes(name)) interrupt.abort(name);
+    else if (isTermination(name) && !inheritance().ignoredSignals.includes(name)) interrupt.abort(name);
   });
 
   const { signal } = interrupt;
@@ -63,7 +64,7 @@ async function holdLock(call: Call): Promise<ExitCode> {
     });
     const lost = held.signal;
     if (!lost.aborted) {
-      job = new Job({ command, variables, deadlineMs, graceMs: ttl * 1_000 * GRACE }, printer);
+      job = new Job(programOf(command, { variables }), { deadlineMs, graceMs: ttl * 1_000 * GRACE }, printer);
       lost.addEventListener("abort", () => job?.send({ type: "stop" }));
       const { status, isStopped } = await job.done;
       if (!isStopped) return status;

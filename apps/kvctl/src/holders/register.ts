@@ -6,14 +6,15 @@ import { once } from "node:events";
 import { ClientError, EtcdError, EtcdErrorCode, register } from "@kv/client";
 import type { Client, Lease, Registration } from "@kv/client";
 import { isCode } from "@kv/client/internal";
-import { isHangupIgnored } from "@kv/server/internal";
 import { ExitCode } from "../errors/exit-codes.ts";
 import { bareMessage, isTemporary } from "../errors/format-error.ts";
 import type { Call } from "../cli/command.ts";
 import { failureLine, pause, untilAborted } from "../connection/outage.ts";
 import type { Session } from "../connection/session.ts";
 import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
+import { inheritance } from "../process/inheritance.ts";
 import { isTermination, trapSignals } from "../process/signals.ts";
+import { programOf } from "../process/trampoline.ts";
 import { holderArguments } from "./arguments.ts";
 import { healthChanges, probeOf } from "./health-check.ts";
 import type { Probe } from "./health-check.ts";
@@ -30,6 +31,7 @@ export async function runRegister(call: Call): Promise<ExitCode> {
   const { key, rest, command, ttl } = holderArguments(call, DEFAULT_TTL_SECONDS);
   const [value = ""] = rest;
   if (value === "" || rest.length > 1) throw argumentError("expected KEY VALUE [-- COMMAND]");
+  const { ignoredSignals } = inheritance();
   const probe = probeOf(call.flags);
   const drainMs = call.flags.durationMs("drain") ?? 0;
   call.printer.keepPromptsOffStdout();
@@ -39,19 +41,18 @@ export async function runRegister(call: Call): Promise<ExitCode> {
   const interrupt = new AbortController();
   const skipDrain = new AbortController();
   trapSignals((name) => {
-    const forward = (): void => job?.signal(name);
-    const keepsKey =
-      name === "SIGHUP" ? job !== null || isHangupIgnored() : command?.ignoredSignals.includes(name) === true;
-    if (!isTermination(name) || keepsKey) forward();
+    // Without a command, SIGINT and SIGTERM are the only way to withdraw the key.
+    const isIgnored = ignoredSignals.includes(name) && (job !== null || name === "SIGHUP");
+    if (!isTermination(name) || isIgnored || (name === "SIGHUP" && job !== null)) job?.signal(name);
     else {
       if (name === "SIGINT" && interrupt.signal.aborted) skipDrain.abort();
       // Withdraw first, so that clients are not routed to a service that is shutting down.
       interrupt.abort();
-      void withdrawn.then(forward, forward);
+      job?.signal(name, withdrawn);
     }
   });
-  const options = { variables: {}, graceMs: GRACE_MS, deadlineMs: null };
-  const job = command === null ? null : new Job({ command, ...options }, call.printer);
+  const options = { graceMs: GRACE_MS, deadlineMs: null };
+  const job = command === null ? null : new Job(programOf(command), options, call.printer);
   const stop = job === null ? interrupt.signal : AbortSignal.any([interrupt.signal, job.exited]);
   job?.exited.addEventListener("abort", () => skipDrain.abort());
   const withdrawn = registrar

@@ -1,23 +1,27 @@
 // The watchdog: a second kvctl process that starts the command of `lock` or `register`, and stops it when kvctl
 // cannot.
 //
-//   kvctl ◄── IPC channel ──► watchdog (own session) ──► command (own session and process group)
+//   kvctl ◄── IPC channel ──► watchdog ──► command and its process tree
+//
+// Both children call setsid(2), so signals to kvctl's process group do not reach them.
 //
 // If kvctl is killed, the channel closes. If kvctl is stopped or cut off from the cluster, it no longer extends
-// the deadline. In both cases the watchdog sends SIGTERM, and then kills the command's session. Because the
+// the deadline. In both cases the watchdog sends SIGTERM, and then kills the command's process tree. Because the
 // watchdog is the command's parent, the command never runs unsupervised.
 
 import { ExitCode } from "../errors/exit-codes.ts";
 import { KvctlError } from "../errors/kvctl-error.ts";
-import type { Invocation } from "../process/invocation.ts";
+import { exitProcess } from "../io/terminal.ts";
 import { prepareLaunch } from "../process/launcher.ts";
-import { FORWARDED_WHILE_RUNNING, forwardedSignals } from "../process/signals.ts";
-import { CommandSession } from "./command-session.ts";
+import { TreeRouter } from "../process/signal-router.ts";
+import { SignalWitness } from "../process/signal-witness.ts";
+import { FORWARDED_WHILE_RUNNING, forwardedSignals, monotonicMs } from "../process/signals.ts";
+import type { Received } from "../process/signals.ts";
+import type { Program } from "../process/trampoline.ts";
 
 export interface JobOptions {
-  readonly command: Invocation;
-  /** Variables to add to the command's environment. */
-  readonly variables: Readonly<Record<string, string>>;
+  readonly program: Program;
+  readonly ignoredSignals: readonly NodeJS.Signals[];
   /** The time between SIGTERM and SIGKILL. */
   readonly graceMs: number;
   /** When to send SIGKILL, by {@link monotonicMs}. SIGTERM comes `graceMs` earlier. null means never. */
@@ -27,7 +31,7 @@ export interface JobOptions {
 /** A message from kvctl to the watchdog. The first message is the {@link JobOptions}. */
 export type Order =
   | { readonly type: "extend"; readonly deadlineMs: number }
-  | { readonly type: "signal"; readonly signal: NodeJS.Signals; readonly isFromTerminal: boolean }
+  | { readonly type: "signal"; readonly signal: Received }
   | { readonly type: "stop" };
 
 export interface Outcome {
@@ -38,16 +42,11 @@ export interface Outcome {
   readonly problem: string | null;
 }
 
-/** A message from the watchdog to kvctl. `exited` is about the command, and `done` about its whole session. */
+/** A message from the watchdog to kvctl. `exited` is about the command, and `done` about its whole process tree. */
 export type Report =
-  | { readonly type: "started"; readonly session: number }
+  | { readonly type: "started"; readonly pid: number }
   | { readonly type: "exited" }
   | { readonly type: "done"; readonly outcome: Outcome };
-
-/** Reads the monotonic clock. Unlike `performance.now()`, it is the same in all processes. */
-export function monotonicMs(): number {
-  return Number(process.hrtime.bigint()) / 1e6;
-}
 
 /** Runs the watchdog process. */
 export async function runWatchdog(): Promise<never> {
@@ -60,10 +59,10 @@ export async function runWatchdog(): Promise<never> {
     process.once("message", (options: JobOptions) => resolve(supervise(options))),
   );
   await report({ type: "done", outcome });
-  process.exit(ExitCode.Success);
+  exitProcess(ExitCode.Success);
 }
 
-async function supervise({ command, variables, graceMs, deadlineMs }: JobOptions): Promise<Outcome> {
+async function supervise({ program, ignoredSignals, graceMs, deadlineMs }: JobOptions): Promise<Outcome> {
   const queued: Order[] = [];
   let obey = (order: Order): void => void queued.push(order);
   let killAtMs = deadlineMs ?? Infinity;
@@ -72,29 +71,38 @@ async function supervise({ command, variables, graceMs, deadlineMs }: JobOptions
     if (order.type === "extend") killAtMs = order.deadlineMs;
     obey(order);
   });
-  const launch = await prepareLaunch();
+  const preparing = prepareLaunch();
+  await using witness = new SignalWitness();
+  const [launch] = await Promise.all([preparing, witness.ready]);
   const isLate = (): boolean => monotonicMs() >= killAtMs - graceMs;
   if (isLate() || !process.connected || queued.some(({ type }) => type === "stop"))
     return { status: ExitCode.Lost, isStopped: true, problem: null };
 
-  let processes: CommandSession;
+  let processes: TreeRouter;
   try {
-    const child = await launch(command, { detached: true, env: { ...process.env, ...variables } });
-    void report({ type: "started", session: child.pid });
+    const child = await launch(program, { detached: true });
+    witness.guard(-child.pid);
+    void report({ type: "started", pid: child.pid });
     void child.status.then(() => report({ type: "exited" }));
-    processes = new CommandSession(child, command.ignoredSignals);
+    processes = new TreeRouter(child, ignoredSignals);
   } catch (error) {
     if (!(error instanceof KvctlError)) throw error;
     return { status: error.exitCode, isStopped: false, problem: error.message };
   }
 
+  const startedAtMs = monotonicMs();
+  // The witness is the command's sibling, so a signal that has also reached it was sent to the whole service.
+  const forward = async (signal: Received): Promise<void> => {
+    const isToService = (await witness.hasReceived(signal.name, signal.atMs)) && signal.atMs > startedAtMs;
+    processes.forward(isToService ? { ...signal, target: "service" } : signal);
+  };
   let isStopped = false;
   let timer: NodeJS.Timeout | undefined;
   const stop = (): void => {
     if (isStopped) return;
     isStopped = true;
     // A service shuts down gracefully. Under a lost lock, all work must stop immediately.
-    if (deadlineMs === null) processes.forward("SIGTERM", { isFromTerminal: false });
+    if (deadlineMs === null) processes.forward({ name: "SIGTERM", target: "process", count: 1 });
     else processes.terminate();
     setTimeout(() => processes.kill(), Math.max(1, Math.min(graceMs, killAtMs - monotonicMs())));
   };
@@ -105,7 +113,7 @@ async function supervise({ command, variables, graceMs, deadlineMs }: JobOptions
   if (deadlineMs !== null) armTimer();
   obey = (order) => {
     if (order.type === "extend") armTimer();
-    else if (order.type === "signal") processes.forward(order.signal, order);
+    else if (order.type === "signal") void forward(order.signal);
     else stop();
   };
   for (const order of queued) obey(order);

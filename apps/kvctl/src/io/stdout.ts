@@ -4,6 +4,7 @@
 import { constants, fstatSync, openSync, write, writeSync } from "node:fs";
 import type { Writable } from "node:stream";
 import { KvctlError, codeOf, messageOf } from "../errors/kvctl-error.ts";
+import { isTerminal } from "./terminal.ts";
 
 /** The errors for a closed pipe, and for a socket whose reader left unread data. */
 const READER_GONE: ReadonlySet<unknown> = new Set(["EPIPE", "ECONNRESET"]);
@@ -36,9 +37,9 @@ export class StandardStream {
     else this.#stream.write(data);
   }
 
-  /** Makes later writes non-blocking, so that a stalled reader does not stall the program. */
+  /** Queues later writes, so that a stalled reader does not stall the program. Node.js cannot do so for a terminal. */
   neverBlock(): void {
-    this.#stream ??= this.#options.openStream().on("error", (error) => this.#fail(error));
+    if (!isTerminal(this.#options.fd)) this.#open();
   }
 
   /** Resolves when all pending writes have completed or failed. */
@@ -57,9 +58,12 @@ export class StandardStream {
         return;
       }
       // Another process that shares the descriptor has made it non-blocking.
-      this.neverBlock();
-      this.#stream?.write(rest);
+      this.#open().write(rest);
     }
+  }
+
+  #open(): Writable {
+    return (this.#stream ??= this.#options.openStream().on("error", (error) => this.#fail(error)));
   }
 
   #fail(cause: unknown): void {

@@ -1,17 +1,18 @@
-// Starts a program and reports its exit status, whichever signal kills it.
-//
-// Node.js (20 to 26) reports death by a real-time signal as exit code 0. The signal's number is in /proc until the
-// child is reaped, which the event loop that spawned it does immediately. A worker thread therefore spawns the
-// child, and blocks until the main thread has read the zombie's status.
+// Starts every child process of kvctl. A user's program gets kvctl's inheritance, which trampoline.ts restores.
 
-import type { SpawnOptions } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
+import type { ChildProcess, SpawnOptions } from "node:child_process";
 import { on } from "node:events";
-import { Worker } from "node:worker_threads";
+import { existsSync } from "node:fs";
 import { ExitCode, programStatus } from "../errors/exit-codes.ts";
 import { KvctlError } from "../errors/kvctl-error.ts";
-import { stdioOf } from "./invocation.ts";
-import type { Invocation } from "./invocation.ts";
+import { inheritance } from "./inheritance.ts";
 import { processStat } from "./proc-stat.ts";
+import { ENV_PROGRAM, isEnvArgument, programOf } from "./trampoline.ts";
+import type { Argv, Program, ProgramOptions } from "./trampoline.ts";
+
+/** Half of Linux's lowest limit for all variables and arguments. */
+const REPLACEMENT_MAX_BYTES = 64 * 1_024;
 
 /** A running program. */
 export interface Child {
@@ -21,7 +22,7 @@ export interface Child {
 }
 
 /** Starts the program, or rejects with a KvctlError whose exit code is 126 or 127. */
-export type Launch = (command: Invocation, options: Pick<SpawnOptions, "env" | "detached">) => Promise<Child>;
+export type Launch = (program: Program, options?: Pick<SpawnOptions, "detached">) => Promise<Child>;
 
 const SPAWN_ERRORS = new Map<unknown, string>([
   ["ENOENT", "command not found"],
@@ -47,19 +48,59 @@ const WORKER = `
   });
   parentPort.postMessage("ready");`;
 
-/** Starts the thread, and returns a function that launches one program without further delay. */
+/** Starts a process that belongs to kvctl itself, such as the watchdog. */
+export function startHelper([file, ...words]: Argv, options: SpawnOptions): ChildProcess {
+  return spawn(file, words, options);
+}
+
+/** Runs a system utility, and resolves to its output, or to "" if it fails. */
+export function helperOutput([file, ...words]: Argv): Promise<string> {
+  return new Promise((resolve) =>
+    execFile(file, words, (error, stdout) => resolve(error === null ? stdout : "")),
+  );
+}
+
+/** Starts a user's program whose exact exit status kvctl does not pass on. */
+export function startProgram(
+  argv: Argv,
+  options: ProgramOptions & Pick<SpawnOptions, "detached">,
+): ChildProcess {
+  const { argv: words, env, stdio } = programOf(argv, options);
+  return startHelper(words, { env, stdio: [...stdio], detached: options.detached ?? false });
+}
+
+/** Returns only if the program cannot replace kvctl. `process.execve` needs Node.js 22.15, and closes descriptors. */
+export function maybeReplaceProcess(argv: Argv, variables: NodeJS.ProcessEnv): void {
+  if (process.execve === undefined || inheritance().descriptors.length > 0 || !existsSync(ENV_PROGRAM))
+    return;
+  const { argv: words, env } = programOf(argv, { variables, isReplacement: true });
+  if (isEnvArgument(words[0]) || Buffer.byteLength(JSON.stringify([words, env])) > REPLACEMENT_MAX_BYTES)
+    return;
+  // Node.js ignores these signals, which the command would inherit. A handled signal reverts to its default.
+  for (const signal of ["SIGPIPE", "SIGXFSZ"]) process.on(signal, () => undefined);
+  // Node.js aborts if `execve` fails, so env looks for the program.
+  process.execve(ENV_PROGRAM, ["env", ...words], env);
+}
+
+/**
+ * Returns a function that launches one program without further delay, and reports its exact exit status.
+ *
+ * Node.js (20 to 26) reports death by a real-time signal as exit code 0. The signal's number is in /proc until the
+ * child is reaped, which the event loop that spawned it does immediately. A worker thread therefore spawns the
+ * child, and blocks until the main thread has read the zombie's status.
+ */
 export async function prepareLaunch(): Promise<Launch> {
   const mayReap = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   // Piping the worker's output would make the standard streams non-blocking, also for the program.
   const isolated = { env: {}, execArgv: [], stdout: true, stderr: true };
+  const { Worker } = process.getBuiltinModule("node:worker_threads");
   const worker = new Worker(WORKER, { eval: true, workerData: mayReap, ...isolated });
   const messages = on(worker, "message");
   const receive = async <T>(): Promise<T> => (await messages.next()).value?.[0];
   await receive<"ready">();
 
-  return async (command, options) => {
-    const { argv } = command;
-    worker.postMessage({ argv, options: { ...options, stdio: stdioOf(command) } }, []);
+  return async ({ argv, env, stdio }, options) => {
+    worker.postMessage({ argv, options: { ...options, env, stdio } }, []);
     const pid = await receive<number | { readonly code: unknown; readonly message: string }>();
     if (typeof pid !== "number") {
       const problem = `cannot run ${JSON.stringify(argv[0])}: ${SPAWN_ERRORS.get(pid.code) ?? pid.message}`;

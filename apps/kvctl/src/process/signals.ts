@@ -1,4 +1,4 @@
-// Decides which of kvctl's signals belong to the command that it runs.
+// Traps the signals that belong to kvctl's command. signal-router.ts decides where they go.
 
 import { constants } from "node:os";
 import { programStatus } from "../errors/exit-codes.ts";
@@ -27,7 +27,23 @@ export const FORWARDED_WHILE_RUNNING: readonly NodeJS.Signals[] = (
   ["SIGABRT", "SIGCONT", "SIGIO", "SIGPROF", "SIGPWR", "SIGSTKFLT", "SIGURG", "SIGVTALRM", "SIGXCPU"] as const
 ).filter((signal) => signal in constants.signals);
 
+/** A signal that kvctl has received. */
+export interface Received {
+  readonly name: NodeJS.Signals;
+  /** Whether it was sent to kvctl alone, to its process group, or also to each of the command's processes. */
+  readonly target: "process" | "group" | "service";
+  /** How often it arrived in quick succession. */
+  readonly count: number;
+  /** The time of arrival, by {@link monotonicMs}. */
+  readonly atMs: number;
+}
+
 let wasInterrupted = false;
+
+/** Reads the monotonic clock. Unlike `performance.now()`, it is the same in all processes. */
+export function monotonicMs(): number {
+  return Number(process.hrtime.bigint()) / 1e6;
+}
 
 /** Passes the signals that kvctl forwards to `listener`, for the rest of the process's run. */
 export function trapSignals(listener: (signal: NodeJS.Signals) => void): void {
@@ -61,10 +77,7 @@ export function trapTermination(): Disposable & { readonly signal: AbortSignal }
   };
 }
 
-/**
- * Returns whether a signal presumably comes from the terminal, which signals its whole foreground process group.
- * Node.js does not reveal a signal's sender.
- */
+/** Guesses whether the terminal has sent a signal to its foreground process group. It is for hosts without a shell. */
 export function isFromTerminal(signal: NodeJS.Signals): boolean {
   if (!["SIGINT", "SIGQUIT", "SIGWINCH"].includes(signal)) return false;
   const own = processStat(process.pid);

@@ -1,13 +1,12 @@
 // Decides the owner, group and mode of the files and directories that `pull` creates.
 
-import { execFile } from "node:child_process";
 import type { Stats } from "node:fs";
 import { constants, mkdir, open, rmdir, stat } from "node:fs/promises";
 import type { FileHandle } from "node:fs/promises";
 import { dirname } from "node:path";
-import { promisify } from "node:util";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { systemReason } from "../io/text-file.ts";
+import { helperOutput } from "../process/launcher.ts";
 
 const DEFAULT_MODE = 0o600;
 const ID_MAX = 2 ** 32 - 2;
@@ -30,8 +29,8 @@ export async function parseOwner(text: string): Promise<Permissions> {
 async function idOf(kind: "user" | "group", name: string): Promise<number> {
   if (/^\d+$/.test(name) && Number(name) <= ID_MAX) return Number(name);
   const [program, argument] = kind === "user" ? ["id", "-u"] : ["getent", "group"];
-  const found = await promisify(execFile)(program, [argument, "--", name]).catch(() => null);
-  const id = /^(?:[^:]*:[^:]*:)?(\d+)/.exec(found?.stdout ?? "")?.[1];
+  const found = await helperOutput([program, argument, "--", name]);
+  const id = /^(?:[^:]*:[^:]*:)?(\d+)/.exec(found)?.[1];
   if (id === undefined)
     throw argumentError(`--owner: cannot find the ${kind} '${name}'; check the name, or use a numeric ID`);
   return Number(id);

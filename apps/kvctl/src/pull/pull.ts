@@ -17,6 +17,7 @@ import {
 import type { DirectoryState } from "../tree/read-directories.ts";
 import { KvctlError, argumentError, codeOf, failure, messageOf } from "../errors/kvctl-error.ts";
 import { systemReason } from "../io/text-file.ts";
+import { inheritance } from "../process/inheritance.ts";
 import { runShell } from "../process/shell.ts";
 import { trapTermination } from "../process/signals.ts";
 import { runDebounced } from "./debounce.ts";
@@ -48,6 +49,7 @@ export async function runPull(call: Call): Promise<ExitCode> {
     );
   if (flags.has("cmd-timeout") && !flags.has("check-cmd") && !flags.has("reload-cmd"))
     throw argumentError("--cmd-timeout requires --check-cmd or --reload-cmd");
+  inheritance(); // for the commands
   const owner = flags.text("owner");
   const permissions = {
     ...(owner === undefined ? {} : await parseOwner(owner)),
@@ -156,8 +158,8 @@ function hookOf({ flags }: Call, flag: "check-cmd" | "reload-cmd", stop: AbortSi
     const cancel = systemClock.after(timeoutMs, () => timeout.abort());
     try {
       await runShell(command, {
-        env: { ...process.env, KV_DIR: path, KV_INDEX: String(etcdIndex) },
-        stdio: ["ignore", "inherit", "inherit"],
+        variables: { KV_DIR: path, KV_INDEX: String(etcdIndex) },
+        streams: [1, 2],
         signal: AbortSignal.any([stop, timeout.signal]),
         keepsBackground: !isCheck, // a reload may restart its program
       });

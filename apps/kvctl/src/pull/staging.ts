@@ -5,7 +5,7 @@ import { lstat, mkdir, mkdtemp, open, readdir, rename, rm, stat, symlink } from 
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { argumentError } from "../errors/kvctl-error.ts";
-import { sendSignal } from "../process/session.ts";
+import { sendSignal } from "../process/process-tree.ts";
 import { MANIFEST_NAME } from "./manifest.ts";
 import { setPermissions } from "./permissions.ts";
 import type { Permissions } from "./permissions.ts";

@@ -1,6 +1,7 @@
 // Checks that a command behaves under `lock`, `register` and `exec` as it does without kvctl.
 
-import { readFileSync } from "node:fs";
+import { spawnSync } from "node:child_process";
+import { readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { KVCTL, isRunning, printed, startKvctl } from "../../../../testing/harness/holders.ts";
@@ -10,6 +11,7 @@ import type { Member } from "../../../../testing/harness/member.ts";
 import { Relay } from "../../../../testing/harness/relay.ts";
 import { ServerProcess } from "../../../../testing/harness/server-process.ts";
 import { until } from "../../../../testing/harness/until.ts";
+import { hasTerminal, onTerminal } from "../harness/kvctl-process.ts";
 
 /** Closes the shell's copies of any descriptors that the test runner has inherited. */
 const CLOSE_INHERITED = 'for fd in $(ls /proc/$$/fd); do ((fd < 3)) || eval "exec $fd>&-"; done';
@@ -42,6 +44,24 @@ function isSuspended(pid: number): boolean {
   return readFileSync(`/proc/${pid}/stat`, "latin1").includes(") T ");
 }
 
+function childrenOf(pid: number): number[] {
+  const lists = readdirSync(`/proc/${pid}/task`).map((id) =>
+    readFileSync(`/proc/${pid}/task/${id}/children`, "latin1"),
+  );
+  return lists.join(" ").match(/\d+/g)?.map(Number) ?? [];
+}
+
+function treeOf(pid: number): number[] {
+  return [pid, ...childrenOf(pid).flatMap(treeOf)];
+}
+
+/** A command and its worker that report each SIGTERM. After SIGUSR2, both exit. */
+const COUNTER = `exec perl -e '
+  $| = 1; $name = "command"; $SIG{TERM} = sub { print "$name\\n" };
+  $SIG{USR2} = sub { kill USR2, $worker if $worker; wait; exit };
+  unless ($worker = fork) { $name = "worker"; print "started\\n" }
+  select undef, undef, undef, 0.01 while 1'`;
+
 describe.each(["lock /lock", "register /key v", "exec /a"])("%s", (words) => {
   test("passes exactly the inherited descriptors, and reports a real-time signal", async () => {
     const script = "ls /proc/$$/fd; cat <&3 >&9; [ $LISTEN_PID = $$ ] && kill -35 $$";
@@ -63,6 +83,52 @@ describe.each(["lock /lock", "register /key v", "exec /a"])("%s", (words) => {
     expect(await kvctl.kill("SIGTERM")).toMatchObject({ code: 137 });
   });
 
+  test.each<[string, (kvctl: number) => readonly number[], readonly string[]]>([
+    ["kvctl", (pid) => [pid], ["command"]],
+    ["kvctl's group", (pid) => [-pid], ["command", "worker"]],
+    ["every process, as by systemd,", treeOf, ["command", "worker"]],
+  ])(
+    "SIGTERM to %s arrives once, and only where it would without kvctl",
+    async (_, targetsOf, recipients) => {
+      await using kvctl = start(words, COUNTER, 'exec 3>&1; set -- setsid "$@"');
+      await printed(kvctl, "started");
+
+      // kvctl comes last, so that a slow test cannot spread one delivery over more time than kvctl allows.
+      for (const target of targetsOf(kvctl.pid).toSorted(
+        (a, b) => Number(a === kvctl.pid) - Number(b === kvctl.pid),
+      ))
+        process.kill(target, "SIGTERM");
+      for (const name of recipients) await printed(kvctl, name);
+      await kvctl.kill("SIGUSR2");
+
+      expect(kvctl.output.match(/command|worker/g)?.toSorted()).toStrictEqual(recipients);
+    },
+  );
+
+  test("SIGTERM to kvctl and its children, as by pkill -P, is not lost", async () => {
+    await using kvctl = start(words, "echo started; exec sleep 600", "exec 3>&1");
+    await printed(kvctl, "started");
+
+    spawnSync("bash", ["-c", `kill ${kvctl.pid} ${childrenOf(kvctl.pid).join(" ")}`]);
+
+    expect(await kvctl.exit()).toMatchObject({ code: 143 });
+  });
+
+  test("timeout interrupts the step of a script that has a trap", async () => {
+    const script = "trap 'echo cleaned; exit' TERM; sh -c 'echo started; exec sleep 600'";
+    await using timeout = start(words, script, 'set -- timeout 1h "$@"');
+    await printed(timeout, "started");
+
+    expect([(await timeout.kill("SIGALRM")).code, timeout.output]).toStrictEqual([124, "started\ncleaned\n"]);
+  });
+
+  test("keeps the open-file limit that a wrapper has raised", async () => {
+    const wrapper = `bash -c 'ulimit -Sn hard; exec "$@"' bash "$@"`;
+    await using kvctl = start(words, "[ $(ulimit -Sn) = $(ulimit -Hn) ]", `ulimit -Sn 321; ${wrapper}; exit`);
+
+    expect(await kvctl.exit()).toMatchObject({ code: 0 });
+  });
+
   test("forwards signals that would otherwise kill kvctl", async () => {
     const names = ["ABRT", "PROF", "PWR", "VTALRM", "XCPU"] as const;
     const traps = names.map((name) => `trap 'echo ${name}' ${name}`).join("; ");
@@ -82,6 +148,56 @@ describe.each(["lock /lock", "register /key v", "exec /a"])("%s", (words) => {
 
     expect([(await kvctl.exit()).code, kvctl.output]).toStrictEqual([0, "SigIgn:\t0000000000000003\n"]);
   });
+});
+
+test("under nohup, SIGHUP reaches only a command that handles it", async () => {
+  const script = `process.on("SIGUSR2", () => { process.on("SIGHUP", () => process.exit(7)); console.log("handles") });
+    setTimeout(() => {}, 120_000); console.log("started")`;
+  await using kvctl = start(
+    "lock /nohup",
+    `exec ${process.execPath} -e '${script}'`,
+    "trap '' HUP; exec 3>&1; set -- env _=nohup \"$@\"",
+  );
+  await printed(kvctl, "started");
+
+  kvctl.signal("SIGHUP");
+  await until(
+    "the delivery",
+    () => /^ShdPnd:\s*0+$/m.test(readFileSync(`/proc/${kvctl.pid}/status`, "latin1")) || null,
+  );
+  kvctl.signal("SIGUSR2");
+  await printed(kvctl, "handles");
+
+  expect(await kvctl.kill("SIGHUP")).toMatchObject({ code: 7 });
+});
+
+test("pull passes SIGTERM to its command's trap, and opens no debugger on SIGUSR1", async () => {
+  const reload = "trap 'echo cleaned' TERM; sh -c 'echo started; exec sleep 600'";
+  const kvctl = startKvctl(
+    member.clientUrl,
+    "pull",
+    "/a",
+    "--to",
+    join(member.dir, "out"),
+    "--reload-cmd",
+    reload,
+  );
+  await printed(kvctl, "started");
+
+  kvctl.signal("SIGUSR1");
+
+  expect([(await kvctl.kill("SIGTERM")).code, kvctl.output]).toStrictEqual([143, "started\ncleaned\n"]);
+  expect(kvctl.log).not.toMatch(/debugger|inspector/i);
+});
+
+test.runIf(hasTerminal())("lock leaves the terminal as its command has set it", async () => {
+  const inner = `${KVCTL.join(" ")} --endpoints ${member.clientUrl} lock /modes -- stty -ixon; stty -a`;
+  const { screen } = await onTerminal(
+    [...KVCTL.slice(2), "--endpoints", member.clientUrl, "exec", "/a", "--", "sh", "-c", inner],
+    {},
+  );
+
+  expect(screen).toContain("-ixon");
 });
 
 test("recognizes nohup by its output file after a wrapper script has replaced itself", async () => {

@@ -1,0 +1,121 @@
+// Reconstructs what kvctl has inherited from its caller. Before any script runs, Node.js marks descriptors
+// close-on-exec, resets ignored signals and raises the open-file limit. It also decodes variables as UTF-8.
+// The evidence is in /proc, so other systems get none of it.
+
+import { isUtf8 } from "node:buffer";
+import { readFileSync, readdirSync, readlinkSync } from "node:fs";
+import { isHangupIgnored, isIgnoredByParent } from "@kv/server/internal";
+import { hasProc } from "./proc-stat.ts";
+
+const STDERR = 2;
+const SHELL = /\/(?:a|ba|da|k|mk|z)?sh$/;
+
+export interface Inheritance {
+  /** The descriptors above stderr. */
+  readonly descriptors: readonly number[];
+  /** The signals that the caller ignores. They affect only a command that installs its own handler. */
+  readonly ignoredSignals: readonly NodeJS.Signals[];
+  /** The soft limit that Node.js has raised, or null. */
+  readonly openFilesLimit: number | null;
+  /** The variables that are not UTF-8, as `NAME=VALUE` with one character per byte. */
+  readonly rawVariables: readonly string[];
+}
+
+let inherited: Inheritance | undefined;
+
+/** The first call decides, and makes kvctl ignore the ignored signals. It must precede any file or connection. */
+export function inheritance(): Inheritance {
+  if (inherited !== undefined) return inherited;
+  const parent = linkOf(process.ppid, "exe") ?? "";
+  inherited = {
+    descriptors: descriptors(),
+    ignoredSignals: ignoredSignals(parent),
+    openFilesLimit: openFilesLimit(parent),
+    rawVariables: variablesOf("self").filter((entry) => !isUtf8(Buffer.from(entry, "latin1"))),
+  };
+  for (const signal of inherited.ignoredSignals) process.on(signal, () => undefined);
+  return inherited;
+}
+
+/** Returns the status flags of a descriptor, such as O_NONBLOCK. */
+export function descriptorFlags(fd: number): number {
+  return Number.parseInt(/^flags:\s*(\d+)/m.exec(textOf("self", `fdinfo/${fd}`))?.[1] ?? "0", 8);
+}
+
+/**
+ * Only their type distinguishes inherited descriptors from Node.js's own: event queues, and pipes of which it has
+ * both ends. If the parent has such a pipe too, it is inherited, as from make.
+ */
+function descriptors(): readonly number[] {
+  if (!hasProc()) return [];
+  const open = readdirSync("/proc/self/fd").map((fd) => ({
+    fd: Number(fd),
+    file: linkOf("self", `fd/${fd}`),
+  }));
+  const found = open.filter(({ fd, file }) => {
+    if (fd <= STDERR || file === null || file.startsWith("anon_inode:")) return false;
+    if (!file.startsWith("pipe:")) return true;
+    const ends = open.filter((other) => other.file === file);
+    return (
+      ends.length !== 2 || ends.some((end) => end.fd <= STDERR) || linkOf(process.ppid, `fd/${fd}`) === file
+    );
+  });
+  return found.map(({ fd }) => fd);
+}
+
+/** Takes the signals from a parent shell. Other parents, such as time(1), ignore signals only for themselves. */
+function ignoredSignals(parent: string): readonly NodeJS.Signals[] {
+  const hangup: NodeJS.Signals[] = isHangupIgnored() ? ["SIGHUP"] : [];
+  if (!SHELL.test(parent)) return hangup;
+  const candidates: NodeJS.Signals[] = ["SIGINT"];
+  // An interactive shell ignores several signals for itself: SIGTTOU in bash, and SIGQUIT with SIGTERM in the others.
+  if (!isIgnoredByParent("SIGTTOU")) {
+    candidates.push("SIGPIPE", "SIGUSR1", "SIGUSR2", "SIGALRM");
+    if (parent.endsWith("/bash") || !isIgnoredByParent("SIGQUIT")) candidates.push("SIGTERM");
+    if (isIgnoredByParent("SIGINT")) candidates.push("SIGQUIT"); // bash always ignores SIGQUIT for itself
+  }
+  return [...hangup, ...candidates.filter(isIgnoredByParent)];
+}
+
+/**
+ * Takes the limit from the parent, unless a program such as prlimit or a service manager may have changed it in
+ * between. In doubt the limit stays raised, because a limit that is too low can stop a server.
+ */
+function openFilesLimit(parent: string): number | null {
+  const [soft, hard] = limitsOf(process.ppid);
+  if (soft === hard || hard !== limitsOf("self")[1]) return null;
+  const isDirect =
+    /\/(?:kv|kvctl|node)$/.test(starterOf("self")) ||
+    ((SHELL.test(parent) || /\/(?:timeout|flock)$/.test(parent)) &&
+      starterOf("self") === starterOf(process.ppid));
+  return isDirect ? Number(soft) : null;
+}
+
+function limitsOf(pid: number | "self"): readonly string[] {
+  return /^Max open files +(\d+) +(\d+)/m.exec(textOf(pid, "limits"))?.slice(1) ?? [];
+}
+
+/** bash and zsh set `_` to the program that they start. Other parents pass on their own value. */
+function starterOf(pid: number | "self"): string {
+  return variablesOf(pid).find((entry) => entry.startsWith("_=")) ?? "";
+}
+
+function variablesOf(pid: number | "self"): readonly string[] {
+  return textOf(pid, "environ").split("\0");
+}
+
+function textOf(pid: number | "self", name: string): string {
+  try {
+    return hasProc() ? readFileSync(`/proc/${pid}/${name}`, "latin1") : "";
+  } catch {
+    return ""; // the process has exited, or belongs to another user
+  }
+}
+
+function linkOf(pid: number | "self", name: string): string | null {
+  try {
+    return readlinkSync(`/proc/${pid}/${name}`);
+  } catch {
+    return null; // the descriptor is closed, or the process belongs to another user
+  }
+}
