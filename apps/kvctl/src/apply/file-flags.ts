@@ -33,6 +33,12 @@ export interface ParseOptions {
   readonly variables?: "keep" | Lookup | undefined;
 }
 
+/** The options of `export --format yaml` and `json`. */
+export interface DocumentOptions extends Pick<ParseOptions, "lists"> {
+  /** `typed` prints numbers, booleans and lists without quotes. Default: `typed` for YAML, and `text` for JSON. */
+  readonly scalars?: "typed" | "text" | undefined;
+}
+
 /** @throws {KvctlError} E_ARGUMENT or E_USAGE for an invalid value */
 export function parseOptionsOf(flags: FlagValues, lookup: Lookup): ParseOptions {
   const documents = flags.text("documents");

@@ -2,6 +2,8 @@ import { execFileSync } from "node:child_process";
 import { parseEnv } from "node:util";
 import * as fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
+import { parse as parseYaml } from "yaml";
+import { scanJson } from "../dump/json-scanner.ts";
 import type { Entry, FileFormat } from "../dump/format.ts";
 import type { ParseOptions } from "./file-flags.ts";
 import { detectFormat, formatFile, parseFile } from "./formats.ts";
@@ -55,7 +57,7 @@ test.each<[string, FileFormat, string, Keys]>([
     "stores a list as JSON",
     "yaml",
     "a:\n- 1.10\n- 007\n- '1'\n- no\n- ~\n- {b: [true]}",
-    { "/a": '[1.10,7,"1","no",null,{"b":[true]}]' },
+    { "/a": '[1.10,"007","1","no",null,{"b":[true]}]' },
   ],
   [
     "expands aliases, merges and paths",
@@ -77,10 +79,16 @@ test.each<[string, FileFormat, string, Keys]>([
     { "/a": "", "/b": "", "/c": "", "/d": "null", "/e": "~" },
   ],
   [
-    "keeps YAML 1.2 types in a list",
+    "types a list item only if a number keeps its text",
     "yaml",
     "a: [True, NULL, 0x1F, 0o17, +1, -.5, 1., 1e3, !!int '2', !!str 3, 1_0, .]",
-    { "/a": '[true,null,31,15,1,-0.5,1.0,1e3,2,"3","1_0","."]' },
+    { "/a": '[true,null,"0x1F","0o17","+1","-.5","1.",1e3,2,"3","1_0","."]' },
+  ],
+  [
+    "converts a list item that is tagged as a number",
+    "yaml",
+    "a: [!!int 0x1F, !!int 0o17, !!int +007, !!float -.5, !!float 1.]",
+    { "/a": "[31,15,7,-0.5,1.0]" },
   ],
   ["ignores empty documents", "yaml", "---\n# c\n---\na: ${B}\n---\n", { "/a": "${B}" }],
   [
@@ -119,6 +127,7 @@ describe("variables", () => {
 
   test("expand in YAML values, without changing the structure", async () => {
     const text = "a: ${A}\nb: $A $${A} ${a.b} ${1}\nc:\n- ${PORT:80}\n- '${PORT:80}' # ${UNSET}";
+    expect(await parse("a:\n- ${MODE:0440}", "yaml", options)).toEqual({ "/a": '["0440"]' });
     expect(await parse(text, "yaml", options)).toEqual({
       "/a": "x: '$B",
       "/b": "$A ${A} ${a.b} ${1}",
@@ -194,6 +203,70 @@ test.each([
   expect(detectFormat(file, text)).toBe(format);
 });
 
+const isJson = (text: string): boolean =>
+  scanJson(text, 0).isValid && scanJson(text, 0).offset === text.length;
+const fileOf = (text: string): string => `a: ${text}\nb:\n- ${text}\n- - ${text}\n- c:\n  - ${text}\n`;
+
+describe("text that looks like a number", () => {
+  const numeric = fc
+    .oneof(
+      fc.stringMatching(/^[-+]?(?:0[xo]|0{1,2})?\d{0,22}(?:\.\d{0,3}0?)?(?:[eE][-+]?\d{1,3})?$/),
+      fc.constantFrom(
+        "052812345678",
+        "0440",
+        "+1",
+        "0x10",
+        ".5",
+        "1.",
+        "1e3",
+        "1.0",
+        "1.10",
+        "-0",
+        "1_000",
+        "1:30",
+      ),
+    )
+    .filter((text) => /\d/.test(text));
+
+  test("keeps its text in every position and input format", async () => {
+    const property = fc.asyncProperty(numeric, async (text) => {
+      const item = isJson(text) ? text : `"${text}"`;
+      const keys = { "/a": text, "/b": `[${item},[${item}],{"c":[${item}]}]` };
+      expect(await parse(fileOf(text), "yaml")).toEqual(keys);
+      expect(await parse(`{"a":${item},"b":${keys["/b"]}}`, "json")).toEqual(keys);
+      const asKeys = Object.values(await parse(fileOf(text), "yaml", { lists: "keys" }));
+      expect(asKeys.filter((value) => value !== null)).toEqual([text, text, text, text]);
+      expect(await parse(`a=${text}`, "env")).toEqual({ "/a": text });
+      expect(await parse(`{"key":"/a","value":"${text}"}`, "jsonl")).toEqual({ "/a": text });
+    });
+    await fc.assert(property);
+  });
+
+  test("survives an export with any options", async () => {
+    const formats = fc.constantFrom("yaml", "json");
+    const choices = fc.record({
+      lists: fc.constantFrom("json", "keys"),
+      scalars: fc.constantFrom("typed", "text", undefined),
+    });
+    const property = fc.asyncProperty(numeric, formats, choices, async (text, format, options) => {
+      const keys = await parse(fileOf(text), "yaml", options);
+      expect(await parse(await print(keys, format, options), format, options)).toEqual(keys);
+    });
+    await fc.assert(property);
+  });
+
+  test("reaches other parsers as the stored string, by default in JSON and on request in YAML", async () => {
+    const values = fc.oneof(numeric, fc.constantFrom("false", "true", "null", "", "[]", "[1]"));
+    const property = fc.asyncProperty(values, async (value) => {
+      expect(JSON.parse(await print({ "/a": value }, "json"))).toEqual({ a: value });
+      const file = await print({ "/a": value }, "yaml", { scalars: "text" });
+      for (const version of ["1.1", "1.2"] as const)
+        expect(parseYaml(file, { version })).toEqual({ a: value });
+    });
+    await fc.assert(property);
+  });
+});
+
 describe("export", () => {
   const fragments = [
     ...Array.from(" \n\r\t'\"\\#:-|>&*!$`{[~=é😀\u0001\u0085\u00a0\u2028\ufeff"),
@@ -244,7 +317,7 @@ describe("export", () => {
       scalar,
       async (list, other) => {
         const keys = await parse(JSON.stringify({ list, other }), "json", { lists });
-        const file = await print(keys, format, { lists });
+        const file = await print(keys, format, { lists, scalars: "typed" });
         expect(file).toMatch(/list"?:\s+[-[]/);
         expect(await parse(file, format, { lists })).toEqual(keys);
       },
@@ -256,7 +329,7 @@ describe("export", () => {
     ["yaml", 'a: false\nb: 80\nc: "null"\nd: "007"\ne:\n  - 1.10\n  - "1"\n'],
     ["json", `${JSON.stringify({ a: false, b: 80, c: "null", d: "1.10", e: [1, "1"] }, null, 2)}\n`],
   ] as const)("as %s quotes only what needs quotes", async (format, file) => {
-    expect(await print(await parse(file, format), format)).toBe(file);
+    expect(await print(await parse(file, format), format, { scalars: "typed" })).toBe(file);
   });
 
   test("as env gives Node.js the exact values, or warns", async () => {

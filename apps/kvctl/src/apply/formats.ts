@@ -8,7 +8,7 @@ import type { Entry, FileFormat } from "../dump/format.ts";
 import { checkJson, locatedEntries } from "../dump/read.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { formatEnv, parseEnv } from "./env.ts";
-import type { ParseOptions } from "./file-flags.ts";
+import type { DocumentOptions, ParseOptions } from "./file-flags.ts";
 import { DEPTH_MAX, Tree } from "./tree.ts";
 import { parentsOf } from "../tree/key-path.ts";
 
@@ -88,10 +88,7 @@ export async function formatFile(
   [root, ...entries]: readonly Entry[],
   format: Exclude<FileFormat, "jsonl">,
   warn: (text: string) => void,
-  {
-    lists,
-    allowedVariables = [],
-  }: Pick<ParseOptions, "lists"> & { readonly allowedVariables?: readonly string[] } = {},
+  options: DocumentOptions & { readonly allowedVariables?: readonly string[] } = {},
 ): Promise<string[]> {
   if (root?.value !== null) throw argumentError(`--format ${format} requires a directory`);
   const expiring = new Set(entries.filter(({ ttl }) => ttl !== null).map(({ key }) => key));
@@ -103,8 +100,8 @@ export async function formatFile(
   if (kept.length < entries.length)
     warn(`${pluralize(entries.length - kept.length, "key")} with a TTL or lease omitted`);
   const texts = kept.map((entry) => asText(entry, warn));
-  if (format === "env") return formatEnv(texts, warn, allowedVariables);
-  return [(await import("./yaml-output.ts")).formatDocument(texts, format, lists)];
+  if (format === "env") return formatEnv(texts, warn, options.allowedVariables ?? []);
+  return [(await import("./yaml-output.ts")).formatDocument(texts, format, options)];
 }
 
 function asText({ key, value, ttl }: Entry, warn: (text: string) => void): Entry {

@@ -80,9 +80,9 @@ test.each([
   expect(await values()).toEqual({ [key]: "registered" });
 });
 
-test("a JSON export quotes text that JSON parsers would alter", async () => {
+test("a typed JSON export quotes text that JSON parsers would alter", async () => {
   await run("apply", { "a.yaml": "{a: 1.0, b: [1.0], c: [12345678901234567890], d: 1.5, e: [1, null]}" });
-  expect(JSON.parse((await run("export --format json")).stdout)).toEqual({
+  expect(JSON.parse((await run("export --format json --scalars typed")).stdout)).toEqual({
     a: "1.0",
     b: "[1.0]",
     c: "[12345678901234567890]",
@@ -90,6 +90,24 @@ test("a JSON export quotes text that JSON parsers would alter", async () => {
     e: [1, null],
   });
 });
+
+test.each([
+  ["--format json", '{\n  "a": "false",\n  "b": "[80]"\n}\n'],
+  ["--format yaml", "a: false\nb:\n  - 80\n"],
+  ["--format yaml --scalars text", 'a: "false"\nb: "[80]"\n'],
+])("export %s types the values or not", async (flags, stdout) => {
+  await run("apply", { "a.yaml": "{a: false, b: [80]}" });
+  expect(await run(`export ${flags}`)).toMatchObject({ exitCode: 0, stdout });
+});
+
+test.each(["--scalars text", "--format env --scalars text", "--format json --scalars strings"])(
+  "export rejects %s",
+  async (flags) => {
+    await run("apply", { "a.yaml": "a: 1" });
+    const stderr = expect.stringContaining("--scalars");
+    expect(await run(`export ${flags}`)).toMatchObject({ exitCode: 1, stdout: "", stderr });
+  },
+);
 
 test("a shorter list removes its previous items without --prune, but no other key", async () => {
   await run("apply", { "a.yaml": "list: [a]\nother: 1" });

@@ -16,6 +16,7 @@ export async function printFile(
 ): Promise<void> {
   const options = {
     lists: flags.choice("lists", ["json", "keys"]),
+    scalars: flags.choice("scalars", ["typed", "text"]),
     allowedVariables: flags.texts("allow-env"),
   };
   for (const line of await formatFile(entries, format, (text) => printer.warn(text), options))

@@ -6,7 +6,7 @@ import type { ScalarTag } from "yaml";
 import type { Entry } from "../dump/format.ts";
 import { scanJson } from "../dump/json-scanner.ts";
 import { unicodeEscape } from "../io/escape.ts";
-import type { ParseOptions } from "./file-flags.ts";
+import type { DocumentOptions } from "./file-flags.ts";
 import { DEPTH_MAX, itemName } from "./tree.ts";
 import { parentsOf } from "../tree/key-path.ts";
 
@@ -33,7 +33,7 @@ const LITERAL_TAG: ScalarTag = {
 export function formatDocument(
   entries: readonly Entry[],
   format: "yaml" | "json",
-  lists: ParseOptions["lists"],
+  { lists, scalars = format === "yaml" ? "typed" : "text" }: DocumentOptions,
 ): string {
   const root = new Map<string, Content>();
   const directories = new Map([["", root]]);
@@ -44,6 +44,7 @@ export function formatDocument(
   };
   for (const { key, value } of entries) {
     if (value === null) put(key, new Map());
+    else if (scalars === "text") put(key, value);
     else {
       const content = (lists === "keys" ? null : parseList(key, value)) ?? scalarOf(value);
       put(key, format === "json" && !survivesJsonParsing(content) ? value : content);

@@ -6,10 +6,20 @@ export const NULL: RegExp = /^(?:|~|null|Null|NULL)$/;
 /** Matches the numbers that JSON cannot express. */
 export const NON_FINITE: RegExp = /^(?:[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN))$/;
 
-/** Returns the JSON for an unquoted scalar. */
-export function plainToJson(text: string): string {
+const JSON_NUMBER = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][-+]?\d+)?$/;
+
+/**
+ * Returns the JSON for an unquoted scalar. A number that JSON would spell differently, such as `0440` or `+49`, becomes
+ * a string, unless the file tags it as a number.
+ */
+export function plainToJson(text: string, tag: string | undefined): string {
   if (NULL.test(text)) return "null";
   if (/^(?:true|True|TRUE|false|False|FALSE)$/.test(text)) return text.toLowerCase();
+  if (tag !== undefined && /:(?:int|float)$/.test(tag)) return numberToJson(text);
+  return JSON_NUMBER.test(text) ? text : JSON.stringify(text);
+}
+
+function numberToJson(text: string): string {
   if (/^0(?:o[0-7]+|x[\da-fA-F]+)$/.test(text)) return String(BigInt(text));
   const number = /^(?:(-)|\+)?(?=\.?\d)(\d*)(\.\d*)?([eE][-+]?\d+)?$/.exec(text);
   if (number === null) return JSON.stringify(text);

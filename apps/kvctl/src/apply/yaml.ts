@@ -149,7 +149,7 @@ function treeOf(document: Document, { lineCounter, warn, size, lists, variables 
     if (!isTyped(node)) return JSON.stringify(scalar);
     if (NON_FINITE.test(scalar))
       warn(`line ${lineOf(node)}: JSON has no ${scalar}, so the list holds it as a string`);
-    return plainToJson(scalar);
+    return plainToJson(scalar, isScalar(node) ? node.tag : undefined);
   };
 
   const tree = new Tree();

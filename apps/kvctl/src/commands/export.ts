@@ -26,6 +26,11 @@ export const exportCommand: Command = {
       help: "with yaml or json: how apply stored lists, json (default) or keys",
     },
     {
+      name: "scalars",
+      kind: "text",
+      help: "text prints every value as a string (default for json); typed unquotes numbers, booleans and lists (default for yaml)",
+    },
+    {
       name: "allow-env",
       kind: "texts",
       help: "with env: allow this variable although it can load code; may be repeated",
@@ -48,8 +53,10 @@ export const exportCommand: Command = {
     const { words, flags, printer, connect } = call;
     if (words.length > 1) throw argumentError("expected at most one key");
     const format = fileFormatOf(flags.text("format")) ?? "jsonl";
-    if (flags.has("lists") && format !== "yaml" && format !== "json")
-      throw argumentError("--lists requires --format yaml or json");
+    for (const name of ["lists", "scalars"]) {
+      if (flags.has(name) && format !== "yaml" && format !== "json")
+        throw argumentError(`--${name} requires --format yaml or json`);
+    }
     if (flags.texts("allow-env").length > 0 && format !== "env")
       throw argumentError("--allow-env requires --format env");
     if (call.globals.output === "json" && !format.startsWith("json"))

@@ -157,6 +157,11 @@ const FILES: Script[] = [
     },
   ]),
 
+  ...since("1.2.0", [
+    ...exports("json --scalars typed", EXPORTED),
+    ...exports("yaml --scalars text", EXPORTED),
+  ]),
+
   { name: "diff/equal", script: "kvctl diff $P/x $P/y", keys: values({ "x/a": "", "y/a": "" }) },
   {
     name: "diff/directories",

@@ -10,14 +10,6 @@ export interface Difference {
 export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   "1.0.0": [
     {
-      reason: "Regression, not yet fixed: list items lose their digits or their notation.",
-      cases: ["apply/yaml list items with leading zeros", "apply/yaml list items in other notations"],
-    },
-    {
-      reason: "Regression, not yet fixed: a JSON export has typed values instead of strings.",
-      cases: ["export/json: booleans and numbers", "export/json: lists", "export/json: TTLs"],
-    },
-    {
       reason:
         "Regression, not yet fixed: a signal to kvctl's process group does not reach the command's group.",
       cases: ["lock/timeout stops a script with a trap"],
@@ -47,5 +39,16 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       ),
     },
     { reason: "The status has the new field `warnings`.", cases: ["cluster/status -o json"] },
+  ],
+  "1.1.0": [
+    {
+      reason: "Correction: a list item keeps its text, as in 1.0.0. 1.1.0 stored 0440 as 440.",
+      cases: ["apply/yaml list items with leading zeros", "apply/yaml list items in other notations"],
+    },
+    {
+      reason:
+        "Correction: a JSON export has only strings, as in 1.0.0. --scalars typed prints what 1.1.0 did.",
+      cases: ["export/json: booleans and numbers", "export/json: lists", "export/json: TTLs"],
+    },
   ],
 };
