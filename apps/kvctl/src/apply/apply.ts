@@ -6,9 +6,10 @@ import type { Entry } from "../dump/format.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { readFiles } from "./layers.ts";
 import { planChanges } from "./plan.ts";
-import { HAS_HIDDEN_KEYS, VERSION_KEY, reconcile } from "./reconcile.ts";
-import { isHidden } from "../tree/key-path.ts";
+import { reconcile } from "./reconcile.ts";
 import { nameSome } from "../io/pluralize.ts";
+import { isHidden } from "../tree/key-path.ts";
+import { HAS_HIDDEN_KEYS, VERSION_KEY } from "../tree/version-key.ts";
 
 /** Runs `kvctl apply`. */
 export async function applyFile(call: Call, directory: string): Promise<void> {

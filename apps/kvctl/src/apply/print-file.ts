@@ -1,12 +1,10 @@
 // Prints an exported directory as a configuration file, for `export --format`.
 
-import { nullOnFailure } from "../errors/format-error.ts";
 import type { Call } from "../cli/command.ts";
 import type { Session } from "../connection/session.ts";
 import type { Entry, FileFormat } from "../dump/format.ts";
 import { formatFile } from "./formats.ts";
-import { HAS_HIDDEN_KEYS, VERSION_KEY } from "./reconcile.ts";
-import { rootOf } from "../tree/key-path.ts";
+import { hasHiddenKeys, hiddenKeysIn } from "../tree/version-key.ts";
 
 /** Prints nothing if the format cannot express the entries. */
 export async function printFile(
@@ -29,10 +27,6 @@ export async function warnAboutHiddenKeys(
   { client, signal }: Session,
   root: string,
 ): Promise<void> {
-  // The export is complete, so a failure of this probe must not fail it.
-  const version = await client.keys.find(rootOf(root) + VERSION_KEY, { signal }).catch(nullOnFailure);
-  if (version?.node.value === HAS_HIDDEN_KEYS)
-    printer.warn(
-      "apply has stored hidden keys here, whose names start with _; to export them, use --data-dir and --hidden",
-    );
+  if (await hasHiddenKeys(client, root, { stale: true, signal }))
+    printer.warn(`${hiddenKeysIn("here")}; to export them, use --data-dir and --hidden`);
 }

@@ -22,12 +22,7 @@ import type { Change } from "./plan.ts";
 import { entryOf } from "../dump/export-subtree.ts";
 import { isHidden, rootOf } from "../tree/key-path.ts";
 import { hasListings, readTree } from "../tree/read-tree.ts";
-
-/** The relative key that every run swaps. */
-export const VERSION_KEY = "/_apply";
-
-/** The version key's value once a run has stored hidden keys, so that `export` can warn. Otherwise it is empty. */
-export const HAS_HIDDEN_KEYS = "hidden";
+import { HAS_HIDDEN_KEYS, VERSION_KEY } from "../tree/version-key.ts";
 
 /** Each failed attempt means that another writer made progress. */
 const ATTEMPTS_MAX = 10;

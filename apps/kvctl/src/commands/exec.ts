@@ -7,7 +7,11 @@ export const exec: Command = {
   usage: "DIR… -- COMMAND [ARGUMENTS…]",
   summary: "run a command with keys as environment variables",
   example: "kvctl exec /config/shared /config/web -- ./server",
-  flags: [{ name: "allow-env", kind: "texts", help: "allow this variable, although it can load code" }],
+  flags: [
+    { name: "allow-env", kind: "texts", help: "allow this variable, although it can load code" },
+    { name: "hidden", kind: "texts", help: "also pass this hidden key, relative to DIR; may be repeated" },
+    { name: "wait", kind: "duration", help: "retry for this long if kv is unavailable (default: try once)" },
+  ],
   literalCount: 0,
   takesProgram: true,
   run: async (call) => (await import("../exec/exec.ts")).runExec(call),

@@ -4,12 +4,13 @@
 import { loadsCode, toVariables } from "../apply/variables.ts";
 import type { ExitCode } from "../errors/exit-codes.ts";
 import type { Call } from "../cli/command.ts";
-import { directoryArgument, readDirectories } from "../tree/read-directories.ts";
+import { directoryArgument } from "../tree/read-directories.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { splitInvocation, warnIfInit } from "../process/invocation.ts";
 import { maybeReplaceProcess } from "../process/launcher.ts";
 import { maybeRaiseInterrupt } from "../process/signals.ts";
 import { runAsChild } from "./child.ts";
+import { readKeys } from "./read-keys.ts";
 
 /** Linux's limit for one variable (MAX_ARG_STRLEN). */
 const VARIABLE_MAX_BYTES = 128 * 1_024;
@@ -25,10 +26,8 @@ export async function runExec(call: Call): Promise<ExitCode> {
 }
 
 async function readVariables(call: Call, directories: readonly string[]): Promise<Record<string, string>> {
-  call.printer.keepPromptsOffStdout();
-  await using session = await call.connect({ lists: true });
   const variables = new Map<string, { readonly key: string; readonly value: string }>();
-  for (const [at, { files }] of (await readDirectories(session, directories)).entries()) {
+  for (const [at, { files }] of (await readKeys(call, directories)).entries()) {
     const entries = Array.from(files, ([key, value]) => ({ key, value }));
     for (const { name, key, value } of toVariables(entries))
       variables.set(name, { key: `${directories[at]}${key.slice(1)}`, value });

@@ -7,7 +7,7 @@ import type { Entry } from "@kv/raft";
 import type { StoredState } from "@kv/server/stored";
 import type { NodeExtern, Store, StoreEvent } from "@kv/store";
 import type { LogScan } from "@kv/wal";
-import { VERSION_KEY } from "../apply/reconcile.ts";
+import { VERSION_KEY } from "../tree/version-key.ts";
 import { failure } from "../errors/kvctl-error.ts";
 import { formatTime } from "./moment.ts";
 import type { Moment } from "./moment.ts";

@@ -4,7 +4,7 @@ import { EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Node } from "@kv/client";
 import { expires, planChanges } from "../apply/plan.ts";
 import type { Change } from "../apply/plan.ts";
-import { VERSION_KEY, reconcile } from "../apply/reconcile.ts";
+import { reconcile } from "../apply/reconcile.ts";
 import { isWithin, parentOf, parentsOf } from "../tree/key-path.ts";
 import type { Call } from "../cli/command.ts";
 import type { Session } from "../connection/session.ts";
@@ -12,6 +12,7 @@ import { failure } from "../errors/kvctl-error.ts";
 import { wasExpiring } from "./past.ts";
 import { readPast, subtreeOf } from "./sources.ts";
 import { hasListings } from "../tree/read-tree.ts";
+import { VERSION_KEY } from "../tree/version-key.ts";
 
 /** Runs `kvctl rollback`. */
 export async function rollBack(call: Call): Promise<void> {

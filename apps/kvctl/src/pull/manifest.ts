@@ -5,6 +5,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { argumentError, codeOf } from "../errors/kvctl-error.ts";
 import { systemReason } from "../io/text-file.ts";
+import { parentsOf } from "../tree/key-path.ts";
 
 /** It has a leading dot and no extension, so that patterns such as `*` and `*.json` do not match it. */
 export const MANIFEST_NAME = ".kvctl-pull";
@@ -33,11 +34,6 @@ export function isSafePath(path: string): boolean {
 
 function isSafeName(name: string): boolean {
   return !["", ".", "..", ".git"].includes(name) && !name.includes(MANIFEST_NAME);
-}
-
-/** Returns the directories above a relative path, outermost first. */
-export function parentsOf(name: string): readonly string[] {
-  return Array.from(name.matchAll(/\//g), ({ index }) => name.slice(0, index));
 }
 
 /**

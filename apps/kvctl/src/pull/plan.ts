@@ -4,7 +4,8 @@ import type { Stats } from "node:fs";
 import { lstat, readFile, readdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { argumentError, codeOf } from "../errors/kvctl-error.ts";
-import { MANIFEST_NAME, isSafePath, parentsOf } from "./manifest.ts";
+import { parentsOf } from "../tree/key-path.ts";
+import { MANIFEST_NAME, isSafePath } from "./manifest.ts";
 import type { Manifest } from "./manifest.ts";
 
 /** A path, and what is there. Its parent is a directory. */

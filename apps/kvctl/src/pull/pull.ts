@@ -2,6 +2,7 @@
 // back the files, which serve the program in the meantime.
 
 import { EtcdErrorCode, systemClock } from "@kv/client";
+import type { Client } from "@kv/client";
 import { isCode } from "@kv/client/internal";
 import { textToBytes } from "@kv/store";
 import { ExitCode, programStatus } from "../errors/exit-codes.ts";
@@ -25,6 +26,7 @@ import { Folder } from "./folder.ts";
 import type { Hook } from "./folder.ts";
 import { MANIFEST_NAME } from "./manifest.ts";
 import { parseOwner } from "./permissions.ts";
+import { hasHiddenKeys, hiddenKeysIn } from "../tree/version-key.ts";
 
 const DEFAULT_COMMAND_TIMEOUT_MS = 30_000;
 
@@ -79,6 +81,7 @@ async function pullOnce(pull: Pull): Promise<void> {
       return [{ files: new Map<string, string>(), etcdIndex: error.index ?? 0 }];
     },
   );
+  await untilAborted(warnAboutHiddenKeys(pull, session.client), signal);
   // With neither keys nor files, the program has no configuration. The directory is probably misspelled.
   if (
     state?.files.size === 0 &&
@@ -103,13 +106,16 @@ async function watch(pull: Pull): Promise<void> {
   };
   // A reload that an earlier run has left does not depend on the cluster.
   await succeeds(() => folder.maybeReload());
+  let hasWarned = Promise.resolve(false);
   const follow = (preserveBytes: boolean): Promise<void> =>
-    followDirectory(call, directory, { preserveBytes, signal }, (cache, stop) => {
+    followDirectory(call, directory, { preserveBytes, signal }, (cache, stop, client) => {
       const copy = (): DirectoryState => ({
         files: new Map(Array.from(cache.files, ([key, { value }]) => [relativeKey(directory, key), value])),
         etcdIndex: cache.etcdIndex,
       });
       const attempt = async (): Promise<boolean> => {
+        // Do not await the probe, so that an outage cannot delay the update.
+        hasWarned = hasWarned.then((done) => done || warnAboutHiddenKeys(pull, client));
         const isUpdated = await succeeds(() => {
           if (!preserveBytes)
             checkExactBytes(Array.from(cache.files, ([key, { value }]) => ({ key, value })));
@@ -144,6 +150,12 @@ async function update(
     call.printer.note(
       `pulled index ${etcdIndex}: ${plan.writes.size} written, ${plan.deletions.length} deleted`,
     );
+}
+
+async function warnAboutHiddenKeys({ call, directory }: Pull, client: Client): Promise<boolean> {
+  if (!(await hasHiddenKeys(client, directory, { stale: false, signal: undefined }))) return false;
+  call.printer.warn(`${hiddenKeysIn(`in ${directory}`)}; to pull them, rename them`);
+  return true;
 }
 
 function hookOf({ flags }: Call, flag: "check-cmd" | "reload-cmd", stop: AbortSignal): Hook | null {

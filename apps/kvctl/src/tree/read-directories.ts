@@ -10,7 +10,7 @@ import { argumentError, failure } from "../errors/kvctl-error.ts";
 import { rootOf } from "./key-path.ts";
 import { mayBeInexact, readTree } from "./read-tree.ts";
 
-/** A directory's files without the hidden ones, by relative key such as `/db/host`. */
+/** A directory's files, by relative key such as `/db/host`. */
 export interface DirectoryState {
   readonly files: ReadonlyMap<string, string>;
   readonly etcdIndex: number;
@@ -45,27 +45,38 @@ export function relativeKey(directory: string, key: string): string {
   return key.slice(directory.length - 1);
 }
 
-/** @throws {EtcdError} 100 if a directory does not exist */
+/**
+ * `hidden` has the relative keys of hidden files or directories to include from each directory that has them.
+ *
+ * @throws {EtcdError} 100 if a directory does not exist
+ */
 export async function readDirectories(
   session: Pick<Session, "client" | "signal">,
   directories: readonly string[],
+  hidden: readonly string[] = [],
 ): Promise<readonly DirectoryState[]> {
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-    const reads = await Promise.all(
+    const groups = await Promise.all(
       directories.map(async (directory) => {
         try {
-          return { directory, ...(await read(session, directory)) };
+          const named = hidden.map((key) => readIfPresent(session, rootOf(directory) + key));
+          return { directory, parts: await Promise.all([read(session, directory), ...named]) };
         } catch (error) {
           throw withDeniedDirectory(error, directory, "read");
         }
       }),
     );
+    const reads = groups.flatMap(({ parts }) => parts);
     const etcdIndex = reads.reduce((latest, one) => Math.max(latest, one.etcdIndex), 0);
     // An earlier read is valid at the latest index too if its directory is still unchanged.
     const earlier = reads.filter((one) => one.etcdIndex < etcdIndex);
     if ((await Promise.all(earlier.map((one) => one.isUnchanged()))).includes(false)) continue;
-    return reads.map(({ directory, nodes }) => ({
-      files: new Map(nodes.map(({ key, value }) => [relativeKey(directory, key), value ?? ""])),
+    return groups.map(({ directory, parts }) => ({
+      files: new Map(
+        parts
+          .flatMap(({ nodes }) => nodes)
+          .map(({ key, value }) => [relativeKey(directory, key), value ?? ""]),
+      ),
       etcdIndex,
     }));
   }
@@ -91,6 +102,16 @@ async function read(session: Pick<Session, "client" | "signal">, directory: stri
     }
   };
   return { nodes, etcdIndex: tree.index, isUnchanged };
+}
+
+async function readIfPresent(session: Pick<Session, "client" | "signal">, key: string): Promise<Read> {
+  const { nodes, etcdIndex } = await read(session, key).catch((error: unknown) => {
+    if (!isCode(error, EtcdErrorCode.KeyNotFound) && !isCode(error, EtcdErrorCode.NotDirectory)) throw error;
+    return { nodes: [], etcdIndex: error.index ?? 0 };
+  });
+  const isUnchanged = async (): Promise<boolean> =>
+    isDeepStrictEqual(nodes, (await readIfPresent(session, key)).nodes);
+  return { nodes, etcdIndex, isUnchanged };
 }
 
 /** @throws {KvctlError} if a node from the v2 API contains U+FFFD, with which that API replaces invalid UTF-8 */

@@ -1,7 +1,7 @@
 // Runs `exec`, `pull` and `dns` with a restricted user, through a gateway and on etcd's own v2 API.
 
 import { Resolver } from "node:dns/promises";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { freePorts, nextHost } from "../../../../testing/harness/addresses.ts";
@@ -48,6 +48,8 @@ test.concurrent("they wait for kv, outlast it, and exit if it rejects their user
   await using member = await startSingle();
   const run = (line: string): Promise<string> => outputOf(startKvctl(member.clientUrl, ...line.split(" ")));
   await put(member.clientUrl, "/services/web/a", "10.0.0.1:80");
+  writeFileSync(join(member.dir, "app.env"), "_TOKEN=t\n");
+  await run(`apply /services --batches --file ${join(member.dir, "app.env")}`);
   await Promise.all(
     ["user add root:secret", "role add guest", "user add app:secret --read /services/*"].map(run),
   );
@@ -59,12 +61,27 @@ test.concurrent("they wait for kv, outlast it, and exit if it rejects their user
     join(member.dir, "out"),
     "-u=app:secret",
   );
-  for (const kvctl of processes) await kvctl.logged(/retrying/);
+  const exec = (...flags: string[]): ServerProcess =>
+    startKvctl(
+      relay.url,
+      "-u=app:secret",
+      "exec",
+      ...flags,
+      "/services",
+      "--",
+      "printenv",
+      "web_a",
+      "_TOKEN",
+    );
+  const waiting = exec("--wait=1h", "--hidden=_TOKEN");
+  for (const kvctl of [...processes, waiting]) await kvctl.logged(/retrying/);
+  expect(await exec("--wait=1s").exit()).toMatchObject({ code: 4 });
   await expect(resolve()).rejects.toMatchObject({ code: "ESERVFAIL" });
 
   relay.heal();
   await untilShown("10.0.0.1");
-  expect(await run("-u app:secret exec /services -- printenv web_a")).toBe("10.0.0.1:80\n");
+  expect(await outputOf(waiting)).toBe("10.0.0.1:80\nt\n");
+  await processes[1]?.logged(/hidden keys/);
   relay.cut();
   for (const kvctl of processes) await kvctl.logged(/connected.*retrying/s);
   await untilShown("10.0.0.1");
@@ -79,7 +96,7 @@ test.runIf(isInstalled("etcd")).concurrent.each(["a gateway", "etcd"])("they wor
   await using etcd = first ?? expect.unreachable();
   await using gateway = await TestGateway.at([etcd.clientUrl]);
   const { clientUrl } = kind === "etcd" ? etcd : await gateway.start();
-  await put(clientUrl, "/config/NAME", "web");
+  await put(clientUrl, "/config/_NAME", "web");
   const { processes, untilShown } = await startConsumers(clientUrl, join(etcd.dir, "out"));
 
   for (const ip of ["10.0.0.1", "10.0.0.2"]) {
@@ -87,7 +104,17 @@ test.runIf(isInstalled("etcd")).concurrent.each(["a gateway", "etcd"])("they wor
     await untilShown(ip);
   }
 
-  const exec = startKvctl(clientUrl, "exec", "/config", "/services", "--", "printenv", "NAME", "web_a");
+  const exec = startKvctl(
+    clientUrl,
+    "exec",
+    "/config",
+    "/services",
+    "--hidden=_NAME",
+    "--",
+    "printenv",
+    "_NAME",
+    "web_a",
+  );
   expect(await outputOf(exec)).toBe("web\n10.0.0.2:80\n");
   for (const kvctl of processes) expect(await kvctl.kill("SIGTERM")).toMatchObject({ code: 0 });
 });

@@ -1,0 +1,50 @@
+// A variable that can load code stops `exec` before it replaces this process, and the error shows what it has read.
+
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { startTestServer } from "@kv/client/testing";
+import type { TestServer } from "@kv/client/testing";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { kvctl } from "../run-program.test.support.ts";
+
+let server: TestServer;
+let dir: string;
+const run = (...argv: string[]): ReturnType<typeof kvctl> => kvctl(["--endpoints", server.url, ...argv]);
+
+beforeAll(async () => {
+  server = await startTestServer();
+  dir = mkdtempSync(join(tmpdir(), "kvctl-hidden-"));
+  writeFileSync(join(dir, "app.env"), "LD_PRELOAD=a\n_SECRET=b\n");
+  await run("apply", "/app", "--file", join(dir, "app.env"));
+  await server.client.txn().set("/java/_JAVA/OPTIONS", "c").set("/plain/LD_AUDIT", "d").commit();
+});
+
+afterAll(async () => {
+  await server.close();
+  rmSync(dir, { recursive: true });
+});
+
+test("exec and pull warn only if apply has stored hidden keys", async () => {
+  for (const name of ["app", "plain"])
+    for (const argv of [
+      ["exec", name, "--", "false"],
+      ["pull", name, "--to", join(dir, name)],
+    ])
+      expect((await run(...argv)).stderr.includes("hidden keys in /app/"), argv.join()).toBe(name === "app");
+});
+
+test.each([
+  ["/java /plain --hidden _JAVA/OPTIONS", "/java/_JAVA/OPTIONS would set"],
+  ["/java /plain --hidden _JAVA", "/java/_JAVA/OPTIONS would set"],
+  ["/app --hidden _SECRET", "/app/LD_PRELOAD would set"],
+  ["/app --hidden _SECRET/below", "there is no key _SECRET/below in /app/"],
+  ["/app --hidden _SECRET --hidden _TYPO", "there is no key _TYPO in /app/"],
+  ["/app --hidden ../plain", "--hidden needs a key"],
+  ["/missing --wait 1h", "Key not found"],
+])("exec %s", async (line, message) => {
+  const { stderr } = await run("exec", ...line.split(" "), "--", "false");
+
+  expect(stderr).toContain(message);
+  expect(stderr).not.toContain("Warning");
+});
