@@ -119,6 +119,18 @@ export const MUTATIONS: readonly Mutation[] = [
     seed: 144,
   },
   {
+    commit: "efd77e73",
+    name: "a member with the floor's snapshot forwards a write to a leader without it",
+    edits: [["server/src/replication/floor-agreement.ts", "if (!this.#isAtSnapshot(node().status())) ", ""]],
+    seed: 207,
+  },
+  {
+    commit: "efd77e73",
+    name: "a leader without the floor's snapshot waits for followers that have it",
+    edits: [["server/src/replication/floor-agreement.ts", "else if (!this.#maybeCommit()) ", "else "]],
+    seed: 143,
+  },
+  {
     commit: "21cf9dec",
     name: "a view shows half of a transaction",
     edits: [
