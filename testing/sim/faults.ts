@@ -4,7 +4,7 @@ import { hasStarted } from "../../packages/server/src/start/checks/decide-start.
 import { awaitStep } from "./agreement-steps.ts";
 import type { SimCluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
-import type { Exit, Fault } from "./plan.ts";
+import type { AgreementFault, Exit, Fault } from "./plan.ts";
 import type { Recoveries } from "./recoveries.ts";
 import type { RandomStream } from "./shared.ts";
 
@@ -122,7 +122,7 @@ export class Faults {
     }
   }
 
-  async #duringAgreement({ step, victims, fault }: Fault & { kind: "duringAgreement" }): Promise<void> {
+  async #duringAgreement({ step, victims, fault }: AgreementFault): Promise<void> {
     const cluster = this.#cluster;
     const it = await awaitStep(cluster, step);
     if (it === null) return;

@@ -2,7 +2,16 @@
 // these faults to an ordinary plan, whose crashes and partitions interrupt them.
 
 import type { AgreementStep } from "./agreement-steps.ts";
-import { drawPlan, drawTarget, FAULTS, type Action, type Fault, type Shape, type Target } from "./plan.ts";
+import {
+  drawPlan,
+  drawTarget,
+  FAULTS,
+  type Action,
+  type AgreementFault,
+  type Fault,
+  type Shape,
+  type Target,
+} from "./plan.ts";
 import { RECOVERY_DELAY_MS } from "./recoveries.ts";
 import type { RandomStream } from "./shared.ts";
 
@@ -65,7 +74,7 @@ function drawAgreement(random: RandomStream, usual: Shape): { shape: Shape; plan
     kind: "duringAgreement",
     step,
     victims: random.pick(["it", "other", "others", "all"]),
-    fault: random.pick([
+    fault: random.pick<AgreementFault["fault"]>([
       crash(random.between(10, random.pick([300, 3_000]))),
       { kind: "crashInDiskOperation", target: 0, nth: random.between(1, 10) },
       { kind: "slowDisk", target: 0, durationMs: 5_000, fsyncMs: 300 },

@@ -29,7 +29,9 @@ export type Target = number | "leader";
 /** `kill` and `power` are crashes, and `stop` is a graceful shutdown. */
 export type Exit = "kill" | "power" | "stop";
 
-export type Fault =
+export type Fault = SimpleFault | AgreementFault;
+
+type SimpleFault =
   | { readonly kind: "restart"; readonly target: Target; readonly exit: Exit; readonly downMs: number }
   | { readonly kind: "restartAll"; readonly exit: Exit; readonly downMs: number }
   | { readonly kind: "crashInDiskOperation"; readonly target: Target; readonly nth: number }
@@ -75,20 +77,21 @@ export type Fault =
       readonly isOnAll: boolean;
       readonly crashAt: number;
     }
-  /**
-   * Waits until a member reaches a step of the floor agreement, then injects `fault` on that member, on one other
-   * member, on all others or on all. The target of `fault` is ignored.
-   */
-  | {
-      readonly kind: "duringAgreement";
-      readonly step: AgreementStep;
-      readonly victims: "it" | "other" | "others" | "all";
-      readonly fault: Fault & { readonly target: Target };
-    }
   /** All disks are lost except that of the target. */
   | { readonly kind: "forceNewCluster"; readonly target: Target; readonly crashAt: number }
   | { readonly kind: "raiseLevel" | "backup"; readonly target: Target }
   | { readonly kind: "removeMember" | "updateMember"; readonly target: Target };
+
+/**
+ * Waits until a member reaches a step of the floor agreement, then injects `fault` on that member, on one other
+ * member, on all others or on all. The target of `fault` is ignored.
+ */
+export interface AgreementFault {
+  readonly kind: "duringAgreement";
+  readonly step: AgreementStep;
+  readonly victims: "it" | "other" | "others" | "all";
+  readonly fault: Extract<SimpleFault, { target: Target }>;
+}
 
 const OPERATION_KINDS = [
   "write",

@@ -181,7 +181,7 @@ async function withLeaderBehind(seed: number) {
     await member.restart();
   }
   const leader = await cluster.until(
-    ({ isLeader, memory }) => isLeader && memory.term(memory.lastIndex()) > JUMPED,
+    ({ isLeader, memory }) => isLeader && Number(memory.term(memory.lastIndex())) > JUMPED,
   );
   expect([leader.hasSnapshot, leader.node.status().commit]).toStrictEqual([false, RAFT_INDEX]);
   return { cluster, first, leader, third: others.find((one) => one !== leader)! };
