@@ -69,7 +69,6 @@ export function drawLifecycle(
 function drawAgreement(random: RandomStream, usual: Shape): { shape: Shape; plan: Action[] } {
   const shape: Shape = { ...usual, planEndMs: 13_000, options: { ...usual.options, featureLevel: 1 } };
   const atMs = 3_000;
-  const crash = (downMs: number) => ({ kind: "restart", target: 0, exit: "power", downMs }) as const;
   const aim = (step: AgreementStep): Fault => ({
     kind: "duringAgreement",
     step,
@@ -103,6 +102,10 @@ function drawAgreement(random: RandomStream, usual: Shape): { shape: Shape; plan
     ...drawPlan(random, shape).filter((action) => "operation" in action),
   ].toSorted((a, b) => a.atMs - b.atMs);
   return { shape, plan: steps.map((step, number) => ({ ...step, number })) };
+}
+
+function crash(downMs: number): AgreementFault["fault"] {
+  return { kind: "restart", target: 0, exit: "power", downMs };
 }
 
 /** Draws faults for the seconds in which a member joins or restored members first meet. Most are short crashes. */

@@ -142,7 +142,7 @@ class Cluster {
       if (found !== undefined) return found;
       await this.step();
     }
-    throw new Error(`no member satisfies ${find}`);
+    throw new Error(`no member satisfies ${find.toString()}`);
   }
 
   /** Ends all faults except the loss of `lost`. The other members must then write above one floor. */
