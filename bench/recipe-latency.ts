@@ -17,6 +17,8 @@ const ARRIVALS = 400;
 const CALIBRATION_OPERATIONS = 30;
 /** Lets the server start, and later the consumers begin to wait. */
 const SETTLE_MS = 1_000;
+/** Without work under a lock, its holders would rarely have to wait. */
+const HOLD_MS = 200;
 
 /** Runs one operation on the client at a position. */
 type Operation = (position: number) => Promise<unknown>;
@@ -28,6 +30,13 @@ function perClient(open: (library: Library, client: current.Client) => () => Pro
     const operations = clients.map((client) => open(library, client));
     return (position) => operations[position]!();
   };
+}
+
+/** Releases a lock after HOLD_MS, if it was acquired. */
+async function hold(client: current.Client, held: current.Lock | null): Promise<void> {
+  if (held === null) return;
+  await new Promise<void>((resolve) => void client.clock.after(HOLD_MS, resolve));
+  await held.release();
 }
 
 /** An operation puts an item, and ends when an idle consumer has taken and completed it. */
@@ -85,17 +94,17 @@ export const CONTENDED: Readonly<Record<string, Prepare>> = {
   "Lock and release": perClient(
     ({ lock }, client) =>
       async () =>
-        (await lock(client, "/lock", LONG)).release(),
+        hold(client, await lock(client, "/lock", LONG)),
   ),
   "tryLock and release": perClient(
     ({ tryLock }, client) =>
       async () =>
-        (await tryLock(client, "/lock", LONG))?.release(),
+        hold(client, await tryLock(client, "/lock", LONG)),
   ),
   "Election and resignation": perClient(
     ({ campaign }, client) =>
       async () =>
-        (await campaign(client, "/lock", "name", LONG)).release(),
+        hold(client, await campaign(client, "/lock", "name", LONG)),
   ),
   "Registration and withdrawal": perClient(
     ({ register }, client) =>
@@ -110,7 +119,7 @@ export const CONTENDED: Readonly<Record<string, Prepare>> = {
   }),
   "Live directory change": viewChange(async ({ TypedDirectory }, client, onChange) => {
     const live = await new TypedDirectory(client, "/view", ANY_VALUE).live({ onChange });
-    return (name) => live.value.has(name);
+    return (name) => live.value.has(`/view/${name}`);
   }),
 };
 
