@@ -1,9 +1,10 @@
 // Records a small data directory written by a release of kvd, with the responses that the release served from it.
 // packages/server/src/start/released-directories.test.ts opens each recording.
 //
-//   record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [LEVEL]
+//   record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [0|1|restored]
 //
-// Level 1 adds transactions, leases and quotas, and a backup file of the final state.
+// Level 1 adds transactions, leases and quotas, and a backup file of the final state. `restored` starts from that
+// backup, with the kvctl of the same build, and adds leases that users own and keys that are not UTF-8.
 
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -28,42 +29,46 @@ const READS = [
   "/v2/members",
 ];
 
-const [release, kvd, level = "0"] = process.argv.slice(2);
-if (kvd === undefined) throw new Error("usage: record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [LEVEL]");
-const target = join(
-  import.meta.dirname,
-  "../../packages/server/fixtures",
-  release,
-  level === "0" ? "" : `level-${level}`,
-);
+const FOLDERS = { 0: "", 1: "level-1", restored: "restored" };
+
+const [release, kvd, kind = "0"] = process.argv.slice(2);
+if (kvd === undefined || !Object.hasOwn(FOLDERS, kind))
+  throw new Error("usage: record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [0|1|restored]");
+const target = join(import.meta.dirname, "../../packages/server/fixtures", release, FOLDERS[kind]);
 mkdirSync(target, { recursive: true });
 const dataDir = mkdtempSync(join(tmpdir(), "kv-release-"));
 const clientUrl = `http://127.0.0.1:${await freePort()}`;
 const peerUrl = `http://127.0.0.1:${await freePort()}`;
 const flags = memberFlags({ name: "lone", dataDir, clientUrl, peerUrl });
 flags.push(`--snapshot-count=${SNAPSHOT_COUNT}`);
-if (level !== "0") flags.push(`--feature-level=${level}`);
+if (kind === "1") flags.push("--feature-level=1");
+if (kind === "restored") {
+  const restore = ["restore", join(target, "../level-1/kv.backup"), `--data-dir=${dataDir}`, "--name=lone"];
+  const kvctl = join(kvd, "../../../kvctl/dist/main.js");
+  execFileSync(process.execPath, [kvctl, ...restore, `--initial-cluster=lone=${peerUrl}`]);
+}
 const child = spawn(process.execPath, [kvd, ...flags], { stdio: ["ignore", "inherit", "pipe"] });
 const exited = once(child, "exit");
 let output = "";
 child.stderr.on("data", (chunk) => (output += chunk));
 const responses = {};
-const level1Reads = level === "0" ? [] : ["/kv/leases", "/kv/quotas"];
+const level1Reads = kind === "0" ? [] : ["/kv/leases", "/kv/quotas"];
 try {
   await logged("published");
-  if (level !== "0") {
+  if (kind === "1") {
     // Raising the level takes a snapshot, which has no data yet.
     await logged("saved snapshot");
     output = "";
   }
-  await put("/v2/auth/users/root", { user: "root", password: "rootpw" });
-  await writeData("snapshot");
+  if (kind !== "restored") await put("/v2/auth/users/root", { user: "root", password: "rootpw" });
+  const write = kind === "restored" ? writeAsUser : writeData;
+  await write("snapshot");
   for (let i = 0; !output.includes("start to snapshot"); i++) await put("/v2/keys/counter", `value=${i}`);
   await logged("saved snapshot");
-  await writeData("tail");
-  await put("/v2/auth/enable", "");
+  await write("tail");
+  if (kind !== "restored") await put("/v2/auth/enable", "");
   for (const path of [...READS, ...level1Reads]) responses[path] = await (await send("GET", path)).json();
-  if (level !== "0")
+  if (kind === "1")
     writeFileSync(join(target, "kv.backup"), await (await send("GET", "/kv/backup?record=false")).bytes());
 } finally {
   // SIGKILL leaves the entries after the snapshot in the WAL only.
@@ -90,7 +95,7 @@ async function writeData(name) {
     permissions: { kv: { read: [`/${name}/*`], write: [] } },
   });
   await put(`/v2/auth/users/${name}`, { user: name, password: `${name}pw`, roles: [name] });
-  if (level === "0") return;
+  if (kind === "0") return;
   await writeTransactions(name);
   await writeQuotas(name);
 }
@@ -117,24 +122,32 @@ async function writeTransactions(name) {
     { op: "delete", key: `/${name}/txn/deleted` },
   ];
   await send("POST", "/kv/txn", { checks, writes });
-  await send("POST", "/kv/txn", { checks, writes: [set("rejected")] }, 412);
+  await send("POST", "/kv/txn", { checks, writes: [set("rejected")] }, { acceptedStatus: 412 });
   await send("POST", `/kv/leases/${kept}/renew`, {});
   await send("DELETE", `/kv/leases/${revoked}`);
   level1Reads.push(`/kv/leases/${kept}`);
 }
 
-async function grantLease() {
-  return (await (await send("POST", "/kv/leases", { ttl: 86_400 })).json()).id;
+// Writes a lease that the user NAME owns, and attaches a key whose name and value are not UTF-8.
+async function writeAsUser(name) {
+  await put(`/v2/auth/roles/${name}`, { role: name, grant: { kv: { write: [`/${name}/*`] } } });
+  const lease = await grantLease(`Basic ${btoa(`${name}:${name}pw`)}`);
+  await put(`/kv/raw/${name}/binary/%FF?lease=${lease}`, Buffer.from([0xff, 0x00, 0xc3]));
+  level1Reads.push(`/kv/leases/${lease}`);
+}
+
+async function grantLease(login) {
+  return (await (await send("POST", "/kv/leases", { ttl: 86_400 }, { login })).json()).id;
 }
 
 function put(path, body) {
   return send("PUT", path, body);
 }
 
-async function send(method, path, body, acceptedStatus) {
-  const isJson = typeof body === "object";
+async function send(method, path, body, { acceptedStatus, login = ROOT_LOGIN } = {}) {
+  const isJson = typeof body === "object" && !Buffer.isBuffer(body);
   const type = isJson ? "application/json" : "application/x-www-form-urlencoded";
-  const request = { method, headers: { authorization: ROOT_LOGIN, "content-type": type } };
+  const request = { method, headers: { authorization: login, "content-type": type } };
   const response = await fetch(clientUrl + path, { ...request, body: isJson ? JSON.stringify(body) : body });
   if (!response.ok && response.status !== acceptedStatus)
     throw new Error(`${method} ${path}: ${response.status} ${await response.text()}`);

@@ -16,7 +16,10 @@ const RELEASES = readdirSync(join(import.meta.dirname, "../../../../api/releases
 const BEFORE_LEVEL_1 = new Set(["a016240", "3b9799aa"]);
 const LEVEL_1 = RELEASES.filter((name) => !BEFORE_LEVEL_1.has(name)).map((name) => `${name}/level-1`);
 
-test.for([...RELEASES, ...LEVEL_1])(
+const WITHOUT_RESTORE = new Set([...BEFORE_LEVEL_1, "4eaf3b2b", "1.0.0"]);
+const RESTORED = RELEASES.filter((name) => !WITHOUT_RESTORE.has(name)).map((name) => `${name}/restored`);
+
+test.for([...RELEASES, ...LEVEL_1, ...RESTORED])(
   "opens a data directory of release %s with all keys, users and roles",
   async (release) => {
     await using directory = await temporaryDirectory();
@@ -37,6 +40,13 @@ test.for([...RELEASES, ...LEVEL_1])(
       expect(parse(await bodyOf(await get(path, "root:rootpw"))), path).toStrictEqual(body);
     expect((await get("/v2/keys/snapshot/nested", "snapshot:snapshotpw")).status).toBe(200);
     expect((await get("/v2/keys/tail/nested", "tail:tailpw")).status).toBe(200);
+    if (!RESTORED.includes(release)) return;
+    // The v2 responses replace bytes that are not UTF-8.
+    for (const name of ["snapshot", "tail"])
+      expect(await bodyOf(await get(`/kv/list/${name}/binary`, "root:rootpw"))).toContain(
+        '"valueBase64":"/wDD"',
+      );
+    expect(await bodyOf(await get("/kv/members", "root:rootpw"))).toMatch(/"recoveryEpoch":[1-9]/);
   },
 );
 
@@ -61,11 +71,12 @@ test.for(LEVEL_1)("restores a backup of release %s with all keys, users and role
 });
 
 /**
- * Parses JSON without `ttl` and `remaining`, which count down, and a quota's `used`, which each version estimates.
- * `expiration` is still compared.
+ * Parses JSON without `ttl` and `remaining`, which count down, and the `used` of a quota in bytes, which each
+ * version estimates. `expiration` is still compared.
  */
 function parse(json: string): unknown {
-  return JSON.parse(json, (key, value: unknown) =>
-    key === "ttl" || key === "remaining" || key === "used" ? undefined : value,
-  );
+  return JSON.parse(json, function (this: { kind?: unknown }, key, value: unknown) {
+    const isEstimate = key === "used" && this.kind === "bytes";
+    return key === "ttl" || key === "remaining" || isEstimate ? undefined : value;
+  });
 }
