@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { EtcdError } from "@kv/client";
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
-import { parentsOf } from "../../src/apply/tree.ts";
+import { parentsOf } from "../../src/tree/key-path.ts";
 import { parseEntries } from "../../src/dump/read.ts";
 import { TestMember } from "../../src/history/member.test.support.ts";
 
