@@ -41,6 +41,7 @@ const CHUNKS = {
   apply: /kvctl\/src\/apply\/(?!yaml)/,
   service: /kvctl\/src\/(?:process|tree)\//,
   holders: /kvctl\/src\/(?:holders|exec)\//,
+  "file-system": /wal\/src\/file-system\.ts/, // all that pull needs of the WAL
   offline: /kvctl\/src\/(?:data\/|history\/|backup\/restore\.ts)/,
   migration: /kvctl\/src\/migration\//,
 };

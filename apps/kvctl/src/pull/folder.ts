@@ -15,7 +15,6 @@ import type { Permissions } from "./permissions.ts";
 import { find, planUpdate } from "./plan.ts";
 import type { Plan } from "./plan.ts";
 import { Staging } from "./staging.ts";
-import type { CopiedFile } from "./staging.ts";
 
 /** Runs a command for the files in `path`, and rejects if it fails. */
 export type Hook = (path: string, etcdIndex: number) => Promise<void>;
@@ -66,15 +65,17 @@ export class Folder {
     }
 
     await using staging = new Staging(this.#path);
-    const used = Array.from(plan.writes.values(), ({ name }) => dirname(name));
-    for (const name of new Set(["..", ".", ...used, ...plan.removals]))
+    const planned = plan.files.map(({ name, content, found }) => ({
+      name,
+      content,
+      nearest: dirname(found.name),
+      permissions: permissionsOf(found.name === name ? found.stats : null, permissions),
+    }));
+    const written = planned.filter(({ name }) => plan.writes.has(name));
+    for (const name of new Set(["..", ".", ...written.map(({ nearest }) => nearest), ...plan.removals]))
       await staging.removeAbandoned(join(this.#path, name));
-    await check?.(await staging.copyOutside(await this.#withModes(wanted)), etcdIndex);
-    for (const [name, content] of wanted) {
-      const entry = plan.writes.get(name);
-      if (entry !== undefined)
-        await staging.write(name, content, dirname(entry.name), await this.#permissionsOf(name));
-    }
+    await check?.(await staging.copyOutside(planned), etcdIndex);
+    for (const file of written) await staging.write(file);
 
     const created = [...new Set([...previous.created, ...plan.creations])];
     const both = [...new Set([...owned, ...files])];
@@ -101,31 +102,16 @@ export class Folder {
     await this.#record({ ...manifest, state: "done" });
   }
 
-  async #withModes(wanted: ReadonlyMap<string, Buffer>): Promise<CopiedFile[]> {
-    const files = [];
-    for (const [name, content] of wanted)
-      files.push({ name, content, mode: (await this.#permissionsOf(name)).mode & 0o777 });
-    return files;
-  }
-
-  async #permissionsOf(
-    name: string,
-    given = this.#options.permissions,
-  ): Promise<Permissions & { mode: number }> {
-    const found = await find(this.#path, name);
-    return permissionsOf(found.name === name ? found.stats : null, given);
-  }
-
   async #install(staging: Staging, { writes, creations, deletions, removals }: Plan): Promise<void> {
-    const directories = new Set([...writes.keys()].flatMap(parentsOf));
+    const directories = new Set([...writes].flatMap(parentsOf));
     // Delete last, because an old file may refer to another. Only a path that a write needs is cleared first.
-    const cleared = new Set([...writes.keys(), ...directories].map((name) => name.toLowerCase()));
+    const cleared = new Set([...writes, ...directories].map((name) => name.toLowerCase()));
     const isObstacle = (name: string): boolean =>
       cleared.has(name.toLowerCase()) || parentsOf(name).some((parent) => writes.has(parent));
     const isOther = (name: string): boolean => !isObstacle(name);
     await this.#delete(deletions.filter(isObstacle), removals.filter(isObstacle));
     for (const name of creations) await makeDirectory(join(this.#path, name), this.#options.permissions);
-    for (const name of writes.keys()) await staging.install(name);
+    for (const name of writes) await staging.install(name);
     for (const name of [...directories, "."]) await nodeFileSystem.syncDirectory(join(this.#path, name));
     await this.#delete(deletions.filter(isOther), removals.filter(isOther));
   }
@@ -146,12 +132,12 @@ export class Folder {
   }
 
   async #record(manifest: Manifest): Promise<void> {
-    const { mode, ...owner } = await this.#permissionsOf(MANIFEST_NAME, {
-      mode: this.#options.permissions.mode,
-    });
+    const { stats } = await find(this.#path, MANIFEST_NAME);
+    const { mode, ...owner } = permissionsOf(stats, { mode: this.#options.permissions.mode });
+    const permissions = { ...owner, mode: mode & 0o644 };
     const content = Buffer.from(`${JSON.stringify(manifest, null, 2)}\n`);
     await using staging = new Staging(this.#path);
-    await staging.write(MANIFEST_NAME, content, ".", { ...owner, mode: mode & 0o644 });
+    await staging.write({ name: MANIFEST_NAME, content, nearest: ".", permissions });
     await staging.install(MANIFEST_NAME);
     await nodeFileSystem.syncDirectory(this.#path);
   }

@@ -8,16 +8,27 @@ import { parentsOf } from "../tree/key-path.ts";
 import { MANIFEST_NAME, isSafePath } from "./manifest.ts";
 import type { Manifest } from "./manifest.ts";
 
+/** Every file system accepts a name of this length. */
+const SHORT_NAME_BYTES = 128;
+
 /** A path, and what is there. Its parent is a directory. */
-export interface Entry {
+interface Entry {
   readonly name: string;
   readonly stats: Stats | null;
 }
 
+/** A wanted file, and the result of {@link find} for it. */
+export interface PlannedFile {
+  readonly name: string;
+  readonly content: Buffer;
+  readonly found: Entry;
+}
+
 /** Paths are relative to the folder. */
 export interface Plan {
-  /** The files to write, with the result of {@link find} for each. */
-  readonly writes: ReadonlyMap<string, Entry>;
+  readonly files: readonly PlannedFile[];
+  /** The names of the files that differ. */
+  readonly writes: ReadonlySet<string>;
   /** The directories that the writes need and that do not exist. */
   readonly creations: ReadonlySet<string>;
   readonly deletions: readonly string[];
@@ -33,12 +44,14 @@ export async function planUpdate(
   mode: number | undefined,
 ): Promise<Plan> {
   const owned = { files: new Set(files), directories: new Set([...created, ...unrecorded]) };
-  const writes = new Map<string, Entry>();
+  const planned: PlannedFile[] = [];
+  const writes = new Set<string>();
   const creations = new Set<string>();
   for (const [name, content] of wanted) {
     if (!isSafePath(name))
       throw argumentError(`${JSON.stringify(name)} is not allowed as a file name; rename the key`);
     const found = await find(folder, name);
+    planned.push({ name, content, found });
     const { stats } = found;
     if (stats !== null) {
       const mayMatch = found.name === name && stats.isFile() && stats.size === content.length;
@@ -46,11 +59,11 @@ export async function planUpdate(
         await checkOwned(folder, found.name, owned);
       else if (mode === undefined || (stats.mode & 0o777) === mode) continue;
     }
-    writes.set(name, found);
+    writes.add(name);
     for (const parent of parentsOf(name)) if (parent.length >= found.name.length) creations.add(parent);
     // Let the file system reject a name that is too long now, rather than in the middle of the update.
-    for (const part of name.slice(found.name.length).split("/").slice(1))
-      await find(join(folder, dirname(found.name)), part);
+    for (const part of name.split("/"))
+      if (Buffer.byteLength(part) > SHORT_NAME_BYTES) await find(join(folder, dirname(found.name)), part);
   }
 
   const statsOf = async (name: string): Promise<Stats | null> => {
@@ -64,7 +77,7 @@ export async function planUpdate(
   const removals = [];
   for (const name of new Set([...created, ...replaced].toSorted().toReversed()))
     if (!needed.has(name) && (await statsOf(name))?.isDirectory()) removals.push(name);
-  return { writes, creations, deletions, removals };
+  return { files: planned, writes, creations, deletions, removals };
 }
 
 /** Returns the entry at `name`, or the first one above it that is not a directory. */

@@ -1,6 +1,5 @@
 // Holds the files that `pull` has not installed yet: a private copy for the check, and then temporary files.
 
-import { randomBytes } from "node:crypto";
 import { lstat, mkdir, mkdtemp, open, readdir, rename, rm, stat, symlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
@@ -10,10 +9,12 @@ import { MANIFEST_NAME } from "./manifest.ts";
 import { setPermissions } from "./permissions.ts";
 import type { Permissions } from "./permissions.ts";
 
-export interface CopiedFile {
+interface StagedFile {
   readonly name: string;
   readonly content: Buffer;
-  readonly mode: number;
+  /** The innermost directory above the file that exists. */
+  readonly nearest: string;
+  readonly permissions: Permissions & { readonly mode: number };
 }
 
 /** The temporary files of one update. Disposal removes those that remain. */
@@ -34,7 +35,7 @@ export class Staging implements AsyncDisposable {
    * Writes files to a private directory outside the folder, and returns its path. From there, `../NAME` leads to
    * the same file as from the folder.
    */
-  async copyOutside(files: readonly CopiedFile[]): Promise<string> {
+  async copyOutside(files: readonly StagedFile[]): Promise<string> {
     const parent = dirname(this.#folder);
     let path = (this.#copy = await this.#makePrivateDirectory());
     if (dirname(path) !== parent) {
@@ -42,9 +43,10 @@ export class Staging implements AsyncDisposable {
         if (name !== basename(this.#folder)) await symlink(join(parent, name), join(path, name));
       path = join(path, basename(this.#folder));
     }
-    await mkdir(path, { recursive: true });
-    for (const { name, content, mode } of files) {
-      if (name.includes("/")) await mkdir(dirname(join(path, name)), { recursive: true });
+    for (const name of new Set([".", ...files.map((file) => dirname(file.name))]))
+      await mkdir(join(path, name), { recursive: true });
+    for (const { name, content, permissions } of files) {
+      const mode = permissions.mode & 0o777;
       await using file = await open(join(path, name), "wx", mode);
       await file.writeFile(content);
       await setPermissions(file, { mode }, name);
@@ -53,13 +55,13 @@ export class Staging implements AsyncDisposable {
   }
 
   /**
-   * Writes and fsyncs a hidden file in `nearest`, the innermost existing directory above `name`. It thus gets the same
-   * group, default ACL and file system as a file that is created in place.
+   * Writes and fsyncs a hidden file in the nearest directory. It thus gets the same group, default ACL and file system
+   * as a file that is created in place.
    */
-  async write(name: string, content: Buffer, nearest: string, permissions: Permissions): Promise<void> {
+  async write({ name, content, nearest, permissions }: StagedFile): Promise<void> {
     const directory = join(this.#folder, nearest);
-    const temporary = `${this.#prefix}${process.pid}-${randomBytes(5).toString("hex")}`;
-    await using file = await open(join(directory, temporary), "wx", (permissions.mode ?? 0) & 0o700);
+    const temporary = `${this.#prefix}${process.pid}-${Math.random().toString(36).slice(2)}`;
+    await using file = await open(join(directory, temporary), "wx", permissions.mode & 0o700);
     this.#files.set(name, join(directory, temporary));
     const folded = name.normalize().toLowerCase();
     if (
