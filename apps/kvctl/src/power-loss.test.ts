@@ -160,3 +160,20 @@ test("tls issue --renew never leaves an empty key or certificate", async () => {
   for (const state of disk.crashStates())
     expect(Object.values(filesOf(state, /\.(key|crt)$/))).not.toContain("");
 });
+
+test.each(["backup", "pull /"])("%s makes a directory that it creates durable", async (command) => {
+  await server.client.keys.set("/key", "value");
+
+  await run(...command.split(" "), "--to", at("new/deep"));
+
+  expect(disk.durable()).toMatchObject(disk.visible());
+});
+
+test("the files of cluster init and tls issue are durable when the command exits", async () => {
+  for (const command of ["cluster init a=127.0.0.1", "tls issue --client web", "tls issue --renew a"]) {
+    const [group = "", name = "", ...rest] = command.split(" ");
+    await run(group, name, "--dir", at("new/pki"), ...rest);
+
+    expect(disk.durable()).toEqual(disk.visible());
+  }
+});

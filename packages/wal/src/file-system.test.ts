@@ -1,4 +1,5 @@
-import { mkdtemp, rm, stat, writeFile } from "node:fs/promises";
+import { execFileSync } from "node:child_process";
+import { chmod, mkdtemp, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -67,4 +68,22 @@ test.runIf(process.platform === "linux")(
       code: "ENOENT",
     });
   },
+);
+
+test.runIf(process.platform === "linux")("makeDirectory works in a parent that the user cannot list", () =>
+  inTemporaryDirectory(async (parent) => {
+    const script = `
+      const { nodeFileSystem } = await import(${JSON.stringify(new URL("file-system.ts", import.meta.url))});
+      if (process.getuid() === 0) process.setuid(65534);
+      await nodeFileSystem.makeDirectory(process.argv[1]);`;
+    await chmod(parent, 0o333);
+    try {
+      const flags = ["--conditions=@kv/source", "--input-type=module"];
+      execFileSync(process.execPath, [...flags, "-e", script, join(parent, "new")]);
+    } finally {
+      await chmod(parent, 0o700);
+    }
+
+    expect((await stat(join(parent, "new"))).isDirectory()).toBe(true);
+  }),
 );

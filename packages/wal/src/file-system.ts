@@ -114,7 +114,11 @@ const CANNOT_SYNC_DIRECTORIES = ["EINVAL", "EBADF", "ENOTSUP"];
 async function syncDirectory(directory: string): Promise<void> {
   // Windows cannot open a directory for fsync. It makes renames durable by other means.
   if (process.platform === "win32") return;
-  const handle = await fsPromises.open(directory, "r");
+  const handle = await fsPromises.open(directory, "r").catch((error: unknown) => {
+    // A user who may create entries in a directory but not list it has no way to fsync it.
+    if (!hasCode(error, "EACCES")) throw error;
+  });
+  if (handle === undefined) return;
   try {
     await handle.sync();
   } catch (error) {

@@ -2,7 +2,7 @@
 // chunk in memory at a time.
 
 import { fstatSync, fsyncSync } from "node:fs";
-import { mkdir, open, rename, rm } from "node:fs/promises";
+import { open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import type { Client } from "@kv/client";
@@ -114,7 +114,7 @@ async function saveAndRotate(
   { directory, keep }: DownloadOptions,
   { globals, printer }: Call,
 ): Promise<void> {
-  await mkdir(directory, { recursive: true, mode: 0o700 });
+  await nodeFileSystem.makeDirectory(directory);
   await removeAbandoned(directory);
   const name = await save(chunks, directory);
   if (globals.output === "json") printer.json({ file: join(directory, name) });

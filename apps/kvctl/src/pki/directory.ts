@@ -57,7 +57,7 @@ export async function initCluster(call: Call): Promise<void> {
       { path: join(folder, "kvd.yaml"), text: memberConfig(member, settings) },
     );
   }
-  writeFiles(files);
+  await writeFiles(files);
   const { printer } = call;
   for (const member of members)
     printer.line(`Wrote ${join(directory, member.name)} for ${urlOf(member, clientPort)}`);
@@ -90,7 +90,7 @@ export async function issueCertificates(call: Call): Promise<void> {
     files.push(...pairFiles(path, issued, isRenewal ? "replace" : undefined));
     lines.push(`Wrote ${certFile} and its key. It expires on ${dateOf(issued.expires)}.`);
   }
-  writeFiles(files);
+  await writeFiles(files);
   for (const line of lines) call.printer.line(line);
 }
 

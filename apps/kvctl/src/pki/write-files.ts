@@ -2,7 +2,8 @@
 
 import { randomUUID } from "node:crypto";
 import { chmodSync, chownSync, mkdirSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { dirname } from "node:path";
+import { dirname, resolve } from "node:path";
+import { nodeFileSystem } from "@kv/wal";
 import { codeOf, KvctlError } from "../errors/kvctl-error.ts";
 import { systemReason } from "../io/text-file.ts";
 
@@ -14,12 +15,13 @@ export interface OutputFile {
 }
 
 /**
- * Writes the files, and replaces existing ones only after all writes have succeeded. New keys get mode 0600 and new
- * directories 0700. A replaced file keeps its mode.
+ * Writes the files durably, and replaces existing ones only after all writes have succeeded. New keys get mode
+ * 0600 and new directories 0700. A replaced file keeps its mode.
  *
  * @throws {KvctlError} E_FILE
  */
-export function writeFiles(files: readonly OutputFile[]): void {
+export async function writeFiles(files: readonly OutputFile[]): Promise<void> {
+  const changedDirectories = new Set<string>();
   const created: string[] = [];
   const staged = new Map<string, string>();
   let current = "";
@@ -28,6 +30,10 @@ export function writeFiles(files: readonly OutputFile[]): void {
       current = path;
       const directory = mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
       if (directory !== undefined) created.push(directory);
+      // The file's directory changes, and so does the parent of each new directory.
+      const top = dirname(resolve(directory ?? path));
+      for (let entry = resolve(path); entry !== top; entry = dirname(entry))
+        changedDirectories.add(dirname(entry));
       const old = statSync(path, { throwIfNoEntry: false });
       if (old !== undefined && ifExists === "keep") continue;
       const isReplaced = old !== undefined && ifExists === "replace";
@@ -48,6 +54,7 @@ export function writeFiles(files: readonly OutputFile[]): void {
       staged.set(target, path);
     }
     for (const [target, path] of staged) renameSync(target, (current = path));
+    for (current of changedDirectories) await nodeFileSystem.syncDirectory(current);
   } catch (cause) {
     for (const path of created) rmSync(path, { recursive: true, force: true });
     throw new KvctlError("E_FILE", `Error:  cannot write ${current}: ${systemReason(cause)}`, { cause });

@@ -4,6 +4,7 @@ import type { Stats } from "node:fs";
 import { constants, mkdir, open, rmdir, stat } from "node:fs/promises";
 import type { FileHandle } from "node:fs/promises";
 import { dirname } from "node:path";
+import { nodeFileSystem } from "@kv/wal";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { systemReason } from "../io/text-file.ts";
 import { helperOutput } from "../process/launcher.ts";
@@ -72,4 +73,5 @@ export async function makeDirectory(path: string, files: Permissions): Promise<v
     await rmdir(path); // the next run would keep it as it is
     throw error;
   }
+  await nodeFileSystem.syncDirectory(dirname(path));
 }
