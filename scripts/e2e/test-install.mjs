@@ -7,6 +7,7 @@
 
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import {
+  constants,
   existsSync,
   globSync,
   mkdirSync,
@@ -166,6 +167,13 @@ async function tryExecutable() {
       kvctl("auth", "enable");
       kvctl("--username", "root:secret", "set", "/hello", "world");
       return kvctl("--username", "root:secret", "get", "/hello") === "world\n";
+    }),
+  );
+  await check("the executable leaves a command's streams blocking", () =>
+    serves(bin, env, (kvctl) => {
+      const files = [1, 2].map((fd) => `/proc/self/fdinfo/${fd}`);
+      const flags = kvctl("lock", "/lock", "--", "/bin/grep", "-h", "flags", ...files).match(/\d+/g);
+      return flags.every((octal) => (Number.parseInt(octal, 8) & constants.O_NONBLOCK) === 0);
     }),
   );
   await check("the executable runs cluster init", () => initsCluster(bin, env));

@@ -1,12 +1,14 @@
 // Connects the program to the standard streams and exits with its exit code.
 
+// This import comes first, because loading another module can open `process.stderr`.
+import { standardError as stderr } from "./io/stderr.ts";
 import { asTyped } from "./cli/raw-argv.ts";
 import { ExitCode } from "./errors/exit-codes.ts";
 import { isHangupIgnored } from "@kv/server/internal";
 import { Printer } from "./io/print.ts";
 import { runProgram } from "./program.ts";
 import { confirmOnTerminal } from "./io/stdin.ts";
-import { StandardStream, openPrivateStream, replaceProcessStderr } from "./io/stdout.ts";
+import { StandardStream, openPrivateStream } from "./io/stdout.ts";
 import { exitProcess, hasColors, isScreen, isTerminal } from "./io/terminal.ts";
 
 const STDIN = 0;
@@ -16,14 +18,6 @@ const STDERR = 2;
 export async function run(): Promise<never> {
   // Node.js would open its debugger, through which any local user can run code.
   process.on("SIGUSR1", () => undefined);
-  const stderr: StandardStream = new StandardStream({
-    fd: STDERR,
-    openStream: () => openPrivateStream(STDERR, openProcessStderr),
-    // stderr errors cannot be reported anywhere, and the exit code still shows the outcome.
-    onReaderGone: () => undefined,
-    onFailure: () => undefined,
-  });
-  const openProcessStderr = replaceProcessStderr(stderr);
   // `lock` and `register` start this program again, with an IPC channel, to supervise their command.
   if (process.argv[2] === "--watchdog" && process.send !== undefined)
     await (await import("./holders/watchdog.ts")).runWatchdog();

@@ -6,7 +6,7 @@
 
 import { execFileSync, spawnSync } from "node:child_process";
 import { copyFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { createRequire } from "node:module";
+import { createRequire, isBuiltin } from "node:module";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import process from "node:process";
@@ -26,7 +26,7 @@ try {
     input: join(import.meta.dirname, "main.mjs"),
     platform: "node",
     resolve: { conditionNames: ["@kv/source", "import", "node", "default"] },
-    plugins: [globalProcess(), ownVersion(), consoleInside(), nativePasswords(), bundledLicences()],
+    plugins: [lazyBuiltins(), ownVersion(), consoleInside(), nativePasswords(), bundledLicences()],
     output: { file: main, format: "esm", codeSplitting: false },
   });
   const config = join(directory, "sea.json");
@@ -55,13 +55,26 @@ function smallNode() {
   return spawnSync("strip", [node]).status === 0 ? node : process.execPath;
 }
 
-/** Replaces `node:process`, whose ES module opens all standard streams and so makes shared pipes non-blocking. */
-function globalProcess() {
-  const stub = "\0process";
+/**
+ * Loads a built-in module only with the code that imports it, and reads only the exports in use. Importing all of them
+ * at startup would open the standard streams, which makes a pipe non-blocking for every program that shares it.
+ */
+function lazyBuiltins() {
+  const prefix = "\0builtin-";
   return {
-    name: "global-process",
-    resolveId: (id) => (id === "node:process" ? stub : null),
-    load: (id) => (id === stub ? "export default globalThis.process;" : null),
+    name: "lazy-builtins",
+    // The bundler's own runtime needs node:module.
+    resolveId: (id, _importer, { kind }) =>
+      kind === "import-statement" && isBuiltin(id) && id !== "node:module" ? prefix + id : null,
+    load(id) {
+      if (!id.startsWith(prefix)) return null;
+      const name = id.slice(prefix.length);
+      const keys = Object.keys(process.getBuiltinModule(name));
+      return `const builtin = globalThis.process.getBuiltinModule("${name}");
+const read = (key) => builtin[key];
+export default builtin;
+${keys.map((key) => `const $${key} = /* @__PURE__ */ read("${key}"); export { $${key} as ${key} };`).join("\n")}`;
+    },
   };
 }
 

@@ -113,21 +113,3 @@ function openThreadStream(fd: number, shared: () => Writable): Writable {
     writev: (chunks, done) => writeAll(Buffer.concat(chunks.map(({ chunk }) => chunk)), done),
   });
 }
-
-/**
- * Redirects `process.stderr` to `stream`, and returns a function that opens the original. Node.js reads the property
- * whenever a socket closes, and the original would then make a shared pipe non-blocking.
- */
-export function replaceProcessStderr(stream: StandardStream): () => Writable {
-  const original = Object.getOwnPropertyDescriptor(process, "stderr");
-  let replacement: Writable | undefined;
-  const get = (): Writable =>
-    (replacement ??= new (process.getBuiltinModule("node:stream").Writable)({
-      write: (chunk: Buffer, _encoding, done) => {
-        stream.write(chunk);
-        done();
-      },
-    }));
-  Object.defineProperty(process, "stderr", { get });
-  return () => original?.get?.call(process);
-}

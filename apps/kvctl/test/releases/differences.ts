@@ -10,11 +10,6 @@ export interface Difference {
 export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   "1.0.0": [
     {
-      reason:
-        "Regression, not yet fixed: a signal to kvctl's process group does not reach the command's group.",
-      cases: ["lock/timeout stops a script with a trap"],
-    },
-    {
       reason: "An export keeps bytes that are not UTF-8, which 1.0.0 replaced with U+FFFD.",
       cases: ["export/jsonl: binary"],
     },
@@ -41,6 +36,10 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     { reason: "The status has the new field `warnings`.", cases: ["cluster/status -o json"] },
   ],
   "1.1.0": [
+    {
+      reason: "Correction: a signal to kvctl's process group reaches the command's group, as in 1.0.0.",
+      cases: ["lock/timeout stops a script with a trap"],
+    },
     {
       reason: "Correction: a list item keeps its text, as in 1.0.0. 1.1.0 stored 0440 as 440.",
       cases: ["apply/yaml list items with leading zeros", "apply/yaml list items in other notations"],
