@@ -10,8 +10,6 @@ export interface ExportOptions extends Omit<ReadTreeOptions, "withRoot"> {
   readonly onUnknownLease?: (key: string) => void;
   /** Called for each relative key whose name or value a server without listings may have altered. */
   readonly onInexact: (key: string) => void;
-  /** Whether to skip the request for each lease, and give its keys no TTL. Default: false. */
-  readonly ignoresLeases?: boolean;
 }
 
 /**
@@ -21,7 +19,7 @@ export interface ExportOptions extends Omit<ReadTreeOptions, "withRoot"> {
  * @throws any error of the client
  */
 export async function exportSubtree(client: Client, key: string, options: ExportOptions): Promise<Entry[]> {
-  const { signal, onUnknownLease, onInexact, ignoresLeases = false } = options;
+  const { signal, onUnknownLease, onInexact } = options;
   const { nodes, isExact } = await readTree(client, key, { ...options, withRoot: true });
   const rootLength = nodes[0]?.key.length ?? 0;
   const leaseTtls = new Map<string, number | null>();
@@ -29,7 +27,7 @@ export async function exportSubtree(client: Client, key: string, options: Export
   for (const node of nodes) {
     const entry = entryOf(node, rootLength);
     if (!isExact && mayBeInexact(entry)) onInexact(entry.key);
-    const lease = ignoresLeases ? undefined : node.lease;
+    const { lease } = node;
     if (lease !== undefined && !leaseTtls.has(lease))
       leaseTtls.set(lease, await repeatRead(() => leaseTtl(client, lease, signal)));
     if (lease !== undefined && leaseTtls.get(lease) === null) onUnknownLease?.(node.key);
