@@ -35,9 +35,12 @@ const COMMONJS = { type: "asset", fileName: "package.json", source: '{ "type": "
 const CHUNKS = {
   run: /kvctl\/src\/run\.ts/, // all that help and --version need
   session: /kvctl\/src\/connection\/session\.ts/,
+  // These small modules come early, because otherwise their users would load a large chunk for them.
+  shared: /kvctl\/src\/(?:apply\/variables|connection\/outage|tree\/version-key)\.ts/,
   table: /kvctl\/src\/io\/table\.ts/,
+
   cluster: /kvctl\/src\/cluster\//,
-  variables: /kvctl\/src\/apply\/variables\.ts/,
+  dump: /kvctl\/src\/dump\//,
   apply: /kvctl\/src\/apply\/(?!yaml)/,
   service: /kvctl\/src\/(?:process|tree)\//,
   holders: /kvctl\/src\/(?:holders|exec)\//,

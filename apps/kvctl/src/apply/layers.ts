@@ -3,12 +3,13 @@
 import type { Call } from "../cli/command.ts";
 import { fileFormatOf } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
-import { parseEntries, readInput } from "../dump/read.ts";
+import { parseEntries } from "../dump/read.ts";
 import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import { FILE_FLAGS, parseOptionsOf } from "./file-flags.ts";
 import { detectFormat, guessFormat, parseFile } from "./formats.ts";
 import { Tree } from "./tree.ts";
 import { nameSome } from "../io/pluralize.ts";
+import { readInput } from "../cli/arguments.ts";
 
 interface Layer {
   readonly file: string;

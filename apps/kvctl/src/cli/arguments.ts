@@ -1,9 +1,11 @@
-// Argument parsing shared by the key commands.
+// Reads the arguments and input files that several commands share.
 
-import { argumentError } from "../errors/kvctl-error.ts";
+import { readFileSync } from "node:fs";
+import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import type { Flag } from "../flags/flags.ts";
-import { readValue } from "../io/stdin.ts";
+import { readValue, standardInput } from "../io/stdin.ts";
 import { isTerminal } from "../io/terminal.ts";
+import { decodeText } from "../io/text-file.ts";
 import type { Call } from "./command.ts";
 
 const STDIN = 0;
@@ -58,4 +60,33 @@ export function compareFlags(
 
 function positive(value: number | undefined): number | undefined {
   return value !== undefined && value > 0 ? value : undefined;
+}
+
+/**
+ * Reads the text of a file, or of stdin for `-`. `expected` describes the input to a user at a terminal.
+ *
+ * @throws {KvctlError} E_FILE if the input is not readable text
+ */
+export async function readInput(
+  file: string,
+  { printer, credentials }: Pick<Call, "printer" | "credentials">,
+  expected: string,
+): Promise<string> {
+  if (file !== "-") return decodeText(readData(file), file);
+  standardInput.hasKeys = true;
+  await credentials();
+  if (isTerminal(STDIN)) printer.note(`reading ${expected} from the terminal; press Ctrl-D to finish`);
+  const chunks: Buffer[] = [];
+  for await (const chunk of standardInput.rest()) chunks.push(chunk);
+  return decodeText(Buffer.concat(chunks), "standard input");
+}
+
+function readData(file: string): Buffer {
+  try {
+    return readFileSync(file);
+  } catch (cause) {
+    if (!(cause instanceof Error)) throw cause;
+    const place = cause.message.includes(file) ? "" : ` ${file}`; // the EISDIR message omits the path
+    throw new KvctlError("E_FILE", `Error:  ${cause.message}${place}`, { cause });
+  }
 }

@@ -2,7 +2,7 @@
 
 import { argumentError, failure, messageOf } from "../errors/kvctl-error.ts";
 import type { Command } from "../cli/command.ts";
-import { readInput } from "../dump/read.ts";
+import { readInput } from "../cli/arguments.ts";
 
 const CHECK_FAILED_STATUS = 412;
 

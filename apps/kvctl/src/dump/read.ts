@@ -5,19 +5,16 @@
 //   {"action":"get","node":{"key":"/a",…}}   a server's response to a recursive GET
 //   [{"key":"a","flags":0,"value":"MQ=="}]   the output of `consul kv export`
 
-import { readFileSync } from "node:fs";
 import { KvctlError } from "../errors/kvctl-error.ts";
 import type { Call } from "../cli/command.ts";
-import { PASSWORD_PROMPT, standardInput } from "../io/stdin.ts";
+import { PASSWORD_PROMPT } from "../io/stdin.ts";
 import { ConsulConverter, isConsulPair } from "./consul.ts";
 import { NODE_FIELDS, lineError, parseNode } from "./format.ts";
 import type { Entry, NodeSource } from "./format.ts";
 import { offsetOf, scanJson } from "./json-scanner.ts";
 import type { JsonPath } from "./json-scanner.ts";
-import { isTerminal } from "../io/terminal.ts";
-import { decodeText } from "../io/text-file.ts";
+import { readInput } from "../cli/arguments.ts";
 
-const STDIN = 0;
 /** Each warning rescans its JSON value to find the line, so only this many field names are reported. */
 const UNKNOWN_FIELDS_MAX = 10;
 
@@ -31,35 +28,6 @@ export async function readEntries(
   call: Pick<Call, "printer" | "credentials">,
 ): Promise<readonly Entry[]> {
   return parseEntries(await readInput(file, call, "JSON lines"), (text) => call.printer.warn(text));
-}
-
-/**
- * Reads the text of a file, or of stdin for `-`. `expected` describes the input to a user at a terminal.
- *
- * @throws {KvctlError} E_FILE if the input is not readable text
- */
-export async function readInput(
-  file: string,
-  { printer, credentials }: Pick<Call, "printer" | "credentials">,
-  expected: string,
-): Promise<string> {
-  if (file !== "-") return decodeText(readData(file), file);
-  standardInput.hasKeys = true;
-  await credentials();
-  if (isTerminal(STDIN)) printer.note(`reading ${expected} from the terminal; press Ctrl-D to finish`);
-  const chunks: Buffer[] = [];
-  for await (const chunk of standardInput.rest()) chunks.push(chunk);
-  return decodeText(Buffer.concat(chunks), "standard input");
-}
-
-function readData(file: string): Buffer {
-  try {
-    return readFileSync(file);
-  } catch (cause) {
-    if (!(cause instanceof Error)) throw cause;
-    const place = cause.message.includes(file) ? "" : ` ${file}`; // the EISDIR message omits the path
-    throw new KvctlError("E_FILE", `Error:  ${cause.message}${place}`, { cause });
-  }
 }
 
 /**

@@ -547,6 +547,13 @@ describe("modules loaded at startup", () => {
     for (const heavy of ["http", "net", "tty", "timers/promises"]) expect(builtins).not.toContain(heavy);
   });
 
+  test.each(["lock", "pull", "dns"])("%s loads no chunk of an unrelated command", async (command) => {
+    const { files } = await loadedBy(command);
+
+    expect(files).toContain("service.js");
+    for (const chunk of ["offline.js", "apply.js", "cluster.js"]) expect(files).not.toContain(chunk);
+  });
+
   test("a server command loads one more file, but not undici", async () => {
     const url = await serve((_request, response) => {
       response.end('{"action":"get","node":{"key":"/a","value":"v","modifiedIndex":3,"createdIndex":3}}');
