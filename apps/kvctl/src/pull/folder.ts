@@ -8,6 +8,7 @@ import { dirname, join } from "node:path";
 import { nodeFileSystem } from "@kv/wal";
 import { codeOf } from "../errors/kvctl-error.ts";
 import { parentsOf } from "../tree/key-path.ts";
+import { hasAnyAcl } from "./acl.ts";
 import { MANIFEST_NAME, readManifest } from "./manifest.ts";
 import type { Manifest } from "./manifest.ts";
 import { makeDirectory, permissionsOf } from "./permissions.ts";
@@ -69,13 +70,18 @@ export class Folder {
       name,
       content,
       nearest: dirname(found.name),
+      // The group bits are the mask of an ACL, which has no effect without them.
+      mayHaveAcl: found.name === name && found.stats?.isFile() === true && (found.stats.mode & 0o070) !== 0,
       permissions: permissionsOf(found.name === name ? found.stats : null, permissions),
     }));
     const written = planned.filter(({ name }) => plan.writes.has(name));
     for (const name of new Set(["..", ".", ...written.map(({ nearest }) => nearest), ...plan.removals]))
       await staging.removeAbandoned(join(this.#path, name));
     await check?.(await staging.copyOutside(planned), etcdIndex);
-    for (const file of written) await staging.write(file);
+    const hasAcl = await hasAnyAcl(
+      written.flatMap((file) => (file.mayHaveAcl ? join(this.#path, file.name) : [])),
+    );
+    for (const file of written) await staging.write(file, hasAcl && file.mayHaveAcl);
 
     const created = [...new Set([...previous.created, ...plan.creations])];
     const both = [...new Set([...owned, ...files])];

@@ -44,6 +44,8 @@ export async function planUpdate(
   mode: number | undefined,
 ): Promise<Plan> {
   const owned = { files: new Set(files), directories: new Set([...created, ...unrecorded]) };
+  // If the file system ignores case, deleting one of these also deletes a wanted file with the same letters.
+  const unwanted = new Set(files.flatMap((name) => (wanted.has(name) ? [] : name.toLowerCase())));
   const planned: PlannedFile[] = [];
   const writes = new Set<string>();
   const creations = new Set<string>();
@@ -57,7 +59,11 @@ export async function planUpdate(
       const mayMatch = found.name === name && stats.isFile() && stats.size === content.length;
       if (!mayMatch || !content.equals(await readFile(join(folder, name))))
         await checkOwned(folder, found.name, owned);
-      else if (mode === undefined || (stats.mode & 0o777) === mode) continue;
+      else if (
+        (mode === undefined || (stats.mode & 0o777) === mode) &&
+        (owned.files.has(name) || !unwanted.has(name.toLowerCase()))
+      )
+        continue;
     }
     writes.add(name);
     for (const parent of parentsOf(name)) if (parent.length >= found.name.length) creations.add(parent);

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { sendSignal } from "../process/process-tree.ts";
+import { copyAcl } from "./acl.ts";
 import { MANIFEST_NAME } from "./manifest.ts";
 import { setPermissions } from "./permissions.ts";
 import type { Permissions } from "./permissions.ts";
@@ -56,9 +57,9 @@ export class Staging implements AsyncDisposable {
 
   /**
    * Writes and fsyncs a hidden file in the nearest directory. It thus gets the same group, default ACL and file system
-   * as a file that is created in place.
+   * as a file that is created in place. With `keepsAcl`, it gets the ACL of the file that it replaces instead.
    */
-  async write({ name, content, nearest, permissions }: StagedFile): Promise<void> {
+  async write({ name, content, nearest, permissions }: StagedFile, keepsAcl = false): Promise<void> {
     const directory = join(this.#folder, nearest);
     const temporary = `${this.#prefix}${process.pid}-${Math.random().toString(36).slice(2)}`;
     await using file = await open(join(directory, temporary), "wx", permissions.mode & 0o700);
@@ -72,6 +73,7 @@ export class Staging implements AsyncDisposable {
         `${name} has the same file name as another key, because the file system ignores case`,
       );
     this.#foldedNames.add(folded);
+    if (keepsAcl) await copyAcl(join(this.#folder, name), file);
     await file.writeFile(content);
     await setPermissions(file, permissions, join(this.#folder, name));
     await file.sync();
