@@ -42,7 +42,8 @@ const CHUNKS = {
   cluster: /kvctl\/src\/cluster\//,
   dump: /kvctl\/src\/dump\//,
   apply: /kvctl\/src\/apply\/(?!yaml)/,
-  service: /kvctl\/src\/(?:process|tree)\//,
+  process: /kvctl\/src\/(?:process\/|holders\/watchdog\.ts)/, // the watchdog needs no client
+  tree: /kvctl\/src\/tree\//,
   holders: /kvctl\/src\/(?:holders|exec)\//,
   "file-system": /wal\/src\/file-system\.ts/, // all that pull needs of the WAL
   offline: /kvctl\/src\/(?:data\/|history\/|backup\/restore\.ts)/,

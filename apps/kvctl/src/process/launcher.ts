@@ -1,6 +1,5 @@
 // Starts every child process of kvctl. A user's program gets kvctl's inheritance, which trampoline.ts restores.
 
-import { execFile, spawn } from "node:child_process";
 import type { ChildProcess, SpawnOptions } from "node:child_process";
 import { on } from "node:events";
 import { existsSync } from "node:fs";
@@ -50,11 +49,13 @@ const WORKER = `
 
 /** Starts a process that belongs to kvctl itself, such as the watchdog. */
 export function startHelper([file, ...words]: Argv, options: SpawnOptions): ChildProcess {
-  return spawn(file, words, options);
+  // Load the module only now, because `exec` and `pull` often start no child.
+  return process.getBuiltinModule("node:child_process").spawn(file, words, options);
 }
 
 /** Runs a system utility, and resolves to its output, or to "" if it fails. */
 export function helperOutput([file, ...words]: Argv): Promise<string> {
+  const { execFile } = process.getBuiltinModule("node:child_process");
   return new Promise((resolve) =>
     execFile(file, words, (error, stdout) => resolve(error === null ? stdout : "")),
   );

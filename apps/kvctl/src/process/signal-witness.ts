@@ -4,7 +4,6 @@
 // The shell also guards the command: if its parent dies, the shell's input closes, and it kills the command.
 
 import { constants } from "node:os";
-import { createInterface } from "node:readline";
 import { setTimeout as delay, setImmediate } from "node:timers/promises";
 import { startHelper } from "./launcher.ts";
 import { FORWARDED_WHILE_RUNNING, forwardedSignals, isFromTerminal, monotonicMs } from "./signals.ts";
@@ -48,6 +47,7 @@ export class SignalWitness implements AsyncDisposable {
     this.#shell = shell.on("error", onExit).on("close", onExit);
     this.#closed = new Promise((resolve) => shell.once("close", resolve));
     shell.stdin?.on("error", onExit);
+    const { createInterface } = process.getBuiltinModule("node:readline");
     if (shell.stdout)
       createInterface(shell.stdout).on("line", (line) => {
         if (line === "") this.#waiting.shift()?.();
