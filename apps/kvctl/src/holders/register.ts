@@ -13,7 +13,8 @@ import { failureLine, pause, untilAborted } from "../connection/outage.ts";
 import type { Session } from "../connection/session.ts";
 import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import { inheritance } from "../process/inheritance.ts";
-import { isTermination, trapSignals } from "../process/signals.ts";
+import { DELIVERY_MS } from "../process/signal-witness.ts";
+import { isTermination, monotonicMs, trapSignals } from "../process/signals.ts";
 import { programOf } from "../process/trampoline.ts";
 import { holderArguments } from "./arguments.ts";
 import { healthChanges, probeOf } from "./health-check.ts";
@@ -40,12 +41,15 @@ export async function runRegister(call: Call): Promise<ExitCode> {
 
   const interrupt = new AbortController();
   const skipDrain = new AbortController();
+  // timeout(1) signals kvctl and then its group, which must not count as a second Ctrl-C.
+  let interruptedAtMs: number | undefined;
   trapSignals((name) => {
     // Without a command, SIGINT and SIGTERM are the only way to withdraw the key.
     const isIgnored = ignoredSignals.includes(name) && (job !== null || name === "SIGHUP");
     if (!isTermination(name) || isIgnored || (name === "SIGHUP" && job !== null)) job?.signal(name);
     else {
-      if (name === "SIGINT" && interrupt.signal.aborted) skipDrain.abort();
+      interruptedAtMs ??= monotonicMs();
+      if (name === "SIGINT" && monotonicMs() - interruptedAtMs > DELIVERY_MS) skipDrain.abort();
       // Withdraw first, so that clients are not routed to a service that is shutting down.
       interrupt.abort();
       job?.signal(name, withdrawn);

@@ -11,7 +11,7 @@ import type { Received } from "./signals.ts";
 import { SHELL_PROGRAM } from "./trampoline.ts";
 
 /** timeout(1) signals kvctl before its group, and systemd signals a service's processes one by one. */
-const DELIVERY_MS = 50;
+export const DELIVERY_MS = 50;
 /** An older report belongs to another signal. */
 const REPORT_MAX_AGE_MS = 1_000;
 /** A shell that has been stopped must not hold back signals. */

@@ -48,6 +48,28 @@ describe.concurrent.each([0, 1])("at level %i", (level) => {
     expect(kvctl.output).toBe("started\nSIGHUP 200\nSIGTERM 404\n");
   });
 
+  test("a second SIGINT skips --drain", async () => {
+    const kvctl = startKvctl(
+      member.clientUrl,
+      "register",
+      "--ttl=600",
+      "--drain=1h",
+      "/drain",
+      "v",
+      ...SERVICE,
+    );
+    const [[pid = 0]] = await Promise.all([printed(kvctl, "started"), untilValue("/drain", "v")]);
+    kvctl.signal("SIGINT");
+    await untilValue("/drain", null);
+    expect(isRunning(pid)).toBe(true);
+
+    // Signals that arrive within milliseconds of the first count as the first.
+    await until("the service to exit", () => (isRunning(pid) ? (kvctl.signal("SIGINT"), null) : true), {
+      timeoutMs: 60_000,
+    });
+    await kvctl.exit();
+  });
+
   test("keeps the service running through outages, and stops it if the key is overwritten", async () => {
     await using relay = await Relay.to(member.clientUrl);
     relay.cut();
