@@ -53,6 +53,18 @@ export class TestGateway implements AsyncDisposable {
   }
 }
 
+/** Calls a method of etcd's v3 API, such as `kv/put`, through its JSON gateway. */
+export async function callV3(
+  { clientUrl }: Member,
+  method: string,
+  body: object,
+): Promise<Record<string, unknown>> {
+  const response = await fetch(`${clientUrl}/v3/${method}`, { method: "POST", body: JSON.stringify(body) });
+  const text = await response.text();
+  if (!response.ok) throw new Error(`${method} failed: ${text}`);
+  return JSON.parse(text);
+}
+
 /** Returns the sum of the samples of an etcd metric whose name and labels match `pattern`. */
 export async function etcdMetric({ clientUrl }: Member, pattern: RegExp): Promise<number> {
   const lines = (await (await fetch(`${clientUrl}/metrics`)).text()).split("\n");

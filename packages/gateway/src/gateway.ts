@@ -44,6 +44,7 @@ import { Gate } from "./cutover.ts";
 import { CompactionCheck } from "./checks/compaction.ts";
 import { isStorePath, KEYS_ROOT, Layout } from "./layout.ts";
 import { Leases } from "./write/leases.ts";
+import { parseLeaseId } from "./write/lease-ids.ts";
 import { Mirror } from "./cache/mirror.ts";
 import { StallDetector } from "./cache/stall-detector.ts";
 import { Planner } from "./write/txn-planner.ts";
@@ -75,7 +76,7 @@ export class Gateway implements Server, AsyncDisposable {
   readonly clusterId: string;
   readonly readiness: Readiness;
   readonly localState: LocalState;
-  /** Transactions. All writes of one share an index, and none can have a lease. */
+  /** Transactions. All writes of one share an index, and a write can only keep the lease that its key has. */
   readonly txn: TxnService = {
     read: (txn) => this.#servingStore().transact({ ...txn, writes: [], time: 0n }),
     commit: (txn, context) => this.#commit(txn, context),
@@ -268,12 +269,15 @@ export class Gateway implements Server, AsyncDisposable {
 
   async readBarrier(context?: RequestContext): Promise<void> {
     if (!this.#readiness.isReady) await waitUntilReady(this.#readiness, context);
-    try {
-      await this.#quorumReader.barrier();
-    } catch (error) {
-      this.#errorLog.report(error);
-      throw etcdErrorOf(error);
-    }
+    await this.#translated(this.#quorumReader.barrier());
+  }
+
+  /** Describes a v3 client's lease. Leases without a key here may belong to other applications, and stay hidden. @internal */
+  async externalLease(id: string): ReturnType<NonNullable<Server["externalLease"]>> {
+    const { leases } = this.#servingStore();
+    if (leases.keyCountOf(id) === 0) return null;
+    const { ttl, grantedTtl = ttl } = await this.#translated(this.#client.leaseTtl(parseLeaseId(id)));
+    return ttl < 0 ? null : { ttl: grantedTtl, remaining: ttl, paths: leases.keysOf(id) };
   }
 
   peek(path: string): string | null {
@@ -386,8 +390,13 @@ export class Gateway implements Server, AsyncDisposable {
     if (!this.#readiness.isReady) await waitUntilReady(this.#readiness, context);
     this.#servingStore();
     if (context !== undefined && this.#pauseDetector.isRecent) await assertConnected(context);
+    return this.#translated(this.#txnWriter.execute(txn, cancellationCheck(context)));
+  }
+
+  /** Logs etcd's errors and converts them for clients. */
+  async #translated<T>(operation: Promise<T>): Promise<T> {
     try {
-      return await this.#txnWriter.execute(txn, cancellationCheck(context));
+      return await operation;
     } catch (error) {
       this.#errorLog.report(error);
       throw etcdErrorOf(error);

@@ -14,6 +14,8 @@ export interface ImageFile {
   readonly expiration: UnixNanos | null;
   readonly createdIndex: number;
   readonly modifiedIndex: number;
+  /** The ID of the file's lease in a mirrored store. @internal */
+  readonly lease?: string | undefined;
 }
 
 /** The content of a store at `index`. `Store.adopt` takes ownership of it. */
@@ -42,12 +44,13 @@ export class StoreImage {
   }
 
   /** Adds a file and any missing parents. Returns false if the path exists or a parent is a file. */
-  addFile(rawPath: string, { value, expiration, createdIndex, modifiedIndex }: ImageFile): boolean {
+  addFile(rawPath: string, { value, expiration, createdIndex, modifiedIndex, lease }: ImageFile): boolean {
     const path = canonicalPath(rawPath);
     const place = this.tree.place(path);
     if (place === null || place.node !== null) return false;
     const node = this.tree.add(place, path, { dir: false, value, expiration }, modifiedIndex);
     node.createdIndex = createdIndex;
+    if (lease !== undefined) this.tree.leases.attach(node, lease);
     return true;
   }
 

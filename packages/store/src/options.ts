@@ -34,6 +34,8 @@ export interface SetOptions {
   readonly expiration: UnixNanos | null;
   /** Updates the TTL without changing the value or notifying watchers. */
   readonly refresh: boolean;
+  /** The ID of the file's lease in a mirrored store. `Store.leases` need not have that lease. @internal */
+  readonly lease?: string | undefined;
 }
 
 /** Options for `create`. */

@@ -38,7 +38,7 @@ export class TreeWriter {
 
   set(rawPath: string, options: SetOptions): StoreEvent {
     const path = canonicalPath(rawPath);
-    const { dir, refresh } = options;
+    const { dir, refresh, lease } = options;
     const place = this.#rules.placeToSet(path, options);
     const old = place.node;
 
@@ -49,10 +49,12 @@ export class TreeWriter {
     this.#rules.stats.setsSuccess++;
     if (old !== null && !dir) {
       this.#rules.tree.replaceFile(old, value, expiration, index);
+      if (lease !== undefined) this.#rules.tree.leases.attach(old, lease);
       return this.#journal.record("set", externOf(old, path, this.#now), prevNode, refresh);
     }
     if (old !== null) this.#rules.tree.remove(old);
     const node = this.#rules.tree.add(place, path, { dir, value, expiration }, index);
+    if (lease !== undefined) this.#rules.tree.leases.attach(node, lease);
     return this.#journal.record("set", externOf(node, path, this.#now), prevNode, refresh);
   }
 

@@ -2,7 +2,7 @@
 
 import { Client, lock } from "@kv/client";
 import { expect, test } from "vitest";
-import { startEtcd, TestGateway } from "../../../../testing/harness/gateway.ts";
+import { callV3, startEtcd, TestGateway } from "../../../../testing/harness/gateway.ts";
 import { isInstalled } from "../../../../testing/harness/programs.ts";
 import { Browser, findBrowser } from "../harness/browser.ts";
 
@@ -39,4 +39,25 @@ test.skipIf(path === null || !hasEtcd)("a gateway offers only the pages that wor
 
   await etcd.crash();
   await page.getByText("This gateway cannot reach etcd").waitFor();
+});
+
+test.skipIf(path === null || !hasEtcd)("a save keeps the lease of a v3 client", async () => {
+  await using etcd = (await startEtcd())[0]!;
+  await using gateway = await TestGateway.at([etcd.clientUrl]);
+  await callV3(etcd, "lease/grant", { ID: "255", TTL: 600 });
+  await callV3(etcd, "kv/put", { key: btoa("/leased"), value: btoa("1"), lease: "255" });
+  const { clientUrl } = await gateway.start();
+  await using browser = await Browser.start(path ?? "");
+  const page = await browser.open(clientUrl, "#/keys/leased");
+
+  await page.getByText("Lease 00000000000000ff").waitFor();
+  await page.getByRole("button", { name: "Edit", exact: true }).click();
+  await page.getByRole("textbox", { name: "Value of /leased" }).fill("2");
+  await page.getByRole("button", { name: "Save", exact: true }).click();
+  await page.getByText("Saved leased.").waitFor();
+
+  expect(await callV3(etcd, "kv/range", { key: btoa("/leased") })).toMatchObject({
+    kvs: [{ value: btoa("2"), lease: "255" }],
+  });
+  expect(browser.complaints).toEqual([]);
 });

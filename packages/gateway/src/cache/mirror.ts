@@ -16,13 +16,12 @@ import {
 } from "@kv/store";
 import type { KeyValue, WatchEvent } from "../etcd/messages.ts";
 import { NAMESPACES, type Layout, type ParsedKey } from "../layout.ts";
-import { expirationOf } from "../write/lease-ids.ts";
+import { expirationOf, foreignLeaseId } from "../write/lease-ids.ts";
 import { ConflictingKeys } from "./conflicting-keys.ts";
 import { LongPolls } from "../long-polls.ts";
 import { ControlKeys } from "./control-keys.ts";
 import {
   directoryExpiration,
-  isForeign,
   missingAbove,
   parentOf,
   type RevisionSnapshot,
@@ -63,7 +62,6 @@ export class Mirror {
   /** The number of events in the revision being applied. */
   #eventCount = 0;
   #unmarked: Set<string> = new Set();
-  #leased: Set<string> = new Set();
   #conflicts: ConflictingKeys = new ConflictingKeys();
   /**
    * The etcd revisions of files that were hidden by a conflict. The store gave them a newer index when they
@@ -104,7 +102,6 @@ export class Mirror {
     this.controlKeys = snapshot.controlKeys;
     this.hasInvalidV2Keys = snapshot.hasInvalidV2Keys;
     this.#unmarked = snapshot.unmarked;
-    this.#leased = snapshot.leased;
     this.#conflicts = snapshot.conflicts;
     this.#olderRevisions.clear();
     this.#polls.clear();
@@ -132,7 +129,8 @@ export class Mirror {
 
   /** Reports whether a file is attached to a lease. */
   hasLease(path: string): boolean {
-    return this.#leased.has(path) || (this.store.peekNode(path)?.expiration ?? null) !== null;
+    const node = this.store.peekNode(path);
+    return node !== null && (node.lease !== undefined || node.expiration !== null);
   }
 
   /**
@@ -258,25 +256,22 @@ export class Mirror {
       if (action === "update") return this.store.update(path, { value, expiration, refresh });
       if (action === "compareAndSwap")
         return this.store.compareAndSwap(path, { ...UNCONDITIONAL, value, expiration, refresh });
-      return this.store.set(path, { dir: false, value, expiration, refresh });
+      return this.store.set(path, { dir: false, value, expiration, refresh, lease: foreignLeaseId(kv.lease) });
     });
     if (event === null) this.#conflicts.set(path, { value, lease: kv.lease, revision: kv.modRevision });
     else if (this.#conflicts.size > 0) this.#conflicts.delete(path);
-    if (event !== null && isForeign(kv.lease)) this.#leased.add(path);
-    else if (this.#leased.size > 0) this.#leased.delete(path);
     return event;
   }
 
   #remove(path: string, action: "delete" | "compareAndDelete" | "expire", index: number): StoreEvent | null {
-    this.#leased.delete(path);
     const event = this.#execute(index, () => {
       if (action === "expire") return this.store.expire(path);
       if (action === "delete") return this.store.delete(path, RECURSIVE);
       return this.store.compareAndDelete(path, UNCONDITIONAL);
     });
     if (event?.prevNode?.dir === true) {
-      for (const known of [this.#unmarked, this.#leased])
-        for (const one of known) if (one === path || one.startsWith(`${path}/`)) known.delete(one);
+      for (const one of this.#unmarked)
+        if (one === path || one.startsWith(`${path}/`)) this.#unmarked.delete(one);
     }
     this.#forgetAbove(path);
     this.#restoreConflicts(path, index);

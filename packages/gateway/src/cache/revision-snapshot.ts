@@ -3,7 +3,7 @@
 import { bytesToText, StoreImage, type NodeView } from "@kv/store";
 import type { KeyValue } from "../etcd/messages.ts";
 import { NAMESPACES, type Layout } from "../layout.ts";
-import { expirationOf } from "../write/lease-ids.ts";
+import { expirationOf, foreignLeaseId } from "../write/lease-ids.ts";
 import { ConflictingKeys, type ConflictingKey } from "./conflicting-keys.ts";
 import { ControlKeys } from "./control-keys.ts";
 import { decodeRecords } from "../write/operation-record.ts";
@@ -23,8 +23,6 @@ export class RevisionSnapshot {
   readonly image: StoreImage;
   /** Implicit directories, which have no marker and exist only while they are not empty. */
   readonly unmarked: Set<string> = new Set();
-  /** Files attached to leases of v3 clients, whose IDs encode no expiration. */
-  readonly leased: Set<string> = new Set();
   readonly conflicts: ConflictingKeys = new ConflictingKeys();
   readonly controlKeys: ControlKeys = new ControlKeys();
   /** Whether any key is not a valid v2 path. */
@@ -90,7 +88,6 @@ export class RevisionSnapshot {
     );
     if (above === undefined || above.since <= one.since) return;
     this.image.remove(above.path);
-    this.leased.delete(above.path);
     this.conflicts.set(above.path, above.file);
     // Hiding the ancestor may reveal other keys.
     for (const [path, file] of [[one.path, one.file] as const, ...this.conflicts.near(above.path)])
@@ -103,14 +100,13 @@ export class RevisionSnapshot {
     // A plain set writes no change record, and v2 resets `createdIndex` on a set.
     const created = change?.revision === revision ? change.created : 0;
     this.#noteUnmarked(path);
-    const isAdded = this.image.addFile(path, {
+    return this.image.addFile(path, {
       value,
       expiration: expirationOf(lease),
       createdIndex: (created || revision) + this.offset,
       modifiedIndex: revision + this.offset,
+      lease: foreignLeaseId(lease),
     });
-    if (isAdded && isForeign(lease)) this.leased.add(path);
-    return isAdded;
   }
 
   #noteUnmarked(path: string): void {
@@ -132,11 +128,6 @@ export function missingAbove(path: string, peek: (path: string) => NodeView | nu
 /** Returns the parent path, or "" for a top-level directory. */
 export function parentOf(path: string): string {
   return path.slice(0, path.lastIndexOf("/"));
-}
-
-/** Reports whether a lease belongs to a v3 client rather than a gateway. */
-export function isForeign(lease: bigint): boolean {
-  return lease !== 0n && expirationOf(lease) === null;
 }
 
 /** Decodes a directory marker, which holds a lease ID if the directory has a TTL and is otherwise empty. */

@@ -103,6 +103,8 @@ export const NO_IDENTITY: MemberIdentity = { clusterId: 0n, memberId: 0n, revisi
 export interface LeaseResponse {
   readonly header: ResponseHeader;
   readonly ttl: number;
+  /** The TTL of the grant. Only LeaseTimeToLive reports it. @internal */
+  readonly grantedTtl?: number;
 }
 
 const COMPARE_RESULTS = { "=": 0, ">": 1, "<": 2 } as const;
@@ -228,17 +230,18 @@ export function decodeWatch(message: Buffer): WatchResponse {
   return { header, created, canceled, compactRevision, cancelReason, fragment, events };
 }
 
-/** Decodes a LeaseGrant, LeaseKeepAlive or LeaseTimeToLive response. They share these field numbers. */
+/** Decodes a LeaseKeepAlive or LeaseTimeToLive response. They share these field numbers. */
 export function decodeLease(message: Buffer): LeaseResponse {
   const reader = new Reader(message);
   let header = NO_HEADER;
-  let ttl = 0;
+  let [ttl, grantedTtl] = [0, 0];
   while (reader.next()) {
     if (reader.field === 1) header = readHeader(reader.message());
     else if (reader.field === 3) ttl = Number(BigInt.asIntN(64, reader.long()));
+    else if (reader.field === 4) grantedTtl = reader.number();
     else reader.skip();
   }
-  return { header, ttl };
+  return { header, ttl, grantedTtl };
 }
 
 export function decodeAuthenticate(message: Buffer): string {

@@ -280,13 +280,13 @@ export class V3Keys implements AsyncDisposable {
     const v2Digests = (await valueOf(this.#layout.v2Digests)) ?? new Uint8Array();
     const rollbackRevision = parseNumber(await valueOf(this.#layout.rollback));
     const snapshot = await loadAt(this.#client, this.#layout, [this.#layout.all], migration.revision);
-    const { leased, offset, controlKeys, unmarked } = snapshot;
+    const { offset, controlKeys, unmarked } = snapshot;
     const store = new Store({ namespaces: NAMESPACES, now: this.#now });
     store.adopt(snapshot.image);
     const nodes = new Map<string, V3Node>();
     for (const { path, value, expiration, modifiedIndex } of store.walk("/")) {
       if (TOPS.has(path)) continue;
-      const [isImplied, isLeased] = [unmarked.has(path), leased.has(path)];
+      const [isImplied, isLeased] = [unmarked.has(path), store.peekNode(path)?.lease !== undefined];
       nodes.set(path, { path, value, expiration, isImplied, isLeased, revision: modifiedIndex - offset });
     }
     const { servesV2, gateways } = controlKeys;

@@ -9,6 +9,7 @@ import type { Change, Compare, TxnRequest } from "../etcd/messages.ts";
 import { absent, exists, notModifiedAfter, put, removeExcept } from "../etcd/txn.ts";
 import { KEYS_ROOT } from "../layout.ts";
 import { replaysTransactions } from "../registry-entry.ts";
+import { parseLeaseId } from "./lease-ids.ts";
 import { encodeRecords } from "./operation-record.ts";
 import { ReadSet, type PlanDeps } from "./read-set.ts";
 import { inOrderPath } from "./txn-planner.ts";
@@ -75,7 +76,12 @@ function validate(store: Store, writes: readonly TxnWrite[], readSet: ReadSet): 
   if (overlap !== null) return overlap;
   const steps: Step[] = [];
   for (const [position, write] of writes.entries()) {
-    const { op, path, recursive } = write;
+    const { op, path, lease, recursive } = write;
+    if (op !== "delete" && lease !== null) {
+      // A set may keep the lease that a v3 client has given its key. No other lease is usable.
+      readSet.add(path, "content");
+      if (store.peekNode(path)?.lease !== lease) return { part: "write", position, reason: "lease-not-found" };
+    }
     if (deletionOf(path, steps) !== undefined) {
       steps.push({ ...write, target: null });
       continue;
@@ -117,13 +123,13 @@ function translate(
     compares.push(notModifiedAfter(layout.order(directory), revision));
     puts.push(put(layout.order(directory), new Uint8Array()));
   }
-  for (const { op, path, value, ttl } of steps) {
+  for (const { op, path, value, ttl, lease } of steps) {
     if (op === "delete") continue;
     // An older mirror infers the operations from the changed keys, and would keep the deleted directory.
     const isRecreated = deletionOf(path, steps)?.target === "directory";
     if (isRecreated && ![...mirror.controlKeys.gateways.values()].every(replaysTransactions))
       throw new KvError(KvErrorCode.Unsupported, "replacing a directory; upgrade all gateways first");
-    puts.push(put(layout.file(path), textToBytes(value), leases.get(ttl)));
+    puts.push(put(layout.file(path), textToBytes(value), lease === null ? leases.get(ttl) : parseLeaseId(lease)));
   }
   const written = puts.map(({ key }) => key).toSorted((a, b) => Buffer.compare(a, b));
   const deletes = steps.flatMap(({ op, path, target }) => {

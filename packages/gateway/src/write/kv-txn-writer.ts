@@ -40,7 +40,10 @@ export class KvTxnWriter {
     const deadlineMs = performance.now() + CALL_TIMEOUT_MS;
     const run = (): Promise<TxnResult> => this.#retry(txn, deadlineMs, isCancelled);
     const append = txn.writes.find(({ op }) => op === "append");
-    return append === undefined ? run() : this.#deps.postMutex.run(append.path, run);
+    const result = await (append === undefined ? run() : this.#deps.postMutex.run(append.path, run));
+    if (result.failure?.reason === "lease-not-found")
+      throw new KvError(KvErrorCode.Unsupported, "leases; use a ttl");
+    return result;
   }
 
   async #retry(txn: KvTxn, deadlineMs: number, isCancelled: () => boolean): Promise<TxnResult> {
@@ -104,8 +107,6 @@ export class KvTxnWriter {
 /** Validates a transaction and returns a copy with clean paths. */
 function validated(txn: KvTxn): KvTxn {
   checkTxnLimits(txn);
-  if (txn.writes.some(({ op, lease }) => op !== "delete" && lease !== null))
-    throw new KvError(KvErrorCode.Unsupported, "leases; use a ttl");
   return {
     checks: txn.checks.map((check) => ({ ...check, path: keyPath(check.path) })),
     reads: txn.reads.map(keyPath),

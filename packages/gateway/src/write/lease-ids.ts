@@ -43,6 +43,19 @@ export function leaseOf(expiration: UnixNanos): bigint {
   return ((expiration / NANOS_PER_MS) << LOW_BITS) | (expiration % NANOS_PER_MS);
 }
 
+/**
+ * Returns the ID of a v3 client's lease in the format of the /kv/ API, which is also etcdctl's. Returns undefined for
+ * no lease, and for a gateway's lease, which clients see as a TTL.
+ */
+export function foreignLeaseId(lease: bigint): string | undefined {
+  return lease === 0n || expirationOf(lease) !== null ? undefined : lease.toString(16).padStart(16, "0");
+}
+
+/** The inverse of `foreignLeaseId`. */
+export function parseLeaseId(id: string): bigint {
+  return BigInt(`0x${id}`);
+}
+
 function checksumOf(upper: bigint): bigint {
   return ((upper * 0x9e3779b9n) >> 20n) & 15n;
 }

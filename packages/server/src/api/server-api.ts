@@ -5,7 +5,7 @@ import { Listing, type NodeFields, type StoreEvent, type StoreStats } from "@kv/
 import type { IndexAges, MemberStatus } from "./status-api.ts";
 import type { Maintenance } from "./maintenance-api.ts";
 import type { Request } from "../entries/v2/request.ts";
-import type { LeaseService, TxnService } from "./txn-api.ts";
+import type { LeaseService, LeaseStatus, TxnService } from "./txn-api.ts";
 import type { UsageService } from "./usage-api.ts";
 import type { LocalState } from "./local-state.ts";
 import type { Result } from "../entries/v2/result.ts";
@@ -164,6 +164,13 @@ export interface Server {
   readonly maintenance?: Maintenance;
   /** Returns the approximate ages of store indexes at a Unix time. Absent on a gateway. @internal */
   indexAges?(nowMs: number): IndexAges;
+  /**
+   * Describes a lease that another system manages, on a server without `leases`. Times are in seconds. Resolves with
+   * null if the lease does not exist.
+   *
+   * @internal
+   */
+  externalLease?(id: string): Promise<LeaseStatus | null>;
   /** Returns the members, sorted by numeric ID. */
   members(): readonly Member[];
 

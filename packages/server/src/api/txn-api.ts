@@ -42,3 +42,10 @@ export interface LeaseService {
     authorize?: (paths: readonly string[]) => void,
   ): Promise<{ readonly lease: Lease; readonly index: number; readonly paths?: readonly string[] }>;
 }
+
+/** A lease's TTL and remaining time in seconds, and the store paths of its keys. */
+export interface LeaseStatus {
+  readonly ttl: number;
+  readonly remaining: number;
+  readonly paths: readonly string[];
+}

@@ -7,7 +7,7 @@ import { audit, auditOf } from "../../auth/audit-record.ts";
 import { isPermitted, type Identity } from "../../auth/authorizer.ts";
 import { requireFeatureLevel } from "../../config/feature-level.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
-import type { LeaseService } from "../../api/txn-api.ts";
+import type { LeaseService, LeaseStatus } from "../../api/txn-api.ts";
 import type { UsageService } from "../../api/usage-api.ts";
 import { nextIteration } from "../../scheduling/time-slicing.ts";
 import type { KvCall } from "./call.ts";
@@ -33,6 +33,7 @@ const readQuery = z.strictObject({ stale: staleFlag });
 /** Returns the routes of leases. */
 export function leaseRoutes(deps: KvDeps): Route[] {
   const { leases, usage } = deps.server;
+  const isExternal = deps.server.externalLease !== undefined;
   return [
     route({
       method: "POST",
@@ -50,14 +51,15 @@ export function leaseRoutes(deps: KvDeps): Route[] {
       path: "/kv/leases/:id",
       id: "getLease",
       summary: "Get a lease and its keys",
-      feature: "lease",
+      // Clients take the feature to mean that they can grant leases.
+      feature: isExternal ? undefined : "lease",
       access: "caller",
       audit: null,
       query: readQuery,
       responses: () => ({
         200: statusSchema().extend({ keys: z.array(z.string()), keysBase64: z.array(z.string()).optional() }),
       }),
-      handle: leases ? (call, { query }) => show(call, leases, deps, query.stale) : null,
+      handle: leases || isExternal ? (call, { query }) => show(call, deps, query.stale) : null,
     }),
     route({
       method: "DELETE",
@@ -214,22 +216,27 @@ function usableLease(call: KvCall, local: LeaseService["local"], { server }: KvD
   return lease;
 }
 
-async function show(
-  call: KvCall,
-  { local }: LeaseService,
-  deps: KvDeps,
-  stale: boolean,
-): Promise<HttpResponse> {
+async function show(call: KvCall, deps: KvDeps, stale: boolean): Promise<HttpResponse> {
   const { identity } = await call.prepareRead(stale, () => undefined);
+  const { leases } = deps.server;
+  const { ttl, remaining, paths } = leases ? localStatus(call, leases, deps) : await externalStatus(call, deps);
+  const readable = paths.filter(
+    (path) =>
+      identity.isRoot || isPermitted(identity, { key: leasedKey(path), isWrite: false, recursive: false }),
+  );
+  const fields = { id: call.param, ttl, remaining };
+  return { ...call.json(fields), body: leaseBody(fields, readable) };
+}
+
+function localStatus(call: KvCall, { local }: LeaseService, deps: KvDeps): LeaseStatus {
   const lease = usableLease(call, local, deps);
-  const paths = local
-    .keysOf(lease.id)
-    .filter(
-      (path) =>
-        identity.isRoot || isPermitted(identity, { key: leasedKey(path), isWrite: false, recursive: false }),
-    );
-  const fields = { id: lease.id, ttl: lease.ttl, remaining: local.remainingSeconds(lease) };
-  return { ...call.json(fields), body: leaseBody(fields, paths) };
+  return { ttl: lease.ttl, remaining: local.remainingSeconds(lease), paths: local.keysOf(lease.id) };
+}
+
+async function externalStatus({ param: id }: KvCall, { server }: KvDeps): Promise<LeaseStatus> {
+  const status = (await server.externalLease?.(id)) ?? null;
+  if (status === null) throw leaseError("lease-not-found", id.slice(0, 32), server.etcdIndex);
+  return status;
 }
 
 async function list(

@@ -236,10 +236,10 @@ async function attach(
   lease: string,
   { txn, leases }: KvDeps["server"],
 ): Promise<Written> {
-  if (txn?.commit === undefined || leases === undefined)
+  if (txn?.commit === undefined)
     throw new KvError(KvErrorCode.Unsupported, "leases; use a ttl");
   const owner = leaseUserOf(call.caller.identity);
-  if (owner !== null) {
+  if (owner !== null && leases !== undefined) {
     await authorizeAttach(call, leases, new Set([lease]));
     requireWrite(call);
   }

@@ -45,7 +45,7 @@ export interface Route<Query = unknown, Body = unknown> {
   readonly id: string;
   readonly summary: string;
   /** The name under which `GET /kv/features` lists the route. */
-  readonly feature?: string;
+  readonly feature?: string | undefined;
   /**
    * `public` ignores credentials, and `root` requires that role. `caller` admits users and guests, and the
    * handler checks each key with `call.caller`.
