@@ -82,7 +82,7 @@ export class Layout {
   readonly serves: Uint8Array;
   readonly hold: Uint8Array;
   readonly barrier: Uint8Array;
-  /** The prefix of keys that never exist. */
+  /** The prefix of keys that never exist. @internal */
   readonly abort: Uint8Array;
   readonly migration: Uint8Array;
   readonly listed: Uint8Array;

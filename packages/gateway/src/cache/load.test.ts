@@ -17,9 +17,9 @@ class SlowEtcd {
     this.#kvs = kvs;
   }
 
-  async range({ key, end, limit = 0 }: RangeRequest): Promise<RangeResponse> {
+  async range({ key, end, limit = 0, countOnly }: RangeRequest): Promise<RangeResponse> {
     const header = { revision: REVISION, raftTerm: 1 };
-    if (end === null) return { header, kvs: [], more: false, count: 0 };
+    if (end === null || countOnly === true) return { header, kvs: [], more: false, count: 0 };
     const from = this.#kvs.filter((kv) => Buffer.compare(kv.key, key) >= 0);
     const kvs = from.slice(0, limit);
     this.pages.push(kvs.length);

@@ -5,6 +5,7 @@ import type { EtcdClient } from "../etcd/client.ts";
 import { RpcError, RpcStatus } from "../etcd/errors.ts";
 import type { KeyRange, KeyValue } from "../etcd/messages.ts";
 import type { Layout } from "../layout.ts";
+import { afterBulkChanges } from "./backlog.ts";
 import { PageBounds } from "./page-bounds.ts";
 import { PageSize } from "./page-size.ts";
 import { RevisionSnapshot } from "./revision-snapshot.ts";
@@ -15,8 +16,8 @@ type RangeReader = Pick<EtcdClient, "range">;
 const HISTORY_REVISIONS = 1_000;
 
 /**
- * Loads all keys at the oldest uncompacted revision within the event history. Never goes below `seen`,
- * because clients must not receive an event twice.
+ * Loads all keys at the oldest uncompacted revision within the event history, but after any bulk change. Never
+ * goes below `seen`, because clients must not receive an event twice.
  */
 export async function loadWithHistory(
   client: RangeReader,
@@ -24,8 +25,9 @@ export async function loadWithHistory(
   { seen, pageSize }: { readonly seen: number; readonly pageSize: PageSize },
 ): Promise<RevisionSnapshot> {
   for (;;) {
-    const revision = await oldestRevision(client, layout, seen);
+    const history = await availableHistory(client, layout, seen);
     try {
+      const revision = await afterBulkChanges(client, layout, history);
       return await loadAt(client, layout, [layout.all], revision, pageSize);
     } catch (error) {
       // compacted during the load, so retry
@@ -103,19 +105,24 @@ export async function* pagesOf(
 }
 
 /**
- * Finds the oldest usable revision by binary search, because etcd does not report its compaction revision.
+ * Returns the oldest usable revision and the current one. Uses binary search, because etcd does not report its
+ * compaction revision.
  */
-async function oldestRevision(client: RangeReader, layout: Layout, seen: number): Promise<number> {
+async function availableHistory(
+  client: RangeReader,
+  layout: Layout,
+  seen: number,
+): Promise<{ readonly from: number; readonly through: number }> {
   // Events before a migration had different indexes, or were never visible to clients.
   const { revision, switchedAt } = await lastMigration(client, layout);
   let [start, end] = [Math.max(1, switchedAt, seen, revision - HISTORY_REVISIONS), revision];
   while (start < end) {
     const middle = Math.floor((start + end) / 2);
-    if (await hasRevision(client, layout, start)) return start;
+    if (await hasRevision(client, layout, start)) return { from: start, through: revision };
     if (await hasRevision(client, layout, middle)) end = middle;
     else start = middle + 1;
   }
-  return end;
+  return { from: end, through: revision };
 }
 
 /** Whether etcd can still read `revision`, that is, has not compacted it. */

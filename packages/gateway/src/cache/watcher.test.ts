@@ -1,7 +1,14 @@
 import { once } from "node:events";
 import type { Logger } from "@kv/server";
-import { expect, test, vi } from "vitest";
-import type { RangeRequest, RangeResponse, WatchEvent, WatchResponse } from "../etcd/messages.ts";
+import { expect, onTestFinished, test, vi } from "vitest";
+import type {
+  RangeRequest,
+  RangeResponse,
+  TxnResponse,
+  WatchEvent,
+  WatchRange,
+  WatchResponse,
+} from "../etcd/messages.ts";
 import { MirrorWatcher, type MirrorWatcherDeps } from "./watcher.ts";
 import { RpcError, RpcStatus } from "../etcd/errors.ts";
 import { Gate } from "../cutover.ts";
@@ -39,7 +46,7 @@ function watchResponse(revision: number, more: Partial<WatchResponse> = {}): Wat
 }
 
 function newMirrorWatcher(
-  client: MirrorWatcherDeps["client"],
+  client: Omit<MirrorWatcherDeps["client"], "txn">,
   revisions: RevisionWaiter,
   warn: Logger["warn"] = ignore,
   mirror: Mirror = new Mirror(new Layout(""), revisions, () => 0n),
@@ -47,8 +54,9 @@ function newMirrorWatcher(
   const layout = new Layout("");
   const gate = new Gate({ timeoutMs: 1, isRegistered: () => true, onDrained: ignore, onSwitch: ignore });
   const errorLog = new EtcdErrorLog(logger);
+  const txn = async (): Promise<TxnResponse> => ({ ...(await client.range(layout.all)), succeeded: true });
   return new MirrorWatcher({
-    client,
+    client: Object.assign(client, { txn }),
     layout,
     mirror,
     gate,
@@ -346,6 +354,46 @@ test("loads the current revision if the history is too large to replay", async (
   expect(starts).toStrictEqual([2, revision + 1]);
   expect(sentBytes).toBeLessThan(20_000_000);
   revisions.stop();
+});
+
+test.each([
+  ["stops requesting fragments after the replay", true],
+  ["loads the current revision if etcd takes too long to build a fragment", false],
+])("%s", async (_what, isResponsive) => {
+  const intervals = vi.spyOn(globalThis, "setInterval");
+  const revisions = new RevisionWaiter(1_000);
+  const header = { revision: 900, raftTerm: 1 };
+  const watches: unknown[] = [];
+  const client = {
+    clusterChanges: 0,
+    range: (): Promise<RangeResponse> => Promise.resolve({ header, kvs: [], more: false, count: 0 }),
+    async *watch({ fragment }: WatchRange, start: number, signal: AbortSignal) {
+      if (watches.push([start, fragment]) > 1) {
+        mirrorWatcher.close();
+        return;
+      }
+      yield watchResponse(900, { created: true });
+      if (isResponsive) yield watchResponse(900, { events: [putAt(900)] });
+      const [tick] = intervals.mock.lastCall!;
+      for (let i = 0; i < 6; i++) tick();
+      if (!signal.aborted) throw new Error("the watch is still open");
+    },
+  };
+  const mirror = new Mirror(new Layout(""), revisions, () => 0n);
+  const mirrorWatcher = newMirrorWatcher(client, revisions, ignore, mirror);
+  onTestFinished(() => {
+    intervals.mockRestore();
+    revisions.stop();
+  });
+  await mirrorWatcher.load({ hasHistory: true });
+
+  await mirrorWatcher.run();
+
+  expect(watches).toStrictEqual([
+    [2, true],
+    [901, false],
+  ]);
+  expect(mirror.adoptedCount).toBe(isResponsive ? 1 : 2);
 });
 
 test.each(["the gateway", "etcd"])("reloads after a revision that is too large for %s", async (limited) => {

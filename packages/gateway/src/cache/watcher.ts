@@ -7,6 +7,7 @@ import { RpcError } from "../etcd/errors.ts";
 import type { Gate } from "../cutover.ts";
 import type { WatchEvent, WatchResponse } from "../etcd/messages.ts";
 import type { Layout } from "../layout.ts";
+import { limitSilence, markBacklogEnd } from "./backlog.ts";
 import { loadWithHistory } from "./load.ts";
 import type { Mirror } from "./mirror.ts";
 import { PageSize } from "./page-size.ts";
@@ -50,7 +51,7 @@ const RETRY_DELAY_MS = 100;
 const RETRY_DELAY_MAX_MS = 2_000;
 
 export interface MirrorWatcherDeps {
-  readonly client: Pick<EtcdClient, "clusterChanges" | "range" | "watch">;
+  readonly client: Pick<EtcdClient, "clusterChanges" | "range" | "txn" | "watch">;
   readonly layout: Layout;
   readonly mirror: Mirror;
   readonly gate: Gate;
@@ -91,6 +92,8 @@ export class MirrorWatcher {
   #hasCaughtUp = false;
   /** What is left of `REPLAY_BYTES_MAX`. */
   #replayBytesLeft = 0;
+  /** The watch requests fragments until the mirror has reached this revision. */
+  #backlogEnd = 0;
 
   constructor(deps: MirrorWatcherDeps) {
     this.#deps = deps;
@@ -115,6 +118,7 @@ export class MirrorWatcher {
     // read before loading, so that the next watch notices a change during the load
     const { clusterChanges } = client;
     const snapshot = await loadWithHistory(client, layout, { seen, pageSize: this.#pageSize });
+    this.#backlogEnd = hasHistory ? await markBacklogEnd(client, layout, snapshot.revision) : 0;
     mirror.adopt(snapshot, { hasDiverged });
     this.#last = null;
     this.#clusterChanges = clusterChanges;
@@ -178,22 +182,33 @@ export class MirrorWatcher {
   }
 
   /** Opens a watch and yields its responses without duplicate events. */
-  async *#responses(): AsyncGenerator<WatchResponse, void, void> {
+  async *#responses(fragment: boolean): AsyncGenerator<WatchResponse, void, void> {
     const { client, layout, revisions } = this.#deps;
     const watch = new AbortController();
     const signal = AbortSignal.any([this.#closing.signal, watch.signal]);
     this.#idleWatch = null;
     const onBytes = (): void => void (this.#lastDataAtMs = performance.now());
-    const fragments = client.watch(layout.all, revisions.revision + 1, signal, onBytes);
-    for await (const response of wholeRevisions(fragments)) {
-      this.#idleWatch = null;
-      // A member that has just caught up from a snapshot sends events from before the start revision.
-      const isOld = ({ kv }: WatchEvent): boolean => kv.modRevision <= revisions.revision;
-      const [first] = response.events;
-      if (first === undefined || !isOld(first)) yield response;
-      else if (!response.events.every(isOld))
-        yield { ...response, events: response.events.filter((event) => !isOld(event)) };
-      this.#idleWatch = watch;
+    const isSilentSince = (sinceMs: number): boolean =>
+      this.#idleWatch === watch && this.#lastDataAtMs < sinceMs;
+    const abandonReplay = (): void => {
+      this.#replayBytesLeft = -1;
+      watch.abort();
+    };
+    const stopTimer = fragment ? limitSilence(isSilentSince, abandonReplay) : null;
+    const fragments = client.watch({ ...layout.all, fragment }, revisions.revision + 1, signal, onBytes);
+    try {
+      for await (const response of wholeRevisions(fragments)) {
+        this.#idleWatch = null;
+        // A member that has just caught up from a snapshot sends events from before the start revision.
+        const isOld = ({ kv }: WatchEvent): boolean => kv.modRevision <= revisions.revision;
+        const [first] = response.events;
+        if (first === undefined || !isOld(first)) yield response;
+        else if (!response.events.every(isOld))
+          yield { ...response, events: response.events.filter((event) => !isOld(event)) };
+        this.#idleWatch = watch;
+      }
+    } finally {
+      stopTimer?.();
     }
   }
 
@@ -203,7 +218,8 @@ export class MirrorWatcher {
     let isBehind = false;
     /** Events of the current response, over all its fragments. */
     let batchEvents = 0;
-    for await (const response of this.#responses()) {
+    const isFragmented = revisions.revision < this.#backlogEnd;
+    for await (const response of this.#responses(isFragmented)) {
       if (response.canceled) {
         await this.#canceled(response);
         return false;
@@ -242,10 +258,12 @@ export class MirrorWatcher {
       await this.#apply(response.events);
       if (response.events.length === 0 && !response.created)
         this.#progressRevision = response.header.revision;
-      if (!mirror.isOutdated) continue;
-      logger.notice("keys were migrated; reloading");
-      await this.load({ hasHistory: true });
-      return true;
+      if (mirror.isOutdated) {
+        logger.notice("keys were migrated; reloading");
+        await this.load({ hasHistory: true });
+        return true;
+      }
+      if (isFragmented && revisions.revision >= this.#backlogEnd) return true;
     }
     if (this.#replayBytesLeft < 0) {
       logger.notice("history is too large to replay; loading the current revision", {

@@ -18,12 +18,12 @@ import {
   encodeSplitTxn,
   encodeTxn,
   encodeWatch,
-  type KeyRange,
   type LeaseResponse,
   type RangeRequest,
   type RangeResponse,
   type TxnRequest,
   type TxnResponse,
+  type WatchRange,
   type WatchResponse,
 } from "./messages.ts";
 import { splitTxn, TXN_OPS_MAX } from "./split-txn.ts";
@@ -232,7 +232,7 @@ export class EtcdClient {
    * @throws {RpcError} if the connection fails. Resume with a new watch from the next revision.
    */
   async *watch(
-    range: KeyRange,
+    range: WatchRange,
     startRevision: number,
     signal: AbortSignal,
     onBytes: () => void = () => undefined,

@@ -33,6 +33,12 @@ export interface RangeRequest extends KeyRange {
   readonly countOnly?: boolean;
 }
 
+/** The keys to watch. `fragment` makes etcd split large responses, which is slow if they have many events. */
+export interface WatchRange extends KeyRange {
+  /** @internal */
+  readonly fragment?: boolean;
+}
+
 /** A transaction condition on every key in a range. A missing key has revision 0. */
 export type Compare = RevisionCompare | ValueCompare;
 
@@ -160,10 +166,15 @@ export function encodeSplitTxn({ guards, groups, last }: SplitTxn, missingPrefix
   return writer.frame();
 }
 
-/** Encodes a watch of a range, with `progress_notify` set. watch-frames.ts explains why `fragment` is not. */
-export function encodeWatch(range: KeyRange, startRevision: number): Buffer {
+/** Encodes a watch of a range, with `progress_notify` set. */
+export function encodeWatch(range: WatchRange, startRevision: number): Buffer {
   const writer = new Writer();
-  writer.message(1, (create) => writeKeys(create, range).number(3, startRevision).flag(4, true));
+  writer.message(1, (create) =>
+    writeKeys(create, range)
+      .number(3, startRevision)
+      .flag(4, true)
+      .flag(8, range.fragment === true),
+  );
   return writer.frame();
 }
 
