@@ -25,12 +25,12 @@ export async function startRouter(route) {
     upstream.on("error", () => response.destroy()).end(body);
     response.on("close", () => upstream.destroy());
   };
-  const server = createServer((request, response) =>
+  const server = createServer((request, response) => {
     forward(request, response).catch((error) => {
       failures.push(error);
       response.destroy();
-    }),
-  );
+    });
+  });
   await once(server.listen(0, "127.0.0.1"), "listening");
   return {
     url: `http://127.0.0.1:${server.address().port}`,

@@ -36,7 +36,7 @@ test.each([null, "other/wal"])(
       disk.restore(tree);
       const restarted = (await startSingle(config)).server;
       const read = await restarted.do(newRequest("QGET", "/1/key"));
-    await restarted.close();
+      await restarted.close();
       expect(read.event?.node.value).toBe(String(value));
     }
   },
