@@ -547,11 +547,13 @@ describe("modules loaded at startup", () => {
     for (const heavy of ["http", "net", "tty", "timers/promises"]) expect(builtins).not.toContain(heavy);
   });
 
-  test.each(["lock", "pull", "dns"])("%s loads no chunk of an unrelated command", async (command) => {
+  const OWN_CHUNKS = { lock: "holders.js", pull: "pull.js", dns: "dns.js" };
+
+  test.each(Object.entries(OWN_CHUNKS))("%s loads no chunk of an unrelated command", async (command, own) => {
     const { files } = await loadedBy(command);
 
-    expect(files).toContain("service.js");
-    for (const chunk of ["offline.js", "apply.js", "cluster.js"]) expect(files).not.toContain(chunk);
+    const chunks = [...Object.values(OWN_CHUNKS), "offline.js", "apply.js", "cluster.js"];
+    expect(files.filter((file) => chunks.includes(file))).toEqual([own]);
   });
 
   test("a server command loads one more file, but not undici", async () => {

@@ -30,10 +30,17 @@ function reply(value: string): string {
   return JSON.stringify({ action: "set", node });
 }
 
+/** Starts a server that lacks the /kv/ routes, as etcd does. */
+const serveV2: typeof serve = (handle) =>
+  serve((request, response) => {
+    if (request.url?.startsWith("/kv/") === true) response.writeHead(404).end("404 page not found\n");
+    else handle(request, response);
+  });
+
 /** Starts a server that records each request as `user:password body`. */
 async function listen(): Promise<{ readonly url: string; readonly seen: string[] }> {
   const seen: string[] = [];
-  const url = await serve((request, response) => {
+  const url = await serveV2((request, response) => {
     let body = "";
     request.setEncoding("utf8").on("data", (text: string) => (body += text));
     request.on("end", () => {
@@ -203,7 +210,7 @@ test("writes values to a pipe unchanged", async () => {
 test("export warns about a key name with replaced bytes", async () => {
   const child = { key: "/caf\ufffd", value: "v", modifiedIndex: 3, createdIndex: 3 };
   const node = { dir: true, nodes: [child] };
-  const url = await serve((_request, response) => response.end(JSON.stringify({ action: "get", node })));
+  const url = await serveV2((_request, response) => response.end(JSON.stringify({ action: "get", node })));
 
   const started = start(...TIMEOUT_FLAGS, url, "export");
   await once(started, "close");
