@@ -285,6 +285,11 @@ export class Client {
     return readFeatures(this.#requester, options);
   }
 
+  /** Like {@link Client.features}, but a proxy's own 404 is E_BAD_RESPONSE, because it may hide features. @internal */
+  strictFeatures(options: ServerOptions): Promise<Features> {
+    return readFeatures(this.#requester, options, true);
+  }
+
   /**
    * Sends a request to a `/kv/` route that has no method of its own, and returns the parsed JSON response.
    * `path` must be percent-encoded, and the client's `prefix` does not apply.

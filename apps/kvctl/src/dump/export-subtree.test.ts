@@ -65,6 +65,7 @@ describe.each<[string, Fault]>([
 
 test.each([
   ["/kv/", 403],
+  ["/kv/", 404],
   ["/kv/list", 404],
   ["/kv/txn", 405],
 ])("if a proxy rejects %s with %i, export uses the v2 API and warns", async (route, code) => {

@@ -3,12 +3,16 @@
 // The evidence is in /proc, so other systems get none of it.
 
 import { isUtf8 } from "node:buffer";
-import { readFileSync, readdirSync, readlinkSync } from "node:fs";
+import { readFileSync, readdirSync, readlinkSync, statSync } from "node:fs";
 import { isHangupIgnored, isIgnoredByParent } from "@kv/server/internal";
 import { hasProc } from "./proc-stat.ts";
+import { mayChangeLimit, mayResetSignals, runsKvctl } from "./shell-script.ts";
 
 const STDERR = 2;
 const SHELL = /\/(?:a|ba|da|k|mk|z)?sh$/;
+/** The descriptors from which dash and bash read a script. */
+const SCRIPT_FDS = [10, 255];
+const SCRIPT_MAX_BYTES = 256 * 1_024;
 
 export interface Inheritance {
   /** The descriptors above stderr. */
@@ -27,10 +31,11 @@ let inherited: Inheritance | undefined;
 export function inheritance(): Inheritance {
   if (inherited !== undefined) return inherited;
   const parent = linkOf(process.ppid, "exe") ?? "";
+  const script = SHELL.test(parent) ? scriptOf(process.ppid) : "";
   inherited = {
     descriptors: descriptors(),
-    ignoredSignals: ignoredSignals(parent),
-    openFilesLimit: openFilesLimit(parent),
+    ignoredSignals: ignoredSignals(parent, script),
+    openFilesLimit: openFilesLimit(parent, script),
     rawVariables: variablesOf("self").filter((entry) => !isUtf8(Buffer.from(entry, "latin1"))),
   };
   for (const signal of inherited.ignoredSignals) process.on(signal, () => undefined);
@@ -64,9 +69,9 @@ function descriptors(): readonly number[] {
 }
 
 /** Takes the signals from a parent shell. Other parents, such as time(1), ignore signals only for themselves. */
-function ignoredSignals(parent: string): readonly NodeJS.Signals[] {
+function ignoredSignals(parent: string, script: string): readonly NodeJS.Signals[] {
   const hangup: NodeJS.Signals[] = isHangupIgnored() ? ["SIGHUP"] : [];
-  if (!SHELL.test(parent)) return hangup;
+  if (!SHELL.test(parent) || mayResetSignals(script)) return hangup;
   const candidates: NodeJS.Signals[] = ["SIGINT"];
   // An interactive shell ignores several signals for itself: SIGTTOU in bash, and SIGQUIT with SIGTERM in the others.
   if (!isIgnoredByParent("SIGTTOU")) {
@@ -81,14 +86,21 @@ function ignoredSignals(parent: string): readonly NodeJS.Signals[] {
  * Takes the limit from the parent, unless a program such as prlimit or a service manager may have changed it in
  * between. In doubt the limit stays raised, because a limit that is too low can stop a server.
  */
-function openFilesLimit(parent: string): number | null {
+function openFilesLimit(parent: string, script: string): number | null {
   const [soft, hard] = limitsOf(process.ppid);
-  if (soft === hard || hard !== limitsOf("self")[1]) return null;
-  const isDirect =
-    /\/(?:kv|kvctl|node)$/.test(starterOf("self")) ||
-    ((SHELL.test(parent) || /\/(?:timeout|flock)$/.test(parent)) &&
-      starterOf("self") === starterOf(process.ppid));
-  return isDirect ? Number(soft) : null;
+  if (soft === hard || hard !== limitsOf("self")[1] || mayChangeLimit(script)) return null;
+  if (/\/(?:kv|kvctl|node)$/.test(starterOf("self"))) return Number(soft);
+  const command = /\/(?:timeout|flock)$/.test(parent) ? textOf(process.ppid, "cmdline") : script;
+  return runsKvctl(command) && starterOf("self") === starterOf(process.ppid) ? Number(soft) : null;
+}
+
+/** Returns a shell's arguments and the text of its script file. */
+function scriptOf(pid: number): string {
+  const files = SCRIPT_FDS.filter((fd) => linkOf(pid, `fd/${fd}`) !== null).map((fd) => {
+    const stats = statSync(`/proc/${pid}/fd/${fd}`, { throwIfNoEntry: false });
+    return stats?.isFile() === true && stats.size <= SCRIPT_MAX_BYTES ? textOf(pid, `fd/${fd}`) : "";
+  });
+  return [textOf(pid, "cmdline"), ...files].join("\n");
 }
 
 function limitsOf(pid: number | "self"): readonly string[] {

@@ -53,11 +53,18 @@ export function startHelper([file, ...words]: Argv, options: SpawnOptions): Chil
   return process.getBuiltinModule("node:child_process").spawn(file, words, options);
 }
 
+/** Returns an environment that finds the system's utilities even if the caller's PATH lacks them. */
+export function withSystemPath(): NodeJS.ProcessEnv {
+  return { ...process.env, PATH: [process.env["PATH"], "/usr/bin:/bin"].filter(Boolean).join(":") };
+}
+
 /** Runs a system utility, and resolves to its output, or to "" if it fails. */
 export function helperOutput([file, ...words]: Argv): Promise<string> {
   const { execFile } = process.getBuiltinModule("node:child_process");
   return new Promise((resolve) =>
-    execFile(file, words, (error, stdout) => resolve(error === null ? stdout : "")),
+    execFile(file, words, { env: withSystemPath() }, (error, stdout) =>
+      resolve(error === null ? stdout : ""),
+    ),
   );
 }
 

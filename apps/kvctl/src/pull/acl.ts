@@ -1,30 +1,56 @@
-// Keeps the POSIX ACL of a file that `pull` replaces. Node.js has no API for ACLs, so this runs ls and GNU cp.
+// Keeps the POSIX ACLs of the files that `pull` replaces. Node.js has no API for ACLs, so this runs GNU ls and cp.
 
+import { once } from "node:events";
+import { closeSync, constants, openSync } from "node:fs";
 import type { FileHandle } from "node:fs/promises";
 import { argumentError } from "../errors/kvctl-error.ts";
-import { helperOutput } from "../process/launcher.ts";
+import { helperOutput, startHelper, withSystemPath } from "../process/launcher.ts";
 
-/** Keeps the command line and the output of one ls short. */
-const BATCH_FILES = 100;
+/** Opens a file without needing permission to read it. */
+const O_PATH = 0o10000000;
 
-/** Whether any of the files has an ACL, which ls marks with a plus sign after the mode. */
-export async function hasAnyAcl(paths: readonly string[]): Promise<boolean> {
-  if (process.platform !== "linux") return false;
-  for (let start = 0; start < paths.length; start += BATCH_FILES) {
-    const listing = await helperOutput(["ls", "-dln", "--", ...paths.slice(start, start + BATCH_FILES)]);
-    if (/^-\S{9}\+/m.test(listing)) return true;
-  }
-  return false;
+/** A new, empty file, and the path of the file that it will replace. */
+export interface Replacement {
+  readonly file: FileHandle;
+  readonly path: string;
 }
 
-/** Gives a new, empty file the ACL of `source`. The mode stays as it is, and masks the ACL until it is widened. */
-export async function copyAcl(source: string, target: FileHandle): Promise<void> {
-  const { mode } = await target.stat();
-  await target.chmod(0o600); // cp opens the file for writing
-  // Another user could replace the file's path with a symlink, but not its descriptor.
-  const descriptor = `/proc/${process.pid}/fd/${target.fd}`;
-  const flags = ["--verbose", "--attributes-only", "--preserve=mode"];
-  if ((await helperOutput(["cp", ...flags, "--", source, descriptor])) === "")
-    throw argumentError(`cannot keep the ACL of ${source}; install GNU cp, or remove the ACL`);
-  await target.chmod(mode);
+/**
+ * Gives the new files the ACLs of the old ones. Their modes stay as they are, and mask the ACLs until they are widened.
+ * Returns false if it cannot tell whether the old files have ACLs.
+ */
+export async function copyAcls(replacements: readonly Replacement[]): Promise<boolean> {
+  if (process.platform !== "linux" || replacements.length === 0) return true;
+  const listing = await helperOutput(["ls", "-dln", "--", ...replacements.map(({ path }) => path)]);
+  if (!/^-\S{9}\+/m.test(listing)) return listing !== "";
+  const modes = await Promise.all(replacements.map(async ({ file }) => (await file.stat()).mode));
+  await Promise.all(replacements.map(({ file }) => file.chmod(0o600))); // cp opens them for writing
+  await copyModes(replacements);
+  await Promise.all(replacements.map(({ file }, i) => file.chmod(modes[i] ?? 0)));
+  return true;
+}
+
+/**
+ * Runs one cp from this process's descriptors to its own, where each new file has the number of its old file. Another
+ * user could replace a path with a symlink, but not a descriptor.
+ */
+async function copyModes(replacements: readonly Replacement[]): Promise<void> {
+  const targets = new Map<number, number>();
+  try {
+    for (const { path, file } of replacements)
+      targets.set(openSync(path, O_PATH | constants.O_NOFOLLOW), file.fd);
+    const sources = [...targets.keys()].map((fd) => `/proc/${process.pid}/fd/${fd}`);
+    const stdio = Array.from(
+      { length: Math.max(...targets.keys()) + 1 },
+      (_, fd) => targets.get(fd) ?? "ignore",
+    );
+    const argv = ["cp", "--attributes-only", "--preserve=mode", ...sources, "/proc/self/fd"] as const;
+    const [status] = await once(startHelper(argv, { stdio, env: withSystemPath() }), "exit").catch(() => []);
+    if (status !== 0)
+      throw argumentError(
+        `cannot keep the ACL of ${replacements[0]?.path} or a later file; pull needs GNU cp for that`,
+      );
+  } finally {
+    for (const fd of targets.keys()) closeSync(fd);
+  }
 }

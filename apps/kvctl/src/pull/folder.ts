@@ -8,7 +8,6 @@ import { dirname, join } from "node:path";
 import { nodeFileSystem } from "@kv/wal";
 import { codeOf } from "../errors/kvctl-error.ts";
 import { parentsOf } from "../tree/key-path.ts";
-import { hasAnyAcl } from "./acl.ts";
 import { MANIFEST_NAME, readManifest } from "./manifest.ts";
 import type { Manifest } from "./manifest.ts";
 import { makeDirectory, permissionsOf } from "./permissions.ts";
@@ -27,6 +26,7 @@ export interface FolderOptions {
   readonly permissions: Permissions;
   readonly check: Hook | null;
   readonly reload: Hook | null;
+  readonly warn: (message: string) => void;
 }
 
 /** A folder of files that mirror keys. Calls must not overlap. */
@@ -53,7 +53,7 @@ export class Folder {
 
   /** Makes the folder match `wanted`. Returns null if it already does. If the check fails, no file changes. */
   async update(wanted: ReadonlyMap<string, Buffer>, etcdIndex: number): Promise<Plan | null> {
-    const { directory, permissions, check, reload } = this.#options;
+    const { directory, permissions, check, reload, warn } = this.#options;
     await makeDirectory(this.#path, permissions);
     const previous = await this.manifest();
     const owned = new Set(previous.files);
@@ -78,10 +78,7 @@ export class Folder {
     for (const name of new Set(["..", ".", ...written.map(({ nearest }) => nearest), ...plan.removals]))
       await staging.removeAbandoned(join(this.#path, name));
     await check?.(await staging.copyOutside(planned), etcdIndex);
-    const hasAcl = await hasAnyAcl(
-      written.flatMap((file) => (file.mayHaveAcl ? join(this.#path, file.name) : [])),
-    );
-    for (const file of written) await staging.write(file, hasAcl && file.mayHaveAcl);
+    if (!(await staging.write(written))) warn("the replaced files lose any ACL, because ls is not available");
 
     const created = [...new Set([...previous.created, ...plan.creations])];
     const both = [...new Set([...owned, ...files])];
@@ -143,7 +140,7 @@ export class Folder {
     const permissions = { ...owner, mode: mode & 0o644 };
     const content = Buffer.from(`${JSON.stringify(manifest, null, 2)}\n`);
     await using staging = new Staging(this.#path);
-    await staging.write({ name: MANIFEST_NAME, content, nearest: ".", permissions });
+    await staging.write([{ name: MANIFEST_NAME, content, nearest: ".", permissions }]);
     await staging.install(MANIFEST_NAME);
     await nodeFileSystem.syncDirectory(this.#path);
   }

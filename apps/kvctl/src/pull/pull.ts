@@ -63,7 +63,12 @@ export async function runPull(call: Call): Promise<ExitCode> {
   const { signal } = termination;
   const hooks = { check: hookOf(call, "check-cmd", signal), reload: hookOf(call, "reload-cmd", signal) };
   try {
-    const folder = await Folder.open(path, { directory, permissions, ...hooks });
+    const folder = await Folder.open(path, {
+      directory,
+      permissions,
+      ...hooks,
+      warn: (message) => call.printer.warn(message),
+    });
     await (flags.has("watch") ? watch : pullOnce)({ call, directory, folder, signal });
     return ExitCode.Success;
   } catch (error) {

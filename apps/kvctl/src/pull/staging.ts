@@ -1,20 +1,26 @@
 // Holds the files that `pull` has not installed yet: a private copy for the check, and then temporary files.
 
 import { lstat, mkdir, mkdtemp, open, readdir, rename, rm, stat, symlink } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { sendSignal } from "../process/process-tree.ts";
-import { copyAcl } from "./acl.ts";
+import { copyAcls } from "./acl.ts";
 import { MANIFEST_NAME } from "./manifest.ts";
 import { setPermissions } from "./permissions.ts";
 import type { Permissions } from "./permissions.ts";
+
+/** The files that are open at a time, and share one run of ls and cp. */
+const BATCH_FILES = 100;
 
 interface StagedFile {
   readonly name: string;
   readonly content: Buffer;
   /** The innermost directory above the file that exists. */
   readonly nearest: string;
+  /** Whether it replaces a file whose ACL, if any, has an effect. */
+  readonly mayHaveAcl?: boolean;
   readonly permissions: Permissions & { readonly mode: number };
 }
 
@@ -56,27 +62,28 @@ export class Staging implements AsyncDisposable {
   }
 
   /**
-   * Writes and fsyncs a hidden file in the nearest directory. It thus gets the same group, default ACL and file system
-   * as a file that is created in place. With `keepsAcl`, it gets the ACL of the file that it replaces instead.
+   * Writes and fsyncs a hidden file for each one. Returns false if it could not check for the ACLs of the files that they
+   * replace.
    */
-  async write({ name, content, nearest, permissions }: StagedFile, keepsAcl = false): Promise<void> {
-    const directory = join(this.#folder, nearest);
-    const temporary = `${this.#prefix}${process.pid}-${Math.random().toString(36).slice(2)}`;
-    await using file = await open(join(directory, temporary), "wx", permissions.mode & 0o700);
-    this.#files.set(name, join(directory, temporary));
-    const folded = name.normalize().toLowerCase();
-    if (
-      this.#foldedNames.has(folded) &&
-      (await lstat(join(directory, temporary.toUpperCase())).catch(() => null))
-    )
-      throw argumentError(
-        `${name} has the same file name as another key, because the file system ignores case`,
-      );
-    this.#foldedNames.add(folded);
-    if (keepsAcl) await copyAcl(join(this.#folder, name), file);
-    await file.writeFile(content);
-    await setPermissions(file, permissions, join(this.#folder, name));
-    await file.sync();
+  async write(files: readonly StagedFile[]): Promise<boolean> {
+    let areAclsKept = true;
+    for (let start = 0; start < files.length; start += BATCH_FILES) {
+      const batch: (StagedFile & { readonly file: FileHandle; readonly path: string })[] = [];
+      try {
+        for (const staged of files.slice(start, start + BATCH_FILES))
+          batch.push({ ...staged, file: await this.#create(staged), path: join(this.#folder, staged.name) });
+        if (!(await copyAcls(batch.filter(({ mayHaveAcl }) => mayHaveAcl === true)))) areAclsKept = false;
+        for (const { name, file, path, content, permissions } of batch) {
+          await this.#checkCase(name);
+          await file.writeFile(content);
+          await setPermissions(file, permissions, path);
+          await file.sync();
+        }
+      } finally {
+        for (const { file } of batch) await file.close();
+      }
+    }
+    return areAclsKept;
   }
 
   /** Renames a file from {@link write} into place. */
@@ -101,6 +108,26 @@ export class Staging implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     for (const path of this.#files.values()) await rm(path, { force: true });
     if (this.#copy !== null) await rm(this.#copy, { recursive: true, force: true });
+  }
+
+  /** Creates the file in the nearest directory, to get the same group, default ACL and file system as in place. */
+  async #create({ name, nearest, permissions }: StagedFile): Promise<FileHandle> {
+    const temporary = `${this.#prefix}${process.pid}-${Math.random().toString(36).slice(2)}`;
+    const path = join(this.#folder, nearest, temporary);
+    const file = await open(path, "wx", permissions.mode & 0o700);
+    this.#files.set(name, path);
+    return file;
+  }
+
+  async #checkCase(name: string): Promise<void> {
+    const folded = name.normalize().toLowerCase();
+    const path = this.#files.get(name) ?? "";
+    const otherCase = join(dirname(path), basename(path).toUpperCase());
+    if (this.#foldedNames.has(folded) && (await lstat(otherCase).catch(() => null)))
+      throw argumentError(
+        `${name} has the same file name as another key, because the file system ignores case`,
+      );
+    this.#foldedNames.add(folded);
   }
 
   /** Prefers the folder's parent, unless that is in a mounted volume, all of which another program may read. */

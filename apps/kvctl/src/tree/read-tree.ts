@@ -49,7 +49,7 @@ export async function readTree(client: Client, key: string, options: ReadTreeOpt
   let blocked: Error | null = null;
   try {
     const listed = await repeatRead(async () =>
-      (await hasListings(client, signal)) ? list(client, key, options) : null,
+      (await hasListings(client, signal, onBlocked !== undefined)) ? list(client, key, options) : null,
     );
     if (listed !== null) return listed;
   } catch (error) {
@@ -61,9 +61,14 @@ export async function readTree(client: Client, key: string, options: ReadTreeOpt
   return tree;
 }
 
-/** Reports whether the server has listings and read-only transactions. */
-export async function hasListings(client: Client, signal: AbortSignal | undefined): Promise<boolean> {
-  return (await client.features({ signal })).features.includes("list");
+/** Reports whether the server has listings and read-only transactions. With `isStrict`, a proxy's 404 throws. */
+export async function hasListings(
+  client: Client,
+  signal: AbortSignal | undefined,
+  isStrict = false,
+): Promise<boolean> {
+  const { features } = await (isStrict ? client.strictFeatures({ signal }) : client.features({ signal }));
+  return features.includes("list");
 }
 
 /** Repeats a read after a temporary error other than a timeout. A listing cannot fail over once it has begun. */

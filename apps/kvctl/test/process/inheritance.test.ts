@@ -8,6 +8,7 @@ import { KVCTL } from "../../../../testing/harness/holders.ts";
 import { put } from "../../../../testing/harness/keys.ts";
 import { startSingle } from "../../../../testing/harness/member.ts";
 import type { Member } from "../../../../testing/harness/member.ts";
+import { outputOf } from "../../../../testing/harness/programs.ts";
 import { Relay } from "../../../../testing/harness/relay.ts";
 import { until } from "../../../../testing/harness/until.ts";
 import { hasTerminal } from "../harness/kvctl-process.ts";
@@ -153,5 +154,32 @@ describe.concurrent.each(PROGRAMS)("%s", (program) => {
 
       expect(observed).toStrictEqual(direct);
     });
+  });
+});
+
+describe.concurrent.each(["dash", "bash"])("a state that %s changes only for kvctl", (shell) => {
+  const kvctl = (): string => `${KVCTL.join(" ")} --endpoints ${member.clientUrl} exec /app --`;
+
+  test.each([
+    ["a wrapper", `sh -c 'ulimit -Sn 900; exec $COMMAND'`],
+    ["a subshell", "(ulimit -Sn 900; exec $COMMAND)"],
+    ["prlimit", "prlimit --nofile=900: $COMMAND"],
+  ])("%s raises the open-file limit, and the command gets no less", async (_, line) => {
+    const command = `COMMAND=${kvctl()} grep files /proc/self/limits`;
+    const limits = await outputOf("env", [command, shell, "-c", `ulimit -Sn 300; ${line}; exit`]);
+
+    expect(Number(/\d+/.exec(limits)?.[0])).toBeGreaterThanOrEqual(900);
+  });
+
+  test("a subshell resets an ignored signal", async () => {
+    const script = `trap '' TERM; (trap - TERM; exec ${kvctl()} grep SigIgn /proc/self/status); exit`;
+
+    expect(await outputOf(shell, ["-c", script])).toMatch(/^SigIgn:\s+0+\n$/);
+  });
+
+  test("the shell's own limit reaches the command", async () => {
+    const script = `ulimit -Sn 300; ${kvctl()} grep files /proc/self/limits; exit`;
+
+    expect(await outputOf(shell, ["-c", script])).toMatch(/files +300 /);
   });
 });

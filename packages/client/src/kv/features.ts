@@ -20,7 +20,12 @@ const featuresDecoder: Decoder<Features> = decoder(() =>
 );
 
 /** See {@link Client.features}. */
-export async function readFeatures(requester: Requester, options: ServerOptions): Promise<Features> {
+export async function readFeatures(
+  requester: Requester,
+  options: ServerOptions,
+  isStrict = false,
+): Promise<Features> {
   const reply = await sendJson(requester, "GET", "/kv/features", { ...options, accept: [404] });
-  return reply.status === 404 ? { level: 0, features: [] } : decode(featuresDecoder, reply);
+  const lacksRoute = reply.status === 404 && (!isStrict || reply.body.startsWith("404 page not found"));
+  return lacksRoute ? { level: 0, features: [] } : decode(featuresDecoder, reply);
 }
