@@ -28,6 +28,7 @@ const ALLOWED_SKIPS = [
       "apps/kvctl/src/commands/backup.test.ts",
       "apps/kvctl/src/data/cut.test.ts",
       "apps/kvctl/src/data/locate.test.ts",
+      "apps/kvctl/src/pull/pull.test.ts",
     ],
   },
   {

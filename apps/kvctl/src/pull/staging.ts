@@ -1,10 +1,11 @@
 // Holds the files that `pull` has not installed yet: a private copy for the check, and then temporary files.
 
-import { lstat, mkdir, mkdtemp, open, readdir, rename, rm, stat, symlink } from "node:fs/promises";
+import { lstat, mkdir, mkdtemp, open, readFile, readdir, rename, rm, stat, symlink } from "node:fs/promises";
 import type { FileHandle } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { argumentError } from "../errors/kvctl-error.ts";
+import { hasProc } from "../process/proc-stat.ts";
 import { sendSignal } from "../process/process-tree.ts";
 import { copyAcls } from "./acl.ts";
 import { MANIFEST_NAME } from "./manifest.ts";
@@ -133,11 +134,11 @@ export class Staging implements AsyncDisposable {
   /** Prefers the folder's parent, unless that is in a mounted volume, all of which another program may read. */
   async #makePrivateDirectory(): Promise<string> {
     const parent = dirname(this.#folder);
-    const [device, ...local] = await Promise.all(
-      [parent, "/", tmpdir()].map(async (path) => (await stat(path).catch(() => null))?.dev),
+    const [mount = null, ...local] = await Promise.all(
+      [parent, "/", tmpdir()].map((path) => mountOf(path).catch(() => null)),
     );
     // A container with a read-only root file system can still write to /dev/shm.
-    for (const directory of [...(local.includes(device) ? [parent] : []), tmpdir(), "/dev/shm"]) {
+    for (const directory of [...(local.includes(mount) ? [parent] : []), tmpdir(), "/dev/shm"]) {
       if (this.#isInside(directory)) continue;
       await this.removeAbandoned(directory);
       const path = await mkdtemp(join(directory, `${this.#prefix}${process.pid}-`)).catch(() => null);
@@ -149,4 +150,12 @@ export class Staging implements AsyncDisposable {
   #isInside(path: string): boolean {
     return join(path, "/").startsWith(join(this.#folder, "/"));
   }
+}
+
+/** Identifies the mount of a directory. Only Linux can tell a bind mount from the file system that it shows. */
+async function mountOf(path: string): Promise<string> {
+  const { dev } = await stat(path);
+  if (!hasProc()) return `${dev}`;
+  await using directory = await open(path);
+  return `${dev} ${/^mnt_id:.*/m.exec(await readFile(`/proc/self/fdinfo/${directory.fd}`, "latin1"))?.[0]}`;
 }

@@ -1,4 +1,4 @@
-// Checks that a file which `pull` replaces keeps its POSIX ACL.
+// Checks `pull` with features of Linux that Node.js cannot set up: POSIX ACLs and bind mounts.
 
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -16,6 +16,7 @@ test.runIf(isInstalled("setfacl"))("a replaced file keeps its ACL, and --mode se
   const pull = async (value: string, ...flags: string[]): Promise<void> => {
     for (const name of ["plain", "shared"]) await put(member.clientUrl, `/app/${name}`, value);
     await outputOf("env", [
+      "PATH=/nonexistent",
       ...KVCTL,
       "--endpoints",
       member.clientUrl,
@@ -39,3 +40,29 @@ test.runIf(isInstalled("setfacl"))("a replaced file keeps its ACL, and --mode se
   await pull("3", "--mode=0440");
   expect(await aclOf("shared")).toBe("user::r-- user:54321:rw- group::--- mask::r-- other::---");
 });
+
+const OWN_MOUNTS = ["--user", "--map-root-user", "--mount"];
+
+test.runIf(isInstalled("unshare", [...OWN_MOUNTS, "true"]))(
+  "a bind mount never has unchecked files",
+  async () => {
+    await using member = await startSingle();
+    await put(member.clientUrl, "/app/a", "unchecked");
+    const script = `
+    cd "$0" && mkdir host volume && mount --bind host volume &&
+    "$@" pull /app --to volume/conf --check-cmd 'grep -rl unchecked host >seen; cat "$KV_DIR/a" >>seen'`;
+
+    await outputOf("unshare", [
+      ...OWN_MOUNTS,
+      "sh",
+      "-c",
+      script,
+      member.dir,
+      ...KVCTL,
+      "--endpoints",
+      member.clientUrl,
+    ]);
+
+    expect(readFileSync(join(member.dir, "seen"), "utf8")).toBe("unchecked");
+  },
+);
