@@ -6,7 +6,7 @@ import { isUtf8 } from "node:buffer";
 import { readFileSync, readdirSync, readlinkSync, statSync } from "node:fs";
 import { isHangupIgnored, isIgnoredByParent } from "@kv/server/internal";
 import { hasProc } from "./proc-stat.ts";
-import { mayChangeLimit, mayResetSignals, runsKvctl } from "./shell-script.ts";
+import { keepsQuit, mayChangeLimit, mayChangeSignals, runsKvctl } from "./shell-script.ts";
 
 const STDERR = 2;
 const SHELL = /\/(?:a|ba|da|k|mk|z)?sh$/;
@@ -71,20 +71,21 @@ function descriptors(): readonly number[] {
 /** Takes the signals from a parent shell. Other parents, such as time(1), ignore signals only for themselves. */
 function ignoredSignals(parent: string, script: string): readonly NodeJS.Signals[] {
   const hangup: NodeJS.Signals[] = isHangupIgnored() ? ["SIGHUP"] : [];
-  if (!SHELL.test(parent) || mayResetSignals(script)) return hangup;
+  if (!SHELL.test(parent) || mayChangeSignals(script)) return hangup;
   const candidates: NodeJS.Signals[] = ["SIGINT"];
   // An interactive shell ignores several signals for itself: SIGTTOU in bash, and SIGQUIT with SIGTERM in the others.
   if (!isIgnoredByParent("SIGTTOU")) {
     candidates.push("SIGPIPE", "SIGUSR1", "SIGUSR2", "SIGALRM");
     if (parent.endsWith("/bash") || !isIgnoredByParent("SIGQUIT")) candidates.push("SIGTERM");
-    if (isIgnoredByParent("SIGINT")) candidates.push("SIGQUIT"); // bash always ignores SIGQUIT for itself
+    // bash always ignores SIGQUIT for itself.
+    if (isIgnoredByParent("SIGINT") && !keepsQuit(script)) candidates.push("SIGQUIT");
   }
   return [...hangup, ...candidates.filter(isIgnoredByParent)];
 }
 
 /**
  * Takes the limit from the parent, unless a program such as prlimit or a service manager may have changed it in
- * between. In doubt the limit stays raised, because a limit that is too low can stop a server.
+ * between. Without evidence it stays raised, because a limit that is too low can stop a server.
  */
 function openFilesLimit(parent: string, script: string): number | null {
   const [soft, hard] = limitsOf(process.ppid);

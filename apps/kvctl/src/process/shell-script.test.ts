@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { mayChangeLimit, mayResetSignals, runsKvctl } from "./shell-script.ts";
+import { keepsQuit, mayChangeLimit, mayChangeSignals, runsKvctl } from "./shell-script.ts";
 
 test.each([
   ["sh\0-c\0kvctl exec /app -- server; echo done", true],
@@ -16,6 +16,8 @@ test.each([
   ["(ulimit -Sn 99; exec kvctl)", true],
   ["{ cd /; ulimit -Sn 99; kvctl; } &", true],
   ["prlimit --nofile=99: kvctl", true],
+  ["kvctl & ulimit -Sn 99; wait", true],
+  ["cd / 2>&1 && ulimit -Sn 99; kvctl &", false],
   ["ulimit -Sn $(ulimit -Hn); (cd /; ls); kvctl", false],
 ])("%j may change a limit: %s", (script, expected) => {
   expect(mayChangeLimit(script)).toBe(expected);
@@ -24,7 +26,16 @@ test.each([
 test.each([
   ["trap '' TERM; (trap - TERM; exec kvctl)", true],
   ["trap '' TERM; env --default-signal kvctl", true],
+  ["kvctl & trap '' TERM; wait", true],
   ["trap '' TERM; kvctl; trap - TERM", false],
-])("%j may reset a signal: %s", (script, expected) => {
-  expect(mayResetSignals(script)).toBe(expected);
+])("%j may change a signal: %s", (script, expected) => {
+  expect(mayChangeSignals(script)).toBe(expected);
+});
+
+test.each([
+  ["trap '' INT; kvctl", true],
+  ["trap '' INT QUIT; kvctl", false],
+  ["kvctl", false],
+])("%j keeps SIGQUIT: %s", (script, expected) => {
+  expect(keepsQuit(script)).toBe(expected);
 });

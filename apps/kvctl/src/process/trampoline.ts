@@ -62,6 +62,9 @@ export function programOf(argv: Argv, options: ProgramOptions = {}): Program {
     !isRunnable(argv[0], env["PATH"])
   )
     return plain;
+  // The other state matters less than a variable that the shell would drop.
+  const hasOtherNames = Object.keys(env).some((name) => !SHELL_NAME.test(name));
+  if (hasOtherNames && (isEnvArgument(argv[0]) || !canEnvSplit())) return plain;
   return { ...throughShell(plain, steps, raw), stdio: stdioOf(sources) };
 }
 
@@ -72,7 +75,7 @@ export function isEnvArgument(program: string): boolean {
 
 /**
  * Runs `steps` before the program. Variables that would not survive the shell travel as `KV_SAVED_n=NAME=VALUE`.
- * `env -S` unpacks them without showing a secret in its arguments. BusyBox lacks that option, but keeps every name.
+ * `env -S` unpacks them without showing a secret in its arguments. Without it, as in BusyBox, the shell does.
  */
 function throughShell(
   { argv, env }: Program,
@@ -105,6 +108,13 @@ function throughShell(
       ...names.map((name, at) => [name, saved[at]]),
     ]),
   };
+}
+
+let isSplitSupported: boolean | undefined;
+
+function canEnvSplit(): boolean {
+  const { spawnSync } = process.getBuiltinModule("node:child_process");
+  return (isSplitSupported ??= spawnSync(ENV_PROGRAM, ["-S", "-i"], { stdio: "ignore" }).status === 0);
 }
 
 function stdioOf(sources: ReadonlyMap<number, number>): Program["stdio"] {

@@ -21,7 +21,9 @@ export interface Replacement {
  */
 export async function copyAcls(replacements: readonly Replacement[]): Promise<boolean> {
   if (process.platform !== "linux" || replacements.length === 0) return true;
-  const listing = await helperOutput(["ls", "-dln", "--", ...replacements.map(({ path }) => path)]);
+  // A new file may have its directory's default ACL. BusyBox, whose ls marks no ACL, rejects the long option.
+  const paths = replacements.flatMap(({ path, file }) => [path, `/proc/${process.pid}/fd/${file.fd}`]);
+  const listing = await helperOutput(["ls", "-dlnL", "--quoting-style=escape", "--", ...paths]);
   if (!/^-\S{9}\+/m.test(listing)) return listing !== "";
   const modes = await Promise.all(replacements.map(async ({ file }) => (await file.stat()).mode));
   await Promise.all(replacements.map(({ file }) => file.chmod(0o600))); // cp opens them for writing

@@ -71,14 +71,22 @@ export class Folder {
       content,
       nearest: dirname(found.name),
       // The group bits are the mask of an ACL, which has no effect without them.
-      mayHaveAcl: found.name === name && found.stats?.isFile() === true && (found.stats.mode & 0o070) !== 0,
+      mayHaveAcl:
+        found.name === name &&
+        found.stats?.isFile() === true &&
+        ((permissions.mode ?? found.stats.mode) & 0o070) !== 0,
       permissions: permissionsOf(found.name === name ? found.stats : null, permissions),
     }));
     const written = planned.filter(({ name }) => plan.writes.has(name));
     for (const name of new Set(["..", ".", ...written.map(({ nearest }) => nearest), ...plan.removals]))
       await staging.removeAbandoned(join(this.#path, name));
     await check?.(await staging.copyOutside(planned), etcdIndex);
-    if (!(await staging.write(written))) warn("the replaced files lose any ACL, because ls is not available");
+    const areAclsKept = await staging.write(written);
+    // An ACL can grant only what the group bits allow, which matters if they exceed the bits of all users.
+    const isAffected = written.some(
+      ({ mayHaveAcl, permissions: { mode } }) => mayHaveAcl && ((mode >> 3) & ~mode & 0o7) !== 0,
+    );
+    if (!areAclsKept && isAffected) warn("the replaced files lose any ACL, because GNU ls is not available");
 
     const created = [...new Set([...previous.created, ...plan.creations])];
     const both = [...new Set([...owned, ...files])];

@@ -8,7 +8,7 @@ import { KVCTL } from "../../../../testing/harness/holders.ts";
 import { put } from "../../../../testing/harness/keys.ts";
 import { startSingle } from "../../../../testing/harness/member.ts";
 import type { Member } from "../../../../testing/harness/member.ts";
-import { outputOf } from "../../../../testing/harness/programs.ts";
+import { isInstalled, outputOf } from "../../../../testing/harness/programs.ts";
 import { Relay } from "../../../../testing/harness/relay.ts";
 import { until } from "../../../../testing/harness/until.ts";
 import { hasTerminal } from "../harness/kvctl-process.ts";
@@ -183,3 +183,20 @@ describe.concurrent.each(["dash", "bash"])("a state that %s changes only for kvc
     expect(await outputOf(shell, ["-c", script])).toMatch(/files +300 /);
   });
 });
+
+const OWN_MOUNTS = ["--user", "--map-root-user", "--mount"];
+
+test.runIf(isInstalled("unshare", [...OWN_MOUNTS, "true"]))(
+  "a variable that is no shell name survives on a system whose env lacks -S",
+  async () => {
+    const script = String.raw`
+      cd "$0" && cp /usr/bin/env real-env && printf '#!/bin/sh\n[ "$1" != -S ]' >old-env && chmod +x old-env &&
+      mount --bind old-env /usr/bin/env &&
+      ./real-env discovery.type=single bash -c 'ulimit -Sn 300; "$@" -- printenv discovery.type; exit' - "$@"`;
+    const kvctl = [...KVCTL, "--endpoints", member.clientUrl, "lock", "/old-env"];
+
+    expect(await outputOf("unshare", [...OWN_MOUNTS, "sh", "-c", script, member.dir, ...kvctl])).toBe(
+      "single\n",
+    );
+  },
+);

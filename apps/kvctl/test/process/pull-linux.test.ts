@@ -31,6 +31,7 @@ test.runIf(isInstalled("setfacl"))("a replaced file keeps its ACL, and --mode se
     (await outputOf("getfacl", ["-cnpE", join(folder, name)])).trim().replaceAll("\n", " ");
   await pull("1", "--mode=0640");
   await outputOf("setfacl", ["-m", "group::-,user:54321:rw", join(folder, "shared")]);
+  await outputOf("setfacl", ["-dm", "user:54322:r", folder]);
 
   await pull("2");
   expect(readFileSync(join(folder, "shared"), "utf8")).toBe("2");
@@ -39,6 +40,10 @@ test.runIf(isInstalled("setfacl"))("a replaced file keeps its ACL, and --mode se
 
   await pull("3", "--mode=0440");
   expect(await aclOf("shared")).toBe("user::r-- user:54321:rw- group::--- mask::r-- other::---");
+
+  await outputOf("setfacl", ["-b", join(folder, "shared")]);
+  await pull("4");
+  expect(await aclOf("plain")).toBe("user::r-- group::r-- other::---");
 });
 
 const OWN_MOUNTS = ["--user", "--map-root-user", "--mount"];
