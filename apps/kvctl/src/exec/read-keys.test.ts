@@ -3,9 +3,10 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { systemClock } from "@kv/client";
 import { startTestServer } from "@kv/client/testing";
 import type { TestServer } from "@kv/client/testing";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { kvctl } from "../run-program.test.support.ts";
 
 let server: TestServer;
@@ -47,4 +48,15 @@ test.each([
 
   expect(stderr).toContain(message);
   expect(stderr).not.toContain("Warning");
+});
+
+test("a very short --wait leaves the cluster a second to respond", async () => {
+  // The first timer is the deadline. The cluster appears to respond after 999 ms.
+  const after = vi.spyOn(systemClock, "after").mockImplementationOnce((ms, expire) => {
+    if (ms <= 999) expire();
+    return () => undefined;
+  });
+  onTestFinished(() => after.mockRestore());
+
+  expect((await run("exec", "/plain", "--wait=1ms", "--", "false")).stderr).toContain("LD_AUDIT would set");
 });

@@ -131,7 +131,29 @@ test("a replaced file keeps its mode, also in the check", async () => {
   expect(["a", "b"].map((name) => fs.statSync(at(name)).mode & 0o777)).toStrictEqual([0o754, 0o754]);
 });
 
+test("a temporary file is private until it has its owner and group", async () => {
+  const modes: number[] = [];
+  vi.spyOn(await fileHandles(), "writeFile").mockImplementation(async function (this: FileHandle, content) {
+    modes.push((await this.stat()).mode & 0o777);
+    fs.writeFileSync(this.fd, content as Buffer);
+  });
+
+  await pull({ a: "1" }, "--mode=0644");
+
+  expect([new Set(modes), fs.statSync(at("a")).mode & 0o777]).toStrictEqual([new Set([0o600]), 0o644]);
+});
+
 describe.runIf(process.getuid?.() === 0)("as root", () => {
+  test("removes only its own user's abandoned copies outside the folder", async () => {
+    const [own, foreign] = [".out.kvctl-pull-999999999-own", ".out.kvctl-pull-999999999-foreign"];
+    for (const name of [own, foreign]) fs.mkdirSync(join(root, name));
+    fs.chownSync(join(root, foreign), 7, 8);
+
+    await pull({ a: "1" });
+
+    expect(fs.readdirSync(root).toSorted()).toStrictEqual([foreign, "out"]);
+  });
+
   test("a replaced file keeps its owner, and --owner applies to new files and directories", async () => {
     await pull({ a: "1" }, "--owner=7:8");
     await pull({ a: "2", "sub/b": "2" }, "--owner=9:root");
@@ -179,6 +201,16 @@ test("removes only the directories that it created", async () => {
   expect((await pull({ prepared: "2" })).stderr).toContain("was not written by kvctl");
   await pull({ b: "2" });
   expect(names()).toBe("b prepared");
+});
+
+test("keeps a directory that the user creates after pull has removed its own of that name", async () => {
+  await pull({ "sub/a": "1" });
+  await pull({ b: "1" });
+  fs.mkdirSync(at("sub"));
+
+  await pull({ b: "2" });
+
+  expect(names()).toBe("b sub");
 });
 
 test("removes a directory from a manifest of kvctl 1.1 only if a file needs its path", async () => {
