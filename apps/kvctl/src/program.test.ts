@@ -873,8 +873,9 @@ describe("with a server", () => {
     const reply = (response: ServerResponse): void => {
       const { host } = response.req.headers;
       hanging ??= host; // whichever server is contacted first
-      if (response.req.url?.startsWith("/kv/") === true) response.statusCode = 404; // as on etcd
-      if (host !== hanging) response.end(JSON.stringify(KEY));
+      if (host === hanging) return;
+      if (response.req.url?.startsWith("/kv/") === true) response.writeHead(404).end("404 page not found\n"); // as on etcd
+      else response.end(JSON.stringify(KEY));
     };
     await using one = await serve(reply);
     await using other = await serve(reply);

@@ -50,7 +50,7 @@ describe.each<[string, Fault]>([
   ["a reset", (response) => response.destroy()],
   ["a truncated body", (response) => response.write('{"index":1}\n', () => response.destroy())],
 ])("after %s", (_, fault) => {
-  test.each(["/kv/features", "/kv/list", "/kv/txn", "/kv/leases"])(
+  test.each(["/kv/list", "/kv/txn", "/kv/leases"])(
     "from %s, export has the lease's TTL or fails",
     async (route) => {
       expect(await throughProxy(EXPORT, route, fault, 1)).toMatchObject({
@@ -61,6 +61,19 @@ describe.each<[string, Fault]>([
       expect(failed).toMatchObject({ stdout: "", stderr: expect.stringContaining("Error:") });
     },
   );
+
+  test("from /kv/features, export has the lease's TTL unless only /v2 ever responds", async () => {
+    for (const count of [1, 3])
+      expect(await throughProxy(EXPORT, "/kv/features", fault, count)).toMatchObject({
+        stdout: expect.stringMatching(/"\/web".*"ttl":\d+/),
+        stderr: "",
+      });
+    expect(await throughProxy(EXPORT, "/kv/", fault, Infinity)).toMatchObject({
+      stdout: expect.stringContaining('"/web"'),
+      stderr: expect.stringMatching(/^Warning: .* lease/),
+    });
+    expect(await throughProxy(EXPORT, "/", fault, Infinity)).toMatchObject({ stdout: "" });
+  });
 });
 
 test.each([

@@ -2,12 +2,11 @@
 // caller knows only kvctl's PID, so the two processes are signalled, suspended and killed together.
 
 import type { ExitCode } from "../errors/exit-codes.ts";
-import { prepareLaunch } from "../process/launcher.ts";
+import { prepareLaunch, programOf } from "../process/launcher.ts";
 import { processStat } from "../process/proc-stat.ts";
 import { deliver } from "../process/signal-router.ts";
 import { SignalWitness } from "../process/signal-witness.ts";
 import { FORWARDED_WHILE_RUNNING, trapSignals } from "../process/signals.ts";
-import { programOf } from "../process/trampoline.ts";
 import type { Argv } from "../process/trampoline.ts";
 
 /** Resolves to the command's exit status. */

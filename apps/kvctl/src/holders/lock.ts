@@ -14,7 +14,7 @@ import type { Call } from "../cli/command.ts";
 import { KvctlError, argumentError, messageOf } from "../errors/kvctl-error.ts";
 import { inheritance } from "../process/inheritance.ts";
 import { isTermination, maybeRaiseInterrupt, monotonicMs, trapSignals } from "../process/signals.ts";
-import { programOf } from "../process/trampoline.ts";
+import { programOf } from "../process/launcher.ts";
 import { Acquisition } from "./acquire.ts";
 import { holderArguments } from "./arguments.ts";
 import { Job } from "./job.ts";

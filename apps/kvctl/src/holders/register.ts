@@ -15,7 +15,7 @@ import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import { inheritance } from "../process/inheritance.ts";
 import { DELIVERY_MS } from "../process/signal-witness.ts";
 import { isTermination, monotonicMs, trapSignals } from "../process/signals.ts";
-import { programOf } from "../process/trampoline.ts";
+import { programOf } from "../process/launcher.ts";
 import { holderArguments } from "./arguments.ts";
 import { healthChanges, probeOf } from "./health-check.ts";
 import type { Probe } from "./health-check.ts";

@@ -7,7 +7,7 @@ import { ExitCode, programStatus } from "../errors/exit-codes.ts";
 import { KvctlError } from "../errors/kvctl-error.ts";
 import { inheritance } from "./inheritance.ts";
 import { processStat } from "./proc-stat.ts";
-import { ENV_PROGRAM, isEnvArgument, programOf } from "./trampoline.ts";
+import { buildProgram, ENV_PROGRAM, isEnvArgument } from "./trampoline.ts";
 import type { Argv, Program, ProgramOptions } from "./trampoline.ts";
 
 /** Half of Linux's lowest limit for all variables and arguments. */
@@ -66,6 +66,16 @@ export function helperOutput([file, ...words]: Argv): Promise<string> {
       resolve(error === null ? stdout : ""),
     ),
   );
+}
+
+let canEnvSplit: boolean | undefined;
+
+/** Returns the arguments for starting a user's program. */
+export function programOf(argv: Argv, options: ProgramOptions = {}): Program {
+  return buildProgram(argv, options, () => {
+    const { spawnSync } = process.getBuiltinModule("node:child_process");
+    return (canEnvSplit ??= spawnSync(ENV_PROGRAM, ["-S", "-i"], { stdio: "ignore" }).status === 0);
+  });
 }
 
 /** Starts a user's program whose exact exit status kvctl does not pass on. */

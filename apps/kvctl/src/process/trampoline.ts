@@ -36,7 +36,8 @@ export interface Program {
   readonly stdio: readonly (number | "ignore")[];
 }
 
-export function programOf(argv: Argv, options: ProgramOptions = {}): Program {
+/** `canEnvSplit` reports whether {@link ENV_PROGRAM} has the option `-S`. */
+export function buildProgram(argv: Argv, options: ProgramOptions, canEnvSplit: () => boolean): Program {
   const { variables = {}, streams = [0, 1, 2], isReplacement = false } = options;
   const { descriptors, ignoredSignals, openFilesLimit, rawVariables } = inheritance();
   const env = { ...process.env, ...variables };
@@ -108,13 +109,6 @@ function throughShell(
       ...names.map((name, at) => [name, saved[at]]),
     ]),
   };
-}
-
-let isSplitSupported: boolean | undefined;
-
-function canEnvSplit(): boolean {
-  const { spawnSync } = process.getBuiltinModule("node:child_process");
-  return (isSplitSupported ??= spawnSync(ENV_PROGRAM, ["-S", "-i"], { stdio: "ignore" }).status === 0);
 }
 
 function stdioOf(sources: ReadonlyMap<number, number>): Program["stdio"] {

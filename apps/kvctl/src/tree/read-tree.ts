@@ -38,7 +38,7 @@ export interface ReadTreeOptions {
 }
 
 /**
- * Returns the whole subtree or throws. A temporary error never causes a fallback to the v2 API.
+ * Returns the whole subtree or throws. It uses the v2 API only if /kv/ is missing or blocked.
  *
  * @throws any error of the client
  */
@@ -47,16 +47,25 @@ export async function readTree(client: Client, key: string, options: ReadTreeOpt
   const early = ignoresLeases ? await readV2(client, key, options) : null;
   if (early?.nodes.some(mayBeInexact) === false) return early;
   let blocked: Error | null = null;
+  let hasResponded = false;
+  const readListing = async (): Promise<KeyTree | null> => {
+    const isOffered = await hasListings(client, signal, onBlocked !== undefined);
+    hasResponded = true;
+    return isOffered ? list(client, key, options) : null;
+  };
   try {
-    const listed = await repeatRead(async () =>
-      (await hasListings(client, signal, onBlocked !== undefined)) ? list(client, key, options) : null,
-    );
+    const listed = await repeatRead(readListing);
     if (listed !== null) return listed;
   } catch (error) {
-    if (onBlocked === undefined || !isBlocked(error)) throw error;
+    // A proxy without a backend for /kv/ responds as in an outage, but keeps doing so while /v2 works.
+    const mayBeBlocked = !hasResponded && isRetryable(error) && !isTimeout(error);
+    if (onBlocked === undefined || !(error instanceof Error) || !(isBlocked(error) || mayBeBlocked))
+      throw error;
     blocked = error;
   }
   const tree = early ?? (await readV2(client, key, options));
+  if (isRetryable(blocked) && (await hasListings(client, signal).catch(() => false)))
+    return list(client, key, options);
   if (blocked !== null) onBlocked?.(blocked);
   return tree;
 }
@@ -112,7 +121,7 @@ async function list(client: Client, key: string, options: ReadTreeOptions): Prom
 }
 
 /** Reports whether a response to a /kv/ request is a permanent rejection that kvd did not send. */
-function isBlocked(error: unknown): error is Error {
+function isBlocked(error: Error): boolean {
   const isForeign =
     error instanceof EtcdError
       ? error.errorCode === null || error.errorCode === EtcdErrorCode.NotImplemented

@@ -157,28 +157,28 @@ describe.concurrent.each(PROGRAMS)("%s", (program) => {
   });
 });
 
-describe.concurrent.each(["dash", "bash"])("a state that %s changes only for kvctl", (shell) => {
-  const kvctl = (): string => `${KVCTL.join(" ")} --endpoints ${member.clientUrl} exec /app --`;
+const execLine = (): string => `${KVCTL.join(" ")} --endpoints ${member.clientUrl} exec /app --`;
 
+describe.concurrent.each(["dash", "bash"])("a state that %s changes only for kvctl", (shell) => {
   test.each([
     ["a wrapper", `sh -c 'ulimit -Sn 900; exec $COMMAND'`],
     ["a subshell", "(ulimit -Sn 900; exec $COMMAND)"],
     ["prlimit", "prlimit --nofile=900: $COMMAND"],
   ])("%s raises the open-file limit, and the command gets no less", async (_, line) => {
-    const command = `COMMAND=${kvctl()} grep files /proc/self/limits`;
+    const command = `COMMAND=${execLine()} grep files /proc/self/limits`;
     const limits = await outputOf("env", [command, shell, "-c", `ulimit -Sn 300; ${line}; exit`]);
 
     expect(Number(/\d+/.exec(limits)?.[0])).toBeGreaterThanOrEqual(900);
   });
 
   test("a subshell resets an ignored signal", async () => {
-    const script = `trap '' TERM; (trap - TERM; exec ${kvctl()} grep SigIgn /proc/self/status); exit`;
+    const script = `trap '' TERM; (trap - TERM; exec ${execLine()} grep SigIgn /proc/self/status); exit`;
 
     expect(await outputOf(shell, ["-c", script])).toMatch(/^SigIgn:\s+0+\n$/);
   });
 
   test("the shell's own limit reaches the command", async () => {
-    const script = `ulimit -Sn 300; ${kvctl()} grep files /proc/self/limits; exit`;
+    const script = `ulimit -Sn 300; ${execLine()} grep files /proc/self/limits; exit`;
 
     expect(await outputOf(shell, ["-c", script])).toMatch(/files +300 /);
   });
