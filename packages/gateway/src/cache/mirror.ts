@@ -20,12 +20,7 @@ import { expirationOf, foreignLeaseId } from "../write/lease-ids.ts";
 import { ConflictingKeys } from "./conflicting-keys.ts";
 import { LongPolls } from "../long-polls.ts";
 import { ControlKeys } from "./control-keys.ts";
-import {
-  directoryExpiration,
-  missingAbove,
-  parentOf,
-  type RevisionSnapshot,
-} from "./revision-snapshot.ts";
+import { directoryExpiration, missingAbove, parentOf, type RevisionSnapshot } from "./revision-snapshot.ts";
 import type { RevisionWaiter } from "./revision-waiter.ts";
 import { decodeRecords, type OperationRecord } from "../write/operation-record.ts";
 
@@ -256,7 +251,13 @@ export class Mirror {
       if (action === "update") return this.store.update(path, { value, expiration, refresh });
       if (action === "compareAndSwap")
         return this.store.compareAndSwap(path, { ...UNCONDITIONAL, value, expiration, refresh });
-      return this.store.set(path, { dir: false, value, expiration, refresh, lease: foreignLeaseId(kv.lease) });
+      return this.store.set(path, {
+        dir: false,
+        value,
+        expiration,
+        refresh,
+        lease: foreignLeaseId(kv.lease),
+      });
     });
     if (event === null) this.#conflicts.set(path, { value, lease: kv.lease, revision: kv.modRevision });
     else if (this.#conflicts.size > 0) this.#conflicts.delete(path);

@@ -80,7 +80,8 @@ function validate(store: Store, writes: readonly TxnWrite[], readSet: ReadSet): 
     if (op !== "delete" && lease !== null) {
       // A set may keep the lease that a v3 client has given its key. No other lease is usable.
       readSet.add(path, "content");
-      if (store.peekNode(path)?.lease !== lease) return { part: "write", position, reason: "lease-not-found" };
+      if (store.peekNode(path)?.lease !== lease)
+        return { part: "write", position, reason: "lease-not-found" };
     }
     if (deletionOf(path, steps) !== undefined) {
       steps.push({ ...write, target: null });
@@ -129,7 +130,9 @@ function translate(
     const isRecreated = deletionOf(path, steps)?.target === "directory";
     if (isRecreated && ![...mirror.controlKeys.gateways.values()].every(replaysTransactions))
       throw new KvError(KvErrorCode.Unsupported, "replacing a directory; upgrade all gateways first");
-    puts.push(put(layout.file(path), textToBytes(value), lease === null ? leases.get(ttl) : parseLeaseId(lease)));
+    puts.push(
+      put(layout.file(path), textToBytes(value), lease === null ? leases.get(ttl) : parseLeaseId(lease)),
+    );
   }
   const written = puts.map(({ key }) => key).toSorted((a, b) => Buffer.compare(a, b));
   const deletes = steps.flatMap(({ op, path, target }) => {

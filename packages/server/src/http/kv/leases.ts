@@ -219,7 +219,9 @@ function usableLease(call: KvCall, local: LeaseService["local"], { server }: KvD
 async function show(call: KvCall, deps: KvDeps, stale: boolean): Promise<HttpResponse> {
   const { identity } = await call.prepareRead(stale, () => undefined);
   const { leases } = deps.server;
-  const { ttl, remaining, paths } = leases ? localStatus(call, leases, deps) : await externalStatus(call, deps);
+  const { ttl, remaining, paths } = leases
+    ? localStatus(call, leases, deps)
+    : await externalStatus(call, deps);
   const readable = paths.filter(
     (path) =>
       identity.isRoot || isPermitted(identity, { key: leasedKey(path), isWrite: false, recursive: false }),

@@ -236,8 +236,7 @@ async function attach(
   lease: string,
   { txn, leases }: KvDeps["server"],
 ): Promise<Written> {
-  if (txn?.commit === undefined)
-    throw new KvError(KvErrorCode.Unsupported, "leases; use a ttl");
+  if (txn?.commit === undefined) throw new KvError(KvErrorCode.Unsupported, "leases; use a ttl");
   const owner = leaseUserOf(call.caller.identity);
   if (owner !== null && leases !== undefined) {
     await authorizeAttach(call, leases, new Set([lease]));
