@@ -15,8 +15,8 @@ const SCRIPT_FDS = [10, 255];
 const SCRIPT_MAX_BYTES = 256 * 1_024;
 
 export interface Inheritance {
-  /** The descriptors above stderr. */
-  readonly descriptors: readonly number[];
+  /** The descriptors above stderr, each with the file that it refers to. */
+  readonly descriptors: readonly { readonly fd: number; readonly file: string | null }[];
   /** The signals that the caller ignores. They affect only a command that installs its own handler. */
   readonly ignoredSignals: readonly NodeJS.Signals[];
   /** The soft limit that Node.js has raised, or null. */
@@ -42,6 +42,11 @@ export function inheritance(): Inheritance {
   return inherited;
 }
 
+/** Returns the inherited descriptors, except any that a preloaded module had opened and has closed since. */
+export function inheritedDescriptors(): readonly number[] {
+  return inheritance().descriptors.flatMap(({ fd, file }) => (linkOf("self", `fd/${fd}`) === file ? fd : []));
+}
+
 /** Returns the status flags of a descriptor, such as O_NONBLOCK. */
 export function descriptorFlags(fd: number): number {
   return Number.parseInt(/^flags:\s*(\d+)/m.exec(textOf("self", `fdinfo/${fd}`))?.[1] ?? "0", 8);
@@ -51,13 +56,13 @@ export function descriptorFlags(fd: number): number {
  * Only their type distinguishes inherited descriptors from Node.js's own: event queues, and pipes of which it has
  * both ends. If the parent has such a pipe too, it is inherited, as from make.
  */
-function descriptors(): readonly number[] {
+function descriptors(): Inheritance["descriptors"] {
   if (!hasProc()) return [];
   const open = readdirSync("/proc/self/fd").map((fd) => ({
     fd: Number(fd),
     file: linkOf("self", `fd/${fd}`),
   }));
-  const found = open.filter(({ fd, file }) => {
+  return open.filter(({ fd, file }) => {
     if (fd <= STDERR || file === null || file.startsWith("anon_inode:")) return false;
     if (!file.startsWith("pipe:")) return true;
     const ends = open.filter((other) => other.file === file);
@@ -65,7 +70,6 @@ function descriptors(): readonly number[] {
       ends.length !== 2 || ends.some((end) => end.fd <= STDERR) || linkOf(process.ppid, `fd/${fd}`) === file
     );
   });
-  return found.map(({ fd }) => fd);
 }
 
 /** Takes the signals from a parent shell. Other parents, such as time(1), ignore signals only for themselves. */

@@ -5,7 +5,7 @@ import { on } from "node:events";
 import { existsSync } from "node:fs";
 import { ExitCode, programStatus } from "../errors/exit-codes.ts";
 import { KvctlError } from "../errors/kvctl-error.ts";
-import { inheritance } from "./inheritance.ts";
+import { inheritedDescriptors } from "./inheritance.ts";
 import { processStat } from "./proc-stat.ts";
 import { buildProgram, ENV_PROGRAM, isEnvArgument } from "./trampoline.ts";
 import type { Argv, Program, ProgramOptions } from "./trampoline.ts";
@@ -89,8 +89,7 @@ export function startProgram(
 
 /** Returns only if the program cannot replace kvctl. `process.execve` needs Node.js 22.15, and closes descriptors. */
 export function maybeReplaceProcess(argv: Argv, variables: NodeJS.ProcessEnv): void {
-  if (process.execve === undefined || inheritance().descriptors.length > 0 || !existsSync(ENV_PROGRAM))
-    return;
+  if (process.execve === undefined || inheritedDescriptors().length > 0 || !existsSync(ENV_PROGRAM)) return;
   const { argv: words, env } = programOf(argv, { variables, isReplacement: true });
   if (isEnvArgument(words[0]) || Buffer.byteLength(JSON.stringify([words, env])) > REPLACEMENT_MAX_BYTES)
     return;

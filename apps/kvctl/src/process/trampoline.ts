@@ -5,7 +5,7 @@
 
 import { accessSync, constants, statSync } from "node:fs";
 import { join } from "node:path";
-import { descriptorFlags, inheritance } from "./inheritance.ts";
+import { descriptorFlags, inheritance, inheritedDescriptors } from "./inheritance.ts";
 
 export const SHELL_PROGRAM = "/bin/sh";
 /** Searches PATH for a program and replaces itself with it, or exits with 126 or 127. */
@@ -39,9 +39,9 @@ export interface Program {
 /** `canEnvSplit` reports whether {@link ENV_PROGRAM} has the option `-S`. */
 export function buildProgram(argv: Argv, options: ProgramOptions, canEnvSplit: () => boolean): Program {
   const { variables = {}, streams = [0, 1, 2], isReplacement = false } = options;
-  const { descriptors, ignoredSignals, openFilesLimit, rawVariables } = inheritance();
+  const { ignoredSignals, openFilesLimit, rawVariables } = inheritance();
   const env = { ...process.env, ...variables };
-  const sources = new Map([...streams, ...descriptors].map((fd) => [fd, fd]));
+  const sources = new Map([...streams, ...inheritedDescriptors()].map((fd) => [fd, fd]));
   const plain = { argv, env, stdio: stdioOf(sources) };
 
   const steps = ignoredSignals.map((signal) => `trap '' ${signal.slice("SIG".length)}`);
