@@ -1,14 +1,12 @@
 // What the authorizer and the handlers learn about a request, for the audit log (../http/audit-log.ts). It is stored
-// on the request under symbols, so that no layer has to pass it on. Hot path.
+// on the request under a symbol, so that no layer has to pass it on. Hot path.
 
 import type { KeyAccess } from "./role.ts";
 
 const RECORD = Symbol("audit record");
-const USER = Symbol("verified user");
 
 interface Annotated {
   [RECORD]?: AuditRecord;
-  [USER]?: string;
 }
 
 /** The facts of one request that its method, path and status do not show. */
@@ -53,21 +51,4 @@ export function auditOf(request: object | null): AuditRecord | undefined {
 export function audit(request: object, fields: Partial<AuditRecord>): void {
   const record = auditOf(request);
   if (record !== undefined) Object.assign(record, fields);
-}
-
-/** Remembers the user whose password or certificate was verified, on the request and on its connection. */
-export function setVerifiedUser(request: object | null, name: string): void {
-  if (request === null) return;
-  if ("socket" in request && request.socket instanceof Object) Reflect.set(request.socket, USER, name);
-  Reflect.set(request, USER, name); // unlike an assignment, this accepts a frozen request
-}
-
-/** Returns the verified user, or null for a guest, for invalid credentials, and while authentication is disabled. */
-export function verifiedUser(request: object): string | null {
-  return (request as Annotated)[USER] ?? null;
-}
-
-/** Returns the name under which shared limits count a request: its verified user, or the address of a guest. */
-export function callerOf(request: { readonly remote: { readonly address: string } }): string {
-  return verifiedUser(request) ?? request.remote.address;
 }

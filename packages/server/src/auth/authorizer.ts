@@ -4,7 +4,8 @@
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { cancelledError, isCancelled } from "../propose/cancellation.ts";
 import type { RequestContext } from "../api/server-api.ts";
-import { auditOf, setVerifiedUser } from "./audit-record.ts";
+import { auditOf } from "./audit-record.ts";
+import { setVerifiedUser } from "../runtime/client-identity.ts";
 import type { AuthStore } from "./auth-store.ts";
 import { whyNotCertificateUser } from "./certificate-user.ts";
 import { parseCredentials } from "./credentials.ts";

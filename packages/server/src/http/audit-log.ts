@@ -5,7 +5,8 @@
 // Authorization header, so it cannot record a value or a password.
 
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
-import { AuditRecord, auditOf, verifiedUser } from "../auth/audit-record.ts";
+import { AuditRecord, auditOf } from "../auth/audit-record.ts";
+import { verifiedUser } from "../runtime/client-identity.ts";
 import { PROBE_KEY } from "../auth/failure-log.ts";
 import type { Logger } from "../runtime/logger.ts";
 import { REJECTION_HEADER } from "../errors/rejection-header.ts";

@@ -15,7 +15,7 @@ import type { Logger } from "../runtime/logger.ts";
 import type { MemoryHolder } from "../memory/memory-holder.ts";
 import type { StreamMetrics } from "../streams/metrics.ts";
 import { FairShare } from "../memory/fair-share.ts";
-import { callerOf } from "../auth/audit-record.ts";
+import { clientIdentity } from "../runtime/client-identity.ts";
 
 const SAMPLE_INTERVAL_MS = 100;
 
@@ -156,7 +156,7 @@ export class ReaderBudget {
     if (!(socket instanceof Socket)) return null;
     const reader = {
       socket,
-      caller: callerOf(request),
+      caller: clientIdentity(request),
       holder,
       isWhole,
       urlBytes: URL_COPIES * (request.rawPath.length + request.query.length),

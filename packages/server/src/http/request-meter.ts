@@ -3,7 +3,7 @@
 
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import type { ClientCounter, ClientTracker } from "../api/usage-api.ts";
-import { verifiedUser } from "../auth/audit-record.ts";
+import { verifiedUser } from "../runtime/client-identity.ts";
 import type { RouteCounts, RouteMetrics } from "../stats/route-metrics.ts";
 
 const ROUTED: unique symbol = Symbol("routed");

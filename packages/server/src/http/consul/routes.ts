@@ -18,7 +18,7 @@ import { JSON_TYPE, textResponse } from "../responses.ts";
 import { BlockingQueries, type Tracker } from "./blocking-queries.ts";
 import { consulQuery, type ConsulQuery } from "./query.ts";
 import { Selection } from "./selection.ts";
-import { callerOf } from "../../auth/audit-record.ts";
+import { clientIdentity } from "../../runtime/client-identity.ts";
 
 const BEARER = /^bearer +(.*)/i;
 const KV_PATH = /^\/v1\/kv(?:\/|$)/;
@@ -187,7 +187,7 @@ class ConsulReader {
       const { index, body } = await textBody(
         reads,
         {
-          caller: callerOf(call.request),
+          caller: clientIdentity(call.request),
           read: () => selection.read(store),
           parts: (read) => selection.parts(read, query),
         },

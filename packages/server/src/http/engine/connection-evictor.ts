@@ -7,7 +7,7 @@
 import type { Server, Socket } from "node:net";
 import { Server as TlsServer, TLSSocket } from "node:tls";
 import { WarningLimiter } from "@kv/rafthttp";
-import { verifiedUser } from "../../auth/audit-record.ts";
+import { verifiedUser } from "../../runtime/client-identity.ts";
 import { ChurnMap } from "../../runtime/churn-map.ts";
 import { systemClock } from "../../runtime/clock.ts";
 import type { Logger } from "../../runtime/logger.ts";

@@ -7,7 +7,7 @@ import { TEST_CERTIFICATE, TEST_KEY } from "../testing/test-certificate.ts";
 import { ConnectionLimit } from "./connection-limit.ts";
 import { listenKv } from "./kv/kv.ts";
 import { listenNode } from "./node/node.ts";
-import { setVerifiedUser } from "../../auth/audit-record.ts";
+import { setVerifiedUser } from "../../runtime/client-identity.ts";
 
 const TLS = { key: TEST_KEY, cert: TEST_CERTIFICATE };
 

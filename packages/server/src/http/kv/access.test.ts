@@ -6,7 +6,7 @@ import type { HttpResponse } from "@kv/rafthttp/http";
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { z } from "zod";
-import { setVerifiedUser } from "../../auth/audit-record.ts";
+import { setVerifiedUser } from "../../runtime/client-identity.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { StreamMetrics } from "../../streams/metrics.ts";
 import { ManualClock } from "../../testing/manual-clock.ts";

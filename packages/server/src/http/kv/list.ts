@@ -18,7 +18,7 @@ import { streamHeaders, type KvCall } from "./call.ts";
 import { base64, cleanKey, storePath } from "./coding.ts";
 import { enabledFlag, integer, invalidField, recursiveFlag, staleFlag } from "./params.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
-import { callerOf } from "../../auth/audit-record.ts";
+import { clientIdentity } from "../../runtime/client-identity.ts";
 
 /** A page with a higher limit is always streamed. */
 const WHOLE_PAGE_LIMIT = 1_000;
@@ -99,7 +99,7 @@ async function list(
     } else body = cache.find(cacheKey(read, options));
     if (body === null) {
       const stream = new ListingBody(slots, {
-        caller: callerOf(call.request),
+        caller: clientIdentity(call.request),
         read: () => readPage(store, options),
         chunks(opened) {
           const chunks = chunksOf(listingParts(store.index, opened, options));

@@ -15,7 +15,7 @@ import { base64, cleanKey, storePath } from "./coding.ts";
 import { listRoute } from "./list.ts";
 import { flag, integer, invalidField, recursiveFlag, repeated } from "./params.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
-import { callerOf } from "../../auth/audit-record.ts";
+import { clientIdentity } from "../../runtime/client-identity.ts";
 
 const WATCH_KEYS_MAX = 64;
 
@@ -78,7 +78,7 @@ function watch(
   const lastEventId = call.request.header("last-event-id") ?? "";
   const body = hub.open(
     { paths: keys.map(storePath), recursive },
-    { from, lastEventId, initial, authorize, caller: callerOf(call.request) },
+    { from, lastEventId, initial, authorize, caller: clientIdentity(call.request) },
   );
   return { status: 200, headers: call.headers(EVENT_STREAM, local.store.index), body };
 }

@@ -13,7 +13,7 @@ import { streamHeaders, type KvCall } from "./call.ts";
 import { cleanKey, storePath } from "./coding.ts";
 import { staleFlag } from "./params.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
-import { callerOf } from "../../auth/audit-record.ts";
+import { clientIdentity } from "../../runtime/client-identity.ts";
 
 const HEADERS: HttpHeaders = streamHeaders("application/json");
 
@@ -60,7 +60,7 @@ async function targets(call: KvCall, stale: boolean, reads: LocalReads): Promise
     }
     yield* groupParts(listing);
   }
-  const source = { caller: callerOf(call.request), read, parts };
+  const source = { caller: clientIdentity(call.request), read, parts };
   const { index, body } = await textBody(reads, source, call.request.signal).catch((error) => {
     if (!(error instanceof EtcdError)) throw error;
     skippedCount = 0; // the directory does not exist, or no longer does

@@ -3,7 +3,7 @@
 import type { HttpResponse } from "@kv/rafthttp/http";
 import type { Listing, StoreEvent } from "@kv/store";
 import type { Server } from "../../api/server-api.ts";
-import { callerOf } from "../../auth/audit-record.ts";
+import { clientIdentity } from "../../runtime/client-identity.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { assert } from "../../errors/assert.ts";
 import { escapedParts } from "../../streams/chunks.ts";
@@ -31,7 +31,7 @@ export async function listNames(
     return call.jsonText(await wholeText(server, key));
   const read = (): StoreEvent | Listing =>
     reads.local.store.read(storePath(key), { recursive: false, sorted: false });
-  const source = { caller: callerOf(call.request), read, parts: nameParts };
+  const source = { caller: clientIdentity(call.request), read, parts: nameParts };
   const { body } = await textBody(reads, source, call.request.signal);
   return { ...call.jsonText(""), body };
 }

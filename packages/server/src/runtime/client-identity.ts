@@ -1,0 +1,38 @@
+// Names the client of a request or connection. Every shared limit counts under this name.
+//
+// The authorizer stores the verified user on the request under a symbol, so that no layer has to pass it on. Hot path.
+
+const USER = Symbol("verified user");
+
+/** No IP address starts with this, so a user cannot share the identity of an address. */
+const USER_PREFIX = "user:";
+
+/** A request, its `RequestContext`, or a socket. */
+interface Source {
+  readonly [USER]?: string;
+  readonly remote?: { readonly address: string };
+  readonly remoteAddress?: string | undefined;
+}
+
+/**
+ * Returns `user:NAME` once a password or certificate has been verified, and otherwise the remote address. A socket
+ * belongs to the last user that was verified on it. A caller inside the process has the identity "".
+ */
+export function clientIdentity(source: object | null | undefined): string {
+  if (source === null || source === undefined) return "";
+  const from: Source = source;
+  const user = from[USER];
+  return user === undefined ? (from.remote?.address ?? from.remoteAddress ?? "") : USER_PREFIX + user;
+}
+
+/** Remembers the user whose password or certificate was verified, on the request and on its connection. */
+export function setVerifiedUser(request: object | null, name: string): void {
+  if (request === null) return;
+  if ("socket" in request && request.socket instanceof Object) Reflect.set(request.socket, USER, name);
+  Reflect.set(request, USER, name); // unlike an assignment, this accepts a frozen request
+}
+
+/** Returns the verified user, or null for a guest, for invalid credentials, and while authentication is disabled. */
+export function verifiedUser(source: object): string | null {
+  return (source as Source)[USER] ?? null;
+}
