@@ -174,6 +174,18 @@ describe.each([
   });
 });
 
+test("no file that the client's client.ts imports leads back to it, even through types", () => {
+  const imports = sourceImports(join(ROOT, "packages/client"))
+    .filter(({ specifier }) => specifier.startsWith("."))
+    .map(({ file, specifier }) => ({ file, target: posix.join(posix.dirname(file), specifier) }));
+  const reached = new Set(["src/client.ts"]);
+  for (const from of reached) for (const { file, target } of imports) if (file === from) reached.add(target);
+
+  expect(reached).toContain("src/client-core.ts");
+  // Such a file takes a `ClientCore` instead of a `Client`.
+  expect(imports.filter(({ file, target }) => reached.has(file) && target === "src/client.ts")).toEqual([]);
+});
+
 /** Returns every import in the non-test sources, with the importing file. */
 function sourceImports(folder) {
   const files = globSync("src/**/*.{ts,tsx}", { cwd: folder }).filter(

@@ -222,7 +222,7 @@ export class Client {
    * @throws signal.reason
    */
   follow(key: string, options: FollowOptions = {}): AsyncGenerator<FollowEvent, never, void> {
-    return cancellable(options.signal, (signal) => follow(this, key, { ...options, signal }));
+    return cancellable(options.signal, (signal) => follow(this.#watchDeps, key, { ...options, signal }));
   }
 
   /**

@@ -5,12 +5,14 @@
 //        ▲                                               │
 //        └──────────────────── gap ◄─────────────────────┘
 
-import type { Client } from "./client.ts";
+import type { ClientCore } from "./client-core.ts";
 import { EtcdErrorCode, isCode } from "./errors.ts";
+import { Feed } from "./feed/feed.ts";
 import { eventsOf } from "./feed/items.ts";
 import type { KeyResult } from "./keys.ts";
 import type { RequestOptions } from "./transport/requester.ts";
 import type { Node } from "./schemas.ts";
+import type { WatchDeps } from "./watch.ts";
 
 /** The state of a key at one store index. */
 export interface KeyState {
@@ -53,7 +55,7 @@ export interface FollowOptions {
 
 /** See {@link Client.follow}. */
 export async function* follow(
-  client: Client,
+  deps: WatchDeps,
   key: string,
   { recursive, preserveBytes, allowStaleStart, timeoutMs, signal }: FollowOptions,
 ): AsyncGenerator<FollowEvent, never, void> {
@@ -65,7 +67,7 @@ export async function* follow(
     timeoutMs,
     signal,
   } as const;
-  for await (const item of client.feed(key, options)) {
+  for await (const item of new Feed(deps, key, options).items()) {
     if (item.type === "state") yield item.state;
     else if (item.type === "changes") yield* eventsOf(item, signal);
   }
@@ -74,7 +76,7 @@ export async function* follow(
 
 /** Reads a key with a quorum read. A missing key is returned as a state with a null node. */
 export async function readState(
-  client: Client,
+  client: ClientCore,
   key: string,
   options: RequestOptions & { readonly recursive?: boolean | undefined },
 ): Promise<KeyState> {

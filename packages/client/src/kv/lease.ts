@@ -1,7 +1,7 @@
 // Leases (/kv/leases): one heartbeat that keeps many keys alive.
 
 import * as z from "zod/mini";
-import type { Client } from "../client.ts";
+import type { ClientCore } from "../client-core.ts";
 import { decode, decoder } from "../decoder.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { linkSignals } from "../link-signals.ts";
@@ -74,7 +74,7 @@ export class Lease implements AsyncDisposable {
 
 /** See {@link Client.lease}. */
 export async function grantLease(
-  client: Client,
+  client: ClientCore,
   requester: Requester,
   options: LeaseOptions,
 ): Promise<Lease> {

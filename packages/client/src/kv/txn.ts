@@ -10,7 +10,6 @@ import type { Node } from "../schemas.ts";
 import { responseError } from "../transport/requester.ts";
 import type { RequestOptions, Requester } from "../transport/requester.ts";
 import type { TypedNode } from "../typed/events.ts";
-import type { TypedKey } from "../typed/typed-key.ts";
 import { absoluteKey, field, nodeOf, wireNodeDecoder } from "./coding.ts";
 import { sendJson } from "./request.ts";
 
@@ -63,6 +62,12 @@ export interface TxnResult {
   readonly reads: readonly (Node | null)[];
   /** For each write, its key and index. The index is null for a deletion of a missing key. Empty unless `ok`. */
   readonly writes: readonly { readonly key: string; readonly modifiedIndex: number | null }[];
+}
+
+/** A {@link TypedKey}, as far as a transaction uses it. */
+interface EncodingKey<Input> {
+  readonly key: string;
+  encode(input: Input): Promise<string>;
 }
 
 const CHECK_FAILED_STATUS = 412;
@@ -137,10 +142,10 @@ export class Txn {
    * Writes a typed key, under the prefix of the transaction's client. If the value is invalid, `commit` throws
    * E_INVALID_VALUE and sends nothing.
    */
-  set<Input>(key: TypedKey<Input, unknown>, value: NoInfer<Input>, options?: TxnWriteOptions): this;
+  set<Input>(key: EncodingKey<Input>, value: NoInfer<Input>, options?: TxnWriteOptions): this;
   /** Creates or overwrites a file. */
   set(key: string, value: Value, options?: TxnWriteOptions): this;
-  set(key: string | TypedKey<unknown>, value: Value, options: TxnWriteOptions = {}): this {
+  set(key: string | EncodingKey<unknown>, value: Value, options: TxnWriteOptions = {}): this {
     if (typeof key === "string") return this.#write("set", key, value, options);
     const position = this.#writes.length;
     this.#write("set", key.key, "", options);

@@ -10,7 +10,7 @@
 // server clocks run at the same rate, the local lease therefore expires before the key does.
 
 import { pause } from "../clock.ts";
-import type { Client } from "../client.ts";
+import type { ClientCore } from "../client-core.ts";
 import { ClientError, EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
 import { fitsUrl } from "../keys.ts";
@@ -71,7 +71,7 @@ const CLEANUP_TIMEOUT_MS = 1_000;
 
 /** Keeps one key or lease alive. */
 export class KeepAlive {
-  readonly #client: Client;
+  readonly #client: ClientCore;
   readonly #heartbeat: Heartbeat;
   readonly #lost = lazyAbortController(() => {
     if ((this.#client.clock.monotonicMs?.() ?? 0) >= this.#deadlineMs) this.#lose(null);
@@ -88,7 +88,7 @@ export class KeepAlive {
   #isRemoving = false;
   #isStopped = false;
 
-  private constructor(client: Client, heartbeat: Heartbeat) {
+  private constructor(client: ClientCore, heartbeat: Heartbeat) {
     this.#client = client;
     this.#heartbeat = heartbeat;
     this.#cancelLease = this.#startLease();
@@ -104,7 +104,7 @@ export class KeepAlive {
    * @throws signal.reason
    */
   static async start(
-    client: Client,
+    client: ClientCore,
     own: OwnKey | Heartbeat,
     signal: AbortSignal | undefined,
   ): Promise<KeepAlive> {
@@ -276,7 +276,7 @@ export function lostError(name: string, ttl: number, cause: unknown): ClientErro
 
 /** Returns the requests that refresh and delete a key with a TTL. If `verify` throws, the refresh fails. */
 export function keyHeartbeat(
-  client: Client,
+  client: ClientCore,
   own: OwnKey,
   verify?: (node: Node, limits: RequestOptions) => Promise<void>,
 ): Heartbeat {
@@ -295,7 +295,7 @@ export function keyHeartbeat(
 
 /** Tries to delete a key or lease that is presumed lost, and returns whether that succeeded. */
 export async function removeLost(
-  client: Client,
+  client: ClientCore,
   remove: Heartbeat["remove"],
   signal?: AbortSignal,
 ): Promise<boolean> {
@@ -324,7 +324,7 @@ export async function tryCleanup(remove: (options: RequestOptions) => Promise<un
 
 /** Deletes the key if this client still owns it. Succeeds if the key is missing or has another owner. */
 export async function removeOwn(
-  client: Client,
+  client: ClientCore,
   own: Pick<OwnKey, "key" | "value" | "createdIndex">,
   options: RequestOptions,
 ): Promise<void> {
@@ -350,7 +350,7 @@ export async function removeOwn(
  * by index.
  */
 async function removeRead(
-  client: Client,
+  client: ClientCore,
   { key, value, createdIndex }: Pick<OwnKey, "key" | "value" | "createdIndex">,
   options: RequestOptions,
 ): Promise<void> {

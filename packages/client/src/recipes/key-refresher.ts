@@ -4,7 +4,7 @@
 // a later refresh, applying it would restore the older expiration. Each refresh therefore also compares the key's
 // modifiedIndex, which every refresh changes.
 
-import type { Client } from "../client.ts";
+import type { ClientCore } from "../client-core.ts";
 import { EtcdError, EtcdErrorCode } from "../errors.ts";
 import type { Node } from "../schemas.ts";
 import type { RequestOptions } from "../transport/requester.ts";
@@ -17,7 +17,7 @@ const INDEX_MISMATCH = /^\[(\d+) != (\d+)\]$/;
  * it retries with the index from the error, which needs no read permission. Calls may overlap.
  */
 export function keyRefresher(
-  client: Client,
+  client: ClientCore,
   own: {
     readonly key: string;
     readonly value: string;

@@ -1,7 +1,7 @@
 // Checks that the recipes' keys on a lease still exist, which renewing the lease does not show. One heartbeat
 // reads them all in batches, three times per TTL.
 
-import type { Client } from "../client.ts";
+import type { ClientCore } from "../client-core.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import type { Lease } from "../kv/lease.ts";
 import type { TxnResult } from "../kv/txn.ts";
@@ -23,13 +23,13 @@ export interface MonitoredKey {
 export const BATCH_KEYS = 128;
 
 /** Clients that share a lease need separate monitors, because their prefixes and permissions can differ. */
-const monitors = new WeakMap<Lease, Map<Client, LeaseMonitor>>();
+const monitors = new WeakMap<Lease, Map<ClientCore, LeaseMonitor>>();
 
 /** Monitors the keys that one client holds on one lease. It stops when the last key is removed. */
 export class LeaseMonitor {
   /** Resolves when the first check has finished. A failure is reported to the keys. */
   readonly started: Promise<void>;
-  readonly #client: Client;
+  readonly #client: ClientCore;
   readonly #lease: Lease;
   readonly #keys = new Set<MonitoredKey>();
   /** The keys without read permission, each of which would fail its whole batch. */
@@ -37,7 +37,7 @@ export class LeaseMonitor {
   readonly #stopped = new AbortController();
   #keepAlive: KeepAlive | null = null;
 
-  private constructor(client: Client, lease: Lease, first: MonitoredKey) {
+  private constructor(client: ClientCore, lease: Lease, first: MonitoredKey) {
     this.#client = client;
     this.#lease = lease;
     this.#keys.add(first);
@@ -45,8 +45,8 @@ export class LeaseMonitor {
   }
 
   /** Adds a key that was just written, and returns its monitor. */
-  static add(client: Client, lease: Lease, key: MonitoredKey): LeaseMonitor {
-    const byClient = monitors.get(lease) ?? new Map<Client, LeaseMonitor>();
+  static add(client: ClientCore, lease: Lease, key: MonitoredKey): LeaseMonitor {
+    const byClient = monitors.get(lease) ?? new Map<ClientCore, LeaseMonitor>();
     byClient.get(client)?.checkDeadline();
     const monitor = byClient.get(client) ?? new LeaseMonitor(client, lease, key);
     monitor.#keys.add(key);

@@ -1,7 +1,6 @@
 // Validates the events of a watch.
 
 import { cancellable } from "../cancellable-iterator.ts";
-import type { Client } from "../client.ts";
 import type { ClientError } from "../errors.ts";
 import type { Action, Node } from "../schemas.ts";
 import type { WatchEvent, WatchOptions } from "../watch.ts";
@@ -37,7 +36,7 @@ export function typedNode<T>({ dir: _dir, nodes: _nodes, ...node }: Node, value:
 
 /** Watches a key and validates each written value. A recursive watch skips the creation of directories. */
 export function typedWatch<T>(
-  client: Client,
+  client: { watch(key: string, options: WatchOptions): AsyncIterable<WatchEvent> },
   key: string,
   codec: Codec<unknown, T>,
   options: WatchOptions,
