@@ -2,6 +2,7 @@
 
 import { defaultSender } from "#default-transport";
 import { Auth } from "./auth.ts";
+import { brand } from "./brand.ts";
 import { CLIENT_OPTIONS, isStale, requestLimitsOf } from "./client-options.ts";
 import type { ClientOptions } from "./client-options.ts";
 import { systemClock } from "./clock.ts";
@@ -50,6 +51,10 @@ import type { WatchDeps, WatchEvent, WatchOptions } from "./watch.ts";
  * retries a write that may have been applied, unless the call is marked `idempotent`.
  */
 export class Client {
+  static {
+    brand(this, "Client");
+  }
+
   /** Reads and writes keys. */
   readonly keys: Keys;
   /** Lists and changes cluster membership. */

@@ -2,6 +2,8 @@
 // no usable response. The error table is duplicated here so that the client does not depend on server code. A
 // kvd test checks that the two tables match.
 
+import { brand } from "./brand.ts";
+
 /** The reason for a {@link ClientError}. These codes are stable. */
 export type ClientErrorCode =
   /** An option or argument is invalid. */
@@ -47,6 +49,10 @@ export interface Attempt {
 
 /** An error that did not come from the server, such as a timeout. Branch on `code`, never on the message. */
 export class ClientError extends Error {
+  static {
+    brand(this, "ClientError");
+  }
+
   override readonly name = "ClientError";
   /** The stable error code. */
   readonly code: ClientErrorCode;
@@ -100,6 +106,10 @@ export interface EtcdErrorFields {
 
 /** An error response from the server. `message` is the server's text; `toString` adds its cause. */
 export class EtcdError extends Error {
+  static {
+    brand(this, "EtcdError");
+  }
+
   override readonly name = "EtcdError";
   /** A code from {@link ERROR_TABLE}, or null for APIs that have no codes (members, stats, auth). */
   readonly errorCode: number | null;

@@ -10,3 +10,12 @@ test("removes the listener limit from the signal that all requests in flight sha
 
   expect(setMaxListeners).toHaveBeenCalledWith(0, client.closed);
 });
+
+test("starts in a runtime where every member of process throws", () => {
+  vi.stubGlobal("process", new Proxy({}, { get: () => expect.unreachable("unsupported") }));
+  try {
+    expect(new Client({ endpoints: ["http://127.0.0.1:1"] }).closed.aborted).toBe(false);
+  } finally {
+    vi.unstubAllGlobals();
+  }
+});

@@ -5,8 +5,7 @@ export function removeListenerLimit(signal: AbortSignal | undefined): void {
   if (signal === undefined) return;
   try {
     globalThis.process?.getBuiltinModule?.("node:events").setMaxListeners(0, signal);
-  } catch (error) {
-    // Node.js rejects signals of other implementations, such as jsdom's, which have no limit.
-    if (Reflect.get(Object(error), "code") !== "ERR_INVALID_ARG_TYPE") throw error;
+  } catch {
+    // Edge runtimes throw from the members of `process`, and Node.js rejects jsdom's signals. Neither has a limit.
   }
 }

@@ -1,6 +1,7 @@
 // Transactions (POST /kv/txn): checks, reads and writes that are applied together or not at all.
 
 import * as z from "zod/mini";
+import { brand } from "../brand.ts";
 import { decode, decoder, parseJson } from "../decoder.ts";
 import { ClientError } from "../errors.ts";
 import { CONDITIONS, checkOptions, checkSpelling } from "../ignored-options.ts";
@@ -70,6 +71,8 @@ interface EncodingKey<Input> {
   encode(input: Input): Promise<string>;
 }
 
+type Write = Readonly<Record<string, unknown>>;
+
 const CHECK_FAILED_STATUS = 412;
 /** A refresh is conditional on the key's existence. Ignoring it would also empty the value. */
 const UNSUPPORTED_IN_WRITE = [...CONDITIONS, "refresh"] as const;
@@ -91,11 +94,15 @@ const failedCheckDecoder = decoder(() => z.object({ failed: z.object({ check: z.
  * lie below another, except after a recursive delete.
  */
 export class Txn {
+  static {
+    brand(this, "Txn");
+  }
+
   readonly #requester: Requester;
   readonly #prefix: string;
   readonly #checks: object[] = [];
   readonly #reads: object[] = [];
-  readonly #writes: { readonly op?: string; readonly [field: string]: unknown }[] = [];
+  readonly #writes: Write[] = [];
   /** The validations of typed writes, each of which fills in its write's value. */
   readonly #validations: Promise<unknown>[] = [];
 
@@ -213,12 +220,19 @@ export class Txn {
 
   /** @internal Returns a copy of this transaction that starts with the checks and writes of `first`. */
   async after(first: Txn): Promise<Txn> {
-    await Promise.all([...first.#validations, ...this.#validations]);
     const whole = new Txn(this.#requester, this.#prefix);
-    for (const check of [...first.#checks, ...this.#checks]) whole.#checks.push(check);
-    for (const write of [...first.#writes, ...this.#writes]) whole.#writes.push(write);
+    for (const { checks, writes } of [await first.operations(), await this.operations()]) {
+      for (const check of checks) whole.#checks.push(check);
+      for (const write of writes) whole.#writes.push(write);
+    }
     for (const read of this.#reads) whole.#reads.push(read);
     return whole;
+  }
+
+  /** @internal Returns the checks and the validated writes. Another copy of the library cannot read private fields. */
+  async operations(): Promise<{ readonly checks: readonly object[]; readonly writes: readonly Write[] }> {
+    await Promise.all(this.#validations);
+    return { checks: this.#checks, writes: this.#writes };
   }
 
   #write(op: "set" | "append", key: string, value: Value, options: TxnWriteOptions): this {

@@ -3,6 +3,7 @@
 // Waiting for the response instead would be worse: kvd drops a delayed write only if its client disconnects, so
 // the write could overwrite a successor's key.
 
+import { shared } from "../brand.ts";
 import type { Client } from "../client.ts";
 import { pause } from "../clock.ts";
 import type { Clock } from "../clock.ts";
@@ -45,7 +46,10 @@ export async function sweep(
   }
 }
 
-const pendingByClient = new WeakMap<Client, Map<string, PendingRegistration>>();
+const pendingByClient = shared(
+  "pendingRegistrations",
+  new WeakMap<Client, Map<string, PendingRegistration>>(),
+);
 
 /**
  * The unacknowledged write of a leased registration. A later call with the same key, value and lease takes the key

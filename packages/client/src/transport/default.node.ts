@@ -15,8 +15,8 @@ const OLDEST_NODE = "20.18.1";
  * @throws {ClientError} E_CONFIG if Node.js is too old
  */
 export function defaultSender(options: SenderOptions): () => Promise<Sender> {
-  const { node } = process.versions;
-  if (isOlder(node, OLDEST_NODE)) {
+  const node = nodeVersion();
+  if (node !== null && isOlder(node, OLDEST_NODE)) {
     throw new ClientError(
       "E_CONFIG",
       `the kv client needs Node.js ${OLDEST_NODE} or later, and this is ${node}`,
@@ -30,6 +30,14 @@ export function defaultSender(options: SenderOptions): () => Promise<Sender> {
     const { UndiciTransport } = await import("./undici-transport.ts");
     return new UndiciTransport(options);
   };
+}
+
+function nodeVersion(): string | null {
+  try {
+    return process.versions.node ?? null;
+  } catch {
+    return null; // The runtime only imitates Node.js.
+  }
 }
 
 function isOlder(version: string, other: string): boolean {

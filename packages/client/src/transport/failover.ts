@@ -11,6 +11,7 @@
 // sent one cannot be moved because it may be applied later. The client's first write therefore also waits for
 // a probe, which protects short-lived programs that write only once.
 
+import { shared } from "../brand.ts";
 import { pause } from "../clock.ts";
 import type { Clock } from "../clock.ts";
 import type { Endpoints } from "./endpoints.ts";
@@ -94,7 +95,7 @@ interface ResponseCounts {
 }
 
 /** The signals of requests whose caller sends a second request if they are slow. */
-const hedgedSignals = new WeakSet<AbortSignal>();
+const hedgedSignals = shared("hedgedSignals", new WeakSet<AbortSignal>());
 
 /**
  * Exempts the requests that have this signal and no timeout from being held or moved. On a slow link, a search

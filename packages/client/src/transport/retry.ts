@@ -1,5 +1,6 @@
 // The retry policy and backoff, shared by requests, watches and recipes.
 
+import { shared } from "../brand.ts";
 import { isError } from "../is-error.ts";
 import { pause } from "../clock.ts";
 import type { Clock } from "../clock.ts";
@@ -38,7 +39,7 @@ const SERVER_CERTIFICATE_ERRORS: ReadonlySet<unknown> = new Set([
 const FAILED_AT_SERVER = /alert internal error/;
 
 /** Errors that {@link markTransient} has attributed to a temporary server-side problem. */
-const transient = new WeakSet<ClientError | EtcdError>();
+const transient = shared("transientErrors", new WeakSet<ClientError | EtcdError>());
 
 /**
  * Marks a certificate or proxy error as retryable. Call this only if an attempted endpoint has worked before,
