@@ -30,6 +30,28 @@ export function addTxnMetrics(registry: MirrorRegistry, read: () => ServerMetric
     "Writes and lease grants rejected by a quota.",
     () => read().quotas?.rejected ?? 0,
   );
+  const byDirectory = (field: "usedBytes" | "limitBytes" | "usedRatio" | "rejected") => () =>
+    (read().quotas?.directories() ?? []).map((one) => ({
+      labels: { directory: one.directory },
+      value: one[field],
+    }));
+  registry.gauge(
+    "kv_quota_used_bytes",
+    "Memory that a directory with a quota uses.",
+    byDirectory("usedBytes"),
+  );
+  registry.gauge("kv_quota_limit_bytes", "The quota of a directory.", byDirectory("limitBytes"));
+  registry.gauge("kv_quota_used_ratio", "Used fraction of a directory's quota.", byDirectory("usedRatio"));
+  registry.counter(
+    "kv_quota_rejected_writes_total",
+    "Writes rejected by a directory's quota.",
+    byDirectory("rejected"),
+  );
+  registry.gauge(
+    "kv_quota_leases_max_used_ratio",
+    "Used fraction of the fullest lease quota.",
+    () => read().quotas?.maxLeaseRatio ?? 0,
+  );
   for (const [name, help, field] of LEASE_COUNTERS)
     registry.counter(name, help, () => read().txns?.[field] ?? 0);
 }

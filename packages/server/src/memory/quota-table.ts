@@ -24,10 +24,15 @@ export interface Quota {
   /** The size of the directory as of a store index. The writes of one batch share a lookup. */
   sizeBytes: number;
   sizeIndex: number;
+  /** The requests that it has rejected on this member, and the table's count as of the last one. */
+  rejected: number;
+  lastRejection: number;
 }
 
 /** The parsed quotas of a store. Call `refresh` before a lookup. */
 export class QuotaTable {
+  /** The requests that any quota has rejected on this member. */
+  rejected = 0;
   readonly #store: Store;
   #revision: string | null = null;
   #byPath = new Map<string, Quota>();
@@ -90,10 +95,20 @@ export class QuotaTable {
     return quota.sizeBytes;
   }
 
+  countRejection(quota: Quota): void {
+    quota.rejected++;
+    quota.lastRejection = ++this.rejected;
+  }
+
   /** Returns all current quotas, sorted by kind and name. */
-  statuses(): QuotaStatus[] {
+  all(): Quota[] {
     this.refresh();
-    return [...this.#byPath.values(), ...this.#byUser.values()].map((quota) => {
+    return [...this.#byPath.values(), ...this.#byUser.values()];
+  }
+
+  /** Returns `all` with the current use. */
+  statuses(): QuotaStatus[] {
+    return this.all().map((quota) => {
       const { kind, name, limit } = quota;
       return { kind, name, limit, used: this.used(quota) };
     });
@@ -112,6 +127,8 @@ export class QuotaTable {
         reserved: 0,
         sizeBytes: 0,
         sizeIndex: -1,
+        rejected: 0,
+        lastRejection: 0,
       };
       quota.limit = Number(stored.value);
       return [path || name, quota] as const;
@@ -135,9 +152,9 @@ export function quotaWrites(
   ];
 }
 
-/** Returns the used fraction of a quota. An unused quota of 0 counts as empty. */
-export function usedRatio({ used, limit }: QuotaStatus): number {
-  return used / Math.max(1, limit);
+/** Returns the used fraction of a quota. A quota of 0 is empty if it is unused, and otherwise full. */
+export function usedRatio({ used, limit }: Pick<QuotaStatus, "used" | "limit">): number {
+  return limit === 0 ? Math.sign(used) : used / limit;
 }
 
 /** Extends a hash by one code unit. The result fits a small integer, which V8 does not allocate. */

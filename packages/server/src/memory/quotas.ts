@@ -7,8 +7,9 @@
 
 import type { Store } from "@kv/store";
 import { isV2Request, type Proposal } from "../entries/kinds.ts";
+import { quotaMetrics, type QuotaMetrics } from "../stats/quota-metrics.ts";
 import { isQueueClaim } from "./queue-claim.ts";
-import { QuotaTable, usedRatio, type Quota } from "./quota-table.ts";
+import { QuotaTable, type Quota } from "./quota-table.ts";
 import { changesOf, growthBound, subtreeGrowth, type Change } from "./subtree-growth.ts";
 
 /** Writes in flight reserve a cheap upper bound instead of their exact growth, up to this fraction of the headroom. */
@@ -20,18 +21,10 @@ export interface Charge {
   readonly amount: number;
 }
 
-/** Summarizes all quotas without their names, because metrics need no credentials. */
-export interface QuotaMetrics {
-  /** The used fraction of the fullest quota, or 0 if there is none. */
-  readonly maxUsedRatio: number;
-  readonly rejected: number;
-}
-
 /** The quotas that one member enforces. */
 export class Quotas {
   readonly table: QuotaTable;
   readonly #store: Store;
-  #rejected = 0;
 
   constructor(store: Store) {
     this.#store = store;
@@ -46,7 +39,7 @@ export class Quotas {
       const used = this.table.used(quota) + quota.reserved;
       if (used + amount <= quota.limit) continue;
       if (quota.kind === "bytes" && isQueueClaim(request, this.#store.usage)) continue;
-      this.#rejected++;
+      this.table.countRejection(quota);
       return quota.kind === "bytes"
         ? `the write exceeds the quota of ${quota.name}: ${used} of ${quota.limit} bytes are in use, and it needs ${amount}`
         : `the grant exceeds the quota of user ${quota.name}: ${used} of ${quota.limit} leases are in use`;
@@ -64,8 +57,7 @@ export class Quotas {
   }
 
   metrics(): QuotaMetrics {
-    const maxUsedRatio = this.table.statuses().reduce((most, one) => Math.max(most, usedRatio(one)), 0);
-    return { maxUsedRatio, rejected: this.#rejected };
+    return quotaMetrics(this.table);
   }
 
   #chargesOf(request: Proposal): Charge[] {
