@@ -1,13 +1,14 @@
 import { connect, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import type { HttpHandler } from "@kv/rafthttp/http";
-import { expect, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { TEST_CERTIFICATE, TEST_KEY } from "../testing/test-certificate.ts";
 import { ConnectionLimit } from "./connection-limit.ts";
 import { listenKv } from "./kv/kv.ts";
 import { listenNode } from "./node/node.ts";
 import { setVerifiedUser } from "../../runtime/client-identity.ts";
+import { scheduler } from "../../scheduling/scheduler.ts";
 
 const TLS = { key: TEST_KEY, cert: TEST_CERTIFICATE };
 
@@ -82,3 +83,25 @@ test.each(ENGINES)(
     expect(logger.warn.mock.calls).toMatchObject([[expect.any(String), { address: "127.0.0.1", user: "a" }]]);
   },
 );
+
+test.each([
+  ["kv", listenKv],
+  ["node", listenNode],
+])("%s: evicts a watch that waits for the scheduler before an older write", async (_, listen) => {
+  const limit = ConnectionLimit.evicting(12, silentLogger);
+  const options = { host: "127.0.0.1", port: 0, tls: null, logger: silentLogger, limit };
+  await using listener = await listen(handler, options);
+  vi.spyOn(scheduler, "mayRun").mockReturnValue(false);
+  const enqueue = vi.spyOn(scheduler, "enqueue").mockImplementation((queue, task) => queue.push(task));
+  onTestFinished(() => void vi.restoreAllMocks());
+  const closed: string[] = [];
+
+  for (const [index, method] of ["PUT", ...Array<string>(12).fill("GET")].entries()) {
+    const socket = connect(Number(new URL(listener.url).port), "127.0.0.1").resume();
+    socket.on("error", () => undefined).on("close", () => closed.push(`${method} ${index}`));
+    socket.write(`${method} / HTTP/1.1\r\nHost: h\r\n\r\n`);
+    await expect.poll(() => enqueue.mock.calls.length, { interval: 1 }).toBe(index + 1);
+  }
+
+  await expect.poll(() => closed).toEqual(["GET 1"]);
+});

@@ -100,7 +100,7 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
 
   get activity(): Activity {
     if (this.#exchange !== null) return this.#exchange.head.method === "GET" ? "reading" : "busy";
-    if (this.#isQueued) return "busy";
+    if (this.#isQueued) return this.#input.view().toString("latin1", 0, 4) === "GET " ? "reading" : "busy";
     return this.#isFirstRequest ? "unused" : "idle";
   }
 

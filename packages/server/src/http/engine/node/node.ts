@@ -56,8 +56,14 @@ export const listenNode: Engine<Required<Listener>> = async (handler, options) =
   });
   const serve = (incoming: IncomingMessage, outgoing: ServerResponse, expectsContinue: boolean): void => {
     const pending = pendingBySocket.get(incoming.socket);
-    if (pending === undefined || pending.admit()) front.serve(incoming, outgoing, expectsContinue);
-    else pending.add(() => front.serve(incoming, outgoing, expectsContinue), bodyBytesOf(incoming));
+    if (pending === undefined || pending.admit()) return front.serve(incoming, outgoing, expectsContinue);
+    // The response counts as pending while the request is queued, so that the connection is not evicted as idle.
+    connections.beginRequest(incoming);
+    connections.beginResponse(incoming.socket);
+    pending.add(() => {
+      connections.endResponse(incoming.socket);
+      front.serve(incoming, outgoing, expectsContinue);
+    }, bodyBytesOf(incoming));
   };
   server.on("request", (incoming, outgoing) => serve(incoming, outgoing, false));
   server.on("checkContinue", (incoming, outgoing) => serve(incoming, outgoing, true));
