@@ -14,7 +14,7 @@ import { ClientError } from "./errors.ts";
 import { follow } from "./follow.ts";
 import type { FollowEvent, FollowOptions } from "./follow.ts";
 import { Keys } from "./keys.ts";
-import { changes, changesThrough, cursorOf, streamStateOf } from "./kv/changes.ts";
+import { changesThrough, cursorOf } from "./kv/changes.ts";
 import type { ChangeGroup, ChangesOptions } from "./kv/changes.ts";
 import { grantLease } from "./kv/lease.ts";
 import type { Lease, LeaseOptions } from "./kv/lease.ts";
@@ -41,7 +41,7 @@ import type { ServerOptions } from "./stats.ts";
 import { senderOf } from "./transport/sender.ts";
 import type { Sender } from "./transport/sender.ts";
 import type { TlsOptions } from "./transport/transport.ts";
-import { watch } from "./watch.ts";
+import { changes, watch } from "./watch.ts";
 import type { WatchDeps, WatchEvent, WatchOptions } from "./watch.ts";
 
 /**
@@ -242,9 +242,9 @@ export class Client {
     keys: string | readonly string[],
     options: ChangesOptions = {},
   ): AsyncGenerator<ChangeGroup, never, void> {
-    const state = streamStateOf(cursorOf(options, this.#watchDeps));
+    const cursor = cursorOf(options, this.#watchDeps);
     return cancellable(options.signal, (signal) =>
-      changes(this.#watchDeps, [keys].flat(), { ...options, signal }, state),
+      changes(this.#watchDeps, [keys].flat(), { ...options, signal }, cursor),
     );
   }
 

@@ -1,11 +1,11 @@
-// A watch that survives reconnects. It flattens the groups of a feed into single events.
+// A watch that survives reconnects. `changes` yields the groups of a feed, and `watch` flattens them into events.
 
 import type { EtcdError } from "./errors.ts";
 import { Feed } from "./feed/feed.ts";
 import { eventsOf } from "./feed/items.ts";
 import type { StreamSupport } from "./feed/stream-support.ts";
 import type { KeyResult, Keys } from "./keys.ts";
-import type { Cursor } from "./kv/changes.ts";
+import type { ChangeGroup, ChangesOptions, Cursor } from "./kv/changes.ts";
 import type { Requester } from "./transport/requester.ts";
 import type { RetryDeps } from "./transport/retry.ts";
 
@@ -79,4 +79,19 @@ export async function* watch(
     if (item.type === "gap") yield item;
     else if (item.type === "changes") yield* eventsOf(item, signal);
   }
+}
+
+/** See {@link Client.changes}. */
+export async function* changes(
+  deps: WatchDeps,
+  keys: readonly string[],
+  { recursive, reconnectLimit, timeoutMs, signal }: ChangesOptions,
+  cursor: Cursor,
+): AsyncGenerator<ChangeGroup, never, void> {
+  const options = { consumer: "changes", keys, recursive, reconnectLimit, timeoutMs, signal } as const;
+  for await (const item of new Feed(deps, keys[0] ?? "/", options, cursor).items()) {
+    if (item.type === "gap") yield item;
+    else if (item.type === "changes") yield { type: "changes", index: item.index, events: item.events };
+  }
+  throw new Error("unreachable: a feed stops only by throwing");
 }

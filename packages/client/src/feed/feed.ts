@@ -1,5 +1,5 @@
-// The feed of one key's changes, which `watch`, `follow` and views (a Cache or a live value) consume. It survives
-// reconnects without missing or repeating an event.
+// The feed of one key's changes, which `watch`, `changes`, `follow` and views (a Cache or a live value) consume. It
+// survives reconnects without missing or repeating an event.
 //
 //   reading ──► streaming ── the stream is unavailable ──► polling
 //      ▲            │   ▲                                   │  │
@@ -7,13 +7,13 @@
 //      └─── gap ────┴────── gap, or a view's read is due ──────┘
 //
 // A watch never reads, and continues after a gap. If it starts from "now", it polls first, because waiting for
-// feature detection would miss the changes made meanwhile.
+// feature detection would miss the changes made meanwhile. `changes` is a watch that only streams.
 //
 // A view needs whole transactions, which only a stream delivers. If it must poll a server that may have
 // transactions, it is degraded: it reads again after each polled event, and periodically.
 
 import { monotonicMs, pause } from "../clock.ts";
-import { ClientError, EtcdError } from "../errors.ts";
+import { ClientError, EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
 import type { FollowOptions } from "../follow.ts";
 import { indexClearedError } from "../index-rollback.ts";
 import { cursorOf, readStream, streamStateOf } from "../kv/changes.ts";
@@ -31,8 +31,10 @@ import { RECHECK_MS, RETRY_MS } from "./stream-support.ts";
 
 /** Options for a {@link Feed}. */
 export interface FeedOptions extends WatchOptions, FollowOptions {
-  /** Only a view receives status items, and a watch receives no states. */
-  readonly consumer: "watch" | "follow" | "view";
+  /** Only a view receives status items, and only a view and `follow` receive states. */
+  readonly consumer: "watch" | "changes" | "follow" | "view";
+  /** All keys of `changes`, which can watch several. */
+  readonly keys?: readonly string[];
   /** True if the consumer can do without the key's descendants, should it lack permission for them. */
   readonly isSingleKey?: boolean | undefined;
 }
@@ -84,7 +86,9 @@ export class Feed {
   }
 
   async *#run(): AsyncGenerator<FeedItem, never, void> {
-    let phase: Phase = this.#options.consumer === "watch" ? await this.#watchPhase() : "reading";
+    const { consumer } = this.#options;
+    let phase: Phase = consumer === "changes" ? "streaming" : "reading";
+    if (consumer === "watch") phase = await this.#watchPhase();
     for (;;) {
       switch (phase) {
         case "reading":
@@ -127,8 +131,11 @@ export class Feed {
       } catch (error) {
         if (!(error instanceof ClientError || error instanceof EtcdError)) throw error;
         if (isRetryable(error)) this.#report({ type: "disconnected", error });
-        // If the error is not specific to streams, the long poll reports it.
-        if (!this.#shouldReconnect(error, state)) return this.#suspendStreams(error, state);
+        if (!this.#shouldReconnect(error, state)) {
+          if (this.#options.consumer === "changes") throw error;
+          // If the error is not specific to streams, the long poll reports it.
+          return this.#suspendStreams(error, state);
+        }
         if (++this.#cursor.failures > reconnectLimit) throw error;
         if (state.received > received) retries = 1;
         await this.#backOff(retries);
@@ -152,7 +159,7 @@ export class Feed {
     try {
       for await (const item of readStream(
         this.#deps,
-        [key],
+        this.#options.keys ?? [key],
         { recursive, timeoutMs, signal: scope.signal },
         state,
       )) {
@@ -161,10 +168,13 @@ export class Feed {
         if (item.type === "other") continue;
         cancel?.();
         if (item.type === "changes") {
-          const events = item.events.map((event) => asInV2(event, preserveBytes === true));
+          const events =
+            consumer === "changes"
+              ? item.events
+              : item.events.map((event) => asInV2(event, preserveBytes === true));
           yield { type: "changes", index: item.index, events, acceptedIndex: state.acceptedIndex };
         } else yield item;
-        if (item.type === "gap" && consumer !== "watch") return "reading";
+        if (item.type === "gap" && (consumer === "follow" || this.#isView)) return "reading";
       }
       return "streaming";
     } finally {
@@ -174,6 +184,9 @@ export class Feed {
   }
 
   #shouldReconnect(error: unknown, { received, isDeclined }: StreamState): boolean {
+    // After a stream has worked, error 605 comes from a proxy without a backend, or from a member not yet upgraded.
+    if (this.#options.consumer === "changes")
+      return isCode(error, EtcdErrorCode.NotImplemented) ? received > 0 : isRetryable(error);
     if (!isRetryable(error)) return false;
     // A view waits for the outage to end, because only a stream delivers a transaction's events together.
     if (this.#hasStreamed) return true;

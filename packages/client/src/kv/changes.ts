@@ -1,12 +1,12 @@
-// Watch streams (GET /kv/watch). Reads Server-Sent Events and reconnects after the last index received.
+// Watch streams (GET /kv/watch). Reads the Server-Sent Events of one connection, and tracks the index at which a
+// `Feed` reconnects.
 //
 // `progress` events advance that index while the watched keys are quiet, so a reconnect needs only a few
 // seconds of the server's history.
 
 import * as z from "zod/mini";
-import { pause } from "../clock.ts";
 import { decode, decoder } from "../decoder.ts";
-import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
+import { ClientError } from "../errors.ts";
 import type { EtcdError } from "../errors.ts";
 import { checkOptions } from "../ignored-options.ts";
 import { detectRollback, enterCluster, indexClearedError } from "../index-rollback.ts";
@@ -16,7 +16,6 @@ import { encodeParameters } from "../percent-encoding.ts";
 import { actionDecoder } from "../schemas.ts";
 import type { KeyEvent } from "../schemas.ts";
 import type { OpenResponse } from "../transport/requester.ts";
-import { backoffMs, isRetryable } from "../transport/retry.ts";
 import type { WatchDeps, WatchEvent, WatchOptions } from "../watch.ts";
 import { absoluteKey, nodeOf, wireNodeDecoder } from "./coding.ts";
 import { readChunks, readLines } from "./request.ts";
@@ -98,32 +97,6 @@ export function cursorOf(options: ChangesOptions, { requester }: WatchDeps): Cur
 /** Returns the state before the first connection. */
 export function streamStateOf(cursor: Cursor): StreamState {
   return { cursor, acceptedIndex: 0, received: 0, isDeclined: false };
-}
-
-/** See {@link Client.changes}. */
-export async function* changes(
-  deps: WatchDeps,
-  keys: readonly string[],
-  options: ChangesOptions,
-  state: StreamState,
-): AsyncGenerator<ChangeGroup, never, void> {
-  const { reconnectLimit = Infinity, signal } = options;
-  const ended = signal === undefined ? [deps.closed] : [signal, deps.closed];
-  for (let retries = 1; ; retries++) {
-    const { received } = state;
-    try {
-      for await (const item of readStream(deps, keys, options, state))
-        if (item.type === "changes" || item.type === "gap") yield item;
-    } catch (error) {
-      // After a stream has worked, a 404 comes from a proxy without a backend, or from a member not yet upgraded.
-      const isTransient = isCode(error, EtcdErrorCode.NotImplemented)
-        ? state.received > 0
-        : isRetryable(error);
-      if (!isTransient || ++state.cursor.failures > reconnectLimit) throw error;
-      if (state.received > received) retries = 1;
-      await pause(deps.clock, backoffMs(retries, deps.random), ended);
-    }
-  }
 }
 
 /** See `Client.changesThrough`. */
