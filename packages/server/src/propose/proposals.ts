@@ -20,6 +20,8 @@ import { ErrorCode, EtcdError } from "@kv/store";
 import type { SubmitOutcome } from "@kv/raft/node";
 import { cancelledError, isCancelled } from "./cancellation.ts";
 import type { IdGenerator } from "./id-generator.ts";
+import { ProposalWindow, WINDOWED_BYTES, type Held } from "./proposal-window.ts";
+import { clientIdentity } from "../runtime/client-identity.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import { encodeRequest, peekRequestId } from "../entries/v2/request-codec.ts";
 import { newRequest } from "../entries/v2/request.ts";
@@ -44,6 +46,9 @@ const PAUSE_THRESHOLD_MS = 500;
 /** If none of this member's proposals is applied for this long, a mark checks whether they were lost. */
 const PROBE_AFTER_MS = 500;
 
+/** A proposal waits for the window for this fraction of its timeout, so that it has time to commit afterwards. */
+const HELD_TIMEOUT_RATIO = 3 / 4;
+
 const STOPPED = "etcdserver: server stopped";
 
 const NANOS_PER_MS = 1_000_000n;
@@ -52,6 +57,12 @@ const NANOS_PER_MS = 1_000_000n;
 interface Mark {
   readonly suffix: number;
   readonly before: Set<number>;
+}
+
+/** An encoded proposal that waits for the window. */
+interface HeldProposal extends Held {
+  readonly data: Uint8Array;
+  readonly caller: RequestContext;
 }
 
 export interface ProposalsDeps {
@@ -92,6 +103,8 @@ export class Proposals {
   /** Number of client requests that timed out. */
   failedCount: number = 0;
   readonly #deps: ProposalsDeps;
+  readonly #window = new ProposalWindow<HeldProposal>();
+  #isDrainDue = false;
   /** Whether any request may be waiting to be submitted. */
   #hasUnsent = false;
   /** The mark in flight. */
@@ -167,7 +180,7 @@ export class Proposals {
     if (isRead) this.#share(suffix, own);
     else if (caller !== null && (this.#wasPaused || this.#isSweepOverdue()))
       this.#submitIfWanted(suffix, own, caller);
-    else this.#submit(suffix, own);
+    else this.#submit(suffix, own, caller);
     return result;
   }
 
@@ -177,6 +190,8 @@ export class Proposals {
     const waiter = this.waiting.take(suffix);
     const nowMs = this.#deps.now();
     if (waiter !== null) this.durations.observe((nowMs - waiter.startMs) / 1_000);
+    this.#window.applied(suffix, nowMs);
+    this.#drainLater();
     this.#stalledSinceMs = this.waiting.size > 0 ? nowMs : Number.POSITIVE_INFINITY;
     return waiter;
   }
@@ -199,6 +214,7 @@ export class Proposals {
 
   /** Retries the proposals of older terms, after the first entry of `term` was applied. */
   termBegan(term: number): void {
+    this.#forgetInFlight();
     this.#repeat(
       this.waiting.select(
         (delivery, sentIn) => delivery === "unsent" || (isInFlight(delivery) && sentIn < term),
@@ -231,6 +247,7 @@ export class Proposals {
    * is unknown and they are never retried. Unsent requests are still submitted.
    */
   replacedThrough(term: number): void {
+    this.#forgetInFlight();
     for (const { id } of this.waiting.select((delivery, sentIn) => isInFlight(delivery) && sentIn <= term))
       this.waiting.setDelivery(id, "unknown");
   }
@@ -240,11 +257,15 @@ export class Proposals {
     const { now, timeoutMs, timeoutCause } = this.#deps;
     this.#wasPaused = this.#isSweepOverdue();
     this.#sweptMs = now();
+    for (const { id } of this.#window.expire(now() - timeoutMs * HELD_TIMEOUT_RATIO))
+      this.waiting.reject(id, overloadedError);
     this.waiting.expire(now() - timeoutMs, (waiter) => {
       // A member's attempts to publish itself time out during a long catch-up, without affecting clients.
       if (!isV2Request(waiter.value) || !isClusterMetadata(waiter.value.path)) this.failedCount++;
       return raftError(timeoutCause(waiter.startMs));
     });
+    this.#window.releaseIf((id) => !this.waiting.has(id));
+    this.#drainLater();
     // Deferred, so that input received during a process pause is read first.
     if (this.#hasUnsent) this.#deps.defer(() => this.leaderKnown());
     if (now() - Math.max(this.#stalledSinceMs, this.#probedMs) < PROBE_AFTER_MS) return;
@@ -307,7 +328,7 @@ export class Proposals {
     this.#sharedSuffix = suffix;
     this.#deps.defer(() => {
       this.#sharedSuffix = -1;
-      if (this.waiting.has(suffix)) this.#submit(suffix, request);
+      if (this.waiting.has(suffix)) this.#submit(suffix, request, null);
     });
   }
 
@@ -327,7 +348,7 @@ export class Proposals {
         this.waiting.reject(id, cancelledError);
         continue;
       }
-      isTaken = isTaken && this.#offer(id, value) === "ok";
+      isTaken = isTaken && this.#offer(id, kindOf(value).encode(value)) === "ok";
       if (!isTaken) this.#requeue(id);
     }
   }
@@ -346,21 +367,65 @@ export class Proposals {
       defer(() => {
         if (!this.waiting.has(suffix)) return;
         if (isCancelled(caller)) this.waiting.reject(suffix, cancelledError);
-        else this.#submit(suffix, request);
+        else this.#submit(suffix, request, caller);
       }),
     );
   }
 
-  #submit(suffix: number, request: Proposal): void {
-    const outcome = this.#offer(suffix, request);
+  /** Submits a request, or holds it if the window is full. The member's own requests never wait. */
+  #submit(id: number, request: Proposal, caller: RequestContext | null): void {
+    const data = kindOf(request).encode(request);
+    const sizeBytes = data.length;
+    if (
+      caller === null ||
+      sizeBytes < WINDOWED_BYTES ||
+      this.#window.tryEnter(id, sizeBytes, this.#deps.now())
+    )
+      return this.#send(id, data);
+    this.#window.hold({
+      id,
+      sizeBytes,
+      client: clientIdentity(caller),
+      heldMs: this.#deps.now(),
+      data,
+      caller,
+    });
+    this.#drainLater();
+  }
+
+  /** Submits the held proposals that fit, outside of the apply loop and after disconnects have been read. */
+  #drainLater(): void {
+    if (!this.#window.hasQueue || this.#isDrainDue) return;
+    this.#isDrainDue = true;
+    this.#deps.defer(() => {
+      this.#isDrainDue = false;
+      const nowMs = this.#deps.now();
+      for (let held = this.#window.next(nowMs); held !== null; held = this.#window.next(nowMs)) {
+        const { id, data, heldMs, caller } = held;
+        if (nowMs - heldMs > PAUSE_THRESHOLD_MS && isCancelled(caller))
+          this.waiting.reject(id, cancelledError);
+        if (this.waiting.has(id)) this.#send(id, data);
+        if (!this.waiting.has(id)) this.#window.release(id);
+      }
+    });
+  }
+
+  /** Frees the window when earlier proposals may be lost, because they would block it until they time out. */
+  #forgetInFlight(): void {
+    this.#window.releaseIf(() => true);
+    this.#drainLater();
+  }
+
+  #send(suffix: number, data: Uint8Array): void {
+    const outcome = this.#offer(suffix, data);
     if (outcome === "dropped") this.#requeue(suffix);
     else if (outcome !== "ok")
       this.waiting.reject(suffix, outcome === "busy" ? overloadedError : stoppedError);
   }
 
-  #offer(suffix: number, request: Proposal): SubmitOutcome {
+  #offer(suffix: number, data: Uint8Array): SubmitOutcome {
     this.#mark?.before.delete(suffix); // it is now sent after the mark
-    const outcome = this.#deps.submit(kindOf(request).encode(request));
+    const outcome = this.#deps.submit(data);
     if (outcome !== "ok") return outcome;
     this.#sent(suffix, "in-order");
     if (this.#stalledSinceMs === Number.POSITIVE_INFINITY) this.#stalledSinceMs = this.#deps.now();
