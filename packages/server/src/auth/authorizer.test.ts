@@ -1,5 +1,7 @@
 import { expect, test, vi } from "vitest";
 import { MemoryServer } from "../http/testing/memory-server.ts";
+import { fakeRequest } from "../http/testing/fake-request.ts";
+import { clientIdentity, hasUnverifiedLogin } from "../runtime/client-identity.ts";
 import { rememberingLogger } from "../server.test.support.ts";
 import { AuthStore } from "./auth-store.ts";
 import { AuthFailureLog } from "./failure-log.ts";
@@ -181,5 +183,56 @@ test("logs missing permissions and wrong passwords differently", async () => {
     expect.stringContaining("code=permission-denied"),
     expect.stringContaining("code=login-failed"),
     expect.stringContaining("code=guest-permission-denied"),
+  ]);
+});
+
+const from = (host: number) => ({ ...fakeRequest("GET", "/"), remote: { address: `10.0.0.${host}` } });
+
+test.each([
+  { user: "root", host: 0, hosts: 1, names: 300 },
+  { user: "root", host: 0, hosts: 1, names: 1 },
+  { user: "root", host: 0, hosts: 50, names: 300 },
+  { user: "root", host: 0, hosts: 50, names: 1 },
+  { user: "root", host: 0, hosts: 300, names: 300 },
+  { user: "root", host: 99, hosts: 50, names: 0 },
+  { user: "web", host: 0, hosts: 50, names: 1 },
+  { user: "web", host: 99, hosts: 1, names: 300 },
+  { user: "web", host: 99, hosts: 50, names: 300 },
+])(
+  "$user on host $host passes 300 logins as $names other users from $hosts hosts",
+  async ({ user, host, hosts, names }) => {
+    const { authorizer, store, verify, addUser } = await setUp();
+    for (let i = 0; i < names; i++) await addUser(`u${i}`, []);
+    await addUser("web", []);
+    await store.enable();
+    const flood = Array.from({ length: 300 }, (_, i) =>
+      authorizer.identify(as(names === 0 ? user : `u${i % names}`, `guess ${i}`), from(i % hosts)),
+    );
+
+    const login = authorizer.identify(as(user), from(host));
+    await Promise.allSettled([...flood, login]);
+
+    expect(await login).toMatchObject({ name: user });
+    expect(verify.mock.calls.findIndex(([password]) => password === "pw")).toBe(2);
+  },
+);
+
+test("a connection belongs to the verified user of its latest request", async () => {
+  const { authorizer, store } = await setUp();
+  await store.enable();
+  const socket = { remoteAddress: "10.0.0.1" };
+  const seen = [];
+
+  for (const authorization of [as("root"), undefined, as("root"), as("root", "wrong")]) {
+    const request = { ...from(1), socket };
+    await authorizer.identify(authorization, request);
+    seen.push([clientIdentity(socket), hasUnverifiedLogin(socket)]);
+  }
+
+  expect(seen).toEqual([
+    ["user:root", false],
+    ["10.0.0.1", false],
+    ["user:root", false],
+    ["10.0.0.1", true],
   ]);
 });

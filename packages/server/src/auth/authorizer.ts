@@ -5,7 +5,7 @@ import type { HttpRequest } from "@kv/rafthttp/http";
 import { cancelledError, isCancelled } from "../propose/cancellation.ts";
 import type { RequestContext } from "../api/server-api.ts";
 import { auditOf } from "./audit-record.ts";
-import { setVerifiedUser } from "../runtime/client-identity.ts";
+import { clientIdentity, resetConnectionUser, setVerifiedUser } from "../runtime/client-identity.ts";
 import type { AuthStore } from "./auth-store.ts";
 import { whyNotCertificateUser } from "./certificate-user.ts";
 import { parseCredentials } from "./credentials.ts";
@@ -94,11 +94,7 @@ export class Authorizer {
   /** Checks whether the caller has the role `root`. */
   isRoot(authorization: string | undefined, from: Sender | null = null): boolean | Promise<boolean> {
     if (!this.isEnabled) return true;
-    return this.#authenticated(
-      this.#credentialsOf(authorization, from) ?? "",
-      from,
-      (user) => user.roles?.includes(ROOT_ROLE_NAME) === true,
-    );
+    return this.#authenticated(this.#credentialsOf(authorization, from) ?? "", from, hasRootRole);
   }
 
   /**
@@ -122,7 +118,7 @@ export class Authorizer {
     return {
       kind: "user",
       name: user.name,
-      isRoot: roles.includes(ROOT_ROLE_NAME),
+      isRoot: hasRootRole(user),
       ...this.#patternsOf(roles),
     };
   }
@@ -146,7 +142,9 @@ export class Authorizer {
    * etcd 3.4's v2 API, a certificate that names no user belongs to a guest.
    */
   #credentialsOf(authorization: string | undefined, from: Sender | null): string | User | null {
-    if (authorization !== undefined && authorization !== "") return authorization;
+    const hasPassword = authorization !== undefined && authorization !== "";
+    resetConnectionUser(from, hasPassword);
+    if (hasPassword) return authorization;
     if (!this.#hasCertificateUsers || from === null) return null;
     const { commonName } = from.remote;
     // The name becomes a store path, in which `a/../root` would be root.
@@ -179,7 +177,8 @@ export class Authorizer {
       this.#failures?.failedLogin(credentials.name, "no such user", from);
       return false;
     }
-    const isValid = this.#passwords.verify(credentials.password, user.password);
+    const login = { client: clientIdentity(from), isRoot: hasRootRole(user) };
+    const isValid = this.#passwords.verify(credentials.password, user.password, login);
     if (isValid === true) return isAllowed(this.#verified(user, from));
     const startMs = performance.now();
     return isValid.then((wasValid) => {
@@ -219,6 +218,10 @@ export function isPermitted(identity: Identity, access: KeyAccess): boolean {
   for (const pattern of access.isWrite ? identity.write : identity.read)
     if (covers(pattern, access.key, access) || covers(pattern, asDirectory, access)) return true;
   return false;
+}
+
+function hasRootRole({ roles }: User): boolean {
+  return roles?.includes(ROOT_ROLE_NAME) === true;
 }
 
 function isAbandoned(sender: Sender, startMs: number): boolean {

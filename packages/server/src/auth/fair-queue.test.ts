@@ -19,33 +19,29 @@ class Work {
   }
 }
 
-test("an occasional caller does not wait for a frequent caller's backlog", async () => {
+test("a client that sends one task at a time does not starve one with a backlog", async () => {
   const [queue, work] = [new FairQueue(), new Work()];
-  const requested = Array.from({ length: 100 }, () => queue.take("often", work.on("often")));
-  requested.push(queue.take("once", work.on("once")));
+  for (let i = 0; i < 10; i++) void queue.take(["backlog"], work.on("backlog"));
+  const loop = async (name: string): Promise<void> => {
+    for (;;) await queue.take([name], work.on(name));
+  };
+  for (const name of ["a", "b", "c"]) void loop(name);
 
-  for (let i = 0; i < 3; i++) await work.finish();
+  for (let i = 0; i < 40; i++) await work.finish();
 
-  expect(work.begun).toContain("once");
-  while (work.begun.length < requested.length) await work.finish();
-  await work.finish();
-  await work.finish();
-  await Promise.all(requested);
+  expect(work.begun.filter((name) => name === "backlog")).toHaveLength(10);
 });
 
-test("when full, evicts the newest task of the longest queue for another name", async () => {
+test("when full, rejects the newest task of the largest group", async () => {
   const [queue, work] = [new FairQueue(), new Work()];
-  const often = Array.from({ length: 258 }, () => queue.take("often", work.on("often")));
+  const often = Array.from({ length: 258 }, () => queue.take(["often"], work.on("often")));
   const rejected = expect(often.at(-1)).rejects.toMatchObject({ errorCode: 300 });
 
-  await expect(queue.take("often", work.on("often"))).rejects.toMatchObject({ errorCode: 300 });
-  await expect(queue.take(null, work.on("nobody"))).rejects.toMatchObject({ errorCode: 300 });
-  const once = queue.take("once", work.on("once"));
+  await expect(queue.take(["often"], work.on("often"))).rejects.toMatchObject({ errorCode: 300 });
+  const once = queue.take(["once"], work.on("once"));
   await rejected;
-  while (work.begun.length < 258) await work.finish();
-  await work.finish();
-  await work.finish();
+  for (let i = 0; i < 258; i++) await work.finish();
 
-  await once;
-  expect(work.begun.filter((name) => name === "once")).toHaveLength(1);
+  await Promise.all([once, ...often.slice(0, -1)]);
+  expect(work.begun.indexOf("once")).toBe(2);
 });

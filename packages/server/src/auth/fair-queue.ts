@@ -1,5 +1,6 @@
-// A fair queue with limited concurrency. Each name has its own queue and the queues are served round-robin,
-// so a brute-force attack on one user does not lock out the others.
+// A fair queue with limited concurrency. Each task belongs to several groups, such as its client and the user that it
+// names. The task whose groups have asked for the least runs first, and the one whose groups have asked for the most is
+// rejected first. So a flood delays only its own tasks, whichever of the groups they have in common.
 
 import type { EtcdError } from "@kv/store";
 import { withResolvers } from "../runtime/with-resolvers.ts";
@@ -12,26 +13,30 @@ const RUNNING_LIMIT = 2;
 const WAITING_LIMIT = 256;
 
 interface Waiting {
+  readonly groups: readonly string[];
   readonly begin: () => void;
   readonly reject: (reason: EtcdError) => void;
 }
 
-/** Schedules slow tasks fairly by name. */
+/** Schedules slow tasks fairly by group. */
 export class FairQueue {
-  /** Non-empty queues by name, in round-robin order. */
-  readonly #queues = new Map<string, Waiting[]>();
-  #waitingCount = 0;
+  /** In order of arrival. */
+  readonly #waiting: Waiting[] = [];
+  /** The groups of the latest tasks. They still count, so that a client gains nothing by sending one at a time. */
+  readonly #started: (readonly string[])[] = [];
+  /** The number of waiting and started tasks of each group. */
+  readonly #counts = new Map<string, number>();
   #runningCount = 0;
 
   /**
-   * Runs `work` in the queue of `name`, or in a shared queue if it is null.
+   * Runs `work` when it is its turn.
    *
    * @throws {EtcdError} 300, as a rejection, if the queue is full.
    */
-  async take<T>(name: string | null, work: () => Promise<T>): Promise<T> {
+  async take<T>(groups: readonly string[], work: () => Promise<T>): Promise<T> {
     // A finishing task passes its slot directly to the next one.
     if (this.#runningCount < RUNNING_LIMIT) this.#runningCount++;
-    else await this.#wait(name);
+    else await this.#wait(groups);
     try {
       return await work();
     } finally {
@@ -39,41 +44,44 @@ export class FairQueue {
     }
   }
 
-  #wait(name: string | null): Promise<void> {
-    if (this.#waitingCount >= WAITING_LIMIT && (name === null || !this.#evict(name))) throw overloaded();
+  #wait(groups: readonly string[]): Promise<void> {
     const { promise, resolve, reject } = withResolvers<void>();
-    const waiting = { begin: resolve, reject };
-    const queue = this.#queues.get(name ?? "");
-    if (queue === undefined) this.#queues.set(name ?? "", [waiting]);
-    else queue.push(waiting);
-    this.#waitingCount++;
+    this.#waiting.push({ groups, begin: resolve, reject });
+    this.#count(groups, 1);
+    if (this.#waiting.length > WAITING_LIMIT) {
+      const loads = this.#loads();
+      const evicted = this.#waiting.splice(loads.lastIndexOf(Math.max(...loads)), 1)[0]!;
+      this.#count(evicted.groups, -1);
+      evicted.reject(rejection("overloaded", "etcdserver: too many requests are waiting"));
+    }
     return promise;
   }
 
-  /** Evicts the newest task of the longest queue in favour of a name with fewer tasks. */
-  #evict(name: string): boolean {
-    const ownCount = this.#queues.get(name)?.length ?? 0;
-    let longest: Waiting[] = [];
-    for (const queue of this.#queues.values()) if (queue.length > longest.length) longest = queue;
-    if (longest.length <= ownCount + 1) return false;
-    longest.pop()?.reject(overloaded());
-    this.#waitingCount--;
-    return true;
-  }
-
   #handOver(): void {
-    for (const [name, queue] of this.#queues) {
-      const next = queue.shift();
-      this.#queues.delete(name);
-      if (queue.length > 0) this.#queues.set(name, queue);
-      this.#waitingCount--;
-      next?.begin();
+    const loads = this.#loads();
+    const [next] = this.#waiting.splice(loads.indexOf(Math.min(...loads)), 1);
+    if (next === undefined) {
+      this.#runningCount--;
+      this.#started.length = 0;
+      this.#counts.clear();
       return;
     }
-    this.#runningCount--;
+    if (this.#started.push(next.groups) > WAITING_LIMIT) this.#count(this.#started.shift()!, -1);
+    next.begin();
   }
-}
 
-function overloaded(): EtcdError {
-  return rejection("overloaded", "etcdserver: too many requests are waiting");
+  /** Returns the sum of the group counts of each waiting task. */
+  #loads(): number[] {
+    return this.#waiting.map(({ groups }) =>
+      groups.reduce((sum, group) => sum + this.#counts.get(group)!, 0),
+    );
+  }
+
+  #count(groups: readonly string[], change: 1 | -1): void {
+    for (const group of groups) {
+      const count = (this.#counts.get(group) ?? 0) + change;
+      if (count > 0) this.#counts.set(group, count);
+      else this.#counts.delete(group);
+    }
+  }
 }

@@ -125,7 +125,6 @@ test("runs two checks, queues 256 and rejects the next", async () => {
   const responses = Array.from({ length: 258 }, async (_, i) => passwords.verify(`wrong ${i}`, "hash"));
   expect(bcrypt.runningCount).toBe(2);
   await expect(passwords.verify("one more", "hash")).rejects.toMatchObject({ errorCode: 300 });
-  await expect(passwords.hash("one more")).rejects.toMatchObject({ errorCode: 300 });
 
   await bcrypt.finishAll();
   expect(new Set(await Promise.all(responses))).toEqual(new Set([false]));

@@ -23,6 +23,16 @@ const REMEMBERED_LIMIT = 1_024;
 /** Delay for a cached wrong password. It equals one check, so caching does not speed up a retry loop. */
 const CACHED_REJECTION_DELAY_MS = 50;
 
+/** The origin of a password check. */
+export interface Login {
+  /** The `clientIdentity` of the request. */
+  readonly client: string;
+  /** Whether the user has the role `root`. Such checks form a group, so an operator passes everyone else's logins. */
+  readonly isRoot: boolean;
+}
+
+const LOCAL_LOGIN: Login = { client: "", isRoot: false };
+
 /** The native implementation. It is loaded on first use, so a member without users does not need it. */
 export const nativeBcrypt: Bcrypt = {
   hash: async (password) => {
@@ -37,7 +47,7 @@ export const nativeBcrypt: Bcrypt = {
 };
 
 /**
- * Hashes and verifies passwords, two at a time with up to 256 queued, fairly across users.
+ * Hashes and verifies passwords, two at a time with up to 256 queued, fairly across clients and users.
  *
  * Results are cached under an HMAC of the password and hash, so a client pays for one check. A changed
  * password has a new hash, so no invalidation is needed. Wrong passwords are cached too: clients with a stale
@@ -63,25 +73,26 @@ export class Passwords {
    *
    * @throws {EtcdError} 300, as a rejection, if the queue is full.
    */
-  verify(password: string, hash: string): true | Promise<boolean> {
+  verify(password: string, hash: string, login: Login = LOCAL_LOGIN): true | Promise<boolean> {
     const digest = this.#digest(password, hash);
     if (isKnown(this.#verified, digest)) return true;
     if (isKnown(this.#rejected, digest)) return delay(CACHED_REJECTION_DELAY_MS, false);
     const inflight = this.#checking.get(digest);
     if (inflight !== undefined) return inflight;
-    const checking = this.#check(password, hash, digest);
+    const checking = this.#check(password, hash, digest, login);
     this.#checking.set(digest, checking);
     return checking;
   }
 
   /** @throws {EtcdError} 300, as a rejection, if the queue is full. */
   hash(password: string): Promise<string> {
-    return this.#queue.take(null, () => this.#bcrypt.hash(password));
+    return this.#queue.take(["new password"], () => this.#bcrypt.hash(password));
   }
 
-  async #check(password: string, hash: string, digest: string): Promise<boolean> {
+  async #check(password: string, hash: string, digest: string, { client, isRoot }: Login): Promise<boolean> {
+    const groups = [`from ${client}`, `for ${hash}`, isRoot ? "root" : "not root"];
     try {
-      const isValid = await this.#queue.take(hash, () => this.#bcrypt.verify(password, hash));
+      const isValid = await this.#queue.take(groups, () => this.#bcrypt.verify(password, hash));
       remember(isValid ? this.#verified : this.#rejected, digest);
       return isValid;
     } finally {

@@ -127,3 +127,15 @@ const admitted = (address: string): number =>
 test("one caller's leaked watches leave a reserve for callers that hold little", () => {
   expect([1, 2, 3, 4, 5, 6].map((host) => admitted(`127.0.0.${host}`))).toEqual([50, 3, 3, 3, 3, 0]);
 });
+
+test("rejects and drops the readers of the caller that holds the most, although another's is larger", () => {
+  const response = { status: 200, headers: [], body: new Uint8Array(2 * MB) };
+  const sockets = Array.from({ length: 11 }, () => send(new Uint8Array(MB), "stalled"));
+  clock.advance(100);
+  const request = { ...connection("stalled"), remote: { address: "10.0.0.2" } };
+
+  expect(send(response.body, "stalled")).toBeNull();
+  expect(budget.track(request, response)).toBe(true);
+  expect(droppedAfter(2_000, [request.socket, ...sockets]).lastIndexOf(true)).toBe(3);
+  expect(request.socket.destroyed).toBe(false);
+});

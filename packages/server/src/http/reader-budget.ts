@@ -88,6 +88,8 @@ export class ReaderBudget {
   #sharers = { current: new Map<number, number>(), previous: new Map<number, number>() };
   readonly #reserved: FairShare;
   #heldBytes = 0;
+  /** What each caller held when the budget was last exceeded. */
+  readonly #heldByCaller = new Map<string, number>();
   /** Advances with each sample, so that a pause of the process does not make clients look slow. */
   #nowMs = 0;
   #isSampling = false;
@@ -115,7 +117,7 @@ export class ReaderBudget {
     // Any other method may have written, and its client must learn the outcome.
     if (reader === null || request.method !== "GET") return true;
     const isRejected = isWhole
-      ? sizeBytes > SMALL_BODY_BYTES && this.#heldBytes > this.#unreservedBytes
+      ? sizeBytes > SMALL_BODY_BYTES && this.#exceedsHeld(reader)
       : this.#exceedsReservations(reader);
     if (isRejected) this.#reject(reader);
     return !isRejected;
@@ -138,6 +140,11 @@ export class ReaderBudget {
 
   get #unreservedBytes(): number {
     return this.#deps.limitBytes - Math.min(this.#reserved.total, this.#deps.limitBytes * RESERVED_RATIO);
+  }
+
+  /** A caller that holds nothing has not filled the budget, so it may read until the budget is overloaded. */
+  #exceedsHeld({ caller }: Reader): boolean {
+    return this.#heldBytes > this.#unreservedBytes * (this.#heldByCaller.has(caller) ? 1 : OVERLOAD.ratio);
   }
 
   #exceedsReservations(reader: Reader): boolean {
@@ -241,8 +248,15 @@ export class ReaderBudget {
     return Math.min(sizeBytes, this.#unreservedBytes * BUFFER_RATIO);
   }
 
-  /** Drops readers until the others fit: stalled ones before those that still read, and the most expensive first. */
+  /**
+   * Drops readers until the others fit: those of the caller that holds the most first, and among them the stalled and
+   * then the most expensive ones.
+   */
   #shed(): void {
+    const byCaller = this.#heldByCaller;
+    byCaller.clear();
+    for (const { caller, heldBytes } of this.#readers.values())
+      if (heldBytes > 0) byCaller.set(caller, (byCaller.get(caller) ?? 0) + heldBytes);
     for (const reader of this.#readers.values()) {
       if (this.#heldBytes <= this.#unreservedBytes * OVERLOAD.ratio) break;
       if (this.#nowMs - reader.unreadSinceMs >= OVERLOAD.unreadMs && isUnread(reader))
@@ -255,7 +269,8 @@ export class ReaderBudget {
       (reader) => reader.heldBytes > 0 && reader.holdingSinceMs <= graceStartMs,
     );
     let limitBytes = this.#unreservedBytes;
-    for (const reader of slow.toSorted((a, b) => rank(b) - rank(a))) {
+    slow.sort((a, b) => byCaller.get(b.caller)! - byCaller.get(a.caller)! || rank(b) - rank(a));
+    for (const reader of slow) {
       if (this.#heldBytes <= limitBytes) return;
       const isDraining = reader.isWhole && reader.unreadSinceMs > graceStartMs;
       if (isDraining && this.#heldBytes <= this.#unreservedBytes * DRAINING_RATIO)

@@ -13,7 +13,8 @@ test.each(["/v2/keys/a", "/kv/raw/a"])(
     const put = async (address: string, sizeBytes: number): Promise<string | undefined> => {
       const options = {
         body: "value=".padEnd(sizeBytes, "x"),
-        headers: { "content-length": String(sizeBytes) },
+        // Authentication is disabled, so this name is not verified and must not count.
+        headers: { "content-length": String(sizeBytes), authorization: `Basic ${btoa("ann:pw")}` },
       };
       return headerOf(
         await handler({ ...fakeRequest("PUT", url, options), remote: { address } }),

@@ -3,12 +3,12 @@
 
 import { HttpBodyError, type HttpRequest } from "@kv/rafthttp/http";
 import type { EtcdError } from "@kv/store";
-import { parseCredentials } from "../auth/credentials.ts";
 import { uploadBacklog, uploadBudget, type Uploader } from "../memory/upload-budget.ts";
 import { rejectIfDisconnected } from "./engine/abort-check.ts";
 import { joinLatin1 } from "./engine/kv/body-text.ts";
 import { BUDGETED_BODY_BYTES, USUAL_PAUSE_MS } from "./engine/limits.ts";
 import { rejection } from "../errors/rejection.ts";
+import { clientIdentity } from "../runtime/client-identity.ts";
 
 /** Smaller bodies never wait, so that uploads never delay lock renewals and other small writes. */
 const LARGE_BODY_BYTES = 65_536;
@@ -46,11 +46,9 @@ export class Upload implements Uploader {
     this.#limitBytes = limitBytes;
   }
 
-  /** The user name, or the address of a guest. */
+  /** Fixed at the first reservation, which comes after authentication, so that `release` names the same client. */
   get caller(): string {
-    const request = this.#request;
-    return (this.#caller ??=
-      parseCredentials(request.header("authorization") ?? "")?.name ?? request.remote.address);
+    return (this.#caller ??= clientIdentity(this.#request));
   }
 
   /**

@@ -11,7 +11,7 @@ export interface FairShareLimits {
   readonly share: number;
 }
 
-/** Counts what each caller holds. */
+/** Counts what each caller holds. A caller is a `clientIdentity`. */
 export class FairShare {
   readonly #limits: FairShareLimits;
   readonly #held = new ChurnMap<string, number>();

@@ -75,3 +75,22 @@ test("an upload waits for only one of another caller's stalled uploads", async (
   expect(await Promise.race([admitted, Promise.resolve("waiting")])).toBeUndefined();
   expect(budget.reserve(other, 50)).toBeNull();
 });
+
+test("a caller within its share takes freed reserve before an earlier upload of the largest caller", async () => {
+  const { budget, a, b, c } = setUp();
+  const [bob, cat, dan] = [newUpload("bob"), newUpload("cat"), newUpload("dan")];
+  for (const [upload, sizeBytes] of [
+    [a, 11],
+    [b, 10],
+    [bob, 2],
+    [cat, 2],
+    [c, 1],
+  ] as const)
+    void budget.reserve(upload, sizeBytes);
+  const admitted = budget.reserve(dan, 2);
+  expect(admitted).not.toBeNull();
+
+  budget.release(bob);
+
+  expect(await Promise.race([admitted, Promise.resolve("waiting")])).toBeUndefined();
+});

@@ -11,15 +11,15 @@ import { FairShare } from "./fair-share.ts";
 /** Small, because a request holds about five copies of its body, from socket chunks to the raft entry. */
 const BUDGET_RATIO = 1 / 10;
 
-/** A caller that holds at most `share` of the capacity may fill the budget to `limit`, so it waits for no single caller. */
-const FAIR_SHARE = { share: 1 / 4, limit: 3 / 2 };
+/** A further fraction of the capacity for callers that hold at most `share`, so that they wait for no single caller. */
+const FAIR_RATIOS = { reserve: 1 / 2, share: 1 / 4 };
 
 /** While it keeps others waiting, an upload must receive this much per interval. */
 const MIN_PROGRESS = { sizeBytes: 1024 * 1024, intervalMs: 5_000 };
 
 /** An upload, as the budget sees it. */
 export interface Uploader {
-  /** Identifies the client. Callers get the overdraft in round-robin order. */
+  /** The `clientIdentity` of the request. Callers get the overdraft in round-robin order. */
   readonly caller: string;
   /** Fails the upload unless its body is complete. */
   evict(): void;
@@ -30,14 +30,12 @@ export interface Uploader {
  * fill the capacity and deadlock, so one upload at a time, the overdraft, continues outside of it.
  */
 export class UploadBudget {
-  readonly #capacityBytes: number;
+  /** Excludes the overdraft. */
+  readonly #used: FairShare;
   readonly #pacer: Pick<GcPacer, "allocated">;
   readonly #clock: Pick<Clock, "after">;
   readonly #heldBytes = new ChurnMap<Uploader, number>();
-  readonly #callerBytes = new ChurnMap<string, number>();
   readonly #waiting = new Map<Uploader, { readonly sizeBytes: number; readonly admit: () => void }>();
-  /** Excludes the overdraft. */
-  #usedBytes = 0;
   #overdraft: Uploader | null = null;
   #cancelProgressCheck: (() => void) | null = null;
 
@@ -47,7 +45,11 @@ export class UploadBudget {
     pacer: Pick<GcPacer, "allocated">,
     clock: Pick<Clock, "after"> = systemClock,
   ) {
-    this.#capacityBytes = capacityBytes;
+    this.#used = new FairShare({
+      limit: capacityBytes,
+      reserve: capacityBytes * FAIR_RATIOS.reserve,
+      share: capacityBytes * FAIR_RATIOS.share,
+    });
     this.#pacer = pacer;
     this.#clock = clock;
   }
@@ -64,29 +66,23 @@ export class UploadBudget {
       this.#overdraft = null;
       this.#cancelProgressCheck?.();
       this.#passOverdraft(upload.caller);
-    } else this.#usedBytes -= this.#bytesOf(upload);
+    } else this.#used.add(upload.caller, -this.#bytesOf(upload));
     this.#pacer.allocated(this.#bytesOf(upload));
-    const callerBytes = (this.#callerBytes.get(upload.caller) ?? 0) - this.#bytesOf(upload);
-    if (callerBytes > 0) this.#callerBytes.set(upload.caller, callerBytes);
-    else this.#callerBytes.delete(upload.caller);
     this.#heldBytes.delete(upload);
     for (const [next, { sizeBytes, admit }] of this.#waiting) {
-      if (!this.#tryReserve(next, sizeBytes)) return;
+      if (!this.#tryReserve(next, sizeBytes)) continue; // a later caller may still fit in the reserve
       this.#waiting.delete(next);
       admit();
     }
   }
 
   #tryReserve(upload: Uploader, sizeBytes: number): boolean {
-    const callerBytes = (this.#callerBytes.get(upload.caller) ?? 0) + sizeBytes;
     if (upload !== this.#overdraft) {
-      const ratio = callerBytes <= this.#capacityBytes * FAIR_SHARE.share ? FAIR_SHARE.limit : 1;
-      if (this.#usedBytes + sizeBytes <= this.#capacityBytes * ratio) this.#usedBytes += sizeBytes;
+      if (this.#used.allows(upload.caller, sizeBytes)) this.#used.add(upload.caller, sizeBytes);
       else if (this.#overdraft === null) this.#grantOverdraft(upload);
       else return false;
     }
     this.#heldBytes.set(upload, this.#bytesOf(upload) + sizeBytes);
-    this.#callerBytes.set(upload.caller, callerBytes);
     return true;
   }
 
@@ -103,7 +99,7 @@ export class UploadBudget {
 
   #grantOverdraft(upload: Uploader): void {
     this.#overdraft = upload;
-    this.#usedBytes -= this.#bytesOf(upload);
+    this.#used.add(upload.caller, -this.#bytesOf(upload));
     this.#watchProgress(upload);
   }
 

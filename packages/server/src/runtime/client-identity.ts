@@ -9,30 +9,45 @@ const USER_PREFIX = "user:";
 
 /** A request, its `RequestContext`, or a socket. */
 interface Source {
-  readonly [USER]?: string;
+  /** Null on a socket whose latest request has a password that is wrong or not yet checked. */
+  readonly [USER]?: string | null | undefined;
   readonly remote?: { readonly address: string };
   readonly remoteAddress?: string | undefined;
 }
 
 /**
  * Returns `user:NAME` once a password or certificate has been verified, and otherwise the remote address. A socket
- * belongs to the last user that was verified on it. A caller inside the process has the identity "".
+ * belongs to the user of its latest request. A caller inside the process has the identity "".
  */
 export function clientIdentity(source: object | null | undefined): string {
   if (source === null || source === undefined) return "";
   const from: Source = source;
   const user = from[USER];
-  return user === undefined ? (from.remote?.address ?? from.remoteAddress ?? "") : USER_PREFIX + user;
+  return typeof user === "string" ? USER_PREFIX + user : (from.remote?.address ?? from.remoteAddress ?? "");
 }
 
 /** Remembers the user whose password or certificate was verified, on the request and on its connection. */
 export function setVerifiedUser(request: object | null, name: string): void {
   if (request === null) return;
-  if ("socket" in request && request.socket instanceof Object) Reflect.set(request.socket, USER, name);
+  setOnSocket(request, name);
   Reflect.set(request, USER, name); // unlike an assignment, this accepts a frozen request
+}
+
+/** Forgets the user of the connection's previous request, because a proxy sends many users' requests over one. */
+export function resetConnectionUser(request: object | null, hasPassword: boolean): void {
+  if (request !== null) setOnSocket(request, hasPassword ? null : undefined);
+}
+
+/** Whether the latest request on `socket` has a password that is wrong or not yet checked. */
+export function hasUnverifiedLogin(socket: object): boolean {
+  return (socket as Source)[USER] === null;
 }
 
 /** Returns the verified user, or null for a guest, for invalid credentials, and while authentication is disabled. */
 export function verifiedUser(source: object): string | null {
   return (source as Source)[USER] ?? null;
+}
+
+function setOnSocket(request: object, user: Source[typeof USER]): void {
+  if ("socket" in request && request.socket instanceof Object) Reflect.set(request.socket, USER, user);
 }

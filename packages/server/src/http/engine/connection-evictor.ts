@@ -1,13 +1,12 @@
 // Keeps the connections of some listeners within their limit. Each connection above the limit closes one of the client
 // that holds the most, so a client that leaks connections locks out neither other clients nor probes.
 //
-// A client is an address and the user that last authenticated on the connection. The victim comes from a sample, so
-// requests update no shared index, and an eviction costs the same at any limit.
+// The victim comes from a sample, so requests update no shared index, and an eviction costs the same at any limit.
 
 import type { Server, Socket } from "node:net";
 import { Server as TlsServer, TLSSocket } from "node:tls";
 import { WarningLimiter } from "@kv/rafthttp";
-import { verifiedUser } from "../../runtime/client-identity.ts";
+import { clientIdentity, hasUnverifiedLogin, verifiedUser } from "../../runtime/client-identity.ts";
 import { ChurnMap } from "../../runtime/churn-map.ts";
 import { systemClock } from "../../runtime/clock.ts";
 import type { Logger } from "../../runtime/logger.ts";
@@ -23,6 +22,8 @@ export type Activity = "unused" | "idle" | "reading" | "busy";
 /** An engine's view of a connection. */
 export interface ConnectionState {
   readonly activity: Activity;
+  /** Whether no request has reached the handler yet. The first one may be queued. */
+  readonly isNew: boolean;
   /** The `performance.now()` of the latest request. */
   readonly usedAtMs: number;
 }
@@ -58,7 +59,7 @@ export class ConnectionEvictor {
   add(server: Server): void {
     server.prependListener("connection", (socket: Socket) => {
       if (this.size >= this.#max) this.#evict();
-      const state = { activity: "unused", usedAtMs: performance.now() } as const;
+      const state = { activity: "unused", isNew: true, usedAtMs: performance.now() } as const;
       const connection = { socket, state, address: undefined, position: this.size };
       const key = server instanceof TlsServer ? tupleOf(socket) : socket;
       this.#connections.push(connection);
@@ -94,12 +95,12 @@ export class ConnectionEvictor {
       all.length <= SAMPLE_SIZE
         ? all
         : Array.from({ length: SAMPLE_SIZE }, () => all[Math.floor(Math.random() * all.length)]!);
-    const victim = victimOf(largestGroup(largestGroup(sample, addressOf), userOf));
+    const victim = victimOf(largestClient(sample));
     if (victim === undefined) return;
     this.#warnings.warn("closing connections of the largest client at the connection limit", {
       code: "client-connections-rejected",
       address: addressOf(victim),
-      user: userOf(victim).slice(0, 100),
+      user: verifiedUser(victim.socket)?.slice(0, 100) ?? "",
       max: this.#max,
     });
     this.#remove(victim);
@@ -112,6 +113,16 @@ export class ConnectionEvictor {
     if (last !== connection) this.#connections[(last.position = connection.position)] = last;
     connection.position = -1;
   }
+}
+
+/** Returns the connections of the client that holds the most, or only those of its host that leaks. */
+function largestClient(connections: readonly Connection[]): Connection[] {
+  const known = largestGroup(connections, ({ socket }) => clientIdentity(socket));
+  // Connections that have not shown whose they are count together too, because one user can open them from many hosts.
+  const unknown = connections.filter(({ socket, state }) => state.isNew || hasUnverifiedLogin(socket));
+  const client = unknown.length > Math.max(known.length, POOL_SIZE) ? unknown : known;
+  const host = largestGroup(client, addressOf);
+  return host.length > POOL_SIZE ? host : client;
 }
 
 function largestGroup(
@@ -144,10 +155,6 @@ function victimOf(connections: readonly Connection[]): Connection | undefined {
 
 function addressOf(connection: Connection): string {
   return (connection.address ??= connection.socket.remoteAddress ?? "");
-}
-
-function userOf({ socket }: Connection): string {
-  return verifiedUser(socket) ?? "";
 }
 
 function tupleOf({ remoteAddress, remotePort, localAddress, localPort }: Socket): string {

@@ -94,6 +94,7 @@ test.each([
   vi.spyOn(scheduler, "mayRun").mockReturnValue(false);
   const enqueue = vi.spyOn(scheduler, "enqueue").mockImplementation((queue, task) => queue.push(task));
   onTestFinished(() => void vi.restoreAllMocks());
+  const attach = vi.spyOn(limit, "attach");
   const closed: string[] = [];
 
   for (const [index, method] of ["PUT", ...Array<string>(12).fill("GET")].entries()) {
@@ -104,4 +105,9 @@ test.each([
   }
 
   await expect.poll(() => closed).toEqual(["GET 1"]);
+  // Such a connection has no user yet, and counts as new until its request is served.
+  const [, first] = attach.mock.calls[0]!;
+  expect(first.isNew).toBe(true);
+  enqueue.mock.calls[0]?.[1]();
+  expect(first.isNew).toBe(false);
 });

@@ -98,6 +98,10 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
     socket.on("close", () => this.#onClose());
   }
 
+  get isNew(): boolean {
+    return this.#isFirstRequest;
+  }
+
   get activity(): Activity {
     if (this.#exchange !== null) return this.#exchange.head.method === "GET" ? "reading" : "busy";
     if (this.#isQueued) return this.#input.view().toString("latin1", 0, 4) === "GET " ? "reading" : "busy";

@@ -8,6 +8,7 @@ import { withResolvers } from "../../../runtime/with-resolvers.ts";
 import type { Activity, ConnectionState } from "../connection-evictor.ts";
 
 interface Connection extends ConnectionState {
+  isNew: boolean;
   usedAtMs: number;
   /** The method of the latest request. */
   method: string | undefined;
@@ -33,6 +34,7 @@ export class Connections {
 
   add(socket: Socket): ConnectionState {
     const connection: Connection = {
+      isNew: true,
       usedAtMs: performance.now(),
       method: undefined,
       pendingCount: 0,
@@ -52,9 +54,10 @@ export class Connections {
     return connection;
   }
 
-  beginRequest({ socket, method }: IncomingMessage): void {
+  beginRequest({ socket, method }: IncomingMessage, isQueued = false): void {
     const connection = this.#connections.get(socket);
     if (connection === undefined) return;
+    connection.isNew &&= isQueued;
     connection.method = method;
     connection.usedAtMs = performance.now();
   }

@@ -58,7 +58,7 @@ export const listenNode: Engine<Required<Listener>> = async (handler, options) =
     const pending = pendingBySocket.get(incoming.socket);
     if (pending === undefined || pending.admit()) return front.serve(incoming, outgoing, expectsContinue);
     // The response counts as pending while the request is queued, so that the connection is not evicted as idle.
-    connections.beginRequest(incoming);
+    connections.beginRequest(incoming, true);
     connections.beginResponse(incoming.socket);
     pending.add(() => {
       connections.endResponse(incoming.socket);

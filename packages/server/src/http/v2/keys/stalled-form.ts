@@ -3,12 +3,14 @@
 
 import type { HttpRequest } from "@kv/rafthttp/http";
 import type { Authorizer } from "../../../auth/authorizer.ts";
+import { resetConnectionUser } from "../../../runtime/client-identity.ts";
 
 /** Many clients send the body just after the head. This delay saves them a second password check. */
 const STALLED_MS = 250;
 
 /** Verifies the request's credentials unless `form` settles soon. */
 export function identifyIfStalled(request: HttpRequest, form: Promise<string>, authorizer: Authorizer): void {
+  resetConnectionUser(request, request.header("authorization") !== undefined);
   const timer = setTimeout(() => {
     // If the password queue is full, the sender counts as a guest. The permission check reports its own errors.
     authorizer.identify(request.header("authorization"), request).catch(() => undefined);
