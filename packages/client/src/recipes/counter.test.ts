@@ -23,28 +23,81 @@ test("rejects a key that does not contain a counter", async () => {
   });
 });
 
-test("rejects a non-integer amount", async () => {
-  const { time, connect } = simulate(1, NO_FAULTS);
+/** Returns each call's total, error code or abort reason. */
+function outcomes(calls: Promise<number>[]): Promise<unknown[]> {
+  return Promise.all(calls.map((call) => call.catch((error) => error.code ?? error)));
+}
 
-  await expect(time.run(new Counter(connect(), "/n").add(0.5))).rejects.toMatchObject({ code: "E_CONFIG" });
+test("an invalid amount or an overflow fails only its own call", async () => {
+  const { time, connect } = simulate(1, NO_FAULTS);
+  const counter = new Counter(connect(), "/n");
+  const calls = [1, 0.5, 2, Number.MAX_SAFE_INTEGER, 3].map((amount) => counter.add(amount));
+
+  expect(await time.run(outcomes(calls))).toEqual([1, "E_CONFIG", 3, "E_CONFIG", 6]);
+});
+
+test.for([
+  ["before the swap", "quorum", false, 2],
+  ["during a swap that wins", "prevIndex", false, 3],
+  ["during a swap that loses", "prevIndex", true, 12],
+] as const)("a call that aborts %s does not affect the others", async ([, marker, isOvertaken, total]) => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
+  const send = network.send.bind(network);
+  const controller = new AbortController();
+  network.send = (request: TransportRequest) => {
+    if (request.path.includes(marker) && !controller.signal.aborted) {
+      controller.abort("enough");
+      if (isOvertaken) server.put("/n", "10 somebody");
+    }
+    return send(request);
+  };
+  const counter = new Counter(connect(network), "/n");
+
+  const calls = [counter.add(1, { signal: controller.signal }), counter.add(2)];
+
+  expect(await time.run(outcomes(calls))).toEqual(["enough", total]);
+  expect(await time.run(counter.value())).toBe(total);
+});
+
+test("stops retrying a swap once all of its calls have aborted", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
+  const send = network.send.bind(network);
+  network.send = (request: TransportRequest) =>
+    request.path.includes("prevIndex") && time.nowMs < 10_000
+      ? Promise.reject(new Error("reset"))
+      : send(request);
+  const counter = new Counter(connect(network), "/n");
+  const controller = new AbortController();
+  time.after(5_000, () => controller.abort("enough"));
+
+  const calls = [counter.add(1, { signal: controller.signal }), time.delay(4_000).then(() => counter.add(2))];
+
+  expect(await time.run(outcomes(calls))).toEqual(["enough", 2]);
 });
 
 test("fails with an unknown outcome if the response is lost and the history is cleared", async () => {
   const { time, server, random, connect } = simulate(1, NO_FAULTS, { historyLimit: 3 });
   const network = new FaultyNetwork(server, time, random, NO_FAULTS);
   const send = network.send.bind(network);
+  const counter = new Counter(connect(network), "/n");
   let isLost = false;
+  let later: Promise<number> | undefined;
   network.send = async (request: TransportRequest) => {
     const response = await send(request);
     if (isLost || !request.path.includes("prevIndex")) return response;
     isLost = true;
+    later = counter.add(4);
     for (let i = 0; i < 10; i++) server.put("/other", String(i));
     throw Object.assign(new Error("read ECONNRESET"), { code: "ECONNRESET" });
   };
 
-  const adding = new Counter(connect(network), "/n").add(1);
+  const results = await time.run(Promise.allSettled([counter.add(1), counter.add(2)]));
 
-  await expect(time.run(adding)).rejects.toMatchObject({ code: "E_HISTORY_CLEARED", outcomeUnknown: true });
+  const unknown = { reason: { code: "E_HISTORY_CLEARED", outcomeUnknown: true } };
+  expect(results).toMatchObject([unknown, unknown]);
+  expect(await time.run(later!)).toBe(7);
 });
 
 test("retries after losing a race, even if the history is cleared", async () => {

@@ -5,6 +5,9 @@
 // first attempt was not applied and never can be. If it fails, the tag of the first event after the base
 // shows whose write won. If the swap was sent only once and that event is no longer in the history, the
 // rejection alone proves that another write won.
+//
+// A client has one swap in flight per key, because concurrent swaps would only defeat each other. That swap carries all
+// of the client's pending additions.
 
 import type { Client } from "../client.ts";
 import { pause } from "../clock.ts";
@@ -14,9 +17,12 @@ import { removeListenerLimit } from "../listener-limit.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
+import { withResolvers } from "../with-resolvers.ts";
 import { randomUuid } from "./uuid.ts";
 
 const LONGEST_PAUSE_MS = 5_000;
+/** The backoff unit, as a share of the lost swap's duration. Measured with `bench:recipes --latency`. */
+const BACKOFF_SHARE = 0.1;
 
 /**
  * How long to wait for a history lookup. The server returns past events immediately, so silence means there
@@ -24,12 +30,28 @@ const LONGEST_PAUSE_MS = 5_000;
  */
 const SILENCE_MS = 5_000;
 
+/** A pending `add` call. Settling it removes it from its backlog. */
+interface Addition {
+  readonly amount: number;
+  readonly resolve: (total: number) => void;
+  readonly reject: (reason: unknown) => void;
+}
+
+/** The additions of one client to one key. It exists while its loop runs. */
+interface Backlog {
+  readonly pending: Set<Addition>;
+  /** The pending additions for which the requests in flight were sent. Only these receive their errors. */
+  batch: Set<Addition>;
+  /** Cancels those requests when the batch becomes empty. */
+  requests: AbortController | null;
+}
+
+const backlogsByClient = new WeakMap<Client, Map<string, Backlog>>();
+
 /** A distributed integer counter. Do not delete its key while it is in use. */
 export class Counter {
   readonly #client: Client;
   readonly #key: string;
-  /** Settles after the last `add`. Calls take turns, because concurrent swaps would only defeat each other. */
-  #last: Promise<unknown> = Promise.resolve();
 
   constructor(client: Client, key: string) {
     this.#client = client;
@@ -49,7 +71,8 @@ export class Counter {
   }
 
   /**
-   * Adds an integer exactly once and returns the new total.
+   * Adds an integer exactly once and returns the new total. Concurrent calls on one client share a write, and each
+   * returns the total after its own amount.
    *
    * @throws {ClientError} E_HISTORY_CLEARED with `outcomeUnknown` if a response was lost and 1,000 other
    *   writes happened before the client could check the outcome
@@ -59,43 +82,81 @@ export class Counter {
   async add(amount: number, options: Pick<RequestOptions, "signal"> = {}): Promise<number> {
     checkOptions("Counter.add", options, CONDITIONS, LIMITS);
     const { signal } = options;
+    signal?.throwIfAborted();
+    if (!Number.isInteger(amount + 0)) throw inexact(amount);
     removeListenerLimit(signal);
-    const previous = this.#last;
-    const added = pause(this.#client.clock, Infinity, signal ?? [], previous).then(() =>
-      this.#add(amount, signal),
-    );
-    this.#last = Promise.allSettled([previous, added]).then(() => undefined);
-    return added;
+    const backlogs = backlogsByClient.get(this.#client) ?? new Map<string, Backlog>();
+    const backlog = backlogs.get(this.#key) ?? { pending: new Set(), batch: new Set(), requests: null };
+    backlogsByClient.set(this.#client, backlogs.set(this.#key, backlog));
+    const { promise, resolve, reject } = withResolvers<number>();
+    const abort = (): void => addition.reject(signal?.reason);
+    const leaving =
+      <T>(settle: (result: T) => void) =>
+      (result: T): void => {
+        settle(result);
+        signal?.removeEventListener("abort", abort);
+        backlog.pending.delete(addition);
+        if (backlog.batch.delete(addition) && backlog.batch.size === 0) backlog.requests?.abort();
+      };
+    const addition: Addition = { amount, resolve: leaving(resolve), reject: leaving(reject) };
+    signal?.addEventListener("abort", abort);
+    backlog.pending.add(addition);
+    if (backlog.requests === null) void this.#drain(backlog, backlogs);
+    return promise;
   }
 
-  async #add(amount: number, signal: AbortSignal | undefined): Promise<number> {
-    const nowMs = (): number => this.#client.clock.monotonicMs?.() ?? 0;
+  async #drain(backlog: Backlog, backlogs: Map<string, Backlog>): Promise<void> {
+    while (backlog.pending.size > 0) {
+      backlog.batch = new Set(backlog.pending);
+      backlog.requests = new AbortController();
+      await this.#write(backlog, backlog.requests.signal).catch((error: unknown) => {
+        for (const { reject } of backlog.batch) reject(error);
+      });
+    }
+    backlogs.delete(this.#key);
+  }
+
+  /** Swaps until it wins. Each swap has the additions that are pending by then, up to the first that overflows. */
+  async #write(backlog: Backlog, signal: AbortSignal): Promise<void> {
+    const { clock, closed, random } = this.#client;
+    let reading = this.#readOrCreate(signal);
     for (let losses = 1; ; losses++) {
-      const startMs = nowMs();
-      const base = await this.#readOrCreate(signal);
-      const sum = numberOf(base) + amount;
-      if (!Number.isSafeInteger(sum)) throw new ClientError("E_CONFIG", `${sum} is not an exact integer`);
-      const value = `${sum} ${randomUuid()}`;
-      if (await this.#swap(base, value, signal)) return sum;
-      await this.#backOff(losses, nowMs() - startMs, signal);
+      const base = await reading;
+      signal.throwIfAborted();
+      const totals = new Map<Addition, number>();
+      let total = numberOf(base);
+      for (const addition of backlog.pending) {
+        const sum = total + addition.amount;
+        if (Number.isSafeInteger(sum)) totals.set(addition, (total = sum));
+        else if (totals.size === 0) return addition.reject(inexact(sum));
+        else break;
+      }
+      backlog.batch = new Set(totals.keys());
+      const value = `${total} ${randomUuid()}`;
+      const startMs = clock.monotonicMs?.() ?? 0;
+      const rejection = await this.#swap(base, value, signal);
+      if (rejection !== null) {
+        // Without backoff, thousands of clients that reconnect after an outage could livelock. The delay grows only
+        // quadratically, because the last winner retries immediately and would starve clients that wait longer.
+        const unitMs = Math.max(1, BACKOFF_SHARE * ((clock.monotonicMs?.() ?? 0) - startMs));
+        const delayMs = random() * Math.min(unitMs * losses ** 2, LONGEST_PAUSE_MS);
+        // The next read overlaps the lookup. If the lookup shows a win, the read is cancelled and never awaited.
+        reading = pause(clock, delayMs, [signal, closed]).then(() => this.#readOrCreate(signal));
+        reading.catch(() => undefined);
+        if (!(await this.#wasFirst(base, value, rejection.isSentOnce, signal))) continue;
+      }
+      for (const [{ resolve }, sum] of totals) resolve(sum);
+      return;
     }
   }
 
-  /**
-   * Backs off after a lost race. Without backoff, thousands of clients reconnecting after an outage could
-   * livelock on failed swaps. The delay is a multiple of the lost attempt's duration. It grows only
-   * quadratically, because the last winner retries immediately and would starve clients that wait longer.
-   */
-  #backOff(losses: number, attemptMs: number, signal: AbortSignal | undefined): Promise<void> {
-    const { clock, closed, random } = this.#client;
-    const delayMs = random() * Math.min(Math.max(1, attemptMs) * losses ** 2, LONGEST_PAUSE_MS);
-    return pause(clock, delayMs, signal === undefined ? closed : [signal, closed]);
-  }
-
-  /** Attempts the swap and returns whether it was the first write after `base`. */
-  async #swap(base: Node, value: string, signal: AbortSignal | undefined): Promise<boolean> {
+  /** Attempts the swap. Returns null unless the server rejects its comparison. */
+  async #swap(
+    base: Node,
+    value: string,
+    signal: AbortSignal,
+  ): Promise<{ readonly isSentOnce: boolean } | null> {
     let callCount = 0;
-    let isSentOnce = false;
     try {
       await retry(this.#client, signal, () => {
         callCount++;
@@ -105,17 +166,21 @@ export class Counter {
           signal,
         });
       });
-      return true;
+      return null;
     } catch (error) {
       if (!isCode(error, EtcdErrorCode.CompareFailed)) throw error;
-      isSentOnce = callCount === 1 && error.attempts.length === 0;
+      return { isSentOnce: callCount === 1 && error.attempts.length === 0 };
     }
+  }
+
+  /** Returns whether `value` was the first write after `base`. Even a browser or a proxy can resend a swap. */
+  async #wasFirst(base: Node, value: string, isSentOnce: boolean, signal: AbortSignal): Promise<boolean> {
     const changes = this.#client.watch(this.#key, { from: base.modifiedIndex + 1, seen: true, signal });
     const change = changes.next();
     if (isSentOnce) {
       // There may be no event to wait for: refreshes produce none, and a restore drops earlier events.
       const { clock, closed } = this.#client;
-      await pause(clock, SILENCE_MS, signal === undefined ? closed : [signal, closed], change);
+      await pause(clock, SILENCE_MS, [signal, closed], change);
       await changes.return();
     }
     const event = (await change).value;
@@ -125,7 +190,7 @@ export class Counter {
     throw new ClientError("E_HISTORY_CLEARED", message, { outcomeUnknown: true });
   }
 
-  async #readOrCreate(signal: AbortSignal | undefined): Promise<Node> {
+  async #readOrCreate(signal: AbortSignal): Promise<Node> {
     for (;;) {
       const node = await this.#read(signal);
       if (node !== null) return node;
@@ -150,6 +215,10 @@ export class Counter {
       throw error;
     }
   }
+}
+
+function inexact(number: number): ClientError {
+  return new ClientError("E_CONFIG", `${number} is not an exact integer`);
 }
 
 function numberOf({ key, value }: Node): number {

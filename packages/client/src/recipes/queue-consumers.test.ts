@@ -153,15 +153,16 @@ describe("QueueItem.commit", () => {
   });
 });
 
-test("concurrent additions on one counter do not compete", async () => {
+test("concurrent additions on one client share a write", async () => {
   const { connect, paths } = await start(0);
-  const counter = new Counter(connect(), "/n");
+  const client = connect();
+  const counter = new Counter(client, "/n");
   const cancelled = counter.add(100, { signal: AbortSignal.abort("enough") });
-  const sums = Promise.all([1, 2, 3, 4].map((amount) => counter.add(amount)));
+  const sums = Promise.all([1, 2, 3, 4].map((amount) => new Counter(client, "/n").add(amount)));
 
   await expect(cancelled).rejects.toBe("enough");
   expect(await sums).toEqual([1, 3, 6, 10]);
-  expect(paths).toHaveLength(2 + 4 * 2);
+  expect(paths).toHaveLength(2 + 2);
 });
 
 test("a check of a missing node explains the alternative", async () => {

@@ -33,6 +33,11 @@ const WINDOW_DECAY = 0.8;
  * that act before they see the first claim then does not depend on how many there are.
  */
 const IDLE_CONSUMERS = 400;
+/**
+ * A consumer that wins a new item claims the next ones without delay, until it loses this many in a row. Others win only
+ * while all such consumers are busy, so their number follows the load instead of the number of idle consumers.
+ */
+const EAGER_LOSSES_MAX = 12;
 /** After this many lost rounds in a row, tickets evidently do not help, and the dispatcher backs off. */
 const LOST_ROUNDS_MAX = 3;
 
@@ -62,6 +67,7 @@ export class Dispatcher {
   /** The contention window, from which each delay is drawn. */
   #windowMs = 0;
   #stretch = 1;
+  #eagerLossesLeft = 0;
 
   constructor(client: Client, directory: string, ttl: number) {
     this.#client = client;
@@ -149,12 +155,16 @@ export class Dispatcher {
       available() === undefined ? ([...this.#takers][0]?.step ?? null) : null;
     const offer = (item: Node): void => {
       const taker = available();
-      if (taker !== undefined) void this.#step(taker, () => this.#claim(taker, item));
+      if (taker === undefined) return;
+      void this.#step(taker, async () => {
+        if (await this.#claim(taker, item)) this.#eagerLossesLeft = EAGER_LOSSES_MAX;
+      });
     };
-    const delayMs = (): number =>
-      (Math.min(MAX_DELAY_MS, this.#windowMs * this.#stretch) *
-        Math.log1p(this.#client.random() * IDLE_CONSUMERS)) /
-      Math.log1p(IDLE_CONSUMERS);
+    const delayMs = (): number => {
+      if (this.#eagerLossesLeft > 0) return 0;
+      const share = Math.log1p(this.#client.random() * IDLE_CONSUMERS) / Math.log1p(IDLE_CONSUMERS);
+      return share * Math.min(MAX_DELAY_MS, this.#windowMs * this.#stretch);
+    };
     const options = { head, delayMs, busy, offer, signal };
     const unreserved = await waitForItems(this.#client, this.#directory, options);
     // Under contention, write tickets before reading. Until the other idle consumers see one, more of them wake up.
@@ -190,7 +200,8 @@ export class Dispatcher {
   }
 
   #widenWindow(): void {
-    this.#windowMs = Math.min(MAX_WINDOW_MS, Math.max(MIN_WINDOW_MS, this.#windowMs * WINDOW_GROWTH));
+    if (this.#eagerLossesLeft > 0) this.#eagerLossesLeft--;
+    else this.#windowMs = Math.min(MAX_WINDOW_MS, Math.max(MIN_WINDOW_MS, this.#windowMs * WINDOW_GROWTH));
   }
 
   async #dropTicket(taker: Taker): Promise<void> {

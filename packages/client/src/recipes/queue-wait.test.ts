@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { NO_FAULTS, simulate } from "../simulation.test.support.ts";
+import { Queue } from "./queue.ts";
 import { waitForItems } from "./queue-wait.ts";
 
 function start(busy: () => Promise<void> | null = () => null) {
@@ -45,4 +46,27 @@ test("rechecks the queue only when no items arrive", async () => {
 
   expect(await logAfter(20_000)).toEqual([]);
   expect(await logAfter(20_000)).toEqual(["read 0"]);
+});
+
+test("offers the next item without a read, even before the event of the previous claim", async () => {
+  const { server, logAfter } = start();
+  server.put("/q/items/1", "");
+  await logAfter(2_000);
+  server.put("/q/items/2", "");
+
+  expect(await logAfter(2_000)).toEqual(["claim /q/items/1", "claim /q/items/2"]);
+});
+
+test("a recent winner claims a new item without delay, even after a lost race", async () => {
+  const { time, server, connect } = simulate(1, NO_FAULTS);
+  const queue = new Queue(connect(), "/q", { ttl: 60 });
+  time.after(1_000, () => server.put("/q/items/1", ""));
+  await time.run((await time.run(queue.take())).done());
+  const putAtMs = time.nowMs + 2_000;
+  time.after(1_000, () => ["items/2", "claims/2"].forEach((key) => server.put(`/q/${key}`, "")));
+  time.after(2_000, () => server.put("/q/items/3", ""));
+
+  await time.run(queue.take());
+
+  expect(time.nowMs - putAtMs).toBeLessThan(100); // The smallest contention window is 250 ms.
 });

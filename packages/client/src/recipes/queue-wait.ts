@@ -52,6 +52,7 @@ export async function waitForItems(client: Client, directory: string, options: W
       } else if (isAmongFirst(free, tickets.size, name)) timers.delete(name);
       else if (item === null || free.size > 1) wake();
       else {
+        free.delete(name); // Whichever consumer wins, the item does not hold up the next one.
         offer(item);
         timers.set(
           name,
