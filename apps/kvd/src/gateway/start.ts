@@ -101,7 +101,7 @@ export async function startGateway(
     logger: log,
     requestLogger: logger.child({ pkg: "etcdhttp" }),
     waitsForWrites: true,
-    audit: auditLog === null ? undefined : { write: auditLog.write, prefixes: config.auditLog.prefixes },
+    audit: auditLog?.options(config.auditLog.prefixes),
   });
   etcdTls.watch();
   const stopped = Promise.withResolvers<StopReason>();

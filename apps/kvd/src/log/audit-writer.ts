@@ -11,7 +11,7 @@ import { dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
 import { WarningLimiter } from "@kv/rafthttp";
-import { systemClock } from "@kv/server";
+import { systemClock, type AuditLogOptions } from "@kv/server";
 import { KvdError } from "../errors.ts";
 import type { Logger } from "./logger.ts";
 import { nonBlocking } from "./stderr-writer.ts";
@@ -49,6 +49,7 @@ export class AuditWriter {
   readonly #path: string;
   readonly #logger: Logger;
   readonly #warnings: WarningLimiter;
+  readonly #closing = new AbortController();
   #destination: Destination;
   #batch = "";
   #dueAtMs = 0;
@@ -94,6 +95,11 @@ export class AuditWriter {
     }
   }
 
+  /** Returns the options of an audit log that writes here, and whose last summaries `flush` includes. */
+  options(prefixes: readonly string[]): AuditLogOptions {
+    return { write: this.write, prefixes, summarizeUntil: this.#closing.signal };
+  }
+
   /** Queues one line, which ends with its only newline. */
   readonly write = (line: string): void => {
     if (this.#queuedBytes + this.#batch.length > QUEUE_MAX_BYTES)
@@ -104,6 +110,7 @@ export class AuditWriter {
 
   /** Waits up to `timeoutMs` for the queued records to be written, and reports the rest as dropped. Call it last. */
   async flush(timeoutMs: number = FLUSH_TIMEOUT_MS): Promise<void> {
+    this.#closing.abort();
     this.#submit();
     await Promise.race([this.#draining, delay(timeoutMs, undefined, { ref: false })]);
     if (this.#queue.length === 0) return;

@@ -88,7 +88,7 @@ export async function startMember(
   checkInitialCluster(config.server.initialCluster);
   const rootPassword = await readPassword(config.rootPasswordFile, "root-password-file");
   const auditLog = config.auditLog.path === "" ? null : await AuditWriter.open(config.auditLog.path, log);
-  const audit = auditLog === null ? undefined : { write: auditLog.write, prefixes: config.auditLog.prefixes };
+  const audit = auditLog?.options(config.auditLog.prefixes);
   const known = await withSrvCluster(config, logger);
 
   const limits = openConnectionLimits(log);

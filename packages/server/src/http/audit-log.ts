@@ -10,6 +10,8 @@ import { verifiedUser } from "../runtime/client-identity.ts";
 import { PROBE_KEY } from "../auth/failure-log.ts";
 import type { Logger } from "../runtime/logger.ts";
 import { REJECTION_HEADER } from "../errors/rejection-header.ts";
+import { systemClock } from "../runtime/clock.ts";
+import { auditLine, AuditRepeats } from "./audit-repeats.ts";
 
 /** The destination and scope of an audit log. */
 export interface AuditLogOptions {
@@ -20,6 +22,13 @@ export interface AuditLogOptions {
    * administrative actions are always recorded. Default: all keys.
    */
   readonly prefixes?: readonly string[];
+  /**
+   * Summarizes repeated denials until this signal aborts, which writes the last summaries. Default: every denial has
+   * its own record.
+   *
+   * @internal
+   */
+  readonly summarizeUntil?: AbortSignal;
 }
 
 /** What a request did to the resource at its path. */
@@ -35,7 +44,9 @@ const LEASE_RENEWAL = /^\/kv\/leases\/[^/]+\/renew$/;
 const NEEDS_ESCAPE = /[^ !#-[\]-~]/;
 
 /** Wraps a member's client handler. Apply it outside other middleware, so that it records their denials too. */
-export function withAuditLog(handler: HttpHandler, { write, prefixes = [] }: AuditLogOptions): HttpHandler {
+export function withAuditLog(handler: HttpHandler, input: AuditLogOptions): HttpHandler {
+  const { write, prefixes = [], summarizeUntil } = input;
+  const denials = summarizeUntil && new AuditRepeats(write, systemClock, summarizeUntil);
   // A write to an ancestor can delete the prefix, directly or by setting a TTL.
   const isCovered = (key: string): boolean =>
     key === "/" || prefixes.some((prefix) => key.startsWith(prefix) || prefix.startsWith(`${key}/`));
@@ -50,12 +61,16 @@ export function withAuditLog(handler: HttpHandler, { write, prefixes = [] }: Aud
     const record = new AuditRecord(request, !isRead && !LEASE_RENEWAL.test(request.path));
     const respond = (response: HttpResponse): HttpResponse => {
       const outcome = outcomeOf(record, response);
-      if (isWanted(record, outcome)) write(lineOf(request, remote, record, outcome, response));
+      if (!isWanted(record, outcome)) return response;
+      const fields = fieldsOf(request, remote, record, outcome, response);
+      if (outcome === "denied" && denials !== undefined) denials.add(timestamp(), fields);
+      else write(auditLine(timestamp(), fields));
       return response;
     };
     const fail = (error: unknown): never => {
       const outcome = error instanceof HttpBodyError ? "failed" : "unknown";
-      if (isWanted(record, outcome)) write(lineOf(request, remote, record, outcome, null));
+      if (isWanted(record, outcome))
+        write(auditLine(timestamp(), fieldsOf(request, remote, record, outcome, null)));
       throw error;
     };
     let response: ReturnType<HttpHandler>;
@@ -95,7 +110,7 @@ function outcomeOf({ isDenied, isUnknown }: AuditRecord, response: HttpResponse)
   return status < 300 ? "ok" : "failed";
 }
 
-function lineOf(
+function fieldsOf(
   request: HttpRequest,
   { address, commonName }: HttpRequest["remote"],
   { keys, deletes, index, details }: AuditRecord,
@@ -104,7 +119,7 @@ function lineOf(
 ): string {
   const user = verifiedUser(request);
   const forwardedFor = request.header("x-forwarded-for");
-  let line = `{"time":"${timestamp()}","user":${user === null ? null : quote(user)},"address":"${address}"`;
+  let line = `"user":${user === null ? null : quote(user)},"address":"${address}"`;
   if (commonName !== undefined) line += `,"certificate":${quote(commonName)}`;
   // Proxies append to the header, so its end is the most reliable part.
   if (forwardedFor !== undefined) line += `,"forwardedFor":${quote(forwardedFor.slice(-TEXT_MAX_UNITS))}`;
@@ -118,7 +133,7 @@ function lineOf(
   if (reason !== null) line += `,"reason":${quote(reason)}`;
   const applied =
     outcome === "ok" && response !== null ? (index ?? headerOf(response, "X-Etcd-Index")) : null;
-  return `${line},"index":${applied},"outcome":"${outcome}","status":${response?.status ?? null}}\n`;
+  return `${line},"index":${applied},"outcome":"${outcome}","status":${response?.status ?? null}`;
 }
 
 function headerOf({ headers }: HttpResponse, wanted: string): string | null {

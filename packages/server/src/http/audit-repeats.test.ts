@@ -1,0 +1,54 @@
+import { expect, test } from "vitest";
+import { ManualClock } from "../server.test.support.ts";
+import { withAuditLog } from "./audit-log.ts";
+import { AuditRepeats } from "./audit-repeats.ts";
+import { fakeRequest } from "./testing/fake-request.ts";
+
+function setUp() {
+  const [clock, closing] = [new ManualClock(), new AbortController()];
+  const records: { key?: string; count?: number }[] = [];
+  const write = (line: string) => void records.push(JSON.parse(line));
+  return { clock, closing, records, write, repeats: new AuditRepeats(write, clock, closing.signal) };
+}
+
+test("writes the first record immediately, and its repeats at the end of the interval", () => {
+  const { clock, records, repeats } = setUp();
+  for (const time of ["1", "2", "3"]) repeats.add(time, '"key":"a"');
+  repeats.add("4", '"key":"b"');
+  expect(records.splice(0)).toEqual([
+    { time: "1", key: "a" },
+    { time: "4", key: "b" },
+  ]);
+  clock.advance(10_000);
+  expect(records).toEqual([{ time: "3", key: "a", count: 2, firstTime: "2" }]);
+});
+
+test("ends the interval early instead of growing or losing a count", () => {
+  const { closing, records, repeats } = setUp();
+  for (let i = 0; i < 9_000; i++) repeats.add("1", `"key":"${String(Math.floor(i / 3)).padEnd(1_000)}"`);
+  expect(records.filter(({ count }) => count === 2).length).toBeGreaterThan(1_900);
+  closing.abort();
+  expect(records.reduce((sum, { count = 1 }) => sum + count, 0)).toBe(9_000);
+});
+
+test("summarizes only denials, per client and operation, and holds nothing back after shutdown", async () => {
+  const { closing, records, write } = setUp();
+  const handler = withAuditLog(
+    ({ path }) => ({ status: path === "/ok" ? 200 : 401, headers: [], body: null }),
+    {
+      write,
+      summarizeUntil: closing.signal,
+    },
+  );
+  const send = (path: string, address = "a") => handler({ ...fakeRequest("PUT", path), remote: { address } });
+  for (let i = 0; i < 3; i++) await Promise.all([send("/ok"), send("/x"), send("/y"), send("/x", "b")]);
+  expect(records.splice(0)).toHaveLength(6);
+  closing.abort();
+  expect(records.splice(0)).toMatchObject([
+    { address: "a", operation: "PUT /x", outcome: "denied", count: 2 },
+    { address: "a", operation: "PUT /y", count: 2 },
+    { address: "b", operation: "PUT /x", count: 2 },
+  ]);
+  await Promise.all([send("/x"), send("/x")]);
+  expect(records).toHaveLength(2);
+});
