@@ -121,12 +121,22 @@ groups:
           runbook_url: "docs/operate/alerts.md#kvdleaselimit"
 
       - alert: KvdQuota
-        expr: max without (instance) (kv_quota_max_used_ratio{job="kvd"}) >= 0.8
+        # The second term covers lease quotas, whose users the metrics do not name. The third covers 1.1.0, which
+        # names nothing and reports the bytes in use as the ratio of a quota of 0.
+        expr: >
+          max without (instance) (kv_quota_used_ratio{job="kvd"}) >= 0.8
+          or max without (instance) (kv_quota_leases_max_used_ratio{job="kvd"}) >= 0.8
+          or (
+            clamp_max(max without (instance) (kv_quota_max_used_ratio{job="kvd"}), 1) >= 0.8
+            unless ignoring (directory) max without (instance) (kv_quota_used_ratio{job="kvd"}) >= 0.8
+          )
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "A quota is nearly used up"
-          description: "{{ $value | humanizePercentage }} of a quota is in use. kvctl quota list names it."
+          description: >-
+            {{ $value | humanizePercentage }} of
+            {{ with $labels.directory }}the quota of {{ printf "%q" . }} is in use.{{ else }}a quota is in use. kvctl quota list names it.{{ end }}
           runbook_url: "docs/operate/alerts.md#kvdquota"
 
       - alert: KvdRequestsFail

@@ -34,11 +34,15 @@ async function recordQuorumLoss(): Promise<{ readonly healthy: Page; readonly fa
     await keys("GET", leader.clientUrl, "/key");
     await keys("GET", leader.clientUrl, "/missing");
     await (await fetch(`${leader.clientUrl}/kv/raw/key`)).text();
+    // A level can be raised only once all members have reported their versions.
+    await (await fetch(`${leader.clientUrl}/kv/level`, { method: "PUT", body: '{"level":1}' })).text();
+    const quota = `${leader.clientUrl}/kv/quotas/bytes/${encodeURIComponent('a"\\\n')}`;
+    await (await fetch(quota, { method: "PUT", body: '{"limit":0}' })).text();
     const page = await scrape(leader.clientUrl);
     const count = (series: string): number =>
       [...page.keys()].filter((name) => name.startsWith(series)).length;
     const isComplete = count("kv_peer_clock_difference") === 2 && count("kv_peer_entries_behind") === 2;
-    return isComplete ? { first: leader, healthy: page } : null;
+    return isComplete && count("kv_quota_used_ratio") === 1 ? { first: leader, healthy: page } : null;
   });
   const others = cluster.others(first);
 
@@ -128,6 +132,7 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
     ["KvdMemoryBudget", (name) => (name === 'kv_memory_used_bytes{area="keys"}' ? 1e12 : undefined)],
     ["KvdLeaseLimit", (name) => (name === "kv_leases" ? 60_000 : undefined)],
     ["KvdQuota", (name) => (name === "kv_quota_max_used_ratio" ? 0.8 : undefined)],
+    ["KvdQuota", (name) => (name === "kv_quota_leases_max_used_ratio" ? 0.8 : undefined)],
     ["KvdAuditRecordsDropped", (name, n) => (name === "kv_audit_records_dropped_total" ? n : undefined)],
     ["KvdWritesRejected", (name, n) => (name === "kv_memory_rejected_writes_total" ? n : undefined)],
     [
@@ -145,6 +150,15 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
     await checkRules(dir, RULES, changed(change), [
       { expr: FIRING, minute: FAULT_AT - 1, samples: {} },
       { expr: FIRING, minute: END, samples: firing(alert) },
+    ]);
+  });
+
+  test("KvdQuota fires once for a full directory, and names it", async () => {
+    const scraped = changed((name) => (/^kv_quota_(?:max_)?used_ratio/.test(name) ? 1 : undefined));
+    const samples = { [`{directory=${JSON.stringify('/a"\\\n')}}`]: 1 };
+
+    await checkRules(dir, RULES, scraped, [
+      { expr: FIRING.replace("alertname", "directory"), minute: END, samples },
     ]);
   });
 
