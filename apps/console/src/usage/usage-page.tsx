@@ -16,6 +16,8 @@ const CLIENT_COLUMNS = [
   ["connections", "Connections"],
   ["watches", "Watches"],
   ["leases", "Leases"],
+  ["receivedBytes", "In/s"],
+  ["sentBytes", "Out/s"],
 ] as const;
 
 interface Client extends Readonly<Record<(typeof CLIENT_COLUMNS)[number][0], number>> {
@@ -116,7 +118,7 @@ function Quotas() {
           )}
           <Table label="Quotas" columns={["Applies to"]} numbers={["Used", "Limit", "Share"]}>
             {data.quotas
-              .toSorted((a, b) => b.used * a.limit - a.used * b.limit)
+              .toSorted((a, b) => usedRatio(b.used, b.limit) - usedRatio(a.used, a.limit))
               .map(({ kind, name, used, limit }) => (
                 <tr key={`${kind} ${name}`}>
                   <td>
@@ -137,13 +139,18 @@ function Quotas() {
 }
 
 function Clients() {
-  const { data, error } = usePoll<{ clients: Client[]; missing: string[] }>("/kv/top");
+  const { data, error } = usePoll<{ clients: Client[]; missing: string[]; missingBytes: string[] }>(
+    "/kv/top",
+  );
   return (
     <section>
       <h2>Clients</h2>
       <Problem text={error && `Failed to read the clients: ${error.message}`} />
       {data !== null && data.missing.length > 0 && (
         <p class="warning">These members did not report their clients: {data.missing.join(", ")}.</p>
+      )}
+      {data !== null && data.missingBytes.length > 0 && (
+        <p class="warning">These members are too old to count bytes: {data.missingBytes.join(", ")}.</p>
       )}
       {data !== null && (
         <Table label="Clients" columns={["Client"]} numbers={CLIENT_COLUMNS.map(([, title]) => title)}>
@@ -154,7 +161,9 @@ function Clients() {
               </td>
               {CLIENT_COLUMNS.map(([field]) => (
                 <td key={field} class="figure">
-                  {number(Math.round(client[field] * 10) / 10)}
+                  {field.endsWith("Bytes")
+                    ? size(Math.round(client[field]))
+                    : number(Math.round(client[field] * 10) / 10)}
                 </td>
               ))}
             </tr>
@@ -170,6 +179,11 @@ function describeKind({ kind, name }: Client): string {
   return kind === "guest" && name === "" ? "no owner" : kind;
 }
 
+/** A limit of 0 is empty if it is unused, and otherwise full. */
+function usedRatio(used: number, limit: number): number {
+  return limit > 0 ? used / limit : Math.sign(used);
+}
+
 function Meter(props: {
   readonly label: string;
   readonly used: number;
@@ -177,7 +191,7 @@ function Meter(props: {
   readonly isLimit?: boolean;
 }) {
   const { label, used, total, isLimit = false } = props;
-  const ratio = total > 0 ? used / total : Number(isLimit);
+  const ratio = usedRatio(used, total);
   return (
     <span class={isLimit && ratio >= WARNING_RATIO ? "meter high" : "meter"}>
       <progress aria-label={label} value={ratio} />

@@ -9,6 +9,9 @@ const MIB = 1024 * 1024;
 /** The used fraction of a limit at which the members log a warning too. */
 const WARNING_RATIO = 0.8;
 
+/** A warning states no percentage from this ratio on. */
+const PERCENTAGE_MAX_RATIO = 10;
+
 /** A field is null if the member is unreachable or does not report it. */
 export interface MemberMetrics {
   /** The program and its version, such as `kvd 1.2.0` or `etcd 2.3.8`. */
@@ -105,6 +108,8 @@ export function summarizeMetrics(members: readonly MemberMetrics[]): string[] {
 export function capacityWarnings(members: readonly (MemberReport | null)[]): string[] {
   const warning = (limit: string, command: string, ratioOf: (member: MemberReport) => number): string[] => {
     const ratio = Math.max(...members.map((member) => (member === null ? 0 : ratioOf(member))));
+    // For a quota of 0, a member that runs 1.1.0 reports the amount in use as the ratio.
+    if (ratio >= PERCENTAGE_MAX_RATIO) return [`More than 100% of ${limit} is in use. See kvctl ${command}.`];
     return ratio >= WARNING_RATIO
       ? [`${Math.round(100 * ratio)}% of ${limit} is in use. See kvctl ${command}.`]
       : [];

@@ -8,7 +8,7 @@ const USER_FLAG: Flag = { name: "user", kind: "text", help: "the user whose leas
 export const top: Command = {
   name: "top",
   usage: "",
-  summary: "show each user's requests, connections, watches and leases",
+  summary: "show each user's requests, bytes, watches and leases",
   example: "kvctl top",
   flags: [{ name: "once", kind: "boolean", help: "print once, even on a terminal" }],
   hasJson: true,

@@ -1,10 +1,12 @@
 // Runs `quota set`, `quota list` and `quota remove`. Import this file lazily.
 
+import type { Client } from "@kv/client";
 import * as z from "zod/mini";
 import { usageError } from "../flags/flags.ts";
 import { parse } from "../cluster/responses.ts";
 import { ownerFlag } from "../cli/arguments.ts";
 import type { Call } from "../cli/command.ts";
+import { bareMessage } from "../errors/format-error.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { formatTable } from "../io/table.ts";
 import { directoryPath, slowRequest } from "./requests.ts";
@@ -34,6 +36,11 @@ export async function setQuota(call: Call): Promise<void> {
   else printer.line(`Set the quota of ${name}, which uses ${usage}`);
   if (used > limit) printer.warn(`${name} already exceeds this quota, and cannot grow`);
   warnIfUnenforced(call, response.unenforcedBy);
+  if (kind !== "bytes") return;
+  // The quota is set, so a failed check must not fail the command.
+  await warnIfOvercommitted(call, client, signal).catch((error: unknown) =>
+    printer.warn(`cannot compare the quotas with the memory budget: ${bareMessage(error)}`),
+  );
 }
 
 export async function listQuotas(call: Call): Promise<void> {
@@ -65,6 +72,33 @@ export async function removeQuota(call: Call): Promise<void> {
   if (call.globals.output === "json")
     call.printer.json({ kind: user === undefined ? "bytes" : "leases", name });
   else call.printer.line(`Removed the quota of ${name}`);
+}
+
+async function warnIfOvercommitted(
+  call: Call,
+  client: Pick<Client, "request">,
+  signal?: AbortSignal,
+): Promise<void> {
+  // A stale read from another member could miss the new quota.
+  const read = (path: string) => client.request("GET", path, slowRequest(call, signal));
+  const [list, root] = await Promise.all([read("/kv/quotas"), read("/kv/usage/?stale=true")]);
+  const totalBytes = committedBytes(parse(z.object({ quotas: z.array(quotaSchema) }), list).quotas);
+  const { budgetBytes } = parse(z.object({ budgetBytes: z.nullable(z.number()) }), root);
+  if (budgetBytes !== null && totalBytes > budgetBytes)
+    call.printer.warn(
+      `the quotas add up to ${formatSize(totalBytes)}, which exceeds the memory budget of ${formatSize(budgetBytes)}; ` +
+        "the budget can fill before a quota does",
+    );
+}
+
+/** Returns the sum of the directories' quotas, without those that lie inside another. */
+export function committedBytes(quotas: readonly z.infer<typeof quotaSchema>[]): number {
+  const directories = quotas
+    .filter(({ kind }) => kind === "bytes")
+    .map(({ name, limit }) => ({ prefix: name === "/" ? name : `${name}/`, limit }));
+  return directories
+    .filter((inner) => !directories.some((outer) => outer !== inner && inner.prefix.startsWith(outer.prefix)))
+    .reduce((sum, { limit }) => sum + limit, 0);
 }
 
 function quotaPath(call: Call): string {

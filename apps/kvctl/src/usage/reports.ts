@@ -26,9 +26,13 @@ const clientsSchema = z.object({
       connections: count,
       watches: count,
       leases: count,
+      // A member that runs 1.1.0 counts no bytes.
+      receivedBytes: z.optional(count),
+      sentBytes: z.optional(count),
     }),
   ),
   missing: z.array(z.string()),
+  missingBytes: z.optional(z.array(z.string())),
 });
 
 type Clients = z.infer<typeof clientsSchema>;
@@ -92,16 +96,27 @@ export async function printDirectory(call: Call): Promise<void> {
 }
 
 function clientTable({ clients }: Clients): string {
-  const rows = clients.map(({ kind, name, requests, writes, errors, connections, watches, leases }) => [
-    kind === "user" ? name : name === "" ? `(${kind}s)` : `${kind}@${name}`,
-    ...[requests, writes, errors].map((rate) => rate.toFixed(1)),
-    ...[connections, watches, leases].map(String),
-  ]);
-  return formatTable(["CLIENT", "REQ/S", "WRITES/S", "ERRORS/S", "CONNS", "WATCHES", "LEASES"], rows);
+  const rows = clients.map(
+    ({ kind, name, requests, writes, errors, connections, watches, leases, ...bytes }) => [
+      kind === "user" ? name : name === "" ? `(${kind}s)` : `${kind}@${name}`,
+      ...[requests, writes, errors].map((rate) => rate.toFixed(1)),
+      ...[connections, watches, leases].map(String),
+      ...[bytes.receivedBytes, bytes.sentBytes].map((rate) =>
+        rate === undefined ? "-" : formatSize(Math.round(rate)),
+      ),
+    ],
+  );
+  return formatTable(
+    ["CLIENT", "REQ/S", "WRITES/S", "ERRORS/S", "CONNS", "WATCHES", "LEASES", "IN/S", "OUT/S"],
+    rows,
+  );
 }
 
-function warningsOf({ missing }: Clients): string[] {
-  return missing.map((name) => `member ${name} is not counted: it is unreachable or runs an older release`);
+function warningsOf({ missing, missingBytes = [] }: Clients): string[] {
+  return [
+    ...missing.map((name) => `member ${name} is not counted: it is unreachable or runs an older release`),
+    ...missingBytes.map((name) => `the bytes of member ${name} are not counted: it runs an older release`),
+  ];
 }
 
 function screenOf(clients: Clients): string[] {

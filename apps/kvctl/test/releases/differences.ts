@@ -36,6 +36,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     { reason: "The status has the new field `warnings`.", cases: ["cluster/status -o json"] },
   ],
   "1.1.0": [
+    { reason: "top has two more columns at the end, for bytes.", cases: ["top/columns"] },
     {
       reason: "Correction: a signal to kvctl's process group reaches the command's group, as in 1.0.0.",
       cases: ["lock/timeout stops a script with a trap"],

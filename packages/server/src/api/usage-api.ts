@@ -14,11 +14,16 @@ export interface QuotaStatus {
   readonly used: number;
 }
 
-/** The measures of a client. The first three are per second. */
-export const CLIENT_COLUMNS = ["requests", "writes", "errors", "connections", "watches", "leases"] as const;
+/** The measures of a client that are per second. The bytes are those that members receive from it and send to it. */
+export const CLIENT_RATES = ["requests", "writes", "errors", "receivedBytes", "sentBytes"] as const;
+
+/** All measures of a client. */
+export const CLIENT_COLUMNS: readonly ClientColumn[] = [...CLIENT_RATES, "connections", "watches", "leases"];
+
+type ClientColumn = (typeof CLIENT_RATES)[number] | "connections" | "watches" | "leases";
 
 /** A user, the guests at one address, or the sum of all clients that a table omits. */
-export interface ClientRow extends Record<(typeof CLIENT_COLUMNS)[number], number> {
+export interface ClientRow extends Record<ClientColumn, number> {
   readonly kind: "user" | "guest" | "other";
   readonly name: string;
 }
@@ -57,10 +62,18 @@ export interface ClientTracker {
 /** Usage reports and quotas. Reads are local, and writes need feature level 1. */
 export interface UsageService {
   readonly clients: ClientTracker;
-  /** Returns the heaviest clients of all members, and the names of the members that did not report. */
-  top(): Promise<{ readonly clients: readonly ClientRow[]; readonly missing: readonly string[] }>;
-  /** @throws {EtcdError} 100 if the key does not exist. */
-  directory(key: string): Promise<DirectoryUsage>;
+  /** Returns the heaviest clients of all members, and the names of the members that reported nothing or no bytes. */
+  top(): Promise<{
+    readonly clients: readonly ClientRow[];
+    readonly missing: readonly string[];
+    readonly missingBytes: readonly string[];
+  }>;
+  /**
+   * The totals always include hidden keys, and the children only with `listsHidden`.
+   *
+   * @throws {EtcdError} 100 if the key does not exist.
+   */
+  directory(key: string, options: { readonly listsHidden: boolean }): Promise<DirectoryUsage>;
   quotas(): readonly QuotaStatus[];
   /** Returns the names of the reachable members whose release ignores quotas. */
   unenforcedBy(): Promise<readonly string[]>;

@@ -9,8 +9,26 @@ export const CLIENTS_PATH = "/kv/clients";
 /** The most clients that a table names. One more row sums up the rest. */
 const ROWS_MAX = 100;
 
+/**
+ * The resources that rank a client, each with an idle amount that is added to its total. Otherwise the holder of the
+ * only lease would have a share of 100%, and rank above a hot loop.
+ */
+const RESOURCES = [
+  ["requests", 100],
+  ["writes", 100],
+  ["receivedBytes", 100_000],
+  ["sentBytes", 100_000],
+  ["connections", 100],
+  ["watches", 100],
+  ["leases", 100],
+] as const;
+
+/** A row as a peer reports it. A member that runs 1.1.0 counts no bytes. */
+export type ReportedRow = Omit<ClientRow, ByteColumn> & Partial<Record<ByteColumn, number | undefined>>;
+type ByteColumn = "receivedBytes" | "sentBytes";
+
 /** Returns the schema of a table. It is a function, so that it costs nothing at startup. */
-export function clientRowsSchema(): z.ZodType<ClientRow[]> {
+export function clientRowsSchema(): z.ZodType<ReportedRow[]> {
   const rate = z.number().describe("Per second, over the last 5 to 10 seconds.");
   return z.array(
     z.object({
@@ -22,6 +40,8 @@ export function clientRowsSchema(): z.ZodType<ClientRow[]> {
       connections: z.int(),
       watches: z.int(),
       leases: z.int(),
+      receivedBytes: z.number().optional().describe("Bytes per second from the client, including headers."),
+      sentBytes: z.number().optional().describe("Bytes per second to the client, including headers."),
     }),
   );
 }
@@ -50,7 +70,7 @@ export class ClientRows {
     return row;
   }
 
-  add(rows: readonly ClientRow[], factor: number = 1): void {
+  add(rows: readonly ReportedRow[], factor: number = 1): void {
     for (const row of rows) addRow(this.row(row.kind, row.name), row, factor);
   }
 
@@ -58,10 +78,15 @@ export class ClientRows {
     return Object.values(this.#byKind).flatMap((rows) => [...rows.values()]);
   }
 
-  /** Returns a bounded table. A row ranks by its largest number, so that a leak of any kind rises to the top. */
+  /** Returns a bounded table. A row ranks by its largest share of any resource, so that a leak of any kind rises to the top. */
   heaviest(): ClientRow[] {
     const { user, guest, other } = this.#byKind;
-    const ranked = [...user.values(), ...guest.values()].toSorted((a, b) => weightOf(b) - weightOf(a));
+    const total = emptyRow("other", "");
+    for (const row of this.all()) addRow(total, row, 1);
+    const ranked = [...user.values(), ...guest.values()]
+      .map((row) => ({ row, share: largestShare(row, total) }))
+      .toSorted((a, b) => b.share - a.share)
+      .map(({ row }) => row);
     const omitted = [...ranked.splice(ROWS_MAX), ...other.values()];
     const rest = emptyRow("other", "");
     for (const row of omitted) addRow(rest, row, 1);
@@ -70,14 +95,24 @@ export class ClientRows {
 }
 
 function emptyRow(kind: ClientRow["kind"], name: string): ClientRow {
-  return { kind, name, requests: 0, writes: 0, errors: 0, connections: 0, watches: 0, leases: 0 };
+  return {
+    kind,
+    name,
+    requests: 0,
+    writes: 0,
+    errors: 0,
+    connections: 0,
+    watches: 0,
+    leases: 0,
+    receivedBytes: 0,
+    sentBytes: 0,
+  };
 }
 
-function addRow(sum: ClientRow, row: ClientRow, factor: number): void {
-  for (const column of CLIENT_COLUMNS) sum[column] += row[column] * factor;
+function addRow(sum: ClientRow, row: ReportedRow, factor: number): void {
+  for (const column of CLIENT_COLUMNS) sum[column] += (row[column] ?? 0) * factor;
 }
 
-/** Writes and errors are among the requests, and watches among the connections. */
-function weightOf({ requests, connections, leases }: ClientRow): number {
-  return Math.max(requests, connections, leases);
+function largestShare(row: ClientRow, total: ClientRow): number {
+  return RESOURCES.reduce((most, [column, idle]) => Math.max(most, row[column] / (total[column] + idle)), 0);
 }

@@ -17,15 +17,18 @@ type Subtree = NonNullable<ReturnType<Store["usage"]["at"]>>;
 export function* largestChildren(
   usage: Store["usage"],
   key: string,
+  listsHidden: boolean,
 ): Generator<void, { readonly largest: readonly Subtree[]; readonly childCount: number }, void> {
   let largest: Subtree[] = [];
-  let [childCount, floorBytes] = [0, 0];
+  let [seenCount, childCount, floorBytes] = [0, 0, 0];
   for (const child of usage.children(storePath(key))) {
+    if (++seenCount % SLICE_CHILDREN === 0) yield;
+    if (!listsHidden && child.name.startsWith("_")) continue;
+    childCount++;
     if (child.sizeBytes > floorBytes && largest.push(child) === 2 * CHILDREN_MAX) {
       largest = keepLargest(largest);
       floorBytes = largest.at(-1)?.sizeBytes ?? 0;
     }
-    if (++childCount % SLICE_CHILDREN === 0) yield;
   }
   return { largest: keepLargest(largest), childCount };
 }

@@ -3,7 +3,8 @@
 import { fetchPeerRoute } from "@kv/rafthttp";
 import { ErrorCode, EtcdError, LEASE_LIMITS } from "@kv/store";
 import type { Member, Server } from "../api/server-api.ts";
-import type { ClientRow, DirectoryUsage, QuotaKind, QuotaStatus, UsageService } from "../api/usage-api.ts";
+import { CLIENT_RATES } from "../api/usage-api.ts";
+import type { DirectoryUsage, QuotaKind, QuotaStatus, UsageService } from "../api/usage-api.ts";
 import { parseJsonObject } from "../cluster/member.ts";
 import { dialOptions, type ServerConfig } from "../config/config.ts";
 import { requireFeatureLevel } from "../config/feature-level.ts";
@@ -16,7 +17,7 @@ import type { RaftStack } from "../replication/raft-stack.ts";
 import type { Clock } from "../runtime/clock.ts";
 import { runSliced } from "../scheduling/time-slicing.ts";
 import { ClientActivity } from "./client-activity.ts";
-import { ClientRows, CLIENTS_PATH, clientRowsSchema } from "./client-rows.ts";
+import { ClientRows, CLIENTS_PATH, clientRowsSchema, type ReportedRow } from "./client-rows.ts";
 import { childKey, largestChildren } from "./largest-children.ts";
 
 /** Quotas are exempt from the memory budget, and are parsed and listed in one step. */
@@ -55,17 +56,19 @@ export class MemberUsage implements UsageService {
     for (const [owner, count] of stack.store.usage.leasesByOwner)
       rows.row(owner === null ? "guest" : "user", owner ?? "").leases = count;
     const clients = rows.heaviest();
-    for (const row of clients)
-      for (const rate of ["requests", "writes", "errors"] as const)
-        row[rate] = Math.round(row[rate] * 10) / 10;
-    return { clients, missing: peers.filter((_, at) => reports[at] === null).map(nameOf) };
+    for (const row of clients) for (const rate of CLIENT_RATES) row[rate] = Math.round(row[rate] * 10) / 10;
+    const missing = peers.filter((_, at) => reports[at] === null);
+    const missingBytes = peers.filter(
+      (_, at) => reports[at]?.some((row) => row.sentBytes === undefined) === true,
+    );
+    return { clients, missing: missing.map(nameOf), missingBytes: missingBytes.map(nameOf) };
   }
 
-  async directory(key: string): Promise<DirectoryUsage> {
+  async directory(key: string, { listsHidden }: { readonly listsHidden: boolean }): Promise<DirectoryUsage> {
     const { store, memory } = this.#deps.stack;
     const total = store.usage.at(storePath(key));
     if (total === null) throw new EtcdError(ErrorCode.KeyNotFound, storePath(key), store.index);
-    const { largest, childCount } = await runSliced(largestChildren(store.usage, key));
+    const { largest, childCount } = await runSliced(largestChildren(store.usage, key, listsHidden));
     this.#table.refresh();
     const usageOf = (name: string, { fileCount, sizeBytes, value }: typeof total) => ({
       key: name,
@@ -136,7 +139,7 @@ export class MemberUsage implements UsageService {
   }
 
   /** Returns null if the peer is unreachable or lacks the route, or if another process responds at its URL. */
-  #reportOf({ id, peerUrls }: Member): Promise<ClientRow[] | null> {
+  #reportOf({ id, peerUrls }: Member): Promise<ReportedRow[] | null> {
     const options = { ...dialOptions(this.#deps.config), timeoutMs: PEER_TIMEOUT_MS };
     return Promise.any(peerUrls.map((url) => fetchPeerRoute(url, CLIENTS_PATH, options))).then(
       (text) => {

@@ -173,6 +173,26 @@ test("reports the largest children, including hidden ones", async () => {
   expect(await api.send("GET /kv/usage/missing")).toMatchObject([404, { cause: "/missing" }]);
 });
 
+test("a user sees the usage and quotas of what it may read, and no hidden name", async () => {
+  await using api = await TestApi.start();
+  await api.txn({ writes: ["/alice/k", "/alice/_h/k", "/alice2/k"].map((key) => set(key)) });
+  await api.enableAuth();
+  for (const path of ["", "alice", "alice/_h/d", "alice/new", "alice2"])
+    await api.send(`PUT /kv/quotas/bytes/${path}`, { limit: 9_000 }, "root");
+  for (const user of ["alice", "root"]) await api.send(`PUT /kv/quotas/leases/${user}`, { limit: 1 }, "root");
+
+  expect(await api.send("GET /kv/usage/alice", undefined, "alice")).toMatchObject([
+    200,
+    { keys: 2, quotaBytes: 9_000, childCount: 1, children: [{ key: "/alice/k" }] },
+  ]);
+  for (const key of ["/", "/alice2", "/missing"])
+    expect((await api.send(`GET /kv/usage${key}`, undefined, "alice"))[0], key).toBe(401);
+  expect((await api.send("GET /kv/quotas", undefined, "alice"))[1]).toMatchObject({
+    quotas: [{ name: "/alice" }, { name: "/alice/new" }, { name: "alice" }],
+  });
+  expect((await api.send("GET /kv/quotas"))[1]).toMatchObject({ quotas: [] });
+});
+
 test("every route is counted under its declared name, and unknown paths under one", async () => {
   await using api = await TestApi.start();
   await api.enableAuth();

@@ -1,9 +1,12 @@
-// The routes that show who uses what: /kv/top, /kv/usage and /kv/quotas. All of them require root.
+// The routes that show who uses what: /kv/top, /kv/usage and /kv/quotas.
+// A user sees the directories that it may read recursively. Everything else requires root.
 
 import { z } from "zod";
-import type { QuotaKind, UsageService } from "../../api/usage-api.ts";
+import type { QuotaKind, QuotaStatus, UsageService } from "../../api/usage-api.ts";
 import { audit } from "../../auth/audit-record.ts";
 import { USERS } from "../../auth/auth-store.ts";
+import { isPermitted, type Identity } from "../../auth/authorizer.ts";
+import type { KeyAccess } from "../../auth/role.ts";
 import { clientRowsSchema } from "../../usage/client-rows.ts";
 import type { KvCall } from "./call.ts";
 import { cleanKey } from "./coding.ts";
@@ -34,6 +37,7 @@ export function usageRoutes({ server: { usage } }: KvDeps): Route[] {
         200: z.object({
           clients: clientRowsSchema(),
           missing: z.array(z.string()).describe("The members that did not report."),
+          missingBytes: z.array(z.string()).describe("The members whose release counts no bytes."),
         }),
       }),
       handle: usage ? async (call) => call.json(await usage.top()) : null,
@@ -42,7 +46,8 @@ export function usageRoutes({ server: { usage } }: KvDeps): Route[] {
       ...common,
       path: "/kv/usage/*",
       id: "getUsage",
-      summary: "Get the memory use of a directory and its 100 largest children; requires root",
+      summary: "Get the memory use of a directory and its 100 largest children",
+      access: "caller",
       query: readQuery,
       responses() {
         const counts = { keys: z.int(), bytes: z.int(), quotaBytes: z.int().optional() };
@@ -63,7 +68,8 @@ export function quotaRoutes({ server: { usage } }: KvDeps): Route[] {
       method: "GET",
       path: "/kv/quotas",
       id: "listQuotas",
-      summary: "List the quotas and their use; requires root",
+      summary: "List the quotas that the caller may see, and their use",
+      access: "caller",
       audit: null,
       query: readQuery,
       responses: () => ({ 200: enforcementSchema().extend({ quotas: z.array(quotaSchema()) }) }),
@@ -97,13 +103,16 @@ export function quotaRoutes({ server: { usage } }: KvDeps): Route[] {
 
 async function showDirectory(call: KvCall, usage: UsageService, stale: boolean) {
   const key = cleanKey(call.param || "/");
-  await prepareRead(call, stale);
-  return call.json(await usage.directory(key));
+  const { identity } = await call.prepareRead(stale, (caller) => caller.require(subtreeRead(key)));
+  // No listing reveals the name of a hidden key, so applications may rely on it being secret.
+  return call.json(await usage.directory(key, { listsHidden: identity.isRoot }));
 }
 
 async function listQuotas(call: KvCall, usage: UsageService, stale: boolean) {
-  await prepareRead(call, stale);
-  const quotas = usage.quotas();
+  const { identity } = await call.prepareRead(stale, (caller) => caller.requireAny("read"));
+  const isVisible = ({ kind, name }: QuotaStatus): boolean =>
+    kind === "leases" ? name === identity.name : isListable(identity, name);
+  const quotas = usage.quotas().filter((quota) => identity.isRoot || isVisible(quota));
   return call.json({ quotas, unenforcedBy: quotas.length === 0 ? [] : await usage.unenforcedBy() });
 }
 
@@ -115,7 +124,7 @@ export function requireUser(call: KvCall, name: string): void {
 async function setQuota(call: KvCall, usage: UsageService, kind: QuotaKind, limit: number) {
   audit(call.request, { keys: null, details: { limit } }); // the request writes no key
   const name = quotaName(call, kind);
-  await prepareRead(call, false);
+  await call.prepareRead(false, (caller) => caller.requireRoot());
   // A quota for a misspelled name would protect nothing.
   if (kind === "leases") requireUser(call, name);
   const quota = await usage.setQuota(kind, name, limit);
@@ -134,8 +143,15 @@ function quotaName({ param }: KvCall, kind: QuotaKind): string {
   return kind === "bytes" ? cleanKey(param) : param;
 }
 
-function prepareRead(call: KvCall, stale: boolean): Promise<unknown> {
-  return call.prepareRead(stale, (caller) => caller.requireRoot());
+function subtreeRead(key: string): KeyAccess {
+  return { key, isWrite: false, recursive: true };
+}
+
+/** Whether the caller may read a directory, and its permissions already name any hidden part of the path. */
+function isListable(identity: Identity, key: string): boolean {
+  const hiddenEnd = key.includes("/_") ? `${key}/`.indexOf("/", key.lastIndexOf("/_") + 1) : 0;
+  const read = identity.read.filter((pattern) => pattern.startsWith(key.slice(0, hiddenEnd)));
+  return isPermitted({ ...identity, read }, subtreeRead(key));
 }
 
 function quotaSchema(): z.ZodObject {
