@@ -110,3 +110,11 @@ test("a stalled reader does not prevent shutdown, which logs the final count", a
   expect(writer.droppedCount).toBeGreaterThan(overflowCount);
   expect(coded(lines).at(-1)).toContain(`reason=shutdown timed out totalCount=${writer.droppedCount}`);
 });
+
+test("flush includes the records that its signal releases", async () => {
+  const writer = await open();
+  const options = writer.options([]);
+  options.summarizeUntil?.addEventListener("abort", () => options.write("summary\n"));
+  await write(writer, "first");
+  expect(readFileSync(path, "utf8")).toBe("first\nsummary\n");
+});

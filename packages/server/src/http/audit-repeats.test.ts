@@ -11,12 +11,12 @@ function setUp() {
   return { clock, closing, records, write, repeats: new AuditRepeats(write, clock, closing.signal) };
 }
 
-test("writes the first record immediately, and its repeats at the end of the interval", () => {
+test("writes the first records immediately, and further repeats at the end of the interval", () => {
   const { clock, records, repeats } = setUp();
-  for (const time of ["1", "2", "3"]) repeats.add(time, '"key":"a"');
+  for (const time of "111111111123") repeats.add(time, '"key":"a"');
   repeats.add("4", '"key":"b"');
   expect(records.splice(0)).toEqual([
-    { time: "1", key: "a" },
+    ...Array.from({ length: 10 }, () => ({ time: "1", key: "a" })),
     { time: "4", key: "b" },
   ]);
   clock.advance(10_000);
@@ -25,10 +25,10 @@ test("writes the first record immediately, and its repeats at the end of the int
 
 test("ends the interval early instead of growing or losing a count", () => {
   const { closing, records, repeats } = setUp();
-  for (let i = 0; i < 9_000; i++) repeats.add("1", `"key":"${String(Math.floor(i / 3)).padEnd(1_000)}"`);
+  for (let i = 0; i < 36_000; i++) repeats.add("1", `"key":"${String(Math.floor(i / 12)).padEnd(1_000)}"`);
   expect(records.filter(({ count }) => count === 2).length).toBeGreaterThan(1_900);
   closing.abort();
-  expect(records.reduce((sum, { count = 1 }) => sum + count, 0)).toBe(9_000);
+  expect(records.reduce((sum, { count = 1 }) => sum + count, 0)).toBe(36_000);
 });
 
 test("summarizes only denials, per client and operation, and holds nothing back after shutdown", async () => {
@@ -41,14 +41,14 @@ test("summarizes only denials, per client and operation, and holds nothing back 
     },
   );
   const send = (path: string, address = "a") => handler({ ...fakeRequest("PUT", path), remote: { address } });
-  for (let i = 0; i < 3; i++) await Promise.all([send("/ok"), send("/x"), send("/y"), send("/x", "b")]);
-  expect(records.splice(0)).toHaveLength(6);
+  for (let i = 0; i < 12; i++) await Promise.all([send("/ok"), send("/x"), send("/y"), send("/x", "b")]);
+  expect(records.splice(0)).toHaveLength(12 + 3 * 10);
   closing.abort();
   expect(records.splice(0)).toMatchObject([
     { address: "a", operation: "PUT /x", outcome: "denied", count: 2 },
     { address: "a", operation: "PUT /y", count: 2 },
     { address: "b", operation: "PUT /x", count: 2 },
   ]);
-  await Promise.all([send("/x"), send("/x")]);
-  expect(records).toHaveLength(2);
+  for (let i = 0; i < 12; i++) await send("/x");
+  expect(records).toHaveLength(12);
 });
