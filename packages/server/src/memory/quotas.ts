@@ -7,7 +7,7 @@
 
 import type { Store } from "@kv/store";
 import { isV2Request, type Proposal } from "../entries/kinds.ts";
-import { quotaMetrics, type QuotaMetrics } from "../stats/quota-metrics.ts";
+import { quotaMetrics, type QuotaMetrics } from "./quota-metrics.ts";
 import { isQueueClaim } from "./queue-claim.ts";
 import { QuotaTable, type Quota } from "./quota-table.ts";
 import { changesOf, growthBound, subtreeGrowth, type Change } from "./subtree-growth.ts";

@@ -5,7 +5,7 @@ import type { NodeId } from "@kv/raft";
 import type { SendingType } from "@kv/rafthttp";
 import type { StoreStats } from "@kv/store";
 import type { MemoryMetrics } from "../memory/budget.ts";
-import type { QuotaMetrics } from "./quota-metrics.ts";
+import type { QuotaMetrics } from "../memory/quota-metrics.ts";
 
 /** Bucket bounds in seconds: 1 ms, doubled 13 times. */
 const SLOW_BOUNDS: readonly number[] = doubled(0.001, 14);

@@ -1,6 +1,6 @@
 // Selects the quotas that the metrics name. Metrics need no credentials, so they name directories but never a user.
 
-import { usedRatio, type QuotaTable } from "../memory/quota-table.ts";
+import { usedRatio, type QuotaTable } from "./quota-table.ts";
 
 /** The metrics name this many of the fullest directories, and as many of those that rejected a write last. */
 const NAMED_MAX = 20;
