@@ -44,7 +44,7 @@ test("recipes work with another copy's client, leases and transactions", async (
 test("the copies agree on which errors are temporary and which requests are hedged", async () => {
   const { signal } = new AbortController();
   const attempts = [{ endpoint: "", code: "E_BAD_RESPONSE", message: "", status: 404 }] as const;
-  const error = markTransient(new first.ClientError("E_BAD_RESPONSE", "", { attempts }), attempts);
+  const error = markTransient(new first.ClientError("E_BAD_RESPONSE", "", { attempts }));
   (await import("./transport/failover.ts")).markHedged(signal);
 
   expect((await import("./transport/retry.ts")).isRetryable(error)).toBe(true);

@@ -59,6 +59,8 @@ const replaced = Object.assign(new Error("SSL routines:ssl3_read_bytes:tlsv1 ale
 test.each([
   ["expires and is renewed", expired],
   ["cannot be read while it is replaced", replaced],
+  ["is a proxy's fallback", Object.assign(new Error("refused"), { code: "DEPTH_ZERO_SELF_SIGNED_CERT" })],
+  ["changes its client CA", Object.assign(new Error("refused"), { code: "ERR_SSL_TLSV1_ALERT_UNKNOWN_CA" })],
 ])("keeps a watch running while the server certificate %s", async (_what, rejection) => {
   await using client = clientOf(serverWith((request) => request > 1 && request < 20, rejection));
   const events = client.watch("/a");
@@ -68,17 +70,14 @@ test.each([
   expect(indexes).toEqual(["event", "event"]);
 });
 
-test.each(["ERR_SSL_SSLV3_ALERT_CERTIFICATE_EXPIRED", "SELF_SIGNED_CERT_IN_CHAIN"])(
-  "fails a running watch on %s, which requires new client TLS files",
-  async (code) => {
-    const rejection = Object.assign(new Error("refused"), { code });
-    await using client = clientOf(serverWith((request) => request > 1, rejection));
-    const events = client.watch("/a");
-    await events.next();
+test("fails a running watch if the client certificate has expired", async () => {
+  const rejection = Object.assign(new Error("refused"), { code: "ERR_SSL_SSLV3_ALERT_CERTIFICATE_EXPIRED" });
+  await using client = clientOf(serverWith((request) => request > 1, rejection));
+  const events = client.watch("/a");
+  await events.next();
 
-    await expect(events.next()).rejects.toMatchObject({ code: "E_TLS" });
-  },
-);
+  await expect(events.next()).rejects.toMatchObject({ code: "E_TLS" });
+});
 
 test("fails immediately if an advertised URL is not in the certificate's SANs", async () => {
   const wrongName = Object.assign(new Error("altnames"), { code: "ERR_TLS_CERT_ALTNAME_INVALID" });

@@ -3,6 +3,7 @@
 // zod's functional API is tree-shakable, which reduces startup time.
 import * as z from "zod/mini";
 import { ClientError } from "./errors.ts";
+import { markTransient } from "./transport/retry.ts";
 
 /** Returns the schema for one response type. */
 export type Decoder<T> = () => z.ZodMiniType<T>;
@@ -23,17 +24,26 @@ export const jsonDecoder: Decoder<unknown> = decoder(() => z.custom((value) => v
  */
 export function decode<T>(
   schema: Decoder<T>,
-  reply: { readonly endpoint: string; readonly body: string },
+  reply: {
+    readonly endpoint: string;
+    readonly body: string;
+    readonly header?: (name: string) => string | null;
+  },
 ): T {
-  const result = schema().safeParse(parseJson(reply.body));
+  const json = parseJson(reply.body);
+  const result = schema().safeParse(json);
   if (result.success) return result.data;
   const where = result.error.issues[0]?.path.join(".") ?? "";
   const location = where === "" ? "" : ` at "${where}"`; // The path is empty for the top-level value.
-  throw new ClientError(
+  const error = new ClientError(
     "E_BAD_RESPONSE",
     `${reply.endpoint} returned an invalid v2 API response${location}`,
     { cause: result.error, outcomeUnknown: true },
   );
+  // A proxy can make a broken connection look like a complete response.
+  const isTruncated =
+    json === undefined && (reply.body.startsWith("{") || Boolean(reply.header?.("x-etcd-index")));
+  throw isTruncated ? markTransient(error) : error;
 }
 
 /** Parses JSON. Returns undefined, which no schema accepts, if the text is invalid. */

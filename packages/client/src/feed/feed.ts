@@ -19,7 +19,7 @@ import { indexClearedError } from "../index-rollback.ts";
 import { cursorOf, readStream, streamStateOf } from "../kv/changes.ts";
 import type { Cursor, StreamState } from "../kv/changes.ts";
 import { linkSignals } from "../link-signals.ts";
-import { backoffMs, isRetryable, isTimeout, retry } from "../transport/retry.ts";
+import { backoffMs, isBlocked, isRetryable, isTimeout, retry } from "../transport/retry.ts";
 import type { WatchDeps, WatchOptions } from "../watch.ts";
 import { asInV2, mayHaveLostBytes } from "./items.ts";
 import type { FeedItem, ViewStatus } from "./items.ts";
@@ -183,11 +183,12 @@ export class Feed {
     }
   }
 
-  #shouldReconnect(error: unknown, { received, isDeclined }: StreamState): boolean {
+  #shouldReconnect(error: ClientError | EtcdError, { received, isDeclined }: StreamState): boolean {
     // After a stream has worked, error 605 comes from a proxy without a backend, or from a member not yet upgraded.
     if (this.#options.consumer === "changes")
       return isCode(error, EtcdErrorCode.NotImplemented) ? received > 0 : isRetryable(error);
-    if (!isRetryable(error)) return false;
+    // The proxy may block only streams.
+    if (!isRetryable(error) || isBlocked(error)) return false;
     // A view waits for the outage to end, because only a stream delivers a transaction's events together.
     if (this.#hasStreamed) return true;
     // A member without a leader still serves long polls from its history.

@@ -26,6 +26,8 @@ export interface Failure {
   readonly isFinal: boolean;
 }
 
+type OnHead = (request: ApiRequest, endpoint: string, response: TransportResponse) => void;
+
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /** Makes attempts, any number of them concurrently. */
@@ -34,13 +36,9 @@ export class Attempts {
   readonly #failover: Failover;
   /** The attempts in flight. They share one listener, because adding a listener scans the existing ones. */
   readonly #running = new Set<Cancellation>();
-  readonly #onHead: (endpoint: string, response: TransportResponse) => void;
+  readonly #onHead: OnHead;
 
-  constructor(
-    options: RequesterOptions,
-    failover: Failover,
-    onHead: (endpoint: string, response: TransportResponse) => void,
-  ) {
+  constructor(options: RequesterOptions, failover: Failover, onHead: OnHead) {
     this.#onHead = onHead;
     this.#options = options;
     this.#failover = failover;
@@ -109,7 +107,7 @@ export class Attempts {
       let response = await opened.send(outgoing, cancellation);
       if (response.status === 401) response = await this.#reauthenticate(outgoing, response, cancellation);
       hasHead = true;
-      this.#onHead(endpoint, response);
+      this.#onHead(request, endpoint, response);
       this.#failover.recordResponse(inflight, response.status);
       if (longPoll !== undefined || timeoutCovers === "head") cancelTimer();
       if (isSuccess(response.status)) longPoll?.onHead(response.header, () => end("abandoned"));
@@ -171,7 +169,14 @@ export class Attempts {
     const { clock, credentials, responseLimitBytes, transport } = this.#options;
     const latest = credentials.latest();
     if (latest === null) return denial;
-    await pause(clock, Infinity, cancellation.signal, latest).finally(() => credentials.release(latest));
+    try {
+      await pause(clock, Infinity, cancellation.signal, latest);
+    } catch (cause) {
+      if (!cancellation.isCancelled) throw cause;
+      throw new ClientError("E_TIMEOUT", "refreshCredentials has not returned after status 401", { cause });
+    } finally {
+      credentials.release(latest);
+    }
     const authorization = await latest;
     if (authorization === request.headers["authorization"]) return denial;
     await readBody(denial, responseLimitBytes);
@@ -216,7 +221,11 @@ function failureOf(
       ending === "timeout"
         ? `${endpoint} did not respond within ${timeoutMs} ms`
         : `${endpoint} stopped responding`;
-    return new ClientError("E_TIMEOUT", message, { cause, outcomeUnknown: mayBeSent });
+    const isExplained = cause instanceof ClientError && cause.code === "E_TIMEOUT";
+    return new ClientError("E_TIMEOUT", isExplained ? cause.message : message, {
+      cause,
+      outcomeUnknown: mayBeSent,
+    });
   }
   const error = cause instanceof ClientError ? cause : connectionError(cause);
   if (mayBeSent || !error.outcomeUnknown) return error;

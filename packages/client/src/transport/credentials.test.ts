@@ -1,7 +1,10 @@
 import { expect, test } from "vitest";
 import { Client } from "../client.ts";
-import { ScriptedServer, text } from "../scripted-server.test.support.ts";
+import { ScriptedServer, json, setEvent, text } from "../scripted-server.test.support.ts";
 import { startTestServer } from "../testing/index.ts";
+import { isRetryable } from "./retry.ts";
+
+const OLD = { username: "web", password: "old" };
 
 test("requests and a watch survive a password change that the application learns of first", async () => {
   await using server = await startTestServer();
@@ -32,16 +35,42 @@ test("requests and a watch survive a password change that the application learns
   expect((await events.next()).value).toMatchObject({ node: { value: "2" } });
   for (const value of "34") await client.keys.set("/web/a", value);
   expect(lookups).toBe(2);
+
+  // Only a password that has worked, and that the application can replace, is worth waiting for.
+  await using fixed = new Client({ endpoints, credentials: { username: "web", password: "new" } });
+  await using wrong = new Client({ endpoints, credentials: OLD, refreshCredentials: () => OLD });
+  await Promise.all([fixed.keys.get("/web/a"), wrong.features(), wrong.members.list()]);
+  const denials = [await client.keys.get("/other").catch((error: unknown) => error)];
+  await root.auth.setPassword("web", "newer");
+  for (const one of [fixed, wrong, client])
+    denials.push(await one.keys.get("/web/a").catch((error) => error));
+  denials.push(await client.keys.getMany(["/web/a"]).catch((error: unknown) => error));
+
+  expect(denials).toMatchObject(denials.map(() => ({ errorCode: 110 })));
+  expect(denials.map(isRetryable)).toEqual([false, false, false, true, true]);
 });
 
 test.each([
   ["E_CONFIG", () => Promise.reject(new Error("unreadable")), 0],
   ["E_TIMEOUT", () => new Promise<never>(() => {}), 50],
-])("a lookup that fails or hangs results in %s", async (code, refreshCredentials, timeoutMs) => {
-  await using server = await ScriptedServer.start(text("", 401));
-  await using client = new Client({ endpoints: [server.url], refreshCredentials, timeoutMs, rounds: 1 });
-  await expect(client.keys.set("/a", "1")).rejects.toMatchObject({ code });
-});
+  ["E_CONFIG", () => JSON.parse("{}"), 0],
+])(
+  "a lookup that fails, hangs or finds nothing is a temporary %s",
+  async (code, refreshCredentials, timeoutMs) => {
+    await using server = await ScriptedServer.start(text("", 401));
+    await using client = new Client({
+      endpoints: [server.url],
+      credentials: OLD,
+      refreshCredentials,
+      timeoutMs,
+      rounds: 1,
+    });
+    const error: unknown = await client.keys.set("/a", "1").catch((thrown) => thrown);
+
+    expect(error).toMatchObject({ code });
+    expect(isRetryable(error)).toBe(true);
+  },
+);
 
 test("a lookup that hangs does not block the next one", async () => {
   await using server = await ScriptedServer.start(text("", 401), text("", 401));
@@ -55,4 +84,19 @@ test("a lookup that hangs does not block the next one", async () => {
   await expect(client.keys.set("/a", "1", { signal: first.signal })).rejects.toThrow(/abort/);
 
   await expect(client.keys.set("/a", "1")).rejects.toMatchObject({ cause: { message: "second lookup" } });
+});
+
+test("a lookup that outlasts its request serves a later one", async () => {
+  await using server = await ScriptedServer.start(text("", 401), text("", 401), json(setEvent("/a", "1", 7)));
+  const first = new AbortController();
+  const slow = Promise.withResolvers<typeof OLD>();
+  const refreshCredentials = () => {
+    if (first.signal.aborted) slow.resolve(OLD);
+    first.abort();
+    return server.lines.length === 1 ? slow.promise : new Promise<never>(() => {});
+  };
+  await using client = new Client({ endpoints: [server.url], refreshCredentials, rounds: 1 });
+  await expect(client.keys.set("/a", "1", { signal: first.signal })).rejects.toThrow(/abort/);
+
+  expect(await client.keys.set("/a", "1")).toHaveProperty("node.value", "1");
 });

@@ -2,6 +2,8 @@
 
 import { ClientError } from "../errors.ts";
 import { base64 } from "../percent-encoding.ts";
+import { withResolvers } from "../with-resolvers.ts";
+import { markTransient } from "./retry.ts";
 
 /** A user name and password for HTTP basic authentication. */
 interface Login {
@@ -14,7 +16,7 @@ export class Credentials {
   /** The Authorization header, or null. */
   header: string | null;
   readonly #refresh: (() => Login | Promise<Login>) | undefined;
-  #refreshing: Promise<string> | null = null;
+  #refreshing: ReturnType<typeof withResolvers<string>> | null = null;
 
   constructor(initial: Login | undefined, refresh: (() => Login | Promise<Login>) | undefined) {
     if (refresh !== undefined && typeof refresh !== "function")
@@ -23,30 +25,42 @@ export class Credentials {
     this.#refresh = refresh;
   }
 
+  /** @internal Whether the application can supply new credentials. */
+  get canRefresh(): boolean {
+    return this.#refresh !== undefined;
+  }
+
   /**
    * Returns the header for the application's latest credentials, or null without `refreshCredentials`. Concurrent
    * calls share one lookup, which rejects with E_CONFIG, until one of them calls `release`.
    */
   latest(): Promise<string> | null {
     if (this.#refresh === undefined) return null;
-    return (this.#refreshing ??= lookUp(this.#refresh));
+    if (this.#refreshing !== null) return this.#refreshing.promise;
+    const own = (this.#refreshing = withResolvers<string>());
+    // A lookup that is slower than the request timeout serves the requests that are waiting when it returns.
+    const share = (header: string): void => [own, this.#refreshing].forEach((one) => one?.resolve(header));
+    lookUp(this.#refresh, this.header !== null).then(share, own.reject);
+    return own.promise;
   }
 
   /** @internal Stops sharing a lookup that has settled, or that a request has stopped waiting for, because it may hang. */
   release(lookup: Promise<string>): void {
-    if (this.#refreshing === lookup) this.#refreshing = null;
+    if (this.#refreshing?.promise === lookup) this.#refreshing = null;
   }
 }
 
-async function lookUp(refresh: () => Login | Promise<Login>): Promise<string> {
+async function lookUp(refresh: () => Login | Promise<Login>, hasCredentials: boolean): Promise<string> {
   try {
     const login = await refresh();
     if (typeof login?.username === "string" && typeof login.password === "string") return headerOf(login);
   } catch (cause) {
     // The cause's message is omitted, because a parser may quote the password.
-    throw new ClientError("E_CONFIG", "refreshCredentials failed after status 401", { cause });
+    throw markTransient(new ClientError("E_CONFIG", "refreshCredentials failed after status 401", { cause }));
   }
-  throw new ClientError("E_CONFIG", "refreshCredentials must return a username and a password");
+  const error = new ClientError("E_CONFIG", "refreshCredentials must return a username and a password");
+  // A secret can be empty while it is replaced. If there have never been credentials, a bug is more likely.
+  throw hasCredentials ? markTransient(error) : error;
 }
 
 function headerOf({ username, password }: Login): string {

@@ -3,6 +3,7 @@
 //   not sent (refused, no route, certificate)     try the next endpoint
 //   outcome unknown (timeout, reset), or 5xx      try the next endpoint if idempotent, otherwise fail
 //   501, or the endpoint lacks this /kv/ route    try the next endpoint
+//   a proxy's own response                        try the next endpoint if idempotent, otherwise fail
 //   rejected as overloaded or unavailable         try the next endpoint
 //   rejected by a cluster-wide limit              fail
 //   any other response                            done
@@ -17,6 +18,7 @@ import { Attempts, isSuccess, needsLeader } from "./attempt.ts";
 import type { ApiResponse } from "./attempt.ts";
 import { pause } from "../clock.ts";
 import type { Clock } from "../clock.ts";
+import { ContactHistory } from "./contact-history.ts";
 import type { Credentials } from "./credentials.ts";
 import { parseEndpoint } from "./endpoints.ts";
 import type { Endpoints } from "./endpoints.ts";
@@ -26,7 +28,6 @@ import {
   backoffMs,
   isOverLimit,
   isRetryable,
-  isProxyStatus,
   isUnsupported,
   markTransient,
 } from "./retry.ts";
@@ -143,14 +144,15 @@ type Round =
 const HEAD_START_MS = 250;
 
 const REJECTION_HEADER = "x-kv-rejected";
+/** kvd sets this if the user or the password is wrong. A missing permission has the same status and body. */
+const LOGIN_HEADER = "x-kv-login";
 
 /** Sends requests, any number of them concurrently. */
 export class Requester {
   readonly #options: RequesterOptions;
   readonly #attempts: Attempts;
   readonly #failover: Failover;
-  /** The endpoints that have returned an etcd response. */
-  readonly #known = new Set<string>();
+  readonly #contacts = new ContactHistory();
   /** The endpoints that have returned a cluster ID. */
   readonly #members = new Set<string>();
   #clusterId: string | null = null;
@@ -162,7 +164,9 @@ export class Requester {
       ...options,
       sendProbe: (endpoint, path, signal) => this.#attempts.statusOf(endpoint, path, signal),
     });
-    this.#attempts = new Attempts(options, this.#failover, (endpoint, { header }) => {
+    this.#attempts = new Attempts(options, this.#failover, (request, endpoint, response) => {
+      this.#contacts.record(request, endpoint, response);
+      const { header } = response;
       const clusterId = header("x-etcd-cluster-id");
       if (clusterId === null) return;
       this.#members.add(endpoint);
@@ -250,13 +254,17 @@ export class Requester {
         const mayRepeat = !isFinal && (!error.outcomeUnknown || request.isIdempotent);
         if (remaining.length > 0 && mayRepeat) continue;
         const failure = withAttempts(error, attempts, request.key);
-        return { error: this.#maybeMarkTransient(failure), mayRepeat };
+        if (isRetryable(error) || this.#contacts.isTlsOutage(failure)) markTransient(failure);
+        return { error: failure, mayRepeat };
       }
-      if (isEtcdResponse(outcome)) this.#known.add(endpoint);
       // Another response may have begun while this body was read.
       this.#clusterId = outcome.header("x-etcd-cluster-id") ?? this.#clusterId;
 
-      if (isSuccess(outcome.status) || request.accept?.includes(outcome.status) === true) {
+      const isIntercepted = this.#contacts.isIntercepted(request, outcome);
+      if (
+        !isIntercepted &&
+        (isSuccess(outcome.status) || request.accept?.includes(outcome.status) === true)
+      ) {
         // undici itself requests that the connection be closed after a HEAD.
         const isEnded = request.method !== "HEAD" && outcome.header("connection") === "close";
         endpoints.recordResponse(endpoint, isEnded);
@@ -266,10 +274,12 @@ export class Requester {
         // The endpoint stays pinned, because it still serves /v2.
         attempts.push(statusAttempt(outcome));
         if (remaining.length > 0) continue;
-        return { error: notImplemented(request, outcome, attempts), mayRepeat: false };
+        const error = notImplemented(request, outcome, attempts);
+        return { error: isIntercepted ? markTransient(error) : error, mayRepeat: false };
       }
-      if (outcome.status < 500 && !isProxyUnavailable(outcome)) {
-        return { error: responseError(outcome, attempts, request.key, history.earlier), mayRepeat: false };
+      if (outcome.status < 500 && !isIntercepted) {
+        const error = responseError(outcome, attempts, request.key, history.earlier);
+        return { error: this.#mayBeRotating(outcome) ? markTransient(error) : error, mayRepeat: false };
       }
       attempts.push(statusAttempt(outcome));
       const failure = responseError(outcome, attempts, request.key);
@@ -278,16 +288,18 @@ export class Requester {
       const hadNoEffect = outcome.status === 501 || outcome.header(REJECTION_HEADER) !== null;
       history.mayBeApplied ||= !hadNoEffect && failure.outcomeUnknown;
       if (remaining.length === 0 || (!request.isIdempotent && !hadNoEffect)) {
-        return { error: this.#maybeMarkTransient(failure), mayRepeat: request.isIdempotent };
+        if (isIntercepted && this.#contacts.hasReached(attempts)) markTransient(failure);
+        return { error: failure, mayRepeat: request.isIdempotent };
       }
     }
     throw new ClientError("E_NO_ENDPOINTS", "there is no endpoint to connect to");
   }
 
-  /** Marks the error as transient, where applicable, if an attempted endpoint has worked before. */
-  #maybeMarkTransient<E extends ClientError | EtcdError>(error: E): E {
-    const known = error.attempts.filter(({ endpoint }) => this.#known.has(endpoint));
-    return known.length > 0 ? markTransient(error, known) : error;
+  /** Returns whether the server has rejected a password that used to work, and the application may get a new one. */
+  #mayBeRotating({ header }: ApiResponse): boolean {
+    return (
+      header(LOGIN_HEADER) === "failed" && this.#options.credentials.canRefresh && this.#contacts.hasLoggedIn
+    );
   }
 
   /** Waits for any search for a healthy endpoint, up to the request's timeout. */
@@ -299,22 +311,6 @@ export class Requester {
     const ended = signal === undefined ? closed : [signal, closed];
     await pause(clock, timeoutMs === 0 ? Infinity : timeoutMs, ended, search);
   }
-}
-
-/**
- * Returns whether the response has the headers that etcd sets on keys, members and auth responses, including
- * errors.
- */
-function isEtcdResponse({ header }: ApiResponse): boolean {
-  return header("x-etcd-index") !== null || header("x-etcd-cluster-id") !== null;
-}
-
-/**
- * Returns whether the response comes from a proxy that is overloaded or has no backend, as during a rolling
- * restart. An etcd 3 member with the v2 API disabled looks the same.
- */
-function isProxyUnavailable(reply: ApiResponse): boolean {
-  return isProxyStatus(reply.status) && !isEtcdResponse(reply);
 }
 
 /** Returns whether a /kv/ request reached etcd, an older kvd, or a gateway that does not offer the route. */
@@ -370,7 +366,7 @@ export function responseError(
   const message = `${endpoint} answered status ${status} without an etcd error${bodyExcerpt(reply.body)}`;
   const attempt: Attempt = { endpoint, code: "E_BAD_RESPONSE", message, status };
   const all = attempts.at(-1)?.endpoint === endpoint ? attempts : [...attempts, attempt];
-  const outcomeUnknown = status >= 500 && !isUnsupported(all);
+  const outcomeUnknown = isSuccess(status) || (status >= 500 && !isUnsupported(all));
   return new ClientError("E_BAD_RESPONSE", message, { outcomeUnknown, key, attempts: all });
 }
 

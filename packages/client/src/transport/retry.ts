@@ -1,7 +1,12 @@
-// The retry policy and backoff, shared by requests, watches and recipes.
+// The retry policy and backoff, shared by requests, watches and recipes. `isRetryable` is the only rule.
+//
+//   the server's own error, or a limit that all members enforce     permanent
+//   no response, 5xx, 408, 429, or `refreshCredentials` failed      temporary
+//   a TLS error, a proxy's page, or an outdated password            temporary if the same setup has worked before
+//
+// On first contact, the last kind indicates a misconfiguration. The requester knows the history and marks the error.
 
 import { shared } from "../brand.ts";
-import { isError } from "../is-error.ts";
 import { pause } from "../clock.ts";
 import type { Clock } from "../clock.ts";
 import { ClientError, EtcdError } from "../errors.ts";
@@ -20,68 +25,18 @@ export interface RetryDeps {
 }
 
 /**
- * TLS errors that renewing the server's certificate fixes. An unknown CA and a rejected client certificate
- * are excluded, because they require restarting the client with new files.
- */
-const SERVER_CERTIFICATE_ERRORS: ReadonlySet<unknown> = new Set([
-  "CERT_HAS_EXPIRED",
-  "CERT_NOT_YET_VALID",
-  "ERR_TLS_CERT_ALTNAME_INVALID",
-  "INVALID_CA",
-  "INVALID_PURPOSE",
-  "UNSPECIFIED",
-]);
-
-/**
  * The alert that etcd 3 sends while its certificate files are being replaced. It reads them for each
  * connection.
  */
 const FAILED_AT_SERVER = /alert internal error/;
 
-/** Errors that {@link markTransient} has attributed to a temporary server-side problem. */
+/** Errors that {@link markTransient} has marked. */
 const transient = shared("transientErrors", new WeakSet<ClientError | EtcdError>());
 
-/**
- * Marks a certificate or proxy error as retryable. Call this only if an attempted endpoint has worked before,
- * which proves that its URL and the client's TLS files are correct. On first contact, the same errors
- * indicate a misconfiguration and should fail immediately.
- *
- * @param known the attempts on endpoints that have worked before, at least one
- */
-export function markTransient<E extends ClientError | EtcdError>(error: E, known: readonly Attempt[]): E {
-  if (isServerCertificateError(error) || isProxyError(error) || coincidesWithOutage(error, known))
-    transient.add(error);
+/** Marks an error as retryable, if its code alone does not show that. */
+export function markTransient<E extends ClientError | EtcdError>(error: E): E {
+  transient.add(error);
   return error;
-}
-
-/**
- * Returns whether a TLS error coincides with an outage of a working endpoint. A cluster that is migrating to
- * https advertises both schemes. A client without the new CA uses http, and hits the TLS error whenever that
- * is down.
- */
-function coincidesWithOutage(error: ClientError | EtcdError, known: readonly Attempt[]): boolean {
-  return error instanceof ClientError && error.code === "E_TLS" && known.some(({ code }) => code !== "E_TLS");
-}
-
-function isServerCertificateError(error: ClientError | EtcdError): boolean {
-  const { cause } = error;
-  if (!(error instanceof ClientError) || error.code !== "E_TLS" || !isError(cause)) return false;
-  return SERVER_CERTIFICATE_ERRORS.has(Reflect.get(cause, "code")) || FAILED_AT_SERVER.test(cause.message);
-}
-
-/** Returns whether the error is a proxy's own response: an error page, or an API gateway's JSON message. */
-function isProxyError(error: ClientError | EtcdError): boolean {
-  const status = error.attempts.at(-1)?.status;
-  const isForeign = error instanceof EtcdError ? error.errorCode === null : error.code === "E_BAD_RESPONSE";
-  return isForeign && isProxyStatus(status);
-}
-
-/**
- * Returns whether proxies use this status for requests that they did not forward: 404 if there is no backend,
- * 429 if overloaded, and 408 if the request arrived slowly, as from a paused process.
- */
-export function isProxyStatus(status: number | null | undefined): boolean {
-  return status === 404 || status === 408 || status === 429;
 }
 
 /** Returns whether every endpoint rejected the request with status 501, as a read-only proxy does for writes. */
@@ -95,13 +50,24 @@ export function isUnsupported(attempts: readonly Attempt[]): boolean {
  */
 export function isRetryable(error: unknown): error is ClientError | EtcdError {
   if (isRejection(error)) return !isOverLimit(error);
-  if (error instanceof EtcdError) return error.outcomeUnknown || transient.has(error);
-  if (!(error instanceof ClientError)) return false;
-  if (transient.has(error)) return true;
+  if (!(error instanceof ClientError || error instanceof EtcdError)) return false;
+  if (transient.has(error) || isThrottled(error)) return true;
+  if (error instanceof EtcdError) return error.outcomeUnknown;
   if (["E_UNREACHABLE", "E_TIMEOUT", "E_CONNECTION"].includes(error.code)) return true;
+  if (error.code === "E_TLS") return FAILED_AT_SERVER.test(error.message);
   if (error.code !== "E_BAD_RESPONSE" || isUnsupported(error.attempts)) return false;
   // Any other 5xx without an etcd error body comes from a proxy that cannot reach any member.
   return (error.attempts.at(-1)?.status ?? 0) >= 500;
+}
+
+function isThrottled(error: ClientError | EtcdError): boolean {
+  const status = error instanceof EtcdError ? error.status : error.attempts.at(-1)?.status;
+  return status === 408 || status === 429;
+}
+
+/** Returns whether a proxy has responded in place of the server, without reporting a failure or an overload. */
+export function isBlocked(error: ClientError | EtcdError): boolean {
+  return (error.attempts.at(-1)?.status ?? 500) < 500 && !isThrottled(error);
 }
 
 function isRejection(error: unknown): error is EtcdError & { readonly rejection: string } {

@@ -231,12 +231,11 @@ test.skipIf(!hasOpenssl)(
     try {
       await expect(client.keys.get("/a")).rejects.toThrow("may not trust the client certificate");
       const later = vi.spyOn(performance, "now").mockReturnValue(performance.now() + 3_000);
-      await expect(
-        client
-          .watch("/a")
-          .next()
-          .finally(() => later.mockRestore()),
-      ).rejects.toMatchObject({ code: "E_TLS" });
+      // A proxy without a backend looks the same, so the error stays temporary.
+      await expect(client.keys.get("/a").finally(() => later.mockRestore())).rejects.toMatchObject({
+        code: "E_CONNECTION",
+        message: expect.stringContaining("may not trust the client certificate"),
+      });
 
       await client.setTls(trusted);
       for (const invalid of [{ cert: other.cert }, { ca: "ca.crt" }, { key: "" }, {}])

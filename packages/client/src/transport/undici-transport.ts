@@ -15,8 +15,8 @@ import type { Dispatcher, TlsOptions, TransportResponse } from "./transport.ts";
 import { PortableResponseHandler, ResponseHandler } from "./undici-response.ts";
 
 /**
- * How long connections may keep breaking, as in a server restart, before the client certificate is
- * blamed.
+ * How long connections may keep breaking, as in a server restart, before an error mentions the client
+ * certificate.
  */
 const RESET_GRACE_MS = 2_000;
 
@@ -94,7 +94,8 @@ export class UndiciTransport implements Sender {
 
   /**
    * Returns an error if the client certificate may explain a closed connection. A Node.js server verifies the
-   * certificate after the handshake and closes without an alert, so the client would otherwise retry forever.
+   * certificate after the handshake and closes without an alert. So does a proxy without a backend, and the
+   * error is therefore temporary unless the certificate has expired.
    */
   #certificateError(origin: string, cause: unknown): ClientError | null {
     const { code, message, outcomeUnknown } = connectionError(cause);
@@ -111,7 +112,7 @@ export class UndiciTransport implements Sender {
     if (Date.parse(validTo) <= Date.now())
       return explained(true, `, and this client's certificate expired on ${validTo}`);
     const reason = `; the server may not trust the client certificate, issued by ${JSON.stringify(issuer)}`;
-    return explained(isPersistent && !this.#hasResponse, reason);
+    return explained(false, reason);
   }
 
   async close(): Promise<void> {

@@ -42,6 +42,13 @@ export const OPEN: Identity = {
 };
 const DENIED: Identity = { kind: "refused", name: null, isRoot: false, read: [], write: [] };
 
+const failedLogins = new WeakSet<object>();
+
+/** Returns whether a request had a wrong user name or password, as opposed to lacking a permission. */
+export function hasFailedLogin(request: object): boolean {
+  return failedLogins.has(request);
+}
+
 /**
  * Authorizes requests. Its promises reject with `EtcdError` 300 if the password queue is full, or if the
  * client of a delayed write has disconnected.
@@ -98,7 +105,7 @@ export class Authorizer {
   }
 
   /**
-   * Returns the caller's identity. Unlike other responses, it distinguishes bad credentials from missing
+   * Returns the caller's identity. Unlike `mayAccess`, it distinguishes bad credentials from missing
    * permissions.
    */
   async identify(authorization: string | undefined, from: Sender | null = null): Promise<Identity> {
@@ -173,10 +180,7 @@ export class Authorizer {
     const credentials = parseCredentials(authorization);
     if (credentials === null) return false;
     const user = this.#store.user(credentials.name);
-    if (user === null) {
-      this.#failures?.failedLogin(credentials.name, "no such user", from);
-      return false;
-    }
+    if (user === null) return this.#failLogin(credentials.name, "no such user", from);
     const login = { client: clientIdentity(from), isRoot: hasRootRole(user) };
     const isValid = this.#passwords.verify(credentials.password, user.password, login);
     if (isValid === true) return isAllowed(this.#verified(user, from));
@@ -187,12 +191,15 @@ export class Authorizer {
       // The password was set again during the check, so verify against the new hash.
       if (now !== null && now.password !== user.password)
         return this.#authenticated(authorization, from, isAllowed);
-      if (!wasValid) {
-        this.#failures?.failedLogin(user.name, "wrong password", from);
-        return false;
-      }
+      if (!wasValid) return this.#failLogin(user.name, "wrong password", from);
       return now !== null && isAllowed(this.#verified(now, from));
     });
+  }
+
+  #failLogin(name: string, reason: "no such user" | "wrong password", from: Sender | null): false {
+    this.#failures?.failedLogin(name, reason, from);
+    if (from !== null) failedLogins.add(from);
+    return false;
   }
 
   #verified(user: User, from: Sender | null): User {

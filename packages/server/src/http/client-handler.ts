@@ -5,7 +5,7 @@ import { rejection } from "../errors/rejection.ts";
 import { REJECTION_HEADER } from "../errors/rejection-header.ts";
 import { AuthStore } from "../auth/auth-store.ts";
 import { AuthFailureLog } from "../auth/failure-log.ts";
-import { Authorizer } from "../auth/authorizer.ts";
+import { Authorizer, hasFailedLogin } from "../auth/authorizer.ts";
 import { installedBcrypt } from "../auth/bcrypt-fallback.ts";
 import { Passwords } from "../auth/passwords.ts";
 import { systemClock } from "../runtime/clock.ts";
@@ -184,6 +184,9 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
       ? response.then((late) => meter.count(request, late))
       : meter.count(request, response);
   const track = (request: HttpRequest, response: HttpResponse): ReturnType<HttpHandler> => {
+    // etcd's body is the same for a missing permission, but only a failed login is worth retrying with a new password.
+    if (response.status === 401 && hasFailedLogin(request))
+      response = { ...response, headers: [...response.headers, ["X-Kv-Login", "failed"]] };
     if (readers.track(request, response)) return meter.count(request, response);
     discard(response);
     const cause = "the memory budget for readers is full; retry later or on another member";

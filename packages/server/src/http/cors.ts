@@ -23,7 +23,7 @@ const OF_CORS = /^access-control-allow-(?:methods|origin|headers)$/i;
 export const ACCEPT_EXPOSED = "*/*; expose=etcd-headers";
 const EXPOSE = [
   "Access-Control-Expose-Headers",
-  "X-Etcd-Index, X-Etcd-Cluster-Id, X-Raft-Index, X-Raft-Term, X-Kv-Rejected, X-Kv-Recovery-Epoch",
+  "X-Etcd-Index, X-Etcd-Cluster-Id, X-Raft-Index, X-Raft-Term, X-Kv-Rejected, X-Kv-Recovery-Epoch, X-Kv-Login",
 ] as const;
 
 /**

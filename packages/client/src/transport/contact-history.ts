@@ -1,0 +1,74 @@
+// Remembers what has worked, which distinguishes an outage from a misconfiguration with the same symptoms.
+
+import { parseJson } from "../decoder.ts";
+import type { Attempt, ClientError } from "../errors.ts";
+import { parseServerError } from "../schemas.ts";
+import type { ApiResponse } from "./attempt.ts";
+import type { ApiRequest } from "./requester.ts";
+import type { TransportResponse } from "./transport.ts";
+
+/** The routes that check credentials. */
+const PROTECTED_ROUTE = /\/(?:keys|txn|leases|list|watch)$/;
+
+/** The server's alert or the transport's own finding. Only a new client certificate fixes it. */
+const CLIENT_CERTIFICATE_EXPIRED = /certificate.expired/i;
+
+/** The endpoints and routes on which one client has reached a server. */
+export class ContactHistory {
+  readonly #endpoints = new Set<string>();
+  /** Reads and writes count separately, because a proxy may forward only some routes, or only reads. */
+  readonly #routes = new Set<string>();
+
+  /** Whether a server has accepted the client's credentials. */
+  get hasLoggedIn(): boolean {
+    return [...this.#routes].some((route) => PROTECTED_ROUTE.test(route));
+  }
+
+  /** Records the head of a response. */
+  record(request: ApiRequest, endpoint: string, response: TransportResponse): void {
+    if (!isEtcdResponse(response)) return;
+    this.#endpoints.add(endpoint);
+    if (response.status !== 401 && response.status < 500) this.#routes.add(routeOf(request));
+  }
+
+  /** Returns whether any of the attempted endpoints has worked, which proves its URL and the client's TLS files. */
+  hasReached(attempts: readonly Attempt[]): boolean {
+    return attempts.some(({ endpoint }) => this.#endpoints.has(endpoint));
+  }
+
+  /** Returns whether a TLS error may pass, as during a certificate rotation or with a proxy's fallback certificate. */
+  isTlsOutage({ code, message, cause, attempts }: ClientError): boolean {
+    const isExpired = CLIENT_CERTIFICATE_EXPIRED.test(`${message} ${Reflect.get(Object(cause), "code")}`);
+    return code === "E_TLS" && !isExpired && this.hasReached(attempts);
+  }
+
+  /** Returns whether a proxy has responded because it cannot forward the request at the moment. */
+  isIntercepted(request: ApiRequest, reply: ApiResponse): boolean {
+    const { status, body } = reply;
+    if (isEtcdResponse(reply) || request.accept?.includes(status) === true) return false;
+    // The proxy has forwarded the server's error without its headers.
+    if (status === 404 && (parseServerError(body)?.errorCode ?? null) !== null) return false;
+    // The proxy is overloaded, or the request arrived slowly, as from a paused process.
+    if (status === 408 || status === 429) return true;
+    // The proxy has no backend. An etcd 3 member with the v2 API disabled looks the same.
+    if (status === 404 && !request.path.startsWith("/kv/")) return true;
+    if (!this.#routes.has(routeOf(request))) return false;
+    // etcd or an older kvd may have replaced the member.
+    if (status === 404) return !body.startsWith("404 page not found");
+    // A maintenance page, or a redirect to one. In contrast, 401 and 403 are decisions about this request.
+    if (status === 200) return request.consume === undefined && parseJson(body) === undefined;
+    return status >= 300 && status < 400;
+  }
+}
+
+/**
+ * Returns whether the response has the headers that etcd sets on keys, members and auth responses, including
+ * errors.
+ */
+function isEtcdResponse({ header }: Pick<ApiResponse, "header">): boolean {
+  return header("x-etcd-index") !== null || header("x-etcd-cluster-id") !== null;
+}
+
+function routeOf({ method, path }: ApiRequest): string {
+  return `${method === "GET" || method === "HEAD" ? "read" : "write"} ${/^\/\w+\/\w+/.exec(path)?.[0]}`;
+}
