@@ -205,6 +205,8 @@ export class Client {
    * Each event is yielded once, in order. If the server has cleared events from its history, the watch yields
    * a `gap` with the missing index range and continues after it.
    *
+   * Events can lag behind the cluster. Prefer {@link changes}, unless the server is etcd.
+   *
    * @throws {EtcdError} if the server rejects the watch
    * @throws {ClientError} if consecutive failures exceed `reconnectLimit`, or if the client is closed
    * @throws signal.reason
@@ -222,6 +224,9 @@ export class Client {
    * Each state comes from a quorum read and the events resume at the next index, so applying the results in
    * order reproduces the server's state despite connection failures.
    *
+   * Events can lag behind the cluster, and a state is stale only with `allowStaleStart`. To keep a local copy,
+   * prefer `Cache.open`.
+   *
    * @throws {EtcdError} if the server rejects the read or the watch
    * @throws {ClientError} if the client is closed
    * @throws signal.reason
@@ -233,6 +238,8 @@ export class Client {
   /**
    * Watches up to 64 keys on one connection, and yields all events of a transaction together. Like
    * {@link watch}, it resumes after reconnects and failovers, and yields a `gap` for missed events.
+   *
+   * This is the recommended way to process every change. Events can lag behind the cluster.
    *
    * @throws {EtcdError} if the server rejects the watch, with code 605 on etcd or an older kvd
    * @throws {ClientError} if consecutive failures exceed `reconnectLimit`, or if the client is closed

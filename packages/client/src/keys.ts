@@ -120,7 +120,12 @@ export class Keys {
     this.#prefix = prefix;
   }
 
-  /** Reads a file, or a directory and its children. Throws error 100 if the key does not exist. */
+  /**
+   * Reads a file, or a directory and its children. Throws error 100 if the key does not exist.
+   *
+   * Prefer {@link find} for a file and {@link list} for a directory. The result can be stale, unless you pass
+   * `stale: false` or the client's `consistency` is "linearizable".
+   */
   get(key: string, options: GetOptions = {}): Promise<KeyResult> {
     const { recursive, sorted, stale = this.#stale } = options;
     if (options.stale !== undefined && options.stale === options.quorum)
@@ -136,7 +141,11 @@ export class Keys {
     });
   }
 
-  /** Like {@link get}, but returns null if the key does not exist. */
+  /**
+   * The recommended way to read a key. Like {@link get}, but returns null if the key does not exist.
+   *
+   * The result can be stale, unless you pass `stale: false` or the client's `consistency` is "linearizable".
+   */
   async find(key: string, options: GetOptions = {}): Promise<KeyResult | null> {
     try {
       return await this.get(key, options);
@@ -149,6 +158,9 @@ export class Keys {
   /**
    * Reads up to 128 keys at one store index. Returns each node without its children, or null if it is missing.
    * Throws error 605 on etcd or an older kvd.
+   *
+   * For one key, prefer {@link find}. The result is stale only with `stale: true`, or if the client's `consistency`
+   * is "stale".
    */
   async getMany(keys: readonly string[], options: ReadOptions = {}): Promise<readonly (Node | null)[]> {
     const txn = new Txn(this.#requester, this.#prefix);
@@ -156,14 +168,23 @@ export class Keys {
     return (await txn.commit({ ...options, stale: this.#isStale(options) })).reads;
   }
 
-  /** Reads a file's exact bytes like {@link getMany}, or null if it is missing. A directory is E_INVALID_VALUE. */
+  /**
+   * Reads a file's exact bytes like {@link getMany}, or null if it is missing. A directory is E_INVALID_VALUE.
+   *
+   * For text, prefer {@link find}. The result is stale only with `stale: true`, or if the client's `consistency` is
+   * "stale".
+   */
   async getBytes(key: string, options: ReadOptions = {}): Promise<Uint8Array | null> {
     const [node = null] = await this.getMany([key], options);
     if (node?.dir === true) throw new ClientError("E_INVALID_VALUE", "the key is a directory", { key });
     return node === null ? null : textBytes(node.value ?? "");
   }
 
-  /** Lists a directory of any size, or one page of it. Listing a file yields that file. */
+  /**
+   * The recommended way to read a directory of any size, or one page of it. Listing a file yields that file.
+   *
+   * The result is stale only with `stale: true`, or if the client's `consistency` is "stale".
+   */
   list(key: string, options: ListOptions = {}): Listing {
     return new Listing(this.#requester, this.#prefix, key, { ...options, stale: this.#isStale(options) });
   }

@@ -139,7 +139,11 @@ export class Txn {
     return this;
   }
 
-  /** Adds a read. Its result is returned even if a check fails. */
+  /**
+   * Adds a read. Its result is returned even if a check fails.
+   *
+   * If you only read, prefer `keys.getMany`. The result is stale only if you commit with `stale: true`.
+   */
   get(key: string): this {
     this.#reads.push(this.#key(key));
     return this;

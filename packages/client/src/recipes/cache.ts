@@ -85,6 +85,9 @@ export class Cache implements AsyncDisposable {
   /**
    * Opens a cache and resolves once the initial read is complete. If that fails, the cache is closed.
    *
+   * This is the recommended way to keep a directory current. The cache can lag behind the cluster, and is stale
+   * while `connected` is false.
+   *
    * @throws {EtcdError} if the server rejects the read
    * @throws signal.reason
    */
@@ -109,12 +112,16 @@ export class Cache implements AsyncDisposable {
     }
   }
 
-  /** The files by key. This is a live view, which can change across any `await`. */
+  /** The files by key. This is a live view, which can change across any `await`, and can be stale like {@link get}. */
   get files(): ReadonlyMap<string, CachedFile> {
     return this.#files;
   }
 
-  /** Returns a file's value as of {@link etcdIndex}, or null if it is not in the cache. */
+  /**
+   * Returns a file's value as of {@link etcdIndex}, or null if it is not in the cache.
+   *
+   * The value can be stale. For the latest one, use `keys.find` with `stale: false`.
+   */
   get(key: string): string | null {
     return this.#files.get(cleanKey(key))?.value ?? null;
   }
@@ -122,6 +129,8 @@ export class Cache implements AsyncDisposable {
   /**
    * Calls `listener` for each later change, in order, including changes found by reading again after a gap.
    * It reports only the net effect of a transaction on each key. Returns a function that unsubscribes.
+   *
+   * Calls can lag behind the cluster. To process every change, prefer `client.changes`.
    */
   onChange(listener: (change: CacheChange) => void): () => void {
     this.#listeners.add(listener);

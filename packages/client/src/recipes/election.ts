@@ -58,7 +58,8 @@ export async function leader(
 /**
  * Yields the current leader and each later one, or null while there is no leader.
  *
- * A very short-lived leader may be skipped, but the latest leader is always yielded.
+ * A very short-lived leader may be skipped, but the latest leader is always yielded. The last result can be stale;
+ * to check who leads now, prefer {@link leader}.
  *
  * @throws signal.reason
  */

@@ -55,7 +55,12 @@ export class TypedDirectory<Input, Output = Input> {
     throw new ClientError("E_CONFIG", `${JSON.stringify(name)} does not name a file`, { key: this.key });
   }
 
-  /** Reads all files. A missing directory is empty. */
+  /**
+   * Reads all files. A missing directory is empty.
+   *
+   * For a large directory, prefer `keys.list`. The result can be stale, unless you pass `stale: false` or the
+   * client's `consistency` is "linearizable".
+   */
   async list(options: Omit<GetOptions, "recursive" | "sorted"> = {}): Promise<TypedListing<Output>> {
     const result = await inDirectory(this.key, (path) =>
       this.#client.keys.find(path, { ...options, recursive: true, sorted: true }),
@@ -73,7 +78,11 @@ export class TypedDirectory<Input, Output = Input> {
     return { nodes, errors };
   }
 
-  /** Like a recursive {@link Client.watch}. An invalid value is an `invalid` event, and the watch continues. */
+  /**
+   * Like a recursive {@link Client.watch}. An invalid value is an `invalid` event, and the watch continues.
+   *
+   * Events can lag behind the cluster. To keep the values current, prefer {@link live}.
+   */
   watch(options: Omit<WatchOptions, "recursive"> = {}): AsyncGenerator<TypedEvent<Output>, void, void> {
     // With the trailing slash, a grant on the contents suffices.
     return typedWatch(this.#client, `${this.key}/`, this.#codec, { ...options, recursive: true });
@@ -82,6 +91,9 @@ export class TypedDirectory<Input, Output = Input> {
   /**
    * Reads all files into a map by key, and keeps that map current. An invalid file is reported to `onError`
    * and keeps its last valid value, if it had one.
+   *
+   * Without a schema, prefer `Cache.open`. The map can lag behind the cluster, and is stale while `connected` is
+   * false.
    *
    * @throws {EtcdError} if the server rejects the read
    */

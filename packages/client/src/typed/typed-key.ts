@@ -37,12 +37,21 @@ export class TypedKey<Input, Output = Input> {
     this.#codec = new Codec(schema, options);
   }
 
-  /** Reads the value. Throws error 100 if the key does not exist, and E_INVALID_VALUE if it is invalid. */
+  /**
+   * Reads the value. Throws error 100 if the key does not exist, and E_INVALID_VALUE if it is invalid.
+   *
+   * Prefer {@link find}. The result can be stale, unless you pass `stale: false` or the client's `consistency` is
+   * "linearizable".
+   */
   async get(options: Omit<GetOptions, "recursive" | "sorted"> = {}): Promise<TypedNode<Output>> {
     return this.#validated((await this.#client.keys.get(this.key, options)).node);
   }
 
-  /** Like {@link get}, but returns null if the key does not exist. */
+  /**
+   * The recommended way to read a typed key. Like {@link get}, but returns null if the key does not exist.
+   *
+   * The result can be stale, unless you pass `stale: false` or the client's `consistency` is "linearizable".
+   */
   async find(options: Omit<GetOptions, "recursive" | "sorted"> = {}): Promise<TypedNode<Output> | null> {
     const result = await this.#client.keys.find(this.key, options);
     return result === null ? null : this.#validated(result.node);
@@ -65,7 +74,11 @@ export class TypedKey<Input, Output = Input> {
     return (await this.#codec.encode(this.key, input)).text;
   }
 
-  /** Like {@link Client.watch}. An invalid value is an `invalid` event, and the watch continues. */
+  /**
+   * Like {@link Client.watch}. An invalid value is an `invalid` event, and the watch continues.
+   *
+   * Events can lag behind the cluster. To keep the value current, prefer {@link live}.
+   */
   watch(options: Omit<WatchOptions, "recursive"> = {}): AsyncGenerator<TypedEvent<Output>, void, void> {
     return typedWatch(this.#client, this.key, this.#codec, options);
   }
@@ -73,6 +86,9 @@ export class TypedKey<Input, Output = Input> {
   /**
    * Reads the value and keeps it current. After an invalid change, it keeps the last valid value and calls
    * `onError`. The schema receives undefined for a missing key, so it can supply a default.
+   *
+   * This is the recommended way to keep a setting current. The value can lag behind the cluster, and is stale while
+   * `connected` is false.
    *
    * @throws {ClientError} E_INVALID_VALUE if the initial value is invalid, or the key is a directory
    * @throws {EtcdError} if the server rejects the read
