@@ -17,6 +17,7 @@ const SLOW = [
   "apps/kvctl/src/history/history.test.ts",
   "apps/kvd/src/proxy/proxy-handler.test.ts",
   "apps/kvd/src/proxy/upstream.test.ts",
+  "packages/client/src/recipes/lock-line.test.ts",
   "packages/raft/src/sim/unequal-timeouts.test.ts",
   "packages/server/src/http/kv/access.test.ts",
   "packages/server/src/http/slow-readers.test.ts",

@@ -160,7 +160,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "0cff997c",
     name: "a holder with a lease does not notice that its key is gone",
-    edits: [["client/src/recipes/lease-monitor.ts", "this.#checkAll(limits)", "Promise.resolve()"]],
+    edits: [["client/src/recipes/leased-key.ts", "this.#checkAll(limits)", "Promise.resolve()"]],
     client: true,
     seed: 23,
   },
@@ -168,7 +168,7 @@ export const MUTATIONS: readonly Mutation[] = [
     commit: "0cff997c",
     name: "the client abandons a slow renewal",
     edits: [
-      ["client/src/recipes/keep-alive.ts", "this.#refresh(round, 0)", "this.#refresh(round, ttlMs / 6)"],
+      ["client/src/recipes/heartbeat.ts", "this.#refresh(round, 0)", "this.#refresh(round, ttlMs / 6)"],
     ],
     client: true,
     seed: 12,
@@ -178,8 +178,8 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "a release after a presumed loss leaves the key",
     edits: [
       [
-        "client/src/recipes/keep-alive.ts",
-        "await retry(client, scope.signal, () => remove({ signal: scope.signal }));",
+        "client/src/recipes/owned-key.ts",
+        "if (!(await Reaper.of(client).remove(remove, LOST_TIMEOUT_MS, signal))) return;",
         "",
       ],
     ],
@@ -189,28 +189,40 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "606d19f5",
     name: "a failover search on a slow link holds up a heartbeat",
-    edits: [["client/src/recipes/keep-alive.ts", "if (!isFirst) markHedged(round.signal);", ""]],
+    edits: [["client/src/recipes/heartbeat.ts", "if (!isFirst) markHedged(round.signal);", ""]],
     client: true,
     seed: 2_282,
   },
   {
     commit: "fe69eff5",
     name: "a delayed heartbeat restores an older expiration",
-    edits: [["client/src/recipes/key-refresher.ts", "prevValue: value, prevIndex,", "prevValue: value,"]],
+    edits: [["client/src/recipes/own-key.ts", "prevValue: value, prevIndex,", "prevValue: value,"]],
     client: true,
     seed: 7,
   },
   {
     commit: "bf864371",
     name: "a holder takes a recreated key for its own",
-    edits: [["client/src/recipes/exclusive-key.ts", "node.createdIndex !== original", "false"]],
+    edits: [
+      [
+        "client/src/recipes/lock.ts",
+        "checkOriginal(node, own",
+        "if (lease !== null) checkOriginal(node, own",
+      ],
+    ],
     client: true,
     seed: 27,
   },
   {
     commit: "bf864371",
     name: "a holder with a lease takes a recreated key for its own",
-    edits: [["client/src/recipes/leased-key.ts", "node.createdIndex !== this.#createdIndex", "false"]],
+    edits: [
+      [
+        "client/src/recipes/lock.ts",
+        "checkOriginal(node, own",
+        "if (lease === null) checkOriginal(node, own",
+      ],
+    ],
     client: true,
     seed: 31,
   },

@@ -29,6 +29,19 @@ export const systemClock: Clock = {
   },
 };
 
+const unreferencedClock: Clock = {
+  after(delayMs, callback) {
+    const timeout = AbortSignal.timeout(delayMs);
+    timeout.addEventListener("abort", callback);
+    return () => timeout.removeEventListener("abort", callback);
+  },
+};
+
+/** Returns `clock`, or for the system clock a variant whose timers do not keep the process alive. */
+export function inBackground(clock: Clock): Clock {
+  return clock === systemClock ? unreferencedClock : clock;
+}
+
 /** Returns the clock's monotonic time, or the system's if a custom clock has none. */
 export function monotonicMs(clock: Clock): number {
   return clock.monotonicMs?.() ?? performance.now();

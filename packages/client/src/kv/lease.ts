@@ -5,9 +5,10 @@ import type { ClientCore } from "../client-core.ts";
 import { decode, decoder } from "../decoder.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { linkSignals } from "../link-signals.ts";
-import { KeepAlive, checkTtl, tryCleanup } from "../recipes/keep-alive.ts";
+import { checkTtl, heartbeat } from "../recipes/heartbeat.ts";
 import { lazyAbortController } from "../recipes/lazy-abort.ts";
-import { rethrowAsOutage } from "../recipes/lease-monitor.ts";
+import { rethrowAsOutage } from "../recipes/leased-key.ts";
+import { OwnedKey } from "../recipes/owned-key.ts";
 import type { RequestOptions, Requester } from "../transport/requester.ts";
 import { sendJson } from "./request.ts";
 
@@ -25,15 +26,15 @@ export class Lease implements AsyncDisposable {
   readonly id: string;
   /** The TTL in seconds. */
   readonly ttl: number;
-  readonly #keepAlive: KeepAlive;
-  readonly #ended = lazyAbortController(() => this.signal.aborted);
+  readonly #owned: OwnedKey;
+  readonly #ended = lazyAbortController(() => this.#owned.checkDeadline());
 
   /** Use {@link Client.lease} to create a lease. */
-  constructor(id: string, ttl: number, keepAlive: KeepAlive) {
+  constructor(id: string, ttl: number, owned: OwnedKey) {
     this.id = id;
     this.ttl = ttl;
-    this.#keepAlive = keepAlive;
-    linkSignals(this.#ended, keepAlive.lost);
+    this.#owned = owned;
+    linkSignals(this.#ended, owned.lost);
   }
 
   /**
@@ -41,7 +42,7 @@ export class Lease implements AsyncDisposable {
    * succeeds for 80% of the TTL. Renewals then stop. Your own call to `revoke` does not abort it.
    */
   get signal(): AbortSignal {
-    return this.#keepAlive.lost;
+    return this.#owned.lost;
   }
 
   /** Like {@link signal}, but also aborts when you call `revoke`. */
@@ -58,7 +59,7 @@ export class Lease implements AsyncDisposable {
    */
   async revoke(options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
     this.#ended.abort(new ClientError("E_LOST", `lease ${this.id} is lost: it was revoked`));
-    await this.#keepAlive.remove(options);
+    await this.#owned.release(options);
   }
 
   /** An alias for `revoke`, for consistency with the recipes. */
@@ -91,16 +92,14 @@ export async function grantLease(
       rethrowAsOutage(cause);
     }
   };
-  const heartbeat = {
-    name: `lease ${id}`,
-    ttl,
-    refresh: (limits: RequestOptions) => send("POST", `/kv/leases/${id}/renew`, limits),
-    remove: (limits: RequestOptions) => send("DELETE", `/kv/leases/${id}`, limits),
-  };
+  const refresh = (limits: RequestOptions): Promise<void> => send("POST", `/kv/leases/${id}/renew`, limits);
+  const remove = (limits: RequestOptions): Promise<void> => send("DELETE", `/kv/leases/${id}`, limits);
+  const owned = new OwnedKey(client, { ttl, remove }, "uncertain");
   try {
-    return new Lease(id, ttl, await KeepAlive.start(client, heartbeat, signal));
+    await owned.hold(heartbeat(client, { name: `lease ${id}`, ttl, refresh, remove }), signal);
+    return new Lease(id, ttl, owned);
   } catch (error) {
-    if (signal?.aborted === true) await tryCleanup(heartbeat.remove);
+    if (signal?.aborted === true) await owned.abandon();
     throw error;
   }
 }

@@ -7,9 +7,10 @@ import { EtcdErrorCode, isCode } from "../errors.ts";
 import { retry } from "../transport/retry.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import type { Node } from "../schemas.ts";
-import { BATCH_KEYS } from "./lease-monitor.ts";
+import { BATCH_KEYS } from "./leased-key.ts";
 import type { WithLease } from "./leased-key.ts";
-import { byAge, lock, creationIndex, oldestFirst, readEntries } from "./lock.ts";
+import { LockLine, byAge, creationIndex, oldestFirst } from "./lock-line.ts";
+import { lock } from "./lock.ts";
 import type { Lock, LockOptions } from "./lock.ts";
 import { isOrphaned } from "./orphaned-key.ts";
 
@@ -49,9 +50,12 @@ export async function leader(
   directory: string,
   options: RequestOptions = {},
 ): Promise<Leader | null> {
-  const { entries } = await readEntries(client, directory, options).catch((error: unknown) => {
-    throw withGrantHint(error, client, directory, "read");
-  });
+  const line = new LockLine(client, directory);
+  const { entries } = await retry(client, options.signal, () => line.read(options)).catch(
+    (error: unknown) => {
+      throw withGrantHint(error, client, directory, "read");
+    },
+  );
   return leaderOf(client, directory, entries, options);
 }
 
@@ -83,7 +87,7 @@ async function* eachLeader(
     // An event does not show which key is now lowest, so read the directory again.
     const now =
       change.type === "state"
-        ? await leaderOf(client, directory, oldestFirst(change.node), options)
+        ? await leaderOf(client, directory, oldestFirst(change.node?.nodes ?? []), options)
         : await leader(client, directory, options);
     // Compare the value too, because a server restored from backup reuses in-order keys.
     if (last !== undefined && last?.key === now?.key && last?.value === now?.value) continue;

@@ -6,7 +6,8 @@ import { pause } from "../clock.ts";
 import { FAULTY, SimulatedTime, simulate } from "../simulation.test.support.ts";
 import { startTestServer } from "../testing/index.ts";
 import type { RequestOptions } from "../transport/requester.ts";
-import { KeepAlive } from "./keep-alive.ts";
+import { heartbeat } from "./heartbeat.ts";
+import { OwnedKey } from "./owned-key.ts";
 import { lock, tryLock } from "./lock.ts";
 import { Queue } from "./queue.ts";
 import { register } from "./register.ts";
@@ -178,8 +179,9 @@ test("renewals that take 45% of the TTL count", async () => {
   await using client = new Client({ endpoints: ["http://kv.invalid"], clock: time });
   const refresh = ({ timeoutMs, signal }: RequestOptions): Promise<void> =>
     pause(time, timeoutMs === 0 ? 4_500 : Infinity, signal ?? []);
-  const held = await time.run(
-    KeepAlive.start(client, { name: "slow", ttl: 10, refresh, remove: refresh }, undefined),
+  const held = new OwnedKey(client, { ttl: 10, remove: refresh });
+  await time.run(
+    held.hold(heartbeat(client, { name: "slow", ttl: 10, refresh, remove: refresh }), undefined),
   );
   await time.run(time.delay(100_000));
   expect(held.lost.aborted).toBe(false);

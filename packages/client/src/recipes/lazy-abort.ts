@@ -3,7 +3,7 @@
 import { removeListenerLimit } from "../listener-limit.ts";
 
 /** Returns a controller whose signal calls `check` before each read of its state. `check` may abort it. */
-export function lazyAbortController(check: () => unknown): AbortController {
+export function lazyAbortController(check: () => void): AbortController {
   const controller = new AbortController();
   const { signal } = controller;
   removeListenerLimit(signal); // Any number of recipes and requests may depend on one holder.

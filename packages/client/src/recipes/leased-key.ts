@@ -1,26 +1,18 @@
-// A recipe's key that a lease keeps alive, in place of its own heartbeat. lease-monitor.ts checks that it exists.
-//
-// The key lives as long as the lease, so a failed deletion cannot be left to a TTL. Deletion therefore
-// continues in the background until it succeeds or the lease is gone.
+// The keep-alive strategy of a key on a lease. Renewing the lease does not show that its keys still exist, so one
+// heartbeat reads them all in batches, three times per TTL.
 
-import type { Client } from "../client.ts";
-import { pause } from "../clock.ts";
-import { ClientError, EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
+import type { ClientCore } from "../client-core.ts";
+import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { CONDITIONS, checkOptions, checkSpelling } from "../ignored-options.ts";
 import type { Lease } from "../kv/lease.ts";
 import type { Txn, TxnResult } from "../kv/txn.ts";
 import { linkSignals } from "../link-signals.ts";
 import type { RequestOptions } from "../transport/requester.ts";
-import { retry } from "../transport/retry.ts";
-import { lazyAbortController } from "./lazy-abort.ts";
-import type { Node } from "../schemas.ts";
-import { RECREATED, forfeit } from "./exclusive-key.ts";
-import { finishWrite } from "./finish-write.ts";
-import { PendingRegistration } from "./late-write.ts";
-import { LeaseMonitor } from "./lease-monitor.ts";
-import type { MonitoredKey } from "./lease-monitor.ts";
-import { checkTtl, lostError, removeLost, removeOwn, tryCleanup } from "./keep-alive.ts";
-import type { Confirm, HeldKey, OwnKey } from "./keep-alive.ts";
+import { isRetryable, retry } from "../transport/retry.ts";
+import { Heartbeat, checkTtl } from "./heartbeat.ts";
+import type { Verify } from "./heartbeat.ts";
+import type { Holder, KeepAlive, Keeper, OwnedKey } from "./owned-key.ts";
+import type { Remove } from "./reaper.ts";
 
 /** A recipe's options with a lease in place of `ttl`. The lease's renewals then keep the recipe's key alive. */
 export type WithLease<Options> = Omit<Options, "ttl"> & {
@@ -46,167 +38,175 @@ export function lifetimeOf(options: { readonly ttl?: number; readonly lease?: Le
   return { lease, ttl };
 }
 
-const OVERWRITTEN = "the key was deleted or overwritten";
+/** The reason for the loss of a key that is missing or has another value. */
+export const OVERWRITTEN = "the key was deleted or overwritten";
 
-/** The existing key of a lock, which has a unique value. */
-interface LockEntry {
-  readonly createdIndex: number;
-  readonly confirm: Confirm;
+/** The server's limit on the reads of a transaction. */
+export const BATCH_KEYS = 128;
+
+/**
+ * Commits `txn`, which writes `key` with `lease`, and returns the key's new createdIndex.
+ *
+ * @throws {ClientError} E_LOST if the lease is gone or a check fails
+ * @throws signal.reason
+ */
+export async function writeWithLease(
+  client: ClientCore,
+  owned: OwnedKey,
+  { key, lease, txn }: { readonly key: string; readonly lease: Lease; readonly txn: Txn },
+  { timeoutMs, signal }: RequestOptions,
+): Promise<number> {
+  const scope = new AbortController();
+  const unlink = linkSignals(scope, signal, lease.ended);
+  const commit = (grace: AbortSignal): Promise<TxnResult> =>
+    txn.commit({ idempotent: true, timeoutMs, signal: grace }).catch(rethrowAsOutage);
+  try {
+    const { ok, index } = await retry(client, scope.signal, () => owned.write(scope.signal, commit));
+    if (ok) return index;
+    throw new ClientError("E_LOST", `${key} is lost: the key no longer exists`);
+  } catch (cause) {
+    if (!isCode(cause, EtcdErrorCode.LeaseNotFound)) throw cause;
+    throw new ClientError("E_LOST", `lease ${lease.id} is lost: ${cause.message}`, { cause });
+  } finally {
+    unlink();
+  }
 }
 
-/** Holds one key under a lease. */
-export class LeasedKey implements HeldKey {
-  readonly #client: Client;
-  readonly #lease: Lease;
-  readonly #lost = lazyAbortController(() => this.#lease.ended.aborted || this.#monitor?.checkDeadline());
-  readonly #unlink: () => void;
-  #own: Omit<OwnKey, "ttl">;
-  readonly #monitored: MonitoredKey;
-  #monitor: LeaseMonitor | null = null;
-  #createdIndex = 0;
-  /** The value that an update in progress may have written. */
-  #nextValue: string | null = null;
+/** Returns the strategy of a key that was just written with `lease`. */
+export function leasedKey(
+  client: ClientCore,
+  { key, lease, verify, remove }: { key: string; lease: Lease; verify: Verify; remove: Remove },
+): KeepAlive {
+  const start = (holder: Holder): Keeper => {
+    const byClient = monitors.get(lease) ?? new Map<ClientCore, LeaseMonitor>();
+    byClient.get(client)?.checkDeadline();
+    const monitor = byClient.get(client) ?? new LeaseMonitor(client, lease);
+    monitors.set(lease, byClient.set(client, monitor));
+    return monitor.add({ key, verify, holder });
+  };
+  return { name: key, remove, start };
+}
 
-  private constructor(client: Client, lease: Lease, own: Omit<OwnKey, "ttl">, entry?: LockEntry) {
+interface MonitoredKey {
+  readonly key: string;
+  readonly verify: Verify;
+  readonly holder: Holder;
+}
+
+/** Clients that share a lease need separate monitors, because their prefixes and permissions can differ. */
+const monitors = new WeakMap<Lease, Map<ClientCore, LeaseMonitor>>();
+
+/** Monitors the keys that one client holds on one lease. It stops when the last key is removed. */
+class LeaseMonitor {
+  readonly #client: ClientCore;
+  readonly #lease: Lease;
+  readonly #keys = new Set<MonitoredKey>();
+  /** The keys without read permission, each of which would fail its whole batch. */
+  readonly #unreadable = new WeakSet<MonitoredKey>();
+  #heartbeat: Heartbeat | null = null;
+  #isConfirmed = false;
+
+  constructor(client: ClientCore, lease: Lease) {
     this.#client = client;
     this.#lease = lease;
-    this.#own = own;
-    this.#unlink = linkSignals(this.#lost, lease.ended);
-    this.#monitored = {
-      key: own.key,
-      verify: async (node, etcdIndex, limits) => {
-        if (entry === undefined) return this.#verifyRegistration(node);
-        if (node?.value !== own.value) throw new Error(OVERWRITTEN);
-        if (node.createdIndex !== this.#createdIndex) forfeit(client, own, RECREATED);
-        await entry.confirm(etcdIndex, limits);
+    lease.ended.addEventListener("abort", this.#onLeaseEnded);
+  }
+
+  /** Adds a key. Only the keys that arrive before the first check has finished wait for it. */
+  add(key: MonitoredKey): Keeper {
+    this.#keys.add(key);
+    if (this.#isConfirmed) queueMicrotask(() => key.holder.onConfirmed(Infinity));
+    this.#heartbeat ??= new Heartbeat(this.#client, this.#lease.ttl, (limits) => this.#checkAll(limits), {
+      onConfirmed: () => {
+        this.#isConfirmed = true;
+        for (const { holder } of this.#keys) holder.onConfirmed(Infinity);
       },
-      onLost: (cause) => this.#lost.abort(lostError(own.key, lease.ttl, cause)),
-    };
-    this.#lost.signal.addEventListener("abort", () => this.#monitor?.remove(this.#monitored));
+      onLost: (cause) => this.#loseAll(cause),
+    });
+    const stop = (): void => this.#remove(key);
+    return { checkDeadline: () => this.checkDeadline(), suspend: stop, stop };
   }
 
-  /**
-   * Writes the key with the lease. With `entry`, it only attaches that existing key.
-   *
-   * @throws {ClientError} E_LOST if the lease or the required key is gone
-   * @throws signal.reason
-   */
-  static async start(
-    client: Client,
-    { key, value, lease }: Pick<OwnKey, "key" | "value"> & { lease: Lease },
-    { timeoutMs, signal }: RequestOptions,
-    entry?: LockEntry,
-  ): Promise<LeasedKey> {
-    lease.ended.throwIfAborted();
-    const txn = client.txn().set(key, value, { lease });
-    // If the response is lost, the retry fails this check and the waiter rejoins the line.
-    if (entry !== undefined) txn.check({ key, value, createdIndex: entry.createdIndex });
-    const scope = new AbortController();
-    const release = linkSignals(scope, signal, lease.ended);
-    // A lock's write is conditional, so it cannot be applied after the cleanup.
-    let pending = entry === undefined ? new PendingRegistration(client, lease, { key, value }) : null;
-    let unacknowledged = 0;
-    const commit = (): Promise<TxnResult> =>
-      finishWrite(scope.signal, async (grace) => {
-        unacknowledged++;
-        const result = await txn.commit({ idempotent: true, timeoutMs, signal: grace });
-        unacknowledged--;
-        return result;
-      });
-    const held = new LeasedKey(client, lease, { key, value }, entry);
+  checkDeadline(): void {
+    if (this.#lease.ended.aborted) this.#onLeaseEnded();
+    else this.#heartbeat?.checkDeadline();
+  }
+
+  #remove(key: MonitoredKey): void {
+    if (!this.#keys.delete(key) || this.#keys.size > 0) return;
+    monitors.get(this.#lease)?.delete(this.#client);
+    this.#lease.ended.removeEventListener("abort", this.#onLeaseEnded);
+    this.#heartbeat?.stop();
+  }
+
+  async #checkAll(limits: RequestOptions): Promise<void> {
+    const keys = [...this.#keys];
+    const batches = keys.filter((key) => this.#unreadable.has(key)).map((key) => [key]);
+    const readable = keys.filter((key) => !this.#unreadable.has(key));
+    while (readable.length > 0) batches.push(readable.splice(0, BATCH_KEYS));
+    await Promise.all(batches.map((batch) => this.#check(batch, limits)));
+  }
+
+  /** Checks a batch. If the server rejects it, checks each key separately. Throws only during an outage. */
+  async #check(batch: readonly MonitoredKey[], limits: RequestOptions): Promise<void> {
+    let checkKey: (key: MonitoredKey, position: number) => Promise<void>;
     try {
-      const createdIndex = (await retry(client, scope.signal, commit)).writes[0]?.modifiedIndex ?? null;
-      pending?.end();
-      pending = null;
-      if (createdIndex === null) throw new ClientError("E_LOST", `${key} is lost: the key no longer exists`);
-      // Another process may register the same value, so only the index identifies this write.
-      if (entry === undefined) held.#own = { key, value, createdIndex };
-      held.#createdIndex = createdIndex;
-      held.lost.throwIfAborted();
-      held.#monitor = LeaseMonitor.add(client, lease, held.#monitored);
-      await pause(client.clock, Infinity, scope.signal, held.#monitor.started);
-      held.lost.throwIfAborted();
-      return held;
-    } catch (cause) {
-      held.#unlink();
-      // After a rejection nothing was written, and a key with the same value belongs to another process.
-      if (cause instanceof EtcdError && !scope.signal.aborted) pending?.end();
-      else if (pending !== null) await pending.undo(unacknowledged > 0);
-      else await tryCleanup((limits) => held.remove(limits));
-      if (!isCode(cause, EtcdErrorCode.LeaseNotFound)) throw cause;
-      throw new ClientError("E_LOST", `lease ${lease.id} is lost: ${cause.message}`, { cause });
-    } finally {
-      release();
-    }
-  }
-
-  /** The key's createdIndex after `start`. Attaching a key to a lease resets it. */
-  get createdIndex(): number {
-    return this.#createdIndex;
-  }
-
-  get lost(): AbortSignal {
-    return this.#lost.signal;
-  }
-
-  /** Starts deleting the key, because it would not expire. The caller is already reporting another error. */
-  stop(): Promise<void> {
-    this.remove().catch(() => undefined);
-    return Promise.resolve();
-  }
-
-  async remove({ signal }: Pick<RequestOptions, "signal"> = {}): Promise<void> {
-    this.#unlink();
-    this.#monitor?.remove(this.#monitored);
-    const removed = this.#remove();
-    await pause(this.#client.clock, Infinity, signal ?? [], removed);
-    await removed;
-  }
-
-  /** Replaces the value if this holder still owns the key. Otherwise marks the key as lost and throws E_LOST. */
-  async update(value: string, options: RequestOptions): Promise<void> {
-    const { key } = this.#own;
-    this.#nextValue = value;
-    for (let expected: string | null = this.#own.value; expected !== null;) {
-      const txn: Txn = this.#client.txn().check({ key, value: expected }).get(key);
-      txn.set(key, value, { lease: this.#lease });
-      const {
-        ok,
-        index,
-        reads: [node],
-      } = await retry(this.#client, options.signal, () => txn.commit({ ...options, idempotent: true }));
-      expected = null;
-      // The check also fails if an attempt with a lost response has written the value.
-      if (ok) this.#own = { key, value, createdIndex: index };
-      else if (node?.value?.toWellFormed() === value.toWellFormed())
-        this.#own = { key, value, createdIndex: node.createdIndex };
-      else if (node?.lease === this.#lease.id) expected = node.value;
-      else this.#monitored.onLost(new Error(OVERWRITTEN));
-    }
-    this.#nextValue = null;
-    this.lost.throwIfAborted();
-  }
-
-  /** Accepts any value on this lease, which the owner has written, and the same value from a successor. */
-  #verifyRegistration(node: Node | null): void {
-    if (node?.lease === this.#lease.id || node?.value?.toWellFormed() === this.#own.value.toWellFormed())
-      return;
-    throw new Error(OVERWRITTEN);
-  }
-
-  async #remove(): Promise<void> {
-    const { ended, signal: lost } = this.#lease;
-    const remove = async (limits: RequestOptions): Promise<void> => {
-      await removeOwn(this.#client, this.#own, limits);
-      if (this.#nextValue !== null)
-        await removeOwn(this.#client, { key: this.#own.key, value: this.#nextValue }, limits);
-    };
-    try {
-      await retry(this.#client, ended, () => remove({ signal: ended }));
+      const { index, reads } = await this.#read(batch, limits);
+      checkKey = async ({ verify }, position) => {
+        const node = reads[position] ?? null;
+        if (node === null) throw new Error(OVERWRITTEN);
+        await verify(node, index, limits);
+      };
     } catch (error) {
-      this.#client.closed.throwIfAborted();
-      if (!ended.aborted) throw error;
-      if (lost.aborted) await removeLost(this.#client, remove);
+      if (isInconclusive(error, limits)) throw error;
+      if (batch.length > 1) checkKey = (key) => this.#check([key], limits);
+      else if (isCode(error, EtcdErrorCode.Unauthorized)) checkKey = (key) => this.#probe(key, limits);
+      else checkKey = () => Promise.reject(error);
+    }
+    const checks = batch.map(async (key, position) => {
+      try {
+        if (this.#keys.has(key)) await checkKey(key, position);
+      } catch (error) {
+        if (isInconclusive(error, limits)) throw error;
+        if (this.#keys.has(key)) key.holder.onLost(error);
+      }
+    });
+    await Promise.all(checks);
+  }
+
+  #read(batch: readonly MonitoredKey[], limits: RequestOptions): Promise<TxnResult> {
+    const txn = this.#client.txn();
+    for (const { key } of batch) txn.get(key);
+    return txn.commit({ ...limits, stale: false }).catch(rethrowAsOutage);
+  }
+
+  /** Throws if the key is missing. A comparison that cannot match shows that without read permission. */
+  async #probe(monitored: MonitoredKey, limits: RequestOptions): Promise<void> {
+    this.#unreadable.add(monitored);
+    const options = { prevIndex: Number.MAX_SAFE_INTEGER, idempotent: true, ...limits };
+    try {
+      await this.#client.keys.compareAndDelete(monitored.key, options);
+    } catch (error) {
+      if (!isCode(error, EtcdErrorCode.CompareFailed)) throw error;
     }
   }
+
+  readonly #onLeaseEnded = (): void => this.#loseAll(this.#lease.ended.reason);
+
+  #loseAll(cause: unknown): void {
+    for (const { holder } of this.#keys) holder.onLost(cause);
+  }
+}
+
+function isInconclusive(error: unknown, { signal }: RequestOptions): boolean {
+  return isRetryable(error) || signal?.aborted === true;
+}
+
+/**
+ * Rethrows an error of a cluster that has granted a lease. A missing feature becomes retryable, because it comes
+ * from a proxy without a backend or from a lagging member.
+ */
+export function rethrowAsOutage(cause: unknown): never {
+  if (!isCode(cause, EtcdErrorCode.NotImplemented, EtcdErrorCode.FeatureLevelTooLow)) throw cause;
+  throw new ClientError("E_UNREACHABLE", cause.etcdCause, { cause, attempts: cause.attempts });
 }

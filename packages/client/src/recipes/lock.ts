@@ -7,7 +7,7 @@
 // Mutual exclusion holds because the creation index totally orders the keys, and a new key never sorts before
 // an existing one. A client that sees its key as the lowest in a quorum read therefore holds the lock until
 // that key is deleted. The same order makes the creation index a fencing token, which increases with each
-// holder. A recreated key would break that order, so its owner treats it as lost (exclusive-key.ts).
+// holder. A recreated key would break that order, so its owner treats it as lost (heartbeat.ts).
 //
 // A disaster recovery can bring a lower key back unchanged, so a holder checks its position again after one.
 // A waiter rejoins the queue after one, because a restored key's token can be lower than an earlier holder's.
@@ -18,24 +18,24 @@
 import { pause } from "../clock.ts";
 import type { Client } from "../client.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
-import { readState } from "../follow.ts";
-import type { KeyResult } from "../keys.ts";
-import type { KeyState } from "../follow.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { backoffMs, retry, isRetryable } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
-import { KeepAlive, tryCleanup, isLost, permanentCause, removeOwn } from "./keep-alive.ts";
-import type { Confirm, HeldKey, OwnKey } from "./keep-alive.ts";
-import { LeasedKey, lifetimeOf } from "./leased-key.ts";
+import { RECREATED, checkOriginal, keyHeartbeat } from "./heartbeat.ts";
+import type { Verify } from "./heartbeat.ts";
+import { OVERWRITTEN, leasedKey, lifetimeOf, writeWithLease } from "./leased-key.ts";
 import type { WithLease } from "./leased-key.ts";
 import type { TxnCheck } from "../kv/txn.ts";
 import { nextChange } from "./next-change.ts";
 import { linkSignals } from "../link-signals.ts";
 import { inDirectory, withGrantHint } from "../directory-access.ts";
 import { removeListenerLimit } from "../listener-limit.ts";
-import { RECREATED, exclusiveHeartbeat, forfeit } from "./exclusive-key.ts";
-import { finishWrite, isOutcomeUnknown } from "./finish-write.ts";
-import { sweep } from "./late-write.ts";
+import { LockLine, creationIndex } from "./lock-line.ts";
+import type { InOrderKey } from "./lock-line.ts";
+import { removeOwn } from "./own-key.ts";
+import type { OwnKey } from "./own-key.ts";
+import { InvalidKeyError, OwnedKey, isLost, permanentCause } from "./owned-key.ts";
+import type { Remove } from "./reaper.ts";
 import { expireOrphans } from "./orphaned-key.ts";
 import { maySpanRecovery, recoveryDetector } from "./recovery-detector.ts";
 import { randomUuid } from "./uuid.ts";
@@ -80,15 +80,15 @@ export class Lock implements AsyncDisposable {
    * server rejects the writes of a previous holder.
    */
   readonly check: TxnCheck;
-  readonly #keepAlive: HeldKey;
+  readonly #owned: OwnedKey;
 
   /** Use {@link lock} to acquire a lock. */
-  constructor(entry: InOrderKey & { readonly value?: string | null }, keepAlive: HeldKey) {
+  constructor(entry: InOrderKey & { readonly value?: string | null }, owned: OwnedKey) {
     const { key, value, createdIndex } = entry;
     this.check = { key, exists: true, value: value ?? undefined, createdIndex };
     this.key = entry.key;
     this.fencingIndex = creationIndex(entry);
-    this.#keepAlive = keepAlive;
+    this.#owned = owned;
   }
 
   /**
@@ -96,7 +96,7 @@ export class Lock implements AsyncDisposable {
    * lock does not abort it, so stop your work first.
    */
   get signal(): AbortSignal {
-    return this.#keepAlive.lost;
+    return this.#owned.lost;
   }
 
   /**
@@ -104,9 +104,7 @@ export class Lock implements AsyncDisposable {
    * each heartbeat. The lock must have its own TTL, and has one listener.
    */
   onDeadline(listener: (deadlineMs: number) => void): void {
-    if (!(this.#keepAlive instanceof KeepAlive))
-      throw new ClientError("E_CONFIG", "a leased lock has no deadline of its own");
-    this.#keepAlive.onDeadline(listener);
+    this.#owned.onDeadline(listener);
   }
 
   /**
@@ -116,7 +114,7 @@ export class Lock implements AsyncDisposable {
    * @throws {EtcdError} if the server rejects the deletion
    */
   async release(options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
-    await this.#keepAlive.remove(options);
+    await this.#owned.release(options);
   }
 
   /** An alias for `release`, for consistency with the other recipes. */
@@ -129,9 +127,6 @@ export class Lock implements AsyncDisposable {
     return this.release();
   }
 }
-
-/** A key in a lock or queue directory. */
-export type InOrderKey = Pick<Node, "key" | "createdIndex">;
 
 /**
  * Acquires the lock at `directory`. Waiters are served in FIFO order.
@@ -172,8 +167,7 @@ export async function tryLock(
     scope.abort(new ClientError("E_TIMEOUT", `could not acquire ${directory} within its TTL of ${ttl} s`)),
   );
   try {
-    const { node } = await readDirectory(client, directory, { timeoutMs: options.timeoutMs, signal });
-    const entries = oldestFirst(node);
+    const { entries } = await new LockLine(client, directory).read({ timeoutMs: options.timeoutMs, signal });
     await expireOrphans(client, entries, { ttl, timeoutMs: options.timeoutMs, signal });
     if (entries.length > 0) return null;
     return await acquire(client, directory, { ...options, signal }, () => Promise.reject(taken));
@@ -200,153 +194,83 @@ async function acquire(
   removeListenerLimit(signal);
   signal?.throwIfAborted();
   lease?.ended.throwIfAborted();
-  let mayBeInFlight = false;
-  const onUnknown = (): void => void (mayBeInFlight = true);
-  for (;;) {
-    let keepAlive: HeldKey | null = null;
-    let release: (() => void) | null = null;
+  const remove: Remove = (limits) => removeEntries(client, directory, value, limits);
+  let owned = new OwnedKey(client, { ttl, lease, remove, removeLate: remove });
+  for (let previous: OwnKey | null = null; ; owned = owned.successor()) {
+    const scope = new AbortController();
+    const unlink = linkSignals(scope, owned.lost, signal);
     try {
       lease?.ended.throwIfAborted();
-      const entry = await createEntry(client, directory, { value, ttl, signal, timeoutMs }, onUnknown);
+      if (previous !== null) await removeEntry(client, previous, { timeoutMs, signal });
+      const entry = await createEntry(client, owned, directory, { value, ttl, signal, timeoutMs });
       const { key, createdIndex, modifiedIndex } = entry;
       const own = { key, value, createdIndex };
+      previous = { key, value };
       let firstAtIndex: number | null = null;
       const spansRecovery = recoveryDetector(client, createdIndex, ttl);
-      const confirm: Confirm = async (index, limits) => {
+      const verify: Verify = async (node, index, limits) => {
+        if (lease !== null && node.value !== value) throw new Error(OVERWRITTEN);
+        checkOriginal(node, own.createdIndex);
         spansRecovery(index);
         if (firstAtIndex !== null && maySpanRecovery(client, firstAtIndex, index))
-          firstAtIndex = await checkStillFirst(client, directory, own, limits);
+          firstAtIndex = await checkStillFirst(client, directory, key, limits);
       };
-      keepAlive =
-        lease === null
-          ? await KeepAlive.start(
-              client,
-              exclusiveHeartbeat(client, { ...own, ttl, modifiedIndex }, confirm),
-              signal,
-            )
-          : await LeasedKey.start(
-              client,
-              { key, value, lease },
-              { timeoutMs, signal },
-              { createdIndex, confirm },
-            );
-      if (keepAlive instanceof LeasedKey) own.createdIndex = keepAlive.createdIndex;
-      const scope = new AbortController();
-      release = linkSignals(scope, keepAlive.lost, signal);
-      firstAtIndex = await waitUntilFirst(
-        client,
-        directory,
-        own,
-        { ttl, signal: scope.signal, timeoutMs },
-        wait,
-      );
-      keepAlive.lost.throwIfAborted();
-      if (!spansRecovery(firstAtIndex)) return new Lock(own, keepAlive);
-      await keepAlive.remove({ signal });
+      if (lease === null) {
+        await owned.hold(keyHeartbeat(client, { key, value, ttl, modifiedIndex }, verify), signal);
+      } else {
+        // If the response is lost, the retry fails the check and the waiter rejoins the line.
+        const txn = client.txn().check(own).set(key, value, { lease });
+        own.createdIndex = await writeWithLease(client, owned, { key, lease, txn }, { timeoutMs, signal });
+        const removeKey: Remove = (limits) => removeOwn(client, { key, value }, limits);
+        await owned.hold(leasedKey(client, { key, lease, verify, remove: removeKey }), signal);
+      }
+      const limits = { ttl, signal: scope.signal, timeoutMs };
+      firstAtIndex = await waitUntilFirst(client, directory, own, limits, wait);
+      owned.lost.throwIfAborted();
+      if (!spansRecovery(firstAtIndex)) return new Lock(own, owned);
     } catch (error) {
       const isLeaseGone =
         lease?.ended.aborted === true || (isLost(error) && isCode(error.cause, EtcdErrorCode.LeaseNotFound));
       const isAborted = signal?.aborted === true || isLeaseGone;
       const isOver = isLost(error) && !isAborted;
       const rejection = isOver ? permanentCause(error) : null;
-      await keepAlive?.stop();
       if (isOver && rejection === null) continue;
-      await tryCleanup((limit) => removeEntries(client, directory, value, limit));
-      if (mayBeInFlight) void sweep(client, (limits) => removeEntries(client, directory, value, limits));
+      await owned.abandon();
       throw withGrantHint(rejection ?? error, client, directory);
     } finally {
-      release?.();
+      unlink();
     }
   }
-}
-
-function readDirectory(
-  client: Client,
-  directory: string,
-  { timeoutMs, signal }: RequestOptions,
-): Promise<KeyState> {
-  return inDirectory(directory, (path) => readState(client, path, { timeoutMs, signal }));
-}
-
-/** Reads the keys of the holder and the waiters, oldest first. */
-export async function readEntries(
-  client: Client,
-  directory: string,
-  options: RequestOptions,
-): Promise<{ readonly entries: readonly Node[]; readonly etcdIndex: number }> {
-  const { node, etcdIndex } = await retry(client, options.signal, () =>
-    readDirectory(client, directory, options),
-  );
-  return { entries: oldestFirst(node), etcdIndex };
-}
-
-/** Returns the files in a directory in creation order. */
-export function oldestFirst(directory: Node | null): readonly Node[] {
-  const files = (directory?.nodes ?? []).filter((child) => !child.dir);
-  return files.toSorted(byAge);
-}
-
-/**
- * Compares in-order keys, oldest first. Keys imported from another cluster sort before those created here,
- * even if that cluster had higher indexes. An imported key is recognized by a name greater than its
- * createdIndex.
- */
-export function byAge(a: InOrderKey, b: InOrderKey): number {
-  const [isImportedA, isImportedB] = [a, b].map((entry) => creationIndex(entry) > entry.createdIndex);
-  if (isImportedA !== isImportedB) return isImportedA === true ? -1 : 1;
-  return creationIndex(a) - creationIndex(b);
-}
-
-/**
- * Returns the original creation index of an in-order key, which is its name. `createdIndex` is unreliable
- * because copying keys, for example to a gateway and back, assigns new indexes in any order.
- */
-export function creationIndex({ key, createdIndex }: InOrderKey): number {
-  const name = key.slice(key.lastIndexOf("/") + 1);
-  return /^\d+$/.test(name) ? Number(name) : createdIndex;
 }
 
 /**
  * Creates an in-order key with the unique `value` and returns it.
  *
  * Creation is not idempotent. After an unknown outcome, this reads the directory and retries only if no key
- * has the value. A duplicate that is applied late has no heartbeat, so it expires.
+ * has the value. A duplicate that is applied late is deleted by its waiter, or expires.
  */
 async function createEntry(
   client: Client,
+  owned: OwnedKey,
   directory: string,
   { value, ttl, ...options }: RequestOptions & { readonly value: string; readonly ttl: number },
-  onUnknown: () => void,
 ): Promise<Node> {
   const { signal } = options;
   for (let failures = 1; ; failures++) {
-    let created: Node | undefined;
     try {
-      const create = (path: string): Promise<KeyResult> =>
-        finishWrite(
-          signal,
-          (grace) => client.keys.createInOrder(path, value, { ttl, ...options, signal: grace }),
-          onUnknown,
-        );
-      created = (await inDirectory(directory, create)).node;
+      const { node } = await inDirectory(directory, (path) =>
+        owned.write(signal, (grace) =>
+          client.keys.createInOrder(path, value, { ttl, ...options, signal: grace }),
+        ),
+      );
+      return node;
     } catch (error) {
       if (!isRetryable(error)) throw error;
-      if (isOutcomeUnknown(error)) onUnknown();
-      const ended = signal === undefined ? client.closed : [signal, client.closed];
-      await pause(client.clock, backoffMs(failures, client.random), ended);
     }
-    const { entries } = await readEntries(client, directory, options);
-    const candidates = entries.filter((entry) => entry.value === value);
-    // Never adopt a recreated key. On a gateway, only the response shows the original createdIndex.
-    const own = candidates.find(
-      (entry) =>
-        entry.createdIndex === (entry.key === created?.key ? created.createdIndex : creationIndex(entry)),
-    );
-    for (const { key } of candidates.filter((entry) => entry !== own)) {
-      await removeOwn(client, { key, value }, options).catch((error: unknown) => {
-        if (!isRetryable(error)) throw error;
-      });
-    }
+    await pause(client.clock, backoffMs(failures, client.random), [signal ?? client.closed, client.closed]);
+    const { entries } = await retry(client, signal, () => new LockLine(client, directory).readAll(options));
+    // Never adopt a recreated key.
+    const own = entries.find((entry) => entry.value === value && entry.createdIndex === creationIndex(entry));
     if (own !== undefined) return own;
   }
 }
@@ -359,13 +283,17 @@ async function createEntry(
 async function waitUntilFirst(
   client: Client,
   directory: string,
-  own: Pick<OwnKey, "key" | "value" | "createdIndex">,
+  own: OwnKey,
   { ttl, ...options }: RequestOptions & { readonly ttl: number },
   wait: typeof nextChange,
 ): Promise<number> {
+  const line = new LockLine(client, directory);
   let awaitedIndex: number | undefined;
   for (;;) {
-    const { entries, etcdIndex } = await readEntries(client, directory, options);
+    const { entries, etcdIndex } = await retry(client, options.signal, () => line.read(options, own.key));
+    const duplicates = entries.filter(({ key, value }) => key !== own.key && value === own.value);
+    for (const { key } of duplicates) await removeEntry(client, { key, value: own.value }, options);
+    if (duplicates.length > 0) continue;
     // Compare the value too, because a cluster restored from backup reuses in-order keys.
     const position = entries.findIndex(({ key, value }) => key === own.key && value === own.value);
     if (position === 0) {
@@ -383,17 +311,21 @@ async function waitUntilFirst(
   }
 }
 
-/** Returns the current store index if `own` is still the lowest key. Otherwise starts deleting it, and throws. */
+/** Returns the current store index if `key` is still the lowest key, and otherwise throws. */
 async function checkStillFirst(
   client: Client,
   directory: string,
-  own: Pick<OwnKey, "key" | "value">,
+  key: string,
   options: RequestOptions,
 ): Promise<number> {
-  const { node, etcdIndex } = await readDirectory(client, directory, options);
-  if (oldestFirst(node)[0]?.key === own.key) return etcdIndex;
-  // Delete the key, because the lock's transaction check passes for as long as it exists.
-  return forfeit(client, own, "the key is no longer first in line");
+  const { entries, etcdIndex } = await new LockLine(client, directory).readAll(options);
+  if (entries[0]?.key === key) return etcdIndex;
+  // The key must be deleted, because the lock's transaction check passes for as long as it exists.
+  throw new InvalidKeyError("the key is no longer first in line");
+}
+
+function removeEntry(client: Client, own: OwnKey, options: RequestOptions): Promise<void> {
+  return retry(client, options.signal, () => removeOwn(client, own, options));
 }
 
 /**
@@ -406,8 +338,7 @@ async function removeEntries(
   value: string,
   options: RequestOptions,
 ): Promise<void> {
-  const { entries } = await readEntries(client, directory, options);
-  for (const entry of entries) {
+  for (const entry of (await new LockLine(client, directory).readAll(options)).entries) {
     if (entry.value === value) await removeOwn(client, { key: entry.key, value }, options);
   }
 }

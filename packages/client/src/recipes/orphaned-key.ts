@@ -7,7 +7,7 @@ import type { Client } from "../client.ts";
 import type { Node } from "../schemas.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { isRetryable, retry } from "../transport/retry.ts";
-import { isGone } from "./keep-alive.ts";
+import { isGone } from "./own-key.ts";
 
 /** Matches the values that `lock` writes. Other programs' keys are never changed. */
 const LOCK_VALUE = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}\//;

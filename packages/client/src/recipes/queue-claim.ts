@@ -5,21 +5,21 @@ import { EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
 import type { Node } from "../schemas.ts";
 import { retry } from "../transport/retry.ts";
-import { exclusiveHeartbeat } from "./exclusive-key.ts";
-import { finishWrite } from "./finish-write.ts";
-import { sweep } from "./late-write.ts";
-import { KeepAlive, isLost, permanentCause, removeOwn, tryCleanup } from "./keep-alive.ts";
-import type { Heartbeat, OwnKey } from "./keep-alive.ts";
+import { checkOriginal, heartbeat, keyHeartbeat, keyRefresh } from "./heartbeat.ts";
+import type { Refresh } from "./heartbeat.ts";
+import { removeOwn } from "./own-key.ts";
+import { OwnedKey, isLost, permanentCause } from "./owned-key.ts";
 import { QueueItem } from "./queue-item.ts";
 import { nameOf } from "./queue-page.ts";
+import type { Remove } from "./reaper.ts";
 import { randomUuid } from "./uuid.ts";
 
 /** An attempt to claim an item. */
 interface Attempt {
   readonly node: Node;
-  readonly own: OwnKey;
-  /** The claim's heartbeat, once it has started. */
-  claim: KeepAlive | null;
+  readonly own: { readonly key: string; readonly value: string; readonly ttl: number };
+  readonly claim: OwnedKey;
+  readonly remove: Remove;
 }
 
 /** Creates the claims of one queue. */
@@ -42,44 +42,36 @@ export class Claimer {
    */
   async claim(node: Node, ticket: string | null, signal: AbortSignal | undefined): Promise<QueueItem | null> {
     const own = { key: `${this.#claims}/${nameOf(node.key)}`, value: randomUuid(), ttl: this.#ttl };
-    const attempt: Attempt = { node, own, claim: null };
+    const remove: Remove = (limits) => removeOwn(this.#client, own, limits);
+    const claim = new OwnedKey(this.#client, { ttl: own.ttl, remove, removeLate: remove });
+    const attempt = { node, own, claim, remove };
     try {
       return await (this.#server.hasTransactions
-        ? finishWrite(
-            signal,
-            (late) => this.#claimAtomically(attempt, ticket, late),
-            () => this.#sweep(own),
-          )
+        ? claim.write(signal, (grace) => this.#claimAtomically(attempt, ticket, grace))
         : this.#claimInSteps(attempt, signal));
     } catch (error) {
-      await attempt.claim?.stop();
       // The caller's abort reason may itself be E_LOST, if the signal belongs to a lock.
       const failure = isLost(error) && signal?.aborted !== true ? permanentCause(error) : error;
       if (failure === null && isLost(error)) return null;
-      await tryCleanup((options) => removeOwn(this.#client, own, options));
+      await claim.abandon();
       throw failure;
     }
   }
 
-  #sweep(own: OwnKey): void {
-    void sweep(this.#client, (limits) => removeOwn(this.#client, own, limits));
-  }
-
   /** Sends a transaction that doubles as the first heartbeat. Throws E_LOST if the race is lost. */
   async #claimAtomically(
-    attempt: Attempt,
+    { node, own, claim: owned, remove }: Attempt,
     ticket: string | null,
-    signal: AbortSignal | undefined,
+    signal: AbortSignal,
   ): Promise<QueueItem> {
-    const { node, own } = attempt;
     const { key, value, ttl } = own;
-    let heartbeat = exclusiveHeartbeat(this.#client, own);
     const txn = this.#client.txn().check({ key, exists: false }).check({ key: node.key, exists: true });
     txn.get(node.key).get(key).set(key, value, { ttl });
     if (ticket !== null) txn.delete(ticket);
     let [item, createdIndex] = [node, 0];
-    const refresh: Heartbeat["refresh"] = async (limits) => {
-      if (item !== node) return heartbeat.refresh(limits);
+    let refreshKey: Refresh | null = null;
+    const refresh: Refresh = async (limits) => {
+      if (refreshKey !== null) return refreshKey(limits);
       const { ok, writes, reads } = await txn
         .commit({ ...limits, idempotent: true })
         .catch((cause: unknown) => {
@@ -93,36 +85,42 @@ export class Claimer {
       item = found;
       createdIndex = claim?.createdIndex ?? writes[0]?.modifiedIndex ?? 0;
       const modifiedIndex = claim?.modifiedIndex ?? createdIndex;
-      heartbeat = exclusiveHeartbeat(this.#client, { ...own, createdIndex, modifiedIndex });
+      refreshKey = keyRefresh(this.#client, { ...own, modifiedIndex }, (now) =>
+        checkOriginal(now, createdIndex),
+      );
       // If an earlier attempt created the claim, its TTL is already running.
-      if (!ok) await heartbeat.refresh(limits);
+      return ok || refreshKey(limits);
     };
-    attempt.claim = await KeepAlive.start(this.#client, { ...heartbeat, refresh }, signal);
-    return new QueueItem(this.#client, item, attempt.claim, { ...own, createdIndex });
+    await owned.hold(heartbeat(this.#client, { name: key, ttl, refresh, remove }), signal);
+    return new QueueItem(this.#client, item, owned, { ...own, createdIndex }, true);
   }
 
-  async #claimInSteps(attempt: Attempt, signal: AbortSignal | undefined): Promise<QueueItem | null> {
+  async #claimInSteps(
+    { node, own, claim }: Attempt,
+    signal: AbortSignal | undefined,
+  ): Promise<QueueItem | null> {
     const client = this.#client;
-    const { node, own } = attempt;
     const read = async (key: string): Promise<Node | null> =>
       (await retry(client, signal, () => readState(client, key, { signal }))).node;
-    const create = (late: AbortSignal | undefined): Promise<{ readonly node: Node }> =>
-      client.keys.create(own.key, own.value, { ttl: own.ttl, idempotent: true, signal: late });
+    const create = (grace: AbortSignal): Promise<{ readonly node: Node }> =>
+      client.keys.create(own.key, own.value, { ttl: own.ttl, idempotent: true, signal: grace });
     let created: Node | null;
     try {
-      created = (await retry(client, signal, () => finishWrite(signal, create, () => this.#sweep(own)))).node;
+      created = (await retry(client, signal, () => claim.write(signal, create))).node;
     } catch (error) {
       if (!isCode(error, EtcdErrorCode.KeyExists)) throw error;
       created = await read(own.key); // A retry may find the key that the first attempt created.
       if (created?.value !== own.value) return null;
     }
-    const held = { ...own, createdIndex: created.createdIndex, modifiedIndex: created.modifiedIndex };
-    const claim = await KeepAlive.start(client, exclusiveHeartbeat(client, held), signal);
-    attempt.claim = claim;
+    const { createdIndex, modifiedIndex } = created;
+    await claim.hold(
+      keyHeartbeat(client, { ...own, modifiedIndex }, (now) => checkOriginal(now, createdIndex)),
+      signal,
+    );
     const item = await read(node.key);
     claim.lost.throwIfAborted();
-    if (item !== null) return new QueueItem(client, item, claim, held, false);
-    await claim.remove({ signal });
+    if (item !== null) return new QueueItem(client, item, claim, { ...own, createdIndex }, false);
+    await claim.release({ signal });
     return null;
   }
 }

@@ -8,8 +8,9 @@ import type { TxnResult } from "../kv/txn.ts";
 import type { Node } from "../schemas.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
-import type { KeepAlive, OwnKey } from "./keep-alive.ts";
-import { rethrowAsOutage } from "./lease-monitor.ts";
+import { rethrowAsOutage } from "./leased-key.ts";
+import type { OwnKey } from "./own-key.ts";
+import type { OwnedKey } from "./owned-key.ts";
 
 /**
  * A claimed item. Call {@link done} to complete it, or close it to return it to its position in the queue.
@@ -22,19 +23,13 @@ export class QueueItem implements AsyncDisposable {
   readonly index: number;
   readonly #client: Client;
   readonly #key: string;
-  readonly #claim: KeepAlive;
+  readonly #claim: OwnedKey;
   /** The claim's key. */
-  readonly #own: OwnKey | undefined;
+  readonly #own: OwnKey;
   readonly #hasTransactions: boolean;
 
   /** Use {@link Queue.take} to claim an item. */
-  constructor(
-    client: Client,
-    item: Node,
-    claim: KeepAlive,
-    own?: OwnKey,
-    hasTransactions: boolean = own !== undefined,
-  ) {
+  constructor(client: Client, item: Node, claim: OwnedKey, own: OwnKey, hasTransactions: boolean) {
     this.#hasTransactions = hasTransactions;
     this.#own = own;
     this.value = item.value ?? "";
@@ -63,7 +58,7 @@ export class QueueItem implements AsyncDisposable {
       const txn = this.#completing(this.#client.txn());
       const commit = async (): Promise<boolean> =>
         (await txn.commit({ idempotent: true, signal }).catch(rethrowAsOutage)).ok;
-      if (await this.#claim.removeWith(() => retry(this.#client, signal, commit))) return;
+      if (await this.#claim.complete(() => retry(this.#client, signal, commit))) return;
     }
     try {
       await retry(this.#client, signal, async () => {
@@ -75,7 +70,7 @@ export class QueueItem implements AsyncDisposable {
       // An earlier attempt or another consumer already deleted the item.
       if (!isCode(error, EtcdErrorCode.KeyNotFound)) throw error;
     }
-    await this.#claim.remove(options);
+    await this.#claim.release(options);
   }
 
   /**
@@ -95,7 +90,7 @@ export class QueueItem implements AsyncDisposable {
       this.#completing(this.#client.txn()).check({ key: this.#key, exists: true }),
     );
     const committed = whole.commit({ signal, timeoutMs });
-    await this.#claim.removeWith(async () => (await committed).ok);
+    await this.#claim.complete(async () => (await committed).ok);
     const result = await committed;
     if (result.failedCheck === null) return { ...result, writes: result.writes.slice(2) };
     if (result.failedCheck >= 2) return { ...result, failedCheck: result.failedCheck - 2 };
@@ -104,7 +99,6 @@ export class QueueItem implements AsyncDisposable {
 
   /** Adds the check of the claim, and the deletion of the claim and the item. */
   #completing(txn: Txn): Txn {
-    if (this.#own === undefined) throw new ClientError("E_CONFIG", "the item does not come from Queue.take");
     const { key, value, createdIndex } = this.#own;
     return txn.check({ key, value, createdIndex }).delete(key).delete(this.#key);
   }
@@ -119,7 +113,7 @@ export class QueueItem implements AsyncDisposable {
 
   /** Releases the claim. Unless `done` was called, the item becomes available again. Idempotent. */
   async close(options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
-    await this.#claim.remove(options);
+    await this.#claim.release(options);
   }
 
   /** Calls `close`, for `await using`. */

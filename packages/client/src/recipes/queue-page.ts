@@ -7,7 +7,7 @@ import type { ListOptions } from "../kv/listing.ts";
 import { cleanKey } from "../percent-encoding.ts";
 import type { Node } from "../schemas.ts";
 import { isRetryable, retry } from "../transport/retry.ts";
-import { byAge } from "./lock.ts";
+import { byAge } from "./lock-line.ts";
 import { TICKETS } from "./queue-ticket.ts";
 
 /** The head of a queue at one store index. */

@@ -6,8 +6,8 @@
 
 import type { Client } from "../client.ts";
 import { ClientError, EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
-import { finishWrite } from "./finish-write.ts";
-import { tryCleanup } from "./keep-alive.ts";
+import { OwnedKey } from "./owned-key.ts";
+import type { Remove } from "./reaper.ts";
 import { randomUuid } from "./uuid.ts";
 
 /** The subdirectory of the tickets. It sorts before `claims` and `items`. */
@@ -38,7 +38,7 @@ export class Tickets {
   async write(signal: AbortSignal | undefined): Promise<string | null> {
     const key = `${this.#directory}/${randomUuid()}`;
     try {
-      await finishWrite(signal, (late) =>
+      await this.#owned(key).write(signal, (late) =>
         this.#client.keys.set(key, "", { ttl: this.#ttl, idempotent: true, signal: late }),
       );
     } catch (error) {
@@ -53,6 +53,11 @@ export class Tickets {
 
   /** Tries to delete a ticket. */
   remove(key: string): Promise<void> {
-    return tryCleanup((options) => this.#client.keys.delete(key, { ...options, idempotent: true }));
+    return this.#owned(key).abandon();
+  }
+
+  #owned(key: string): OwnedKey {
+    const remove: Remove = (limits) => this.#client.keys.delete(key, { ...limits, idempotent: true });
+    return new OwnedKey(this.#client, { ttl: this.#ttl, remove }, "uncertain");
   }
 }

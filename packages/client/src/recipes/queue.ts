@@ -18,7 +18,7 @@ import { inDirectory } from "../directory-access.ts";
 import { CONDITIONS, LIMITS, checkOptions, warnOnce } from "../ignored-options.ts";
 import type { WriteOptions } from "../keys.ts";
 import type { RequestOptions } from "../transport/requester.ts";
-import { checkTtl } from "./keep-alive.ts";
+import { checkTtl } from "./heartbeat.ts";
 import { Dispatcher } from "./queue-dispatcher.ts";
 import type { QueueItem } from "./queue-item.ts";
 

@@ -8,19 +8,21 @@ import { pause } from "../clock.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
 import { CONDITIONS, LIMITS, checkOptions } from "../ignored-options.ts";
-import type { KeyResult } from "../keys.ts";
+import type { SetOptions } from "../keys.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { backoffMs, isOverLimit, retry } from "../transport/retry.ts";
 import type { Node } from "../schemas.ts";
-import { KeepAlive, tryCleanup, isGone, isLost, removeOwn } from "./keep-alive.ts";
+import { keyHeartbeat } from "./heartbeat.ts";
 import { removeListenerLimit } from "../listener-limit.ts";
-import { finishWrite } from "./finish-write.ts";
-import { keyRefresher } from "./key-refresher.ts";
 import { lazyAbortController } from "./lazy-abort.ts";
 import { linkSignals } from "../link-signals.ts";
 import { cleanKey } from "../percent-encoding.ts";
-import type { HeldKey, OwnKey } from "./keep-alive.ts";
-import { LeasedKey, lifetimeOf } from "./leased-key.ts";
+import { isGone, keyRefresher, removeOwn } from "./own-key.ts";
+import type { OwnKey } from "./own-key.ts";
+import { OwnedKey, isLost } from "./owned-key.ts";
+import { registerWithLease } from "./leased-registration.ts";
+import type { Update } from "./leased-registration.ts";
+import { lifetimeOf } from "./leased-key.ts";
 import type { WithLease } from "./leased-key.ts";
 
 /** How many times the key may be lost before its first heartbeat succeeds. */
@@ -44,6 +46,9 @@ export interface RegisterOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** The key of a registration, with its TTL in seconds. */
+type Entry = OwnKey & { readonly ttl: number };
+
 /** A registered service instance. Closing it deletes the key. */
 export class Registration implements AsyncDisposable {
   /** The key that was passed to {@link register}. */
@@ -52,26 +57,33 @@ export class Registration implements AsyncDisposable {
   readonly value: string;
   readonly #client: Client;
   readonly #timeoutMs: number | undefined;
-  readonly #taken = lazyAbortController(() => this.#keepAlive.lost.aborted);
+  readonly #taken = lazyAbortController(() => this.#owned.checkDeadline());
   readonly #closed = new AbortController();
   /** The last queued write. Updates and recreations run one at a time. */
   #running: Promise<unknown> = Promise.resolve();
   /** The index of the last acknowledged update, or 0. */
   #updatedIndex = 0;
-  #own: OwnKey;
-  #keepAlive: HeldKey;
+  readonly #ttl: number;
+  readonly #update: Update;
+  #owned: OwnedKey;
 
   /** Use {@link register} to create a registration. */
-  constructor(client: Client, own: OwnKey, keepAlive: HeldKey, timeoutMs: number | undefined) {
+  constructor(
+    client: Client,
+    own: Entry,
+    held: { owned: OwnedKey; update?: Update },
+    timeoutMs: number | undefined,
+  ) {
     this.#client = client;
     this.key = own.key;
     this.value = own.value;
-    this.#own = own;
+    this.#ttl = own.ttl;
     this.#timeoutMs = timeoutMs;
-    this.#keepAlive = keepAlive;
-    // A leased key is never recreated.
-    if (keepAlive instanceof LeasedKey) linkSignals(this.#taken, keepAlive.lost);
-    else this.#recreateOnLoss();
+    this.#owned = held.owned;
+    this.#update = held.update ?? ((value, options) => this.#swap(value, options));
+    // A leased key brings its own update, and is never recreated.
+    if (held.update === undefined) this.#recreateOnLoss();
+    else linkSignals(this.#taken, held.owned.lost);
   }
 
   /**
@@ -95,8 +107,7 @@ export class Registration implements AsyncDisposable {
     if (value === "") throw new ClientError("E_CONFIG", "a registration needs a value");
     signal?.throwIfAborted();
     const updated = this.#enqueue(async (limits) => {
-      if (this.#keepAlive instanceof LeasedKey) await this.#keepAlive.update(value, limits);
-      else await this.#swap(value, limits);
+      await this.#update(value, limits);
       Object.assign(this, { value }); // The property is read-only for callers.
     });
     await pause(this.#client.clock, Infinity, signal ?? [], updated);
@@ -115,7 +126,7 @@ export class Registration implements AsyncDisposable {
   async close(options: Pick<RequestOptions, "signal"> = {}): Promise<void> {
     this.#closed.abort(new ClientError("E_CLOSED", "the registration is closed"));
     await this.#running;
-    await this.#keepAlive.remove(options);
+    await this.#owned.release(options);
   }
 
   /** Calls `close`, for `await using`. */
@@ -139,52 +150,47 @@ export class Registration implements AsyncDisposable {
   }
 
   #recreateOnLoss(): void {
-    const held = this.#keepAlive;
+    const owned = this.#owned;
     const recreate = (): void =>
       void this.#enqueue(async (options) => {
-        if (held === this.#keepAlive) await this.#restart(this.#own, null, options);
+        if (owned === this.#owned) await this.#restart(this.#writer(this.value), null, options);
       });
-    if (held.lost.aborted) recreate();
-    else held.lost.addEventListener("abort", recreate, { once: true });
+    if (owned.lost.aborted) recreate();
+    else owned.lost.addEventListener("abort", recreate, { once: true });
+  }
+
+  #writer(value: string): Writer {
+    return new Writer(this.#client, { key: this.key, value, ttl: this.#ttl });
   }
 
   /** Replaces the value of a key with a TTL. The previous heartbeat runs until the write is acknowledged. */
   async #swap(value: string, options: RequestOptions): Promise<void> {
-    const { key, ttl, value: prevValue } = this.#own;
-    const own = { key, value, ttl };
-    const swap = { ttl, prevValue, idempotent: true, ...options };
-    let written: OwnKey | null = null;
+    const writer = this.#writer(value);
+    let written: Entry | null = null;
     try {
-      const { node } = await retry(this.#client, options.signal, () =>
-        finishWrite(options.signal, (signal) => this.#client.keys.set(key, value, { ...swap, signal })),
-      );
-      written = writtenAs(own, node);
-      this.#updatedIndex = node.modifiedIndex;
+      written = await writer.set({ prevValue: this.value, ...options });
+      this.#updatedIndex = written.modifiedIndex ?? 0;
     } catch (error) {
-      if (this.#closed.signal.aborted) await tryCleanup((limit) => removeOwn(this.#client, own, limit));
+      if (this.#closed.signal.aborted) await writer.owned.abandon();
       if (!isGone(error)) throw error;
     }
-    await this.#keepAlive.stop();
-    await this.#restart(own, written, options);
+    this.#owned.forget();
+    await this.#restart(writer, written, options);
   }
 
   /** Starts a new heartbeat, after recreating the key unless it was just `written`. */
-  async #restart(own: OwnKey, written: OwnKey | null, options: RequestOptions): Promise<void> {
-    const client = this.#client;
+  async #restart(writer: Writer, written: Entry | null, options: RequestOptions): Promise<void> {
     const closed = this.#closed.signal;
     try {
-      let held = written === null ? null : await startAgain(client, written, closed);
-      while (held === null) {
-        const created = await createWithinLimits(client, own, options, this.#updatedIndex);
-        held = await startAgain(client, created, closed);
-      }
-      this.#own = own;
-      this.#keepAlive = held;
+      let entry = written ?? (await writer.createWithinLimits(options, this.#updatedIndex));
+      while ((await writer.hold(entry, closed)) !== null)
+        entry = await writer.createWithinLimits(options, this.#updatedIndex);
+      this.#owned = writer.owned;
       this.#recreateOnLoss();
     } catch (error) {
-      if (!closed.aborted) this.#taken.abort(error);
       // The key may have been recreated without a heartbeat yet, so `close` would not delete it.
-      else await tryCleanup((limit) => removeOwn(client, own, limit));
+      if (closed.aborted) await writer.owned.abandon();
+      else this.#taken.abort(error);
       throw error;
     }
   }
@@ -220,169 +226,145 @@ export async function register(
   removeListenerLimit(signal); // A process may register all its services with one shutdown signal.
   const own = { key, value, ttl };
   signal?.throwIfAborted(); // Check before the cleanup scope: any existing key belongs to another process.
+  const options = { timeoutMs, signal };
   if (lease !== null) {
-    const held = await LeasedKey.start(client, { key, value, lease }, { timeoutMs, signal });
-    return new Registration(client, own, held, timeoutMs);
-  }
-  try {
-    const { node } = await retry(client, signal, () =>
-      finishWrite(signal, (grace) =>
-        client.keys.set(key, value, { ttl, idempotent: true, timeoutMs, signal: grace }),
-      ),
+    lease.ended.throwIfAborted();
+    return new Registration(
+      client,
+      own,
+      await registerWithLease(client, { key, value, lease }, options),
+      timeoutMs,
     );
-    const written = writtenAs(own, node);
-    return new Registration(client, own, await startFirst(client, written, { timeoutMs, signal }), timeoutMs);
+  }
+  const writer = new Writer(client, own);
+  try {
+    // The key can expire before its first heartbeat, because the TTL counts from when a server received the write.
+    // If writes succeed but heartbeats never do, the cluster is too slow for the TTL and the caller needs to know.
+    for (let attempt = 1; ; attempt++) {
+      const loss = await writer.hold(
+        await (attempt === 1 ? writer.set(options) : writer.create(options)),
+        signal,
+      );
+      if (loss === null) return new Registration(client, own, writer, timeoutMs);
+      client.closed.throwIfAborted();
+      const hasExpired = loss.cause === null || isCode(loss.cause, EtcdErrorCode.KeyNotFound);
+      if (!hasExpired || attempt === MAX_START_ATTEMPTS) throw loss;
+    }
   } catch (error) {
     // Delete the key so that clients are not routed to a service that cancelled its registration.
-    if (signal?.aborted === true) await tryCleanup((limit) => removeOwn(client, own, limit));
+    if (signal?.aborted === true) await writer.owned.abandon();
     throw error;
   }
 }
 
-/**
- * Starts the first heartbeat, recreating the key after an outage or if it has already expired. That happens
- * when the write waits for a leader, because the TTL counts from when a server received it. Attempts are
- * limited: if writes succeed but heartbeats never do, the cluster is too slow for the TTL and the caller
- * needs to know.
- */
-async function startFirst(client: Client, own: OwnKey, options: RequestOptions): Promise<KeepAlive> {
-  let written = own;
-  for (let attempt = 1; ; attempt++) {
-    try {
-      return await KeepAlive.start(client, written, options.signal);
-    } catch (error) {
-      client.closed.throwIfAborted();
-      if (!isLost(error) || attempt === MAX_START_ATTEMPTS) throw error;
-      if (error.cause !== null && !isCode(error.cause, EtcdErrorCode.KeyNotFound)) throw error;
-    }
-    written = await createAgain(client, own, options);
-  }
-}
+/** Writes one value of a registration with a TTL, as often as it takes to hold the key. */
+class Writer {
+  owned: OwnedKey;
+  readonly #client: Client;
+  readonly #own: Entry;
 
-/** Waits for capacity in a full store or quota, because a registration must return without its owner's help. */
-async function createWithinLimits(
-  client: Client,
-  own: OwnKey,
-  options: RequestOptions,
-  updatedIndex: number,
-): Promise<OwnKey> {
-  const ended = options.signal === undefined ? client.closed : [options.signal, client.closed];
-  for (let failures = 1; ; failures++) {
-    try {
-      return await createAgain(client, own, options, updatedIndex);
-    } catch (error) {
-      if (!isOverLimit(error)) throw error;
-    }
-    await pause(client.clock, backoffMs(failures, client.random), ended);
+  constructor(client: Client, own: Entry) {
+    this.#client = client;
+    this.#own = own;
+    this.owned = new OwnedKey(client, { ttl: own.ttl, remove: (limits) => removeOwn(client, own, limits) });
   }
-}
 
-/**
- * Recreates the key and returns the new ownership record. If another client's value is about to expire, this
- * waits for it, because a restore can bring back an expired key until the leader deletes it. If a recovery
- * lost the update at `updatedIndex`, this replaces the older value that it brought back.
- *
- * @throws {ClientError} E_TAKEN
- */
-async function createAgain(
-  client: Client,
-  { key, value, ttl }: OwnKey,
-  options: RequestOptions,
-  updatedIndex = 0,
-): Promise<OwnKey> {
-  const { signal } = options;
-  const create = (): Promise<KeyResult> =>
-    finishWrite(signal, (grace) =>
-      client.keys.create(key, value, { ttl, idempotent: true, ...options, signal: grace }),
+  async set({ signal, ...options }: SetOptions): Promise<Entry> {
+    const { key, value, ttl } = this.#own;
+    const { node } = await retry(this.#client, signal, () =>
+      this.owned.write(signal, (grace) =>
+        this.#client.keys.set(key, value, { ttl, idempotent: true, ...options, signal: grace }),
+      ),
     );
-  let others: Node | null = null;
-  for (;;) {
+    return this.#writtenAs(node);
+  }
+
+  /** Starts the heartbeat. If the key is already lost again, returns that error, and is ready for another write. */
+  async hold(written: Entry, signal: AbortSignal | undefined): Promise<ClientError | null> {
     try {
-      const { node } = await retry(client, signal, create);
-      return writtenAs({ key, value, ttl }, node);
+      await this.owned.hold(keyHeartbeat(this.#client, written), signal);
+      return null;
     } catch (error) {
-      if (!isCode(error, EtcdErrorCode.KeyExists)) throw error;
-      const node = await retry(client, signal, () => inspectKey(client, { key, value, ttl }, options));
-      // If the key is gone again, the heartbeat detects that. If it has this value, a write with a lost
-      // response may have created it.
-      if (node === null) return { key, value, ttl };
-      // The server returns well-formed strings.
-      if (node.value === value.toWellFormed()) return writtenAs({ key, value, ttl }, node);
-      if (node.modifiedIndex < updatedIndex && updatedIndex < client.recoveryEpoch) {
-        const replaced = await replaceNode(client, { key, value, ttl }, node, options);
-        if (replaced !== null) return replaced;
-        continue;
+      if (!isLost(error) || signal?.aborted === true) throw error;
+      this.owned = this.owned.successor();
+      return error;
+    }
+  }
+
+  /** Waits for capacity in a full store or quota, because a registration must return without its owner's help. */
+  async createWithinLimits(options: RequestOptions, updatedIndex: number): Promise<Entry> {
+    for (let failures = 1; ; failures++) {
+      try {
+        return await this.create(options, updatedIndex);
+      } catch (error) {
+        if (!isOverLimit(error)) throw error;
       }
-      const isKept = others !== null && others.expiration !== node.expiration;
-      if (isKept || !isExpiring(node)) {
-        throw new ClientError("E_TAKEN", `${key} was overwritten by another client`, { cause: error });
+      await this.#pause(backoffMs(failures, this.#client.random), options);
+    }
+  }
+
+  /**
+   * Recreates the key. If another client's value is about to expire, this waits for it, because a restore can bring
+   * back an expired key until the leader deletes it. If a recovery lost the update at `updatedIndex`, this replaces
+   * the older value that it brought back.
+   *
+   * @throws {ClientError} E_TAKEN
+   */
+  async create(options: RequestOptions, updatedIndex = 0): Promise<Entry> {
+    let condition: SetOptions = { prevExist: false };
+    for (let others: Node | null = null; ;) {
+      let cause: unknown;
+      try {
+        return await this.set({ ...condition, ...options });
+      } catch (error) {
+        if (!isCode(error, EtcdErrorCode.KeyExists) && !isGone(error)) throw error;
+        cause = error;
       }
+      const node = await retry(this.#client, options.signal, () => this.#inspect(options));
+      // If the key is gone again, the heartbeat detects that.
+      if (node === null) return this.#own;
+      // A write with a lost response may have created it. The server returns well-formed strings.
+      if (node.value === this.#own.value.toWellFormed()) return this.#writtenAs(node);
+      const isRestored = node.modifiedIndex < updatedIndex && updatedIndex < this.#client.recoveryEpoch;
+      condition = isRestored ? { prevIndex: node.modifiedIndex } : { prevExist: false };
+      if (isRestored) continue;
+      if (!isExpiring(node) || (others !== null && others.expiration !== node.expiration))
+        throw this.#taken(cause);
       others = node;
+      await this.#pause(POLL_INTERVAL_MS, options);
     }
-    await pause(
-      client.clock,
-      POLL_INTERVAL_MS,
-      signal === undefined ? client.closed : [signal, client.closed],
-    );
   }
-}
 
-/** Overwrites `previous`. Returns null if the key has changed since it was read. */
-async function replaceNode(
-  client: Client,
-  own: OwnKey,
-  previous: Node,
-  options: RequestOptions,
-): Promise<OwnKey | null> {
-  const swap = { ttl: own.ttl, prevIndex: previous.modifiedIndex, idempotent: true, ...options };
-  try {
-    const { node } = await retry(client, options.signal, () =>
-      finishWrite(options.signal, (signal) => client.keys.set(own.key, own.value, { ...swap, signal })),
-    );
-    return writtenAs(own, node);
-  } catch (error) {
-    if (isGone(error)) return null;
-    throw error;
+  /** Reads the key, or returns null if it is missing. Without read permission, a conditional refresh does that. */
+  async #inspect(options: RequestOptions): Promise<Node | null> {
+    try {
+      return (await readState(this.#client, this.#own.key, options)).node;
+    } catch (error) {
+      if (!isCode(error, EtcdErrorCode.Unauthorized)) throw error;
+    }
+    try {
+      return await keyRefresher(this.#client, this.#own)(options);
+    } catch (error) {
+      if (isCode(error, EtcdErrorCode.KeyNotFound)) return null;
+      throw isCode(error, EtcdErrorCode.CompareFailed) ? this.#taken(error) : error;
+    }
   }
-}
 
-/**
- * Reads the key, or returns null if it is missing. Without read permission, a conditional refresh checks
- * ownership instead.
- *
- * @throws {ClientError} E_TAKEN
- */
-async function inspectKey(client: Client, own: OwnKey, options: RequestOptions): Promise<Node | null> {
-  const { key } = own;
-  try {
-    return (await readState(client, key, options)).node;
-  } catch (error) {
-    if (!isCode(error, EtcdErrorCode.Unauthorized)) throw error;
+  #writtenAs({ createdIndex, modifiedIndex }: Node): Entry {
+    return { ...this.#own, createdIndex, modifiedIndex };
   }
-  try {
-    return await keyRefresher(client, own)(options);
-  } catch (error) {
-    if (isCode(error, EtcdErrorCode.KeyNotFound)) return null;
-    if (!isCode(error, EtcdErrorCode.CompareFailed)) throw error;
-    throw new ClientError("E_TAKEN", `${key} was overwritten by another client`, { cause: error });
-  }
-}
 
-function writtenAs(own: OwnKey, { createdIndex, modifiedIndex }: Node): OwnKey {
-  return { ...own, createdIndex, modifiedIndex };
+  #taken(cause: unknown): ClientError {
+    return new ClientError("E_TAKEN", `${this.#own.key} was overwritten by another client`, { cause });
+  }
+
+  #pause(delayMs: number, { signal }: RequestOptions): Promise<void> {
+    const { clock, closed } = this.#client;
+    return pause(clock, delayMs, [signal ?? closed, closed]);
+  }
 }
 
 /** Returns whether a key is about to expire. An already expired key has a `ttl` below 1, or none. */
 function isExpiring({ expiration, ttl }: Node): boolean {
   return expiration !== null && (ttl ?? 0) <= LAST_SECONDS;
-}
-
-/** Starts a new heartbeat. Returns null if the key is already lost again. */
-async function startAgain(client: Client, own: OwnKey, signal: AbortSignal): Promise<KeepAlive | null> {
-  try {
-    return await KeepAlive.start(client, own, signal);
-  } catch (error) {
-    if (isLost(error)) return null;
-    throw error;
-  }
 }
