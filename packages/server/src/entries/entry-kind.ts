@@ -34,11 +34,7 @@ export interface EntryKind<R> {
   prepare(request: R): R;
   /** Converts the request's wall clock times, in place, to the clock that expires keys. */
   adjustTimes(request: R, clock: { adjustForClockSkew(instant: bigint): bigint }): void;
-  /** Whether the request must fit into the memory budget. */
+  /** Whether the request must pass the admission gate, which enforces quotas and the memory budget. */
   isBudgeted(request: R): boolean;
-  /** Returns the memory that the request adds if none of its keys exists. */
-  costBytes(request: R): number;
-  /** Returns the writes that cost less if their key exists. */
-  overwrites(request: R): readonly { readonly path: string; readonly val: string }[];
   describe(request: R): RequestSummary;
 }

@@ -1,7 +1,7 @@
 import { quoteJson } from "@kv/store";
 import { expect, test } from "vitest";
 import { newRequest } from "./v2/request.ts";
-import { measureInSlices, valueBytes, writeBytes } from "./write-cost.ts";
+import { escapeBytes, measureInSlices, valueBytes } from "./write-cost.ts";
 
 const EVERY_UNIT = Array.from({ length: 0x1_0000 }, (_, unit) => String.fromCharCode(unit)).join("");
 
@@ -17,9 +17,10 @@ test.each([
 
 test("measuring in slices gives the same cost, which applies only to the measured value", async () => {
   const request = { ...newRequest("PUT", "/1/a"), val: `${"<".repeat(384 * 1024 - 1)}😀<` };
-  const costBytes = writeBytes(request);
+  const costBytes = escapeBytes(request.val);
   await measureInSlices(request);
   expect(request.measured?.costBytes).toBe(valueBytes(request.val));
-  expect(writeBytes(request)).toBe(costBytes);
-  expect(writeBytes({ ...request, val: "" })).toBe(writeBytes({ path: "/1/a", val: "" }));
+  expect(escapeBytes(request.val, request.measured)).toBe(costBytes);
+  const plain = "x".repeat(request.val.length);
+  expect(escapeBytes(plain, request.measured)).toBe(0);
 });

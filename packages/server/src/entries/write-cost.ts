@@ -1,20 +1,8 @@
-// Estimates the memory that a write needs, before the write enters the raft log. Hot path.
+// Estimates the memory that long values and paths need when they are printed. Hot path.
 
-import {
-  DIRECTORY_BYTES,
-  FILE_BYTES,
-  LEASE_BYTES,
-  QUOTED_UNIT_MAX_BYTES,
-  quoteJson,
-  stringBytes,
-} from "@kv/store";
+import { DIRECTORY_BYTES, QUOTED_UNIT_MAX_BYTES, quoteJson, stringBytes } from "@kv/store";
 import { nextIteration, sliceEnd } from "../scheduling/time-slicing.ts";
-import { LEASE_FENCE_PREFIX } from "./auth-paths.ts";
 import type { Request } from "./v2/request.ts";
-import type { TxnRequest } from "./txn/txn-request.ts";
-
-/** The missing parent directories of a path this short cost a few KiB at most, and are not counted in advance. */
-const SHORT_PATH_UNITS = 64;
 
 /** Longer strings are scanned for characters that JSON escapes. */
 const UNSCANNED_PATH_UNITS = 64 * 1024;
@@ -31,13 +19,13 @@ const ADDED_UNITS = Uint8Array.from(
   (_, unit) => quoteJson(String.fromCharCode(unit)).length - 3,
 );
 
-/** Returns the memory that a write adds to the store if neither its key nor any parent directory exists. */
-export function writeBytes({ path, val, measured }: Pick<Request, "path" | "val" | "measured">): number {
-  const pathBytes = path.length <= SHORT_PATH_UNITS ? stringBytes(path) : expandedPathBytes(path);
-  return FILE_BYTES + pathBytes + (measured?.val === val ? measured.costBytes : valueBytes(val));
+/** Returns by how much `valueBytes` exceeds what the store counts for a value. */
+export function escapeBytes(value: string, measured?: Request["measured"]): number {
+  if (value.length <= UNSCANNED_VALUE_UNITS) return 0;
+  return (measured?.val === value ? measured.costBytes : valueBytes(value)) - stringBytes(value);
 }
 
-/** Computes the cost of a long value over several event-loop iterations, so that `writeBytes` need not scan it. */
+/** Computes the cost of a long value over several event-loop iterations, so that `escapeBytes` need not scan it. */
 export async function measureInSlices(request: Request): Promise<void> {
   const { val } = request;
   if (val.length <= UNSCANNED_VALUE_UNITS) return;
@@ -49,17 +37,6 @@ export async function measureInSlices(request: Request): Promise<void> {
     start = end;
   }
   request.measured = { val, costBytes: Math.max(stringBytes(val), units) };
-}
-
-/** Returns the memory that the grants and writes of a TXN request add, as `writeBytes` does. */
-export function txnBytes({ writes, leaseOps }: TxnRequest): number {
-  let sizeBytes = 0;
-  for (const { op } of leaseOps) if (op === "grant") sizeBytes += LEASE_BYTES;
-  // A lease fence is free, so that a full budget never rejects a revocation.
-  for (const { op, path, value } of writes)
-    if (op !== "delete" && !path.startsWith(LEASE_FENCE_PREFIX))
-      sizeBytes += writeBytes({ path, val: value });
-  return sizeBytes;
 }
 
 /**

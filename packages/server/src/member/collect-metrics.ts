@@ -3,6 +3,7 @@
 import type { MemberStatus } from "../api/status-api.ts";
 import { NONE, type NodeId } from "@kv/raft";
 import { LEASE_LIMITS } from "@kv/store";
+import { quotaMetrics } from "../memory/quota-metrics.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import type { ServerMetrics } from "../stats/metrics.ts";
 import type { Stats } from "../stats/stats.ts";
@@ -52,7 +53,7 @@ export function collectMetrics(stack: RaftStack, stats: Stats, counts: Counts): 
     txns: stack.applier.txns.counts(),
     leaseCount: store.leases.size,
     leaseLimit: LEASE_LIMITS.count,
-    quotas: stack.quotas.metrics(),
+    quotas: quotaMetrics(stack.quotas),
     keyCount: store.fileCount,
     valueChars: store.valueChars,
     store: store.stats(),

@@ -223,7 +223,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       config,
       inactiveSince: (id) => this.#stack.transport.inactiveSince(id),
     });
-    const builtInChecks = capacityChecks(store, memory.budget, quotas.table);
+    const builtInChecks = capacityChecks(store, memory.budget, quotas);
     this.#tasks = new BackgroundTasks({
       config,
       clock,

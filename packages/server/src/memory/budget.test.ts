@@ -1,9 +1,9 @@
-import { Store } from "@kv/store";
+import { EtcdError } from "@kv/store";
 import { expect, test } from "vitest";
-import type { LogFields, Logger } from "../runtime/logger.ts";
 import { newRequest, type Request } from "../entries/v2/request.ts";
 import { newTxnRequest } from "../entries/txn/txn-request.ts";
-import { MemoryBudget } from "./budget.ts";
+import type { Proposal } from "../entries/kinds.ts";
+import { gateOf } from "./admission-gate.test.support.ts";
 import type { ProcessLimits } from "./process-limits.ts";
 
 const MIB = 1024 * 1024;
@@ -17,23 +17,27 @@ function put(path: string, val: string): Request {
 
 /** A store with a budget. */
 class TestMember {
-  readonly store = new Store({ namespaces: ["/1"], now: () => 0n });
-  readonly codes: unknown[] = [];
-  readonly budget: MemoryBudget;
+  readonly store;
+  readonly codes;
+  readonly budget;
+  readonly gate;
 
   constructor(limits: ProcessLimits, peers: readonly (number | null)[] = []) {
-    const log = (message: string, fields?: LogFields): void =>
-      void this.codes.push(fields?.["code"] ?? message);
-    const logger: Logger = { debug: log, info: log, notice: log, warn: log, error: log, child: () => logger };
-    this.budget = new MemoryBudget({ limits, store: this.store, logger, now: () => 0 }, peers);
+    ({ store: this.store, codes: this.codes, budget: this.budget, gate: this.gate } = gateOf(limits, peers));
+  }
+
+  /** Reports whether a request is admitted. With an ID, it stays in flight. */
+  admits(request: Proposal, id?: number): boolean {
+    const admission = this.gate.admit(request);
+    if (admission instanceof EtcdError) return false;
+    if (id !== undefined) this.gate.reserve(id, admission);
+    return true;
   }
 
   /** Applies the write if it is admitted. */
   write(path: string, value: string): boolean {
-    const reservedBytes = this.budget.admit(put(path, value));
-    if (reservedBytes === null) return false;
+    if (!this.admits(put(path, value))) return false;
     this.store.set(path, { dir: false, value, expiration: null, refresh: false });
-    this.budget.release(reservedBytes);
     return true;
   }
 
@@ -89,27 +93,39 @@ test.each([
   member.fill("x".repeat(50_000));
   member.budget.setPeers([5 * MIB]);
 
-  expect(member.budget.admit(request) !== null).toBe(isAdmitted);
+  expect(member.admits(request)).toBe(isAdmitted);
 });
 
 test("concurrent writes at all members together stay within the limit", () => {
-  const { budget } = new TestMember(SMALL_HEAP, [null, null]);
-  const request = put("/1/key", "x".repeat(500_000));
-  let reservedBytes = 0;
+  const member = new TestMember(SMALL_HEAP, [null, null]);
+  const value = "x".repeat(500_000);
+  let count = 0;
 
-  for (let bytes = budget.admit(request); bytes !== null; bytes = budget.admit(request))
-    reservedBytes += bytes;
+  while (member.admits(put(`/1/${count}`, value), count)) count++;
 
-  expect(3 * reservedBytes).toBeLessThan(budget.limit.keysBytes);
-  budget.release(reservedBytes);
-  expect(budget.admit(request)).not.toBeNull();
+  expect(3 * (count - 1) * value.length).toBeLessThan(member.budget.limit.keysBytes);
+  member.gate.release(0);
+  expect(member.admits(put("/1/new", value))).toBe(true);
+});
+
+test("overwrites in flight reject neither each other nor a new key", () => {
+  const member = new TestMember(SMALL_HEAP, [null, null]);
+  const value = "x".repeat(MIB);
+  member.write("/1/state", value);
+
+  for (let id = 0; id < 100; id++) expect(member.admits(put("/1/state", value), id)).toBe(true);
+
+  expect(member.admits(put("/1/new", "x".repeat(10 * MIB)))).toBe(true);
+  expect(member.budget.metrics(0)).toMatchObject({ rejectedWrites: 0, isFull: false });
 });
 
 test("a long value counts with its JSON escapes", () => {
-  const { budget } = new TestMember(SMALL_HEAP);
+  const member = new TestMember(SMALL_HEAP);
+  const escaped = put("/1/key", "\u0001".repeat(10 * MIB));
 
-  expect(budget.admit(put("/1/key", "\u0001".repeat(10 * MIB)))).toBeNull();
-  expect(budget.admit(put("/1/key", "x".repeat(10 * MIB)))).not.toBeNull();
+  expect(member.admits(escaped)).toBe(false);
+  expect(member.write("/1/key", "x".repeat(10 * MIB))).toBe(true);
+  expect(member.admits(escaped)).toBe(false);
 });
 
 test("all members enforce the budget of the smallest one, until it leaves", () => {
@@ -139,17 +155,18 @@ test.each([
   expect(new TestMember(limits).codes.includes("memory-limit-too-low")).toBe(isTooLow);
 });
 
-test("a full budget rejects grants and transactions that add data, but not overwrites", () => {
+test("a full budget rejects grants and transactions that add data, but not those that free as much", () => {
   const member = new TestMember(SMALL_HEAP);
   member.fill("x".repeat(90_000));
   for (let i = 0; member.write(`/1/${i}`, ""); i++);
   const write = { op: "set", value: "v", ttl: 0, lease: null, owner: null, recursive: false } as const;
   const admits = (...paths: string[]): boolean =>
-    member.budget.admit(newTxnRequest({ writes: paths.map((path) => ({ ...write, path })) })) !== null;
+    member.admits(newTxnRequest({ writes: paths.map((path) => ({ ...write, path })) }));
 
   expect(admits("/1/dir/0", "/1/dir/1")).toBe(true);
-  expect(admits("/1/dir/0", "/1/another-key")).toBe(false);
-  expect(
-    member.budget.admit(newTxnRequest({ leaseOps: [{ op: "grant", lease: "", ttl: 1, owner: null }] })),
-  ).toBeNull();
+  expect(admits("/1/dir/0", "/1/another-key")).toBe(true);
+  expect(admits("/1/another-key")).toBe(false);
+  expect(member.admits(newTxnRequest({ leaseOps: [{ op: "grant", lease: "", ttl: 1, owner: null }] }))).toBe(
+    false,
+  );
 });

@@ -1,26 +1,16 @@
-// Admission control for writes: rejects a write that would not fit into the memory of every member.
+// The memory budget of a member, which admission-gate.ts enforces as the quota of the whole store.
 //
-// Only the member that receives a write decides, before it proposes the write. Committed entries are always applied,
-// so the budget never makes replicas diverge. Each member enforces the smallest budget in the cluster, which protects
-// followers with less memory and gives all members the same history limit.
-//
-// Hot path: `admit`, one call per write.
+// Each member enforces the smallest budget in the cluster, which protects followers with less memory and gives all
+// members the same history limit.
 
 import type { Store } from "@kv/store";
 import type { Logger } from "../runtime/logger.ts";
-import { kindOf, type Proposal } from "../entries/kinds.ts";
 import { allocate, budgetBytes, MIN_LIMITS, type MemoryAreas } from "./allocation.ts";
 import type { ProcessLimits } from "./process-limits.ts";
-import { valueBytes, writeBytes } from "../entries/write-cost.ts";
+import type { Quota } from "./quota-table.ts";
 
-/** Smaller writes are not tracked while they are in flight. The connection limit bounds their total. */
-const TRACKED_BYTES = 4_096;
-
-/** Copies of a write in flight on one member, in addition to the stored value: the raft entry and the WAL buffer. */
-const IN_FLIGHT_COPIES = 2;
-
-/** The fraction of the keys' limit that overwrites in flight may use while the keys are at their limit. */
-const OVERWRITE_RATIO = 0.5;
+/** The budget counts as full if a write of this size does not fit. */
+const SMALL_WRITE_BYTES = 4_096;
 
 /** The fraction of the history's limit for events. The store adds a quarter for the paths of removed directories. */
 const EVENTS_RATIO = 0.8;
@@ -29,6 +19,12 @@ const EVENTS_RATIO = 0.8;
 const RECENT_REJECTION_MS = 60_000;
 
 const REJECTION_LOG_INTERVAL_MS = 60_000;
+
+/** The budget for keys and leases, as a quota whose path is above all keys. */
+type StoreQuota = { readonly kind: "memory" } & Pick<Quota, "path" | "limit" | "reserved" | "worstCase">;
+
+/** Anything that the admission gate enforces. */
+export type Limit = Quota | StoreQuota;
 
 /** The memory budget and its use. */
 export interface MemoryMetrics {
@@ -54,12 +50,12 @@ export interface MemoryBudgetDeps {
 export class MemoryBudget {
   /** The budget that this member reports to its peers. */
   readonly advertisedBytes: number;
+  readonly quota: StoreQuota = { kind: "memory", path: "", limit: 0, reserved: 0, worstCase: 0 };
+  /** The number of members that admit writes into the same headroom. */
+  memberCount = 1;
   readonly #deps: MemoryBudgetDeps;
   #budgetBytes = 0;
   #limit: MemoryAreas = allocate(0);
-  /** Every member may admit writes into the same headroom, so each byte in flight counts this many times. */
-  #inFlightWeight = 1;
-  #inFlightBytes = 0;
   #rejectedWrites = 0;
   #lastRejection = { costBytes: 0, atMs: 0 };
   #loggedAtMs = Number.NEGATIVE_INFINITY;
@@ -91,10 +87,11 @@ export class MemoryBudget {
     const { limits, store, logger } = this.#deps;
     const ownBytes = peerBudgets.length === 0 ? budgetBytes(limits, "single") : this.advertisedBytes;
     const sizeBytes = peerBudgets.reduce<number>((min, peer) => Math.min(min, peer ?? min), ownBytes);
-    this.#inFlightWeight = IN_FLIGHT_COPIES + 1 + peerBudgets.length;
+    this.memberCount = 1 + peerBudgets.length;
     if (sizeBytes === this.#budgetBytes) return;
     this.#budgetBytes = sizeBytes;
     this.#limit = allocate(sizeBytes);
+    this.quota.limit = this.#limit.keysBytes;
     store.limitHistory(this.#limit.historyBytes * EVENTS_RATIO);
     logger.info("memory budget", {
       ...this.#limit,
@@ -104,70 +101,18 @@ export class MemoryBudget {
     });
   }
 
-  /**
-   * Decides whether a request that adds data may be proposed.
-   *
-   * @returns null if the write is rejected. Otherwise the bytes that were reserved for it, often 0, which the caller
-   * must `release` when the write has been applied or has failed.
-   */
-  admit(request: Proposal): number | null {
-    const costBytes = kindOf(request).costBytes(request);
-    if (costBytes > this.#headroomBytes() && !this.#fitsAfterAll(request, costBytes)) {
-      this.#countRejection(costBytes);
-      return null;
-    }
-    if (costBytes < TRACKED_BYTES) return 0;
-    this.#inFlightBytes += costBytes;
-    return costBytes;
-  }
-
-  /** Whether a write that `admit` rejected would fit without the writes in flight, so that a retry can succeed. */
-  fitsWhenIdle(request: Proposal): boolean {
-    return this.#inFlightBytes > 0 && this.#fitsAfterAll(request, kindOf(request).costBytes(request), 0);
-  }
-
-  /** Releases a reservation of `admit`. */
-  release(reservedBytes: number): void {
-    this.#inFlightBytes -= reservedBytes;
-  }
-
   /** Returns the current metrics. The caller measures the raft log. */
   metrics(raftLogBytes: number): MemoryMetrics {
     const { treeBytes, historyBytes } = this.#deps.store;
     const used = { keysBytes: treeBytes, historyBytes, raftLogBytes };
     const { costBytes, atMs } = this.#lastRejection;
     const wantedBytes = this.#deps.now() - atMs < RECENT_REJECTION_MS ? costBytes : 0;
-    const isFull = treeBytes + Math.max(wantedBytes, TRACKED_BYTES) > this.#limit.keysBytes;
+    const isFull = treeBytes + Math.max(wantedBytes, SMALL_WRITE_BYTES) > this.#limit.keysBytes;
     return { limit: this.#limit, used, rejectedWrites: this.#rejectedWrites, isFull };
   }
 
-  #headroomBytes(inFlightBytes: number = this.#inFlightBytes): number {
-    return this.#limit.keysBytes - this.#deps.store.treeBytes - inFlightBytes * this.#inFlightWeight;
-  }
-
-  /**
-   * Checks a write exactly, after the estimate has failed. An overwrite that does not grow its value is admitted even
-   * above the limit: locks and service registrations are renewed that way, and would otherwise expire.
-   */
-  #fitsAfterAll(request: Proposal, costBytes: number, inFlightBytes: number = this.#inFlightBytes): boolean {
-    this.#deps.store.reclaim();
-    let [growthBytes, newBytes] = [costBytes, 0];
-    for (const write of kindOf(request).overwrites(request)) {
-      const existing = this.#deps.store.peekNode(write.path);
-      if (existing === null) continue;
-      const sizeBytes = valueBytes(write.val);
-      newBytes += sizeBytes;
-      // An overwrite that shrinks frees nothing for the other writes, because the value may change meanwhile.
-      growthBytes += Math.max(0, sizeBytes - valueBytes(existing.value)) - writeBytes(write);
-    }
-    if (growthBytes > Math.max(0, this.#headroomBytes(inFlightBytes))) return false;
-    return (
-      newBytes < TRACKED_BYTES ||
-      inFlightBytes * this.#inFlightWeight <= this.#limit.keysBytes * OVERWRITE_RATIO
-    );
-  }
-
-  #countRejection(costBytes: number): void {
+  /** Counts and logs a write that did not fit. */
+  countRejection(costBytes: number): void {
     const { logger, now, store } = this.#deps;
     this.#rejectedWrites++;
     this.#lastRejection = { costBytes, atMs: now() };
@@ -176,7 +121,7 @@ export class MemoryBudget {
     logger.error("memory budget exceeded, rejecting writes", {
       code: "memory-budget-exceeded",
       usedBytes: store.treeBytes,
-      inFlightBytes: this.#inFlightBytes,
+      inFlightBytes: this.quota.reserved,
       writeBytes: costBytes,
       limitBytes: this.#limit.keysBytes,
     });

@@ -1,27 +1,70 @@
-// Recognizes the claims of @kv/client's queue, which pass a full quota because a consumer must claim an item before it
-// can delete it. The allowance is one small, expiring key per existing item. A fixed number of bytes above the limit
-// would not do, because an overshoot or a lowered quota can put the usage any distance above it.
+// Lets the claims of @kv/client's queue pass a full quota, because a consumer must claim an item before it can delete it.
+//
+// Any client can write a key that looks like a claim, so claims get a bounded allowance. It cannot be measured from the
+// limit, because an overshoot or a lowered quota can put the usage any distance above that. It is measured from the
+// lowest usage that a claim has met since the usage was last within the limit.
 
 import type { Store } from "@kv/store";
+import { claimedItem } from "../api/recipe-keys.ts";
 import { isV2Request, type Proposal } from "../entries/kinds.ts";
-import { changesOf } from "./subtree-growth.ts";
+import type { Limit } from "./budget.ts";
+import { isWithin, type Change } from "./subtree-growth.ts";
 
-const CLAIM_SUFFIX = /\/claims\/(\d+)$/;
+/** Claims may add this fraction of the usage. */
+const ALLOWANCE_RATIO = 1 / 16;
 
-/** A claim's value is a UUID. */
-const VALUE_MAX_UNITS = 64;
+/** Under a small quota, they may add this much, which is about 700 claims, but at most twice the usage. */
+const SMALL_ALLOWANCE_BYTES = 256 * 1024;
 
-/** Reports whether all that a request adds is `QUEUE/claims/N`, with a TTL, for an existing `QUEUE/items/N`. */
-export function isQueueClaim(request: Proposal, usage: Store["usage"]): boolean {
-  const [claim, another] = changesOf(request).filter(({ op }) => op !== "delete");
+/** The space for claims above the limits of one member. */
+export class ClaimAllowance {
+  readonly #baseBytes = new Map<Limit, number>();
+  readonly #used: (limit: Limit) => number;
+
+  constructor(used: (limit: Limit) => number) {
+    this.#used = used;
+  }
+
+  /** Returns the usage up to which claims pass. */
+  ceilingBytes(limit: Limit): number {
+    const currentBytes = Math.max(limit.limit, this.#used(limit));
+    const baseBytes = Math.min(this.#baseBytes.get(limit) ?? currentBytes, currentBytes);
+    this.#baseBytes.set(limit, baseBytes);
+    return baseBytes + Math.max(baseBytes * ALLOWANCE_RATIO, Math.min(2 * baseBytes, SMALL_ALLOWANCE_BYTES));
+  }
+
+  /** Forgets the limits that are no longer exceeded. */
+  tick(): void {
+    for (const limit of this.#baseBytes.keys())
+      if (this.#used(limit) <= limit.limit) this.#baseBytes.delete(limit);
+  }
+}
+
+/** Reports whether all that a request adds is one claim, with a TTL, for an existing item. */
+export function isQueueClaim(request: Proposal, changes: readonly Change[], usage: Store["usage"]): boolean {
+  const [claim, another] = changes.filter(({ op }) => op !== "delete");
   if (claim?.op !== "set" || another !== undefined) return false;
-  if (claim.value === null || claim.value.length > VALUE_MAX_UNITS) return false;
   const expires = isV2Request(request)
     ? request.expiration !== 0n
     : request.writes.some(({ op, ttl }) => op === "set" && ttl > 0);
-  if (!expires || !CLAIM_SUFFIX.test(claim.path)) return false;
-  const item = claim.path.replace(CLAIM_SUFFIX, "/items/$1");
-  if (usage.at(item) !== null) return true;
+  const item = claimedItem(claim.path, claim.value);
+  if (!expires || item === null) return false;
+  if (usage.at(item) !== null) return !isDeleted(item, changes);
   // Another consumer has completed the item, or this member lags. The transaction's own check then decides.
   return !isV2Request(request) && request.checks.some(({ path, exists }) => path === item && exists === true);
+}
+
+/** Reports whether a file is a claim whose item outlasts the changes, so that it could be claimed again. */
+export function isRepeatableClaim(
+  path: string,
+  value: string | null,
+  changes: readonly Change[],
+  usage: Store["usage"],
+): boolean {
+  const item = claimedItem(path, value);
+  return item !== null && usage.at(item) !== null && !isDeleted(item, changes);
+}
+
+function isDeleted(path: string, changes: readonly Change[]): boolean {
+  return changes.some((change) => change.op === "delete" && isWithin(path, change.path));
 }

@@ -20,7 +20,9 @@ export interface Quota {
   /** The store path of the directory, or "" for a lease quota. */
   readonly path: string;
   limit: number;
+  /** The growth of the proposals in flight, as far as the gate has measured it, and the most that they can add. */
   reserved: number;
+  worstCase: number;
   /** The size of the directory as of a store index. The writes of one batch share a lookup. */
   sizeBytes: number;
   sizeIndex: number;
@@ -125,6 +127,7 @@ export class QuotaTable {
         path,
         limit: 0,
         reserved: 0,
+        worstCase: 0,
         sizeBytes: 0,
         sizeIndex: -1,
         rejected: 0,

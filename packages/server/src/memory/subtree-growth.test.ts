@@ -29,7 +29,7 @@ test("predicts the exact growth of every transaction that succeeds", () => {
         (root) => sizeOf(root) + subtreeGrowth(store.usage, root, changesOf(request), Infinity),
       );
       for (const [at, root] of ROOTS.entries())
-        expect(predicted[at]).toBeLessThanOrEqual(sizeOf(root) + growthBound(root, changesOf(request)));
+        expect(predicted[at]).toBeLessThanOrEqual(sizeOf(root) + growthBound(changesOf(request)));
       if (store.transact(request).failure !== null) continue;
       expect(ROOTS.map(sizeOf)).toEqual(predicted);
     }

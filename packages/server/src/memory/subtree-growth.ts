@@ -2,6 +2,8 @@
 
 import { cleanPath, DIRECTORY_BYTES, FILE_BYTES, stringBytes, type Store } from "@kv/store";
 import { isV2Request, type Proposal } from "../entries/kinds.ts";
+import type { Request } from "../entries/v2/request.ts";
+import { escapeBytes } from "../entries/write-cost.ts";
 
 /** Stands for the name of an in-order key. No key has index 0. */
 const IN_ORDER_SUFFIX = `/${"0".repeat(20)}`;
@@ -9,32 +11,50 @@ const IN_ORDER_SUFFIX = `/${"0".repeat(20)}`;
 /** Two bytes, doubled for the page space that a long name can leave unusable. */
 const PATH_UNIT_MAX_BYTES = 4;
 
+const SLASH = 0x2f;
+
 /** A write to a clean store path. `update` needs an existing key, and `append` always creates one. */
 export interface Change {
   readonly op: "set" | "update" | "append" | "delete";
   readonly path: string;
   /** Null for a directory. */
   readonly value: string | null;
+  /** See `escapeBytes`. */
+  readonly escapeBytes: number;
+}
+
+/** The nodes whose current state lowers a prediction. */
+export interface Assumptions {
+  /** The nearest existing directories above new nodes. */
+  readonly parents: string[];
+  readonly overwritten: string[];
+  /** The overwritten files that become smaller, and the deleted subtrees, each with the bytes that it frees. */
+  readonly shrunk: { readonly path: string; readonly sizeBytes: number }[];
+  readonly deleted: { readonly path: string; readonly sizeBytes: number }[];
 }
 
 /** Returns the changes of a PUT, POST or transaction. A refresh has none. */
 export function changesOf(request: Proposal): readonly Change[] {
   if (!isV2Request(request)) return request.writes.map(({ op, path, value }) => change(op, path, value));
-  const { path, val, prevExist } = request;
+  const { path, val, prevExist, measured } = request;
   const value = request.dir ? null : val;
-  if (request.method === "POST") return [change("append", path, value)];
-  if (prevExist === false) return [change("set", path, value)];
+  if (request.method === "POST") return [change("append", path, value, measured)];
+  if (prevExist === false) return [change("set", path, value, measured)];
   if (request.refresh === true) return [];
   const isUpdate = prevExist === true || request.prevIndex !== 0 || request.prevValue !== "";
-  return [isUpdate ? change("update", path, val) : change("set", path, value)];
+  return [isUpdate ? change("update", path, val, measured) : change("set", path, value, measured)];
 }
 
-/** Returns the net growth of the subtree at `root` if all changes succeed. It stops counting above `ceilingBytes`. */
+/**
+ * Returns the net growth of the subtree at `root` if all changes succeed, and fills `assumptions`. The root of the whole
+ * store is "". It stops counting above `ceilingBytes`.
+ */
 export function subtreeGrowth(
   usage: Store["usage"],
   root: string,
   changes: readonly Change[],
   ceilingBytes: number,
+  assumptions?: Assumptions,
 ): number {
   const deleted: string[] = [];
   let created: Set<string> | undefined;
@@ -43,18 +63,29 @@ export function subtreeGrowth(
     if (op === "delete") {
       const target = isWithin(root, path) ? root : path;
       if (!isWithin(target, root)) continue;
-      growthBytes -= surviving(usage, deleted, target)?.sizeBytes ?? 0;
+      const sizeBytes = surviving(usage, deleted, target)?.sizeBytes ?? 0;
+      if (sizeBytes > 0) assumptions?.deleted.push({ path: target, sizeBytes });
+      growthBytes -= sizeBytes;
       deleted.push(target);
       continue;
     }
     if (!isWithin(path, root)) continue;
     const existing = op === "append" ? null : surviving(usage, deleted, path);
-    if (existing !== null) growthBytes += overwriteGrowth(existing.value, value);
+    if (existing !== null) {
+      const addedBytes = overwriteGrowth(existing.value, value);
+      assumptions?.overwritten.push(path);
+      if (addedBytes < 0) assumptions?.shrunk.push({ path, sizeBytes: -addedBytes });
+      growthBytes += addedBytes;
+    }
     if (existing !== null || op === "update") continue;
     growthBytes += newNodeBytes(path, value);
     for (let parent = parentOf(path); parent.length >= root.length; parent = parentOf(parent)) {
       if (growthBytes > ceilingBytes) return growthBytes;
-      if (created?.has(parent) === true || surviving(usage, deleted, parent) !== null) break;
+      if (created?.has(parent) === true) break;
+      if (surviving(usage, deleted, parent) !== null) {
+        assumptions?.parents.push(parent);
+        break;
+      }
       (created ??= new Set()).add(parent);
       growthBytes += newNodeBytes(parent, null);
     }
@@ -62,20 +93,39 @@ export function subtreeGrowth(
   return growthBytes;
 }
 
-/** Returns an upper bound of `subtreeGrowth` without reading the store, by assuming that no node exists. */
-export function growthBound(root: string, changes: readonly Change[]): number {
+/** Returns by how much the changes raise the `escapeBytes` of their keys. Only the memory budget counts them. */
+export function escapeGrowth(usage: Store["usage"], changes: readonly Change[]): number {
+  let growthBytes = 0;
+  for (const { path, escapeBytes: newBytes } of changes)
+    if (newBytes > 0) growthBytes += Math.max(0, newBytes - escapeBytes(usage.at(path)?.value ?? ""));
+  return growthBytes;
+}
+
+/** Returns an upper bound of `subtreeGrowth` plus `escapeGrowth`, by assuming that no node exists. */
+export function growthBound(changes: readonly Change[]): number {
   let sizeBytes = 0;
-  for (const { path, value } of changes) {
+  for (const { op, path, value, escapeBytes: extraBytes } of changes) {
+    if (op === "delete") continue;
     const pathBytes = PATH_UNIT_MAX_BYTES * path.length;
-    sizeBytes += pathBytes + contentBytes(value);
-    for (let at = root.length; at < path.length; at++)
-      if (path[at] === "/") sizeBytes += pathBytes + DIRECTORY_BYTES;
+    sizeBytes += pathBytes + contentBytes(value) + extraBytes;
+    for (let at = 1; at < path.length; at++)
+      if (path.charCodeAt(at) === SLASH) sizeBytes += pathBytes + DIRECTORY_BYTES;
   }
   return sizeBytes;
 }
 
-function change(op: Change["op"], path: string, value: string | null): Change {
-  return { op, path: op === "append" ? cleanPath(path) + IN_ORDER_SUFFIX : cleanPath(path), value };
+function change(
+  op: Change["op"],
+  path: string,
+  value: string | null,
+  measured?: Request["measured"],
+): Change {
+  return {
+    op,
+    path: op === "append" ? cleanPath(path) + IN_ORDER_SUFFIX : cleanPath(path),
+    value,
+    escapeBytes: value === null ? 0 : escapeBytes(value, measured),
+  };
 }
 
 function surviving(usage: Store["usage"], deleted: readonly string[], path: string) {
@@ -91,8 +141,8 @@ function overwriteGrowth(previous: string | null, value: string | null): number 
   return Buffer.byteLength(value) <= Buffer.byteLength(previous) ? 0 : growthBytes;
 }
 
-/** Equals the cost that the store assigns to the node. */
-function newNodeBytes(path: string, value: string | null): number {
+/** Returns the cost that the store assigns to a node, without its children. */
+export function newNodeBytes(path: string, value: string | null): number {
   const slash = path.lastIndexOf("/");
   return slash + stringBytes(path.slice(slash + 1)) + contentBytes(value);
 }
@@ -105,6 +155,7 @@ function parentOf(path: string): string {
   return path.slice(0, path.lastIndexOf("/"));
 }
 
-function isWithin(path: string, root: string): boolean {
+/** Reports whether `path` is `root` or lies below it. */
+export function isWithin(path: string, root: string): boolean {
   return path.startsWith(root) && (path.length === root.length || path[root.length] === "/");
 }

@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import { parseNodeId } from "@kv/raft";
 import { ListenerClosingError } from "@kv/rafthttp/http";
 import { StoreEvent } from "@kv/store";
+import { gateOf } from "../memory/admission-gate.test.support.ts";
 import { IdGenerator } from "./id-generator.ts";
 import { Proposals, type ProposalsDeps } from "./proposals.ts";
 import { decodeRequest } from "../entries/v2/request-codec.ts";
@@ -14,7 +15,7 @@ type Outcome = ReturnType<ProposalsDeps["submit"]>;
 
 function proposalsOn(
   start: Outcome,
-  memory: Pick<ProposalsDeps, "admit" | "release"> = {},
+  memory: Pick<ProposalsDeps, "admission"> = {},
   clockBehindMs: () => number = () => 0,
 ): {
   readonly proposals: Proposals;
@@ -200,8 +201,14 @@ test.each<[Outcome, string]>([
 const pathsOf = (submitted: Uint8Array[]): unknown[] =>
   submitted.splice(0).map((data) => decodeRequest(data)?.path);
 
+function fullMemory(): Pick<ProposalsDeps, "admission"> {
+  const { store, gate, budget } = gateOf();
+  budget.quota.limit = 0;
+  return { admission: { store, gate: () => gate, unixNanos: () => 0n } };
+}
+
 test("rejects key writes but allows cluster and auth writes when memory is full", async () => {
-  const { proposals, submitted } = proposalsOn("ok", { admit: () => null });
+  const { proposals, submitted } = proposalsOn("ok", fullMemory());
   const rejected = expect(proposals.propose(newRequest("PUT", "/1/2/a"))).rejects.toMatchObject({
     etcdCause: expect.stringContaining("nearly full"),
   });
@@ -213,7 +220,7 @@ test("rejects key writes but allows cluster and auth writes when memory is full"
 });
 
 test("rejects sets and grants but allows deletes, renewals and revocations when memory is full", async () => {
-  const { proposals, submitted } = proposalsOn("ok", { admit: () => null });
+  const { proposals, submitted } = proposalsOn("ok", fullMemory());
   const fields = { path: "/1/a", value: "", ttl: 0, lease: "0".repeat(16), owner: null, recursive: false };
   const requests = [
     ...(["set", "append", "delete"] as const).map((op) => newTxnRequest({ writes: [{ ...fields, op }] })),
@@ -230,18 +237,6 @@ test("rejects sets and grants but allows deletes, renewals and revocations when 
     "renew",
     "revoke",
   ]);
-});
-
-test("the memory reserved for a write is released when the write fails", async () => {
-  const released: number[] = [];
-  const { proposals } = proposalsOn("ok", { admit: () => 5_000, release: (bytes) => released.push(bytes) });
-  const response = proposals.propose(newRequest("PUT", "/1/a"));
-  expect(released).toEqual([]);
-
-  proposals.stop();
-
-  await expect(response).rejects.toMatchObject({ errorCode: 300 });
-  expect(released).toEqual([5_000]);
 });
 
 describe("when the leader is lost", () => {

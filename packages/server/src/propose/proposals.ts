@@ -30,10 +30,14 @@ import { Wait, type Delivery, type Sent, type Waiters } from "./wait.ts";
 import { isV2Request, kindOf, type Applied, type Proposal } from "../entries/kinds.ts";
 import { isClusterMetadata } from "../entries/v2/v2-kind.ts";
 import { rejection } from "../errors/rejection.ts";
-import type { Quotas } from "../memory/quotas.ts";
+import type { Admission, AdmissionGate } from "../memory/admission-gate.ts";
+import { guardWrite, type GuardedWriteDeps } from "./guarded-write.ts";
 
 /** Maximum pending requests. It bounds memory, and further requests would time out anyway. */
 const PENDING_LIMIT = 65_536;
+
+/** A write whose guards fail this often is rejected as `overloaded`. Each failure means that another write has won. */
+const GUARDED_ATTEMPTS_MAX = 16;
 
 const TWO_32 = 0x1_0000_0000;
 
@@ -57,6 +61,8 @@ const NANOS_PER_MS = 1_000_000n;
 interface Mark {
   readonly suffix: number;
   readonly before: Set<number>;
+  /** Those that had already timed out. */
+  readonly abandoned: readonly number[];
 }
 
 /** An encoded proposal that waits for the window. */
@@ -83,21 +89,15 @@ export interface ProposalsDeps {
   readonly defer: (callback: () => void) => void;
   /** Returns etcd's timeout message for a request that started at `startMs`. */
   readonly timeoutCause: (startMs: number) => string;
-  /** If omitted, no quota applies. */
-  readonly quotas?: Pick<Quotas, "check" | "reserve">;
-  /** Reserves memory for a write, as `MemoryBudget.admit` does. If omitted, every write is admitted. */
-  readonly admit?: (request: Proposal) => number | null;
-  /** Whether `admit` rejected a write only because of other writes in flight. */
-  readonly fitsWhenIdle?: (request: Proposal) => boolean;
-  /** Releases a reservation of `admit`. */
-  readonly release?: (reservedBytes: number) => void;
+  /** Enforces quotas and the memory budget. If omitted, every write is admitted. */
+  readonly admission?: GuardedWriteDeps & { readonly gate: () => AdmissionGate };
   /** How far the local clock lags behind the clock that expires keys. Default: 0. */
   readonly clockBehindMs?: () => number;
 }
 
 /** The pending proposals of one member. */
 export class Proposals {
-  readonly waiting: Wait<Proposal, Applied> = new Wait();
+  readonly waiting: Wait<Proposal, Applied> = new Wait((id, delivery) => this.#abandon(id, delivery));
   /** Time from proposal to apply. Reads that share an entry count once. */
   readonly durations: DurationHistogram = slowHistogram();
   /** Number of client requests that timed out. */
@@ -107,6 +107,8 @@ export class Proposals {
   #isDrainDue = false;
   /** Whether any request may be waiting to be submitted. */
   #hasUnsent = false;
+  /** The proposals that have timed out but may still be applied. They keep their reservations until a mark. */
+  readonly #abandoned = new Set<number>();
   /** The mark in flight. */
   #mark: Mark | null = null;
   /**
@@ -152,31 +154,60 @@ export class Proposals {
    */
   propose<P extends Proposal>(request: P, caller?: RequestContext | null): Promise<Applied<P>>;
   propose(request: Proposal, caller: RequestContext | null = null): Promise<Applied> {
-    const { ids, admit, quotas } = this.#deps;
+    return this.#propose(request, caller, 1);
+  }
+
+  #propose(request: Proposal, caller: RequestContext | null, attempt: number): Promise<Applied> {
+    const { admission } = this.#deps;
     if (this.#stopped) return Promise.reject(rejection("unavailable", STOPPED));
     if (this.waiting.size >= PENDING_LIMIT) {
       return Promise.reject(overloadedError());
     }
-    const isRead = request.method === "QGET";
     const kind = kindOf(request);
     const own = kind.prepare(request);
-    const isBudgeted = kind.isBudgeted(own);
-    const charges = quotas !== undefined && isBudgeted ? quotas.check(own) : null;
-    if (typeof charges === "string") return Promise.reject(rejection("quota", charges));
-    const reservedBytes = admit !== undefined && isBudgeted ? admit(own) : 0;
-    if (reservedBytes === null) return Promise.reject(fullError(this.#deps.fitsWhenIdle?.(own) === true));
+    if (admission === undefined || !kind.isBudgeted(own)) return this.#register(request, own, caller, null);
+    const admitted = admission.gate().admit(own, attempt > 1);
+    if (admitted instanceof EtcdError) return Promise.reject(admitted);
+    const guarded = admitted.guards === null ? null : guardWrite(own, admitted.guards, admission);
+    if (guarded === null) return this.#register(request, own, caller, admitted);
+    return this.#register(request, guarded.entry, caller, admitted).then(
+      (outcome) => guarded.finish(outcome) ?? this.#admitAgain(own, caller, attempt),
+    );
+  }
+
+  /** Repeats a write that had no effect because another write has changed the keys that it counted on. */
+  #admitAgain(request: Proposal, caller: RequestContext | null, attempt: number): Promise<Applied> {
+    if (caller !== null && isCancelled(caller)) throw cancelledError();
+    if (attempt === GUARDED_ATTEMPTS_MAX) throw overloadedError();
+    return this.#propose(request, caller, attempt + 1);
+  }
+
+  /** Submits `own`, which stands for `request`, and waits for it. */
+  #register<P extends Proposal>(
+    request: Proposal,
+    own: P,
+    caller: RequestContext | null,
+    admitted: Admission | null,
+  ): Promise<Applied<P>>;
+  #register(
+    request: Proposal,
+    own: Proposal,
+    caller: RequestContext | null,
+    admitted: Admission | null,
+  ): Promise<Applied> {
+    const { ids, admission } = this.#deps;
+    const isRead = own.method === "QGET";
     // If the process was paused, the shared entry may have timed out within its iteration.
     if (isRead && this.waiting.has(this.#sharedSuffix))
       return this.waiting.join(this.#sharedSuffix, own, this.#deps.now());
     const suffix = ids.nextSuffix();
     request.idHigh = own.idHigh = ids.high(suffix);
     request.idLow = own.idLow = suffix % TWO_32;
-    kind.adjustTimes(own, this);
+    kindOf(own).adjustTimes(own, this);
     // Register a read without its caller: other callers share the entry, so one disconnect must not cancel
     // it.
     const result = this.waiting.register(suffix, own, this.#deps.now(), isRead ? null : caller);
-    if (reservedBytes > 0) this.#releaseWhenSettled(result, reservedBytes);
-    if (charges !== null) quotas?.reserve(charges, result);
+    if (admitted !== null) admission?.gate().reserve(suffix, admitted);
     if (isRead) this.#share(suffix, own);
     else if (caller !== null && (this.#wasPaused || this.#isSweepOverdue()))
       this.#submitIfWanted(suffix, own, caller);
@@ -188,6 +219,7 @@ export class Proposals {
   take(suffix: number): Waiters<Proposal, Applied> | null {
     if (suffix === this.#mark?.suffix) this.#markApplied(this.#mark);
     const waiter = this.waiting.take(suffix);
+    this.#release(suffix);
     const nowMs = this.#deps.now();
     if (waiter !== null) this.durations.observe((nowMs - waiter.startMs) / 1_000);
     this.#window.applied(suffix, nowMs);
@@ -268,7 +300,8 @@ export class Proposals {
     this.#drainLater();
     // Deferred, so that input received during a process pause is read first.
     if (this.#hasUnsent) this.#deps.defer(() => this.leaderKnown());
-    if (now() - Math.max(this.#stalledSinceMs, this.#probedMs) < PROBE_AFTER_MS) return;
+    const waitingSinceMs = this.#abandoned.size > 0 ? Number.NEGATIVE_INFINITY : this.#stalledSinceMs;
+    if (now() - Math.max(waitingSinceMs, this.#probedMs) < PROBE_AFTER_MS) return;
     this.#probedMs = now();
     this.#submitMark(this.#coveredByMark());
   }
@@ -291,9 +324,14 @@ export class Proposals {
     return BigInt.asIntN(64, instant + BigInt(Math.round(behindMs)) * NANOS_PER_MS);
   }
 
-  #releaseWhenSettled(result: Promise<Applied>, reservedBytes: number): void {
-    const release = (): void => this.#deps.release?.(reservedBytes);
-    result.then(release, release);
+  #abandon(suffix: number, delivery: Delivery): void {
+    if (delivery === "new" || delivery === "unsent") this.#release(suffix);
+    else if (this.#deps.admission?.gate().isReserved(suffix) === true) this.#abandoned.add(suffix);
+  }
+
+  #release(suffix: number): void {
+    this.#deps.admission?.gate().release(suffix);
+    if (this.#abandoned.size > 0) this.#abandoned.delete(suffix);
   }
 
   /** Returns -1 for another member's request. */
@@ -311,11 +349,13 @@ export class Proposals {
     const request = newRequest("SYNC", "");
     request.idHigh = ids.high(suffix);
     request.idLow = suffix % TWO_32;
-    if (this.#deps.submit(encodeRequest(request)) === "ok") this.#mark = { suffix, before: new Set(before) };
+    if (this.#deps.submit(encodeRequest(request)) === "ok")
+      this.#mark = { suffix, before: new Set(before), abandoned: [...this.#abandoned] };
   }
 
   /** Retries in the next iteration, because proposing from within the apply loop is not allowed. */
   #markApplied(mark: Mark): void {
+    for (const suffix of mark.abandoned) this.#release(suffix);
     this.#deps.defer(() => {
       if (this.#mark !== mark) return; // a later mark covers the same proposals
       this.#mark = null;
@@ -446,13 +486,6 @@ export class Proposals {
 
 function isInFlight(delivery: Delivery): boolean {
   return delivery === "in-order" || delivery === "out-of-order";
-}
-
-function fullError(isTemporary: boolean): EtcdError {
-  return rejection(
-    isTemporary ? "overloaded" : "memory",
-    "etcdserver: memory is nearly full: delete keys or raise the memory limit of the members",
-  );
 }
 
 function overloadedError(): EtcdError {

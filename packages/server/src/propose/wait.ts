@@ -54,6 +54,12 @@ export class Wait<V, R> {
   readonly #places = new ChurnMap<number, Place<V, R>>();
   #size = 0;
   #onEmpty: (() => void) | null = null;
+  readonly #onReject: ((id: number, delivery: Delivery) => void) | undefined;
+
+  /** `onReject` is called for each ID whose wait ends without its entry having been applied. */
+  constructor(onReject?: (id: number, delivery: Delivery) => void) {
+    this.#onReject = onReject;
+  }
 
   /** Number of waiters, including joined ones. */
   get size(): number {
@@ -140,8 +146,10 @@ export class Wait<V, R> {
 
   /** Rejects the waiters for `id`. */
   reject(id: number, errorOf: (waiter: Waiter<V, R>) => Error): void {
-    const place = this.take(id);
-    if (place === null) return;
+    const place = this.#places.get(id);
+    if (place === undefined) return;
+    this.take(id);
+    this.#onReject?.(id, place.delivery);
     place.reject(errorOf(place));
     for (const waiter of place.joined ?? []) waiter.reject(errorOf(waiter));
   }

@@ -26,7 +26,7 @@ import {
 } from "../config/config.ts";
 import { MemberMemory } from "../memory/member-memory.ts";
 import { processLimits } from "../memory/process-limits.ts";
-import { Quotas } from "../memory/quotas.ts";
+import { QuotaTable } from "../memory/quota-table.ts";
 import { TimedSaves } from "./disk-stall.ts";
 import { FloorAgreement } from "./floor-agreement.ts";
 import { FormatGuard } from "./format-guard.ts";
@@ -70,7 +70,7 @@ export class RaftStack {
   readonly compatMode: CompatMode;
   readonly snapshots: Snapshots;
   readonly memory: MemberMemory;
-  readonly quotas: Quotas;
+  readonly quotas: QuotaTable;
   readonly floorAgreement: FloorAgreement;
   readonly formatGuard: FormatGuard;
   readonly replay: Replay;
@@ -134,7 +134,7 @@ export class RaftStack {
       activeSince: (id) => this.transport.activeSince(id),
       peers: () => this.#others().map((member) => member.id),
     });
-    this.quotas = new Quotas(this.store);
+    this.quotas = new QuotaTable(this.store);
     this.proposals = new Proposals({
       ids,
       timeoutMs,
@@ -147,10 +147,7 @@ export class RaftStack {
       leaderChecksTerm: () => this.transport.checksProposalTerm(this.leadership.leader),
       defer: (callback) => clock.defer(callback),
       timeoutCause: (startMs) => this.leadership.timeoutCause(startMs),
-      quotas: this.quotas,
-      admit: (request) => this.memory.budget.admit(request),
-      fitsWhenIdle: (request) => this.memory.budget.fitsWhenIdle(request),
-      release: (reservedBytes) => this.memory.budget.release(reservedBytes),
+      admission: { gate: () => this.memory.gate, store: this.store, unixNanos: () => clock.unixNanos() },
       clockBehindMs: () => (this.leadership.isOwn ? 0 : deps.stats.clockBehindMs),
     });
     this.membership = new ConfChangeProposer({
@@ -234,6 +231,7 @@ export class RaftStack {
     this.#connectKnownMembers();
     this.memory = new MemberMemory({
       limits: processLimits(),
+      quotas: this.quotas,
       store: this.store,
       logger,
       now,

@@ -43,7 +43,7 @@ export class MemberUsage implements UsageService {
 
   constructor(deps: MemberUsageDeps) {
     this.#deps = deps;
-    this.#table = deps.stack.quotas.table;
+    this.#table = deps.stack.quotas;
     this.clients = new ClientActivity(deps.clock);
   }
 

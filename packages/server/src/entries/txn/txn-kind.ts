@@ -1,8 +1,8 @@
 // The entry kind of transactions and lease operations. Hot path.
 
+import { LEASE_FENCE_PREFIX } from "../auth-paths.ts";
 import type { EntryKind } from "../entry-kind.ts";
 import { isClusterMetadata } from "../v2/v2-kind.ts";
-import { txnBytes } from "../write-cost.ts";
 import { decodeTxnRequest, encodeTxnRequest, isTxnEntry } from "./txn-codec.ts";
 import type { TxnRequest } from "./txn-request.ts";
 
@@ -16,13 +16,11 @@ export const TXN_KIND: EntryKind<TxnRequest> = {
   adjustTimes(request, clock) {
     if (request.time !== 0n) request.time = clock.adjustForClockSkew(request.time);
   },
-  // Quotas are exempt, so that an operator can set one while the budget is full.
+  // Quotas and lease fences are exempt, so that an operator can set a quota or revoke a lease while the budget is full.
   isBudgeted: ({ writes, leaseOps }) =>
-    writes.some(({ op, path }) => op !== "delete" && !isClusterMetadata(path)) ||
-    leaseOps.some(({ op }) => op === "grant"),
-  costBytes: txnBytes,
-  overwrites: ({ writes }) =>
-    writes.filter(({ op }) => op === "set").map(({ path, value }) => ({ path, val: value })),
+    writes.some(
+      ({ op, path }) => op !== "delete" && !isClusterMetadata(path) && !path.startsWith(LEASE_FENCE_PREFIX),
+    ) || leaseOps.some(({ op }) => op === "grant"),
   describe: ({ method, checks, leaseOps, writes }) => ({
     method,
     checkCount: checks.length,

@@ -2,7 +2,6 @@
 
 import { formatTimestamp } from "@kv/store";
 import type { EntryKind } from "../entry-kind.ts";
-import { writeBytes } from "../write-cost.ts";
 import { decodeRequest, encodeRequest } from "./request-codec.ts";
 import type { Request } from "./request.ts";
 import { validateRequest } from "./validate-request.ts";
@@ -21,8 +20,6 @@ export const V2_KIND: EntryKind<Request> = {
   // have its permissions revoked.
   isBudgeted: ({ method, path }) =>
     (method === "PUT" || method === "POST") && !isClusterMetadata(path) && !path.startsWith("/2"),
-  costBytes: writeBytes,
-  overwrites: (request) => (request.method === "PUT" ? [request] : []),
   describe: ({ method, path, val, expiration }) => ({
     method,
     path,

@@ -1,7 +1,7 @@
 import { setImmediate } from "node:timers/promises";
 import { describe, expect, it } from "vitest";
 import { newTxnRequest } from "../../entries/txn/txn-request.ts";
-import { txnBytes } from "../../entries/write-cost.ts";
+import { TXN_KIND } from "../../entries/txn/txn-kind.ts";
 import { fenceWrite } from "../../propose/lease-fence.ts";
 import { txnBody } from "./txn-body.ts";
 import { set, TestApi } from "./txn.test.support.ts";
@@ -194,7 +194,7 @@ describe("/kv/leases", () => {
   });
 
   it("needs no memory budget for the fence of a revocation", () => {
-    expect(txnBytes(newTxnRequest({ writes: [fenceWrite("set", UNKNOWN)] }))).toBe(0);
+    expect(TXN_KIND.isBudgeted(newTxnRequest({ writes: [fenceWrite("set", UNKNOWN)] }))).toBe(false);
   });
 });
 

@@ -2,6 +2,7 @@
 // pages, because a heartbeat changes a key's remaining time without a watch event.
 
 import type { NodeExtern } from "@kv/store";
+import { byLockOrder, isLockKey } from "../../api/recipe-keys.ts";
 import type { Server } from "../../api/server-api.ts";
 import { clientKey } from "../../streams/node-json.ts";
 import type { KvCall } from "../kv/call.ts";
@@ -13,9 +14,6 @@ import { searchPattern } from "./search.ts";
 const SERVICES_MAX = 24;
 /** The number of keys returned per lock: the holder and the first waiters. */
 const LOCK_KEYS_MAX = 51;
-/** The value of a key that `@kv/client` creates for a lock or an election: `UUID/LABEL`. */
-const LOCK_VALUE = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}\//;
-const IN_ORDER_NAME = /\/(\d+)$/;
 
 /** A page omits longer keys. One key can have megabytes, which every child of such a directory repeats. */
 export const KEY_UNITS_MAX = 1_024;
@@ -94,13 +92,6 @@ export async function listLocks(call: KvCall, query: PageQuery, deps: Deps): Pro
   return { total, tooLongCount, locks: locks.filter(({ keyCount }) => keyCount > 0) };
 }
 
-/** Returns whether a node is the key of a lock's holder or waiter. */
-export function isLockKey({ key, value, expiration, lease }: NodeExtern): boolean {
-  if (!LOCK_VALUE.test(value ?? "") || !IN_ORDER_NAME.test(key)) return false;
-  // A queue's item may have any value, but does not expire.
-  return expiration !== null || lease !== undefined || !/\/items\/\d+$/.test(key);
-}
-
 /** Reads every file of the directory, because clients also wait for a file that no lock has created. */
 async function readLock(
   call: KvCall,
@@ -109,7 +100,7 @@ async function readLock(
 ): Promise<{ key: string; keyCount: number; keys: object[] }> {
   let nodes: NodeExtern[] = [];
   let keyCount = 0;
-  const oldest = (): NodeExtern[] => nodes.toSorted(byAge).slice(0, LOCK_KEYS_MAX);
+  const oldest = (): NodeExtern[] => nodes.toSorted(byLockOrder).slice(0, LOCK_KEYS_MAX);
   await reader.visitExisting(call, [key], {
     recursive: false,
     node(node) {
@@ -120,16 +111,6 @@ async function readLock(
     },
   });
   return { key, keyCount, keys: oldest().map((node) => rowOf(node, call, server)) };
-}
-
-/** The client's order of a lock's keys: imported ones, whose name exceeds their index, and then by name. */
-function byAge(a: NodeExtern, b: NodeExtern): number {
-  const [tokenA, tokenB] = [tokenOf(a), tokenOf(b)];
-  return Number(tokenB > b.createdIndex) - Number(tokenA > a.createdIndex) || tokenA - tokenB;
-}
-
-function tokenOf({ key, createdIndex }: NodeExtern): number {
-  return Number(IN_ORDER_NAME.exec(key)?.[1] ?? createdIndex);
 }
 
 function filterOf({ text }: PageQuery): (node: NodeExtern) => boolean {

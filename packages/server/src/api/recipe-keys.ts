@@ -1,0 +1,36 @@
+// Recognizes the keys of @kv/client's locks and queues. The layouts are a protocol between clients and the server, which
+// docs/reference/recipe-keys.md specifies.
+
+import type { NodeExtern } from "@kv/store";
+
+/** The value of a key of a lock or an election: `UUID/LABEL`. */
+const LOCK_VALUE = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}\//;
+const IN_ORDER_NAME = /\/(\d+)$/;
+const ITEM_SUFFIX = /\/items\/[^/]+$/;
+
+/** A claim is named after its item, which need not be an in-order key. */
+const CLAIM_SUFFIX = /\/claims\/([^/]+)$/;
+const CLAIM_VALUE_MAX_UNITS = 64;
+
+/** Reports whether a node is the key of a lock's holder or waiter. */
+export function isLockKey({ key, value, expiration, lease }: NodeExtern): boolean {
+  if (!LOCK_VALUE.test(value ?? "") || !IN_ORDER_NAME.test(key)) return false;
+  // A queue's item may have any value, but does not expire.
+  return expiration !== null || lease !== undefined || !ITEM_SUFFIX.test(key);
+}
+
+/** Orders a lock's keys, holder first: imported ones, whose name exceeds their index, and then by name. */
+export function byLockOrder(a: NodeExtern, b: NodeExtern): number {
+  const [tokenA, tokenB] = [tokenOf(a), tokenOf(b)];
+  return Number(tokenB > b.createdIndex) - Number(tokenA > a.createdIndex) || tokenA - tokenB;
+}
+
+/** Returns the path of the item that a file would claim, or null if it is not shaped like a claim. */
+export function claimedItem(path: string, value: string | null): string | null {
+  if (value === null || value.length > CLAIM_VALUE_MAX_UNITS || !CLAIM_SUFFIX.test(path)) return null;
+  return path.replace(CLAIM_SUFFIX, "/items/$1");
+}
+
+function tokenOf({ key, createdIndex }: NodeExtern): number {
+  return Number(IN_ORDER_NAME.exec(key)?.[1] ?? createdIndex);
+}

@@ -1,0 +1,213 @@
+// Admission control: rejects a write or a lease grant that would exceed a quota or the memory budget. The budget is the
+// quota of the whole store, so both count the same growth and share their exemptions.
+//
+// Only the member that receives a request decides, before it proposes the request. Committed entries are always applied,
+// so the gate never makes replicas diverge. It counts its own proposals in flight but not those of other members, so
+// each member can hand out the same headroom. Under each limit, a request takes one of two paths:
+//
+// - If the limit has headroom for the worst case of this request and of all others in flight, the request passes without
+//   a look at the store.
+// - Otherwise the gate measures its growth, and admits it if that fits or is not positive. The measurement may credit
+//   keys that the request overwrites or deletes, so the request carries guards for them (growth-guards.ts).
+//
+// Hot path: `admit`, `reserve` and `release`, one call each per write.
+
+import { LEASE_BYTES, type EtcdError, type Store, type TxnCheck } from "@kv/store";
+import { isV2Request, type Proposal } from "../entries/kinds.ts";
+import { rejection } from "../errors/rejection.ts";
+import { ChurnMap } from "../runtime/churn-map.ts";
+import type { Limit, MemoryBudget } from "./budget.ts";
+import { GrowthGuards } from "./growth-guards.ts";
+import { ClaimAllowance, isQueueClaim } from "./queue-claim.ts";
+import type { Quota, QuotaTable } from "./quota-table.ts";
+import {
+  changesOf,
+  escapeGrowth,
+  growthBound,
+  subtreeGrowth,
+  type Assumptions,
+  type Change,
+} from "./subtree-growth.ts";
+
+/** What a request adds under one limit, in bytes or leases. */
+interface Charge {
+  readonly limit: Limit;
+  /** The most that it can add. */
+  worstCase: number;
+  /** What it is expected to add, or null if it has not been measured. */
+  growth: number | null;
+}
+
+/** An admitted request. */
+export interface Admission {
+  readonly changes: readonly Change[];
+  readonly grantCount: number;
+  readonly charges: readonly Charge[];
+  /** The checks under which it may be applied. Null if it fits whatever the store contains. */
+  guards: readonly TxnCheck[] | null;
+}
+
+/** The gate of one member. */
+export class AdmissionGate {
+  readonly #store: Store;
+  readonly #table: QuotaTable;
+  readonly #budget: MemoryBudget;
+  readonly #claims = new ClaimAllowance((limit) => this.#used(limit));
+  /** The proposals in flight by ID. They are measured only if a later request needs it. */
+  readonly #unmeasured = new ChurnMap<number, Admission>();
+  readonly #measured = new ChurnMap<number, Admission>();
+
+  constructor(store: Store, table: QuotaTable, budget: MemoryBudget) {
+    this.#store = store;
+    this.#table = table;
+    this.#budget = budget;
+  }
+
+  /** Returns the admission to `reserve`, or the rejection. `isRetry` means that the request's guards have failed. */
+  admit(request: Proposal, isRetry: boolean = false): Admission | EtcdError {
+    const admission = this.#worstCaseOf(request);
+    let guards: GrowthGuards | null = null;
+    for (const charge of admission.charges) {
+      const { limit, worstCase } = charge;
+      if (worstCase === 0 || this.#usedWith(limit, limit.worstCase) + worstCase <= limit.limit) continue;
+      guards ??= new GrowthGuards(this.#store, admission.changes, isRetry);
+      const error = this.#admitMeasured(request, admission, charge, guards);
+      if (error !== null) return error;
+    }
+    if (guards !== null) admission.guards = guards.checks();
+    return admission;
+  }
+
+  /** Counts an admitted request until `release`. */
+  reserve(id: number, admission: Admission): void {
+    for (const { limit, worstCase, growth } of admission.charges) {
+      limit.worstCase += worstCase;
+      limit.reserved += growth ?? 0;
+    }
+    this.#unmeasured.set(id, admission);
+  }
+
+  isReserved(id: number): boolean {
+    return this.#unmeasured.has(id) || this.#measured.has(id);
+  }
+
+  /** Ends a reservation, if there is one. Call it when the proposal is applied or is known to be lost. */
+  release(id: number): void {
+    let proposals = this.#unmeasured;
+    const admission = proposals.get(id) ?? (proposals = this.#measured).get(id);
+    if (admission === undefined) return;
+    proposals.delete(id);
+    for (const { limit, worstCase, growth } of admission.charges) {
+      limit.worstCase -= worstCase;
+      limit.reserved -= growth ?? 0;
+    }
+  }
+
+  /** Follows the usage. Call it several times per second. */
+  tick(): void {
+    this.#claims.tick();
+  }
+
+  #worstCaseOf(request: Proposal): Admission {
+    const changes = changesOf(request);
+    const boundBytes = growthBound(changes);
+    const charges: Charge[] = [];
+    const hasQuotas = this.#table.refresh();
+    if (hasQuotas) {
+      const quotas: Quota[] = [];
+      for (const { op, path } of changes) if (op !== "delete") this.#table.covering(path, quotas);
+      for (const limit of quotas) charges.push({ limit, worstCase: boundBytes, growth: null });
+    }
+    let grantCount = 0;
+    if (!isV2Request(request)) {
+      for (const { op, owner } of request.leaseOps) {
+        if (op !== "grant") continue;
+        grantCount++;
+        const limit = hasQuotas && owner !== null ? this.#table.find("leases", owner) : undefined;
+        if (limit !== undefined) charges.push({ limit, worstCase: 1, growth: null });
+      }
+    }
+    charges.push({
+      limit: this.#budget.quota,
+      worstCase: boundBytes + grantCount * LEASE_BYTES,
+      growth: null,
+    });
+    return { changes, grantCount, charges, guards: null };
+  }
+
+  #admitMeasured(
+    request: Proposal,
+    admission: Admission,
+    charge: Charge,
+    guards: GrowthGuards,
+  ): EtcdError | null {
+    const { limit } = charge;
+    if (limit.kind === "memory") this.#store.reclaim();
+    const assumptions: Assumptions = { parents: [], overwritten: [], shrunk: [], deleted: [] };
+    const predicted = this.#measure(admission, limit, assumptions);
+    // An overwrite without an exact guard can undo a shrink that has been spent. The claims' ceiling ends that cycle.
+    const maySpendShrunk =
+      assumptions.shrunk.length > 0 && this.#used(limit) <= this.#claims.ceilingBytes(limit);
+    const growth = Math.max(0, guards.add(assumptions, predicted, maySpendShrunk));
+    charge.growth = charge.worstCase = growth;
+    if (growth === 0) return null;
+    const isClaim = limit.kind !== "leases" && isQueueClaim(request, admission.changes, this.#store.usage);
+    const ceiling = isClaim ? this.#claims.ceilingBytes(limit) : limit.limit;
+    const fitsWhenIdle = this.#used(limit) + growth <= ceiling;
+    if (fitsWhenIdle) {
+      this.#measureInFlight();
+      if (this.#usedWith(limit, limit.reserved) + growth <= ceiling) return null;
+    }
+    return this.#reject(limit, growth, fitsWhenIdle);
+  }
+
+  #measure({ changes, grantCount }: Admission, limit: Limit, assumptions?: Assumptions): number {
+    if (limit.kind === "leases") return 1;
+    const { usage } = this.#store;
+    // Above this ceiling, no later delete can make the request fit.
+    const ceilingBytes = limit.limit + this.#used(limit);
+    const growthBytes = subtreeGrowth(usage, limit.path, changes, ceilingBytes, assumptions);
+    if (limit.kind === "bytes") return growthBytes;
+    return growthBytes + grantCount * LEASE_BYTES + escapeGrowth(usage, changes);
+  }
+
+  /** Completes `reserved` of every limit. */
+  #measureInFlight(): void {
+    for (const [id, admission] of this.#unmeasured) {
+      for (const charge of admission.charges) {
+        if (charge.growth !== null) continue;
+        charge.growth = Math.max(0, this.#measure(admission, charge.limit));
+        charge.limit.reserved += charge.growth;
+      }
+      this.#measured.set(id, admission);
+    }
+    this.#unmeasured.clear();
+  }
+
+  /** Exceeding the budget risks OOM, so it assumes that every member has as much in flight as this one. */
+  #usedWith(limit: Limit, inFlight: number): number {
+    return this.#used(limit) + inFlight * (limit.kind === "memory" ? this.#budget.memberCount : 1);
+  }
+
+  #used(limit: Limit): number {
+    return limit.kind === "memory" ? this.#store.treeBytes : this.#table.used(limit);
+  }
+
+  #reject(limit: Limit, growth: number, fitsWhenIdle: boolean): EtcdError {
+    if (limit.kind === "memory") {
+      this.#budget.countRejection(growth);
+      return rejection(
+        fitsWhenIdle ? "overloaded" : "memory",
+        "etcdserver: memory is nearly full: delete keys or raise the memory limit of the members",
+      );
+    }
+    this.#table.countRejection(limit);
+    const use = `${this.#used(limit) + limit.reserved} of ${limit.limit} ${limit.kind} are in use`;
+    return rejection(
+      "quota",
+      limit.kind === "bytes"
+        ? `the write exceeds the quota of ${limit.name}: ${use}, and it needs ${growth}`
+        : `the grant exceeds the quota of user ${limit.name}: ${use}`,
+    );
+  }
+}

@@ -1,0 +1,83 @@
+// Turns the assumptions behind a predicted growth into checks, so that the write is applied only if they still hold.
+//
+// A member predicts growth from its own store, and cannot see the proposals of other members. Only the raft log can
+// decide which of two requests frees a key's bytes. The checks are those of any transaction, which every release applies.
+
+import type { Store, TxnCheck } from "@kv/store";
+import { isRepeatableClaim } from "./queue-claim.ts";
+import { newNodeBytes, type Assumptions, type Change } from "./subtree-growth.ts";
+
+/** The checks of one request. */
+export class GrowthGuards {
+  /** The `modifiedIndex` that each path must have, or null if it only has to exist. */
+  readonly #indexes = new Map<string, number | null>();
+  readonly #store: Store;
+  readonly #changes: readonly Change[];
+  readonly #isRetry: boolean;
+
+  /** On a retry, an overwritten file only has to exist, because the writers of a hot key would starve each other. */
+  constructor(store: Store, changes: readonly Change[], isRetry: boolean) {
+    this.#store = store;
+    this.#changes = changes;
+    this.#isRetry = isRetry;
+  }
+
+  /** Guards a prediction of `growthBytes`. Returns the growth that the checks guarantee, which may be larger. */
+  add(
+    { parents, overwritten, shrunk, deleted }: Assumptions,
+    growthBytes: number,
+    maySpendShrunk: boolean,
+  ): number {
+    for (const path of parents) this.#requireExistence(path);
+    for (const path of overwritten) {
+      if (this.#isRetry && this.#store.peek(path) !== null) this.#requireExistence(path);
+      else this.#requireUnchanged(path);
+    }
+    // Guard only as many freed bytes as the request spends, so that the checks stay smaller than its writes.
+    let spentBytes = growthBytes;
+    for (const { sizeBytes } of [...shrunk, ...deleted]) spentBytes += sizeBytes;
+    for (const { path } of deleted) spentBytes = this.#requireSubtree(path, spentBytes);
+    for (const { path, sizeBytes } of shrunk) {
+      if (spentBytes <= 0 || !maySpendShrunk) break;
+      this.#requireUnchanged(path);
+      spentBytes -= sizeBytes;
+    }
+    return spentBytes;
+  }
+
+  checks(): TxnCheck[] {
+    return Array.from(this.#indexes, ([path, modifiedIndex]) => ({
+      path,
+      exists: true,
+      value: null,
+      modifiedIndex,
+      createdIndex: null,
+    }));
+  }
+
+  /**
+   * Guards nodes at and below `path` until they cover `spentBytes`, and returns the rest. Each node needs its own check,
+   * because a directory's index does not change with its children. The depth limit of keys bounds the recursion.
+   */
+  #requireSubtree(path: string, spentBytes: number): number {
+    const { usage } = this.#store;
+    const node = spentBytes > 0 ? usage.at(path) : null;
+    // A claim may have passed a full quota. If it paid for other keys, claiming again would yield free space.
+    if (node === null || isRepeatableClaim(path, node.value, this.#changes, usage)) return spentBytes;
+    this.#requireUnchanged(path);
+    let restBytes = spentBytes - newNodeBytes(path, node.value);
+    for (const { name } of usage.children(path)) {
+      if (restBytes <= 0) break;
+      restBytes = this.#requireSubtree(`${path}/${name}`, restBytes);
+    }
+    return restBytes;
+  }
+
+  #requireExistence(path: string): void {
+    if (!this.#indexes.has(path)) this.#indexes.set(path, null);
+  }
+
+  #requireUnchanged(path: string): void {
+    this.#indexes.set(path, this.#store.peekNode(path)?.modifiedIndex ?? null);
+  }
+}
