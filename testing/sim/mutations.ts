@@ -151,6 +151,27 @@ export const MUTATIONS: readonly Mutation[] = [
     seed: 3,
   },
   {
+    commit: "1ca0a4b9",
+    name: "a failed password lookup is permanent",
+    edits: [["client/src/transport/credentials.ts", "throw markTransient(new", "throw (new"]],
+    client: true,
+    seed: 5,
+  },
+  {
+    commit: "1ca0a4b9",
+    name: "a password that changes on the server first is permanent",
+    edits: [["client/src/transport/requester.ts", "this.#mayBeRotating(outcome) ?", "false ?"]],
+    client: true,
+    seed: 5,
+  },
+  {
+    commit: "1ca0a4b9",
+    name: "the outage of a TLS proxy is blamed on a certificate",
+    edits: [["client/src/transport/requester.ts", " || this.#contacts.isTlsOutage(failure)", ""]],
+    client: true,
+    seed: 5,
+  },
+  {
     commit: "9ec80813",
     name: "a member with a hung disk keeps its streams open",
     edits: [["server/src/member/etcd-server.ts", " || isStalled()", ""]],

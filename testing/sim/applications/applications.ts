@@ -33,6 +33,11 @@ export class Applications {
     switch (fault.kind) {
       case "badGateway":
         return http.failBalancer(fault.durationMs);
+      case "tlsProxyOutage":
+        return http.failTlsProxy(fault.durationMs);
+      case "passwordChange":
+        for (const { login } of applications) login.change(fault.durationMs);
+        return;
       case "hungStreamDisk":
         return http.streaming?.disk.hang(fault.durationMs);
       case "slowResponses":

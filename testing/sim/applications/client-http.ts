@@ -14,6 +14,7 @@ import type { Incarnation, Machine } from "../machine.ts";
 import type { Recoveries } from "../recoveries.ts";
 import type { RandomStream } from "../shared.ts";
 import type { TransportRequest, TransportResponse } from "./library.ts";
+import { PROTECTED, type Login } from "./login.ts";
 
 export const BALANCER_URL = "http://balancer.invalid:2379";
 
@@ -21,6 +22,7 @@ export const BALANCER_URL = "http://balancer.invalid:2379";
 export interface Caller {
   readonly host: Host;
   readonly process: SimProcess;
+  readonly login: Login;
   /** What a proxy in front of this process withholds from a watch: a stream's body, or also all headers. */
   buffers: "body" | "headers" | null;
   /** Called with the request's path for each chunk of a streamed response. */
@@ -44,7 +46,10 @@ export class ClientHttp {
   readonly #handlers = new Map<Incarnation, HttpHandler>();
   /** The connections that the load balancer has opened since it last failed. */
   readonly #balanced: Socket[] = [];
+  /** The callers that have reached a member through the load balancer. Others would rightly distrust its proxy. */
+  readonly #balancedCallers = new Set<Caller>();
   #failingUntilMs = 0;
+  #tlsFailingUntilMs = 0;
   #slow = { untilMs: 0, delayMs: 0 };
   #refreshDelayMs = 0;
   readonly #refreshedKeys = new Set<string>();
@@ -57,10 +62,12 @@ export class ClientHttp {
 
   failBalancer(durationMs: number): void {
     this.#failingUntilMs = this.#world.nowMs + durationMs;
-    for (const socket of this.#balanced.splice(0)) {
-      socket.reset();
-      socket.other.reset();
-    }
+    this.#resetBalanced();
+  }
+
+  failTlsProxy(durationMs: number): void {
+    this.#tlsFailingUntilMs = this.#world.nowMs + durationMs;
+    this.#resetBalanced();
   }
 
   slowDown(durationMs: number, delayMs: number): void {
@@ -77,6 +84,13 @@ export class ClientHttp {
     signal.throwIfAborted();
     const { cluster } = this.#recoveries;
     const isBalanced = endpoint === BALANCER_URL;
+    if (isBalanced && this.#world.nowMs < this.#tlsFailingUntilMs) {
+      this.#world.count("tlsProxyFailed");
+      const hasFallback = this.#balancedCallers.has(caller) && this.#random.chance(0.5);
+      const code = hasFallback ? "DEPTH_ZERO_SELF_SIGNED_CERT" : "ECONNRESET";
+      await new Promise<void>((resolve) => void caller.process.after(1, resolve));
+      throw Object.assign(new Error(code), { code });
+    }
     const isFailing = isBalanced && this.#world.nowMs < this.#failingUntilMs;
     const machine = isBalanced
       ? cluster.machine(this.#balanced.length)
@@ -92,6 +106,16 @@ export class ClientHttp {
     const respond = (status: number, headers: Headers): void => {
       trace(status);
       hasHead = true;
+      // The client's own probes do not count as contact.
+      if (
+        headers.has("x-etcd-index") &&
+        PROTECTED.test(path) &&
+        !path.startsWith("/v2/keys/_") &&
+        status < 400
+      ) {
+        caller.login.hasWorked = true;
+        if (isBalanced) this.#balancedCallers.add(caller);
+      }
       response.resolve({ status, header: (name) => headers.get(name), body });
     };
     const badGateway = (): void => {
@@ -134,19 +158,32 @@ export class ClientHttp {
     };
     trace(`sent ${request.body ?? ""}`);
     if (isFailing && this.#random.chance(0.5)) near.reset();
-    near.send(() => void this.#serve(machine, far, request, receiver));
+    near.send(() => void this.#serve(machine, far, caller.login, request, receiver));
     return response.promise;
   }
 
+  #resetBalanced(): void {
+    for (const socket of this.#balanced.splice(0)) {
+      socket.reset();
+      socket.other.reset();
+    }
+  }
+
   /** Does the work of an HTTP engine, in the member's process. */
-  async #serve({ running }: Machine, socket: Socket, request: TransportRequest, to: Receiver): Promise<void> {
+  async #serve(
+    { running }: Machine,
+    socket: Socket,
+    login: Login,
+    request: TransportRequest,
+    to: Receiver,
+  ): Promise<void> {
     if (running === null || running.isStopping) return socket.close();
     const disconnected = new AbortController();
     socket.onClosed = () => disconnected.abort();
     const { method, path, headers, body } = request;
     const options = { headers, signal: disconnected.signal, ...(body === null ? {} : { body }) };
     const handler = this.#isLate(request) ? await this.#stalledHandlerOf(running) : this.#handlerOf(running);
-    const response = await handler(fakeRequest(method, path, options));
+    const response = login.check(request) ?? (await handler(fakeRequest(method, path, options)));
     if (this.#world.nowMs < this.#slow.untilMs) await this.#world.sleep(this.#slow.delayMs);
     socket.send(() => to.head(response.status, new Headers(response.headers.map((pair) => [...pair]))));
     if (isStream(response.body)) {

@@ -9,6 +9,7 @@ import type { RandomStream } from "../shared.ts";
 import { APPLICATION_PREFIX } from "../workloads/event-log.ts";
 import { BALANCER_URL, ClientHttp, type Caller } from "./client-http.ts";
 import { Client, EtcdErrorCode, isCode, isLost, isRetryable } from "./library.ts";
+import { Login } from "./login.ts";
 
 /** An application process on its own machine. It outlives disasters. */
 export interface Application extends Caller {
@@ -61,9 +62,12 @@ export class Fleet {
     const random = this.world.random(name);
     const process = new SimProcess(this.world, { clockOffsetMs: 0 });
     const direct = random.chance(0.5) ? this.cluster.founders.map(({ clientUrl }) => clientUrl) : [];
+    const login = new Login(this.world);
     const client = new Client({
       endpoints: [BALANCER_URL, ...direct],
       prefix: APPLICATION_PREFIX,
+      credentials: login.credentials,
+      refreshCredentials: login.lookUp,
       probeAfterMs: 250, // the default with the system clock
       clock: {
         after: (delayMs, callback) => process.after(delayMs, callback),
@@ -84,6 +88,7 @@ export class Fleet {
       random,
       process,
       host: { address: name, isPoweredOn: true, listener: null },
+      login,
       buffers: null,
       onRequest() {},
       onChunk() {},

@@ -20,6 +20,10 @@ export type ClientFault =
     }
   /** From now on, a member stalls for `delayMs` before it proposes the first TTL refresh of each key. */
   | { readonly kind: "lateRefresh"; readonly delayMs: number }
+  /** A TLS proxy in front of the load balancer resets its connections, or presents its fallback certificate. */
+  | { readonly kind: "tlsProxyOutage"; readonly durationMs: number }
+  /** The passwords change, and for `durationMs` the secret store fails, hangs or returns the old ones. */
+  | { readonly kind: "passwordChange"; readonly durationMs: number }
   /** An operator deletes a holder's key. */
   | { readonly kind: "evict"; readonly target: number }
   /** An operator deletes the key of the lock's holder, and undoes that after `delayMs`. */
@@ -83,6 +87,12 @@ export function withClientFaults(
       atMs: 0,
       clientFault: { kind: "lateRefresh", delayMs: TTL_MS + random.below(TTL_MS / 3) },
     });
+  for (const kind of ["tlsProxyOutage", "passwordChange"] as const) {
+    if (scenario !== "usual" || !random.chance(0.25)) continue;
+    const atMs = random.below(planEndMs);
+    const durationMs = Math.min(planEndMs - atMs, random.between(100, 2 * TTL_MS));
+    steps.push({ atMs, clientFault: { kind, durationMs } });
+  }
   const kept = scenario === "slow" ? plan.filter(isHarmless) : plan;
   const added = steps.map((step, i) => ({ ...step, number: plan.length + i }));
   return { shape: { ...shape, planEndMs }, plan: [...kept, ...added] };
