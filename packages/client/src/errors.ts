@@ -104,7 +104,10 @@ export interface EtcdErrorFields {
   readonly outcomeUnknown?: boolean | undefined;
 }
 
-/** An error response from the server. `message` is the server's text; `toString` adds its cause. */
+/**
+ * An error response from the server. `message` is the server's text, and `toString` adds its cause. The message of
+ * error 300 always includes the cause.
+ */
 export class EtcdError extends Error {
   static {
     brand(this, "EtcdError");

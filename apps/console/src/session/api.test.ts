@@ -58,3 +58,14 @@ test("reports the reason of a rejection instead of a raft error", async () => {
     /^Request rejected \(quota\): quota of \/a exceeded\.$/,
   );
 });
+
+test.each([
+  ["PUT", "Request not completed: timed out. The write may still be applied."],
+  ["GET", "Request not completed: timed out."],
+] as const)("says what a timeout means for a %s", async (method, message) => {
+  const body = { errorCode: 300, message: "Raft Internal Error", cause: "timed out" };
+  vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
+  vi.stubGlobal("fetch", async () => Response.json(body, { status: 500 }));
+
+  await expect(request("/v2/keys/a", { method })).rejects.toMatchObject({ message });
+});

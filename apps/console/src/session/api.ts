@@ -43,6 +43,7 @@ export const Code = {
   NotADirectory: 104,
   Exists: 105,
   Unauthorized: 110,
+  Unfinished: 300,
   LevelTooLow: 600,
   LeaseNotFound: 601,
 } as const;
@@ -96,6 +97,9 @@ export async function request(path: string, options: RequestOptions = {}): Promi
   if (form !== null) headers.set("Content-Type", "application/x-www-form-urlencoded");
   const timeoutMs = options.timeoutMs ?? (options.method === undefined ? null : WRITE_TIMEOUT_MS);
   const signals = [options.signal ?? null, timeoutMs === null ? null : AbortSignal.timeout(timeoutMs)];
+  // A stale transaction is a POST that only reads.
+  const isWrite = (options.method ?? "GET") !== "GET" && !path.includes("stale=true");
+  const caveat = isWrite ? " The write may still be applied." : "";
   let response: Response;
   try {
     response = await fetch(urlOf(path), {
@@ -111,12 +115,12 @@ export async function request(path: string, options: RequestOptions = {}): Promi
     });
   } catch {
     options.signal?.throwIfAborted();
-    throw new ApiError(0, 0, "The server is not responding.");
+    throw new ApiError(0, 0, `The server is not responding.${caveat}`);
   }
   const build = response.headers.get(BUILD_HEADER);
   if (build !== null && ownBuild !== null && build !== ownBuild) whenOutdated();
   if (isFromProxy(response)) throw new ApiError(0, 0, PROXY_RESPONSE_MESSAGE);
-  if (!response.ok) throw await errorOf(response);
+  if (!response.ok) throw await errorOf(response, caveat);
   return response;
 }
 
@@ -166,7 +170,7 @@ function formBody(form: Form): string {
     .join("&");
 }
 
-async function errorOf(response: Response): Promise<ApiError> {
+async function errorOf(response: Response, caveat: string): Promise<ApiError> {
   const text = await response.text().catch(() => "");
   try {
     const { errorCode, message, cause }: { errorCode?: number; message?: string; cause?: string } =
@@ -176,6 +180,12 @@ async function errorOf(response: Response): Promise<ApiError> {
       const explanation = (cause || message || "no details").slice(0, 400);
       return new ApiError(response.status, errorCode ?? 0, `Request rejected (${reason}): ${explanation}.`);
     }
+    if (errorCode === Code.Unfinished && cause)
+      return new ApiError(
+        response.status,
+        errorCode,
+        `Request not completed: ${cause.slice(0, 400)}.${caveat}`,
+      );
     const detail = cause === undefined || cause === "" ? "" : ` (${cause.slice(0, 200)})`;
     return new ApiError(response.status, errorCode ?? 0, `${message ?? response.statusText}${detail}`);
   } catch {

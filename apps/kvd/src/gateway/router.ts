@@ -47,7 +47,8 @@ export function throughGate(
   const { local, forward } = handlers;
 
   const dispatch = async (api: Api | null, request: HttpRequest): Promise<HttpResponse> => {
-    if (api === null) return errorResponse("keys are being migrated, or the gateway cannot reach etcd");
+    if (api === null)
+      return errorResponse(request, "keys are being migrated, or the gateway cannot reach etcd");
     try {
       if (api === "v3") return await local(request);
       return LOCAL_ONLY.test(request.path) ? notMigrated(request) : await forward(request);
@@ -63,7 +64,7 @@ export function throughGate(
   const dispatchHeld = (api: Api | null, request: HttpRequest): Promise<HttpResponse> | HttpResponse => {
     if (!request.signal.aborted) return dispatch(api, request);
     if (api !== null) gate.leave();
-    return errorResponse("client disconnected during key migration");
+    return errorResponse(request, "client disconnected during key migration");
   };
 
   const gated: HttpHandler = (request) => {
@@ -104,7 +105,7 @@ export function throughGate(
     if (readiness.isReady) return serve(request);
     return readiness
       .wait("state", request.signal)
-      .then((reason) => (reason === null ? serve(request) : errorResponse(reason)));
+      .then((reason) => (reason === null ? serve(request) : errorResponse(request, reason)));
   };
 }
 
@@ -194,8 +195,13 @@ function notMigrated({ path }: HttpRequest): HttpResponse {
   return path.startsWith("/kv/") ? NOT_FOUND : NOT_MIGRATED;
 }
 
-function errorResponse(reason: string): HttpResponse {
+function errorResponse({ path }: HttpRequest, reason: string): HttpResponse {
   const cause = reason.startsWith("etcdserver: ") ? reason : `etcdserver: ${reason}`;
-  const error = { errorCode: 300, message: "Raft Internal Error", cause, index: 0 };
+  const error = {
+    errorCode: 300,
+    message: path.startsWith("/kv/") ? cause : "Raft Internal Error",
+    cause,
+    index: 0,
+  };
   return { status: 500, headers: [["Content-Type", "application/json"]], body: `${JSON.stringify(error)}\n` };
 }

@@ -11,6 +11,8 @@ export interface JsonRequestOptions extends ServerOptions {
   readonly json?: unknown;
   /** Allows a retry after an unknown outcome. Default: true for GET, otherwise false. */
   readonly idempotent?: boolean | undefined;
+  /** @internal True for a POST that writes nothing. */
+  readonly isRead?: boolean | undefined;
   /** Error statuses whose response is returned instead of thrown. Default: none. */
   readonly accept?: readonly number[] | undefined;
 }
@@ -33,9 +35,18 @@ export function sendJson(
   path: string,
   options: JsonRequestOptions,
 ): Promise<ApiResponse> {
-  const { json, endpoint, accept = [], idempotent = method === "GET" } = options;
+  const { json, endpoint, isRead, accept = [], idempotent = method === "GET" } = options;
   const body = json === undefined ? {} : { body: { type: "application/json", text: JSON.stringify(json) } };
-  return requester.send({ method, path, ...body, isIdempotent: idempotent, endpoint, accept, options });
+  return requester.send({
+    method,
+    path,
+    ...body,
+    isIdempotent: idempotent,
+    isRead,
+    endpoint,
+    accept,
+    options,
+  });
 }
 
 /**

@@ -202,13 +202,14 @@ export class Txn {
     const reply = await sendJson(this.#requester, "POST", stale === true ? "/kv/txn?stale=true" : "/kv/txn", {
       json: { checks: this.#checks, reads: this.#reads, writes: this.#writes },
       idempotent: options.idempotent ?? this.#writes.length === 0,
+      isRead: this.#writes.length === 0,
       accept: [CHECK_FAILED_STATUS],
       timeoutMs,
       signal,
     });
     const ok = reply.status !== CHECK_FAILED_STATUS;
     const failedCheck = ok ? null : failedCheckDecoder().safeParse(parseJson(reply.body)).data?.failed.check;
-    if (failedCheck === undefined) throw responseError(reply, [], undefined); // A write was rejected.
+    if (failedCheck === undefined) throw responseError(reply, [], { method: "POST" }); // A write was rejected.
     const { index, reads = [], writes = [] } = decode(resultDecoder, reply);
     return {
       ok,

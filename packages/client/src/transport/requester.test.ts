@@ -15,6 +15,7 @@ import {
   silence,
   text,
 } from "../scripted-server.test.support.ts";
+import type { Step } from "../scripted-server.test.support.ts";
 import { isRetryable } from "./retry.ts";
 
 const OK = json(setEvent("/a", "v", 7));
@@ -65,6 +66,26 @@ describe("a rejection", () => {
       outcomeUnknown: true,
     });
   });
+});
+
+test.each<[string, Step, (client: Client) => Promise<unknown>]>([
+  [
+    "etcdserver: request timed out; the write may still be applied",
+    RAFT_TIMEOUT,
+    (c) => c.keys.set("/a", "v"),
+  ],
+  ["etcdserver: request timed out", RAFT_TIMEOUT, (c) => c.keys.get("/a", { quorum: true })],
+  ["etcdserver: request timed out", RAFT_TIMEOUT, (c) => c.keys.getMany(["/a"])],
+  [
+    "request rejected (quota): etcdserver: request timed out",
+    rejected("quota"),
+    (c) => c.keys.set("/a", "v"),
+  ],
+])("error 300 has the message %j", async (message, step, call) => {
+  await using server = await ScriptedServer.start(step);
+  await using client = clientOf([server.url], { rounds: 1 });
+
+  await expect(call(client)).rejects.toMatchObject({ errorCode: 300, message });
 });
 
 test("revoking a user's leases skips a member that runs 1.0.0", async () => {
@@ -151,6 +172,7 @@ describe("failover", () => {
 
     await expect(client.keys.set("/a", "v")).rejects.toMatchObject({
       code: "E_TIMEOUT",
+      message: `${first.url} did not respond within 250 ms; the write may still be applied`,
       outcomeUnknown: true,
     });
 

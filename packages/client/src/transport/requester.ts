@@ -71,6 +71,8 @@ export interface ApiRequest {
   readonly body?: { readonly type: string; readonly text: string; readonly shown?: string };
   /** True if the request may be retried after an unknown outcome. */
   readonly isIdempotent: boolean;
+  /** @internal True for a POST that writes nothing. */
+  readonly isRead?: boolean | undefined;
   /** The key to report in errors. */
   readonly key?: string;
   /** True for a quorum read. Writes always go through raft. */
@@ -253,7 +255,7 @@ export class Requester {
         endpoints.unpin(endpoint);
         const mayRepeat = !isFinal && (!error.outcomeUnknown || request.isIdempotent);
         if (remaining.length > 0 && mayRepeat) continue;
-        const failure = withAttempts(error, attempts, request.key);
+        const failure = withAttempts(error, attempts, request);
         if (isRetryable(error) || this.#contacts.isTlsOutage(failure)) markTransient(failure);
         return { error: failure, mayRepeat };
       }
@@ -278,11 +280,11 @@ export class Requester {
         return { error: isIntercepted ? markTransient(error) : error, mayRepeat: false };
       }
       if (outcome.status < 500 && !isIntercepted) {
-        const error = responseError(outcome, attempts, request.key, history.earlier);
+        const error = responseError(outcome, attempts, request, history.earlier);
         return { error: this.#mayBeRotating(outcome) ? markTransient(error) : error, mayRepeat: false };
       }
       attempts.push(statusAttempt(outcome));
-      const failure = responseError(outcome, attempts, request.key);
+      const failure = responseError(outcome, attempts, request);
       if (isOverLimit(failure)) return { error: failure, mayRepeat: false };
       endpoints.unpin(endpoint);
       const hadNoEffect = outcome.status === 501 || outcome.header(REJECTION_HEADER) !== null;
@@ -347,15 +349,17 @@ function notImplemented(
 export function responseError(
   reply: ApiResponse,
   attempts: readonly Attempt[],
-  key: string | undefined,
+  request: Pick<ApiRequest, "method" | "isRead" | "key">,
   earlier: readonly Attempt[] = [],
 ): EtcdError | ClientError {
+  const { key } = request;
   const { status, endpoint } = reply;
   const fields = parseServerError(reply.body);
   if (fields !== null) {
     const rejection = reply.header(REJECTION_HEADER) ?? undefined;
     return new EtcdError({
       ...fields,
+      message: isUnexplained(fields) ? explain(fields.etcdCause, rejection, request) : fields.message,
       rejection,
       status,
       endpoint,
@@ -370,6 +374,23 @@ export function responseError(
   return new ClientError("E_BAD_RESPONSE", message, { outcomeUnknown, key, attempts: all });
 }
 
+/** Returns whether only the cause says what happened. etcd's message for it is always "Raft Internal Error". */
+function isUnexplained({ errorCode, etcdCause }: Pick<EtcdError, "errorCode" | "etcdCause">): boolean {
+  return errorCode === EtcdErrorCode.RaftInternal && etcdCause !== "";
+}
+
+/** Returns the message of a rejected or unfinished request. */
+function explain(
+  cause: string,
+  rejection: string | undefined,
+  { method, isRead }: Pick<ApiRequest, "method" | "isRead">,
+): string {
+  if (rejection !== undefined) return `request rejected (${rejection}): ${cause}`;
+  return isRead === true || method === "GET" || method === "HEAD"
+    ? cause
+    : `${cause}; the write may still be applied`;
+}
+
 /**
  * Returns a short plain-text body as a message suffix, such as "Client sent an HTTP request to an HTTPS
  * server."
@@ -382,20 +403,19 @@ function bodyExcerpt(body: string): string {
 function statusAttempt({ endpoint, status, body }: ApiResponse): Attempt {
   const error = parseServerError(body);
   const cause = error === null || error.etcdCause === "" ? "" : ` (${error.etcdCause})`;
-  const message = `${endpoint} answered status ${status}${error === null ? "" : `: ${error.message}${cause}`}`;
+  const text = error === null ? "" : `: ${isUnexplained(error) ? error.etcdCause : error.message + cause}`;
+  const message = `${endpoint} answered status ${status}${text}`;
   return { endpoint, code: status < 500 ? "E_BAD_RESPONSE" : "E_STATUS", message, status };
 }
 
-function withAttempts(
-  error: ClientError,
-  attempts: readonly Attempt[],
-  key: string | undefined,
-): ClientError {
-  const message = attempts.length === 1 ? error.message : attempts.map((tried) => tried.message).join("; ");
+function withAttempts(error: ClientError, attempts: readonly Attempt[], request: ApiRequest): ClientError {
+  const causes = attempts.map((tried) => tried.message).join("; ");
+  const message =
+    error.code === "E_TIMEOUT" && error.outcomeUnknown ? explain(causes, undefined, request) : causes;
   return new ClientError(error.code, message, {
     outcomeUnknown: error.outcomeUnknown,
     attempts,
-    key,
+    key: request.key,
     cause: error.cause,
   });
 }

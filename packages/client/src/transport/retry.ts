@@ -81,9 +81,10 @@ export function isOverLimit(error: unknown): boolean {
 
 /** Returns the error for a call whose earlier attempt may have been applied. A rejection covers only its own attempt. */
 export function afterUnknownOutcome<E>(error: E): E | EtcdError {
-  if (!isRejection(error)) return error;
+  if (!isRejection(error) || error.outcomeUnknown) return error;
+  const message = `${error.message}; an earlier attempt may have been applied`;
   // oxlint-disable-next-line typescript/no-misused-spread -- the fields of the error are the constructor's arguments
-  return new EtcdError({ ...error, message: error.message, outcomeUnknown: true });
+  return new EtcdError({ ...error, message, outcomeUnknown: true });
 }
 
 /** Returns whether a request timed out, in the client or in a proxy. */

@@ -1,8 +1,9 @@
 // Marks the errors of requests that had no effect and never will. Error 300 also covers timeouts, after which a write
-// may still commit. Bodies are etcd's, so a response header carries the difference.
+// may still commit. The bodies of /v2 are etcd's, so a response header carries the difference.
 
 import type { HttpHeaders } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError, statusOf } from "@kv/store";
+import type { KvError } from "./kv-error.ts";
 import { REJECTION_HEADER } from "./rejection-header.ts";
 
 /**
@@ -31,6 +32,14 @@ export function markRejected<E extends Error>(error: E, reason: RejectionReason)
 export function errorStatus(error: EtcdError): number {
   const status = statusOf(error.errorCode);
   return status === 500 && reasons.get(error) === "quota" ? 403 : status;
+}
+
+/** Returns the message of an error under `/kv/`. For error 300, it says what happened instead of "Raft Internal Error". */
+export function describeError(error: EtcdError | KvError, isWrite: boolean): string {
+  if (error.errorCode !== ErrorCode.RaftInternal) return error.message;
+  const reason = reasons.get(error);
+  if (reason !== undefined) return `request rejected (${reason}): ${error.etcdCause}`;
+  return isWrite ? `${error.etcdCause}; the write may still be applied` : error.etcdCause;
 }
 
 /** Returns `headers`, followed by the reason if `error` is a rejection. */

@@ -1,7 +1,7 @@
 // Routes requests on the client port. Middleware such as CORS wraps this handler. Hot path.
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { rejection } from "../errors/rejection.ts";
+import { describeError, rejection, type RejectionReason } from "../errors/rejection.ts";
 import { REJECTION_HEADER } from "../errors/rejection-header.ts";
 import { AuthStore } from "../auth/auth-store.ts";
 import { AuthFailureLog } from "../auth/failure-log.ts";
@@ -183,6 +183,11 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     response instanceof Promise
       ? response.then((late) => meter.count(request, late))
       : meter.count(request, response);
+  const reject = ({ path }: HttpRequest, reason: RejectionReason, cause: string, index?: number) => {
+    const error = rejection(reason, cause, index);
+    if (isAtOrBelow(path, KV)) error.message = describeError(error, false);
+    return keyErrorResponse(error, server.clusterId);
+  };
   const track = (request: HttpRequest, response: HttpResponse): ReturnType<HttpHandler> => {
     // etcd's body is the same for a missing permission, but only a failed login is worth retrying with a new password.
     if (response.status === 401 && hasFailedLogin(request))
@@ -190,10 +195,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     if (readers.track(request, response)) return meter.count(request, response);
     discard(response);
     const cause = "the memory budget for readers is full; retry later or on another member";
-    return count(
-      request,
-      keyErrorResponse(rejection("overloaded", cause, server.etcdIndex), server.clusterId),
-    );
+    return count(request, reject(request, "overloaded", cause, server.etcdIndex));
   };
   const handle: HttpHandler = (request) => {
     const response = dispatch(request);
@@ -203,9 +205,9 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   };
   const { readiness } = server;
   if (readiness === undefined) return handle;
-  const notReady = ({ path }: HttpRequest, cause: string) =>
-    isAtOrBelow(path, KEYS) || isAtOrBelow(path, KV)
-      ? keyErrorResponse(rejection("unavailable", cause), server.clusterId)
+  const notReady = (request: HttpRequest, cause: string) =>
+    isAtOrBelow(request.path, KEYS) || isAtOrBelow(request.path, KV)
+      ? reject(request, "unavailable", cause)
       : messageResponse(503, cause, [clusterIdHeader(server.clusterId), [REJECTION_HEADER, "unavailable"]]);
   const handleWhenReady = whenReady(readiness, handle, (request, cause) =>
     count(request, notReady(request, cause)),

@@ -118,6 +118,9 @@ test("reports a failed wait in the resource's error format", async () => {
   expect(await bodyOf(key)).toBe(
     '{"errorCode":300,"message":"Raft Internal Error","cause":"no leader yet","index":0}\n',
   );
+  expect(await bodyOf(await send("POST", "/kv/txn"))).toContain(
+    '"request rejected (unavailable): no leader yet"',
+  );
   expect(members.status).toBe(503);
   expect(await bodyOf(members)).toBe('{"message":"no leader yet"}');
   expect(headerOf(members, "X-Etcd-Cluster-Id")).toBe("cdf818194e3a8c32");

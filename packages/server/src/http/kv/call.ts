@@ -11,7 +11,7 @@ import { clusterIdHeader, JSON_TYPE, withRecoveryEpoch } from "../responses.ts";
 import { Caller } from "./caller.ts";
 import { clientKey } from "../../streams/node-json.ts";
 import type { Dialect, KvDeps } from "./route.ts";
-import { errorStatus, withRejection } from "../../errors/rejection.ts";
+import { describeError, errorStatus, withRejection } from "../../errors/rejection.ts";
 import { challengeFor } from "./challenge.ts";
 
 const JSON_HEADERS = [JSON_TYPE];
@@ -27,6 +27,8 @@ export class KvCall {
   readonly #deps: KvDeps;
   readonly #dialect: Dialect | undefined;
   #caller: Caller | null;
+  /** A request that fails at a read barrier has written nothing, whatever its method. */
+  #isAtBarrier = false;
 
   constructor(request: HttpRequest, param: string, deps: KvDeps, dialect?: Dialect) {
     this.#dialect = dialect;
@@ -73,7 +75,9 @@ export class KvCall {
   async readBarrier(): Promise<void> {
     const { server } = this.#deps;
     if (server.readBarrier === undefined) throw new KvError(KvErrorCode.Unsupported, "linearizable reads");
+    this.#isAtBarrier = true;
     await server.readBarrier(this.request);
+    this.#isAtBarrier = false;
   }
 
   /**
@@ -109,7 +113,9 @@ export class KvCall {
   /** Returns an error in the v2 format, followed by the fields of `extra`. */
   error(error: EtcdError | KvError, extra: object = {}): HttpResponse {
     if (this.#dialect) return this.#dialect.error(error);
-    const { errorCode, message, etcdCause, index } = error;
+    const { errorCode, etcdCause, index } = error;
+    const { method } = this.request;
+    const message = describeError(error, method !== "GET" && method !== "HEAD" && !this.#isAtBarrier);
     const isPath = etcdCause === KEYS_NAMESPACE || etcdCause.startsWith(`${KEYS_NAMESPACE}/`);
     const cause = (isPath ? clientKey(etcdCause) : etcdCause).toWellFormed() || undefined;
     const status = error instanceof KvError ? error.status : errorStatus(error);
