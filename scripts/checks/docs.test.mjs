@@ -7,7 +7,8 @@ import { COMMANDS } from "../../apps/kvctl/src/commands.ts";
 import { HELP_FLAG } from "../../apps/kvctl/src/flags/flags.ts";
 import { GLOBAL_FLAGS, VERSION_FLAG } from "../../apps/kvctl/src/flags/global-flags.ts";
 import { FLAGS, IGNORED_FLAGS } from "../../apps/kvd/src/config/flags.ts";
-import { connectionsWithin } from "../../apps/kvd/src/process/fd-limit.ts";
+import { connectionMemory, connectionsWithin } from "../../apps/kvd/src/process/fd-limit.ts";
+import { connectionLimitBytes } from "../../packages/server/src/memory/allocation.ts";
 import { documentPaths, readDocument, ROOT } from "./documents.mjs";
 
 const documents = documentPaths().map(readDocument);
@@ -81,11 +82,18 @@ test.each([
 
 test("the sizing page's connection limits are those of kvd", () => {
   const page = readFileSync(join(ROOT, "docs/deploy/sizing.md"), "utf8").replaceAll(",", "");
-  const rows = [...page.matchAll(/^\| +(\d+) \| +(\d+) MiB \| +(\d+) MiB \| +(\d+) \|$/gm)];
+  const rows = page.match(/^\| +\d+ \|(?: +\d+ MiB \|){4}(?: +\d+ \|){2}$/gm);
 
   expect(rows.length).toBeGreaterThan(0);
-  for (const [, files, heapMib, youngMib, clients] of rows.map((row) => row.map(Number)))
-    expect(connectionsWithin(files, (heapMib + youngMib) * 2 ** 20).clients).toBe(clients);
+  for (const row of rows) {
+    const [files, ...cells] = row.match(/\d+/g).map(Number);
+    const [residentBytes, heapBytes, youngBytes, usedBytes] = cells.map((mib) => mib * 2 ** 20);
+    const limits = { residentBytes, heapBytes };
+    const { clients } = connectionsWithin(files, heapBytes + youngBytes);
+    const { plainBytes, tlsBytes } = connectionMemory(limits, { engine: "kv" });
+    const fitting = (costBytes) => Math.floor(connectionLimitBytes(limits, usedBytes) / costBytes);
+    expect(cells.slice(4)).toEqual([plainBytes, tlsBytes].map((cost) => Math.min(clients, fitting(cost))));
+  }
   expect(page).toContain(`- ${connectionsWithin(0, 2 ** 20).clients} per MiB of V8's total heap`);
 });
 

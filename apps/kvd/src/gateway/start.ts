@@ -97,7 +97,7 @@ export async function startGateway(
   const handler = throughGate(gateway, { local, forward: withClusterId(forward, gateway.clusterId) });
   const clients = await serveClients(config, handler, {
     certificates: clientTls,
-    limit: openConnectionLimits(log).clients,
+    limit: openConnectionLimits(log, { engine: config.httpEngine }).clients,
     logger: log,
     requestLogger: logger.child({ pkg: "etcdhttp" }),
     waitsForWrites: true,

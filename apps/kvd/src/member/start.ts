@@ -15,7 +15,7 @@ import { findConsoleFiles } from "./console-files.ts";
 import { ensureWritable, removeIfEmpty } from "./data-dir.ts";
 import { sharedDiskUsage } from "../metrics/disk-usage.ts";
 import { KvdError } from "../errors.ts";
-import { openConnectionLimits } from "../process/fd-limit.ts";
+import { followStoreMemory, openConnectionLimits } from "../process/fd-limit.ts";
 import { withDiscoveredCluster, withSrvCluster } from "../discovery/initial-cluster.ts";
 import { lateHandler, Listeners } from "../http/listeners.ts";
 import { AuditWriter } from "../log/audit-writer.ts";
@@ -91,7 +91,7 @@ export async function startMember(
   const audit = auditLog?.options(config.auditLog.prefixes);
   const known = await withSrvCluster(config, logger);
 
-  const limits = openConnectionLimits(log);
+  const limits = openConnectionLimits(log, { engine: config.httpEngine });
   const peers = new Listeners("peers", config.httpEngine, { limit: limits.peers, logger: log });
   let clients: ClientListeners | undefined;
   const [forPeers, forClients] = [lateHandler(), lateHandler(respondWhileStarting)];
@@ -140,6 +140,7 @@ export async function startMember(
     updateStalePeerUrls({ server, self: config.server, listenPeerUrls: config.listenPeerUrls }, deps);
     const metrics = new KeyMetrics();
     server.usage.clients.openByAddress = () => limits.clients.openByAddress();
+    followStoreMemory(limits.clients, () => server.metrics());
     const load = config.ui === "off" ? null : findConsoleFiles();
     const sources = {
       server,

@@ -22,7 +22,7 @@ export interface Observed {
   readonly server: Pick<EtcdServer, "id" | "version" | "clusterVersion" | "featureLevel" | "metrics">;
   readonly diskUsage: () => Promise<DiskUsage>;
   /** Connections to the client ports. */
-  readonly clients: Pick<ConnectionLimit, "open" | "max">;
+  readonly clients: Pick<ConnectionLimit, "open" | "capacity">;
   readonly certificates: readonly CertificateExpiry[];
   readonly auditLog?: { readonly droppedCount: number } | null;
 }
@@ -75,8 +75,8 @@ export function addStateMetrics(registry: MirrorRegistry, observed: Observed, no
   registry.gauge("kv_client_connections", "Connections to the client ports.", () => clients.open);
   registry.gauge(
     "kv_client_connections_max",
-    "Client connection limit, derived from the file descriptor and heap limits.",
-    () => clients.max,
+    "Client connection limit, derived from the file descriptor, heap and memory limits.",
+    () => clients.capacity,
   );
   registry.gauge(
     "kv_heap_limit_bytes",

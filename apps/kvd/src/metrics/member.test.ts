@@ -94,7 +94,7 @@ function observed(metrics: () => ServerMetrics = sampleMetrics): Observed {
   return {
     server: { id: A, version: "2.3.8", clusterVersion: "2.3.0", featureLevel: 1, metrics },
     diskUsage: async () => ({ logBytes: 30, snapshotBytes: 31, freeBytes: 32 }),
-    clients: { open: 33, max: 34 },
+    clients: { open: 33, capacity: 34 },
     certificates: [
       { kind: "client", expiresAtMs: 1_800_000_000_000 },
       { kind: "peer", expiresAtMs: null },

@@ -1,5 +1,7 @@
-import { expect, test } from "vitest";
-import { connectionsWithin, shortageOf } from "./fd-limit.ts";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { ConnectionLimit } from "@kv/server";
+import { connectionLimitBytes, processLimits } from "@kv/server/internal/memory";
+import { connectionMemory, connectionsWithin, followStoreMemory, shortageOf } from "./fd-limit.ts";
 
 test.each([
   [0, 4_096, 131_072, Number.POSITIVE_INFINITY],
@@ -15,8 +17,40 @@ test.each([
   },
 );
 
+test.each([
+  [512, 256, { engine: "kv" }, 6_280, 942],
+  [512, 256, { engine: "node" }, 3_140, 942],
+  [512, 256, { engine: "kv", upstream: "tls" }, 2_691, 1_811],
+  [5_120, 2_560, { engine: "kv" }, 399_018, 59_852],
+  [128, 64, { engine: "kv" }, 2_730, 409],
+] as const)(
+  "%i MiB with a %i MiB heap and %j fit %i plain or %i TLS connections",
+  (memoryMiB, heapMiB, serving, plain, tls) => {
+    const limits = { residentBytes: memoryMiB * 1_048_576, heapBytes: heapMiB * 1_048_576 };
+    const { limitBytes, plainBytes, tlsBytes } = connectionMemory(limits, serving);
+
+    expect([plainBytes, tlsBytes].map((costBytes) => Math.floor(limitBytes / costBytes))).toEqual([
+      plain,
+      tls,
+    ]);
+  },
+);
+
+test("the memory for connections follows the store's", () => {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  const clients = new ConnectionLimit(1);
+  const setMemoryLimit = vi.spyOn(clients, "setMemoryLimit");
+  const used = { keysBytes: 3e8, historyBytes: 1e8, raftLogBytes: 2e8 };
+  followStoreMemory(clients, () => ({ memory: { used, limit: used, isFull: false, rejectedWrites: 0 } }));
+
+  vi.advanceTimersByTime(1_000);
+
+  expect(setMemoryLimit.mock.calls).toEqual([[connectionLimitBytes(processLimits(), 6e8)]]);
+});
+
 const fieldsAt = (used: number, open: number) =>
-  shortageOf({ limit: 1_024, used, clients: { open, max: 874 } })?.fields;
+  shortageOf({ limit: 1_024, used, clients: { open, capacity: 874 } })?.fields;
 
 test("warns at 80% of a limit", () => {
   expect(fieldsAt(818, 0)).toBeUndefined();

@@ -1,11 +1,13 @@
-// Derives connection limits from the file descriptor limit and monitors their use. A member stops if it
+// Derives connection limits from the file descriptor and memory limits, and monitors their use. A member stops if it
 // cannot open a snapshot file, so clients must not exhaust the descriptors.
 
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { getHeapStatistics } from "node:v8";
 import { systemClock, WarningLimiter } from "@kv/rafthttp";
 import { ConnectionLimit } from "@kv/server";
-import type { ErrorFields } from "@kv/server";
+import type { ErrorFields, ServerMetrics } from "@kv/server";
+import { connectionLimitBytes, processLimits } from "@kv/server/internal/memory";
+import type { EngineName } from "../config/types.ts";
 import type { Logger } from "../log/logger.ts";
 
 /** Descriptors reserved for the WAL, snapshots and peers: 150 as in etcd, or a tenth of a high limit. */
@@ -18,7 +20,16 @@ const CLIENTS_SHARE_MIN = 0.25;
 const CLIENT_BYTES = 16_384;
 const HEAP_SHARE = 0.5;
 
+/** The resident cost of a connection, including its kernel socket. docs/deploy/sizing.md has the measurements. */
+const PLAIN_BYTES: Readonly<Record<EngineName, number>> = { kv: 12 * 1024, node: 24 * 1024 };
+const TLS_BYTES = 80 * 1024;
+
+/** What a proxy's connection to a member adds. */
+const UPSTREAM_BYTES = { plain: 16 * 1024, tls: 128 * 1024 };
+
 const POLL_INTERVAL_MS = 5_000;
+
+const MEMORY_INTERVAL_MS = 1_000;
 
 const WARN_RATIO = 0.8;
 
@@ -57,21 +68,39 @@ export function connectionsWithin(
   return { clients: Math.min(clients, inMemory), peers: Math.floor((limit - clients) / 2) };
 }
 
-/**
- * Creates the connection limits of this process, given `perClient` descriptors per client connection. Starts
- * a monitor that warns when descriptors or client connections run low.
- */
+/** How a process serves its clients. */
+interface Serving {
+  readonly engine: EngineName;
+  /** Set for a proxy, which has no store and opens a connection to a member for each client. */
+  readonly upstream?: keyof typeof UPSTREAM_BYTES;
+}
+
+/** Returns the memory for client connections, and the cost of one. */
+export function connectionMemory(
+  limits: ReturnType<typeof processLimits>,
+  { engine, upstream }: Serving,
+): { readonly limitBytes: number; readonly plainBytes: number; readonly tlsBytes: number } {
+  const upstreamBytes = upstream === undefined ? 0 : UPSTREAM_BYTES[upstream];
+  return {
+    limitBytes: connectionLimitBytes(limits, upstream === undefined ? 0 : null),
+    plainBytes: PLAIN_BYTES[engine] + upstreamBytes,
+    tlsBytes: TLS_BYTES + upstreamBytes,
+  };
+}
+
+/** Creates the connection limits of this process, and starts a monitor that warns when they run low. */
 export function openConnectionLimits(
   logger: Logger,
-  { perClient = 1 }: { readonly perClient?: number } = {},
+  serving: Serving,
 ): {
   readonly clients: ConnectionLimit;
   readonly peers: ConnectionLimit;
 } {
   const limit = fileDescriptorLimit();
   const { clients, peers } = connectionsWithin(limit, getHeapStatistics().heap_size_limit);
+  const max = serving.upstream === undefined ? clients : Math.floor(clients / 2);
   const limits = {
-    clients: ConnectionLimit.evicting(Math.floor(clients / perClient), logger),
+    clients: ConnectionLimit.evicting(max, logger, connectionMemory(processLimits(), serving)),
     peers: new ConnectionLimit(peers),
   };
   if (limit === 0) return limits;
@@ -83,6 +112,17 @@ export function openConnectionLimits(
   }
   monitorUsage(limit, limits.clients, logger);
   return limits;
+}
+
+/** Keeps giving `clients` the memory that the member's store leaves. */
+export function followStoreMemory(
+  clients: ConnectionLimit,
+  metrics: () => Pick<ServerMetrics, "memory">,
+): void {
+  setInterval(() => {
+    const { keysBytes = 0, historyBytes = 0, raftLogBytes = 0 } = metrics().memory?.used ?? {};
+    clients.setMemoryLimit(connectionLimitBytes(processLimits(), keysBytes + historyBytes + raftLogBytes));
+  }, MEMORY_INTERVAL_MS).unref();
 }
 
 /** Polls the usage and logs each kind of warning at most once a minute. */
@@ -98,7 +138,7 @@ function monitorUsage(limit: number, clients: ConnectionLimit, logger: Logger): 
 interface Usage {
   readonly limit: number;
   readonly used: number;
-  readonly clients: Pick<ConnectionLimit, "open" | "max">;
+  readonly clients: Pick<ConnectionLimit, "open" | "capacity">;
 }
 
 /** Returns the warning for the most urgent shortage, or null if there is none. */
@@ -113,9 +153,9 @@ export function shortageOf({
       fields: { code: "fd-usage-high" },
     };
   }
-  if (clients.open < clients.max * WARN_RATIO) return null;
+  if (clients.open < clients.capacity * WARN_RATIO) return null;
   return {
     message: "80% of the client connection limit is used",
-    fields: { code: "client-connections-high", open: clients.open, max: clients.max },
+    fields: { code: "client-connections-high", open: clients.open, max: clients.capacity },
   };
 }

@@ -52,7 +52,12 @@ export async function startProxy(config: KvdConfig, logger: Logger): Promise<Run
     },
   );
   const upstream = new Upstream(proxy.timeouts, peerTls.dial);
-  const limit = openConnectionLimits(log, { perClient: 2 }).clients; // one to the client, one to a member
+  // The members' client URLs are not known yet, so any use of TLS counts as TLS to the members.
+  const usesTls = peerUrls.some(isSecure) || clientTls.listen !== null;
+  const limit = openConnectionLimits(log, {
+    engine: config.httpEngine,
+    upstream: usesTls ? "tls" : "plain",
+  }).clients;
   await endpoints.start();
   const isReadonly = proxy.mode === "readonly";
   const handler = proxyHandler({ endpoints, upstream, isReadonly, logger: proxyLog });

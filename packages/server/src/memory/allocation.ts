@@ -20,8 +20,9 @@ const BASE_HEAP_BYTES = 16 * MIB;
 /** The resident memory of an idle member (80 MiB on Node.js 26), plus the buffers of one 10 MiB request. */
 const BASE_RESIDENT_BYTES = 144 * MIB;
 
-/** Keeps a member usable below `MIN_LIMITS`. */
+/** These keep a member usable below `MIN_LIMITS`. */
 const MIN_BUDGET_BYTES = 4 * MIB;
+const MIN_CONNECTIONS_BYTES = 32 * MIB;
 
 /** Whether a member is alone or has peers. */
 export type BudgetMode = "single" | "clustered";
@@ -37,6 +38,12 @@ const RATIOS: Readonly<Record<BudgetMode, { readonly heap: number; readonly resi
 const KEYS_RATIO = 0.8;
 const HISTORY_RATIO = 0.2;
 const READERS_RATIO = 0.3;
+
+/**
+ * What connections leave to the store. A full store whose large values are rewritten takes `fullRatio` times its budget.
+ * A small member always keeps that much. A large one keeps room to grow, so that an unused budget costs no connections.
+ */
+const STORE_RESERVE = { fullRatio: 2.4, minBytes: 300 * MIB, growthRatio: 2 };
 
 /** Bytes for each consumer of the budget. */
 export interface MemoryAreas {
@@ -67,6 +74,18 @@ export function allocate(sizeBytes: number): MemoryAreas {
 /** Returns the limit of `ReaderBudget`. Readers are local, so the budgets of peers do not affect it. */
 export function readerLimitBytes(limits: ProcessLimits): number {
   return Math.floor(Math.max(MIN_BUDGET_BYTES, budgetBytes(limits, "clustered") * READERS_RATIO));
+}
+
+/**
+ * Returns the resident memory for client connections. `usedBytes` is the sum of the `MemoryAreas` in use, or null for
+ * a process without a store.
+ */
+export function connectionLimitBytes(limits: ProcessLimits, usedBytes: number | null): number {
+  const fullBytes = budgetBytes(limits, "single") * STORE_RESERVE.fullRatio;
+  const grownBytes =
+    usedBytes === null ? 0 : Math.max(STORE_RESERVE.minBytes, usedBytes * STORE_RESERVE.growthRatio);
+  const freeBytes = limits.residentBytes - BASE_RESIDENT_BYTES - Math.min(fullBytes, grownBytes);
+  return Math.floor(Math.max(MIN_CONNECTIONS_BYTES, freeBytes));
 }
 
 /** Returns the size of WAL segments. A restart reads whole segments into memory, so they must fit the budget too. */

@@ -1,4 +1,5 @@
 import { Server, Socket } from "node:net";
+import { Server as TlsServer } from "node:tls";
 import { expect, test } from "vitest";
 import { resetConnectionUser, setVerifiedUser } from "../../runtime/client-identity.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
@@ -62,4 +63,24 @@ test("guests on many hosts are separate clients", () => {
   open(MAX, "batch", 1, 50);
 
   expect(openOf(guests)).toBe(150);
+});
+
+test("counts each connection at its listener's cost, and follows a lowered memory limit", async () => {
+  const evictor = new ConnectionEvictor(MAX, silentLogger, { limitBytes: 100, plainBytes: 1, tlsBytes: 10 });
+  const [plain, tls] = [new Server(), new TlsServer().removeAllListeners("connection")];
+  const open = (server: Server, count: number): number[] => {
+    for (let i = 0; i < count; i++) server.emit("connection", new Socket());
+    return [evictor.size, evictor.capacity];
+  };
+  evictor.add(plain);
+  expect(evictor.capacity).toBe(100);
+  evictor.add(tls);
+
+  expect(open(tls, 0)).toEqual([0, 10]);
+  expect(open(plain, 120)).toEqual([100, 100]);
+  expect(open(tls, 1)).toEqual([91, 91]);
+  evictor.setMemoryLimit(20);
+
+  await expect.poll(() => evictor.size).toBeLessThanOrEqual(20);
+  expect(evictor.capacity).toBe(evictor.size);
 });

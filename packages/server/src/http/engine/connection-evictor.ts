@@ -13,6 +13,9 @@ import type { Logger } from "../../runtime/logger.ts";
 
 const SAMPLE_SIZE = 512;
 
+/** An eviction takes about 0.1 ms, so a lowered limit is reached in steps of this size. */
+const EVICTIONS_PER_STEP = 16;
+
 /** This many idle connections are a client's working pool and no leak, so they outlast its watches. */
 const POOL_SIZE = 8;
 
@@ -28,7 +31,17 @@ export interface ConnectionState {
   readonly usedAtMs: number;
 }
 
+/** The resident memory that all connections may take, and the cost of one. */
+export interface ConnectionMemory {
+  readonly limitBytes: number;
+  readonly plainBytes: number;
+  readonly tlsBytes: number;
+}
+
+const UNLIMITED_MEMORY: ConnectionMemory = { limitBytes: Infinity, plainBytes: 0, tlsBytes: 0 };
+
 interface Connection {
+  readonly costBytes: number;
   /** The TCP socket, and after a handshake the TLS socket. */
   socket: Socket;
   state: ConnectionState;
@@ -41,12 +54,17 @@ interface Connection {
 /** The open connections of the listeners that share a limit. */
 export class ConnectionEvictor {
   readonly #max: number;
+  #memory: ConnectionMemory;
   readonly #warnings: WarningLimiter;
   readonly #connections: Connection[] = [];
   /** Connections without an engine's state. A TLS socket does not expose its TCP socket, so its key is `tupleOf`. */
   readonly #unattached = new ChurnMap<Socket | string, Connection>();
+  #usedBytes = 0;
+  /** The cost of a connection to the most expensive listener. */
+  #largestCostBytes = 0;
 
-  constructor(max: number, logger: Logger) {
+  constructor(max: number, logger: Logger, memory: ConnectionMemory = UNLIMITED_MEMORY) {
+    this.#memory = memory;
     this.#max = max;
     this.#warnings = new WarningLimiter(logger, systemClock);
   }
@@ -55,12 +73,31 @@ export class ConnectionEvictor {
     return this.#connections.length;
   }
 
+  /** The open connections, plus as many of the most expensive kind as still fit. */
+  get capacity(): number {
+    const freeBytes = this.#memory.limitBytes - this.#usedBytes;
+    return Math.min(this.#max, this.size + Math.floor(freeBytes / this.#largestCostBytes));
+  }
+
+  /** Changes the memory limit, and closes connections until the others fit. */
+  setMemoryLimit(limitBytes: number): void {
+    this.#memory = { ...this.#memory, limitBytes };
+    const shed = (): void => {
+      if (!this.#makeRoom(0, 0)) setImmediate(shed);
+    };
+    shed();
+  }
+
   /** Starts to track the connections of `server`. */
   add(server: Server): void {
+    const { plainBytes, tlsBytes } = this.#memory;
+    const costBytes = server instanceof TlsServer ? tlsBytes : plainBytes;
+    this.#largestCostBytes = Math.max(this.#largestCostBytes, costBytes);
     server.prependListener("connection", (socket: Socket) => {
-      if (this.size >= this.#max) this.#evict();
+      this.#makeRoom(1, costBytes);
+      this.#usedBytes += costBytes;
       const state = { activity: "unused", isNew: true, usedAtMs: performance.now() } as const;
-      const connection = { socket, state, address: undefined, position: this.size };
+      const connection = { costBytes, socket, state, address: undefined, position: this.size };
       const key = server instanceof TlsServer ? tupleOf(socket) : socket;
       this.#connections.push(connection);
       this.#unattached.set(key, connection);
@@ -89,6 +126,16 @@ export class ConnectionEvictor {
     return counts;
   }
 
+  /** Evicts until `count` more connections with `sizeBytes` fit. Returns false if that takes another step. */
+  #makeRoom(count: number, sizeBytes: number): boolean {
+    for (let i = 0; i < EVICTIONS_PER_STEP; i++) {
+      if (this.size + count <= this.#max && this.#usedBytes + sizeBytes <= this.#memory.limitBytes)
+        return true;
+      this.#evict();
+    }
+    return false;
+  }
+
   #evict(): void {
     const all = this.#connections;
     const sample =
@@ -101,7 +148,7 @@ export class ConnectionEvictor {
       code: "client-connections-rejected",
       address: addressOf(victim),
       user: verifiedUser(victim.socket)?.slice(0, 100) ?? "",
-      max: this.#max,
+      max: this.capacity,
     });
     this.#remove(victim);
     victim.socket.destroy();
@@ -112,6 +159,7 @@ export class ConnectionEvictor {
     const last = this.#connections.pop()!;
     if (last !== connection) this.#connections[(last.position = connection.position)] = last;
     connection.position = -1;
+    this.#usedBytes -= connection.costBytes;
   }
 }
 

@@ -4,7 +4,7 @@
 
 import type { Server, Socket } from "node:net";
 import type { Logger } from "../../runtime/logger.ts";
-import { ConnectionEvictor, type ConnectionState } from "./connection-evictor.ts";
+import { ConnectionEvictor, type ConnectionMemory, type ConnectionState } from "./connection-evictor.ts";
 
 /** A connection limit shared by all listeners of one kind. */
 export class ConnectionLimit {
@@ -19,9 +19,9 @@ export class ConnectionLimit {
   }
 
   /** @internal Returns a limit that accepts every connection, and closes one of the client that holds the most. */
-  static evicting(max: number, logger: Logger): ConnectionLimit {
+  static evicting(max: number, logger: Logger, memory?: ConnectionMemory): ConnectionLimit {
     const limit = new ConnectionLimit(max);
-    limit.#evictor = new ConnectionEvictor(max, logger);
+    limit.#evictor = new ConnectionEvictor(max, logger, memory);
     return limit;
   }
 
@@ -33,6 +33,16 @@ export class ConnectionLimit {
   /** @internal Counts the open connections of each address. Only an evicting limit knows them. */
   openByAddress(): Iterable<[address: string, count: number]> {
     return this.#evictor?.openByAddress() ?? [];
+  }
+
+  /** @internal Changes the memory limit of an evicting limit. */
+  setMemoryLimit(limitBytes: number): void {
+    this.#evictor?.setMemoryLimit(limitBytes);
+  }
+
+  /** @internal The effective limit, which is below `max` if memory runs out first. */
+  get capacity(): number {
+    return this.#evictor?.capacity ?? this.max;
   }
 
   /** Number of open connections. */
