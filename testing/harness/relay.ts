@@ -3,30 +3,42 @@
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 
+/** Timers are too coarse for a shorter pause. */
+const MIN_PAUSE_MS = 10;
+
+interface RelayOptions {
+  /** Delays data from the target. */
+  readonly delayMs?: number;
+  /** The bandwidth of each direction of a connection. Default: unlimited. */
+  readonly bytesPerSecond?: number;
+}
+
 /** Forwards connections from its own port to a target port. */
 export class Relay implements AsyncDisposable {
   readonly url: string;
   readonly #server: Server;
   readonly #sockets = new Set<Socket>();
   readonly #delayMs: number;
+  readonly #bytesPerSecond: number | undefined;
   #isCut = false;
   #isSilent = false;
   #watched: { readonly bytes: number; readonly reached: () => void } | null = null;
 
-  private constructor(server: Server, url: string, delayMs: number) {
+  private constructor(server: Server, url: string, { delayMs = 0, bytesPerSecond }: RelayOptions) {
+    this.#bytesPerSecond = bytesPerSecond;
     this.#delayMs = delayMs;
     this.#server = server;
     this.url = url;
   }
 
-  /** Starts a relay on the host of `target`. Data from the target is delayed by `delayMs`. */
-  static async to(target: string, { delayMs = 0 }: { readonly delayMs?: number } = {}): Promise<Relay> {
+  /** Starts a relay on the host of `target`. */
+  static async to(target: string, options: RelayOptions = {}): Promise<Relay> {
     const { hostname, port } = new URL(target);
     const server = createServer().listen(0, hostname);
     await once(server, "listening");
     const address = server.address();
     if (address === null || typeof address === "string") throw new Error("the server has no port");
-    const relay = new Relay(server, `http://${hostname}:${address.port}`, delayMs);
+    const relay = new Relay(server, `http://${hostname}:${address.port}`, options);
     server.on("connection", (socket) => {
       if (relay.#isCut) socket.destroy();
       else relay.#pass(socket, connect(Number(port), hostname));
@@ -70,6 +82,18 @@ export class Relay implements AsyncDisposable {
     await once(this.#server, "close");
   }
 
+  #throttle(from: Socket, to: Socket, bytesPerSecond: number): void {
+    let freeAtMs = 0;
+    to.setNoDelay(true);
+    from.on("data", ({ length }) => {
+      const nowMs = performance.now();
+      freeAtMs = Math.max(freeAtMs, nowMs) + (1_000 * length) / bytesPerSecond;
+      if (freeAtMs - nowMs < MIN_PAUSE_MS) return;
+      from.pause();
+      setTimeout(() => this.#isSilent || from.resume(), freeAtMs - nowMs);
+    });
+  }
+
   #pass(from: Socket, to: Socket): void {
     let sizeBytes = 0;
     from.on("data", (chunk) => {
@@ -90,6 +114,7 @@ export class Relay implements AsyncDisposable {
       });
       if (one === from || this.#delayMs === 0) one.on("data", (chunk) => other.write(chunk));
       else one.on("data", (chunk) => setTimeout(() => other.write(chunk), this.#delayMs));
+      if (this.#bytesPerSecond !== undefined) this.#throttle(one, other, this.#bytesPerSecond);
       one.on("end", () => other.end());
       if (this.#isSilent) one.pause();
     }

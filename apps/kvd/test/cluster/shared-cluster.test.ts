@@ -1,42 +1,98 @@
 // A drill on a shared cluster: the user `batch` misbehaves in one way after another, while the user `web` holds a lock
-// and sends requests to every member. Both connect from the same address.
+// and sends requests to every member. Both connect from the same address, except that `batch` leaks from 49 more.
+// Clients use TLS, and the members are linked at 16 Mbit/s.
 
 import { once } from "node:events";
-import { Agent, request, type IncomingMessage } from "node:http";
-import { connect, type Socket } from "node:net";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import type { IncomingMessage } from "node:http";
+import { Agent, request } from "node:https";
+import type { Socket } from "node:net";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
+import { connect, createSecureContext } from "node:tls";
 import { Client, lock, Queue } from "@kv/client";
-import { expect, onTestFinished, test } from "vitest";
-import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { afterAll, expect, onTestFinished, test } from "vitest";
+import { makeCa, makeCertificate } from "../../../../testing/harness/certificates.ts";
 import { kvctl, runKvctl } from "../../../../testing/harness/kvctl.ts";
-import { newMember, type Member } from "../../../../testing/harness/member.ts";
+import { Member, newMember } from "../../../../testing/harness/member.ts";
+import { Relay } from "../../../../testing/harness/relay.ts";
 import { serverCommand, type Command } from "../../../../testing/harness/server-process.ts";
 
 /** This limit on file descriptors leaves a member 250 client connections. */
 const LIMITS = 'ulimit -n 400 && NODE_OPTIONS=--max-old-space-size=256 exec "$@"';
 const COMMAND: Command = ["sh", "-c", LIMITS, "sh", ...serverCommand()];
 const LEAKED_CONNECTIONS = 300;
+/** Only Linux routes all of 127.0.0.0/8 to loopback. */
+const LEAKING_HOSTS = process.platform === "linux" ? 50 : 1;
+const PEER_BYTES_PER_SECOND = 2_000_000;
 const LEASE_QUOTA = 200;
 const VALUE = "x".repeat(8_000);
 const WAIT = { timeout: 30_000, interval: 200 };
+
+const PKI_DIR = mkdtempSync(join(tmpdir(), "kvd-test-"));
+afterAll(() => rmSync(PKI_DIR, { recursive: true }));
+const CA = makeCa(PKI_DIR, "ca");
+const ca = readFileSync(CA.cert);
+const secureContext = createSecureContext({ ca });
 
 /** Each user has its own connections, as separate applications do. */
 const AGENTS = { root: false, web: new Agent({ keepAlive: true }), batch: new Agent({ keepAlive: true }) };
 
 const atLeast = (least: number): unknown => expect.toSatisfy((count: number) => count >= least);
 
+/** Returns a member that serves clients over TLS, and its flags. */
+async function newTlsMember(name: string): Promise<[Member, string[]]> {
+  const { dir, clientUrl, peerUrl } = await newMember(name);
+  const { cert, key } = makeCertificate(dir, name, { ca: CA, host: new URL(clientUrl).hostname });
+  const member = new Member({
+    name,
+    dir,
+    clientUrl: clientUrl.replace("http", "https"),
+    peerUrl,
+    command: COMMAND,
+  });
+  onTestFinished(() => member[Symbol.asyncDispose]());
+  return [member, ["--cert-file", cert, "--key-file", key]];
+}
+
+/** Starts three members that reach each other through slow relays. */
+async function startSlowCluster(): Promise<Member[]> {
+  const slots = await Promise.all(
+    ["m1", "m2", "m3"].map(async (name) => {
+      const [member, flags] = await newTlsMember(name);
+      const relay = await Relay.to(member.peerUrl, { bytesPerSecond: PEER_BYTES_PER_SECOND });
+      onTestFinished(() => relay[Symbol.asyncDispose]());
+      return { member, flags, url: relay.url };
+    }),
+  );
+  const peers = slots.map(({ member, url }) => `${member.name}=${url}`).join(",");
+  // A heartbeat can queue behind a large value on this link.
+  const shared = ["--initial-cluster", peers, "--election-timeout", "3000"];
+  await Promise.all(
+    slots.map(({ member, flags, url }) =>
+      member.start([...flags, ...shared, "--initial-advertise-peer-urls", url]),
+    ),
+  );
+  return slots.map(({ member }) => member);
+}
+
 function clientOf(username: string, members: readonly Member[]): Client {
   const endpoints = members.map(({ clientUrl }) => clientUrl);
-  const client = new Client({ endpoints, credentials: { username, password: "secret" }, timeoutMs: 30_000 });
+  const client = new Client({
+    endpoints,
+    tls: { ca },
+    credentials: { username, password: "secret" },
+    timeoutMs: 30_000,
+  });
   onTestFinished(() => client.close());
   return client;
 }
 
 /** Sends one request without a retry, and returns its status or its error. */
 function send(user: keyof typeof AGENTS, { clientUrl }: Member, method: string, path: string, body = "") {
-  const options = { method, auth: `${user}:secret`, agent: AGENTS[user] };
+  const options = { method, auth: `${user}:secret`, agent: AGENTS[user], ca };
   return new Promise<IncomingMessage>((resolve, reject) => {
     request(clientUrl + path, options, resolve)
       .on("error", reject)
@@ -46,20 +102,22 @@ function send(user: keyof typeof AGENTS, { clientUrl }: Member, method: string, 
     .catch((error: unknown) => `${method} ${path}: ${String(error)}`);
 }
 
-/** Opens connections as `batch`, sends a GET on each unless `path` is null, and never reads the responses. */
-async function leak({ clientUrl }: Member, count: number, path: string | null): Promise<Disposable> {
+/** Opens connections from `hosts` addresses, sends a GET on each unless `path` is null, and reads no response. */
+async function leak(user: string, { clientUrl }: Member, count: number, path: string | null, hosts: number) {
   const { hostname, port, host } = new URL(clientUrl);
   const sockets: Socket[] = [];
   while (sockets.length < count) {
-    const socket = connect(Number(port), hostname).on("error", () => socket.destroy());
+    const localAddress = `127.0.0.${1 + (sockets.length % hosts)}`;
+    const options = { host: hostname, port: Number(port), localAddress, secureContext };
+    const socket = connect(options).on("error", () => socket.destroy());
     sockets.push(socket);
-    await once(socket, "connect");
+    await once(socket, "secureConnect");
     if (path !== null)
       socket.write(
-        `GET ${path} HTTP/1.1\r\nHost: ${host}\r\nAuthorization: Basic ${btoa("batch:secret")}\r\n\r\n`,
+        `GET ${path} HTTP/1.1\r\nHost: ${host}\r\nAuthorization: Basic ${btoa(`${user}:secret`)}\r\n\r\n`,
       );
   }
-  return { [Symbol.dispose]: () => sockets.forEach((socket) => socket.destroy()) };
+  return { sockets, [Symbol.dispose]: () => sockets.forEach((socket) => socket.destroy()) };
 }
 
 /** Runs `web`'s requests until disposal. `check` awaits a whole round, and fails if any request has. */
@@ -91,14 +149,17 @@ function runBystander(members: readonly Member[]): AsyncDisposable & { check(): 
 
 test(
   "one user's leaks do not affect another, and top or du names that user",
-  { timeout: 300_000 },
+  { timeout: 600_000 },
   async () => {
-    await using cluster = await startCluster(3, { command: COMMAND });
-    const { members } = cluster;
-    const leader = await cluster.leader();
+    const members = await startSlowCluster();
+    const { name } = (await clientOf("root", members).request("GET", "/v2/members/leader")) as {
+      name: string;
+    };
+    const leader = members.find((member) => member.name === name)!;
     // Reports come from a follower, so they must include what happens on the leader.
-    const followers = cluster.others(leader);
-    const admin = (line: string) => kvctl(followers, "-u", "root:secret", ...line.split(" "));
+    const followers = members.filter((member) => member !== leader);
+    const admin = (line: string) =>
+      kvctl(followers, "--ca-file", CA.cert, "-u", "root:secret", ...line.split(" "));
     const root = clientOf("root", followers);
     const topBy = async (column: string) => {
       const { clients } = (await root.request("GET", "/kv/top")) as { clients: Record<string, number>[] };
@@ -119,6 +180,14 @@ test(
     await admin(`quota set --user batch --leases ${LEASE_QUOTA}`);
     await using held = await lock(clientOf("web", [leader]), "/web/lock", { ttl: 10 });
     await using bystander = runBystander(members);
+    using watches = await leak("web", leader, 12, "/kv/watch?key=/web/config", 1);
+    for (const socket of watches.sockets) socket.resume(); // a paused socket does not notice a close
+
+    // Large rewrites within the quota. They may wait or be rejected.
+    const rewrite = () => send("batch", leader, "PUT", "/kv/raw/batch/state", "x".repeat(1_000_000));
+    const rewrites = await Promise.all(Array.from({ length: 24 }, rewrite));
+    expect(rewrites).toContainEqual(expect.stringMatching(/^2/));
+    await bystander.check();
 
     // Keys.
     const writes = Array.from({ length: 20 }, (_, n) => ({
@@ -129,7 +198,9 @@ test(
     await fillQuota("/kv/txn", JSON.stringify({ writes }));
     expect(await admin("du")).toMatch(/^SIZE.*\n\S+MiB .* 10MiB .* \/batch\/\n/);
     await leader.process.logged(/quota-nearly-full.*largest="?\/batch\/_tmp/);
-    expect((await runKvctl(members, "cluster", "status")).output).toContain("% of a quota is in use");
+    expect((await runKvctl(members, "--ca-file", CA.cert, "cluster", "status")).output).toContain(
+      "% of a quota is in use",
+    );
     await bystander.check();
 
     // A queue drains although it exceeds its quota.
@@ -155,10 +226,11 @@ test(
       ["/kv/watch?key=/batch/a", LEAKED_CONNECTIONS, "watches", { name: "batch" }],
       ["/kv/list/batch/_tmp?recursive=true", 32, "connections", { name: "batch" }],
     ] as const) {
-      using _ = await leak(leader, count, path);
+      using _ = await leak("batch", leader, count, path, path === null ? 1 : LEAKING_HOSTS);
       await expect.poll(() => topBy(column), WAIT).toMatchObject({ ...client, [column]: atLeast(count / 2) });
       await bystander.check();
     }
+    expect(watches.sockets.filter(({ destroyed }) => destroyed)).toHaveLength(0);
 
     // A hot loop of rejected writes.
     const loop = { isRunning: true };
@@ -174,11 +246,11 @@ test(
     expect((await root.txn().check(held.check).commit()).ok).toBe(true);
 
     // The quota survives a restore, which starts from a snapshot.
-    await using restored = await newMember("restored");
+    const [restored, flags] = await newTlsMember("restored");
     const backup = join(restored.dir, "backup");
     await admin(`backup --to ${backup}`);
     await kvctl(members, "restore", backup, "--data-dir", restored.dataDir);
-    await restored.start();
+    await restored.start(flags);
     expect(await send("batch", restored, "PUT", "/kv/raw/batch/k", VALUE + VALUE)).toContain(
       "quota of /batch",
     );
