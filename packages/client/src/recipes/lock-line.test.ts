@@ -77,6 +77,20 @@ test("each waiter finds its predecessor, however the indexes are spread", async 
   }
 });
 
+test("a waiter that has seen no event lists only itself and its predecessor, until that leaves", async () => {
+  await using server = await startTestServer();
+  const { client } = server;
+  await fill(client, 20);
+  const keys = (await new LockLine(client, "/l").readAll({})).entries.map(({ key }) => key);
+  const line = new LockLine(client, "/l");
+  const recheck = async () => (await line.read({}, keys[15], true)).entries.map(({ key }) => key);
+  await line.read({}, keys[15]);
+
+  expect(await recheck()).toEqual([keys[14], keys[15]]);
+  await client.keys.delete(keys[14]!);
+  expect((await recheck()).join()).toContain(`${keys[13]},${keys[15]}`);
+});
+
 test.for(["00000000000000009000", "maintenance"])(
   "a waiter in a long line yields to the key %s, whose name sorts last",
   async (name) => {

@@ -50,8 +50,9 @@ export class LockLine {
   /**
    * Returns the start of the line. For the key of a `waiter`, it returns a segment with that key and its predecessor,
    * so the key comes first only if it is first in line, and is missing only if it does not exist.
+   * `isQuiet` means that the predecessor is probably unchanged since the last read.
    */
-  async read(options: RequestOptions, waiter?: string): Promise<Segment> {
+  async read(options: RequestOptions, waiter?: string, isQuiet = false): Promise<Segment> {
     const { clock } = this.#client;
     // A new waiter assumes a long line, because thousands of clients may join at the same time.
     const mayBeLong =
@@ -60,7 +61,8 @@ export class LockLine {
       return this.readAll(options);
     let segment: Segment | null;
     try {
-      segment = await this.#list(options, waiter);
+      segment =
+        (isQuiet ? await this.#recheck(options, waiter) : null) ?? (await this.#list(options, waiter));
     } catch (error) {
       // The v2 read reports an outage or a cancellation. If it succeeds, the server or a proxy lacks listings.
       segment = await this.readAll(options);
@@ -89,6 +91,16 @@ export class LockLine {
     if (long.size >= MAX_LONG_LINES) long.clear();
     if (isLong) long.add(this.#directory);
     else long.delete(this.#directory);
+  }
+
+  /** Lists only the waiter and its last known predecessor, if they are still neighbours. */
+  async #recheck(options: RequestOptions, waiter = ""): Promise<Segment | null> {
+    const page = await this.#page(
+      options,
+      creationIndex({ key: waiter, createdIndex: 0 }) - this.#span - 1,
+      2,
+    );
+    return page.entries[1]?.key === waiter && page.entries.every(isInOrder) ? page : null;
   }
 
   /** Returns null if only the whole line can answer. */
@@ -139,15 +151,16 @@ export class LockLine {
   #page(
     { timeoutMs, signal }: RequestOptions,
     afterIndex?: number,
+    limit = PAGE_KEYS,
   ): Promise<Segment & { readonly more: boolean }> {
     const after =
       afterIndex === undefined
         ? undefined
-        : `${this.#directory}/${String(afterIndex).padStart(NAME_DIGITS, "0")}`;
+        : `${this.#directory}/${String(Math.max(0, afterIndex)).padStart(NAME_DIGITS, "0")}`;
     return inDirectory(this.#directory, async (path) => {
       const listing = this.#client.keys.list(path, {
         after,
-        limit: PAGE_KEYS,
+        limit,
         stale: false,
         timeoutMs,
         signal,

@@ -289,8 +289,10 @@ async function waitUntilFirst(
 ): Promise<number> {
   const line = new LockLine(client, directory);
   let awaitedIndex: number | undefined;
-  for (;;) {
-    const { entries, etcdIndex } = await retry(client, options.signal, () => line.read(options, own.key));
+  for (let isQuiet = false; ;) {
+    const { entries, etcdIndex } = await retry(client, options.signal, () =>
+      line.read(options, own.key, isQuiet),
+    );
     const duplicates = entries.filter(({ key, value }) => key !== own.key && value === own.value);
     for (const { key } of duplicates) await removeEntry(client, { key, value: own.value }, options);
     if (duplicates.length > 0) continue;
@@ -307,7 +309,7 @@ async function waitUntilFirst(
       await expireOrphans(client, entries.slice(0, position), { ttl, ...options });
     awaitedIndex = before.modifiedIndex;
     // Check again after any event on the preceding key, or after a gap.
-    await wait(client, before.key, { from: etcdIndex + 1, ...options });
+    isQuiet = !(await wait(client, before.key, { from: etcdIndex + 1, ...options }));
   }
 }
 

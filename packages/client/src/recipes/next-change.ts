@@ -10,15 +10,15 @@ import type { WatchOptions } from "../watch.ts";
 export const POLL_INTERVAL_MS = 30_000;
 
 /**
- * Resolves after an event, a gap or 30 seconds, whichever comes first.
+ * Resolves after an event, a gap or 30 seconds, whichever comes first. Returns whether it was an event.
  *
  * @throws {EtcdError} if the server rejects the watch
  * @throws signal.reason
  */
-export async function nextChange(client: Client, key: string, options: WatchOptions): Promise<void> {
+export async function nextChange(client: Client, key: string, options: WatchOptions): Promise<boolean> {
   const changes = client.watch(key, { seen: true, stream: false, ...options });
   const change = changes.next();
   await pause(client.clock, POLL_INTERVAL_MS, options.signal ?? [], change);
   await changes.return();
-  await change; // Rethrows the error if the watch was rejected.
+  return (await change).value?.type === "event"; // Rethrows the error if the watch was rejected.
 }
