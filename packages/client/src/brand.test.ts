@@ -28,6 +28,7 @@ test("recipes work with another copy's client, leases and transactions", async (
   await using lease = await client.lease({ ttl: 30 });
 
   expect(client).toBeInstanceOf(second.Client);
+  expect(client.clock).toBe(second.systemClock); // Only its background timers let the process exit.
   await expect(client.keys.get("/missing")).rejects.toBeInstanceOf(second.EtcdError);
   expect(await new second.Counter(client, "/n").add(2)).toBe(2);
   expect(await second.leader(client, "/election")).toBeNull();

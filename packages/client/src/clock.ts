@@ -1,5 +1,6 @@
 // The client's timer abstraction, which lets tests run in virtual time.
 
+import { shared } from "./brand.ts";
 import { withResolvers } from "./with-resolvers.ts";
 
 /** A source of one-shot timers. */
@@ -14,7 +15,7 @@ export interface Clock {
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
 
 /** The real clock. It accepts any delay, and a delay of Infinity never fires. */
-export const systemClock: Clock = {
+export const systemClock: Clock = shared<Clock>("systemClock", {
   monotonicMs: () => performance.now(),
   after(delayMs, callback) {
     let timer: ReturnType<typeof setTimeout>;
@@ -27,7 +28,7 @@ export const systemClock: Clock = {
     wait(delayMs);
     return () => clearTimeout(timer);
   },
-};
+});
 
 const unreferencedClock: Clock = {
   after(delayMs, callback) {

@@ -9,6 +9,7 @@
 // A client has one swap in flight per key, because concurrent swaps would only defeat each other. That swap carries all
 // of the client's pending additions.
 
+import { shared } from "../brand.ts";
 import type { Client } from "../client.ts";
 import { pause } from "../clock.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
@@ -46,7 +47,7 @@ interface Backlog {
   requests: AbortController | null;
 }
 
-const backlogsByClient = new WeakMap<Client, Map<string, Backlog>>();
+const backlogsByClient = shared("counterBacklogs", new WeakMap<Client, Map<string, Backlog>>());
 
 /** A distributed integer counter. Do not delete its key while it is in use. */
 export class Counter {

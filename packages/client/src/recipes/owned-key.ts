@@ -9,6 +9,7 @@
 import type { ClientCore } from "../client-core.ts";
 import { pause } from "../clock.ts";
 import { ClientError, EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
+import { isError } from "../is-error.ts";
 import type { Lease } from "../kv/lease.ts";
 import { linkSignals } from "../link-signals.ts";
 import type { RequestOptions } from "../transport/requester.ts";
@@ -180,8 +181,7 @@ export class OwnedKey {
   lose(cause: unknown): void {
     const keepAlive = this.#keepAlive;
     if (keepAlive === null || this.#keeper === null) return;
-    const reason =
-      cause instanceof Error ? cause.message : `not refreshed within its TTL of ${this.#owner.ttl} s`;
+    const reason = isError(cause) ? cause.message : `not refreshed within its TTL of ${this.#owner.ttl} s`;
     this.#loss = isLost(cause)
       ? cause
       : new ClientError("E_LOST", `${keepAlive.name} is lost: ${reason}`, { cause });
