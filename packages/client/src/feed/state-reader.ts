@@ -75,7 +75,7 @@ export class StateReader {
         this.#mayBeStale = false;
         return state;
       } catch (error) {
-        if (!isCode(error, EtcdErrorCode.Unauthorized)) throw error;
+        if (!isCode(error, EtcdErrorCode.Unauthorized) || isRetryable(error)) throw error;
         denial ??= error;
       }
     }
