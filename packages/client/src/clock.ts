@@ -70,3 +70,13 @@ export async function pause(
   for (const one of signals) one.removeEventListener("abort", wake);
   for (const one of signals) one.throwIfAborted();
 }
+
+/**
+ * Waits for `work` without a timer, because a custom clock may fire an infinite one immediately.
+ *
+ * @throws signal.reason, while `work` continues
+ */
+export async function abortable(work: Promise<void>, signal: AbortSignal | undefined): Promise<void> {
+  await pause({ after: () => () => undefined }, Infinity, signal ?? [], work);
+  await work;
+}

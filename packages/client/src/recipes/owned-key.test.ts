@@ -59,3 +59,16 @@ test("the writes of a leased lock and registration survive a proxy that has no b
   expect(writes).toBe(6);
   expect(await client.keys.getMany([held.key, "/a"])).toMatchObject([{ lease: lease.id }, { value: "2" }]);
 });
+
+test("a lock works with a clock that passes its delays straight to setTimeout", async () => {
+  await using server = await startTestServer();
+  const after = vi.fn((delayMs: number, callback: () => void) => {
+    const timer = setTimeout(callback, delayMs);
+    return () => clearTimeout(timer);
+  });
+  await using client = new Client({ endpoints: [server.url], clock: { after } });
+
+  await (await lock(client, "/l", { ttl: 600 })).release();
+
+  expect(after).not.toHaveBeenCalledWith(Infinity, expect.anything());
+});

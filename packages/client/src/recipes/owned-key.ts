@@ -7,7 +7,7 @@
 // A heartbeat (heartbeat.ts) or a lease (leased-key.ts) keeps the key alive, and reaper.ts deletes leftovers.
 
 import type { ClientCore } from "../client-core.ts";
-import { pause } from "../clock.ts";
+import { abortable } from "../clock.ts";
 import { ClientError, EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
 import { isError } from "../is-error.ts";
 import type { Lease } from "../kv/lease.ts";
@@ -173,7 +173,7 @@ export class OwnedKey {
       isCompleting: () => this.#state === "completing",
     });
     this.#become("confirming");
-    await pause(this.#client.clock, Infinity, signal ?? [], this.#confirmed.promise);
+    await abortable(this.#confirmed.promise, signal);
     if (this.#loss !== null) throw this.#loss;
   }
 
@@ -219,9 +219,7 @@ export class OwnedKey {
     this.#keeper?.suspend();
     const { lease } = this.#owner;
     if (!lease) return this.#delete(keepAlive, this.lost, signal);
-    const deleted = this.#delete(keepAlive, lease.ended);
-    await pause(this.#client.clock, Infinity, signal ?? [], deleted);
-    await deleted;
+    return abortable(this.#delete(keepAlive, lease.ended), signal);
   }
 
   /** Leaves the key of a failed or cancelled call to the reaper. Waits a second at most, and never rejects. */

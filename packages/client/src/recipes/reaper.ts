@@ -76,14 +76,14 @@ export class Reaper {
   async remove(remove: Remove, timeoutMs: number, ...signals: (AbortSignal | undefined)[]): Promise<boolean> {
     const scope = new AbortController();
     const unlink = linkSignals(scope, ...signals);
-    const cancel = this.#client.clock.after(timeoutMs, () => scope.abort());
+    const cancel = timeoutMs === Infinity ? null : this.#client.clock.after(timeoutMs, () => scope.abort());
     try {
       await retry(this.#client, scope.signal, () => remove({ signal: scope.signal }));
       return true;
     } catch {
       return false;
     } finally {
-      cancel();
+      cancel?.();
       unlink();
     }
   }

@@ -4,7 +4,7 @@
 //                                            └──► another client's value: stop with E_TAKEN
 
 import type { Client } from "../client.ts";
-import { pause } from "../clock.ts";
+import { abortable, pause } from "../clock.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
 import { CONDITIONS, LIMITS, checkOptions } from "../ignored-options.ts";
@@ -110,8 +110,7 @@ export class Registration implements AsyncDisposable {
       await this.#update(value, limits);
       Object.assign(this, { value }); // The property is read-only for callers.
     });
-    await pause(this.#client.clock, Infinity, signal ?? [], updated);
-    await updated;
+    await abortable(updated, signal);
   }
 
   /**
