@@ -155,7 +155,7 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "a failed password lookup is permanent",
     edits: [["client/src/transport/credentials.ts", "throw markTransient(new", "throw (new"]],
     client: true,
-    seed: 5,
+    seed: 7,
   },
   {
     commit: "1ca0a4b9",
@@ -176,14 +176,14 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "a member with a hung disk keeps its streams open",
     edits: [["server/src/member/etcd-server.ts", " || isStalled()", ""]],
     client: true,
-    seed: 221,
+    seed: 53,
   },
   {
     commit: "0cff997c",
     name: "a holder with a lease does not notice that its key is gone",
     edits: [["client/src/recipes/leased-key.ts", "this.#checkAll(limits)", "Promise.resolve()"]],
     client: true,
-    seed: 23,
+    seed: 31,
   },
   {
     commit: "0cff997c",
@@ -232,7 +232,7 @@ export const MUTATIONS: readonly Mutation[] = [
       ],
     ],
     client: true,
-    seed: 27,
+    seed: 28,
   },
   {
     commit: "bf864371",
@@ -245,6 +245,6 @@ export const MUTATIONS: readonly Mutation[] = [
       ],
     ],
     client: true,
-    seed: 31,
+    seed: 44,
   },
 ];
