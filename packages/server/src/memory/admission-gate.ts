@@ -127,12 +127,18 @@ export class AdmissionGate {
         if (limit !== undefined) charges.push({ limit, worstCase: 1, growth: null });
       }
     }
-    charges.push({
+    const memory = {
       limit: this.#budget.quota,
       worstCase: boundBytes + grantCount * LEASE_BYTES,
       growth: null,
-    });
-    return { changes, grantCount, charges, guards: null };
+    };
+    // A push onto an empty array would allocate 17 slots.
+    return {
+      changes,
+      grantCount,
+      charges: charges.length === 0 ? [memory] : [...charges, memory],
+      guards: null,
+    };
   }
 
   #admitMeasured(
