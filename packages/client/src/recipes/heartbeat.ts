@@ -99,6 +99,8 @@ export class Heartbeat implements Keeper {
   readonly #rounds: AbortController[] = [];
   #cancelLease: () => void;
   #deadlineMs = Infinity;
+  /** The latest error since the last success. */
+  #lastError: unknown;
 
   constructor(client: ClientCore, ttl: number, refresh: Refresh, holder: Holder) {
     this.#client = client;
@@ -111,7 +113,7 @@ export class Heartbeat implements Keeper {
   }
 
   checkDeadline(): void {
-    if ((this.#client.clock.monotonicMs?.() ?? 0) >= this.#deadlineMs) this.#holder.onLost(null);
+    if ((this.#client.clock.monotonicMs?.() ?? 0) >= this.#deadlineMs) this.#onExpired();
   }
 
   suspend(): void {
@@ -156,12 +158,14 @@ export class Heartbeat implements Keeper {
         this.#cancelLease();
         this.#cancelLease = cancelLease;
         this.#deadlineMs = deadlineMs;
+        this.#lastError = undefined;
         for (const done of this.#rounds.splice(0, this.#rounds.indexOf(round) + 1)) done.abort();
         return this.#holder.onConfirmed(deadlineMs);
       } catch (error) {
         cancelLease();
         if (signal.aborted) return;
         if (!isRetryable(error) && this.#holder.isCompleting?.() !== true) return this.#holder.onLost(error);
+        this.#lastError = error;
       }
       await pause(clock, backoffMs(failures, random), signal).catch(() => undefined);
     }
@@ -170,8 +174,10 @@ export class Heartbeat implements Keeper {
   /** Refreshes stop when the client closes, and the lease timer would keep the process alive. */
   readonly #onClosed = (): void => this.#holder.onLost(this.#client.closed.reason);
 
+  readonly #onExpired = (): void => this.#holder.onLost(null, this.#lastError);
+
   #startLease(): () => void {
-    return this.#client.clock.after(this.#ttlMs * LEASE_FRACTION, () => this.#holder.onLost(null));
+    return this.#client.clock.after(this.#ttlMs * LEASE_FRACTION, this.#onExpired);
   }
 }
 

@@ -121,7 +121,7 @@ class LeaseMonitor {
         this.#isConfirmed = true;
         for (const { holder } of this.#keys) holder.onConfirmed(Infinity);
       },
-      onLost: (cause) => this.#loseAll(cause),
+      onLost: (cause, lastError) => this.#loseAll(cause, lastError),
     });
     const stop = (): void => this.#remove(key);
     return { checkDeadline: () => this.checkDeadline(), suspend: stop, stop };
@@ -193,8 +193,8 @@ class LeaseMonitor {
 
   readonly #onLeaseEnded = (): void => this.#loseAll(this.#lease.ended.reason);
 
-  #loseAll(cause: unknown): void {
-    for (const { holder } of this.#keys) holder.onLost(cause);
+  #loseAll(cause: unknown, lastError?: unknown): void {
+    for (const { holder } of this.#keys) holder.onLost(cause, lastError);
   }
 }
 

@@ -54,8 +54,8 @@ export interface Keeper {
 export interface Holder {
   /** Called if the key exists until `deadlineMs` on the client's monotonic clock. */
   readonly onConfirmed: (deadlineMs: number) => void;
-  /** Called with the server's rejection, or with null if the deadline has passed. */
-  readonly onLost: (cause: unknown) => void;
+  /** Called with the server's rejection, or with null and the last temporary error if the deadline has passed. */
+  readonly onLost: (cause: unknown, lastError?: unknown) => void;
   /** Returns true while a missing key is no loss, because the owner may have deleted it. */
   readonly isCompleting?: () => boolean;
 }
@@ -169,7 +169,7 @@ export class OwnedKey {
     this.#keepAlive = keepAlive;
     this.#keeper = keepAlive.start({
       onConfirmed: (deadlineMs) => this.#confirm(deadlineMs),
-      onLost: (cause) => this.lose(cause),
+      onLost: (cause, lastError) => this.lose(cause, lastError),
       isCompleting: () => this.#state === "completing",
     });
     this.#become("confirming");
@@ -178,10 +178,13 @@ export class OwnedKey {
   }
 
   /** Aborts {@link lost}. `cause` is null if the deadline has passed. */
-  lose(cause: unknown): void {
+  lose(cause: unknown, lastError?: unknown): void {
     const keepAlive = this.#keepAlive;
     if (keepAlive === null || this.#keeper === null) return;
-    const reason = isError(cause) ? cause.message : `not refreshed within its TTL of ${this.#owner.ttl} s`;
+    const hint = isError(lastError) ? `; last error: ${lastError.message}` : "";
+    const reason = isError(cause)
+      ? cause.message
+      : `not refreshed within its TTL of ${this.#owner.ttl} s${hint}`;
     this.#loss = isLost(cause)
       ? cause
       : new ClientError("E_LOST", `${keepAlive.name} is lost: ${reason}`, { cause });

@@ -4,6 +4,7 @@
 import { expect, test } from "vitest";
 import type { Client } from "../client.ts";
 import { NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
+import { ClientError } from "../errors.ts";
 import { lock } from "./lock.ts";
 import { Queue } from "./queue.ts";
 import { register } from "./register.ts";
@@ -42,4 +43,19 @@ test.each<[string, (client: Client) => Promise<unknown>]>([
     send({ ...request, body: request.body?.replace("refresh=true", "value=") ?? null });
 
   await expect(time.run(use(connect(network)), 60_000)).rejects.toThrow("older than etcd 2.3.7");
+});
+
+test("a lock that reaches its deadline names the last error of its heartbeat", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
+  const { signal } = await time.run(lock(connect(network), "/lock", { ttl: 5 }));
+  network.send = () => Promise.reject(new ClientError("E_CONNECTION", "the certificate may be untrusted"));
+
+  await time.run(new Promise((resolve) => signal.addEventListener("abort", resolve)), 60_000);
+
+  expect(signal.reason).toMatchObject({
+    code: "E_LOST",
+    cause: null,
+    message: expect.stringMatching(/within its TTL of 5 s; last error: .*the certificate may be untrusted/s),
+  });
 });
