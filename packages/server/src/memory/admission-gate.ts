@@ -151,10 +151,9 @@ export class AdmissionGate {
     if (limit.kind === "memory") this.#store.reclaim();
     const assumptions: Assumptions = { parents: [], overwritten: [], shrunk: [], deleted: [] };
     const predicted = this.#measure(admission, limit, assumptions);
-    // An overwrite without an exact guard can undo a shrink that has been spent. The claims' ceiling ends that cycle.
-    const maySpendShrunk =
-      assumptions.shrunk.length > 0 && this.#used(limit) <= this.#claims.ceilingBytes(limit);
-    const growth = Math.max(0, guards.add(assumptions, predicted, maySpendShrunk));
+    const freesBytes = assumptions.shrunk.length + assumptions.deleted.length > 0;
+    const hasAllowance = freesBytes && this.#used(limit) <= this.#claims.ceilingBytes(limit);
+    const growth = Math.max(0, guards.add(assumptions, predicted, hasAllowance));
     charge.growth = charge.worstCase = growth;
     if (growth === 0) return null;
     const isClaim = limit.kind !== "leases" && isQueueClaim(request, admission.changes, this.#store.usage);

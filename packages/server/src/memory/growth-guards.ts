@@ -5,7 +5,7 @@
 
 import type { Store, TxnCheck } from "@kv/store";
 import { isRepeatableClaim } from "./queue-claim.ts";
-import { newNodeBytes, type Assumptions, type Change } from "./subtree-growth.ts";
+import { newNodeBytes, subtreeGrowth, type Assumptions, type Change } from "./subtree-growth.ts";
 
 /** The checks of one request. */
 export class GrowthGuards {
@@ -15,18 +15,23 @@ export class GrowthGuards {
   readonly #changes: readonly Change[];
   readonly #isRetry: boolean;
 
-  /** On a retry, an overwritten file only has to exist, because the writers of a hot key would starve each other. */
+  /** On a retry, an overwritten file or a replaced directory only has to exist, because its writers would starve each other. */
   constructor(store: Store, changes: readonly Change[], isRetry: boolean) {
     this.#store = store;
     this.#changes = changes;
     this.#isRetry = isRetry;
   }
 
-  /** Guards a prediction of `growthBytes`. Returns the growth that the checks guarantee, which may be larger. */
+  /**
+   * Guards a prediction of `growthBytes`. Returns the growth that the checks guarantee, which may be larger.
+   *
+   * A write that is guarded only by existence can undo a shrink whose bytes another write has spent. `hasAllowance`
+   * must be false once the usage has grown too far, which ends that cycle.
+   */
   add(
     { parents, overwritten, shrunk, deleted }: Assumptions,
     growthBytes: number,
-    maySpendShrunk: boolean,
+    hasAllowance: boolean,
   ): number {
     for (const path of parents) this.#requireExistence(path);
     for (const path of overwritten) {
@@ -36,9 +41,15 @@ export class GrowthGuards {
     // Guard only as many freed bytes as the request spends, so that the checks stay smaller than its writes.
     let spentBytes = growthBytes;
     for (const { sizeBytes } of [...shrunk, ...deleted]) spentBytes += sizeBytes;
-    for (const { path } of deleted) spentBytes = this.#requireSubtree(path, spentBytes);
+    for (const { path, sizeBytes } of deleted) {
+      const refilledBytes = this.#isRetry && hasAllowance ? this.#refilledBytes(path, sizeBytes) : 0;
+      if (refilledBytes > 0 && refilledBytes >= Math.min(sizeBytes, spentBytes)) {
+        this.#requireExistence(path);
+        spentBytes -= Math.min(sizeBytes, refilledBytes);
+      } else spentBytes = this.#requireSubtree(path, spentBytes);
+    }
     for (const { path, sizeBytes } of shrunk) {
-      if (spentBytes <= 0 || !maySpendShrunk) break;
+      if (spentBytes <= 0 || !hasAllowance) break;
       this.#requireUnchanged(path);
       spentBytes -= sizeBytes;
     }
@@ -71,6 +82,11 @@ export class GrowthGuards {
       restBytes = this.#requireSubtree(`${path}/${name}`, restBytes);
     }
     return restBytes;
+  }
+
+  /** Returns what the request writes into a directory that it deletes. */
+  #refilledBytes(path: string, sizeBytes: number): number {
+    return sizeBytes + subtreeGrowth(this.#store.usage, path, this.#changes, sizeBytes);
   }
 
   #requireExistence(path: string): void {

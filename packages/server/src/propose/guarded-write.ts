@@ -42,7 +42,9 @@ export function guardWrite(
   if (!isV2Request(request)) return guards.length === 0 ? null : guardTxn(request, guards);
   if (request.method !== "PUT") return null;
   const path = cleanPath(request.path);
+  const counts = { ...store.rules.stats };
   if (failureOf(request, path, store) !== null) {
+    Object.assign(store.rules.stats, counts); // only the final failure counts
     const finish = (): null => {
       const error = failureOf(request, path, store);
       if (error !== null) throw error;

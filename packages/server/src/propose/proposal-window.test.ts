@@ -103,6 +103,19 @@ test.each([
   for (const { errors } of heavy) expect(errors).not.toContain("timed out");
 });
 
+test("quorum reads of long keys do not fill the link", async () => {
+  const { run, writers, proposals } = link(2_000);
+  const renewer = writers("renewer", 1, 10);
+  const reads = [];
+  for (let count = 0; count < 50; count++) {
+    reads.push(proposals.propose(newRequest("QGET", `/1/${"k".repeat(60_000)}`)));
+    await run(STEP_MS);
+  }
+  await run(2_000);
+  await Promise.all(reads);
+  expect(renewer.slowestMs).toBeLessThan(100);
+});
+
 test("clients get the same bytes, whatever their connections and value sizes", async () => {
   const { run, writers } = link(2_000);
   const [many, few] = [writers("many", 200, 20_000), writers("few", 10, 200_000)];

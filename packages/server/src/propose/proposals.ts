@@ -388,7 +388,7 @@ export class Proposals {
         this.waiting.reject(id, cancelledError);
         continue;
       }
-      isTaken = isTaken && this.#offer(id, kindOf(value).encode(value)) === "ok";
+      isTaken = isTaken && this.#offer(id, encode(value)) === "ok";
       if (!isTaken) this.#requeue(id);
     }
   }
@@ -414,7 +414,7 @@ export class Proposals {
 
   /** Submits a request, or holds it if the window is full. The member's own requests never wait. */
   #submit(id: number, request: Proposal, caller: RequestContext | null): void {
-    const data = kindOf(request).encode(request);
+    const data = encode(request);
     const sizeBytes = data.length;
     if (
       caller === null ||
@@ -482,6 +482,16 @@ export class Proposals {
     this.waiting.setDelivery(suffix, "unsent");
     this.#hasUnsent = true;
   }
+}
+
+/**
+ * A quorum read never waits for the window, so a long one is replicated as a short one. Only its own member returns the
+ * result, from the request that it has kept.
+ */
+function encode(request: Proposal): Uint8Array {
+  const data = kindOf(request).encode(request);
+  if (request.method !== "QGET" || data.length < WINDOWED_BYTES) return data;
+  return encodeRequest({ ...newRequest("QGET", "/0/version"), idHigh: request.idHigh, idLow: request.idLow });
 }
 
 function isInFlight(delivery: Delivery): boolean {

@@ -45,6 +45,9 @@ const v2 = (method: Request["method"], key: string, length = 0, fields: Partial<
 const leaseOp = (op: "grant" | "renew" | "revoke", lease = LEASE) =>
   newTxnRequest({ leaseOps: [{ op, lease, ttl: op === "grant" ? 60 : 0, owner: null }] });
 const claim = (key: number) => txn(set(`q/claims/${key}`, 36, { ttl: 9 }));
+const replace = (round: number) =>
+  txn(remove("jobs"), ...KEYS.map((key) => set(`jobs/${"abcdefghij"[round % 10]}/${key}`, 5_500)));
+const split = (key: string) => txn(remove("jobs"), set("jobs/0", 11_000), set(key, 11_000));
 
 function memberOf(id: number, clock: { nowMs: number }) {
   const { store, gate, budget } = gateOf(undefined, [null, null]);
@@ -237,6 +240,22 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
     expect(await new Members(kind, -Infinity).race(move("jobs/0", "a"), second)).toEqual([null, kind]);
   });
 
+  test("writers that replace the same directory do not starve each other", async () => {
+    const cluster = new Members(kind, -Infinity);
+    await cluster.race(replace(0));
+
+    const results = await cluster.race(...Array.from({ length: 30 }, (_, round) => replace(round)));
+
+    expect(new Set(results)).toEqual(new Set([null]));
+    expect(cluster.peakBytes).toBeLessThanOrEqual(cluster.startBytes);
+  });
+
+  test("a replaced directory pays for no key outside of it that its own files do not", async () => {
+    const cluster = new Members(kind, -Infinity);
+
+    expect(await cluster.race(split("a"), split("b"), split("c"))).toEqual([null, kind, kind]);
+  });
+
   test("a proposal that has timed out keeps its reservation until it is known to be lost", async () => {
     const cluster = new Members(kind, 10_000);
     void cluster.send(0, v2("PUT", "a", 6_000));
@@ -271,6 +290,16 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
       ],
     ],
     [
+      "replacements that undo a move",
+      (round) => {
+        const refill = () => txn(remove("jobs"), ...KEYS.map((key) => set(`jobs/${key}`, 6_000)));
+        return [
+          [refill(), refill()],
+          [refill(), txn(remove("jobs/0"), set(`k${round}`, 5_500)), refill()],
+        ];
+      },
+    ],
+    [
       "updates that undo a shrink",
       (round) => [
         [txn(set("blobs/0", 1), set(`k${round}`, 5_500)), v2("PUT", "blobs/0", 6_000, { prevExist: true })],
@@ -298,7 +327,12 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
         const [{ proposals, store }] = cluster.members;
         const result = proposals.propose(request).catch((error: unknown) => error);
         await cluster.settle();
-        return { result: await result, node: store.get("/1/app", { recursive: true, sorted: true }) };
+        const failures = Object.entries(store.stats()).filter(([name]) => name.endsWith("Fail"));
+        return {
+          result: await result,
+          failures,
+          node: store.get("/1/app", { recursive: true, sorted: true }),
+        };
       }),
     );
 
