@@ -28,6 +28,8 @@ export interface Failure {
 
 type OnHead = (request: ApiRequest, endpoint: string, response: TransportResponse) => void;
 
+const SLOW_LOOKUP = "refreshCredentials has not returned after status 401";
+
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /** Makes attempts, any number of them concurrently. */
@@ -173,7 +175,7 @@ export class Attempts {
       await pause(clock, Infinity, cancellation.signal, latest);
     } catch (cause) {
       if (!cancellation.isCancelled) throw cause;
-      throw new ClientError("E_TIMEOUT", "refreshCredentials has not returned after status 401", { cause });
+      throw new ClientError("E_TIMEOUT", SLOW_LOOKUP, { cause });
     } finally {
       credentials.release(latest);
     }
@@ -221,11 +223,9 @@ function failureOf(
       ending === "timeout"
         ? `${endpoint} did not respond within ${timeoutMs} ms`
         : `${endpoint} stopped responding`;
-    const isExplained = cause instanceof ClientError && cause.code === "E_TIMEOUT";
-    return new ClientError("E_TIMEOUT", isExplained ? cause.message : message, {
-      cause,
-      outcomeUnknown: mayBeSent,
-    });
+    // The server has rejected the request, and the lookup of new credentials has timed out.
+    if (cause instanceof ClientError && cause.message === SLOW_LOOKUP) return cause;
+    return new ClientError("E_TIMEOUT", message, { cause, outcomeUnknown: mayBeSent });
   }
   const error = cause instanceof ClientError ? cause : connectionError(cause);
   if (mayBeSent || !error.outcomeUnknown) return error;

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { Client } from "../client.ts";
+import { CANCEL_TIMEOUT_MS } from "../recipes/reaper.ts";
 import { ScriptedServer, instantClock, json, setEvent, text } from "../scripted-server.test.support.ts";
 import type { Step } from "../scripted-server.test.support.ts";
 import { isRetryable } from "./retry.ts";
@@ -45,7 +46,9 @@ test.each([
 
 test("a maintenance page does not pass for a response that the caller ignores", async () => {
   await using server = await ScriptedServer.start(json({ id: "1" }), text("<html>"));
-  await using client = new Client({ endpoints: [server.url], clock: instantClock(200) });
+  // The clock also ends the cancelled call's cleanup, which gets only this page.
+  const clock = instantClock(CANCEL_TIMEOUT_MS + 1);
+  await using client = new Client({ endpoints: [server.url], clock });
   const stop = new AbortController();
   const granting = client.lease({ ttl: 60, signal: stop.signal });
   await expect.poll(() => server.lines.length).toBeGreaterThan(2);

@@ -1,7 +1,8 @@
 // Remembers what has worked, which distinguishes an outage from a misconfiguration with the same symptoms.
 
 import { parseJson } from "../decoder.ts";
-import type { Attempt, ClientError } from "../errors.ts";
+import type { Attempt, ClientError, EtcdError } from "../errors.ts";
+import { warnOnce } from "../ignored-options.ts";
 import { parseServerError } from "../schemas.ts";
 import type { ApiResponse } from "./attempt.ts";
 import type { ApiRequest } from "./requester.ts";
@@ -13,11 +14,15 @@ const PROTECTED_ROUTE = /\/(?:keys|txn|leases|list|watch)$/;
 /** The server's alert or the transport's own finding. Only a new client certificate fixes it. */
 const CLIENT_CERTIFICATE_EXPIRED = /certificate.expired/i;
 
+/** A rotation of passwords or certificates that takes less than this is not logged. */
+const WARN_AFTER_MS = 5_000;
+
 /** The endpoints and routes on which one client has reached a server. */
 export class ContactHistory {
   readonly #endpoints = new Set<string>();
   /** Reads and writes count separately, because a proxy may forward only some routes, or only reads. */
   readonly #routes = new Set<string>();
+  #suspectSinceMs: number | null = null;
 
   /** Whether a server has accepted the client's credentials. */
   get hasLoggedIn(): boolean {
@@ -28,7 +33,19 @@ export class ContactHistory {
   record(request: ApiRequest, endpoint: string, response: TransportResponse): void {
     if (!isEtcdResponse(response)) return;
     this.#endpoints.add(endpoint);
-    if (response.status !== 401 && response.status < 500) this.#routes.add(routeOf(request));
+    if (response.status === 401 || response.status >= 500) return;
+    this.#routes.add(routeOf(request));
+    this.#suspectSinceMs = null;
+  }
+
+  /** Logs a temporary error that may be a misconfiguration if it persists, because recipes retry it silently. */
+  recordTemporary(error: ClientError | EtcdError, nowMs: number): void {
+    const isSuspect =
+      "errorCode" in error
+        ? error.status === 401
+        : error.code === "E_CONFIG" || error.code === "E_TLS" || error.message.includes("client certificate");
+    if (isSuspect && nowMs - (this.#suspectSinceMs ??= nowMs) >= WARN_AFTER_MS)
+      warnOnce(`kv requests keep failing; check the client's credentials and certificates: ${error.message}`);
   }
 
   /** Returns whether any of the attempted endpoints has worked, which proves its URL and the client's TLS files. */
@@ -36,8 +53,9 @@ export class ContactHistory {
     return attempts.some(({ endpoint }) => this.#endpoints.has(endpoint));
   }
 
-  /** Returns whether a TLS error may pass, as during a certificate rotation or with a proxy's fallback certificate. */
-  isTlsOutage({ code, message, cause, attempts }: ClientError): boolean {
+  /** Returns whether an error may pass, as while a secret or a certificate is replaced. */
+  isRotation({ code, message, cause, attempts }: ClientError): boolean {
+    if (code === "E_CONFIG") return this.hasLoggedIn;
     const isExpired = CLIENT_CERTIFICATE_EXPIRED.test(`${message} ${Reflect.get(Object(cause), "code")}`);
     return code === "E_TLS" && !isExpired && this.hasReached(attempts);
   }

@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { Client } from "../client.ts";
 import { ScriptedServer, json, setEvent, text } from "../scripted-server.test.support.ts";
 import { startTestServer } from "../testing/index.ts";
@@ -53,24 +53,42 @@ test("requests and a watch survive a password change that the application learns
 test.each([
   ["E_CONFIG", () => Promise.reject(new Error("unreadable")), 0],
   ["E_TIMEOUT", () => new Promise<never>(() => {}), 50],
-  ["E_CONFIG", () => JSON.parse("{}"), 0],
-])(
-  "a lookup that fails, hangs or finds nothing is a temporary %s",
-  async (code, refreshCredentials, timeoutMs) => {
-    await using server = await ScriptedServer.start(text("", 401));
-    await using client = new Client({
-      endpoints: [server.url],
-      credentials: OLD,
-      refreshCredentials,
-      timeoutMs,
-      rounds: 1,
-    });
-    const error: unknown = await client.keys.set("/a", "1").catch((thrown) => thrown);
+])("a lookup that fails or hangs is a temporary %s", async (code, refreshCredentials, timeoutMs) => {
+  await using server = await ScriptedServer.start(text("", 401));
+  await using client = new Client({
+    endpoints: [server.url],
+    credentials: OLD,
+    refreshCredentials,
+    timeoutMs,
+    rounds: 1,
+  });
+  const error: unknown = await client.keys.set("/a", "1").catch((thrown) => thrown);
 
-    expect(error).toMatchObject({ code });
-    expect(isRetryable(error)).toBe(true);
-  },
-);
+  expect(error).toMatchObject({ code, outcomeUnknown: false });
+  expect(isRetryable(error)).toBe(true);
+});
+
+test("a lookup that finds nothing is temporary only after a login, and is logged if that persists", async () => {
+  const [denial, success] = [text("", 401), json(setEvent("/a", "1", 7))];
+  await using server = await ScriptedServer.start(denial, success, denial, success, denial, denial, denial);
+  using warn = vi.spyOn(console, "warn").mockImplementation(() => {});
+  let nowMs = 0;
+  await using client = new Client({
+    endpoints: [server.url],
+    credentials: OLD,
+    refreshCredentials: () => JSON.parse("{}"),
+    clock: { after: () => () => {}, monotonicMs: () => nowMs },
+    rounds: 1,
+  });
+  const outcomes = [];
+  for (nowMs of [0, 0, 0, 0, 5_000, 9_999, 10_000]) {
+    const outcome = await client.keys.set("/a", "1").then(() => "ok", isRetryable);
+    outcomes.push(`${outcome} ${warn.mock.calls.length}`);
+  }
+
+  expect(outcomes).toEqual(["false 0", "ok 0", "true 0", "ok 0", "true 0", "true 0", "true 1"]);
+  expect(warn).toHaveBeenCalledWith(expect.stringContaining("must return a username and a password"));
+});
 
 test("a lookup that hangs does not block the next one", async () => {
   await using server = await ScriptedServer.start(text("", 401), text("", 401));

@@ -40,7 +40,7 @@ export class Credentials {
     const own = (this.#refreshing = withResolvers<string>());
     // A lookup that is slower than the request timeout serves the requests that are waiting when it returns.
     const share = (header: string): void => [own, this.#refreshing].forEach((one) => one?.resolve(header));
-    lookUp(this.#refresh, this.header !== null).then(share, own.reject);
+    lookUp(this.#refresh).then(share, own.reject);
     return own.promise;
   }
 
@@ -50,7 +50,7 @@ export class Credentials {
   }
 }
 
-async function lookUp(refresh: () => Login | Promise<Login>, hasCredentials: boolean): Promise<string> {
+async function lookUp(refresh: () => Login | Promise<Login>): Promise<string> {
   try {
     const login = await refresh();
     if (typeof login?.username === "string" && typeof login.password === "string") return headerOf(login);
@@ -58,9 +58,7 @@ async function lookUp(refresh: () => Login | Promise<Login>, hasCredentials: boo
     // The cause's message is omitted, because a parser may quote the password.
     throw markTransient(new ClientError("E_CONFIG", "refreshCredentials failed after status 401", { cause }));
   }
-  const error = new ClientError("E_CONFIG", "refreshCredentials must return a username and a password");
-  // A secret can be empty while it is replaced. If there have never been credentials, a bug is more likely.
-  throw hasCredentials ? markTransient(error) : error;
+  throw new ClientError("E_CONFIG", "refreshCredentials must return a username and a password");
 }
 
 function headerOf({ username, password }: Login): string {

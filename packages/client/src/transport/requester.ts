@@ -16,7 +16,7 @@ import { ClientError, EtcdError, EtcdErrorCode } from "../errors.ts";
 import type { Attempt } from "../errors.ts";
 import { Attempts, isSuccess, needsLeader } from "./attempt.ts";
 import type { ApiResponse } from "./attempt.ts";
-import { pause } from "../clock.ts";
+import { monotonicMs, pause } from "../clock.ts";
 import type { Clock } from "../clock.ts";
 import { ContactHistory } from "./contact-history.ts";
 import type { Credentials } from "./credentials.ts";
@@ -217,7 +217,9 @@ export class Requester {
     for (let round = 1; ; round++) {
       const outcome = await this.#tryEndpoints(request, history);
       if ("reply" in outcome) return outcome.reply;
-      if (!outcome.mayRepeat || !isRetryable(outcome.error) || round >= rounds)
+      const isTemporary = isRetryable(outcome.error);
+      if (isTemporary) this.#contacts.recordTemporary(outcome.error, monotonicMs(clock));
+      if (!outcome.mayRepeat || !isTemporary || round >= rounds)
         throw history.mayBeApplied ? afterUnknownOutcome(outcome.error) : outcome.error;
       history.earlier.push(...outcome.error.attempts);
       const ended = signal === undefined ? closed : [signal, closed];
@@ -256,7 +258,7 @@ export class Requester {
         const mayRepeat = !isFinal && (!error.outcomeUnknown || request.isIdempotent);
         if (remaining.length > 0 && mayRepeat) continue;
         const failure = withAttempts(error, attempts, request);
-        if (isRetryable(error) || this.#contacts.isTlsOutage(failure)) markTransient(failure);
+        if (isRetryable(error) || this.#contacts.isRotation(failure)) markTransient(failure);
         return { error: failure, mayRepeat };
       }
       // Another response may have begun while this body was read.
@@ -410,8 +412,8 @@ function statusAttempt({ endpoint, status, body }: ApiResponse): Attempt {
 
 function withAttempts(error: ClientError, attempts: readonly Attempt[], request: ApiRequest): ClientError {
   const causes = attempts.map((tried) => tried.message).join("; ");
-  const message =
-    error.code === "E_TIMEOUT" && error.outcomeUnknown ? explain(causes, undefined, request) : causes;
+  const isUnfinished = error.outcomeUnknown && (error.code === "E_TIMEOUT" || error.code === "E_CONNECTION");
+  const message = isUnfinished ? explain(causes, undefined, request) : causes;
   return new ClientError(error.code, message, {
     outcomeUnknown: error.outcomeUnknown,
     attempts,
