@@ -8,6 +8,7 @@ import { AuthFailureLog } from "../auth/failure-log.ts";
 import { Authorizer, hasFailedLogin } from "../auth/authorizer.ts";
 import { installedBcrypt } from "../auth/bcrypt-fallback.ts";
 import { Passwords } from "../auth/passwords.ts";
+import { noteUncheckedPassword } from "../runtime/client-identity.ts";
 import { systemClock } from "../runtime/clock.ts";
 import { warningsOnly, type Logger } from "../runtime/logger.ts";
 import { readerLimitBytes } from "../memory/allocation.ts";
@@ -170,6 +171,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     const path = request.path;
     if (!isCleanPath(path)) return KEY_ROUTES.test(path) ? kv(request) : redirectToCleanPath(request);
     if (isAtOrBelow(path, KEYS)) return keys.handle(request, path.slice(KEYS.length));
+    if (authorizer.isEnabled) noteUncheckedPassword(request);
     if (isAtOrBelow(path, MEMBERS)) return members.handle(request, path.slice(MEMBERS.length));
     if (isAtOrBelow(path, AUTH)) return auth.handle(request, path.slice(AUTH.length));
     if (isAtOrBelow(path, KV)) return kv(request);

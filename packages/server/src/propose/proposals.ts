@@ -37,7 +37,7 @@ import { guardWrite, type GuardedWriteDeps } from "./guarded-write.ts";
 const PENDING_LIMIT = 65_536;
 
 /** A write whose guards fail this often is rejected as `overloaded`. Each failure means that another write has won. */
-const GUARDED_ATTEMPTS_MAX = 16;
+const GUARDED_ATTEMPTS_MAX = 64;
 
 const TWO_32 = 0x1_0000_0000;
 

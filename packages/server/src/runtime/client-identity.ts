@@ -2,6 +2,8 @@
 //
 // The authorizer stores the verified user on the request under a symbol, so that no layer has to pass it on. Hot path.
 
+import type { HttpRequest } from "@kv/rafthttp/http";
+
 const USER = Symbol("verified user");
 
 /** No IP address starts with this, so a user cannot share the identity of an address. */
@@ -36,6 +38,13 @@ export function setVerifiedUser(request: object | null, name: string): void {
 /** Forgets the user of the connection's previous request, because a proxy sends many users' requests over one. */
 export function resetConnectionUser(request: object | null, hasPassword: boolean): void {
   if (request !== null) setOnSocket(request, hasPassword ? null : undefined);
+}
+
+/** Marks a connection without a user as unverified if it sends a password, because some routes never check it. */
+export function noteUncheckedPassword(request: HttpRequest): void {
+  const socket = "socket" in request ? request.socket : null;
+  const isGuest = socket instanceof Object && Reflect.get(socket, USER) === undefined;
+  if (isGuest && request.header("authorization") !== undefined) setOnSocket(request, null);
 }
 
 /** Whether the latest request on `socket` has a password that is wrong or not yet checked. */

@@ -6,7 +6,7 @@ import type { HttpResponse } from "@kv/rafthttp/http";
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { z } from "zod";
-import { setVerifiedUser } from "../../runtime/client-identity.ts";
+import { clientIdentity, hasUnverifiedLogin, setVerifiedUser } from "../../runtime/client-identity.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { StreamMetrics } from "../../streams/metrics.ts";
 import { ManualClock } from "../../testing/manual-clock.ts";
@@ -56,6 +56,21 @@ function allRoutes(deps: KvDeps): readonly Route[] {
   const consoleDeps = { ...deps, readers, reads: localReads(deps) };
   return [...routeTable(deps), ...consoleRoutes(consoleDeps, false)];
 }
+
+test("a password on a public route leaves a new connection unverified, and a user's connection its own", async () => {
+  await using api = await TestApi.start();
+  await api.enableAuth();
+  const [guest, fresh, used] = [{}, {}, {}];
+  const send = async (socket: object, path: string, headers = basic("alice:secret")) =>
+    api.handler(Object.assign(fakeRequest("GET", path, { headers }), { socket }));
+
+  await api.handler(Object.assign(fakeRequest("GET", "/version"), { socket: guest }));
+  await send(used, "/v2/keys/alice/a");
+  for (const socket of [fresh, used]) await send(socket, "/version");
+
+  expect([guest, fresh, used].map(hasUnverifiedLogin)).toEqual([false, true, false]);
+  expect(clientIdentity(used)).toBe("user:alice");
+});
 
 test("every non-public route rejects a wrong password, and a large body without permissions, unread", async () => {
   await using api = await TestApi.start();
