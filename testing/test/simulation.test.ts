@@ -23,6 +23,7 @@ test.each([
   { seed: 139, client: true, bug: "the local deadline cancelled a release" },
   { seed: 169, client: true, bug: "failover probes on a slow link held up renewals" },
   { seed: 238, client: true, bug: "a view did not report that its first read kept timing out" },
+  { seed: 680, client: true, bug: "an outage downgraded a view whose stream had sent only a gap" },
   { seed: 791, client: true, bug: "a failed probe after a recovery downgraded a view to long polls" },
   { seed: 880, client: true, bug: "an outage downgraded a view whose stream was on a lagging member" },
   { seed: 1_528, client: true, bug: "a failover during a view's first stream left it on long polls" },

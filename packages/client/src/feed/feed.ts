@@ -146,6 +146,7 @@ export class Feed {
   async *#readConnection(state: StreamState): PhaseItems {
     const { consumer, preserveBytes, timeoutMs, signal } = this.#options;
     const { key, recursive } = this.#reader.target;
+    const { received } = state;
     const scope = new AbortController();
     const release = linkSignals(scope, signal);
     // If a proxy buffers streams, every endpoint would time out in turn before the view could fall back to polls.
@@ -163,8 +164,8 @@ export class Feed {
         { recursive, timeoutMs, signal: scope.signal },
         state,
       )) {
-        // A gap can follow from the response headers alone.
-        if (item.type !== "gap") this.#hasStreamed = this.#isView;
+        // The gap of a rollback can follow from the response headers alone.
+        if (item.type !== "gap" || state.received > received) this.#hasStreamed = this.#isView;
         if (item.type === "other") continue;
         cancel?.();
         if (item.type === "changes") {

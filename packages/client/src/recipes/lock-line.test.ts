@@ -60,6 +60,19 @@ test("a waiter's bytes do not grow with the line, for a user who may access only
   expect(await bytesPerWaiter(60)).toBeLessThan(1.5 * (await bytesPerWaiter(20)));
 });
 
+test("a waiter whose lease is rejected deletes its key without reading the line", async () => {
+  await using server = await startTestServer();
+  const { meter, connect } = metered(server.url);
+  await using client = connect();
+  const lease = await client.lease(TTL);
+  await server.client.request("DELETE", `/kv/leases/${lease.id}`);
+
+  await expect(lock(client, "/l", { lease })).rejects.toMatchObject({ code: "E_LOST" });
+
+  expect(meter.paths.filter((path) => path.includes("quorum=true"))).toEqual([]);
+  expect((await client.keys.get("/l")).node.nodes ?? []).toEqual([]);
+});
+
 test("each waiter finds its predecessor, however the indexes are spread", async () => {
   await using server = await startTestServer();
   const { client } = server;

@@ -218,10 +218,11 @@ async function acquire(
       if (lease === null) {
         await owned.hold(keyHeartbeat(client, { key, value, ttl, modifiedIndex }, verify), signal);
       } else {
+        const removeKey: Remove = (limits) => removeOwn(client, { key, value }, limits);
+        owned.identify(removeKey);
         // If the response is lost, the retry fails the check and the waiter rejoins the line.
         const txn = client.txn().check(own).set(key, value, { lease });
         own.createdIndex = await writeWithLease(client, owned, { key, lease, txn }, { timeoutMs, signal });
-        const removeKey: Remove = (limits) => removeOwn(client, { key, value }, limits);
         await owned.hold(leasedKey(client, { key, lease, verify, remove: removeKey }), signal);
       }
       const limits = { ttl, signal: scope.signal, timeoutMs };

@@ -97,6 +97,8 @@ export class OwnedKey {
   #keepAlive: KeepAlive | null = null;
   /** Set exactly in the states that are kept. */
   #keeper: Keeper | null = null;
+  /** Deletes the key once a response has named it. That is cheaper than `Owner.remove`. */
+  #removeKnown: Remove | null = null;
   #loss: ClientError | null = null;
   /** True if a write may still be applied, even after the key is deleted. */
   #hasLateWrite = false;
@@ -157,6 +159,11 @@ export class OwnedKey {
     }
   }
 
+  /** Records how to delete the key, for an owner that has more to write before it calls `hold`. */
+  identify(remove: Remove): void {
+    this.#removeKnown = remove;
+  }
+
   /**
    * Starts keeping the key alive, and resolves once that has secured it for a full TTL.
    *
@@ -167,6 +174,7 @@ export class OwnedKey {
     signal?.throwIfAborted();
     this.#owner.lease?.ended.throwIfAborted();
     this.#keepAlive = keepAlive;
+    this.identify(keepAlive.remove);
     this.#keeper = keepAlive.start({
       onConfirmed: (deadlineMs) => this.#confirm(deadlineMs),
       onLost: (cause, lastError) => this.lose(cause, lastError),
@@ -231,7 +239,7 @@ export class OwnedKey {
     const { lease, remove, removeLate } = this.#owner;
     this.#become("gone");
     await Reaper.of(this.#client).reap({
-      remove: this.#hasLateWrite ? remove : (this.#keepAlive?.remove ?? remove),
+      remove: this.#hasLateWrite ? remove : (this.#removeKnown ?? remove),
       removeLate: this.#hasLateWrite ? removeLate : undefined,
       leaseEnded: lease?.ended,
       adoption: this.#adoption,
