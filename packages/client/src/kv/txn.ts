@@ -65,12 +65,6 @@ export interface TxnResult {
   readonly writes: readonly { readonly key: string; readonly modifiedIndex: number | null }[];
 }
 
-/** A {@link TypedKey}, as far as a transaction uses it. */
-interface EncodingKey<Input> {
-  readonly key: string;
-  encode(input: Input): Promise<string>;
-}
-
 type Write = Readonly<Record<string, unknown>>;
 
 const CHECK_FAILED_STATUS = 412;
@@ -150,13 +144,21 @@ export class Txn {
   }
 
   /**
-   * Writes a typed key, under the prefix of the transaction's client. If the value is invalid, `commit` throws
+   * Writes a `TypedKey`, under the prefix of the transaction's client. If the value is invalid, `commit` throws
    * E_INVALID_VALUE and sends nothing.
    */
-  set<Input>(key: EncodingKey<Input>, value: NoInfer<Input>, options?: TxnWriteOptions): this;
+  set<Input>(
+    key: { readonly key: string; readonly encode: (input: Input) => Promise<string> },
+    value: NoInfer<Input>,
+    options?: TxnWriteOptions,
+  ): this;
   /** Creates or overwrites a file. */
   set(key: string, value: Value, options?: TxnWriteOptions): this;
-  set(key: string | EncodingKey<unknown>, value: Value, options: TxnWriteOptions = {}): this {
+  set(
+    key: string | { readonly key: string; readonly encode: (input: unknown) => Promise<string> },
+    value: Value,
+    options: TxnWriteOptions = {},
+  ): this {
     if (typeof key === "string") return this.#write("set", key, value, options);
     const position = this.#writes.length;
     this.#write("set", key.key, "", options);
