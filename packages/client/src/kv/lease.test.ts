@@ -12,20 +12,20 @@ const granted = json({ id: ID, ttl: 30 });
 
 /** A clock whose timers fire only when the test selects them by their delay. */
 class SelectiveClock extends ManualClock {
-  readonly #timers = new Map<() => void, number>();
+  readonly #timers = new Set<{ readonly delayMs: number; readonly callback: () => void }>();
 
   override after(delayMs: number, callback: () => void): () => void {
-    this.#timers.set(callback, delayMs);
-    return () => this.#timers.delete(callback);
+    const timer = { delayMs, callback };
+    this.#timers.add(timer);
+    return () => this.#timers.delete(timer);
   }
 
   async fireOne(isWanted: (delayMs: number) => boolean): Promise<void> {
-    const find = (): (() => void) | undefined =>
-      [...this.#timers].find(([, delayMs]) => isWanted(delayMs))?.[0];
+    const find = () => [...this.#timers].find(({ delayMs }) => isWanted(delayMs));
     await expect.poll(find, { interval: 5, timeout: 10_000 }).toBeDefined();
-    const callback = find()!;
-    this.#timers.delete(callback);
-    callback();
+    const timer = find()!;
+    this.#timers.delete(timer);
+    timer.callback();
   }
 }
 
