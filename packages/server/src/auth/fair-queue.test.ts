@@ -45,3 +45,20 @@ test("when full, rejects the newest task of the largest group", async () => {
   await Promise.all([once, ...often.slice(0, -1)]);
   expect(work.begun.indexOf("once")).toBe(2);
 });
+
+test("a rejected task no longer counts against its group", async () => {
+  const [queue, work] = [new FairQueue(), new Work()];
+  const rejected: string[] = [];
+  const send = (name: string, count: number): void => {
+    for (let i = 0; i < count; i++) queue.take([name], work.on(name)).catch(() => rejected.push(name));
+  };
+  send("running", 2);
+  send("first", 400);
+  send("second", 400);
+
+  for (let i = 0; i < 258; i++) await work.finish();
+
+  // Each group ends up with half of the 256 slots.
+  expect(rejected.filter((name) => name === "first")).toHaveLength(400 - 128);
+  expect(work.begun.filter((name) => name === "first")).toHaveLength(128);
+});

@@ -31,6 +31,18 @@ test("ends the interval early instead of growing or losing a count", () => {
   expect(records.reduce((sum, { count = 1 }) => sum + count, 0)).toBe(36_000);
 });
 
+test("each interval starts with its whole capacity", () => {
+  const { clock, records, repeats } = setUp();
+  const keys = ["a", "b"].map((name) => `"key":"${name.repeat(400_000)}"`);
+  for (const fields of keys) repeats.add("1", fields);
+  clock.advance(10_000);
+
+  for (let i = 0; i < 12; i++) for (const fields of keys) repeats.add("2", fields);
+  clock.advance(10_000);
+
+  expect(records.flatMap(({ count }) => count ?? [])).toEqual([2, 2]);
+});
+
 test("summarizes only denials, per client and operation, and holds nothing back after shutdown", async () => {
   const { closing, records, write } = setUp();
   const handler = withAuditLog(

@@ -15,6 +15,18 @@ test("names the fullest and the rejecting directories, and no others", async () 
   ]);
 });
 
+test("names the directories that rejected a write last, not those that rejected the most", async () => {
+  await using api = await TestApi.start();
+  for (let i = 10; i < 31; i++) {
+    await api.send(`PUT /kv/quotas/bytes/${i}`, { limit: 0 });
+    for (let n = 0; n < (i < 30 ? 2 : 1); n++) await api.send(`PUT /kv/raw/${i}/k`, "x");
+  }
+
+  expect(api.server.metrics().quotas?.directories()).toContainEqual(
+    expect.objectContaining({ directory: "/30", rejected: 1 }),
+  );
+});
+
 test("a quota of 0 is empty or full, and a lease quota has no name", async () => {
   await using api = await TestApi.start();
   await api.enableAuth();

@@ -13,6 +13,7 @@ import { newRequest, type Request } from "../entries/v2/request.ts";
 import { withRejection } from "../errors/rejection.ts";
 import { gateOf } from "../memory/admission-gate.test.support.ts";
 import { quotaWrites } from "../memory/quota-table.ts";
+import { cancelledError } from "../propose/cancellation.ts";
 import { IdGenerator } from "../propose/id-generator.ts";
 import { Proposals } from "../propose/proposals.ts";
 
@@ -49,15 +50,15 @@ const replace = (round: number) =>
   txn(remove("jobs"), ...KEYS.map((key) => set(`jobs/${"abcdefghij"[round % 10]}/${key}`, 5_500)));
 const split = (key: string) => txn(remove("jobs"), set("jobs/0", 11_000), set(key, 11_000));
 
-function memberOf(id: number, clock: { nowMs: number }) {
+function memberOf(id: number, cluster: { nowMs: number; hasLeader: boolean }) {
   const { store, gate, budget } = gateOf(undefined, [null, null]);
   const ids = new IdGenerator(parseNodeId(String(id)), 0);
   const outbox: Uint8Array[] = [];
   const proposals = new Proposals({
     ids,
     timeoutMs: 7_000,
-    now: () => clock.nowMs,
-    submit: (data) => (outbox.push(data), "ok"),
+    now: () => cluster.nowMs,
+    submit: (data) => (cluster.hasLeader ? (outbox.push(data), "ok") : "dropped"),
     term: () => 1,
     defer: queueMicrotask,
     timeoutCause: () => "timed out",
@@ -82,6 +83,7 @@ function memberOf(id: number, clock: { nowMs: number }) {
 /** Three members with the same keys below `/app`, and a limit that leaves `headroomBytes`. */
 class Members {
   nowMs = 0;
+  hasLeader = true;
   readonly log: Uint8Array[] = [];
   readonly members = [memberOf(1, this), memberOf(2, this), memberOf(3, this)] as const;
   readonly startBytes: number;
@@ -235,9 +237,46 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
     ["an overwrite of the deleted key", v2("PUT", "jobs/0", 6_000)],
     ["a create of the deleted key", v2("PUT", "jobs/0", 6_000, { prevExist: false })],
     ["a shrink of the deleted key", txn(set("jobs/0", 1), set("b", 5_500))],
-    ["a delete of its directory", txn(remove("jobs"), set("b", 24_000))],
+    ["a delete of its directory", txn(remove("jobs"), set("b", 21_000))],
   ])("a move passes, and %s on another member gets no credit", async (_name, second) => {
     expect(await new Members(kind, -Infinity).race(move("jobs/0", "a"), second)).toEqual([null, kind]);
+  });
+
+  test("a move gets no credit for a parent directory that another member deletes", async () => {
+    const moveIntoJobs = () => txn(remove("own/0"), set("jobs/x", 5_900));
+    const removeJobs = txn(remove("jobs"), set("a", 21_000));
+
+    expect(await new Members(kind, -Infinity).race(moveIntoJobs())).toEqual([null]);
+    expect(await new Members(kind, -Infinity).race(removeJobs, moveIntoJobs())).toEqual([null, kind]);
+  });
+
+  test("a transaction reports the failure of its own check, but never of a guard", async () => {
+    const cluster = new Members(kind, -Infinity);
+    const overwrite = (at: Position, exists: boolean) => {
+      const check = { path: "/1/app/held", exists, value: null, modifiedIndex: null, createdIndex: null };
+      const request = newTxnRequest({ checks: [check], writes: [set("held", 6_000)] });
+      return cluster.members[at].proposals.propose(request).then((outcome) => outcome.txn.failure);
+    };
+    const failures = [overwrite(0, true), overwrite(1, true), overwrite(2, false)];
+
+    await cluster.settle();
+
+    expect(await Promise.all(failures)).toMatchObject([null, null, { part: "check", position: 0 }]);
+  });
+
+  test("a write whose guard fails is not repeated if its client has disconnected", async () => {
+    const cluster = new Members(kind, -Infinity);
+    const { proposals, store } = cluster.members[1];
+    const client = new AbortController();
+    const abandoned = proposals
+      .propose(v2("PUT", "held", 0, { val: "old" }), { signal: client.signal })
+      .catch((error: unknown) => error);
+    client.abort();
+
+    await cluster.race(v2("PUT", "held", 0, { val: "new" }));
+
+    expect(store.usage.at("/1/app/held")?.value).toBe("new");
+    expect(await abandoned).toEqual(cancelledError());
   });
 
   test("writers that replace the same directory do not starve each other", async () => {
@@ -268,6 +307,25 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
 
     expect(await second).not.toBeNull();
     expect(await cluster.race(v2("PUT", "b", 6_000))).toEqual([null]);
+  });
+
+  test("a proposal that times out before it is sent releases its reservation", async () => {
+    const cluster = new Members(kind, 10_000);
+    cluster.hasLeader = false;
+    const unsent = cluster.send(0, v2("PUT", "a", 6_000));
+    cluster.timeOut(0);
+    await unsent;
+    cluster.hasLeader = true;
+
+    expect(await cluster.race(v2("PUT", "b", 6_000))).toEqual([null]);
+  });
+
+  test("a claim is not exempt if its own transaction deletes the item", async () => {
+    const cluster = new Members(kind, -Infinity);
+    await cluster.race(v2("PUT", "q/items/0", 0));
+
+    expect(await cluster.race(txn(remove("q/items/0"), ...claim(0).writes))).toEqual([kind]);
+    expect(await cluster.race(claim(0))).toEqual([null]);
   });
 
   test("a claim pays for no other key while its item exists", async () => {
