@@ -253,3 +253,15 @@ test("a hidden registration logs a warning", async () => {
   for (const key of ["/web/a_b", "/web/_a"]) await register(server.client, key, "1", { ttl: 60 });
   expect(warn.mock.calls).toEqual([[expect.stringContaining('"/web/_a" is hidden')]]);
 });
+
+test("a new key on a lease does not inherit the missed deadline of the earlier keys", async () => {
+  await using setup = await start();
+  const { server, client, time } = setup;
+  await using lease = await server.client.lease({ ttl: 600 }); // Its renewals run on another clock.
+  const earlier = await register(client, "/web/a", "1", { lease });
+  time.nowMs += 500_000;
+
+  const later = await register(client, "/web/b", "1", { lease });
+
+  expect([earlier.signal.aborted, later.signal.aborted]).toEqual([true, false]);
+});

@@ -1,10 +1,23 @@
 import { expect, test, vi } from "vitest";
-import { Client, lock, register } from "../index.ts";
+import { Client, ClientError, lock, register } from "../index.ts";
 import type { Transport } from "../index.ts";
 import { FaultyNetwork, NO_FAULTS, simulate } from "../simulation.test.support.ts";
 import { startTestServer } from "../testing/index.ts";
 import { heartbeat } from "./heartbeat.ts";
 import { OwnedKey } from "./owned-key.ts";
+import { Reaper } from "./reaper.ts";
+
+const succeed = async () => {};
+
+/** Holds a key with a TTL of 5 s, whose heartbeats call `refresh`. */
+async function hold() {
+  const { time, connect } = simulate(1, NO_FAULTS);
+  const client = connect();
+  const refresh = vi.fn(succeed);
+  const owned = new OwnedKey(client, { ttl: 5, remove: succeed });
+  await owned.hold(heartbeat(client, { name: "/a", ttl: 5, refresh, remove: succeed }), undefined);
+  return { time, owned, refresh };
+}
 
 test("a cancelled call's grace period and its repeated cleanup run on the client's clock", async () => {
   const { time, server, random, connect } = simulate(1, NO_FAULTS);
@@ -71,4 +84,59 @@ test("a lock works with a clock that passes its delays straight to setTimeout", 
   await (await lock(client, "/l", { ttl: 600 })).release();
 
   expect(after).not.toHaveBeenCalledWith(Infinity, expect.anything());
+});
+
+test("abandoning a held key also looks for a duplicate, if an earlier write has lost its response", async () => {
+  const { time, connect } = simulate(1, NO_FAULTS);
+  const client = connect();
+  const removeAll = vi.fn(async () => {});
+  const owned = new OwnedKey(client, { ttl: 5, remove: removeAll });
+  const reset = new ClientError("E_CONNECTION", "reset", { outcomeUnknown: true });
+  await expect(owned.write(undefined, () => Promise.reject(reset))).rejects.toBe(reset);
+  await owned.hold(heartbeat(client, { name: "/a", ttl: 5, refresh: succeed, remove: succeed }), undefined);
+
+  await time.run(owned.abandon());
+
+  expect(removeAll).toHaveBeenCalledOnce();
+});
+
+test("a missing key is a loss again after a completion that has not deleted it", async () => {
+  const { time, owned, refresh } = await hold();
+  await owned.complete(async () => false);
+  refresh.mockRejectedValue(new Error("missing"));
+
+  await time.run(time.delay(2_000));
+
+  expect(owned.lost.reason).toMatchObject({ message: "/a is lost: missing" });
+});
+
+test("a loss does not name an error from before the last successful heartbeat", async () => {
+  const { time, owned, refresh } = await hold();
+  refresh.mockRejectedValueOnce(new ClientError("E_CONNECTION", "reset"));
+  await time.run(time.delay(2_000));
+  refresh.mockReturnValue(new Promise(() => {}));
+
+  await time.run(time.delay(5_000));
+
+  expect(owned.lost.reason).toMatchObject({ message: "/a is lost: not refreshed within its TTL of 5 s" });
+});
+
+test("the deletion of an abandoned key on a lease continues through a long outage", async () => {
+  const { time, connect } = simulate(1, NO_FAULTS);
+  let isRemoved = false;
+  const remove = async () => {
+    if (time.nowMs < 100_000) throw new ClientError("E_UNREACHABLE", "refused");
+    isRemoved = true;
+  };
+  const leftover = {
+    remove,
+    removeLate: undefined,
+    leaseEnded: new AbortController().signal,
+    adoption: undefined,
+  };
+
+  await time.run(Reaper.of(connect()).reap(leftover));
+  await time.run(time.delay(110_000));
+
+  expect(isRemoved).toBe(true);
 });

@@ -1,5 +1,5 @@
-import { expect, test } from "vitest";
-import { NO_FAULTS, simulate } from "../simulation.test.support.ts";
+import { expect, test, vi } from "vitest";
+import { FaultyNetwork, NO_FAULTS, simulate } from "../simulation.test.support.ts";
 import { Queue } from "./queue.ts";
 import { waitForItems } from "./queue-wait.ts";
 
@@ -69,4 +69,25 @@ test("a recent winner claims a new item without delay, even after a lost race", 
   await time.run(queue.take());
 
   expect(time.nowMs - putAtMs).toBeLessThan(100); // The smallest contention window is 250 ms.
+});
+
+test("a consumer that has won an item stops claiming immediately if it keeps losing", async () => {
+  const { time, server, random, connect } = simulate(1, NO_FAULTS);
+  const network = new FaultyNetwork(server, time, random, NO_FAULTS);
+  const send = vi.spyOn(network, "send");
+  const queue = new Queue(connect(network), "/q", { ttl: 3_600 });
+  time.after(1_000, () => server.put("/q/items/1", "won"));
+  await time.run(queue.take());
+  void queue.take();
+  await time.run(time.delay(1_000));
+  send.mockClear();
+
+  for (let name = 2; name < 42; name++) {
+    for (const part of ["items", "claims"]) server.put(`/q/${part}/${name}`, "another consumer's");
+    await time.run(time.delay(2_000));
+  }
+
+  const claims = send.mock.calls.filter(([{ method }]) => method === "PUT");
+  expect(claims.length).toBeGreaterThanOrEqual(12);
+  expect(claims.length).toBeLessThan(20);
 });

@@ -2,6 +2,7 @@ import { expect, test, vi } from "vitest";
 import { Client } from "../client.ts";
 import { ScriptedServer, json, setEvent, text } from "../scripted-server.test.support.ts";
 import { startTestServer } from "../testing/index.ts";
+import { Credentials } from "./credentials.ts";
 import { isRetryable } from "./retry.ts";
 
 const OLD = { username: "web", password: "old" };
@@ -117,4 +118,16 @@ test("a lookup that outlasts its request serves a later one", async () => {
   await expect(client.keys.set("/a", "1", { signal: first.signal })).rejects.toThrow(/abort/);
 
   expect(await client.keys.set("/a", "1")).toHaveProperty("node.value", "1");
+});
+
+test("releasing an earlier lookup again does not stop the sharing of a later one", () => {
+  const credentials = new Credentials(OLD, () => new Promise(() => {}));
+  const earlier = credentials.latest()!;
+  credentials.release(earlier);
+  const later = credentials.latest();
+
+  credentials.release(earlier);
+
+  expect(later).not.toBe(earlier);
+  expect(credentials.latest()).toBe(later);
 });
