@@ -167,7 +167,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "1ca0a4b9",
     name: "the outage of a TLS proxy is blamed on a certificate",
-    edits: [["client/src/transport/requester.ts", " || this.#contacts.isTlsOutage(failure)", ""]],
+    edits: [["client/src/transport/requester.ts", " || this.#contacts.isRotation(failure)", ""]],
     client: true,
     seed: 5,
   },

@@ -174,10 +174,12 @@ export class Heartbeat implements Keeper {
   /** Refreshes stop when the client closes, and the lease timer would keep the process alive. */
   readonly #onClosed = (): void => this.#holder.onLost(this.#client.closed.reason);
 
-  readonly #onExpired = (): void => this.#holder.onLost(null, this.#lastError);
+  #onExpired(): void {
+    this.#holder.onLost(null, this.#lastError);
+  }
 
   #startLease(): () => void {
-    return this.#client.clock.after(this.#ttlMs * LEASE_FRACTION, this.#onExpired);
+    return this.#client.clock.after(this.#ttlMs * LEASE_FRACTION, () => this.#onExpired());
   }
 }
 

@@ -131,6 +131,7 @@ test("the deletion of an abandoned key on a lease continues through a long outag
   const leftover = {
     remove,
     removeLate: undefined,
+    hasLateWrite: false,
     leaseEnded: new AbortController().signal,
     adoption: undefined,
   };
@@ -139,4 +140,21 @@ test("the deletion of an abandoned key on a lease continues through a long outag
   await time.run(time.delay(110_000));
 
   expect(isRemoved).toBe(true);
+});
+
+test.each([
+  ["is repeated until it succeeds", { removeLate: succeed }, 1],
+  ["is left to the TTL if it could hit a successor's key", {}, 0],
+])("the failed deletion of an abandoned key %s", async (_name, late, expected) => {
+  const { time, connect } = simulate(1, NO_FAULTS);
+  let removals = 0;
+  const remove = async () => {
+    if (time.nowMs < 5_000) throw new ClientError("E_UNREACHABLE", "refused");
+    removals++;
+  };
+
+  await time.run(new OwnedKey(connect(), { ttl: 120, remove, ...late }, "uncertain").abandon());
+  await time.run(time.delay(100_000));
+
+  expect(removals).toBe(expected);
 });

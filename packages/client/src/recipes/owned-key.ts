@@ -240,7 +240,8 @@ export class OwnedKey {
     this.#become("gone");
     await Reaper.of(this.#client).reap({
       remove: this.#hasLateWrite ? remove : (this.#removeKnown ?? remove),
-      removeLate: this.#hasLateWrite ? removeLate : undefined,
+      removeLate,
+      hasLateWrite: this.#hasLateWrite,
       leaseEnded: lease?.ended,
       adoption: this.#adoption,
     });

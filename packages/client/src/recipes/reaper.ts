@@ -17,8 +17,9 @@ export type Remove = (limits: RequestOptions) => Promise<unknown>;
 /** A key that its owner has abandoned. */
 interface Leftover {
   readonly remove: Remove;
-  /** Set if a write may still be applied. */
+  /** Set if a much later deletion cannot hit a successor's key. */
   readonly removeLate: Remove | undefined;
+  readonly hasLateWrite: boolean;
   /** Set if the key has a lease. It does not expire before this aborts, so the deletion continues until then. */
   readonly leaseEnded: AbortSignal | undefined;
   /** The result of {@link Reaper.adopt}, if any. */
@@ -63,12 +64,18 @@ export class Reaper {
   }
 
   /** Deletes a leftover. After {@link CANCEL_TIMEOUT_MS}, any remaining work continues in the background. */
-  async reap({ remove, removeLate, leaseEnded, adoption = new AbortController() }: Leftover): Promise<void> {
+  async reap(leftover: Leftover): Promise<void> {
+    const { remove, removeLate, hasLateWrite, leaseEnded, adoption = new AbortController() } = leftover;
     const { signal } = adoption;
     const isRemoved = await this.remove(remove, CANCEL_TIMEOUT_MS, signal);
     void Promise.all([
       !isRemoved && leaseEnded && this.remove(remove, Infinity, signal, leaseEnded),
-      removeLate && this.#repeat(removeLate, signal),
+      removeLate && hasLateWrite && this.#repeat(removeLate, signal, "always"),
+      removeLate &&
+        !hasLateWrite &&
+        !isRemoved &&
+        !leaseEnded &&
+        this.#repeat(remove, signal, "until removed"),
     ]).then(() => adoption.abort());
   }
 
@@ -88,13 +95,20 @@ export class Reaper {
     }
   }
 
-  async #repeat(remove: Remove, signal: AbortSignal): Promise<void> {
+  async #repeat(remove: Remove, signal: AbortSignal, extent: "always" | "until removed"): Promise<void> {
     const { clock, closed } = this.#client;
+    let isRemoved = false;
+    // A retry's backoff would keep the process alive, so a failure waits for the next round.
+    const once: Remove = (limits) =>
+      remove(limits).then(
+        () => (isRemoved = true),
+        () => undefined,
+      );
     for (const delayMs of LATE_DELAYS_MS) {
       await pause(inBackground(clock), delayMs, [closed, signal]).catch(() => undefined);
       if (closed.aborted || signal.aborted) return;
-      // A retry's backoff would keep the process alive, so a failure waits for the next round.
-      await this.remove((limits) => remove(limits).catch(() => undefined), LATE_TIMEOUT_MS, signal);
+      await this.remove(once, LATE_TIMEOUT_MS, signal);
+      if (isRemoved && extent === "until removed") return;
     }
   }
 }
