@@ -10,7 +10,7 @@
 // - Otherwise the gate measures its growth, and admits it if that fits or is not positive. The measurement may credit
 //   keys that the request overwrites or deletes, so the request carries guards for them (growth-guards.ts).
 //
-// Hot path: `admit`, `reserve` and `release`, one call each per write.
+// Hot path: `isNegligible`, `admit`, `reserve` and `release`, at most one call each per write.
 
 import { LEASE_BYTES, type EtcdError, type Store, type TxnCheck } from "@kv/store";
 import { isV2Request, type Proposal } from "../entries/kinds.ts";
@@ -28,6 +28,9 @@ import {
   type Assumptions,
   type Change,
 } from "./subtree-growth.ts";
+
+/** A write within these lengths adds a few KiB at most, including its parent directories. */
+const NEGLIGIBLE_UNITS = { path: 64, value: 512 };
 
 /** What a request adds under one limit, in bytes or leases. */
 interface Charge {
@@ -63,6 +66,18 @@ export class AdmissionGate {
     this.#budget = budget;
   }
 
+  /**
+   * Whether a request may skip the gate, which saves about 2% of its CPU time. That holds for a small v2 write while there
+   * is no quota and half of the budget is free. The connection limit bounds the total of such writes in flight.
+   */
+  isNegligible(request: Proposal): boolean {
+    if (!isV2Request(request)) return false;
+    if (request.path.length > NEGLIGIBLE_UNITS.path || request.val.length > NEGLIGIBLE_UNITS.value)
+      return false;
+    const { quota } = this.#budget;
+    return !this.#table.refresh() && this.#usedWith(quota, quota.worstCase) < quota.limit / 2;
+  }
+
   /** Returns the admission to `reserve`, or the rejection. `isRetry` means that the request's guards have failed. */
   admit(request: Proposal, isRetry: boolean = false): Admission | EtcdError {
     const admission = this.#worstCaseOf(request);
@@ -93,6 +108,7 @@ export class AdmissionGate {
 
   /** Ends a reservation, if there is one. Call it when the proposal is applied or is known to be lost. */
   release(id: number): void {
+    if (this.#unmeasured.size + this.#measured.size === 0) return;
     let proposals = this.#unmeasured;
     const admission = proposals.get(id) ?? (proposals = this.#measured).get(id);
     if (admission === undefined) return;

@@ -5,6 +5,7 @@ import { newTxnRequest } from "../entries/txn/txn-request.ts";
 import type { Proposal } from "../entries/kinds.ts";
 import { gateOf } from "./admission-gate.test.support.ts";
 import type { ProcessLimits } from "./process-limits.ts";
+import { quotaWrites } from "./quota-table.ts";
 
 const MIB = 1024 * 1024;
 const SMALL_HEAP: ProcessLimits = { heapBytes: 64 * MIB, residentBytes: 16_384 * MIB };
@@ -169,4 +170,27 @@ test("a full budget rejects grants and transactions that add data, but not those
   expect(member.admits(newTxnRequest({ leaseOps: [{ op: "grant", lease: "", ttl: 1, owner: null }] }))).toBe(
     false,
   );
+});
+
+test("only a small v2 write skips the gate, without quotas and while half of the budget is free", () => {
+  const { store, gate, budget } = gateOf(SMALL_HEAP);
+  const small = put("/1/a", "v");
+  const others = [put("/1/a", "v".repeat(513)), put(`/1/${"a".repeat(62)}`, "v"), newTxnRequest({})];
+  expect([small, ...others].map((request) => gate.isNegligible(request))).toEqual([
+    true,
+    false,
+    false,
+    false,
+  ]);
+
+  const large = gate.admit(put("/1/b", "v".repeat(budget.quota.limit / 2)));
+  if (large instanceof EtcdError) throw large;
+  gate.reserve(1, large);
+  expect(gate.isNegligible(small)).toBe(false);
+  gate.release(1);
+  expect(gate.isNegligible(small)).toBe(true);
+
+  store.featureLevel = 1;
+  store.transact(newTxnRequest({ writes: quotaWrites("bytes", "/a", 0, "1") }));
+  expect(gate.isNegligible(small)).toBe(false);
 });

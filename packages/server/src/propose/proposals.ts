@@ -165,7 +165,8 @@ export class Proposals {
     }
     const kind = kindOf(request);
     const own = kind.prepare(request);
-    if (admission === undefined || !kind.isBudgeted(own)) return this.#register(request, own, caller, null);
+    if (admission === undefined || !kind.isBudgeted(own) || admission.gate().isNegligible(own))
+      return this.#register(request, own, caller, null);
     const admitted = admission.gate().admit(own, attempt > 1);
     if (admitted instanceof EtcdError) return Promise.reject(admitted);
     const guarded = admitted.guards === null ? null : guardWrite(own, admitted.guards, admission);
