@@ -14,6 +14,28 @@ export function decoder<T>(make: () => z.ZodMiniType<T>): Decoder<T> {
   return () => (schema ??= make());
 }
 
+// The scalars below are predicates, because zod's own add about 1 kB to a gzipped browser bundle.
+
+/** Accepts a safe integer. */
+export const integer: Decoder<number> = decoder(() => z.custom<number>(Number.isSafeInteger));
+
+/** Accepts the ID of a member or a lease. */
+export const hexId: Decoder<string> = decoder(() =>
+  z.custom((value) => typeof value === "string" && /^[0-9a-f]+$/.test(value)),
+);
+
+/** Accepts padded base64. */
+export const base64Text: Decoder<string> = decoder(() =>
+  z.custom(
+    (value) => typeof value === "string" && value.length % 4 === 0 && /^[\dA-Za-z+/]*={0,2}$/.test(value),
+  ),
+);
+
+/** Accepts each of `values`. */
+export function oneOf<const T>(...values: readonly T[]): z.ZodMiniType<T> {
+  return z.custom((value) => values.some((allowed) => allowed === value));
+}
+
 /** Accepts any valid JSON. */
 export const jsonDecoder: Decoder<unknown> = decoder(() => z.custom((value) => value !== undefined));
 

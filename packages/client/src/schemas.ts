@@ -4,7 +4,7 @@
 
 import * as z from "zod/mini";
 import { _default as withDefault } from "zod/mini";
-import { decoder, parseJson } from "./decoder.ts";
+import { decoder, hexId, integer, oneOf, parseJson } from "./decoder.ts";
 import type { Decoder } from "./decoder.ts";
 import type { EtcdErrorFields } from "./errors.ts";
 
@@ -155,8 +155,8 @@ export interface Version {
   readonly etcdcluster: string;
 }
 
-const index: Decoder<number> = decoder(() => z.int().check(z.nonnegative()));
-const count: Decoder<number> = decoder(() => z.number().check(z.nonnegative()));
+const index: Decoder<number> = decoder(() => z.custom((value) => Number.isSafeInteger(value) && value >= 0));
+const count: Decoder<number> = decoder(() => z.custom((value) => Number.isFinite(value) && value >= 0));
 
 /** Decodes a missing field as null. */
 function orNull<T>(schema: z.ZodMiniType<T>): z.ZodMiniType<T | null> {
@@ -168,9 +168,11 @@ const node: Decoder<Node> = decoder(() =>
     key: withDefault(z.string(), ""),
     value: orNull(z.string()),
     dir: withDefault(z.boolean(), false),
-    ttl: orNull(z.int()),
+    ttl: orNull(integer()),
     expiration: orNull(z.string()),
-    nodes: orNull(z.lazy(() => z.array(node()))),
+    get nodes() {
+      return orNull(z.array(node()));
+    },
     createdIndex: withDefault(index(), 0),
     modifiedIndex: withDefault(index(), 0),
   }),
@@ -178,7 +180,7 @@ const node: Decoder<Node> = decoder(() =>
 
 /** Validates an {@link Action}. */
 export const actionDecoder: Decoder<Action> = decoder(() =>
-  z.enum(["get", "set", "create", "update", "delete", "compareAndSwap", "compareAndDelete", "expire"]),
+  oneOf("get", "set", "create", "update", "delete", "compareAndSwap", "compareAndDelete", "expire"),
 );
 
 /** `/v2/keys` */
@@ -193,7 +195,7 @@ export const keyEventDecoder: Decoder<KeyEvent> = decoder(() =>
 /** `/v2/members/leader` and POST `/v2/members` */
 export const memberDecoder: Decoder<Member> = decoder(() =>
   z.object({
-    id: z.string().check(z.regex(/^[0-9a-f]+$/)),
+    id: hexId(),
     name: z.string(),
     peerURLs: z.array(z.string()),
     clientURLs: z.array(z.string()),
@@ -226,8 +228,8 @@ export const selfStatsDecoder: Decoder<SelfStats> = decoder(() =>
 export const leaderStatsDecoder: Decoder<LeaderStats> = decoder(() =>
   z.object({
     leader: z.string(),
-    followers: z.record(
-      z.string(),
+    followers: z.catchall(
+      z.object({}),
       z.object({
         latency: z.object({
           current: count(),
@@ -271,28 +273,27 @@ export const versionDecoder: Decoder<Version> = decoder(() =>
 
 /** `/health` */
 export const healthDecoder: Decoder<{ health: string }> = decoder(() =>
-  z.object({ health: z.enum(["true", "false"]) }),
+  z.object({ health: oneOf("true", "false") }),
 );
 
 const serverError = decoder(() =>
-  z.union([
-    z.object({
-      errorCode: z.int(),
-      message: z.string(),
-      cause: withDefault(z.string(), ""),
-      index: withDefault(index(), 0),
-    }),
-    z.object({ message: z.string() }),
-  ]),
+  z.object({
+    errorCode: integer(),
+    message: z.string(),
+    cause: withDefault(z.string(), ""),
+    index: withDefault(index(), 0),
+  }),
 );
+const errorWithoutCode = decoder(() => z.object({ message: z.string() }));
 
 /** Parses an error response from any of the APIs. Returns null if the body is not an error. */
 export function parseServerError(
   body: string,
 ): Pick<EtcdErrorFields, "errorCode" | "message" | "etcdCause" | "index"> | null {
-  const result = serverError().safeParse(parseJson(body));
-  if (!result.success) return null;
-  const error = result.data;
-  if (!("errorCode" in error)) return { errorCode: null, message: error.message, etcdCause: "", index: null };
-  return { errorCode: error.errorCode, message: error.message, etcdCause: error.cause, index: error.index };
+  const json = parseJson(body);
+  const error = serverError().safeParse(json).data;
+  if (error !== undefined)
+    return { errorCode: error.errorCode, message: error.message, etcdCause: error.cause, index: error.index };
+  const message = errorWithoutCode().safeParse(json).data?.message;
+  return message === undefined ? null : { errorCode: null, message, etcdCause: "", index: null };
 }

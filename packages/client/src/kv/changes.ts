@@ -5,7 +5,7 @@
 // seconds of the server's history.
 
 import * as z from "zod/mini";
-import { decode, decoder } from "../decoder.ts";
+import { decode, decoder, integer } from "../decoder.ts";
 import { ClientError } from "../errors.ts";
 import type { EtcdError } from "../errors.ts";
 import { checkOptions } from "../ignored-options.ts";
@@ -76,14 +76,14 @@ const COMMENT = ":";
 
 const changesDecoder = decoder(() =>
   z.object({
-    index: z.int(),
+    index: integer(),
     events: z.array(
       z.object({ action: actionDecoder(), node: wireNodeDecoder(), prevNode: z.optional(wireNodeDecoder()) }),
     ),
   }),
 );
-const progressDecoder = decoder(() => z.object({ index: z.int() }));
-const gapDecoder = decoder(() => z.object({ from: z.int(), through: z.int() }));
+const progressDecoder = decoder(() => z.object({ index: integer() }));
+const gapDecoder = decoder(() => z.object({ from: integer(), through: integer() }));
 
 /** Returns the cursor at the start of a watch. `from` is taken to refer to the cluster that responded last. */
 export function cursorOf(options: ChangesOptions, { requester }: WatchDeps): Cursor {

@@ -3,7 +3,7 @@
 
 import * as z from "zod/mini";
 import { _default as withDefault } from "zod/mini";
-import { decoder } from "../decoder.ts";
+import { base64Text, decoder, integer } from "../decoder.ts";
 import type { Decoder } from "../decoder.ts";
 import { RAW_BYTE_SURROGATE_BASE, base64, cleanKey } from "../percent-encoding.ts";
 import type { Value } from "../percent-encoding.ts";
@@ -23,15 +23,15 @@ export interface WireNode extends Pick<Node, "key" | "dir" | "createdIndex" | "m
 export const wireNodeDecoder: Decoder<WireNode> = decoder(() =>
   z.object({
     key: withDefault(z.string(), ""),
-    keyBase64: z.optional(z.base64()),
+    keyBase64: z.optional(base64Text()),
     value: z.optional(z.string()),
-    valueBase64: z.optional(z.base64()),
+    valueBase64: z.optional(base64Text()),
     dir: withDefault(z.boolean(), false),
-    ttl: z.optional(z.int()),
+    ttl: z.optional(integer()),
     expiration: z.optional(z.string()),
     lease: z.optional(z.string()),
-    createdIndex: withDefault(z.int(), 0),
-    modifiedIndex: withDefault(z.int(), 0),
+    createdIndex: withDefault(integer(), 0),
+    modifiedIndex: withDefault(integer(), 0),
   }),
 );
 

@@ -1,7 +1,7 @@
 // Feature detection (GET /kv/features).
 
 import * as z from "zod/mini";
-import { decode, decoder } from "../decoder.ts";
+import { decode, decoder, integer } from "../decoder.ts";
 import type { Decoder } from "../decoder.ts";
 import type { ServerOptions } from "../stats.ts";
 import type { Requester } from "../transport/requester.ts";
@@ -16,7 +16,7 @@ export interface Features {
 }
 
 const featuresDecoder: Decoder<Features> = decoder(() =>
-  z.object({ level: z.int(), features: z.array(z.string()) }),
+  z.object({ level: integer(), features: z.array(z.string()) }),
 );
 
 /** See {@link Client.features}. */

@@ -2,7 +2,7 @@
 
 import * as z from "zod/mini";
 import type { ClientCore } from "../client-core.ts";
-import { decode, decoder } from "../decoder.ts";
+import { decode, decoder, hexId } from "../decoder.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { linkSignals } from "../link-signals.ts";
 import { checkTtl, heartbeat } from "../recipes/heartbeat.ts";
@@ -18,7 +18,7 @@ export interface LeaseOptions extends RequestOptions {
   readonly ttl: number;
 }
 
-const grantDecoder = decoder(() => z.object({ id: z.string().check(z.regex(/^[0-9a-f]+$/)) }));
+const grantDecoder = decoder(() => z.object({ id: hexId() }));
 
 /** A lease that is renewed three times per TTL until you revoke it, directly or with `await using`. */
 export class Lease implements AsyncDisposable {

@@ -1,7 +1,7 @@
 // Listings (GET /kv/list): a directory's nodes at one store index, streamed as JSON lines.
 
 import * as z from "zod/mini";
-import { decode, decoder } from "../decoder.ts";
+import { decode, decoder, integer, oneOf } from "../decoder.ts";
 import { ClientError } from "../errors.ts";
 import { encodeParameters, keyPath } from "../percent-encoding.ts";
 import type { Node } from "../schemas.ts";
@@ -27,8 +27,8 @@ export interface ListOptions extends ReadOptions {
   readonly unchangedSince?: number | undefined;
 }
 
-const headDecoder = decoder(() => z.object({ index: z.int() }));
-const endDecoder = decoder(() => z.object({ end: z.literal(true), more: z.boolean() }));
+const headDecoder = decoder(() => z.object({ index: integer() }));
+const endDecoder = decoder(() => z.object({ end: oneOf(true), more: z.boolean() }));
 
 /** The nodes of a directory, with siblings in byte order. Each iteration sends a new request. */
 export class Listing implements AsyncIterable<Node> {

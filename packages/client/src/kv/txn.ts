@@ -2,7 +2,7 @@
 
 import * as z from "zod/mini";
 import { brand } from "../brand.ts";
-import { decode, decoder, parseJson } from "../decoder.ts";
+import { decode, decoder, integer, parseJson } from "../decoder.ts";
 import { ClientError } from "../errors.ts";
 import { CONDITIONS, checkOptions, checkSpelling } from "../ignored-options.ts";
 import { checkValue } from "../percent-encoding.ts";
@@ -73,12 +73,12 @@ const UNSUPPORTED_IN_WRITE = [...CONDITIONS, "refresh"] as const;
 
 const resultDecoder = decoder(() =>
   z.object({
-    index: z.int(),
+    index: integer(),
     reads: z.optional(z.array(z.nullable(wireNodeDecoder()))),
     writes: z.optional(z.array(wireNodeDecoder())),
   }),
 );
-const failedCheckDecoder = decoder(() => z.object({ failed: z.object({ check: z.int() }) }));
+const failedCheckDecoder = decoder(() => z.object({ failed: z.object({ check: integer() }) }));
 
 /**
  * Builds a transaction. Each method adds an operation and returns the same builder. Checks and reads see the
