@@ -153,7 +153,10 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "1ca0a4b9",
     name: "a failed password lookup is permanent",
-    edits: [["client/src/transport/credentials.ts", "throw markTransient(new", "throw (new"]],
+    edits: [
+      ["client/src/transport/credentials.ts", "throw markTransient(new", "throw (new"],
+      ["client/src/transport/contact-history.ts", "return this.hasLoggedIn;", "return false;"],
+    ],
     client: true,
     seed: 7,
   },
