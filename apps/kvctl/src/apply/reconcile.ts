@@ -66,7 +66,7 @@ export async function reconcile(
   // Only etcd knows how large a gateway's transaction may be, so --batches writes single keys there.
   const hasTxn = level >= 1 || (features.includes("txn-write") && !flags.has("batches"));
   const noTxn = features.includes("level")
-    ? "transactions require feature level 1"
+    ? "transactions require feature level 1 (to enable it, run kvctl cluster upgrade)"
     : "this server has no transactions";
   const root = rootOf(directory);
   const target = { client, signal, root, hasKvApi: features.includes("list") };
