@@ -80,8 +80,8 @@ test.each([
   expect(new Set(named)).toStrictEqual(new Set(flags));
 });
 
-test("the sizing page's connection limits are those of kvd", () => {
-  const page = readFileSync(join(ROOT, "docs/deploy/sizing.md"), "utf8").replaceAll(",", "");
+test("the documented connection limits are those of kvd", () => {
+  const page = readFileSync(join(ROOT, "docs/reference/resource-limits.md"), "utf8").replaceAll(",", "");
   const rows = page.match(/^\| +\d+ \|(?: +\d+ MiB \|){4}(?: +\d+ \|){2}$/gm);
 
   expect(rows.length).toBeGreaterThan(0);

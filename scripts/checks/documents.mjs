@@ -27,7 +27,11 @@ export function readDocument(path) {
   const spans = [...text.matchAll(/(?<!`)`([^`\n]+)`(?!`)/g)].map(([, span]) => span);
   const prose = text.replaceAll(/`[^`\n]*`/g, "``");
   const links = [...prose.matchAll(/\]\(([^)\s]+)\)/g)].map(([, target]) => target);
-  return { path, blocks, spans, links, anchors: anchorsOf(text) };
+  return { path, blocks, spans, links, anchors: [...anchorsOf(text), ...explicitAnchorsOf(text)] };
+}
+
+function explicitAnchorsOf(text) {
+  return [...text.matchAll(/<a id="([^"]+)">/g)].map(([, id]) => id);
 }
 
 /** Computes GitHub's heading anchors: lower case, dashes for spaces, no punctuation, duplicates numbered. */

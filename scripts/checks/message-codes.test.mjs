@@ -3,7 +3,7 @@
 import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { ROOT } from "./documents.mjs";
+import { readDocument, ROOT } from "./documents.mjs";
 
 const CODE = "[a-z][a-z0-9]*(?:-[a-z0-9]+)+";
 
@@ -25,8 +25,10 @@ function codesIn(path) {
 
 const sources = globSync("{packages/*,apps/kvd}/src/**/*.ts", { cwd: ROOT });
 const codes = new Set(sources.filter((path) => !/\.test\.ts$|\/testing\//.test(path)).flatMap(codesIn));
-const headings = read("docs/operate/troubleshooting.md").matchAll(new RegExp(`^### (${CODE})$`, "gm"));
-const entries = [...headings].map(([, code]) => code);
+const PAGE = "docs/operate/troubleshooting.md";
+// Codes that share an entry are listed in one heading.
+const headings = read(PAGE).matchAll(new RegExp(`^### (${CODE}(?:, ${CODE})*)$`, "gm"));
+const entries = [...headings].flatMap(([, list]) => list.split(", "));
 
 test("every message code has a troubleshooting entry", () => {
   expect([...codes].filter((code) => !entries.includes(code))).toStrictEqual([]);
@@ -35,6 +37,16 @@ test("every message code has a troubleshooting entry", () => {
 test("every troubleshooting entry has a message code", () => {
   expect(entries.length).toBeGreaterThan(0);
   expect(entries.filter((code) => !codes.has(code))).toStrictEqual([]);
+});
+
+test("every message code is an anchor of the page", () => {
+  const { anchors } = readDocument(PAGE);
+
+  expect(entries.filter((code) => !anchors.includes(code))).toStrictEqual([]);
+});
+
+test("every entry has text of its own", () => {
+  expect(read(PAGE).match(/^### .*(?=\s+(<a id.*\s+)?(#|(?![^])))/gm)).toBeNull();
 });
 
 test("no code has two entries", () => {

@@ -20,7 +20,7 @@ const CLIENTS_SHARE_MIN = 0.25;
 const CLIENT_BYTES = 16_384;
 const HEAP_SHARE = 0.5;
 
-/** The resident cost of a connection, including its kernel socket. docs/deploy/sizing.md has the measurements. */
+/** The resident cost of a connection, including its kernel socket. See docs/reference/resource-limits.md. */
 const PLAIN_BYTES: Readonly<Record<EngineName, number>> = { kv: 12 * 1024, node: 24 * 1024 };
 const TLS_BYTES = 80 * 1024;
 
