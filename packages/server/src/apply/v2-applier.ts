@@ -74,6 +74,9 @@ export class V2Applier {
         store.deleteExpired(request.time);
         if (request.leaseTickMs !== undefined) this.#txns.tick(request.leaseTickMs);
         if (request.time !== 0n) this.indexTimes.record(store.index, Number(request.time / 1_000_000n));
+        // Rounding up keeps a change from counting as made before its time.
+        if (request.time > 0n)
+          store.changes.addTimestamp(store.index, Number((request.time + 999_999n) / 1_000_000n));
         return null;
       case "GET":
       case "HEAD":

@@ -5,12 +5,15 @@
 
 import type { StoreEvent } from "../event.ts";
 import type { EventHistory } from "../event-history.ts";
+import type { NodeView } from "../node.ts";
 import { PackedEvents } from "./packed-events.ts";
+import { Timestamps, type Timestamp } from "./timestamps.ts";
 
 /** The changes that a store remembers, in index order. */
 export class ChangeLog {
   #recent: EventHistory;
   #older = new PackedEvents();
+  #timestamps = new Timestamps();
   #limitBytes = 0;
   #startIndex = 1;
 
@@ -61,6 +64,45 @@ export class ChangeLog {
   }
 
   /**
+   * Iterates over the leader's clock readings, oldest first, each with the store index after its SYNC entry and the
+   * expirations that it caused. A change has the time of the first reading whose index is at least its own, except
+   * that changes up to the first reading may be much older. Do not write during iteration.
+   *
+   * @internal
+   */
+  timestamps(): Iterable<Timestamp> {
+    return this.#timestamps;
+  }
+
+  /**
+   * Records the leader's clock after a SYNC entry has been applied.
+   *
+   * @internal
+   */
+  addTimestamp(index: number, unixMs: number): void {
+    this.#timestamps.add(index, unixMs);
+    this.trim();
+  }
+
+  /**
+   * Returns the directory that an event of this log removed, with its descendants, or null if it is not kept.
+   *
+   * @internal
+   */
+  removedBy(_event: StoreEvent): NodeView | null {
+    return null;
+  }
+
+  /**
+   * Reports whether the log had dropped an event's values when it returned the event. They are then null.
+   *
+   * @internal
+   */
+  isLost(_event: StoreEvent): boolean {
+    return false;
+  }
+
+  /**
    * Switches to the history of a snapshot. If the snapshot continues this log, the events before it are kept.
    *
    * @internal
@@ -70,6 +112,8 @@ export class ChangeLog {
     const [oldest] = recent.from(0);
     this.#recent = recent;
     recent.onEvict = this.#add;
+    // The snapshot skips SYNC entries, so its changes would get the time of a much later one.
+    this.#timestamps = new Timestamps();
     if (isContinuation) {
       const boundary = oldest?.etcdIndex ?? Number.POSITIVE_INFINITY;
       previous.evictBefore(boundary);
@@ -92,6 +136,7 @@ export class ChangeLog {
     const capacityBytes = Math.min(this.#limitBytes, this.#recent.limitBytes) - this.#recent.sizeBytes;
     const older = this.#older;
     while (older.sizeBytes > capacityBytes && older.length > 0) this.#startIndex = older.shift() + 1;
+    this.#timestamps.evictBefore(this.#startIndex - 1);
   }
 
   readonly #add = (event: StoreEvent, costBytes: number): void => this.#older.push(event, costBytes);
