@@ -29,6 +29,7 @@ import { segmentAt, segmentsFrom, UNFINISHED_SUFFIX } from "./segment.ts";
 import type { Segment } from "./segment.ts";
 import { SegmentFile } from "./segment-file.ts";
 import { SegmentLocks } from "./segment-locks.ts";
+import { StoredFile } from "./stored-file.ts";
 import { FsyncTimer } from "./inline-fsync.ts";
 
 /**
@@ -286,6 +287,17 @@ export class Wal implements AsyncDisposable {
       if (totalBytes >= sizeBytes) return count;
     }
     return Infinity;
+  }
+
+  /**
+   * Lists the segments, oldest first. The open one ends with its last complete write.
+   *
+   * @internal
+   */
+  listFiles(): Promise<StoredFile[]> {
+    const { segment, sizeBytes } = this.#writerOrThrow().file;
+    const names = this.#segments.map(({ name }) => name);
+    return StoredFile.list(this.#options.fileSystem, this.#directory, names, { [segment.name]: sizeBytes });
   }
 
   /**

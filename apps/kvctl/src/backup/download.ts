@@ -44,9 +44,7 @@ export async function downloadBackup(call: Call, options: DownloadOptions): Prom
     printer.keepPromptsOffStdout();
   }
   await using session = await call.connect({ lists: true, writes: !isStale });
-  const { client } = session;
-  // A download has no time limit, unless --total-timeout sets one.
-  const signal = globals.listing.totalTimeoutMs === globals.totalTimeoutMs ? session.signal : undefined;
+  const { client, downloadSignal: signal } = session;
   const endpoint = isStale ? await mostAdvanced(client, call) : undefined;
   const chunks = verified(
     client.download(`/kv/backup?record=false&stale=${isStale}`, { signal, endpoint }),

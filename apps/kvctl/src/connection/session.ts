@@ -32,6 +32,8 @@ export interface Session extends AsyncDisposable {
   readonly client: Client;
   /** Aborted when --total-timeout expires. Watches do not use it. */
   readonly signal: AbortSignal | undefined;
+  /** Like `signal`, but only if the user has set --total-timeout. A download otherwise has no time limit. */
+  readonly downloadSignal: AbortSignal | undefined;
   /** Whether the endpoints are the members' advertised URLs. */
   readonly isAdvertised: boolean;
   /** The endpoints that the user gave or DNS returned, before any sync. */
@@ -125,6 +127,7 @@ export async function openSession(options: SessionOptions): Promise<Session> {
   return {
     client,
     signal,
+    downloadSignal: globals.listing.totalTimeoutMs === globals.totalTimeoutMs ? signal : undefined,
     isAdvertised,
     configured,
     clusterIds: transport.clusterIds,

@@ -154,7 +154,6 @@ async function checkUnchanged(timeline: Timeline, subtree: Subtree, from: number
 }
 
 async function stateAfterEntry(timeline: Timeline, subtree: Subtree, raftIndex: number): Promise<PastState> {
-  // The first base is at index 0.
   const base = timeline.bases.findLast(({ position }) => position.index <= raftIndex)!;
   const state = await base.load();
   const { error, metadata } = await replay(timeline, base, state, (entry) => {

@@ -9,13 +9,13 @@ import type { Entry, SnapshotMeta } from "@kv/raft";
 import { committedEntries } from "@kv/server/internal";
 import { BackupError, StoredState, summarize } from "@kv/server/stored";
 import type { BackupHeader } from "@kv/server/stored";
-import { nodeFileSystem, scanLog } from "@kv/wal";
-import type { LogScan, LogVisitor, SnapshotPosition } from "@kv/wal";
+import { nodeFileSystem, scanLog, WalError } from "@kv/wal";
+import type { FileSystem, LogScan, LogVisitor, SnapshotPosition } from "@kv/wal";
 import { readSnapshots, Snapshotter } from "@kv/wal/snap";
 import { sourceName } from "../backup/source.ts";
 import { decodeBackup } from "../data/inspect-backup.ts";
 import { findMember, unreadable } from "../data/locate.ts";
-import { failure } from "../errors/kvctl-error.ts";
+import { failure, KvctlError } from "../errors/kvctl-error.ts";
 import type { Printer } from "../io/print.ts";
 
 /** A snapshot, a backup, or the empty state before the first entry. */
@@ -32,9 +32,14 @@ export interface Backup extends Base {
 /** A member's files. */
 export interface Timeline {
   readonly walDir: string;
+  readonly fileSystem: FileSystem;
+  /** A raft index that the member has reported as committed and written, or 0. */
+  readonly commit: number;
   /** Oldest first. The WAL may no longer continue from the oldest ones. */
   readonly bases: readonly Base[];
 }
+
+type Wal = Omit<Timeline, "bases">;
 
 /** A SYNC entry is smaller than this, so larger entries need no decoding to find the time. */
 const SYNC_BYTES_MAX = 128;
@@ -43,6 +48,12 @@ const NANOS_PER_MS = 1_000_000n;
 const CLOCK_SKEW_MAX_MS = 60_000;
 
 const NO_MEMBERS = { voters: [], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false };
+
+/** The state before the first entry. */
+export const EMPTY_BASE: Base = {
+  position: { index: 0, term: 0 },
+  load: () => Promise.resolve(emptyState()),
+};
 
 /** @throws {KvctlError} if the file is not a complete backup */
 export async function openBackup(file: string, printer: Printer): Promise<Backup> {
@@ -62,17 +73,18 @@ export async function openTimeline(
 ): Promise<Timeline> {
   const place = await findMember(dataDir, walDir);
   const snapshotter = new Snapshotter(place.snap, { fileSystem: nodeFileSystem });
-  const bases: Base[] = [{ position: { index: 0, term: 0 }, load: () => Promise.resolve(emptyState()) }];
+  const bases: Base[] = [EMPTY_BASE];
   for await (const { snapshot } of readSnapshots(place.snap, nodeFileSystem)) {
     if (snapshot === null) continue; // the replay from an older base covers a corrupt snapshot
     const source = snapshotter.source(snapshot.meta, snapshot.data?.length ?? 0);
     bases.push(baseAt(snapshot.meta, () => source.read()));
   }
+  const wal = { walDir: place.wal, fileSystem: nodeFileSystem, commit: 0 };
   if (backup !== null) {
-    await checkContinues(place.wal, backup);
+    await checkContinues(wal, backup);
     bases.push(backup);
   }
-  return { walDir: place.wal, bases: bases.toSorted((a, b) => a.position.index - b.position.index) };
+  return { ...wal, bases: bases.toSorted((a, b) => a.position.index - b.position.index) };
 }
 
 /**
@@ -80,7 +92,7 @@ export async function openTimeline(
  * applies the entries, pass their `state`, which can prove more of them committed.
  */
 export async function readCommitted(
-  { walDir }: Timeline,
+  wal: Wal,
   base: Base,
   visit: (entry: Entry) => boolean,
   state: StoredState | null = null,
@@ -89,9 +101,33 @@ export async function readCommitted(
   const onSettled = (entries: Iterable<Entry>): void => {
     for (const entry of entries) isWanted &&= visit(entry);
   };
-  const log = await scan(walDir, base, { onSettled, isDone: () => !isWanted });
-  onSettled(committedEntries(log, state));
+  const log = await scan(wal, base, { onSettled, isDone: () => !isWanted });
+  // Before an error, the last entries may be those of a deposed leader.
+  const commit = Math.max(log.hardState.commit, log.error === null ? wal.commit : 0);
+  onSettled(committedEntries({ ...log, hardState: { ...log.hardState, commit } }, state));
+  if (isWanted && log.error === null && log.lastIndex < wal.commit)
+    throw failure(`the member's WAL ends before its committed entry ${wal.commit}; try another member`);
   return log;
+}
+
+/**
+ * Returns the state of an unreadable snapshot at `raftIndex`, by replaying the WAL from an older base.
+ *
+ * @throws {WalError} `E_NO_SNAPSHOT` if there is no such base, or the WAL is not continuous
+ */
+export async function rebuild(wal: Wal, older: Base | undefined, raftIndex: number): Promise<StoredState> {
+  if (older !== undefined) {
+    const state = await older.load();
+    await readCommitted(wal, older, (entry) => {
+      state.apply(entry);
+      return entry.index < raftIndex;
+    });
+    if (state.index === raftIndex) return state;
+  }
+  throw new WalError(
+    "E_NO_SNAPSHOT",
+    `the snapshot of entry ${raftIndex} is corrupt or has just been purged`,
+  );
 }
 
 /** Returns the leader's clock in a SYNC entry, rounded up, or null if the entry has no time. */
@@ -103,10 +139,10 @@ export function timeOf(entry: Entry): number | null {
   return Number((summary.request.time + NANOS_PER_MS - 1n) / NANOS_PER_MS);
 }
 
-async function checkContinues(walDir: string, backup: Backup): Promise<void> {
+async function checkContinues(wal: Wal, backup: Backup): Promise<void> {
   const { clusterId, raftIndex, raftTerm, time } = backup.header;
   const seen = { term: 0, unixMs: 0, isPast: false };
-  const { metadata, error, hasSnapshotRecord } = await scan(walDir, backup, {
+  const { metadata, error, hasSnapshotRecord } = await scan(wal, backup, {
     onEntry: (entry) => {
       if (entry.index === raftIndex) seen.term = entry.term;
       if (entry.index <= raftIndex) seen.unixMs = timeOf(entry) ?? seen.unixMs;
@@ -129,11 +165,15 @@ function unusableBackup(problem: string): Error {
   return failure(`${problem}; pass another backup, or --backup without --data-dir`);
 }
 
-function scan(walDir: string, { position }: Base, visitor: LogVisitor): Promise<LogScan> {
-  return scanLog(walDir, { at: position, fileSystem: nodeFileSystem, visitor });
+function scan({ walDir, fileSystem }: Wal, { position }: Base, visitor: LogVisitor): Promise<LogScan> {
+  return scanLog(walDir, { at: position, fileSystem, visitor }).catch((error: unknown) => {
+    // A failed download has its own message.
+    throw error instanceof WalError && error.cause instanceof KvctlError ? error.cause : error;
+  });
 }
 
-function baseAt(meta: SnapshotMeta, read: () => AsyncIterable<Uint8Array>): Base {
+/** Returns the base for a snapshot whose state `read` yields. */
+export function baseAt(meta: SnapshotMeta, read: () => AsyncIterable<Uint8Array>): Base {
   const load = async (): Promise<StoredState> => {
     const { store } = emptyState();
     await store.recoverInSlices(read(), { pause: setImmediate });

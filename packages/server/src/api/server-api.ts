@@ -7,6 +7,7 @@ import type { Maintenance } from "./maintenance-api.ts";
 import type { Request } from "../entries/v2/request.ts";
 import type { LeaseService, LeaseStatus, TxnService } from "./txn-api.ts";
 import type { UsageService } from "./usage-api.ts";
+import type { FileService } from "./files-api.ts";
 import type { LocalState } from "./local-state.ts";
 import type { Result } from "../entries/v2/result.ts";
 
@@ -162,6 +163,8 @@ export interface Server {
   readonly usage?: UsageService;
   /** Backups, state comparison, leader transfer and learners. Absent on a gateway. */
   readonly maintenance?: Maintenance;
+  /** The snapshots and WAL segments. Absent without a data directory. @internal */
+  readonly files?: FileService | undefined;
   /** Returns the approximate ages of store indexes at a Unix time. Absent on a gateway. @internal */
   indexAges?(nowMs: number): IndexAges;
   /**

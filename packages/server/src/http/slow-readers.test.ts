@@ -111,7 +111,9 @@ test("the sweep covers every streaming route of the route table", async () => {
     /ndjson|event-stream|octet-stream/.test(JSON.stringify(paths[path])),
   );
   expect(streaming).toContain("/kv/watch");
-  for (const path of streaming) expect(READERS.join()).toContain(path.replace(/\{.*/, ""));
+  // A download of a file retains nothing of the store. kv/files.test.ts covers its reservation.
+  for (const path of streaming.filter((one) => one !== "/kv/files/{file}"))
+    expect(READERS.join()).toContain(path.replace(/\{.*/, ""));
 });
 
 test("rejects watches of many keys at the limit, and still accepts a watch of one key", async () => {

@@ -18,6 +18,8 @@ import { RELEASE, releaseOf, requestTimeoutMs, type ServerConfig } from "../conf
 import { BackgroundTasks } from "./background-tasks.ts";
 import { HealthMonitor } from "../diagnostics/health-monitor.ts";
 import { peerHandler } from "../http/peer-handler.ts";
+import { FileServer } from "../maintenance/file-server.ts";
+import type { FileService } from "../api/files-api.ts";
 import { MemberMaintenance } from "../maintenance/maintenance.ts";
 import type { Maintenance } from "../api/maintenance-api.ts";
 import { capacityOf, collectMetrics, type Counts } from "./collect-metrics.ts";
@@ -77,6 +79,8 @@ export class EtcdServer implements Server, AsyncDisposable {
   readonly localState: LocalState;
   /** @internal */
   readonly usage: UsageService;
+  /** @internal */
+  readonly files: FileService | undefined;
 
   readonly #config: ServerConfig;
   readonly #clock: Clock;
@@ -158,6 +162,16 @@ export class EtcdServer implements Server, AsyncDisposable {
       addMember: (peerUrls, learner) => this.#reconfigurer.add(peerUrls, learner),
       promoteMember: (id) => this.#reconfigurer.promote(id),
     });
+    const { listFiles } = started.storage;
+    this.files =
+      listFiles &&
+      new FileServer({
+        listFiles,
+        clock,
+        timeoutMs: requestTimeoutMs(config),
+        appliedIndex: () => this.raftIndex,
+        savedIndex: () => this.#stack.node.status().unstableOffset - 1,
+      });
     this.#readiness = new StartReadiness({
       clock,
       timeoutMs: requestTimeoutMs(config),

@@ -25,6 +25,8 @@ export interface MemberStorage extends StableStorage {
   ): Promise<readonly string[]>;
   /** Whether a restart would find the WAL. Writes to a deleted file succeed, so they do not reveal this. */
   hasLog(): Promise<boolean>;
+  /** @internal Absent without a data directory. */
+  readonly listFiles?: DiskStorage["listFiles"];
 }
 
 /** Adapts the storage of `@kv/wal`. */
@@ -40,6 +42,7 @@ export function diskStorage(
     save: (batch) => disk.save(batch),
     saveSnapshot: (snapshot) => disk.saveSnapshot(snapshot),
     raiseFormat: (format) => disk.raiseFormat(format),
+    listFiles: () => disk.listFiles(),
     close: () => disk.close(),
     purge: ({ maxSnapshots, maxWals }, historyBytes = 0, minWalBytes = 0) =>
       disk.purge({ maxSnapshots, maxSegments: maxWals, historyBytes, minWalBytes }, { isSlow: true }),

@@ -13,6 +13,7 @@ import { readFile } from "../log-reader.ts";
 import { purgeOldest } from "../purge.ts";
 import { BROKEN_SUFFIX, hex16, UNFINISHED_SUFFIX } from "../segment.ts";
 import { recreateFile } from "../segment-file.ts";
+import { StoredFile } from "../stored-file.ts";
 import type { WalLogger } from "../options.ts";
 import {
   decodeSnapshotFile,
@@ -26,6 +27,7 @@ import { IncrementalDeleter } from "./incremental-delete.ts";
 import { checkStateFile, readState, type StoredSnapshot } from "./state-reader.ts";
 
 const SUFFIX = ".snap";
+const NAME = /^[0-9a-f]{16}-[0-9a-f]{16}\.snap$/;
 
 /** The maximum size of one write, which keeps each checksum call under a millisecond. */
 const WRITE_BYTES = 1024 * 1024;
@@ -163,6 +165,16 @@ export class Snapshotter {
       () => true,
       this.#deleter,
     );
+  }
+
+  /**
+   * Lists the snapshots, oldest first.
+   *
+   * @internal
+   */
+  async listFiles(): Promise<StoredFile[]> {
+    const names = (await this.#names(true)).filter((name) => NAME.test(name));
+    return StoredFile.list(this.#fileSystem, this.#directory, names);
   }
 
   /** Makes a throttled `purge` finish at full speed. Call it before shutting down. */

@@ -7,6 +7,7 @@ import { reasonOf } from "../errors.ts";
 import type { DirectoryLock } from "../lock.ts";
 import type { WalLogger, SaveOptions } from "../options.ts";
 import type { SnapshotChunks, Snapshotter } from "../snap/snapshotter.ts";
+import type { StoredFile } from "../stored-file.ts";
 import type { Wal } from "../wal.ts";
 import type { MarkedFormat } from "../record.ts";
 
@@ -119,6 +120,16 @@ export class DiskStorage implements StableStorage {
     if (maxSegments > 0 && minWalBytes > 0)
       maxSegments = Math.max(maxSegments, await wal.countSegmentsHolding(minWalBytes));
     return [...snapshots, ...(await wal.purge({ maxSegments }))];
+  }
+
+  /**
+   * Lists the files, oldest first. The segments are listed last, so they have the record of every snapshot.
+   *
+   * @internal
+   */
+  async listFiles(): Promise<{ readonly snapshots: StoredFile[]; readonly segments: StoredFile[] }> {
+    const { wal, snapshotter } = this.#parts;
+    return { snapshots: await snapshotter.listFiles(), segments: await wal.listFiles() };
   }
 
   /** Closes the WAL cleanly and unlocks the directory. */

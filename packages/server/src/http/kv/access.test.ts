@@ -104,7 +104,13 @@ test("every root route that changes state or exports data logs its user", async 
     await router(request);
     if (notice.mock.lastCall?.[1]?.["by"] !== "root") unlogged.push(lineOf(route));
   }
-  expect(unlogged).toEqual(["GET /kv/leases", "POST /kv/verify", "GET /kv/top", "GET /ui/api/leases"]);
+  expect(unlogged).toEqual([
+    "GET /kv/leases",
+    "POST /kv/verify",
+    "GET /kv/top",
+    "GET /kv/files",
+    "GET /ui/api/leases",
+  ]);
 });
 
 /** The routes by request line. Each test sends requests to its own member. */

@@ -108,6 +108,8 @@ test("with authentication enabled, a guest can only list the members", async () 
     ["GET", "/kv/backup"],
     ["GET", "/kv/backup?stale=true"],
     ["POST", "/kv/backup/record"],
+    ["GET", "/kv/files"],
+    ["GET", `/kv/files/x.wal?member=${server.id}`],
     ["POST", "/kv/verify"],
     ["POST", "/kv/leader"],
     ["POST", "/kv/members"],

@@ -7,6 +7,7 @@ import { Pacer } from "../../streams/pacer.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
 import { consulRoutes } from "../consul/routes.ts";
 import { openApiDocument } from "../openapi/document.ts";
+import { fileRoutes } from "./files.ts";
 import { levelRoutes } from "./level.ts";
 import { leaseRoutes } from "./leases.ts";
 import { maintenanceRoutes } from "./maintenance.ts";
@@ -30,6 +31,7 @@ const FEATURES: readonly ((deps: KvDeps, reads: LocalReads | undefined) => reado
   usageRoutes,
   quotaRoutes,
   consulRoutes,
+  fileRoutes,
 ];
 
 /** Creates the limits that all readers of the local store share, if the server has one. */

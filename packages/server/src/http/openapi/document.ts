@@ -9,6 +9,7 @@ const PATH_PARAMETERS: Readonly<Record<string, string>> = {
   key: "The key without its leading slash. Slashes may be percent-encoded. Empty for the root.",
   user: "A user name.",
   id: "The lease ID.",
+  file: "A name from the list of files.",
 };
 
 /** Returns the operations of `routes` and of /v2/keys. */

@@ -1,0 +1,27 @@
+// The part of the `Server` interface that serves a member's snapshots and WAL segments.
+
+/** @internal */
+export interface FileInfo {
+  readonly name: string;
+  readonly sizeBytes: number;
+}
+
+/**
+ * A member's files, oldest first.
+ *
+ * @internal
+ */
+export interface FileListing {
+  /** The files hold the entries through this index, which are committed even if the WAL does not record that yet. */
+  readonly commit: number;
+  readonly snapshots: readonly FileInfo[];
+  readonly segments: readonly FileInfo[];
+}
+
+/** @internal */
+export interface FileService {
+  /** Lists the files once they hold every applied entry. @throws {EtcdError} 300 if the disk does not keep up. */
+  list(): Promise<FileListing>;
+  /** Returns a file's chunks, or null if it is not listed. The iterator throws if it cannot yield all of them. */
+  open(name: string, signal: AbortSignal | undefined): Promise<AsyncIterable<Uint8Array> | null>;
+}

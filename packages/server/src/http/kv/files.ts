@@ -1,0 +1,74 @@
+// The routes for a member's snapshots and WAL segments. They hold every key and password hash, so they require root.
+
+import type { HttpResponse } from "@kv/rafthttp/http";
+import { ErrorCode, EtcdError } from "@kv/store";
+import { z } from "zod";
+import type { FileService } from "../../api/files-api.ts";
+import { streamHeaders, type KvCall } from "./call.ts";
+import { route, type KvDeps, type Route } from "./route.ts";
+
+const fileQuery = z.strictObject({
+  member: z
+    .string()
+    .max(16)
+    .describe("The ID of the member that listed the file. Any other member responds with error 101."),
+});
+
+/** Creates the file routes. */
+export function fileRoutes(deps: KvDeps): Route[] {
+  const { files, id } = deps.server;
+  return [
+    route({
+      method: "GET",
+      path: "/kv/files",
+      id: "listFiles",
+      summary: "List this member's snapshots and WAL segments; requires root",
+      feature: "files",
+      access: "root",
+      audit: null,
+      responses: () => {
+        const oldestFirst = z.array(z.object({ name: z.string(), sizeBytes: z.int() }));
+        const commit = z.int().describe("A committed raft index that covers every acknowledged write.");
+        return {
+          200: z.object({ member: z.string(), commit, snapshots: oldestFirst, segments: oldestFirst }),
+        };
+      },
+      handle: files
+        ? async (call) => {
+            await call.prepareRead(false, (caller) => caller.requireRoot());
+            return call.json({ member: id, ...(await files.list()) });
+          }
+        : null,
+    }),
+    route({
+      method: "GET",
+      path: "/kv/files/:file",
+      id: "getFile",
+      summary: "Download a snapshot or WAL segment; requires root",
+      feature: "files",
+      access: "root",
+      audit: "exported",
+      query: fileQuery,
+      responses: () => ({ 200: ["application/octet-stream", "The file, with at least its listed size."] }),
+      handle: files ? (call, { query }) => sendFile(call, query.member, files, deps) : null,
+    }),
+  ];
+}
+
+async function sendFile(
+  call: KvCall,
+  member: string,
+  files: FileService,
+  { server, shutdown }: KvDeps,
+): Promise<HttpResponse> {
+  if (member !== server.id) {
+    const error = call.error(new EtcdError(ErrorCode.CompareFailed, `[${member} != ${server.id}]`, 0));
+    call.isAudited = false;
+    // A TCP load balancer chooses a member for each connection, so a retry needs a new one.
+    return { ...error, headers: [...error.headers, ["Connection", "close"]] };
+  }
+  const body = await files.open(call.param, shutdown);
+  if (body === null) throw new EtcdError(ErrorCode.KeyNotFound, "no such file", 0);
+  const headers = call.headers(streamHeaders("application/octet-stream"), server.etcdIndex);
+  return { status: 200, headers, body };
+}

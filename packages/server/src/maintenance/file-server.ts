@@ -1,0 +1,74 @@
+// Streams a member's snapshots and WAL segments, from which kvctl replays past states.
+
+import { ErrorCode, EtcdError } from "@kv/store";
+import type { DiskStorage } from "@kv/wal";
+import type { FileInfo, FileListing, FileService } from "../api/files-api.ts";
+import type { MemoryHolder } from "../memory/memory-holder.ts";
+import type { Clock } from "../runtime/clock.ts";
+
+const CHUNK_BYTES = 256 * 1024;
+/** The pause after each chunk, which limits all downloads together to about 100 MB/s. */
+const CHUNK_PAUSE_MS = 2;
+const SAVE_POLL_MS = 5;
+
+export interface FileServerDeps {
+  readonly listFiles: DiskStorage["listFiles"];
+  readonly clock: Clock;
+  readonly timeoutMs: number;
+  readonly appliedIndex: () => number;
+  readonly savedIndex: () => number;
+}
+
+/** Reads one chunk at a time for all downloads, so that an fsync never waits for a thread of the pool. */
+export class FileServer implements FileService {
+  readonly #deps: FileServerDeps;
+  #queue: Promise<void> = Promise.resolve();
+
+  constructor(deps: FileServerDeps) {
+    this.#deps = deps;
+  }
+
+  async list(): Promise<FileListing> {
+    const { listFiles, clock, timeoutMs, appliedIndex, savedIndex } = this.#deps;
+    const commit = appliedIndex();
+    // The other members can commit an entry before this one has written it.
+    for (const deadlineMs = clock.now() + timeoutMs; savedIndex() < commit;) {
+      if (clock.now() > deadlineMs) throw new EtcdError(ErrorCode.RaftInternal, "the WAL write timed out", 0);
+      await this.#sleep(SAVE_POLL_MS);
+    }
+    const { snapshots, segments } = await this.#enqueue(listFiles);
+    return { commit, snapshots: snapshots.map(infoOf), segments: segments.map(infoOf) };
+  }
+
+  async open(
+    name: string,
+    signal: AbortSignal | undefined,
+  ): Promise<(AsyncIterable<Uint8Array> & MemoryHolder) | null> {
+    const { snapshots, segments } = await this.#enqueue(this.#deps.listFiles);
+    const file = [...snapshots, ...segments].find((listed) => listed.name === name);
+    if (file === undefined) return null;
+    const read = (offset: number): Promise<Uint8Array> => this.#enqueue(() => file.read(offset, CHUNK_BYTES));
+    async function* chunks(sizeBytes: number): AsyncGenerator<Uint8Array> {
+      for (let offset = 0; offset < sizeBytes; offset += CHUNK_BYTES) {
+        signal?.throwIfAborted();
+        yield await read(offset);
+      }
+    }
+    return Object.assign(chunks(file.sizeBytes), { reservedBytes: CHUNK_BYTES });
+  }
+
+  #enqueue<T>(read: () => Promise<T>): Promise<T> {
+    const result = this.#queue.then(read);
+    const pause = (): Promise<void> => this.#sleep(CHUNK_PAUSE_MS);
+    this.#queue = result.then(pause, pause);
+    return result;
+  }
+
+  #sleep(delayMs: number): Promise<void> {
+    return new Promise((resolve) => void this.#deps.clock.after(delayMs, resolve));
+  }
+}
+
+function infoOf({ name, sizeBytes }: FileInfo): FileInfo {
+  return { name, sizeBytes };
+}
