@@ -7,17 +7,11 @@
 import { assert } from "./assert.ts";
 import { EtcdError, ErrorCode } from "./errors.ts";
 import type { StoreEvent } from "./event.ts";
-import { eventBytes, stringBytes } from "./memory-cost.ts";
+import { eventBytes } from "./memory-cost.ts";
 import { isBelow, isHiddenBelow } from "./path.ts";
 
 /** The maximum number of events in the history. */
 export const HISTORY_CAPACITY = 1_000;
-
-/** The paths of removed directories may use this fraction of the byte limit, in addition to the events. */
-const REMOVED_PATHS_RATIO = 0.25;
-
-/** A string header and a slot in a Set. */
-const REMOVED_PATH_BYTES = 80;
 
 /** The ring buffer as it is stored in snapshots. `events` has one element per slot. */
 export interface HistoryState {
@@ -31,21 +25,20 @@ export interface HistoryState {
   readonly lastIndex: number;
 }
 
-/** The paths that existed under a removed directory, or null if they are unknown. */
-export type RemovedPaths = ReadonlySet<string> | null;
+/** Knows the contents of removed directories. */
+export interface RemovedDirectories {
+  /** Reports whether a path under a removed directory existed. Returns true if that is unknown. */
+  mayHaveRemoved(event: StoreEvent, path: string): boolean;
+}
 
 /** Stores recent events so that a watch can start from a past index. */
 export class EventHistory {
   /** Receives each evicted event and its cost. */
   onEvict: ((event: StoreEvent, sizeBytes: number) => void) | null = null;
   readonly #events: (StoreEvent | null)[];
-  /** For each directory removal, the paths that it removed. Parallel to `#events`. */
-  readonly #removed: RemovedPaths[];
-  /** The cost of each slot's event and removed paths. */
+  /** The cost of each slot's event. */
   readonly #eventCosts: Float64Array;
-  readonly #removedCosts: Float64Array;
   #eventBytes = 0;
-  #removedBytes = 0;
   #limitBytes = Number.POSITIVE_INFINITY;
   #size: number;
   #front: number;
@@ -55,14 +48,12 @@ export class EventHistory {
 
   constructor(state: HistoryState = emptyHistory()) {
     this.#events = [...state.events];
-    this.#removed = this.#events.map(() => null);
     this.#size = state.size;
     this.#front = state.front;
     this.#back = state.back;
     this.#startIndex = state.startIndex;
     this.#lastIndex = state.lastIndex;
     this.#eventCosts = new Float64Array(this.#events.length);
-    this.#removedCosts = new Float64Array(this.#events.length);
     for (let offset = 0; offset < this.#size; offset++) {
       const slot = (this.#front + offset) % this.#events.length;
       const event = this.#events[slot] ?? null;
@@ -90,16 +81,15 @@ export class EventHistory {
     return this.#lastIndex;
   }
 
-  /** Estimated memory of the events and the removed paths. */
+  /** Estimated memory of the events. */
   get sizeBytes(): number {
-    return this.#eventBytes + this.#removedBytes;
+    return this.#eventBytes;
   }
 
   /** Sets the byte limit and evicts the oldest events that exceed it. The newest event is always kept. */
   limit(limitBytes: number): void {
     this.#limitBytes = limitBytes;
     this.#trimEvents();
-    this.#trimRemovedPaths();
   }
 
   /** Returns a copy of the ring buffer. */
@@ -114,10 +104,8 @@ export class EventHistory {
     };
   }
 
-  /**
-   * Appends an event, evicting the oldest if the ring is full. `removed` is set only for directory removals.
-   */
-  add(event: StoreEvent, removed: RemovedPaths): void {
+  /** Appends an event, evicting the oldest if the ring is full. */
+  add(event: StoreEvent): void {
     const index = event.node.modifiedIndex;
     assert(this.#size === 0 || index >= this.#lastIndex, "events are recorded in the order of their indexes");
     const capacity = this.#events.length;
@@ -130,10 +118,6 @@ export class EventHistory {
     this.#size++;
     this.#lastIndex = index;
     this.#trimEvents();
-    if (removed === null) return;
-    this.#removed[slot] = removed;
-    this.#removedBytes += this.#removedCosts[slot] = removedPathsBytes(removed);
-    this.#trimRemovedPaths();
   }
 
   /**
@@ -149,6 +133,7 @@ export class EventHistory {
     path: string,
     options: { readonly recursive: boolean; readonly since: number; readonly limit: number },
     etcdIndex: number,
+    removed: RemovedDirectories,
   ): StoreEvent[] {
     const { recursive, since, limit } = options;
     if (since < this.#startIndex) {
@@ -161,8 +146,8 @@ export class EventHistory {
     for (let offset = this.#offsetOf(since); offset < this.#size && found.length < limit; offset++) {
       const slot = (this.#front + offset) % capacity;
       const event = this.#events[slot];
-      if (event === null || event === undefined || event.refresh) continue;
-      if (matches(event, this.#removed[slot] ?? null, path, recursive)) found.push(event);
+      if (event === null || event === undefined) continue;
+      if (matches(event, path, recursive, removed)) found.push(event);
     }
     return found;
   }
@@ -171,13 +156,6 @@ export class EventHistory {
   *from(since: number): Generator<StoreEvent, void, void> {
     for (let offset = this.#offsetOf(since); offset < this.#size; offset++)
       yield this.#events[(this.#front + offset) % this.#events.length]!;
-  }
-
-  /** Reports whether `scan` would return an event, which may have been evicted, for a watch on `path`. */
-  matches(event: StoreEvent, path: string, recursive: boolean): boolean {
-    if (event.refresh || !matches(event, null, path, recursive)) return false;
-    if (event.node.key.length >= path.length) return true;
-    return matches(event, this.#removed[this.#events.indexOf(event)] ?? null, path, recursive);
   }
 
   /** Evicts the events before `index`. */
@@ -189,32 +167,15 @@ export class EventHistory {
     while (this.#eventBytes > this.#limitBytes && this.#size > 1) this.#evictOldest();
   }
 
-  /**
-   * Forgets the oldest removed paths but keeps their events. Snapshots do not contain these paths, so if they could
-   * evict events, a member that has loaded a snapshot would keep different events than its peers.
-   */
-  #trimRemovedPaths(): void {
-    const limitBytes = this.#limitBytes * REMOVED_PATHS_RATIO;
-    for (let offset = 0; offset < this.#size && this.#removedBytes > limitBytes; offset++)
-      this.#forgetRemovedPaths((this.#front + offset) % this.#events.length);
-  }
-
   #evictOldest(): void {
     const slot = this.#front;
     const event = this.#events[slot]!;
     this.#startIndex = event.node.modifiedIndex + 1;
     this.#events[slot] = null;
     this.#eventBytes -= this.#eventCosts[slot]!;
-    this.#forgetRemovedPaths(slot);
     this.#front = (slot + 1) % this.#events.length;
     this.#size--;
     this.onEvict?.(event, this.#eventCosts[slot]!);
-  }
-
-  #forgetRemovedPaths(slot: number): void {
-    if (this.#removed[slot] === null) return;
-    this.#removed[slot] = null;
-    this.#removedBytes -= this.#removedCosts[slot]!;
   }
 
   /** Returns the number of events older than `since`. */
@@ -230,21 +191,21 @@ export class EventHistory {
   }
 }
 
-function removedPathsBytes(paths: ReadonlySet<string>): number {
-  let sizeBytes = 0;
-  for (const path of paths) sizeBytes += REMOVED_PATH_BYTES + stringBytes(path);
-  return sizeBytes;
-}
-
 function emptyHistory(): HistoryState {
   const events = Array.from({ length: HISTORY_CAPACITY }, () => null);
   return { events, size: 0, front: 0, back: 0, startIndex: 0, lastIndex: 0 };
 }
 
-function matches(event: StoreEvent, removed: RemovedPaths, path: string, recursive: boolean): boolean {
+/** Reports whether a watch on `path` receives an event. */
+export function matches(
+  event: StoreEvent,
+  path: string,
+  recursive: boolean,
+  removed: RemovedDirectories,
+): boolean {
+  if (event.refresh) return false;
   const key = event.node.key;
   if (key === path) return true;
   if (isBelow(key, path)) return recursive && !isHiddenBelow(key, path);
-  if (!event.isDirectoryRemoval() || !isBelow(path, key)) return false;
-  return removed === null || removed.has(path);
+  return event.isDirectoryRemoval() && isBelow(path, key) && removed.mayHaveRemoved(event, path);
 }

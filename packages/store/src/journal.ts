@@ -10,15 +10,9 @@ import { removedExternOf, type NodeExtern } from "./node-extern.ts";
 import type { WatchOptions } from "./options.ts";
 import { canonicalPath } from "./path.ts";
 import type { Rules } from "./preconditions.ts";
-import { pathsBelow, type Tree } from "./tree.ts";
+import type { Tree } from "./tree.ts";
 import { QueuedWatcher, type Watcher } from "./watcher.ts";
 import { WatcherHub } from "./watcher-hub.ts";
-
-/**
- * The most descendant paths that the history records for a removed directory. Above this, every path is
- * assumed to have existed.
- */
-const REMEMBERED_PATHS_MAX = 10_000;
 
 /** The event history and the watchers of one store. */
 export class Journal {
@@ -48,8 +42,7 @@ export class Journal {
   record(action: Action, node: NodeExtern, prevNode: NodeExtern | null, refresh: boolean): StoreEvent {
     this.#rules.index++;
     const event = new StoreEvent(action, node, prevNode, this.#rules.index, { refresh, group: this.#group });
-    this.#history.add(event, null);
-    this.changes.trim();
+    this.changes.add(event, null);
     if (!refresh) this.#hub.notify(event, null);
     return event;
   }
@@ -59,13 +52,9 @@ export class Journal {
     const index = ++this.#rules.index;
     const shown = removedExternOf(node, path, { index, isExpiry: action === "expire" });
     const event = new StoreEvent(action, shown, prevNode, index, { refresh: false, group: this.#group });
-    const remembered = node.isDirectory ? pathsBelow(node, path, REMEMBERED_PATHS_MAX) : null;
-    this.#history.add(event, remembered);
-    this.changes.trim();
+    this.changes.add(event, node.isDirectory ? node : null);
     if (this.#hub.count === 0) return event;
-    // For a very large directory, check only the watched paths.
-    const removed = node.isDirectory ? (remembered ?? this.#hub.pathsBelow(path, node)) : null;
-    this.#hub.notify(event, removed);
+    this.#hub.notify(event, node.isDirectory ? this.#hub.pathsBelow(path, node) : null);
     return event;
   }
 
@@ -75,7 +64,7 @@ export class Journal {
     const { recursive, stream } = options;
     const since = Number(options.since) === 0 ? this.#rules.index + 1 : Number(options.since);
     const limit = stream ? Number.MAX_SAFE_INTEGER : 1;
-    const backlog = this.#history.scan(path, { recursive, since, limit }, this.#rules.index);
+    const backlog = this.#history.scan(path, { recursive, since, limit }, this.#rules.index, this.changes);
     const watcher = new QueuedWatcher(
       path,
       { recursive, stream, since },
@@ -129,7 +118,7 @@ export class Journal {
     const since = Math.max(seen + 1, watcher.since);
     const limit = stream ? Number.MAX_SAFE_INTEGER : 1;
     try {
-      return this.#history.scan(path, { recursive, since, limit }, this.#rules.index);
+      return this.#history.scan(path, { recursive, since, limit }, this.#rules.index, this.changes);
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
       return isSameFile(before.at(path), this.#rules.tree.at(path)) ? [] : error;

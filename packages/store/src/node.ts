@@ -21,7 +21,8 @@ export interface NodeView {
 /** A mutable file or directory. The root has the name "" and no parent. */
 export class StoreNode {
   readonly name: string;
-  readonly parent: StoreNode | null;
+  /** Changed only by `detach`. */
+  parent: StoreNode | null;
   createdIndex: number;
   modifiedIndex: number;
   /** Null if the node does not expire. */
@@ -66,6 +67,21 @@ export function newDirectory(name: string, parent: StoreNode | null, index: numb
 /** Creates the empty child table of the directory `name` in `parent`. */
 export function newChildMap(name: string, parent: StoreNode | null): ChildMap {
   return new ChildMap(parent === null ? 0 : (parent.children?.pathLength ?? 0) + 1 + name.length);
+}
+
+/**
+ * Unlinks a removed node from its ancestors, so that it does not keep them in memory after their own removal. Its cost
+ * stays the same, but `pathOf` no longer applies to it or its descendants.
+ */
+export function detach(node: StoreNode): void {
+  node.parent = new StoreNode("", null, 0, "", new ChildMap(node.parent?.children?.pathLength));
+}
+
+/** Returns the descendant at a relative path, or undefined if there is none. */
+export function descendantOf(directory: NodeView, relativePath: string): NodeView | undefined {
+  let node: NodeView | undefined = directory;
+  for (const name of relativePath.split("/")) node = node?.children?.get(name);
+  return node;
 }
 
 /** Returns a node's full path, or "/" for the root. */

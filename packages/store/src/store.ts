@@ -115,7 +115,7 @@ export class Store {
 
   /**
    * Limits the events in the history to `limitBytes`; there is no byte limit by default. The oldest events are evicted
-   * first, and the newest is always kept. The paths of removed directories may use another quarter of the limit.
+   * first, and the newest is always kept. Removed directories may use another quarter of the limit.
    *
    * Stores with the same limit keep the same events. The limit affects neither the tree nor the index.
    */

@@ -245,14 +245,19 @@ export class Tree {
   }
 }
 
-/** Limits the total length of the paths recorded for one removed directory. */
-const REMEMBERED_CHARS_MAX = 4 * 1024 * 1024;
+/** Limit the number and the total length of the paths listed for one removed directory. */
+const LISTED_PATHS_MAX = 10_000;
+const LISTED_CHARS_MAX = 4 * 1024 * 1024;
 
 /**
- * Returns the paths of a directory's descendants, or null if there are more than `limit` or they are too
- * long.
+ * Returns the paths of a directory's descendants, or null if there are more than `limit` or
+ * `LISTED_PATHS_MAX`, or they are too long.
  */
-export function pathsBelow(directory: StoreNode, path: string, limit: number): Set<string> | null {
+export function pathsBelow(
+  directory: StoreNode,
+  path: string,
+  limit: number = LISTED_PATHS_MAX,
+): Set<string> | null {
   const paths = new Set<string>();
   const open: (readonly [StoreNode, string])[] = [[directory, path === "/" ? "" : path]];
   let charCount = 0;
@@ -260,7 +265,8 @@ export function pathsBelow(directory: StoreNode, path: string, limit: number): S
     const [{ children }, parentPath] = next;
     if (children === null) continue;
     charCount += children.size * parentPath.length;
-    if (paths.size + children.size > limit || charCount > REMEMBERED_CHARS_MAX) return null;
+    if (paths.size + children.size > Math.min(limit, LISTED_PATHS_MAX) || charCount > LISTED_CHARS_MAX)
+      return null;
     for (const child of children.values()) {
       const childPath = `${parentPath}/${child.name}`;
       paths.add(childPath);

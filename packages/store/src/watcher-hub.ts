@@ -2,8 +2,9 @@
 
 import { EtcdError } from "./errors.ts";
 import type { StoreEvent } from "./event.ts";
-import type { StoreNode } from "./node.ts";
+import { descendantOf, type StoreNode } from "./node.ts";
 import { isBelow, isHiddenBelow } from "./path.ts";
+import { pathsBelow } from "./tree.ts";
 import type { QueuedWatcher, WatcherOwner } from "./watcher.ts";
 
 /**
@@ -52,10 +53,15 @@ export class WatcherHub implements WatcherOwner {
     wake(ready);
   }
 
-  /** Returns the watched paths that existed under the directory removed from `path`. */
-  pathsBelow(path: string, removed: StoreNode): readonly string[] {
-    return [...this.#byPath.keys()].filter(
-      (watched) => isBelow(watched, path) && hasNode(removed, watched.slice(path.length + 1)),
+  /** Returns paths that existed under the directory removed from `path`, including all that are watched. */
+  pathsBelow(path: string, removed: StoreNode): Iterable<string> {
+    // Visit the descendants or the watched paths, whichever are fewer.
+    return (
+      pathsBelow(removed, path, this.#byPath.size) ??
+      [...this.#byPath.keys()].filter(
+        (watched) =>
+          isBelow(watched, path) && descendantOf(removed, watched.slice(path.length + 1)) !== undefined,
+      )
     );
   }
 
@@ -114,12 +120,6 @@ export class WatcherHub implements WatcherOwner {
       if (isKey || watcher.recursive) offer(watcher, event, ready);
     }
   }
-}
-
-function hasNode(directory: StoreNode, relativePath: string): boolean {
-  let node: StoreNode | undefined = directory;
-  for (const name of relativePath.split("/")) node = node?.children?.get(name);
-  return node !== undefined;
 }
 
 function offer(watcher: QueuedWatcher, event: StoreEvent, ready: QueuedWatcher[]): void {

@@ -76,6 +76,7 @@ export class Mirror {
   limitWatchHistory(requestedBytes: number = HISTORY_BYTES_MAX): void {
     const limitBytes = Math.min(requestedBytes, heapLimitBytes() / 8);
     this.store.limitHistory(Math.max(HISTORY_BYTES_MAX, limitBytes));
+    this.store.changes.favorSmallEvents();
     this.store.changes.limit(limitBytes);
   }
 

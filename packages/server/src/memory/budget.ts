@@ -12,7 +12,7 @@ import type { Quota } from "./quota-table.ts";
 /** The budget counts as full if a write of this size does not fit. */
 const SMALL_WRITE_BYTES = 4_096;
 
-/** The fraction of the history's limit for events. The store adds a quarter for the paths of removed directories. */
+/** The fraction of the history's limit for events. The store adds a quarter as the change log's reserve. */
 const EVENTS_RATIO = 0.8;
 
 /** How long a rejected write that still does not fit marks the budget as full. */

@@ -117,6 +117,7 @@ export class RaftStack {
       logger,
       onFatal: events.onFatal,
     });
+    this.store.changes.favorSmallEvents();
     this.store.changes.limit(config.watchHistoryBytes ?? WATCH_HISTORY_BYTES);
     this.cluster = new Cluster(started.clusterId, this.store, {
       onVersion: events.onVersion,

@@ -31,6 +31,8 @@ export interface Batch {
   readonly bytes: Uint8Array;
   /** The matching events of a large group that ends at `through` and follows `bytes`, or none. */
   readonly largeGroup: readonly StoreEvent[];
+  /** Whether `bytes` is a `gap` frame, for matching events whose values the log has dropped. */
+  readonly isGap: boolean;
 }
 
 /** Builds and caches batches. */
@@ -85,13 +87,27 @@ export class BatchReader {
   #scan(feed: Feed, from: number, last: number): Batch {
     const workLimit = this.work + COMPARISONS_MAX;
     let text = "";
+    let gap: { from: number; through: number } | null = null;
+    let covered = feed.lastMatch;
     for (const { through, events } of this.#groups(feed, from)) {
-      if (unitsOf(events) > LARGE_GROUP_UNITS) return this.#batch(through, text, events);
-      if (events.length > 0) text += this.#frames.changes(through, events.map(this.#eventJson));
-      if (text.length >= CHUNK_UNITS || this.work >= workLimit || through >= last)
-        return this.#batch(through, text, []);
+      if (events.some((event) => this.#log.isLost(event))) {
+        const first = Math.max(from, events[0]!.groupFrom);
+        if (text !== "") return this.#batch(first - 1, text, []);
+        // Successive lost groups share a gap, because a client reads its keys again after each one.
+        gap ??= { from: first, through };
+        gap.through = through;
+      } else if (events.length > 0) {
+        if (gap !== null) break;
+        if (unitsOf(events) > LARGE_GROUP_UNITS) return this.#batch(through, text, events);
+        text += this.#frames.changes(through, events.map(this.#eventJson));
+      }
+      if (text.length >= CHUNK_UNITS || this.work >= workLimit || through >= last) {
+        covered = through;
+        break;
+      }
     }
-    return this.#batch(feed.lastMatch, text, []);
+    if (gap === null) return this.#batch(covered, text, []);
+    return { ...this.#batch(gap.through, this.#frames.gap(gap.from, gap.through), []), isGap: true };
   }
 
   /** Yields each group up to the feed's last match, with its matching events. */
@@ -111,7 +127,7 @@ export class BatchReader {
 
   #batch(through: number, text: string, largeGroup: readonly StoreEvent[]): Batch {
     this.work += text.length >> 3;
-    return { through, bytes: Buffer.from(text), largeGroup };
+    return { through, bytes: Buffer.from(text), largeGroup, isGap: false };
   }
 
   readonly #eventJson = (event: StoreEvent): string => {

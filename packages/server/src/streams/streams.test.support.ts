@@ -24,6 +24,7 @@ export class TestMember implements LocalState {
   currentOutage: Outage | null = null;
 
   constructor(historyBytes: number = 0) {
+    this.store.changes.favorSmallEvents();
     this.store.changes.limit(historyBytes);
   }
 

@@ -309,3 +309,51 @@ describe("closing a watch stream", () => {
     expect(await reader.stream.next()).toEqual({ done: true, value: undefined });
   });
 });
+
+/** Loses indexes 2 to 5, which include a transaction with a small change, and the first rewrites from 7 on. */
+function memberWithLostValues(): TestMember {
+  const member = new TestMember(4 * MIB);
+  member.store.limitHistory(4 * MIB);
+  const large = "x".repeat(MIB / 2);
+  member.set("/web/a");
+  member.set("/batch/state", large);
+  member.setAll(["/web/b", "/batch/state"]);
+  member.set("/batch/state", large);
+  member.set("/batch/small");
+  for (let n = 0; n < 10; n++) member.set("/batch/state", large);
+  member.set("/web/c");
+  return member;
+}
+
+describe("after large values have been dropped", () => {
+  it("sends gaps for their whole groups, between the other events", async () => {
+    const member = memberWithLostValues();
+    const events = await member.watch(["/web", "/batch"], { from: 1 }).until("progress");
+    expect(events.slice(0, 5).map(brief)).toEqual([
+      "changes c1-1 /web/a",
+      "gap c1-5",
+      "changes c1-6 /batch/small",
+      "gap c1-12",
+      "changes c1-13 /batch/state",
+    ]);
+    expect([events[1]!.data.from, events[3]!.data.from, member.metrics.gaps]).toEqual([2, 7, 2]);
+    expect(events[4]!.data.events[0].prevNode.value).toHaveLength(MIB / 2);
+  });
+
+  it("sends no gap to a stream of other keys", async () => {
+    expect(await briefs(memberWithLostValues().watch(["/web"], { from: 1 }))).toEqual([
+      "changes c1-1 /web/a",
+      "changes c1-4 /web/b",
+      "changes c1-17 /web/c",
+      "progress c1-17",
+    ]);
+  });
+
+  it("sends the state instead of a gap if the client wants it", async () => {
+    const events = await memberWithLostValues()
+      .watch(["/web", "/batch"], { from: 1, initial: true })
+      .until("progress");
+    const types = events.map(({ event }) => event).filter((type) => type !== "nodes");
+    expect([types, events.at(-1)!.id]).toEqual([["changes", "reset", "progress"], "c1-17"]);
+  });
+});

@@ -1,9 +1,10 @@
 // One watch stream: a cursor in the change log that produces Server-Sent Events at its reader's pace. It queues no
-// events, so a slow reader costs no memory, and gets a gap only when the log has passed it. Hot path.
+// events, so a slow reader costs no memory, and gets a gap only when the log has passed it or has dropped the large
+// values of its events. Hot path.
 
 import { eventBytes } from "@kv/store";
 import { WATCHER_BYTES, type MemoryHolder } from "../memory/memory-holder.ts";
-import type { BatchReader } from "./batch-reader.ts";
+import type { Batch, BatchReader } from "./batch-reader.ts";
 import { chunksOf } from "./chunks.ts";
 import type { Feed, QuietPeriod, Subscriber } from "./feed.ts";
 import { FRAME_END, WAITING, type CloseReason, type Frames } from "./frames.ts";
@@ -103,7 +104,8 @@ export class WatchStream
   }
 
   get retainedBytes(): number {
-    const isEvicted = this.#cursor < this.#context.local.store.changes.startIndex;
+    const { startIndex, droppedThrough } = this.#context.local.store.changes;
+    const isEvicted = this.#cursor < startIndex || this.#cursor <= droppedThrough;
     return this.#state?.retainedBytes ?? (isEvicted ? this.#groupBytes : 0);
   }
 
@@ -194,12 +196,19 @@ export class WatchStream
     }
     if (this.#quiet !== null) return this.#cursor < index ? "" : null;
     if (this.#cursor + 1 < changes.startIndex) return this.#lose(this.#cursor + 1, changes.startIndex - 1);
-    return this.#readBatch();
+    const batch = this.#nextBatch();
+    return batch.isGap && this.#options.initial
+      ? this.#lose(this.#cursor + 1, batch.through)
+      : this.#send(batch);
   }
 
-  #readBatch(): Uint8Array {
-    const { frames, batches } = this.#context;
-    const { through, bytes, largeGroup } = batches.read(this.#feed, this.#cursor + 1);
+  #nextBatch(): Batch {
+    return this.#context.batches.read(this.#feed, this.#cursor + 1);
+  }
+
+  #send({ through, bytes, largeGroup, isGap }: Batch): Uint8Array {
+    const { frames, metrics } = this.#context;
+    if (isGap) metrics.gaps++;
     for (const event of largeGroup) this.#groupBytes += eventBytes(event);
     if (largeGroup.length > 0) this.#transfer = chunksOf(frames.changesParts(through, largeGroup));
     this.#advance(through);
@@ -223,7 +232,7 @@ export class WatchStream
     this.#advance(through);
     const gap = this.#context.frames.gap(from, through);
     // The next write may evict the oldest event again, so a stream that paused here would send nothing but gaps.
-    return this.#quiet === null ? Buffer.concat([Buffer.from(gap), this.#readBatch()]) : gap;
+    return this.#quiet === null ? Buffer.concat([Buffer.from(gap), this.#send(this.#nextBatch())]) : gap;
   }
 
   #reset(): Chunk | null {

@@ -71,3 +71,22 @@ test("drops its older events if a snapshot goes back", () => {
 
   expect(indexesOf(store)).toEqual(range(201, 1_200));
 });
+
+test("keeps every value and directory without a limit, also after the v2 history", () => {
+  const store = newStore(Infinity);
+  for (let n = 0; n < 1_200; n++) store.set(`/${n}/key`, { ...FILE, value: "x".repeat(50_000) });
+  for (let n = 0; n < 1_200; n++) store.delete(`/${n}`, { dir: true, recursive: true });
+
+  const { changes } = store;
+  expect([...changes.from(1_201)].filter((event) => changes.removedBy(event) !== null)).toHaveLength(1_200);
+  changes.limit(0);
+  expect(store.historyBytes).toBeLessThan(33 * MIB);
+});
+
+test("bounds the timestamps of an idle store, even if the clock keeps stepping back", () => {
+  const { changes } = newStore(0);
+  for (let n = 0; n < 100; n++) changes.addTimestamp(0, n);
+  expect([...changes.timestamps()].map(({ unixMs }) => unixMs)).toEqual([0, 99]);
+  for (let n = 0; n < 10_000; n++) changes.addTimestamp(0, n % 2);
+  expect(changes.sizeBytes).toBeLessThan(65_536);
+});

@@ -1,21 +1,57 @@
-// Extends the v2 event history with older events, so that watch streams can resume after a long time. The older
-// events are local: they are not in snapshots and never affect `Store.watch`. Hot path.
+// Extends the v2 event history with older events, the contents of removed directories and the leader's clock, for
+// watch streams and for undoing changes. These are local: they are not in snapshots. Hot path.
 //
 //   oldest  [ older events, limited in bytes ][ EventHistory, the last 1,000 ]  newest
+//
+// The log may use what the v2 history leaves of its limit. Large values can fill the v2 history, so a member adds a
+// reserve. Large values and removed directories are payloads. If the log is full and the payloads exceed their share,
+// a payload is dropped and its event remains. Otherwise the oldest event is evicted.
 
 import type { StoreEvent } from "../event.ts";
-import type { EventHistory } from "../event-history.ts";
-import type { NodeView } from "../node.ts";
-import { PackedEvents } from "./packed-events.ts";
+import { HISTORY_CAPACITY, matches, type EventHistory } from "../event-history.ts";
+import { stringBytes } from "../memory-cost.ts";
+import { descendantOf, detach, type NodeView, type StoreNode } from "../node.ts";
+import { pathsBelow } from "../tree.ts";
+import { subtreeBytes } from "../usage.ts";
+import { LostEvent, PackedEvents } from "./packed-events.ts";
+import { Payloads, type Content, type Payload } from "./payloads.ts";
 import { Timestamps, type Timestamp } from "./timestamps.ts";
+
+/** The reserve, as a fraction of the limit. */
+const RESERVE_RATIO = 0.25;
+
+/** The fraction of the reserve that payloads can always use. The rest is for small events. */
+const PAYLOAD_RATIO = 0.75;
+
+/** An event's values are a payload if together they have this many UTF-16 units. */
+const LARGE_UNITS = 8_192;
+
+/** The most that the removed directories of the v2 history can claim beyond the log's own limit. */
+const RECENT_DIRECTORIES_MAX_BYTES = 32 * 1024 * 1024;
+
+/** A string header and a slot in a Set. */
+const PATH_BYTES = 80;
+
+/** A log without older events keeps this many timestamps regardless of its limit, enough for the v2 history. */
+const TIMESTAMPS_MIN = 2 * HISTORY_CAPACITY + 2;
 
 /** The changes that a store remembers, in index order. */
 export class ChangeLog {
   #recent: EventHistory;
   #older = new PackedEvents();
   #timestamps = new Timestamps();
+  #payloads = new Payloads();
+  /** The payloads of the events in the v2 history. */
+  readonly #recentPayloads = new Map<StoreEvent, Payload>();
+  /** The payloads of the directory removals that `from` has rebuilt. */
+  readonly #rebuiltPayloads = new WeakMap<StoreEvent, Payload>();
+  #directoryBytes = 0;
+  /** The part of `#directoryBytes` whose events are in the v2 history. */
+  #recentDirectoryBytes = 0;
   #limitBytes = 0;
+  #favorsSmallEvents = false;
   #startIndex = 1;
+  #droppedThrough = 0;
 
   /** @internal */
   constructor(recent: EventHistory) {
@@ -23,14 +59,23 @@ export class ChangeLog {
     this.replace(recent, false);
   }
 
-  /** The index from which the log is complete. A group that has lost its first event counts as lost. */
+  /** The index from which the log has every event. A group that has lost its first event counts as lost. */
   get startIndex(): number {
     return this.#startIndex;
   }
 
-  /** Estimated memory of all events, including the v2 history. */
+  /**
+   * The index after which no event has lost its values.
+   *
+   * @internal
+   */
+  get droppedThrough(): number {
+    return this.#droppedThrough;
+  }
+
+  /** Estimated memory of the log, including the v2 history. */
   get sizeBytes(): number {
-    return this.#older.sizeBytes + this.#recent.sizeBytes;
+    return this.#localBytes + this.#recent.sizeBytes;
   }
 
   /**
@@ -42,6 +87,18 @@ export class ChangeLog {
     this.trim();
   }
 
+  /**
+   * Lets large values give way before small events, and adds a reserve of a quarter of the limit. Call it before the
+   * next write. Every reader of values must then check `isLost`.
+   *
+   * @internal
+   */
+  favorSmallEvents(): void {
+    if (this.#favorsSmallEvents) return;
+    this.#favorsSmallEvents = true;
+    for (const event of this.#recent.from(0)) this.#maybeAddValues(event);
+  }
+
   /** Iterates over the events from index `since` on, including refreshes. Do not write during iteration. */
   *from(since: number): Generator<StoreEvent, void, void> {
     const older = this.#older;
@@ -51,7 +108,12 @@ export class ChangeLog {
       if (older.indexAt(middle) < since) start = middle + 1;
       else end = middle;
     }
-    for (; start < older.length; start++) yield older.at(start);
+    for (; start < older.length; start++) {
+      const event = older.at(start);
+      const payload = older.payloadAt(start);
+      if (payload?.content?.kind === "directory") this.#rebuiltPayloads.set(event, payload);
+      yield event;
+    }
     yield* this.#recent.from(since);
   }
 
@@ -60,7 +122,7 @@ export class ChangeLog {
    * is no longer known, its removal matches every path under it.
    */
   matches(event: StoreEvent, path: string, recursive: boolean): boolean {
-    return this.#recent.matches(event, path, recursive);
+    return matches(event, path, recursive, this);
   }
 
   /**
@@ -75,22 +137,25 @@ export class ChangeLog {
   }
 
   /**
-   * Records the leader's clock after a SYNC entry has been applied.
+   * Returns the directory that an event from `from` removed, with its descendants, or null if it is not kept. The
+   * directory never changes. A caller that holds it after the log has dropped it must account for its memory.
    *
    * @internal
    */
-  addTimestamp(index: number, unixMs: number): void {
-    this.#timestamps.add(index, unixMs);
-    this.trim();
+  removedBy(event: StoreEvent): NodeView | null {
+    const content = this.#contentOf(event);
+    return content?.kind === "directory" ? content.directory : null;
   }
 
   /**
-   * Returns the directory that an event of this log removed, with its descendants, or null if it is not kept.
+   * Implements `RemovedDirectories`.
    *
    * @internal
    */
-  removedBy(_event: StoreEvent): NodeView | null {
-    return null;
+  mayHaveRemoved(event: StoreEvent, path: string): boolean {
+    const content = this.#contentOf(event);
+    if (content?.kind !== "directory") return content?.kind !== "paths" || content.paths.has(path);
+    return descendantOf(content.directory, path.slice(event.node.key.length + 1)) !== undefined;
   }
 
   /**
@@ -98,8 +163,30 @@ export class ChangeLog {
    *
    * @internal
    */
-  isLost(_event: StoreEvent): boolean {
-    return false;
+  isLost(event: StoreEvent): boolean {
+    return event instanceof LostEvent;
+  }
+
+  /**
+   * Appends an event to the v2 history. `removed` is the directory that it removed from the tree, if any.
+   *
+   * @internal
+   */
+  add(event: StoreEvent, removed: StoreNode | null): void {
+    this.#recent.add(event);
+    if (removed === null) this.#maybeAddValues(event);
+    else this.#addDirectory(event, removed);
+    this.trim();
+  }
+
+  /**
+   * Records the leader's clock after a SYNC entry has been applied.
+   *
+   * @internal
+   */
+  addTimestamp(index: number, unixMs: number): void {
+    this.#timestamps.add(index, unixMs);
+    this.trim();
   }
 
   /**
@@ -111,33 +198,160 @@ export class ChangeLog {
     const previous = this.#recent;
     const [oldest] = recent.from(0);
     this.#recent = recent;
-    recent.onEvict = this.#add;
+    recent.onEvict = this.#addOlder;
     // The snapshot skips SYNC entries, so its changes would get the time of a much later one.
     this.#timestamps = new Timestamps();
     if (isContinuation) {
       const boundary = oldest?.etcdIndex ?? Number.POSITIVE_INFINITY;
       previous.evictBefore(boundary);
+      for (const payload of this.#recentPayloads.values()) this.#drop(payload);
       // The snapshot's history may reach further back than the one that it replaces.
-      while (this.#older.length > 0 && this.#older.indexAt(this.#older.length - 1) >= boundary)
-        this.#older.pop();
-      return;
+      const older = this.#older;
+      for (; older.length > 0 && older.indexAt(older.length - 1) >= boundary; older.pop())
+        this.#drop(older.payloadAt(older.length - 1));
+    } else {
+      this.#older = new PackedEvents();
+      this.#payloads = new Payloads();
+      this.#directoryBytes = this.#droppedThrough = 0;
+      const isPartial = oldest !== undefined && oldest.groupFrom < oldest.etcdIndex;
+      this.#startIndex = Math.max(1, recent.startIndex, isPartial ? oldest.groupThrough + 1 : 0);
     }
-    this.#older = new PackedEvents();
-    const isPartial = oldest !== undefined && oldest.groupFrom < oldest.etcdIndex;
-    this.#startIndex = Math.max(1, recent.startIndex, isPartial ? oldest.groupThrough + 1 : 0);
+    this.#recentPayloads.clear();
+    this.#recentDirectoryBytes = 0;
+    for (const event of recent.from(0)) this.#maybeAddValues(event);
   }
 
   /**
-   * Evicts the oldest events that exceed the limit. Call it after each change of the v2 history.
+   * Drops payloads and evicts events until the log is within its limit. Call it after each change of the v2 history.
    *
    * @internal
    */
   trim(): void {
-    const capacityBytes = Math.min(this.#limitBytes, this.#recent.limitBytes) - this.#recent.sizeBytes;
     const older = this.#older;
-    while (older.sizeBytes > capacityBytes && older.length > 0) this.#startIndex = older.shift() + 1;
+    const timestamps = this.#timestamps;
+    const freeBytes = this.#freeBytes;
+    const reserveBytes = this.#reserveBytes;
+    while (older.sizeBytes > Math.max(freeBytes, reserveBytes)) this.#evictOldest();
+    while (this.#localBytes > freeBytes + reserveBytes) {
+      const exemptBytes = Math.min(this.#recentDirectoryBytes, this.#exemptLimitBytes);
+      if (this.#localBytes - exemptBytes <= freeBytes + reserveBytes) return;
+      const directoryBytes = this.#directoryBytes - exemptBytes;
+      const valueBytes = this.#payloads.sizeBytes - this.#directoryBytes;
+      if (this.#exceedsShare(valueBytes, directoryBytes)) this.#dropHeaviest();
+      else if (older.length > 0) this.#evictOldest();
+      else if (timestamps.length > TIMESTAMPS_MIN) timestamps.shift();
+      else return;
+    }
+  }
+
+  /** The memory of everything except the v2 history. */
+  get #localBytes(): number {
+    return this.#older.sizeBytes + this.#payloads.sizeBytes + this.#timestamps.sizeBytes;
+  }
+
+  /** What the v2 history leaves of the limit. */
+  get #freeBytes(): number {
+    return Math.max(0, Math.min(this.#limitBytes, this.#recent.limitBytes) - this.#recent.sizeBytes);
+  }
+
+  get #reserveBytes(): number {
+    return this.#favorsSmallEvents ? Math.min(this.#limitBytes, this.#recent.limitBytes) * RESERVE_RATIO : 0;
+  }
+
+  /** `Store.watch` needs removed directories whatever the log's limit, so they get the rest of the store's reserve. */
+  get #exemptLimitBytes(): number {
+    const limitBytes = Math.min(this.#recent.limitBytes * RESERVE_RATIO, RECENT_DIRECTORIES_MAX_BYTES);
+    return Math.max(0, limitBytes - this.#reserveBytes);
+  }
+
+  /** Streams need values but not directories, so directories may displace only half as many events. */
+  #exceedsShare(valueBytes: number, directoryBytes: number): boolean {
+    if (!this.#favorsSmallEvents) return directoryBytes > 0;
+    return (
+      valueBytes + directoryBytes > this.#reserveBytes * PAYLOAD_RATIO &&
+      valueBytes + 2 * directoryBytes > this.#freeBytes
+    );
+  }
+
+  #contentOf(event: StoreEvent): Content | null {
+    return (this.#recentPayloads.get(event) ?? this.#rebuiltPayloads.get(event))?.content ?? null;
+  }
+
+  #maybeAddValues(event: StoreEvent): void {
+    const units = (event.node.value?.length ?? 0) + (event.prevNode?.value?.length ?? 0);
+    if (units >= LARGE_UNITS && this.#favorsSmallEvents)
+      this.#recentPayloads.set(event, this.#payloads.add(event, valueBytesOf(event)));
+  }
+
+  #addDirectory(event: StoreEvent, directory: StoreNode): void {
+    if (this.#maybeAddRemoved(event, { kind: "directory", directory }, subtreeBytes(directory)))
+      detach(directory);
+    else this.#maybeAddPaths(event, directory);
+  }
+
+  /** Keeps `Store.watch` exact for a directory whose values do not fit. */
+  #maybeAddPaths(event: StoreEvent, directory: StoreNode): void {
+    const paths = pathsBelow(directory, event.node.key);
+    if (paths === null) return;
+    let sizeBytes = 0;
+    for (const path of paths) sizeBytes += PATH_BYTES + stringBytes(path);
+    this.#maybeAddRemoved(event, { kind: "paths", paths }, sizeBytes);
+  }
+
+  /** Returns false for content that would displace other payloads only to be dropped itself. */
+  #maybeAddRemoved(event: StoreEvent, content: Content, sizeBytes: number): boolean {
+    const fits = this.#localBytes + sizeBytes <= this.#freeBytes + this.#reserveBytes;
+    if (!fits && this.#exceedsShare(0, sizeBytes - this.#exemptLimitBytes)) return false;
+    const payload = this.#payloads.add(event, sizeBytes);
+    this.#payloads.fill(payload, content);
+    this.#recentPayloads.set(event, payload);
+    this.#directoryBytes += payload.sizeBytes;
+    this.#recentDirectoryBytes += payload.sizeBytes;
+    return true;
+  }
+
+  readonly #addOlder = (event: StoreEvent, costBytes: number): void => {
+    const payload = this.#recentPayloads.size === 0 ? undefined : this.#recentPayloads.get(event);
+    if (payload === undefined) return this.#older.push(event, costBytes, null);
+    this.#recentPayloads.delete(event);
+    payload.recentEvent = null;
+    if (payload.content === null) {
+      const prevValue = event.prevNode?.value ?? null;
+      this.#payloads.fill(payload, { kind: "values", value: event.node.value, prevValue });
+      return this.#older.push(event, costBytes - valueBytesOf(event), payload);
+    }
+    this.#recentDirectoryBytes -= payload.sizeBytes;
+    if (payload.content.kind === "paths") this.#drop(payload);
+    this.#older.push(event, costBytes, payload);
+  };
+
+  #evictOldest(): void {
+    this.#drop(this.#older.payloadAt(0));
+    this.#startIndex = this.#older.shift() + 1;
     this.#timestamps.evictBefore(this.#startIndex - 1);
   }
 
-  readonly #add = (event: StoreEvent, costBytes: number): void => this.#older.push(event, costBytes);
+  #dropHeaviest(): void {
+    const payload = this.#payloads.nextToDrop();
+    const { content, recentEvent, groupThrough } = payload;
+    this.#drop(payload);
+    if (content?.kind === "values") this.#droppedThrough = Math.max(this.#droppedThrough, groupThrough);
+    if (content?.kind === "directory" && recentEvent !== null)
+      this.#maybeAddPaths(recentEvent, content.directory);
+  }
+
+  #drop(payload: Payload | null): void {
+    if (payload === null) return;
+    const { content, recentEvent, sizeBytes } = payload;
+    if (content !== null && content.kind !== "values") {
+      this.#directoryBytes -= sizeBytes;
+      if (recentEvent !== null) this.#recentDirectoryBytes -= sizeBytes;
+    }
+    if (recentEvent !== null) this.#recentPayloads.delete(recentEvent);
+    this.#payloads.drop(payload);
+  }
+}
+
+function valueBytesOf({ node, prevNode }: StoreEvent): number {
+  return stringBytes(node.value ?? "") + stringBytes(prevNode?.value ?? "");
 }

@@ -6,14 +6,19 @@
 
 import { StoreEvent, type Action } from "../event.ts";
 import type { NodeExtern } from "../node-extern.ts";
+import type { Payload } from "./payloads.ts";
 
-/** A slot has three fields of each kind for the event itself, then those of `node`, then those of `prevNode`. */
+/** A slot has three fields of each kind for the event, then those of `node` and `prevNode`, and last the payload. */
 const NODE_NUMBERS = 4;
 const NODE_REFERENCES = 3;
 const NUMBERS = 3 + 2 * NODE_NUMBERS;
-const REFERENCES = 3 + 2 * NODE_REFERENCES;
+const PAYLOAD = 3 + 2 * NODE_REFERENCES;
+const REFERENCES = PAYLOAD + 1;
 
 const MIN_CAPACITY = 16;
+
+/** An event whose values have been dropped. */
+export class LostEvent extends StoreEvent {}
 
 /** Events in index order, each with its cost in bytes. Positions count from the oldest event. */
 export class PackedEvents {
@@ -27,7 +32,8 @@ export class PackedEvents {
   #capacity = 0;
   #front = 0;
 
-  push(event: StoreEvent, costBytes: number): void {
+  /** Appends an event. If it has a payload, the queue does not retain its values. */
+  push(event: StoreEvent, costBytes: number, payload: Payload | null): void {
     if (this.length === this.#capacity) this.#resize(Math.max(MIN_CAPACITY, 2 * this.#capacity));
     const slot = this.#slotOf(this.length++);
     const n = slot * NUMBERS;
@@ -41,6 +47,8 @@ export class PackedEvents {
     this.#packNode(event.node, n + 3, r + 3);
     if (event.prevNode === null) this.#numbers[n + 3 + NODE_NUMBERS] = -1;
     else this.#packNode(event.prevNode, n + 3 + NODE_NUMBERS, r + 3 + NODE_REFERENCES);
+    this.#references[r + PAYLOAD] = payload;
+    if (payload !== null) this.#references[r + 3] = this.#references[r + 3 + NODE_REFERENCES] = null;
     this.sizeBytes += costBytes;
   }
 
@@ -63,28 +71,35 @@ export class PackedEvents {
 
   /* oxlint-disable typescript/no-unsafe-type-assertion -- `push` has put a field of this type at each offset */
 
+  payloadAt(position: number): Payload | null {
+    return this.#references[this.#slotOf(position) * REFERENCES + PAYLOAD] as Payload | null;
+  }
+
   /** Returns a copy of an event. */
   at(position: number): StoreEvent {
     const slot = this.#slotOf(position);
     const n = slot * NUMBERS;
     const r = slot * REFERENCES;
     const key = this.#references[r] as string;
-    const node = this.#unpackNode(key, n + 3, r + 3);
+    const payload = this.#references[r + PAYLOAD] as Payload | null;
+    const values = payload?.content?.kind === "values" ? payload.content : null;
+    const node = this.#unpackNode(key, n + 3, r + 3, values?.value);
     const hasPrevious = this.#numbers[n + 3 + NODE_NUMBERS] !== -1;
     const prevNode = hasPrevious
-      ? this.#unpackNode(key, n + 3 + NODE_NUMBERS, r + 3 + NODE_REFERENCES)
+      ? this.#unpackNode(key, n + 3 + NODE_NUMBERS, r + 3 + NODE_REFERENCES, values?.prevValue)
       : null;
-    return new StoreEvent(this.#references[r + 1] as Action, node, prevNode, node.modifiedIndex, {
+    const Event = payload?.content === null && prevNode?.dir !== true ? LostEvent : StoreEvent;
+    return new Event(this.#references[r + 1] as Action, node, prevNode, node.modifiedIndex, {
       refresh: this.#references[r + 2] === true,
       group: { from: this.#numbers[n]!, through: this.#numbers[n + 1]! },
     });
   }
 
-  #unpackNode(key: string, n: number, r: number): NodeExtern {
+  #unpackNode(key: string, n: number, r: number, largeValue: string | null | undefined): NodeExtern {
     const lease = this.#references[r + 2] as string | undefined;
     const node = {
       key,
-      value: this.#references[r] as string | null,
+      value: largeValue ?? (this.#references[r] as string | null),
       dir: this.#numbers[n + 3] === 1,
       expiration: this.#references[r + 1] as bigint | null,
       ttl: this.#numbers[n + 2]!,

@@ -1,0 +1,158 @@
+// Accounts for the large parts of events, and chooses which to drop first. Hot path for large values.
+//
+// Payloads are totalled in a tree that follows their keys. A search descends to the heaviest child at each level, so
+// twenty busy keys in one directory give way before a single larger payload in another. The values in the v2 history
+// count towards these totals although they cannot be dropped, because they displace the other payloads.
+
+import { assert } from "../assert.ts";
+import type { StoreEvent } from "../event.ts";
+import type { StoreNode } from "../node.ts";
+
+/** Keys that agree in this many components, or in this many characters, share an account. */
+const DEPTH_MAX = 8;
+const HASHED_UNITS = 512;
+
+/** The children compared per level, besides the last one to have been the heaviest. */
+const CANDIDATES_MAX = 16;
+
+/** An account with its two collections, or a payload with its table entries. */
+const ACCOUNT_BYTES = 400;
+
+const SLASH = 0x2f;
+
+/** The values of an event, the directory that it removed, or only the paths in that directory. */
+export type Content =
+  | { readonly kind: "values"; readonly value: string | null; readonly prevValue: string | null }
+  | { readonly kind: "directory"; readonly directory: StoreNode }
+  | { readonly kind: "paths"; readonly paths: ReadonlySet<string> };
+
+/** The part of an event that can be dropped. */
+export interface Payload {
+  /** The `groupThrough` of the event. */
+  readonly groupThrough: number;
+  /** Includes the accounts, as if no other payload shared them. */
+  readonly sizeBytes: number;
+  /** Null once the payload has been dropped. */
+  account: Account | null;
+  /** Null while the v2 history holds the values, and once the payload has been dropped. */
+  content: Content | null;
+  /** The event, while it is in the v2 history. */
+  recentEvent: StoreEvent | null;
+}
+
+/** The payloads at and below one path. */
+class Account {
+  readonly parent: Account | null;
+  /** The hash of the path, because a substring would retain a whole key. */
+  readonly hash: number;
+  readonly depth: number;
+  readonly children: Map<number, Account> = new Map();
+  /** The payloads of this path that have content, in the order in which they got it. */
+  readonly droppable: Set<Payload> = new Set();
+  /** All payloads. */
+  totalBytes = 0;
+  /** The payloads that have content. */
+  heldBytes = 0;
+  /** The payloads of this path alone. */
+  ownBytes = 0;
+  heaviest: Account | null = null;
+
+  constructor(parent: Account | null, hash: number) {
+    this.parent = parent;
+    this.hash = hash;
+    this.depth = parent === null ? 0 : parent.depth + 1;
+  }
+}
+
+/** The payloads of one change log. */
+export class Payloads {
+  readonly #root = new Account(null, 0);
+
+  /** The cost of the payloads that have content. */
+  get sizeBytes(): number {
+    return this.#root.heldBytes;
+  }
+
+  /** Registers a payload of an event in the v2 history. It has no content yet. */
+  add(event: StoreEvent, contentBytes: number): Payload {
+    const account = this.#accountOf(event.node.key);
+    const sizeBytes = contentBytes + account.depth * ACCOUNT_BYTES;
+    const payload = {
+      groupThrough: event.groupThrough,
+      sizeBytes,
+      account,
+      content: null,
+      recentEvent: event,
+    };
+    account.ownBytes += payload.sizeBytes;
+    for (let at = account; at.parent !== null; at = at.parent) {
+      at.totalBytes += payload.sizeBytes;
+      if (at.totalBytes > (at.parent.heaviest?.totalBytes ?? 0)) at.parent.heaviest = at;
+    }
+    return payload;
+  }
+
+  /** Gives a payload its content, which makes it droppable. */
+  fill(payload: Payload, content: Content): void {
+    payload.content = content;
+    payload.account?.droppable.add(payload);
+    for (let at = payload.account; at !== null; at = at.parent) at.heldBytes += payload.sizeBytes;
+  }
+
+  /** Releases a payload's content and removes it from the totals. Idempotent. */
+  drop(payload: Payload): void {
+    const { account, sizeBytes } = payload;
+    if (account === null) return;
+    const heldBytes = account.droppable.delete(payload) ? sizeBytes : 0;
+    payload.account = payload.content = payload.recentEvent = null;
+    account.ownBytes -= sizeBytes;
+    this.#root.heldBytes -= heldBytes;
+    for (let at = account; at.parent !== null; at = at.parent) {
+      at.heldBytes -= heldBytes;
+      at.totalBytes -= sizeBytes;
+      if (at.totalBytes > 0) continue;
+      at.parent.children.delete(at.hash);
+      if (at.parent.heaviest === at) at.parent.heaviest = null;
+    }
+  }
+
+  /** Returns the oldest droppable payload of the heaviest key. There must be one. */
+  nextToDrop(): Payload {
+    assert(this.sizeBytes > 0, "a payload has content");
+    for (let account = this.#root; ;) {
+      const child = heaviestChild(account);
+      if (child === null || (account.droppable.size > 0 && account.ownBytes >= child.totalBytes))
+        return account.droppable.values().next().value!;
+      account = child;
+    }
+  }
+
+  #accountOf(key: string): Account {
+    let account = this.#root;
+    let hash = 0;
+    const end = Math.min(key.length, HASHED_UNITS);
+    for (let at = 1; at <= end && account.depth < DEPTH_MAX; at++) {
+      const code = at === end ? SLASH : key.charCodeAt(at);
+      hash = Math.imul(hash ^ code, 0x01000193);
+      if (code !== SLASH) continue;
+      const parent = account;
+      account = parent.children.get(hash) ?? new Account(parent, hash);
+      if (account.totalBytes === 0) parent.children.set(hash, account);
+    }
+    return account;
+  }
+}
+
+/** Returns a child with droppable payloads. Of equally heavy children, it prefers the oldest. */
+function heaviestChild({ children, heaviest }: Account): Account | null {
+  let found: Account | null = null;
+  let count = 0;
+  for (const child of children.values()) {
+    if (child.heldBytes === 0) continue;
+    if (child.totalBytes > (found?.totalBytes ?? 0)) found = child;
+    if (++count === CANDIDATES_MAX) break;
+  }
+  const isHeavier =
+    heaviest !== null && heaviest.heldBytes > 0 && heaviest.totalBytes > (found?.totalBytes ?? 0);
+  return isHeavier ? heaviest : found;
+}
