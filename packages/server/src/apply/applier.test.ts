@@ -53,6 +53,15 @@ test.each<[string, Partial<Request>, number]>([
   expect(replica.applier.index).toBe(2);
 });
 
+test("records a SYNC's time, rounded up, with the index after its expirations", () => {
+  const time = 1_700_000_000_000_000_001n;
+  replica.store.set("/1/k", { dir: false, value: "v", expiration: time, refresh: false });
+
+  for (const at of [time, 0n]) replica.apply({ method: "SYNC", path: "", time: at });
+
+  expect([...replica.store.changes.timestamps()]).toEqual([{ index: 2, unixMs: 1_700_000_000_001 }]);
+});
+
 test("serves reads that share an entry from the state at that entry", async () => {
   replica.apply({ method: "PUT", path: "/1/k", val: "before" });
   const suffix = replica.ids.nextSuffix();
