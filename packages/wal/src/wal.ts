@@ -205,7 +205,8 @@ export class Wal implements AsyncDisposable {
   ): Promise<void> {
     assert(!this.#isSaving, "at most one save is in flight");
     this.#isSaving = true;
-    // A wrapper that knows only one of the two names may have cleared only that one.
+    // `isLone` is the old name of `mayBlock`. A wrapper may set just one of them to false, so either disables
+    // blocking.
     const mayBlock = (options.mayBlock ?? options.isLone) === true && options.isLone !== false;
     const shouldWait = sync && this.#syncs.shouldWait(mayBlock);
     try {
@@ -275,7 +276,8 @@ export class Wal implements AsyncDisposable {
   }
 
   /**
-   * Counts the open segment and the newest full ones that together hold `sizeBytes`. Returns Infinity if all hold less.
+   * Returns how many segments must be kept to retain `sizeBytes`: the open segment and the newest full ones.
+   * Returns Infinity if all full segments together are smaller.
    *
    * @internal
    */

@@ -10,7 +10,7 @@ import { walk } from "./walk.ts";
 /** The character that the v2 API returns in place of non-UTF-8 bytes. */
 export const REPLACEMENT_CHARACTER = "\ufffd";
 
-/** Outlasts one broken connection and one failed backend of a proxy. */
+/** Enough attempts to survive one broken connection and one failed backend of a proxy. */
 const ATTEMPTS_MAX = 3;
 
 export interface KeyTree {

@@ -48,7 +48,7 @@ test.for([
   network.send = (request: TransportRequest) => {
     if (request.path.includes(marker) && !controller.signal.aborted) {
       controller.abort("enough");
-      if (isOvertaken) server.put("/n", "10 somebody");
+      if (isOvertaken) server.put("/n", "10 other-client");
     }
     return send(request);
   };
@@ -108,7 +108,7 @@ test("retries after losing a race, even if the history is cleared", async () => 
   network.send = (request: TransportRequest) => {
     if (!isOvertaken && request.path.includes("prevIndex")) {
       isOvertaken = true;
-      server.put("/n", "5 somebody");
+      server.put("/n", "5 other-client");
       for (let i = 0; i < 10; i++) server.put("/other", String(i));
     }
     return send(request);
@@ -159,7 +159,7 @@ test("backs off after losing races repeatedly", async () => {
   let overtakenCount = 0;
   network.send = (request: TransportRequest) => {
     if (overtakenCount < 24 && request.path.includes("prevIndex")) {
-      server.put("/n", `${++overtakenCount} somebody`);
+      server.put("/n", `${++overtakenCount} other-client`);
     }
     return send(request);
   };

@@ -30,7 +30,7 @@ const MAX_LONG_LINES = 1_024;
 /** The directories in which each client last saw a long line, and the time from which it may list them. */
 const memories = new WeakMap<Client, { readonly long: Set<string>; listAtMs: number }>();
 
-/** Reads one line for one call. */
+/** Reads a lock's queue of waiters on behalf of one call. */
 export class LockLine {
   readonly #client: Client;
   readonly #directory: string;

@@ -376,7 +376,10 @@ export function responseError(
   return new ClientError("E_BAD_RESPONSE", message, { outcomeUnknown, key, attempts: all });
 }
 
-/** Returns whether only the cause says what happened. etcd's message for it is always "Raft Internal Error". */
+/**
+ * Returns whether the error's `cause` is its only useful text, because etcd's message is always "Raft
+ * Internal Error".
+ */
 function isUnexplained({ errorCode, etcdCause }: Pick<EtcdError, "errorCode" | "etcdCause">): boolean {
   return errorCode === EtcdErrorCode.RaftInternal && etcdCause !== "";
 }

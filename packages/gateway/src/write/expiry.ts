@@ -12,7 +12,10 @@ const POLL_INTERVAL_MS = 100;
 /** Limits concurrent removals of this gateway's keys, and separately of other gateways' keys. */
 const REMOVALS_MAX = 64;
 
-/** The most overdue nodes per scan. It is large because other gateways' nodes may precede this one's. */
+/**
+ * The maximum number of overdue nodes per scan. It is large because nodes that other gateways expire may come
+ * first.
+ */
 const SCAN_MAX = 4_096;
 
 /** How long another gateway gets to expire its own key. */

@@ -40,7 +40,10 @@ export interface ProbeOptions extends DialConfig {
   readonly clusterId?: NodeId;
 }
 
-/** `logged` sets `cluster`, including what the peer has not applied yet, unless the peer has no member list. */
+/**
+ * What to ask a peer. `logged` fills in `cluster` with the peer's member list, including membership changes
+ * that are in its raft log but not applied yet. A peer without a member list leaves `cluster` unset.
+ */
 type Query = Exclude<keyof PeerProbe, "peer" | "error"> | "logged";
 type Fetch = (url: string, options: FetchOptions) => Promise<Omit<PeerProbe, "peer">>;
 

@@ -124,7 +124,7 @@ const admitted = (address: string): number =>
     budget.reserve({ ...connection("idle"), remote: { address } }, 104_000),
   ).filter(Boolean).length;
 
-test("one caller's leaked watches leave a reserve for callers that hold little", () => {
+test("one caller's leaked watches leave a reserve for callers with few watches", () => {
   expect([1, 2, 3, 4, 5, 6].map((host) => admitted(`127.0.0.${host}`))).toEqual([50, 3, 3, 3, 3, 0]);
 });
 

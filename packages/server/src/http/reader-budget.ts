@@ -31,7 +31,10 @@ const OVERLOAD = { ratio: 2, unreadMs: 200 };
 /** A connection that accepts none of its pending output for this long is closed. */
 const UNREAD_MAX_MS = 60_000;
 
-/** The connection limit covers a body and a reservation up to these sizes. */
+/**
+ * Bodies and reservations up to these sizes are not counted, because the connection limit already bounds
+ * them.
+ */
 const FREE_BODY_BYTES = 16_384;
 const FREE_RESERVED_BYTES = 4_096;
 
@@ -41,13 +44,19 @@ const SMALL_BODY_BYTES = 262_144;
 /** The fraction of the budget that open watches may reserve. */
 const RESERVED_RATIO = 0.5;
 
-/** A further fraction for callers that reserve at most `share`, so that leaked watches do not block theirs. */
+/**
+ * The `FairShare` reserve and share, as fractions of the budget. They keep one caller's leaked watches from
+ * blocking other callers' watches.
+ */
 const FAIR_RATIOS = { reserve: 1 / 8, share: 1 / 32 };
 
 /** A buffer counts for at most this fraction of the unreserved budget, so that one response of any size fits. */
 const BUFFER_RATIO = 0.75;
 
-/** A buffered response does not grow, so a client that keeps reading one may finish up to this multiple of the budget. */
+/**
+ * A client that is still reading a buffered response is not dropped until usage exceeds this multiple of the
+ * budget. Such a response does not grow.
+ */
 const DRAINING_RATIO = 2;
 
 /** A watch keeps its URL in the request head, the parsed query, its store paths and the ID of its feed. */
@@ -142,7 +151,10 @@ export class ReaderBudget {
     return this.#deps.limitBytes - Math.min(this.#reserved.total, this.#deps.limitBytes * RESERVED_RATIO);
   }
 
-  /** A caller that holds nothing has not filled the budget, so it may read until the budget is overloaded. */
+  /**
+   * Reports whether buffered data exceeds the budget. A caller with no buffered data did not cause the
+   * shortage, so the higher overload threshold applies to it.
+   */
   #exceedsHeld({ caller }: Reader): boolean {
     return this.#heldBytes > this.#unreservedBytes * (this.#heldByCaller.has(caller) ? 1 : OVERLOAD.ratio);
   }
@@ -225,7 +237,10 @@ export class ReaderBudget {
     else if (retainedBytes > this.#unreservedBytes) this.#drop(reader, "dropped");
   }
 
-  /** Returns one reader's share of these files. Until a pass has counted the readers, the first one pays for all. */
+  /**
+   * Returns the bytes of these files that are charged to one reader. Until a pass has counted a file's
+   * readers, the first reader is charged its whole size.
+   */
   #shareOf(files: readonly NodeExtern[]): number {
     const { current, previous } = this.#sharers;
     let sizeBytes = 0;

@@ -46,7 +46,9 @@ export interface Admission {
   readonly changes: readonly Change[];
   readonly grantCount: number;
   readonly charges: readonly Charge[];
-  /** The checks under which it may be applied. Null if it fits whatever the store contains. */
+  /**
+   * The checks that must hold when the request is applied. Null if the request fits even in the worst case.
+   */
   guards: readonly TxnCheck[] | null;
 }
 
@@ -205,7 +207,10 @@ export class AdmissionGate {
     this.#unmeasured.clear();
   }
 
-  /** Exceeding the budget risks OOM, so it assumes that every member has as much in flight as this one. */
+  /**
+   * Returns the usage including proposals in flight. For the memory budget, it assumes that every member has
+   * the same amount in flight, because exceeding the budget risks OOM.
+   */
   #usedWith(limit: Limit, inFlight: number): number {
     return this.#used(limit) + inFlight * (limit.kind === "memory" ? this.#budget.memberCount : 1);
   }

@@ -1,4 +1,5 @@
-// A limit that one caller cannot use up. Above the limit, a reserve remains for callers that hold little.
+// A shared limit that one caller cannot exhaust. Once the limit is reached, a reserve still admits callers
+// whose own usage is within `share`.
 
 import { ChurnMap } from "../runtime/churn-map.ts";
 
@@ -6,7 +7,7 @@ import { ChurnMap } from "../runtime/churn-map.ts";
 export interface FairShareLimits {
   /** The total that any caller may fill. */
   readonly limit: number;
-  /** The further amount for callers that stay within `share`. */
+  /** The capacity above `limit`, available only to callers whose usage stays within `share`. */
   readonly reserve: number;
   readonly share: number;
 }

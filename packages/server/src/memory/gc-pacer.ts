@@ -8,17 +8,26 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { residentMemoryBytes } from "../runtime/resident-memory.ts";
 
-/** The pacer collects when less than this is left: the buffers of one 10 MiB request, and the page cache. */
+/**
+ * The pacer forces a GC if less memory than this is free. It covers the buffers of one 10 MiB request, and
+ * the page cache.
+ */
 const HEADROOM_BYTES = 96 * 1024 * 1024;
 
-/** Above that threshold, memory must grow by this fraction of what was left after a collection before the next one. */
+/**
+ * The pacer forces the next GC only after the process has used this fraction of the memory that was free
+ * after the previous GC.
+ */
 const GROWTH_RATIO = 0.25;
 const MIN_GROWTH_BYTES = 4 * 1024 * 1024;
 
 /** Under write load, memory is also checked whenever this many bytes of entries have been applied. */
 const CHECK_INTERVAL_BYTES = 1024 * 1024;
 
-/** Reading the resident size takes three system calls, so one tick is skipped for each such amount of free memory. */
+/**
+ * The pacer skips one tick per this many bytes of free memory, because reading the resident size takes three
+ * system calls.
+ */
 const FREE_BYTES_PER_SKIPPED_TICK = 512 * 1024 * 1024;
 
 /** The parts of the runtime that the pacer uses. */

@@ -15,7 +15,10 @@ export class GrowthGuards {
   readonly #changes: readonly Change[];
   readonly #isRetry: boolean;
 
-  /** On a retry, an overwritten file or a replaced directory only has to exist, because its writers would starve each other. */
+  /**
+   * With `isRetry`, the guards require only that an overwritten file or a replaced directory exists. If they
+   * required it to be unchanged, concurrent writers would keep failing each other's guards.
+   */
   constructor(store: Store, changes: readonly Change[], isRetry: boolean) {
     this.#store = store;
     this.#changes = changes;
@@ -38,7 +41,8 @@ export class GrowthGuards {
       if (this.#isRetry && this.#store.peek(path) !== null) this.#requireExistence(path);
       else this.#requireUnchanged(path);
     }
-    // Guard only as many freed bytes as the request spends, so that the checks stay smaller than its writes.
+    // Guard only enough deleted keys to offset the bytes that the request adds. This keeps the checks smaller
+    // than the writes.
     let spentBytes = growthBytes;
     for (const { sizeBytes } of [...shrunk, ...deleted]) spentBytes += sizeBytes;
     for (const { path, sizeBytes } of deleted) {
@@ -73,7 +77,8 @@ export class GrowthGuards {
   #requireSubtree(path: string, spentBytes: number): number {
     const { usage } = this.#store;
     const node = spentBytes > 0 ? usage.at(path) : null;
-    // A claim may have passed a full quota. If it paid for other keys, claiming again would yield free space.
+    // Deleting a queue claim earns no credit if its item can be claimed again. Claims may exceed a full
+    // quota, so a client could otherwise gain space by claiming and deleting in a loop.
     if (node === null || isRepeatableClaim(path, node.value, this.#changes, usage)) return spentBytes;
     this.#requireUnchanged(path);
     let restBytes = spentBytes - newNodeBytes(path, node.value);

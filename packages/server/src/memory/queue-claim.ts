@@ -1,8 +1,8 @@
 // Lets the claims of @kv/client's queue pass a full quota, because a consumer must claim an item before it can delete it.
 //
-// Any client can write a key that looks like a claim, so claims get a bounded allowance. It cannot be measured from the
-// limit, because an overshoot or a lowered quota can put the usage any distance above that. It is measured from the
-// lowest usage that a claim has met since the usage was last within the limit.
+// Any client can write a key that looks like a claim, so claims get a bounded allowance. The allowance cannot
+// start at the limit, because an overshoot or a lowered quota can leave the usage far above the limit. It
+// starts at the lowest usage that any claim has observed since the limit was exceeded.
 
 import type { Store } from "@kv/store";
 import { claimedItem } from "../api/recipe-keys.ts";
@@ -13,7 +13,7 @@ import { isWithin, type Change } from "./subtree-growth.ts";
 /** Claims may add this fraction of the usage. */
 const ALLOWANCE_RATIO = 1 / 16;
 
-/** Under a small quota, they may add this much, which is about 700 claims, but at most twice the usage. */
+/** The allowance under a small quota, about 700 claims. It is capped at twice the usage. */
 const SMALL_ALLOWANCE_BYTES = 256 * 1024;
 
 /** The space for claims above the limits of one member. */
@@ -54,7 +54,10 @@ export function isQueueClaim(request: Proposal, changes: readonly Change[], usag
   return !isV2Request(request) && request.checks.some(({ path, exists }) => path === item && exists === true);
 }
 
-/** Reports whether a file is a claim whose item outlasts the changes, so that it could be claimed again. */
+/**
+ * Reports whether a file is a queue claim whose item still exists after the changes, and can be claimed
+ * again.
+ */
 export function isRepeatableClaim(
   path: string,
   value: string | null,

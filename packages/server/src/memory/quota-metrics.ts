@@ -2,7 +2,10 @@
 
 import { usedRatio, type QuotaTable } from "./quota-table.ts";
 
-/** The metrics name this many of the fullest directories, and as many of those that rejected a write last. */
+/**
+ * The length of two lists of directories in the metrics: the fullest, and those that most recently rejected a
+ * write.
+ */
 const NAMED_MAX = 20;
 
 /** A directory's quota, and the writes that it has rejected on this member. */

@@ -20,13 +20,16 @@ export interface Quota {
   /** The store path of the directory, or "" for a lease quota. */
   readonly path: string;
   limit: number;
-  /** The growth of the proposals in flight, as far as the gate has measured it, and the most that they can add. */
+  /** The measured growth of the proposals in flight. `worstCase` is the upper bound of their growth. */
   reserved: number;
   worstCase: number;
   /** The size of the directory as of a store index. The writes of one batch share a lookup. */
   sizeBytes: number;
   sizeIndex: number;
-  /** The requests that it has rejected on this member, and the table's count as of the last one. */
+  /**
+   * The number of requests that this quota has rejected on this member. `lastRejection` is the table's total
+   * at the latest rejection, and orders quotas by recency.
+   */
   rejected: number;
   lastRejection: number;
 }
@@ -48,7 +51,10 @@ export class QuotaTable {
     this.#store = store;
   }
 
-  /** Follows the store, and reports whether there is any quota. A backup that is restored at level 0 has none. */
+  /**
+   * Updates the table from the store, and reports whether any quota exists. A backup that is restored at
+   * level 0 has no quotas.
+   */
   refresh(): boolean {
     if (this.#index !== this.#store.index) this.#follow();
     return this.#byPath.size + this.#byUser.size > 0;

@@ -8,13 +8,19 @@ import { GcPacer } from "./gc-pacer.ts";
 import { processLimits } from "./process-limits.ts";
 import { FairShare } from "./fair-share.ts";
 
-/** Small, because a request holds about five copies of its body, from socket chunks to the raft entry. */
+/**
+ * The fraction of memory for uploads. It is small, because a request holds about five copies of its body,
+ * from socket chunks to the raft entry.
+ */
 const BUDGET_RATIO = 1 / 10;
 
-/** A further fraction of the capacity for callers that hold at most `share`, so that they wait for no single caller. */
+/**
+ * The `FairShare` reserve and share, as fractions of the capacity. They keep one caller's uploads from
+ * delaying other callers' small uploads.
+ */
 const FAIR_RATIOS = { reserve: 1 / 2, share: 1 / 4 };
 
-/** While it keeps others waiting, an upload must receive this much per interval. */
+/** The minimum throughput of an upload while other uploads wait for the budget. */
 const MIN_PROGRESS = { sizeBytes: 1024 * 1024, intervalMs: 5_000 };
 
 /** An upload, as the budget sees it. */

@@ -10,10 +10,13 @@ import { MemberError } from "../api/server-api.ts";
 /** The `sentIn` of a change that is not in any log yet. Terms start at 1. */
 const NOT_SENT = 0;
 
-/** Short compared with an election, and cheap compared with heartbeats. */
+/** The retry delay while no leader accepts the change. It is much shorter than an election. */
 const RETRY_MS = 100;
 
-/** Longer than a conf change normally takes, and shorter than the caller's timeout. */
+/**
+ * The delay before a pending change is sent again. It is longer than a conf change normally takes, and
+ * shorter than the caller's timeout.
+ */
 const REPEAT_MS = 1_500;
 
 export interface ConfChangeProposerDeps {

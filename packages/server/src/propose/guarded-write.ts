@@ -37,7 +37,8 @@ export function guardWrite(
   deps: GuardedWriteDeps,
 ): GuardedWrite | null {
   const { store } = deps;
-  // Level 0 has no transactions, and so no request that spends the bytes of another key.
+  // Level 0 needs no guards: without transactions, a request cannot offset one key's growth by deleting
+  // another.
   if (store.featureLevel === 0) return null;
   if (!isV2Request(request)) return guards.length === 0 ? null : guardTxn(request, guards);
   if (request.method !== "PUT") return null;

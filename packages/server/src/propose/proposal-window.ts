@@ -50,7 +50,10 @@ export class ProposalWindow<H extends Held> {
   #queue: Queued<H>[] = [];
   /** The `finish` of each waiting client's last proposal. */
   readonly #lastFinish = new Map<string, number>();
-  /** The bytes that a client would have sent by now if it had always been waiting. */
+  /**
+   * The virtual time of fair queueing: the bytes that a continuously backlogged client would have sent by
+   * now.
+   */
   #virtualTime = 0;
   #inFlightBytes = 0;
   #appliedBytes = 0;

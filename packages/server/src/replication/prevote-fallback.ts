@@ -1,7 +1,7 @@
 // Detects peers that pre-votes cannot reach. Pre-votes travel only on a stream, which the recipient must
-// open. A member that was down while this one was added does not know it and opens none. A member behind a
-// one-way firewall dials its peers but cannot be dialled. Plain votes work in both cases, because they can be
-// POSTed.
+// open. A peer opens no stream if it was down while this member was added, because it does not know this
+// member. A member behind a one-way firewall dials its peers but cannot be dialled. Plain votes work in both
+// cases, because they can be POSTed.
 
 import type { NodeId } from "@kv/raft";
 import type { HttpTransport } from "@kv/rafthttp";

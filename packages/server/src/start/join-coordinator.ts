@@ -33,7 +33,7 @@ const wait = (reason: string): Admission => ({ outcome: "wait", reason });
 export class JoinCoordinator {
   readonly #deps: JoinCoordinatorDeps;
   #isBusy = false;
-  /** The last joiner keeps its turn for a while, although it has not connected yet. */
+  /** The member that joined last. Until `untilMs`, other joiners wait for it to connect. */
   #turn: { readonly id: NodeId; readonly untilMs: number } | null = null;
 
   constructor(deps: JoinCoordinatorDeps) {

@@ -118,7 +118,8 @@ export class MemberUsage implements UsageService {
     let [revoked, batchSize] = [0, 0];
     for (const [position, { id }] of owned.entries()) {
       leaseOps.push({ op: "revoke", lease: id, ttl: 0, owner: null });
-      // An entry removes about as much as one full lease, so that it applies quickly and watchers keep up.
+      // Each raft entry removes about as many keys as one full lease has, so that it applies quickly and
+      // watchers keep up.
       batchSize += 1 + store.leases.keyCountOf(id);
       if (batchSize < LEASE_LIMITS.keys && position < owned.length - 1) continue;
       const { leases } = await proposals.propose(newTxnRequest({ leaseOps })).catch(failAfter(revoked));

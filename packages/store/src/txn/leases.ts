@@ -18,7 +18,10 @@ export const LEASE_LIMITS = {
   count: 65_536,
   /** The most files on one lease: half the event history, so that watchers can follow its expiry. */
   keys: 512,
-  /** The most that one tick advances the lease clock. Each deadline includes it, to cover the tick in progress. */
+  /**
+   * The maximum advance of the lease clock per tick. It is added to each deadline, to cover the tick in
+   * progress.
+   */
   tickMs: 1_000,
 } as const;
 

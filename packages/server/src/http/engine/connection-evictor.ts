@@ -1,5 +1,6 @@
-// Keeps the connections of some listeners within their limit. Each connection above the limit closes one of the client
-// that holds the most, so a client that leaks connections locks out neither other clients nor probes.
+// Enforces the connection limit of a group of listeners. If a new connection exceeds the limit, the evictor
+// closes a connection of the client with the most connections. A client that leaks connections therefore
+// cannot lock out other clients or health probes.
 //
 // The victim comes from a sample, so requests update no shared index, and an eviction costs the same at any limit.
 
@@ -16,7 +17,10 @@ const SAMPLE_SIZE = 512;
 /** An eviction takes about 0.1 ms, so a lowered limit is reached in steps of this size. */
 const EVICTIONS_PER_STEP = 16;
 
-/** This many idle connections are a client's working pool and no leak, so they outlast its watches. */
+/**
+ * Up to this many idle connections count as a client's connection pool. The evictor closes the client's
+ * watches before its pool.
+ */
 const POOL_SIZE = 8;
 
 /** `unused` has sent no request yet. `reading` serves a GET, such as a watch, and `busy` any other request. */
@@ -163,10 +167,14 @@ export class ConnectionEvictor {
   }
 }
 
-/** Returns the connections of the client that holds the most, or only those of its host that leaks. */
+/**
+ * Returns the connections of the client with the most connections. If one host has more than `POOL_SIZE` of
+ * them, returns only that host's.
+ */
 function largestClient(connections: readonly Connection[]): Connection[] {
   const known = largestGroup(connections, ({ socket }) => clientIdentity(socket));
-  // Connections that have not shown whose they are count together too, because one user can open them from many hosts.
+  // Connections whose user is not known yet count as one client, because one user can open them from many
+  // hosts.
   const unknown = connections.filter(({ socket, state }) => state.isNew || hasUnverifiedLogin(socket));
   const client = unknown.length > Math.max(known.length, POOL_SIZE) ? unknown : known;
   const host = largestGroup(client, addressOf);
@@ -188,13 +196,17 @@ function largestGroup(
   return largest;
 }
 
-/** Returns the least recently used connection of the kind whose loss costs the client least. */
+/**
+ * Selects the connection to close: the least recently used one of the kind that is cheapest for the client to
+ * lose.
+ */
 function victimOf(connections: readonly Connection[]): Connection | undefined {
   const kinds: Record<Activity, Connection[]> = { unused: [], idle: [], reading: [], busy: [] };
   for (const connection of connections) kinds[connection.state.activity].push(connection);
   const { unused, idle, reading, busy } = kinds;
   const spare = unused.length > idle.length ? unused : idle;
-  // A new connection may be another user's, so it outlasts a crowd of stalled uploads too.
+  // Close excess busy connections, such as stalled uploads, before a new one, which may belong to another
+  // user.
   const kind =
     [spare, reading, busy].find(({ length }) => length > POOL_SIZE) ??
     [idle, reading, unused, busy].find(({ length }) => length > 0);

@@ -18,7 +18,7 @@ export class ConnectionLimit {
     this.max = max;
   }
 
-  /** @internal Returns a limit that accepts every connection, and closes one of the client that holds the most. */
+  /** @internal Returns a limit that admits a new connection by evicting from the client with the most connections. */
   static evicting(max: number, logger: Logger, memory?: ConnectionMemory): ConnectionLimit {
     const limit = new ConnectionLimit(max);
     limit.#evictor = new ConnectionEvictor(max, logger, memory);

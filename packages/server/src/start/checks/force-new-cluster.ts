@@ -66,7 +66,10 @@ export async function mayForceNewCluster(
   return true;
 }
 
-/** Records for the next start whether this one has the flag. A failure does not stop the start. */
+/**
+ * Records in the data directory whether this start used --force-new-cluster. A failure does not stop the
+ * start.
+ */
 export async function updateForceMarker({ config, paths, fileSystem, logger }: StartContext): Promise<void> {
   const path = join(paths.member, MARKER);
   try {

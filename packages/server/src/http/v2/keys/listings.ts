@@ -11,7 +11,10 @@ import { withResolvers } from "../../../runtime/with-resolvers.ts";
 /** Maximum listings in progress. Others wait, which bounds the memory of partial output. */
 const ACTIVE_JOBS_MAX = 4;
 
-/** Only the oldest job with more output than this continues, so that one large body grows at a time. */
+/**
+ * A job whose output exceeds this size pauses until it is the oldest such job, so that only one large body
+ * grows at a time.
+ */
 const LARGE_JOB_BYTES = 4 * 1024 * 1024;
 
 /** The options of a listing request. */
