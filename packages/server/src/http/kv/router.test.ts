@@ -10,6 +10,7 @@ import { textJson } from "../../streams/node-json.ts";
 import { keyFields, keyOf, valueFields, valueOf } from "./coding.ts";
 import { flag, integer, jsonBody, repeated } from "./params.ts";
 import { route } from "./route.ts";
+import { routeListRoute } from "./route-list.ts";
 import { kvRouter } from "./router.ts";
 import { kvDepsOf } from "./txn.test.support.ts";
 
@@ -67,6 +68,30 @@ describe("the /kv/ router", () => {
     const response = await clientHandler(server)(fakeRequest("GET", "/kv/features"));
     const { level, features } = JSON.parse(await bodyOf(response));
     expect([level, features]).toEqual([0, [...new Set([...features, "lease"])]]);
+  });
+
+  it("lists its routes at /kv/", async () => {
+    const response = await clientHandler(server, { consulApi: true })(fakeRequest("GET", "/kv/"));
+    const listed = JSON.parse(await bodyOf(response)).routes;
+    expect(listed).toContainEqual({ method: "PUT", path: "/kv/raw/{key}", summary: expect.any(String) });
+    expect(listed).toContainEqual({ method: "GET", path: "/kv/", summary: "List the routes" });
+    expect(JSON.stringify(listed)).not.toContain("/v1/");
+  });
+
+  it("does not list a route that the server lacks", async () => {
+    const listing = kvRouter([routeListRoute(routes)], kvDepsOf(server));
+    const text = await bodyOf(await listing(fakeRequest("GET", "/kv/")));
+    expect([text.includes("/kv/echo"), text.includes("/kv/absent")]).toEqual([true, false]);
+  });
+
+  it.each([
+    ["/kv/config/color", "To read or write a key, use /kv/raw/config/color\nTo list the routes, GET /kv/\n"],
+    ["/kv/a%0Ab", "To read or write a key, use /kv/raw/a%0Ab\nTo list the routes, GET /kv/\n"],
+    ["/kv/leases/1/2", "To list the routes, GET /kv/\n"],
+    ["/kv", "To list the routes, GET /kv/\n"],
+  ])("suggests a route in the 404 for %s", async (path, hint) => {
+    const response = await clientHandler(server)(fakeRequest("GET", path));
+    expect([response.status, await bodyOf(response)]).toEqual([404, `404 page not found\n${hint}`]);
   });
 
   it("returns 605 for an unsupported route", async () => {

@@ -9,11 +9,12 @@ import { logAction } from "../audit-log.ts";
 import { hasBody } from "../drain-body.ts";
 import { BUDGETED_BODY_BYTES } from "../engine/limits.ts";
 import { markRoute } from "../request-meter.ts";
-import { clusterIdHeader, internalError, methodNotAllowed, notFound } from "../responses.ts";
+import { clusterIdHeader, internalError, methodNotAllowed } from "../responses.ts";
 import { mayBeLarge, Upload } from "../upload.ts";
 import { KvCall } from "./call.ts";
 import { jsonBody, NO_PARAMETERS, queryParser, type BodyFormat } from "./params.ts";
 import type { KvDeps, Route } from "./route.ts";
+import { routeSuggester } from "./route-list.ts";
 
 const EMPTY_BODY = jsonBody(NO_PARAMETERS);
 
@@ -30,6 +31,7 @@ export function kvRouter(routes: readonly Route[], deps: KvDeps): HttpHandler {
   const rowsByPath = new Map(
     routes.map(({ path }) => [path, table.filter(({ pattern }) => pattern.test(path))]),
   );
+  const suggestRoute = routeSuggester(routes);
   return (request) => {
     const allowed: string[] = [];
     for (const { route, name, prefix, pattern, parseQuery } of rowsByPath.get(request.path) ?? table) {
@@ -41,7 +43,7 @@ export function kvRouter(routes: readonly Route[], deps: KvDeps): HttpHandler {
       }
       allowed.push(route.method);
     }
-    return allowed.length === 0 ? notFound() : methodNotAllowed(allowed.join(","));
+    return allowed.length === 0 ? suggestRoute(request) : methodNotAllowed(allowed.join(","));
   };
 }
 

@@ -13,6 +13,7 @@ import { leaseRoutes } from "./leases.ts";
 import { maintenanceRoutes } from "./maintenance.ts";
 import { rawRoutes } from "./raw.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
+import { routeListRoute } from "./route-list.ts";
 import { targetRoutes } from "./targets.ts";
 import { txnRoutes } from "./txn.ts";
 import { quotaRoutes, usageRoutes } from "./usage.ts";
@@ -41,7 +42,7 @@ export function localReads(deps: KvDeps): LocalReads | undefined {
   return local && { local, slots: new ListingSlots(local.clock, metrics), pacer: new Pacer() };
 }
 
-/** Creates the routes of all features, and the two routes that describe them. */
+/** Creates the routes of all features, and the routes that describe them. */
 export function routeTable(deps: KvDeps, reads: LocalReads | undefined = localReads(deps)): readonly Route[] {
   const routes = FEATURES.flatMap((routesOf) => routesOf(deps, reads));
   const features = [...new Set(routes.flatMap(({ feature, handle }) => (handle && feature) ?? []))];
@@ -70,6 +71,7 @@ export function routeTable(deps: KvDeps, reads: LocalReads | undefined = localRe
       responses: () => ({ 200: z.record(z.string(), z.unknown()) }),
       handle: (call) => call.jsonText((description ??= JSON.stringify(openApiDocument(routes)))),
     }),
+    routeListRoute(routes),
   );
   return routes;
 }

@@ -12,12 +12,17 @@ const PATH_PARAMETERS: Readonly<Record<string, string>> = {
   file: "A name from the list of files.",
 };
 
+/** Writes a route's parameter as OpenAPI does, such as `/kv/raw/{key}`. */
+export function openApiPath(path: string): string {
+  return path.replace("*", "{key}").replace(/:(\w+)/, "{$1}");
+}
+
 /** Returns the operations of `routes` and of /v2/keys. */
 export function operations(routes: readonly Route[], schemas: Schemas): Operations {
   const declared = routes
     .filter(({ dialect }) => !dialect)
     .map(({ method, path, id, summary, query, headers, body, responses }): [string, Operation] => [
-      `${method} ${path.replace("*", "{key}").replace(/:(\w+)/, "{$1}")}`,
+      `${method} ${openApiPath(path)}`,
       {
         id,
         summary,

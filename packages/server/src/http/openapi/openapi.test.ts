@@ -72,6 +72,7 @@ test("every JSON response matches its schema and has no undescribed field", asyn
   await call("PUT /kv/level", "", { level: 1 });
   await call("POST /kv/leader", "", { id: server.id });
   for (const line of [
+    "GET /kv/",
     "GET /kv/features",
     "GET /kv/openapi.json",
     "POST /kv/backup/record",
