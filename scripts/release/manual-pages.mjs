@@ -75,7 +75,7 @@ async function kvctl() {
       : [command],
   );
   const parts = [
-    section("NAME", "kvctl \\- command-line client for the etcd v2 API"),
+    section("NAME", "kvctl \\- command-line client for kv, a replicated key-value store"),
     section(
       "SYNOPSIS",
       `${bold("kvctl")} [${italic("global flags")}] ${italic("command")} [${italic("flags")}] [${italic("arguments")}]`,

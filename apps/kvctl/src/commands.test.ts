@@ -266,7 +266,7 @@ test("cluster-health shows an unstarted member as unreachable and succeeds with 
 });
 
 /** Returns the stderr output of `role grant` on a terminal. */
-async function grantStderr(path: string): Promise<string> {
+async function grantStderr(...paths: string[]): Promise<string> {
   let stderr = "";
   const printer = new Printer({
     stdout: { write: () => undefined },
@@ -281,19 +281,21 @@ async function grantStderr(path: string): Promise<string> {
     "grant",
     "web",
     "--read",
-    "--path",
-    path,
+    ...paths.flatMap((path) => ["--path", path]),
   ];
   await runProgram(argv, { printer, confirm: () => null, environment: {} });
   return stderr;
 }
 
-test("role grant notes on a terminal that a path without * covers only one key", async () => {
+test("role grant notes on a terminal which half of a directory a path leaves out", async () => {
   await run(["role", "add", "web"]);
   expect(await grantStderr("/web/")).toBe(
     "This grants access to the key /web/ only. For the keys under it, use --path '/web/*'\n",
   );
-  expect(await grantStderr("/web/*")).toBe("");
+  expect(await grantStderr("/web/*")).toBe(
+    "This grants access to the keys under /web only. To list the directory too, use --path /web --read\n",
+  );
+  expect(await grantStderr("/app", "/app/*", "/*", "/db*")).toBe("");
 });
 
 test("user grant rejects a nonexistent role", async () => {

@@ -17,6 +17,7 @@ import { commandHelp, groupHelp } from "./cli/help.ts";
 import { CERTIFICATE_HINT, hintFor, NO_QUORUM_HINT } from "./cli/hints.ts";
 import { warnAboutIgnoredInput } from "./cli/ignored-input.ts";
 import { equivalentOf } from "./cli/equivalents.ts";
+import { productOf } from "./cli/product.ts";
 import { nearest } from "./flags/suggest.ts";
 import type { Printer } from "./io/print.ts";
 import { ownVersion } from "./version.ts";
@@ -32,7 +33,7 @@ export interface ProgramDeps {
 
 const PROGRAM: CommandTree = {
   name: "kvctl",
-  summary: "command-line client for the etcd v2 API",
+  summary: "command-line client for kv, a replicated key-value store",
   commands: COMMANDS,
   sections: SECTIONS,
 };
@@ -54,7 +55,7 @@ export async function runProgram(argv: readonly string[], deps: ProgramDeps): Pr
     else return await runIn(PROGRAM, { path: PROGRAM.name, words, globalArgv, deps });
     return ExitCode.Success;
   } catch (error) {
-    const failure = describeFailure(error, "keys");
+    const failure = describeFailure(error, "keys", "kv");
     deps.printer.noteLines(failure.text);
     return failure.exitCode;
   }
@@ -108,6 +109,7 @@ async function runCommand(
     environment,
   );
   const { style = "keys", sync = true } = command;
+  const product = productOf(path, flags);
   if (globals.table && command.hasTable !== true) {
     throw usageError(`${path} does not support table output`, path);
   }
@@ -148,6 +150,7 @@ async function runCommand(
           globals,
           printer,
           style,
+          product,
           sync,
           onChange: () => (hasSentWrite = true),
           credentials: options.credentials ?? (await credentials()),
@@ -161,7 +164,7 @@ async function runCommand(
     accept();
     return exitCode ?? ExitCode.Success;
   } catch (error) {
-    const failure = describeFailure(error, style);
+    const failure = describeFailure(error, style, product);
     // Scripts get etcdctl 2.3.8's bare message from member commands, unless --debug is set. etcdctl's
     // backup never connects, so no script depends on its message.
     const isBare = style === "members" && command !== backup && !printer.isStderrTerminal && !globals.debug;

@@ -13,6 +13,8 @@ export interface Command {
   /** The argument synopsis shown in help. Arguments beyond it cause a warning, unless `run` rejects them. */
   readonly usage: string;
   readonly summary: string;
+  /** Sentences that follow the summary in the command's own help. */
+  readonly details?: string;
   /** A complete command line, shown in help. */
   readonly example: string;
   readonly flags: readonly Flag[];

@@ -28,9 +28,10 @@ export function groupHelp(path: string, group: CommandTree, globalFlags: readonl
 }
 
 /** Renders help for a command. `path` is its full name, such as `kvctl member add`. */
-export function commandHelp(path: string, { usage, summary, example, flags }: Command): string {
+export function commandHelp(path: string, { usage, summary, details, example, flags }: Command): string {
   return [
     ...opening(`${path} [flags] ${usage}`.trimEnd(), summary),
+    ...(details === undefined ? [] : ["", ...wrap(details, WIDTH)]),
     ...section("Flags", [...flags, HELP_FLAG].map(flagRow)),
     "",
     "Example:",

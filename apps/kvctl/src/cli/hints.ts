@@ -66,5 +66,5 @@ export function hintFor(
     return "The server closed the connection. The endpoint may need https://, or a load balancer may have no healthy backends.";
   }
   if (!hasDefaultEndpoints) return null;
-  return "No endpoint was specified, so kvctl tried localhost. Set --endpoints or ETCDCTL_ENDPOINTS.";
+  return "No endpoint was specified, so kvctl tried localhost. Start kvd there, or set --endpoints or ETCDCTL_ENDPOINTS.";
 }

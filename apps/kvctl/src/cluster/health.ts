@@ -103,7 +103,7 @@ async function watchMembers(call: Call): Promise<ExitCode> {
     } catch (error) {
       if (signal.aborted) return exitCode;
       // Keep watching, because the user is probably waiting for the cluster to recover.
-      const text = `${new Date().toISOString()}  failed to list members: ${bareMessage(error)}`;
+      const text = `${new Date().toISOString()}  failed to list members: ${bareMessage(error, "etcd")}`;
       call.printer.screen([call.printer.colorize(text, "red")]);
       exitCode = ExitCode.Unhealthy;
     }
@@ -127,7 +127,7 @@ async function listMembers(
   try {
     return await allMembers(client, signal);
   } catch (cause) {
-    const { text, exitCode } = describeFailure(cause, "keys");
+    const { text, exitCode } = describeFailure(cause, "keys", "etcd");
     if (known.length > 0) return known;
     printer.line("cluster may be unhealthy: failed to list members");
     throw new KvctlError("E_COMMAND", text.replace(/\n$/, ""), { exitCode, cause });

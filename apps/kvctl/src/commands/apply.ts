@@ -8,6 +8,8 @@ export const apply: Command = {
   name: "apply",
   usage: "DIR",
   summary: "make a directory match a YAML, JSON, .env or export file, in one transaction",
+  details:
+    "Each value in the file becomes a key under DIR. To revert the last change, run 'kvctl undo DIR'. To list all changes, run 'kvctl history DIR'.",
   example: "kvctl apply /config --file base.yaml --file production.yaml --prune",
   hasJson: true,
   literalCount: 0,
@@ -20,7 +22,7 @@ export const apply: Command = {
   run: async (call) => {
     const [directory = "", ...rest] = call.words;
     if (directory === "" || rest.length > 0 || call.flags.texts("file").length === 0)
-      throw argumentError("expected one directory and --file");
+      throw argumentError("expected one directory and --file, as in: kvctl apply /config --file config.yaml");
     await (await import("../apply/apply.ts")).applyFile(call, directory);
   },
 };

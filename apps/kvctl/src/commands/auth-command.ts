@@ -9,7 +9,10 @@ import { readPassword } from "../io/stdin.ts";
 import type { Session } from "../connection/session.ts";
 import type { Call, Command } from "../cli/command.ts";
 
-export interface AuthCommand<T> extends Pick<Command, "name" | "usage" | "summary" | "example" | "hasJson"> {
+export interface AuthCommand<T> extends Pick<
+  Command,
+  "name" | "usage" | "summary" | "details" | "example" | "hasJson"
+> {
   readonly flags?: readonly Flag[];
   /** Parses the arguments. It runs before connecting, and throws if they are invalid. */
   readonly read: (call: Call) => T;

@@ -43,6 +43,7 @@ export const init: Command = {
     await auth.enable(options);
     printer.line("Authentication Enabled");
     if (call.globals.username === null) printer.hint("To log in, use -u root or set ETCDCTL_USERNAME=root");
+    printer.hint("To give an application its own directory: kvctl -u root user add web --readwrite /web");
   },
 };
 

@@ -26,7 +26,7 @@ const list: Command = {
     const { client, signal } = session;
     const members = await client.members.list({ signal });
     const leader = await client.members.leader({ signal }).catch((cause: unknown) => {
-      return new KvctlError("E_COMMAND", `Failed to get leader:  ${bareMessage(cause)}`, { cause });
+      return new KvctlError("E_COMMAND", `Failed to get leader:  ${bareMessage(cause, "etcd")}`, { cause });
     });
     const isKnown = !(leader instanceof KvctlError);
     // Print the members even without a leader, because the operator needs their addresses most during an

@@ -73,17 +73,15 @@ const grant = authCommand({
   name: "grant",
   usage: "NAME",
   summary: "grant permissions to a role",
-  example: "kvctl role grant readers --path '/config/*' --read",
+  example: "kvctl role grant readers --path /config --path '/config/*' --read",
+  details: "To list a directory and read the keys under it, a role needs both DIR and DIR/*.",
   flags: PERMISSION_FLAGS,
   read: (call) => permissionsOfRole(call, { isNew: true }),
   run: async ({ client, signal }, { name, permissions }, printer) => {
     await client.auth.grantPermissions(name, permissions, { signal });
     for (const pattern of pathsIn(permissions)) {
-      if (pattern.endsWith("*")) continue;
-      const below = `${trimSlashes(pattern)}/*`;
-      printer.hint(
-        `This grants access to the key ${pattern} only. For the keys under it, use --path ${shellWord(below)}`,
-      );
+      const hint = missingHalfOf(pattern, permissions);
+      if (hint !== null) printer.hint(hint);
     }
     return [`Role ${name} updated`];
   },
@@ -93,7 +91,7 @@ const revoke = authCommand({
   name: "revoke",
   usage: "NAME",
   summary: "revoke permissions from a role",
-  example: "kvctl role revoke readers --path '/config/*' --read",
+  example: "kvctl role revoke readers --path /config --path '/config/*' --read",
   flags: PERMISSION_FLAGS,
   read: (call) => permissionsOfRole(call, { isNew: false }),
   run: async ({ client, signal }, { name, permissions }) => {
@@ -125,6 +123,19 @@ export function directoryPatterns(path: string): readonly string[] {
   if (path === "" || directory.includes("*") || canonical(`${directory}/`) !== `${directory}/`)
     throw new KvctlError("E_ARGUMENT", `Invalid directory "${path}"; expected a path such as /web`);
   return directory === "" ? ["/*"] : [directory, `${directory}/*`];
+}
+
+/** Returns a hint if a grant has only one of a directory's two patterns, or null. */
+function missingHalfOf(pattern: string, granted: Permissions): string | null {
+  if (!pattern.endsWith("*")) {
+    const below = `${trimSlashes(pattern)}/*`;
+    if (pathsIn(granted).has(below)) return null;
+    return `This grants access to the key ${pattern} only. For the keys under it, use --path ${shellWord(below)}`;
+  }
+  const directory = /^(.+)\/\*$/s.exec(pattern)?.[1];
+  if (directory === undefined || !granted.read.includes(pattern) || granted.read.includes(directory))
+    return null;
+  return `This grants access to the keys under ${directory} only. To list the directory too, use --path ${shellWord(directory)} --read`;
 }
 
 function indented(patterns: readonly string[]): string[] {

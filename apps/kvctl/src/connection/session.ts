@@ -13,7 +13,7 @@ import {
   isConnectionFailure,
   isDeadline,
 } from "../errors/format-error.ts";
-import type { FailureStyle } from "../errors/format-error.ts";
+import type { FailureStyle, Product } from "../errors/format-error.ts";
 import type { GlobalOptions } from "../flags/global-flags.ts";
 import { HttpTransport, secureContextOptions } from "./http-transport.ts";
 import type { Printer } from "../io/print.ts";
@@ -62,6 +62,7 @@ export interface SessionOptions extends ConnectOptions {
   readonly globals: GlobalOptions;
   readonly printer: Printer;
   readonly style: FailureStyle;
+  readonly product: Product;
   readonly credentials: Credentials | undefined;
   /** Called before each request other than GET or HEAD. */
   readonly onChange?: () => void;
@@ -170,7 +171,7 @@ function deadline(afterMs: number): AbortSignal | undefined {
 
 async function syncEndpoints(
   client: Client,
-  { globals, printer, style }: SessionOptions,
+  { globals, printer, style, product }: SessionOptions,
   signal: AbortSignal | undefined,
 ): Promise<void> {
   if (globals.debug) printer.note(`start to sync cluster using endpoints(${client.endpoints.join(",")})`);
@@ -178,10 +179,11 @@ async function syncEndpoints(
     await client.sync({ signal, timeoutMs: globals.timeoutMs });
   } catch (cause) {
     if (cause instanceof ClientError && cause.code === "E_NO_ENDPOINTS") {
+      const problem = `${product} cluster has no published client endpoints`;
       const message =
-        "etcd cluster has no published client endpoints.\n" +
+        `${problem}.\n` +
         `Try '--no-sync' if you want to access non-published client endpoints(${client.endpoints.join(",")}).\n` +
-        `Error:  ${cause.message}`;
+        `Error:  ${problem}`;
       throw new KvctlError("E_AWAY", message, { exitCode: ExitCode.ServerError, cause });
     }
     // etcdctl treats a rejected certificate as a server error (4), not as a connection failure (2).
@@ -189,7 +191,7 @@ async function syncEndpoints(
     // Many unresponsive endpoints can exhaust --total-timeout. Exit with 2, because scripts read 4 as "key
     // not found".
     if (style === "keys" && (isConnectionFailure(cause) || isDeadline(cause))) {
-      const message = describeFailure(cause, style).text.replace(/\n$/, "");
+      const message = describeFailure(cause, style, product).text.replace(/\n$/, "");
       throw new KvctlError("E_AWAY", message, { exitCode: ExitCode.NoConnection, cause });
     }
     throw cause;

@@ -49,7 +49,7 @@ describe("key commands", () => {
     ],
     ["a missing argument", argumentError("key required"), "Error:  key required\n", 1],
   ])("formats %s", (_name, error, text, exitCode) => {
-    expect(describeFailure(error, "keys")).toEqual({ text, exitCode });
+    expect(describeFailure(error, "keys", "etcd")).toEqual({ text, exitCode });
   });
 });
 
@@ -67,12 +67,12 @@ describe("member commands", () => {
     ],
     ["no endpoint", new ClientError("E_TIMEOUT", "…", { attempts: [REFUSED] }), `${UNAVAILABLE}\n`],
   ])("prints %s as one line and exits with 1", (_name, error, text) => {
-    expect(describeFailure(error, "members")).toEqual({ text, exitCode: 1 });
+    expect(describeFailure(error, "members", "etcd")).toEqual({ text, exitCode: 1 });
   });
 });
 
 test("rethrows unexpected errors", () => {
   const defect = new TypeError("undefined is not a function");
 
-  expect(() => describeFailure(defect, "keys")).toThrow(defect);
+  expect(() => describeFailure(defect, "keys", "etcd")).toThrow(defect);
 });

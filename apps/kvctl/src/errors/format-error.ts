@@ -16,14 +16,18 @@ export interface Failure {
   readonly exitCode: ExitCode;
 }
 
-const UNAVAILABLE = "client: etcd cluster is unavailable or misconfigured";
+/** What a message calls the cluster. See `productOf`. */
+export type Product = "etcd" | "kv";
 
 /** Formats `error` for the user. Rethrows unexpected errors, which indicate a bug. */
-export function describeFailure(error: unknown, style: FailureStyle): Failure {
+export function describeFailure(error: unknown, style: FailureStyle, product: Product): Failure {
   if (error instanceof KvctlError) return { text: lines(error.message), exitCode: error.exitCode };
-  if (style === "members") return { text: lines(bareMessage(error)), exitCode: ExitCode.Failed };
+  if (style === "members") return { text: lines(bareMessage(error, product)), exitCode: ExitCode.Failed };
   const reasons = attemptsOf(error) === null ? [] : [...reasonsOf(error), ""];
-  return { text: lines(`Error:  ${bareMessage(error)}`, ...reasons), exitCode: ExitCode.ServerError };
+  return {
+    text: lines(`Error:  ${bareMessage(error, product)}`, ...reasons),
+    exitCode: ExitCode.ServerError,
+  };
 }
 
 /** Returns one line per failed endpoint, or nothing if the error is not an endpoint failure. */
@@ -33,9 +37,9 @@ export function reasonsOf(error: unknown): readonly string[] {
 }
 
 /** Returns a one-line description of `error`. Rethrows unexpected errors. */
-export function bareMessage(error: unknown): string {
+export function bareMessage(error: unknown, product: Product = "kv"): string {
   if (isDeadline(error)) return "context deadline exceeded";
-  if (attemptsOf(error) !== null) return UNAVAILABLE;
+  if (attemptsOf(error) !== null) return `client: ${product} cluster is unavailable or misconfigured`;
   if (
     error instanceof EtcdError &&
     error.rejection !== undefined &&

@@ -49,6 +49,7 @@ export async function withConnections(
     globals: { ...globals, endpoints: from, timeoutMs, totalTimeoutMs: 0 },
     printer,
     style: "keys",
+    product: "etcd",
     sync: false,
   } as const;
   await using session = await openSession({ ...options, credentials: user });

@@ -9,7 +9,7 @@ afterEach(() => {
   vi.restoreAllMocks();
 });
 
-const WARNING = "/app/: client: etcd cluster is unavailable or misconfigured; retrying";
+const WARNING = "/app/: client: kv cluster is unavailable or misconfigured; retrying";
 
 // A number is a pause in milliseconds.
 test.each([
