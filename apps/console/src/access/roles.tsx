@@ -18,6 +18,7 @@ import {
 } from "./users.ts";
 
 const PERMISSIONS: readonly Permission[] = ["read", "write"];
+const READ_HINT = "/config/* also grants /config, so that the role can list the directory.";
 
 export function Roles({ known }: { readonly known: Access }) {
   const isAdding = useSignal(false);
@@ -33,8 +34,8 @@ export function Roles({ known }: { readonly known: Access }) {
         )}
       </header>
       <p class="note">
-        <code>/config/*</code> matches every key under <code>/config</code>. <code>/config</code> matches only
-        that key.
+        <code>/config/*</code> matches every key under <code>/config</code>. <code>/config</code> matches that
+        key, or the listing of that directory, which includes its values.
       </p>
       <ul class="rows-of-access">
         {known.roles.map((role) => (
@@ -77,7 +78,7 @@ function RoleRow(props: { readonly role: Role; readonly known: Access; readonly 
                 key={pattern}
                 text={pattern}
                 label={`Revoke ${one} permission on ${pattern} from ${role.name}`}
-                remove={isWritable ? () => revokePattern(role.name, one, pattern) : null}
+                remove={isWritable ? () => revokePattern(role, one, pattern) : null}
               />
             ))}
             {isWritable && (
@@ -106,10 +107,18 @@ function RoleRow(props: { readonly role: Role; readonly known: Access; readonly 
         <FormDialog
           title={`Grant ${openDialog} permission to ${role.name}`}
           action="Add"
-          fields={[{ name: "pattern", label: "Keys", isRequired: true, placeholder: "/config/*" }]}
+          fields={[
+            {
+              name: "pattern",
+              label: "Keys",
+              isRequired: true,
+              placeholder: "/config/*",
+              ...(openDialog === "read" && { hint: READ_HINT }),
+            },
+          ]}
           submit={({ pattern = "" }) =>
             pattern.startsWith("/")
-              ? problemOf(() => grantPattern(role.name, openDialog, pattern))
+              ? problemOf(() => grantPattern(role, openDialog, pattern))
               : Promise.resolve("A key must start with a slash.")
           }
           onClose={close}

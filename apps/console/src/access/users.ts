@@ -123,12 +123,30 @@ export function deleteRole(name: string): Promise<void> {
   return change("DELETE", rolePath(name));
 }
 
-export async function grantPattern(role: string, permission: Permission, pattern: string): Promise<void> {
-  await change("PUT", rolePath(role), { role, grant: { kv: { [permission]: [pattern] } } });
+/**
+ * Grants a pattern. A read permission for `DIR/*` comes with one for `DIR`, because the server checks a listing
+ * against the directory's own path.
+ */
+export function grantPattern(role: Role, permission: Permission, pattern: string): Promise<void> {
+  const missing = withDirectory(permission, pattern).filter((one) => !role[permission].includes(one));
+  // The server reports a duplicate.
+  return grantPatterns(role.name, permission, missing.length > 0 ? missing : [pattern]);
 }
 
-export async function revokePattern(role: string, permission: Permission, pattern: string): Promise<void> {
-  await change("PUT", rolePath(role), { role, revoke: { kv: { [permission]: [pattern] } } });
-  const message = `Revoked ${permission} permission on ${pattern} from ${role}.`;
-  offerUndo(message, message, () => grantPattern(role, permission, pattern));
+/** Revokes what `grantPattern` grants. A listing includes values, so `DIR` must not stay readable. */
+export async function revokePattern(role: Role, permission: Permission, pattern: string): Promise<void> {
+  const { name } = role;
+  const patterns = withDirectory(permission, pattern).filter((one) => role[permission].includes(one));
+  await change("PUT", rolePath(name), { role: name, revoke: { kv: { [permission]: patterns } } });
+  const message = `Revoked ${permission} permission on ${patterns.join(" and ")} from ${name}.`;
+  offerUndo(message, message, () => grantPatterns(name, permission, patterns));
+}
+
+function grantPatterns(role: string, permission: Permission, patterns: readonly string[]): Promise<void> {
+  return change("PUT", rolePath(role), { role, grant: { kv: { [permission]: patterns } } });
+}
+
+function withDirectory(permission: Permission, pattern: string): readonly string[] {
+  const directory = /^(.+)\/\*$/s.exec(pattern)?.[1];
+  return permission === "read" && directory !== undefined ? [directory, pattern] : [pattern];
 }

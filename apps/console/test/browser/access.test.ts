@@ -54,7 +54,10 @@ describe.skipIf(path === null)("console access control", () => {
     await page.getByRole("dialog").getByLabel("Name").fill("reader");
     await submit("Create");
     await button("add read permission for reader").click();
-    await page.getByRole("dialog").getByLabel("Keys").fill("/config/*");
+    await page
+      .getByRole("dialog")
+      .getByLabel("Keys")
+      .fill((await page.getByRole("dialog").getByLabel("Keys").getAttribute("placeholder")) ?? "");
     await submit("Add");
     await button("New user").click();
     await page.getByRole("dialog").getByLabel("Name").fill("bob");
@@ -69,6 +72,20 @@ describe.skipIf(path === null)("console access control", () => {
     for (const right of ["read", "write"])
       await button(`Revoke ${right} permission on /* from guest`).click();
     await page.getByText("Clients without credentials have the permissions of the guest role.").waitFor();
+
+    const statusForBob = async (route: string) =>
+      (await fetch(server.clientUrl + route, { headers: { authorization: `Basic ${btoa("bob:pw")}` } }))
+        .status;
+    await expect.poll(() => statusForBob("/v2/keys/secret")).toBe(401);
+    for (const route of ["/v2/keys/config", "/kv/list/config"])
+      for (const query of ["", "?recursive=true"]) expect(await statusForBob(route + query)).toBe(200);
+    expect(await kvctl([server], "-u", "bob:pw", "ls", "/config")).toBe("/config/web\n");
+    await button("Revoke read permission on /config/* from reader").click();
+    const revoked = page.getByText("Revoked read permission on /config and /config/* from reader.");
+    await revoked.waitFor();
+    expect(await statusForBob("/v2/keys/config")).toBe(401);
+    await button("Undo").last().click();
+    await button("Revoke read permission on /config from reader").waitFor();
 
     await page.getByRole("link", { name: "Changes", exact: true }).click();
     await new Keys(server.clientUrl, authorization).put("/secret/seen", "by root");
