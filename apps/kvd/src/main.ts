@@ -3,7 +3,9 @@
 
 import { availableParallelism } from "node:os";
 import process from "node:process";
+import { isatty } from "node:tty";
 import { systemClock } from "@kv/server";
+import { memberBanner } from "./banner.ts";
 import { checkConfig } from "./check-config.ts";
 import { readConfigFile } from "./config/config-file.ts";
 import { configFrom } from "./config/config.ts";
@@ -14,6 +16,7 @@ import { runDevCluster } from "./dev/supervisor.ts";
 import { KvdError } from "./errors.ts";
 import { FlagSet, warnIgnoredFlag } from "./config/flag-set.ts";
 import { flagList, USAGE, versionLines } from "./config/help.ts";
+import { DeferredLog } from "./log/deferred-log.ts";
 import { StderrWriter } from "./log/stderr-writer.ts";
 import { createLogger, parsePackageLevels } from "./log/logger.ts";
 import type { Logger, LoggerOptions, RootLogger } from "./log/logger.ts";
@@ -27,6 +30,7 @@ import {
 import { ServiceManager } from "./process/sd-notify.ts";
 import { tuneV8 } from "./process/v8-tuning.ts";
 import { start } from "./start.ts";
+import { ownVersion } from "./version.ts";
 
 const EXIT_FAILURE = 1;
 const EXIT_USAGE = 2;
@@ -40,12 +44,14 @@ await main(process.argv.slice(2));
 
 async function main(args: readonly string[]): Promise<void> {
   const flags = new FlagSet();
+  const deferred = new DeferredLog();
   let logger = openLog({ format: "etcd", level: "info", packageLevels: new Map() });
   try {
     const { isHelp, rest } = flags.parse(args);
     if (isHelp) return print(USAGE + flagList());
     logger = openLog({ format: formatOf(flags), level: "info", packageLevels: new Map() });
-    for (const name of flags.ignored) warnIgnoredFlag(logger.child({ pkg: "flags" }), name);
+    const flagLog = deferred.to(logger.child({ pkg: "flags" }));
+    for (const name of flags.ignored) warnIgnoredFlag(flagLog, name);
     const [stray] = rest;
     if (stray !== undefined) {
       const isSize = flags.isSet("dev") && /^\d+$/.test(stray);
@@ -55,6 +61,7 @@ async function main(args: readonly string[]): Promise<void> {
         isSize ? { hint: `did you mean --dev=${stray}?` } : {},
       );
     }
+    if (flags.get("version") || flags.get("dev") > 0) deferred.flush();
     if (flags.get("version")) return print(`${versionLines().join("\n")}\n`);
     if (flags.get("dev") > 0) {
       flags.checkUnsupported();
@@ -62,17 +69,22 @@ async function main(args: readonly string[]): Promise<void> {
       exit(0);
     }
     const path = flags.get("config-file") || (process.env[FILE_VARIABLE] ?? "");
-    if (path === "") setFlagsFromEnvironment(flags, process.env, logger.child({ pkg: "flags" }));
+    if (path === "") setFlagsFromEnvironment(flags, process.env, flagLog);
     const settings = path === "" ? flags : await readConfigFile(path);
     const config = configFrom(settings);
-    logger = loggerFrom(settings);
+    logger = loggerFrom(settings, deferred);
+    if (!flags.get("check-config")) logger.child({ pkg: "etcdmain" }).info(`kvd ${ownVersion()} is starting`);
+    deferred.flush();
     if (path !== "") logConfigFile(settings, flags, logger.child({ pkg: "flags" }));
     exitOnUncaughtErrors(logger);
-    if (!flags.get("check-config")) return await run(config, logger);
+    // A container may have a terminal although a program collects its JSON log lines.
+    const showsBanner = isatty(STANDARD_ERROR) && settings.get("log-format") !== "json";
+    if (!flags.get("check-config")) return await run(config, logger, { showsBanner });
     await checkConfig(config, logger.child({ pkg: "etcdmain" }));
     output.flush();
     print("configuration is valid\n");
   } catch (error) {
+    deferred.flush();
     fail(error, logger.child({ pkg: "etcdmain" }));
   }
 }
@@ -102,7 +114,11 @@ function logConfigFile(file: FlagSet, commandLine: FlagSet, log: Logger): void {
 }
 
 /** Runs the server until it stops on its own. Signal handlers exit the process directly. */
-async function run(config: KvdConfig, logger: RootLogger): Promise<void> {
+async function run(
+  config: KvdConfig,
+  logger: RootLogger,
+  { showsBanner }: { readonly showsBanner: boolean },
+): Promise<void> {
   // Keep the event loop alive. During a failing start, it could otherwise drain before the error is logged.
   setInterval(() => undefined, FOREVER_MS);
   const log = logger.child({ pkg: "etcdmain" });
@@ -121,6 +137,8 @@ async function run(config: KvdConfig, logger: RootLogger): Promise<void> {
   let running = await start(config, logger, () => manager.ready());
   reportToSupervisor(running);
   void running.ready.then(() => manager.ready());
+  if (showsBanner)
+    void memberBanner(config, running).then((banner) => banner !== null && output.write(banner));
   const state = (): Readonly<Record<string, unknown>> => ({
     uptimeSeconds: process.uptime(),
     memory: process.memoryUsage(),
@@ -152,14 +170,14 @@ function formatOf(flags: FlagSet): "etcd" | "json" {
 }
 
 /** Creates the configured logger. Invalid package levels cause only a warning. */
-function loggerFrom(flags: FlagSet): RootLogger {
+function loggerFrom(flags: FlagSet, deferred: DeferredLog): RootLogger {
   const format = flags.get("log-format");
   const level = flags.get("debug") ? "debug" : "info";
   const packageLevels = parsePackageLevels(flags.get("log-package-levels"));
   if (typeof packageLevels !== "string") return openLog({ format, level, packageLevels });
   const logger = openLog({ format, level, packageLevels: new Map() });
   const text = `couldn't parse log level string: ${packageLevels}, continuing with default levels`;
-  logger.child({ pkg: "etcdmain" }).warn(text, { code: "log-levels-invalid" });
+  deferred.to(logger.child({ pkg: "etcdmain" })).warn(text, { code: "log-levels-invalid" });
   return logger;
 }
 

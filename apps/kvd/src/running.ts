@@ -4,6 +4,8 @@ import type { StopReason } from "@kv/server";
 
 /** A member, proxy or gateway that has started. */
 export interface Running {
+  /** True for a member whose data directory was empty. */
+  readonly isNew?: boolean;
   /** Resolves when it serves requests, or is only waiting for other members or for etcd. */
   readonly ready: Promise<void>;
   /** Resolves if it stops on its own. A proxy never does. After `replaced`, a new start rejoins the cluster. */

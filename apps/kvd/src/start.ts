@@ -34,7 +34,7 @@ export async function start(config: KvdConfig, logger: RootLogger, onWaiting?: (
     return startProxy(config, logger);
   }
   try {
-    return await startMember(config, logger, onWaiting);
+    return { ...(await startMember(config, logger, onWaiting)), isNew: kind === "empty" };
   } catch (error) {
     if (!(error instanceof KvdError) || !error.code.startsWith("E_DISCOVERY")) throw error;
     if (error.code !== "E_DISCOVERY_FULL" || config.discovery.fallback === "exit") {

@@ -22,7 +22,7 @@ const VARIABLE_FLAGS = Object.keys(FLAGS).filter((name) => !COMMAND_FLAGS.includ
 export function setFlagsFromEnvironment(
   flags: FlagSet,
   environment: NodeJS.ProcessEnv,
-  logger: Logger,
+  logger: Pick<Logger, "info" | "warn">,
 ): void {
   const names = [...VARIABLE_FLAGS, ...IGNORED_FLAGS, ...REMOVED_FLAGS].toSorted();
   const shadowed = new Set(names.filter((name) => isGiven(flags, name)).map(variableOf));

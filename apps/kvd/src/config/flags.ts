@@ -50,7 +50,11 @@ const TABLE = {
   name: member(text, "default", "member name, as used in --initial-cluster"),
   "data-dir": member(text, "", "path to the data directory; <name>.etcd if empty"),
   "wal-dir": member(text, "", "path to a dedicated WAL directory; inside --data-dir if empty"),
-  "snapshot-count": member(unsigned, "10000", "number of applied entries between snapshots"),
+  "snapshot-count": member(
+    unsigned,
+    "10000",
+    "number of applied entries between snapshots; more if the store is large, fewer if memory is short",
+  ),
   "heartbeat-interval": member(positive, "100", "interval between leader heartbeats, in milliseconds"),
   "election-timeout": member(
     unsigned,
@@ -72,12 +76,20 @@ const TABLE = {
     "",
     "comma-separated URLs that serve only /metrics, /health, /livez and /readyz",
   ),
-  "max-snapshots": member(unsigned, "5", "number of snapshot files to retain; 0 retains all"),
-  "max-wals": member(unsigned, "5", "number of WAL files to retain; 0 retains all"),
+  "max-snapshots": member(
+    unsigned,
+    "5",
+    "number of snapshot files to retain; 0 retains all; if unset, feature level 1 also retains one per WAL file, up to 256 MB",
+  ),
+  "max-wals": member(
+    unsigned,
+    "5",
+    "number of WAL files to retain; 0 retains all; if unset, feature level 1 retains at least 320 MB",
+  ),
   "watch-history-bytes": member(
     unsigned,
     "33554432",
-    "memory for the events from which /kv/watch can resume",
+    "memory for the events from which /kv/watch can resume; the memory budget may lower it",
   ),
   "http-engine": member(
     word(["kv", "node"]),
@@ -101,7 +113,7 @@ const TABLE = {
   "initial-cluster": clustering(
     text,
     "default=http://localhost:2380,default=http://localhost:7001",
-    "members to bootstrap the cluster with, as comma-separated name=URL pairs",
+    "members to bootstrap the cluster with, as comma-separated name=URL pairs; if unset, --name replaces default",
   ),
   "initial-cluster-state": clustering(
     word(["new", "existing", "auto"]),

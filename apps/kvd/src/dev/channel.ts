@@ -10,12 +10,13 @@ import type { Running } from "../running.ts";
 export const DEV_DIR_VARIABLE = "KV_DEV_DIR";
 const REPORT_INTERVAL_MS = 100;
 
-/** The part of `Running.state` that the supervisor reads. */
+/** The part of `Running.state` that the supervisor and the banner read. */
 export const memberReport = z.object({
   member: z.string(),
   leader: z.string(),
   raftTerm: z.number(),
   featureLevel: z.number(),
+  memberCount: z.number(),
   isHealthy: z.boolean(),
 });
 

@@ -7,6 +7,7 @@ import { closeSync, mkdtempSync, openSync, readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
+import { formatBanner, isServingAt } from "../banner.ts";
 import { etcdVariables } from "../config/environment.ts";
 import type { FlagSet } from "../config/flag-set.ts";
 import { addressOf } from "../config/listen-url.ts";
@@ -135,7 +136,7 @@ class DevCluster {
   #maybePrintBanner(): void {
     const members = this.#members;
     const level = this.#flags.isSet("feature-level") ? Number(this.#flags.get("feature-level")) : 1;
-    if (!members.every(({ report }) => report?.isHealthy === true && report.featureLevel >= level)) return;
+    if (!members.every(({ report }) => isServingAt(report, level))) return;
     const leader = members.find(({ report }) => report?.leader === report?.member);
     if (leader === undefined) return;
     this.#isReady = true;
@@ -145,24 +146,28 @@ class DevCluster {
       !this.#flags.isSet("listen-client-urls") &&
       !members.some(({ clientUrl }) => addressOf(clientUrl).port === DEFAULT_PORT);
     const ignored = etcdVariables(process.env);
-    const lines = [
-      `Development cluster is ready at feature level ${level}. Ctrl-C stops it and deletes its data.`,
-      "",
-      ...members.map(
-        (member) =>
-          `  ${member.name}  ${member.clientUrl}  PID ${member.child?.pid}${member === leader ? "  leader" : ""}`,
-      ),
-      "",
-      ...(this.#flags.get("ui") === "off" ? [] : [`Console:  ${members[0]?.clientUrl}/ui/`]),
-      `Logs:     ${join(this.#dir, "*.log")}`,
-      `kvctl:    export ETCDCTL_ENDPOINTS=${members.map(({ clientUrl }) => clientUrl).join(",")}`,
-      ...(members.length >= 3 ? [`Failover: kill -9 ${leader.child?.pid}`] : []),
-      ...(ignored.length > 0 ? [`Ignored:  ${ignored.join(" ")}`] : []),
-      ...(isDisplaced
-        ? ["", `Another program uses port ${DEFAULT_PORT}. Set the endpoints, or clients connect to it.`]
-        : []),
-    ];
-    this.#print(`${lines.join("\n")}\n\n`);
+    const banner = formatBanner({
+      heading: [
+        `Development cluster is ready at feature level ${level}. Ctrl-C stops it and deletes its data.`,
+        "",
+        ...members.map(
+          (member) =>
+            `  ${member.name}  ${member.clientUrl}  PID ${member.child?.pid}${member === leader ? "  leader" : ""}`,
+        ),
+      ],
+      clientUrls: members.map(({ clientUrl }) => clientUrl),
+      hasConsole: this.#flags.get("ui") !== "off",
+      featureLevel: level,
+      files: ["Logs", join(this.#dir, "*.log")],
+      rows: [
+        ...(members.length >= 3 ? [["Failover", `kill -9 ${leader.child?.pid}`] as const] : []),
+        ...(ignored.length > 0 ? [["Ignored", ignored.join(" ")] as const] : []),
+      ],
+      warning: isDisplaced
+        ? `Another program uses port ${DEFAULT_PORT}. Set the endpoints, or clients connect to it.`
+        : undefined,
+    });
+    this.#print(banner);
   }
 
   #logPath({ name }: DevMember): string {

@@ -181,6 +181,7 @@ export async function startMember(
           raftIndex,
           etcdIndex,
           featureLevel,
+          memberCount: server.members().length,
           isHealthy: server.isHealthy(),
         };
       },
