@@ -25,6 +25,12 @@ describe.skipIf(!hasEtcd)("the /kv/ API of a gateway", () => {
   const post = (path: string, body: object): Promise<Response> =>
     fetch(`${url}${path}`, { method: "POST", body: JSON.stringify(body) });
 
+  test("lists only the routes that it serves, and suggests one for a key", async () => {
+    const listed = await (await fetch(`${url}/kv/`)).text();
+    expect([listed.includes("/kv/raw/{key}"), listed.includes("/kv/level")]).toEqual([true, false]);
+    expect(await (await fetch(`${url}/kv/config/color`)).text()).toContain("/kv/raw/config/color");
+  });
+
   test("streams the changes of one revision as one event", async () => {
     for (const name of ["a", "b", "c"]) await put(url, `/group/${name}`, "v");
     const response = await fetch(`${url}/kv/watch?key=/group&recursive=true`);
