@@ -78,6 +78,7 @@ if (command === "serve") {
 } else if (command === "prepare") {
   run("pnpm", ["exec", "turbo", "run", "build", "--output-logs=errors-only"]);
   run("node", [join(ROOT, "scripts", "release", "release-tree.mjs"), join(ROOT, "release")]);
+  run("node", [join(ROOT, "scripts", "release", "git-readme.mjs")]);
 } else {
   fail(
     `unknown command ${JSON.stringify(command)}; expected "serve", "test", "build", "pack", "docs", "executable" or "prepare"`,

@@ -24,6 +24,7 @@ import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { freePort } from "../../testing/support/free-port.mjs";
 import { memberFlags } from "../../testing/support/member-flags.mjs";
+import { readDocument } from "../checks/documents.mjs";
 import { filesOf } from "../release/packed-files.mjs";
 import { EXAMPLES, runExample } from "./client-examples.mjs";
 
@@ -243,6 +244,21 @@ async function tryProject(url, manager, command) {
   await check(`${manager}: the README's client example runs`, () =>
     runsReadme(project, join(project, "node_modules", ".bin"), "kv/client"),
   );
+  await check(`${manager}: the manual's test example runs`, () => runsTestExample(project));
+  await check(`${manager}: the installed README's links resolve`, () => {
+    const folder = join(project, "node_modules", "kv");
+    const links = readFileSync(join(folder, "README.md"), "utf8").match(/(?<=\]\()[\w./-]+(?=[#)])/g);
+    return links.every((file) => existsSync(join(folder, file)));
+  });
+}
+
+/** Runs the first example of docs/develop/testing.md with the specifier that the page gives for a git install. */
+function runsTestExample(project) {
+  const { blocks, spans } = readDocument("docs/develop/testing.md");
+  const specifier = spans.find((span) => /^kv\/.*testing$/.test(span));
+  writeFileSync(join(project, "example.mjs"), blocks[0].content.replace("@kv/client/testing", specifier));
+  execFileSync("node", ["example.mjs"], { env: libraryEnv, cwd: project, timeout: SERVES_WITHIN_MS });
+  return true;
 }
 
 function writesAndReads(kvctl) {

@@ -47,7 +47,7 @@ function makeTree(directory) {
   }
 }
 
-/** Writes the READMEs, and one copy of the pages that they link to. */
+/** Writes the READMEs, and one copy of the pages that they link to. Their examples import from `kv/`. */
 function writeGuides(directory, libraries, apps) {
   const packed = new Map(["LICENSE", "README.md"].map((file) => [file, file]));
   for (const [parent, parts] of Object.entries({ packages: libraries, apps })) {
@@ -58,7 +58,7 @@ function writeGuides(directory, libraries, apps) {
   }
   for (const [file, text] of packedGuides(ROOT, packed)) {
     mkdirSync(dirname(join(directory, file)), { recursive: true });
-    writeFileSync(join(directory, file), text);
+    writeFileSync(join(directory, file), text.replaceAll(SIBLING, "$1kv/"));
   }
 }
 
