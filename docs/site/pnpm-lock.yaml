@@ -17,6 +17,9 @@ importers:
       htmlparser2:
         specifier: 12.0.0
         version: 12.0.0
+      minisearch:
+        specifier: 7.2.0
+        version: 7.2.0
       sirv:
         specifier: 3.0.2
         version: 3.0.2

@@ -3,6 +3,7 @@ import { defineConfig, type MarkdownRenderer } from "vitepress";
 import { renderConsole } from "../src/console-blocks.ts";
 import { readSidebar } from "../src/navigation.ts";
 import { OUTPUT, STAGED } from "../src/paths.ts";
+import { INDEX_OPTIONS, SEARCH_OPTIONS } from "../src/search.ts";
 
 /** Shorter code, such as a flag, stays on one line. Longer paths and names can wrap, so that tables fit. */
 const SHORT_CODE_LENGTH = 24;
@@ -34,7 +35,7 @@ export default defineConfig({
     outline: [2, 3],
     search: {
       provider: "local",
-      options: { detailedView: true, miniSearch: { searchOptions: { combineWith: "AND" } } },
+      options: { detailedView: true, miniSearch: { options: INDEX_OPTIONS, searchOptions: SEARCH_OPTIONS } },
     },
   },
 });
