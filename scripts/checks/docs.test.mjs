@@ -97,6 +97,36 @@ test("the documented connection limits are those of kvd", () => {
   expect(page).toContain(`- ${connectionsWithin(0, 2 ** 20).clients} per MiB of V8's total heap`);
 });
 
+describe("the manual", () => {
+  const pages = documents.filter(({ path }) => path.startsWith("docs/"));
+
+  // Other pages assume the recommended setup. These pages list or specify the level, and may name it this often.
+  const LEVEL_MENTIONS = {
+    "docs/README.md": 1,
+    "docs/internals/architecture.md": 1,
+    "docs/internals/disk-format.md": 3,
+    "docs/operate/undo.md": 3,
+    "docs/reference/kv-api.md": 2,
+    "docs/reference/kvctl.md": 1,
+    "docs/reference/kvd.md": 2,
+  };
+
+  test("explains feature levels only on their page and in the migration section", () => {
+    const excess = pages
+      .filter(({ path }) => !/^docs\/(migrate\/|operate\/feature-levels)/.test(path))
+      .map(({ path, prose }) => [path, prose.match(/\bfeature\s+levels?\b|\blevel\s+[01]\b/gi) ?? []])
+      .filter(([path, mentions]) => mentions.length > (LEVEL_MENTIONS[path] ?? 0));
+
+    expect(excess).toStrictEqual([]);
+  });
+
+  test("gives each page a distinct title, also in the singular", () => {
+    const titles = pages.map(({ anchors: [title] }) => title.replace(/s$/, ""));
+
+    expect(titles.filter((title, i) => titles.indexOf(title) !== i)).toStrictEqual([]);
+  });
+});
+
 describe("source comments", () => {
   const sources = globSync(
     ["packages/*/{src,scripts,mutations}/**/*.{ts,mjs}", "apps/*/{src,test}/**/*.{ts,tsx}"],

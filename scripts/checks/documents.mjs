@@ -27,7 +27,7 @@ export function readDocument(path) {
   const spans = [...text.matchAll(/(?<!`)`([^`\n]+)`(?!`)/g)].map(([, span]) => span);
   const prose = text.replaceAll(/`[^`\n]*`/g, "``");
   const links = [...prose.matchAll(/\]\(([^)\s]+)\)/g)].map(([, target]) => target);
-  return { path, blocks, spans, links, anchors: [...anchorsOf(text), ...explicitAnchorsOf(text)] };
+  return { path, blocks, spans, prose, links, anchors: [...anchorsOf(text), ...explicitAnchorsOf(text)] };
 }
 
 function explicitAnchorsOf(text) {
