@@ -125,7 +125,7 @@ export async function replaySegment(
   segment: Segment,
   bytes: Uint8Array,
   crc: number | null,
-  replay: Pick<Replay, "beginSegment" | "take" | "isSegmentOpened">,
+  replay: Pick<Replay, "beginSegment" | "take" | "isSegmentOpened"> & { isDone?(): boolean },
 ): Promise<LogTail> {
   const decoder = new Decoder(bytes, crc);
   replay.beginSegment();
@@ -134,6 +134,7 @@ export async function replaySegment(
   let sliceEnd = SLICE_BYTES;
   while (decoder.next()) {
     if (decoder.offset >= sliceEnd) {
+      if (replay.isDone?.() === true) break;
       sliceEnd = decoder.offset + SLICE_BYTES;
       await setImmediate();
     }

@@ -29,7 +29,7 @@ export interface LogVisitor {
   /** Called with consecutive entries after the snapshot, once they can no longer be overwritten. */
   onSettled?(entries: readonly Entry[]): void;
   /**
-   * Makes the scan partial: it skips the segments before the snapshot, and those after this returns true.
+   * Makes the scan partial: it skips the segments before the snapshot, and the records after this returns true.
    *
    * @internal
    */
@@ -223,6 +223,10 @@ class Recorder {
 
   get isSegmentOpened(): boolean {
     return this.#replay.isSegmentOpened;
+  }
+
+  isDone(): boolean {
+    return this.#visitor.isDone?.() === true;
   }
 
   beginSegment(): void {

@@ -9,19 +9,18 @@ import type { NodeExtern, Store, StoreEvent } from "@kv/store";
 import type { LogScan } from "@kv/wal";
 import { VERSION_KEY } from "../tree/version-key.ts";
 import { failure } from "../errors/kvctl-error.ts";
+import type { Timestamp } from "./clock.ts";
 import { formatTime } from "./moment.ts";
 import type { Moment } from "./moment.ts";
 import { checkNotInside, isRemoval } from "./past.ts";
 import type { HistoryVisitor, KeyChange, PastState, Revision, Subtree, Version } from "./past.ts";
-import { readCommitted, timeOf } from "./timeline.ts";
+import { baseBefore, readCommitted, timeOf } from "./timeline.ts";
 import type { Backup, Base, Timeline } from "./timeline.ts";
+import { searchWal } from "./wal-times.ts";
 import { isHidden as isHiddenKey, isWithin } from "../tree/key-path.ts";
 
 /** The store path that holds client keys. */
 const NAMESPACE = "/1";
-
-/** How long a SYNC stands for the state. There are none without a leader, or in etcd 3 while no key has a TTL. */
-const SYNC_AGE_MAX_MS = 2_000;
 
 const OLDER_SOURCE = "add --backup with a backup from before that moment, or try another member";
 const OTHER_SOURCE = "try another member's --data-dir, or --backup alone";
@@ -86,14 +85,10 @@ export async function stateFromWal(timeline: Timeline, subtree: Subtree, moment:
   if ("unixMs" in moment)
     return stateAfterEntry(timeline, subtree, await entryAt(timeline, subtree, moment.unixMs));
   const { index } = moment;
-  let nextStart: number | null = null;
-  for (const base of timeline.bases.toReversed()) {
-    const state = await base.load();
+  const { found, nextStart } = await baseBefore(timeline.bases, index);
+  if (found !== null) {
+    const { base, state } = found;
     const { store } = state;
-    if (store.index > index) {
-      nextStart = store.index;
-      continue;
-    }
     const { error, metadata } = await replay(timeline, base, state, (entry) => {
       if (store.index >= index) return false;
       for (const revision of applyEntry(state, entry, subtree)) checkNotInside(revision, index);
@@ -102,38 +97,32 @@ export async function stateFromWal(timeline: Timeline, subtree: Subtree, moment:
     if (store.index === index) return pastStateOf(state, subtree, metadata?.clusterId ?? null);
     // The index is within an entry, before its first change to a permanent key of the subtree.
     if (store.index > index) return { ...(await stateAfterEntry(timeline, subtree, state.index - 1)), index };
-    if (error?.code === "E_NO_SEGMENT") break;
-    throw walEnds(`index ${store.index}`, error);
+    if (error?.code !== "E_NO_SEGMENT") throw walEnds(`index ${store.index}`, error);
   }
   const next = nextStart === null ? "" : `, and its next snapshot is at index ${nextStart}`;
   throw failure(`this member no longer has the state at index ${index}${next}; ${OLDER_SOURCE}`);
 }
 
-/** Returns the raft index of the last SYNC before the first one after `unixMs`. A clock can step back. */
+/** Returns the raft index of an entry after which the subtree was as it was at `unixMs`. */
 async function entryAt(timeline: Timeline, subtree: Subtree, unixMs: number): Promise<number> {
-  let reached = -1;
-  let end: string | null = null;
-  let error: Error | null = null;
-  for (const base of timeline.bases) {
-    if (base.position.index <= reached) continue;
-    const found = { raftIndex: 0, ageMs: 0, unixMs: 0 };
-    ({ error } = await readCommitted(timeline, base, (entry) => {
-      reached = entry.index;
-      const time = timeOf(entry);
-      if (time === null) return true;
-      found.unixMs = time;
-      if (time <= unixMs) [found.raftIndex, found.ageMs] = [entry.index, unixMs - time];
-      return time <= unixMs;
-    }));
-    if (found.unixMs > 0) end = formatTime(found.unixMs);
-    if (found.unixMs < unixMs || found.unixMs === 0) continue;
-    if (found.ageMs > SYNC_AGE_MAX_MS) await checkUnchanged(timeline, subtree, found.raftIndex, reached);
-    if (found.raftIndex > 0) return found.raftIndex;
-    throw failure(`this member has no state between ${formatTime(unixMs)} and ${end}; ${OLDER_SOURCE}`);
-  }
-  if (end === null && error === null)
+  const { search, gaps, error } = await searchWal(timeline, unixMs);
+  const { from, to, first, last } = search;
+  if (first === null || last === null) {
+    if (error !== null) throw walEnds("its first entry", error);
     throw failure("the WAL has no timestamps; choose an index from history");
-  throw walEnds(end ?? "its first entry", error);
+  }
+  const noStateUntil = (end: Timestamp): Error =>
+    failure(
+      `this member has no state between ${formatTime(unixMs)} and ${formatTime(end.unixMs)}; ${OLDER_SOURCE}`,
+    );
+  if (from === null && to?.position === first.position) throw noStateUntil(first);
+  if (from?.position === last.position && to === null) throw walEnds(formatTime(last.unixMs), error);
+  if (from === null || to === null)
+    throw failure("the leader's clock stepped back across that time; choose an index from history");
+  if (search.isExact) return from.position;
+  if (gaps.some((gap) => gap >= from.position && gap < to.position)) throw noStateUntil(to);
+  await checkUnchanged(timeline, subtree, from.position, to.position);
+  return from.position;
 }
 
 /** @throws {KvctlError} if the subtree changed between the SYNCs at two raft indexes */

@@ -14,6 +14,7 @@ import { Printer } from "../io/print.ts";
 import { historyFromWal, stateFromWal } from "./from-files.ts";
 import { openMemberFiles } from "./member-files.ts";
 import { TestMember } from "./member.test.support.ts";
+import type { Moment } from "./moment.ts";
 import { openTimeline, type Timeline } from "./timeline.ts";
 
 const subtree = { root: "/d", includesHidden: false };
@@ -40,7 +41,7 @@ async function open(endpoint = member.client.endpoints[0]!) {
     endpoints: [endpoint],
     timeoutMs: 60_000,
     transport: new HttpTransport(null, null, 0),
-    onRequest: (sent) => void downloads.push(...(/[\da-f-]+\.(?:snap|wal)/.exec(JSON.stringify(sent)) ?? [])),
+    onRequest: ({ path }) => void downloads.push(...(/[\da-f-]+\.(?:snap|wal)/.exec(path) ?? [])),
   });
   onTestFinished(() => client.close());
   const timeline = await openMemberFiles({ client } as never, endpoint, printer);
@@ -50,6 +51,13 @@ async function open(endpoint = member.client.endpoints[0]!) {
   return { timeline, downloads, valueAt };
 }
 
+async function downloadsFor(moment: Moment) {
+  const { timeline, downloads } = await open();
+  const { nodes } = await stateFromWal(timeline, subtree, moment);
+  const snapshots = downloads.filter((name) => name.endsWith(".snap")).length;
+  return { value: nodes.get("/k")?.value, snapshots, baseCount: timeline.bases.length };
+}
+
 async function historyOf(timeline: Timeline) {
   const revisions: number[] = [];
   await historyFromWal(timeline, subtree, {
@@ -57,6 +65,16 @@ async function historyOf(timeline: Timeline) {
     onRevision: ({ index }) => void revisions.push(index),
   });
   return revisions;
+}
+
+/** Returns the time of the last write, once the leader has logged its clock after it. */
+async function lastTime() {
+  let time = null as number | null;
+  await historyFromWal(await openTimeline(member.dataDir, "", null), subtree, {
+    onStart: () => {},
+    onRevision: (_, unixMs) => void (time = unixMs),
+  });
+  return time;
 }
 
 async function listen(server: Server) {
@@ -78,6 +96,20 @@ test("gives the history and states of the data directory, and downloads each fil
   expect(downloads.length).toBeGreaterThan(8);
   expect(downloads).toEqual([...new Set(downloads)]);
   expect(readdirSync(temporary.path)).toEqual([]);
+});
+
+test("downloads one snapshot for a recent index or time, and bisects for an old index", async () => {
+  const unixMs = await vi.waitFor(
+    async () => (await lastTime()) ?? Promise.reject(new Error("no SYNC yet")),
+    30_000,
+  );
+  const recent = await downloadsFor({ unixMs });
+  expect(recent).toMatchObject({ value: String(indexes.length - 1), snapshots: 1 });
+  await write();
+  expect(await downloadsFor({ index: indexes.at(-1)! })).toMatchObject({ snapshots: 1 });
+  const old = await downloadsFor({ index: indexes[10]! });
+  expect(old.value).toBe("10");
+  expect(old.snapshots).toBeLessThanOrEqual(Math.log2(old.baseCount) + 2);
 });
 
 test("replaces a corrupt snapshot and a purged one by a replay from an older base", async () => {

@@ -15,7 +15,7 @@ import { bareMessage, isConnectionFailure } from "../errors/format-error.ts";
 import { failure, KvctlError, messageOf } from "../errors/kvctl-error.ts";
 import type { Printer } from "../io/print.ts";
 import { formatMegabytes, Progress } from "../io/progress.ts";
-import { baseAt, EMPTY_BASE, rebuild } from "./timeline.ts";
+import { baseAt, EMPTY_BASE, positionOf, rebuild } from "./timeline.ts";
 import type { Base, Timeline } from "./timeline.ts";
 
 const files = z.array(
@@ -63,12 +63,6 @@ export async function openMemberFiles(
     bases.push({ position, load });
   }
   return { ...timeline, [Symbol.asyncDispose]: () => downloads.close() };
-}
-
-/** For a segment, `term` is its sequence number. */
-function positionOf(name: string): Base["position"] {
-  const [term = 0, index = 0] = name.split("-").map((hex) => Number.parseInt(hex, 16));
-  return { term, index };
 }
 
 /** Returns null if the snapshot is corrupt or has been purged. */

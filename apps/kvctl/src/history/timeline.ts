@@ -111,6 +111,33 @@ export async function readCommitted(
 }
 
 /**
+ * Loads the newest base whose store index is at most `etcdIndex`, and returns the store index of the next one too.
+ * Only its content shows a snapshot's store index, so this tries the newest base and then bisects.
+ */
+export async function baseBefore(
+  bases: readonly Base[],
+  etcdIndex: number,
+): Promise<{ found: { base: Base; state: StoredState } | null; nextStart: number | null }> {
+  let candidates = bases;
+  let best: Base | null = null;
+  let nextStart: number | null = null;
+  for (let at = bases.length - 1; candidates.length > 0; at = candidates.length >> 1) {
+    const base = candidates[at]!;
+    const state = await base.load().catch((error: unknown) => {
+      if (error instanceof WalError && error.code === "E_NO_SNAPSHOT") return null;
+      throw error;
+    });
+    if (state === null) candidates = candidates.toSpliced(at, 1);
+    else if (state.store.index > etcdIndex)
+      [candidates, nextStart] = [candidates.slice(0, at), state.store.index];
+    else if (at === candidates.length - 1) return { found: { base, state }, nextStart };
+    else [candidates, best] = [candidates.slice(at + 1), base];
+  }
+  // The state is loaded again, because two states may not fit in the heap.
+  return { found: best && { base: best, state: await best.load() }, nextStart };
+}
+
+/**
  * Returns the state of an unreadable snapshot at `raftIndex`, by replaying the WAL from an older base.
  *
  * @throws {WalError} `E_NO_SNAPSHOT` if there is no such base, or the WAL is not continuous
@@ -137,6 +164,12 @@ export function timeOf(entry: Entry): number | null {
   if (summary.kind !== "request" || summary.request.method !== "SYNC" || summary.request.time <= 0n)
     return null;
   return Number((summary.request.time + NANOS_PER_MS - 1n) / NANOS_PER_MS);
+}
+
+/** Parses the name of a snapshot or segment. For a segment, `term` is its sequence number. */
+export function positionOf(name: string): Base["position"] {
+  const [term = 0, index = 0] = name.split("-").map((hex) => Number.parseInt(hex, 16));
+  return { term, index };
 }
 
 async function checkContinues(wal: Wal, backup: Backup): Promise<void> {

@@ -72,3 +72,23 @@ test.each(["", "-1", "1.5", "09:00", "2030-01-31", "2030-01-31T09:00:00", "2030-
 test("an age in days counts 24 hours for each", () => {
   expect(parseMoment("to", "2d", 172_800_005)).toEqual({ unixMs: 5 });
 });
+
+test.each([
+  ["fast", [700, 701, 1302, 1303, 704, 705]],
+  ["slow", [700, 701, 102, 103, 704, 705]],
+])("selects the right state before, during and after a %s clock", async (_, seconds) => {
+  using directory = temporaryDirectory();
+  await writeMember(
+    directory.path,
+    seconds.flatMap((time, at) => [put(`v${at}`), sync(time)]),
+  );
+  for (const [at, value] of [
+    [700, "v0"],
+    [702, "v1"],
+    [704, "v4"],
+  ] as const) {
+    const time = new Date(at * 1000 + 500).toISOString();
+    const { stdout } = await kvctl("export", "/k", "--at", time, "--data-dir", directory.path);
+    expect(stdout).toContain(`"${value}"`);
+  }
+});
