@@ -7,6 +7,7 @@
 import { assert } from "../assert.ts";
 import type { StoreEvent } from "../event.ts";
 import type { StoreNode } from "../node.ts";
+import { LinkedList, type Linked } from "./linked-list.ts";
 
 /** Keys that agree in this many components, or in this many characters, share an account. */
 const DEPTH_MAX = 8;
@@ -15,7 +16,7 @@ const HASHED_UNITS = 512;
 /** The children compared per level, besides the last one to have been the heaviest. */
 const CANDIDATES_MAX = 16;
 
-/** An account with its two collections, or a payload with its table entries. */
+/** An account with its collections, or a payload with its table entries. */
 const ACCOUNT_BYTES = 400;
 
 const SLASH = 0x2f;
@@ -27,7 +28,7 @@ export type Content =
   | { readonly kind: "paths"; readonly paths: ReadonlySet<string> };
 
 /** The part of an event that can be dropped. */
-export interface Payload {
+export interface Payload extends Linked<Payload> {
   /** The `groupThrough` of the event. */
   readonly groupThrough: number;
   /** Includes the accounts, as if no other payload shared them. */
@@ -41,14 +42,16 @@ export interface Payload {
 }
 
 /** The payloads at and below one path. */
-class Account {
+class Account implements Linked<Account> {
   readonly parent: Account | null;
   /** The hash of the path, because a substring would retain a whole key. */
   readonly hash: number;
   readonly depth: number;
-  readonly children: Map<number, Account> = new Map();
+  children: Map<number, Account> | null = null;
+  /** The children whose `heldBytes` is above 0, oldest first. */
+  readonly holders: LinkedList<Account> = new LinkedList();
   /** The payloads of this path that have content, in the order in which they got it. */
-  readonly droppable: Set<Payload> = new Set();
+  readonly droppable: LinkedList<Payload> = new LinkedList();
   /** All payloads. */
   totalBytes = 0;
   /** The payloads that have content. */
@@ -56,6 +59,8 @@ class Account {
   /** The payloads of this path alone. */
   ownBytes = 0;
   heaviest: Account | null = null;
+  previous: Account | null = null;
+  next: Account | null = null;
 
   constructor(parent: Account | null, hash: number) {
     this.parent = parent;
@@ -83,6 +88,8 @@ export class Payloads {
       account,
       content: null,
       recentEvent: event,
+      previous: null,
+      next: null,
     };
     account.ownBytes += payload.sizeBytes;
     for (let at = account; at.parent !== null; at = at.parent) {
@@ -95,34 +102,39 @@ export class Payloads {
   /** Gives a payload its content, which makes it droppable. */
   fill(payload: Payload, content: Content): void {
     payload.content = content;
-    payload.account?.droppable.add(payload);
-    for (let at = payload.account; at !== null; at = at.parent) at.heldBytes += payload.sizeBytes;
+    payload.account?.droppable.push(payload);
+    for (let at = payload.account; at !== null; at = at.parent) {
+      if (at.heldBytes === 0) at.parent?.holders.push(at);
+      at.heldBytes += payload.sizeBytes;
+    }
   }
 
   /** Releases a payload's content and removes it from the totals. Idempotent. */
   drop(payload: Payload): void {
     const { account, sizeBytes } = payload;
     if (account === null) return;
-    const heldBytes = account.droppable.delete(payload) ? sizeBytes : 0;
+    const heldBytes = payload.content === null ? 0 : sizeBytes;
+    if (heldBytes > 0) account.droppable.remove(payload);
     payload.account = payload.content = payload.recentEvent = null;
     account.ownBytes -= sizeBytes;
     this.#root.heldBytes -= heldBytes;
     for (let at = account; at.parent !== null; at = at.parent) {
       at.heldBytes -= heldBytes;
+      if (heldBytes > 0 && at.heldBytes === 0) at.parent.holders.remove(at);
       at.totalBytes -= sizeBytes;
       if (at.totalBytes > 0) continue;
-      at.parent.children.delete(at.hash);
+      at.parent.children?.delete(at.hash);
       if (at.parent.heaviest === at) at.parent.heaviest = null;
     }
   }
 
   /** Returns the oldest droppable payload of the heaviest key. There must be one. */
   nextToDrop(): Payload {
-    assert(this.sizeBytes > 0, "a payload has content");
     for (let account = this.#root; ;) {
       const child = heaviestChild(account);
-      if (child === null || (account.droppable.size > 0 && account.ownBytes >= child.totalBytes))
-        return account.droppable.values().next().value!;
+      const oldest = account.droppable.first;
+      if (oldest !== null && account.ownBytes >= (child?.totalBytes ?? 0)) return oldest;
+      assert(child !== null, "a payload has content");
       account = child;
     }
   }
@@ -136,22 +148,18 @@ export class Payloads {
       hash = Math.imul(hash ^ code, 0x01000193);
       if (code !== SLASH) continue;
       const parent = account;
-      account = parent.children.get(hash) ?? new Account(parent, hash);
-      if (account.totalBytes === 0) parent.children.set(hash, account);
+      account = parent.children?.get(hash) ?? new Account(parent, hash);
+      if (account.totalBytes === 0) (parent.children ??= new Map()).set(hash, account);
     }
     return account;
   }
 }
 
 /** Returns a child with droppable payloads. Of equally heavy children, it prefers the oldest. */
-function heaviestChild({ children, heaviest }: Account): Account | null {
-  let found: Account | null = null;
-  let count = 0;
-  for (const child of children.values()) {
-    if (child.heldBytes === 0) continue;
+function heaviestChild({ holders, heaviest }: Account): Account | null {
+  let found = holders.first;
+  for (let child = found, count = 0; child !== null && count < CANDIDATES_MAX; child = child.next, count++)
     if (child.totalBytes > (found?.totalBytes ?? 0)) found = child;
-    if (++count === CANDIDATES_MAX) break;
-  }
   const isHeavier =
     heaviest !== null && heaviest.heldBytes > 0 && heaviest.totalBytes > (found?.totalBytes ?? 0);
   return isHeavier ? heaviest : found;
