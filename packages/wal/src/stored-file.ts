@@ -2,8 +2,16 @@
 // reader holds neither a descriptor nor the space of a purged file.
 
 import { join } from "node:path";
+import type { Entry } from "@kv/raft";
+import { Decoder, frameLengthAt } from "./decoder.ts";
+import { LENGTH_FIELD_BYTES } from "./encoder.ts";
 import { WalError } from "./errors.ts";
 import { withFile, type FileSystem } from "./file-system.ts";
+import type { SnapshotPosition } from "./record.ts";
+import { Replay } from "./replay.ts";
+
+/** Takes about a millisecond to replay. */
+const CHUNK_BYTES = 128 * 1024;
 
 /**
  * A WAL segment or a snapshot, as it was when it was listed.
@@ -12,15 +20,16 @@ import { withFile, type FileSystem } from "./file-system.ts";
  */
 export class StoredFile {
   readonly name: string;
-  /** The raft index in the name. */
-  readonly index: number;
+  /** The numbers in the name. For a segment, `term` is its sequence number. */
+  readonly position: SnapshotPosition;
   readonly sizeBytes: number;
   readonly #directory: string;
   readonly #fileSystem: FileSystem;
 
   private constructor(fileSystem: FileSystem, directory: string, name: string, sizeBytes: number) {
     this.name = name;
-    this.index = Number.parseInt(name.slice(name.indexOf("-") + 1), 16);
+    const [term = 0, index = 0] = name.split("-").map((hex) => Number.parseInt(hex, 16));
+    this.position = { term, index };
     this.sizeBytes = sizeBytes;
     this.#directory = directory;
     this.#fileSystem = fileSystem;
@@ -56,6 +65,37 @@ export class StoredFile {
       return chunk;
     } catch (cause) {
       throw new WalError("E_IO", `${this.name} cannot be read`, { cause });
+    }
+  }
+}
+
+/**
+ * Yields the committed entries after a snapshot, one batch for each chunk that it reads, except for the last few.
+ *
+ * @throws {WalError} `E_IO`, or the error of a gap or of corruption.
+ */
+export async function* replayInChunks(
+  segments: readonly StoredFile[],
+  at: SnapshotPosition,
+): AsyncGenerator<readonly Entry[], void, void> {
+  const replay = new Replay(at);
+  let crc: number | null = null;
+  for (const file of segments.slice(segments.findLastIndex(({ position }) => position.index <= at.index))) {
+    replay.beginSegment();
+    for (let [offset, wantedBytes] = [0, CHUNK_BYTES]; offset < file.sizeBytes;) {
+      const decoder: Decoder = new Decoder(await file.read(offset, wantedBytes), crc);
+      while (decoder.next()) replay.take(decoder, file.name);
+      yield replay.takeSettled();
+      if (decoder.stop === "zeros") break; // etcd 3's preallocation
+      if (decoder.offset > 0) {
+        [offset, wantedBytes, crc] = [offset + decoder.offset, CHUNK_BYTES, decoder.crc];
+        continue;
+      }
+      const frame = frameLengthAt(decoder.bytes, 0);
+      const frameBytes = frame === null ? 0 : LENGTH_FIELD_BYTES + frame.recordBytes + frame.paddingBytes;
+      if (!(frameBytes > wantedBytes && offset + frameBytes <= file.sizeBytes))
+        throw new WalError("E_DAMAGED", decoder.reason, { at: { segment: file.name, offset } });
+      wantedBytes = frameBytes;
     }
   }
 }

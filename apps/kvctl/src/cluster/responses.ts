@@ -15,6 +15,7 @@ const member = z.object({
   featureLevel: z.nullish(z.number()),
   leaseRatio: z.nullish(z.number()),
   quotaRatio: z.nullish(z.number()),
+  historyStart: z.nullish(z.object({ changeLogMs: z.nullable(z.number()), filesMs: z.nullable(z.number()) })),
   memory: z.nullish(z.object({ usedBytes: z.number(), budgetBytes: z.number(), full: z.boolean() })),
 });
 

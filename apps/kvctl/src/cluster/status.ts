@@ -1,5 +1,7 @@
-// `cluster status` prints each member's role, version, lag and health, then the feature level and memory use. It
-// needs no credentials. Fields that etcd or an older kvd does not report are null, or `-` in the table.
+// `cluster status` prints each member's role, version, lag and health, then the feature level, memory use and the
+// reach of the history. It needs no credentials.
+//
+// Fields that etcd or an older kvd does not report are null, or `-` in the table.
 
 import { ExitCode } from "../errors/exit-codes.ts";
 import { usageError } from "../flags/flags.ts";
@@ -12,6 +14,7 @@ import { allMembers, probeMembers } from "./member-health.ts";
 import { listMemberDetails } from "./responses.ts";
 import { capacityWarnings, readMemberMetrics, summarizeMetrics } from "./member-metrics.ts";
 import { describeSplit } from "./split.ts";
+import { formatTime } from "../history/moment.ts";
 import { formatTable } from "../io/table.ts";
 
 interface MemberRow extends MemberMetrics {
@@ -22,6 +25,8 @@ interface MemberRow extends MemberMetrics {
   readonly lag: number | null;
   readonly health: MemberHealth["state"] | "not started" | "catching up";
   readonly clientURLs: readonly string[];
+  /** The time of the oldest state that each source can restore, in ISO 8601. */
+  readonly historyStart: { readonly changeLog: string | null; readonly files: string | null } | null;
 }
 
 /** Runs `kvctl cluster status`. */
@@ -55,6 +60,7 @@ export async function printStatus({ words, printer, globals, connect }: Call): P
     );
     printer.text(formatTable(["NAME", "ID", "ROLE", "VERSION", "LAG", "HEALTH"], cells));
     for (const line of summarizeMetrics(rows)) printer.line(line);
+    for (const line of rows.flatMap(describeHistory)) printer.line(line);
     for (const warning of warnings) printer.line(`Warning: ${warning}`);
   }
   if (split !== null) printer.note(split);
@@ -80,5 +86,19 @@ function rowOf(
   // A learner that awaits promotion is not healthy yet, so that scripts can wait for it.
   const isPending = state === "healthy" && detail?.autoPromote === true;
   const health = clientURLs.length === 0 ? "not started" : isPending ? "catching up" : state;
-  return { name, id, role, version, lag, health, clientURLs, featureLevel, memory };
+  const start = detail?.historyStart ?? null;
+  const historyStart = start && { changeLog: isoTime(start.changeLogMs), files: isoTime(start.filesMs) };
+  return { name, id, role, version, lag, health, clientURLs, featureLevel, memory, historyStart };
+}
+
+function isoTime(unixMs: number | null): string | null {
+  return unixMs === null ? null : formatTime(unixMs);
+}
+
+function describeHistory({ name, historyStart }: MemberRow): string[] {
+  const sources = Object.entries({
+    "change log": historyStart?.changeLog,
+    files: historyStart?.files,
+  }).flatMap(([source, time]) => (typeof time === "string" ? `${source} since ${time}` : []));
+  return sources.length === 0 ? [] : [`History on ${name}: ${sources.join(", ")}`];
 }

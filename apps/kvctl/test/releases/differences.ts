@@ -33,9 +33,13 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
         (name) => `${name}/-o json`,
       ),
     },
-    { reason: "The status has the new field `warnings`.", cases: ["cluster/status -o json"] },
+    {
+      reason: "The status has the new fields `warnings` and `historyStart`.",
+      cases: ["cluster/status -o json"],
+    },
   ],
   "1.1.0": [
+    { reason: "Each member has the new field `historyStart`.", cases: ["cluster/status -o json"] },
     { reason: "top has two more columns at the end, for bytes.", cases: ["top/columns"] },
     {
       reason: "Correction: a signal to kvctl's process group reaches the command's group, as in 1.0.0.",

@@ -93,6 +93,16 @@ export function addStateMetrics(registry: MirrorRegistry, observed: Observed, no
     "Time of the cluster's last successful backup over HTTP, from any member; 0 if there was none.",
     () => (now().member.lastBackupMs ?? 0) / MS_PER_SECOND,
   );
+  registry.gauge(
+    "kv_history_start_timestamp_seconds",
+    "Time of the oldest state that the source can restore; absent while it is unknown.",
+    () => {
+      const { changeLogMs = null, filesMs = null } = now().member.historyStart ?? {};
+      return Object.entries({ change_log: changeLogMs, files: filesMs }).flatMap(([source, unixMs]) =>
+        unixMs === null ? [] : [{ labels: { source }, value: unixMs / MS_PER_SECOND }],
+      );
+    },
+  );
   registry.gauge("kv_auth_enabled", "Whether authentication is on.", () =>
     Number(now().member.isAuthEnabled === true),
   );

@@ -165,6 +165,8 @@ export interface Server {
   readonly maintenance?: Maintenance;
   /** The snapshots and WAL segments. Absent without a data directory. @internal */
   readonly files?: FileService | undefined;
+  /** @internal */
+  readonly historyStart?: MemberStatus["historyStart"];
   /** Returns the approximate ages of store indexes at a Unix time. Absent on a gateway. @internal */
   indexAges?(nowMs: number): IndexAges;
   /**

@@ -39,10 +39,23 @@ export interface MemberStatus {
         readonly quotaRatio: number;
       }
     | undefined;
+  /** @internal Older releases do not report it. */
+  readonly historyStart?: HistoryStart | undefined;
   /** Time since it became the leader; null on other members. */
   readonly leadingMs: number | null;
   /** Replication status by member ID; null unless this member is the leader. */
   readonly followers: Readonly<Record<string, FollowerStatus>> | null;
+}
+
+/**
+ * The Unix time of the oldest state that each source of a member can restore, or null if it is unknown.
+ *
+ * @internal
+ */
+export interface HistoryStart {
+  readonly changeLogMs: number | null;
+  /** The snapshots and the WAL, since its last gap. */
+  readonly filesMs: number | null;
 }
 
 /** A follower's replication status, as the leader sees it. */

@@ -31,6 +31,10 @@ const statusSchema: z.ZodType<MemberStatus> = z.object({
     })
     .optional()
     .catch(undefined),
+  historyStart: z
+    .object({ changeLogMs: count.nullable(), filesMs: count.nullable() })
+    .optional()
+    .catch(undefined),
   leadingMs: count.nullable(),
   followers: z.record(z.string(), z.object({ behind: count, latencyMs: count.nullable() })).nullable(),
 });
@@ -50,6 +54,7 @@ export type StatusSource = Pick<
   | "programVersion"
   | "featureLevel"
   | "capacity"
+  | "historyStart"
   | "raftStatus"
   | "selfStats"
   | "leaderStats"
@@ -73,6 +78,7 @@ export function memberStatus(server: StatusSource, nowMs: number): MemberStatus 
     programVersion: server.programVersion,
     featureLevel: server.featureLevel,
     capacity: server.capacity,
+    historyStart: server.historyStart,
     leadingMs: isLeader ? Math.max(0, nowMs - leaderStartTimeMs) : null,
     followers: isLeader ? followersOf(server) : null,
   };

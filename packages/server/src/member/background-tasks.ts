@@ -15,6 +15,7 @@ import {
 } from "../config/config.ts";
 import type { ServerConfig } from "../config/config.ts";
 import type { HealthMonitor } from "../diagnostics/health-monitor.ts";
+import type { FileReach } from "../maintenance/file-reach.ts";
 import type { MemberMaintenance } from "../maintenance/maintenance.ts";
 import type { Logger } from "../runtime/logger.ts";
 import { attributesJson } from "../cluster/member.ts";
@@ -60,6 +61,8 @@ export interface BackgroundTasksDeps {
   >;
   readonly health: HealthMonitor;
   readonly maintenance: Pick<MemberMaintenance, "tick">;
+  /** Absent without a data directory. */
+  readonly fileReach?: FileReach | undefined;
   /** Called when the first proposal since the start has been applied. */
   readonly onPublished: () => void;
 }
@@ -105,6 +108,7 @@ export class BackgroundTasks {
       [VERSION_CHECK_INTERVAL_MS, () => void this.#monitor.check()],
       [VERSION_CHECK_INTERVAL_MS, () => this.#maybeResumeUpgrade()],
       [PURGE_INTERVAL_MS, () => void this.#purge()],
+      [SYNC_INTERVAL_MS, () => void this.#updateReach()],
       [REPUBLISH_INTERVAL_MS, () => this.#correctAttributes()],
       [ANNOUNCE_INTERVAL_MS, () => this.#maybeAnnounce()],
       [HEALTH_INTERVAL_MS, () => health.run("poll", this.#timer.takeLongestDelayMs())],
@@ -252,9 +256,12 @@ export class BackgroundTasks {
   async #purge(): Promise<void> {
     if (this.#isPurging) return;
     this.#isPurging = true;
+    const { config, stack, fileReach } = this.#deps;
     try {
-      await this.#deps.stack.purge(this.#deps.config);
-      if (!this.#isStopped) await this.#deps.stack.checkWalOnDisk();
+      // The history needs the snapshot after a gap in the WAL, so the gap must be known first.
+      if (config.keepsHistory === true && stack.cluster.featureLevel > 0) await this.#updateReach();
+      await stack.purge(config, fileReach?.gapIndex);
+      if (!this.#isStopped) await stack.checkWalOnDisk();
     } catch (error) {
       // Old files are harmless, and the next round retries. A failing disk is detected by WAL writes.
       const reason = reasonOf(error);
@@ -265,7 +272,18 @@ export class BackgroundTasks {
         });
     } finally {
       this.#isPurging = false;
+      fileReach?.purged();
     }
+  }
+
+  async #updateReach(): Promise<void> {
+    const { fileReach, logger } = this.#deps;
+    // A purge can remove a file during the search, which is then repeated.
+    await fileReach
+      ?.update()
+      .catch((error: unknown) =>
+        logger.debug("cannot find the start of the history", { reason: reasonOf(error) }),
+      );
   }
 
   async #serverVersionOf(member: Member): Promise<string | null> {

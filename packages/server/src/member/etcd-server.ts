@@ -18,6 +18,7 @@ import { RELEASE, releaseOf, requestTimeoutMs, type ServerConfig } from "../conf
 import { BackgroundTasks } from "./background-tasks.ts";
 import { HealthMonitor } from "../diagnostics/health-monitor.ts";
 import { peerHandler } from "../http/peer-handler.ts";
+import { FileReach } from "../maintenance/file-reach.ts";
 import { FileServer } from "../maintenance/file-server.ts";
 import type { FileService } from "../api/files-api.ts";
 import { MemberMaintenance } from "../maintenance/maintenance.ts";
@@ -56,7 +57,7 @@ import type { UsageService } from "../api/usage-api.ts";
 import { capacityChecks } from "../usage/capacity-checks.ts";
 import { MemberUsage } from "../usage/member-usage.ts";
 import { Dispatcher } from "./dispatcher.ts";
-import type { IndexAges } from "../api/status-api.ts";
+import type { HistoryStart, IndexAges } from "../api/status-api.ts";
 import type { ServerDeps } from "./server-deps.ts";
 import { Shutdown, type StopReason } from "./shutdown.ts";
 import { startFirstContact } from "../start/checks/first-contact.ts";
@@ -89,6 +90,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   readonly #stack: RaftStack;
   readonly #tasks: BackgroundTasks;
   readonly #maintenance: MemberMaintenance;
+  readonly #fileReach: FileReach | undefined;
   readonly #reconfigurer: Reconfigurer;
   readonly #readiness: StartReadiness;
   readonly programVersion: string | undefined;
@@ -172,6 +174,14 @@ export class EtcdServer implements Server, AsyncDisposable {
         appliedIndex: () => this.raftIndex,
         savedIndex: () => this.#stack.node.status().unstableOffset - 1,
       });
+    this.#fileReach =
+      listFiles &&
+      new FileReach({
+        listFiles,
+        clock,
+        restoredIndex: () => this.#stack.restoredIndex,
+        isStopped: () => this.#shutdown.isClosing,
+      });
     this.#readiness = new StartReadiness({
       clock,
       timeoutMs: requestTimeoutMs(config),
@@ -245,6 +255,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       stack: this.#stack,
       health: new HealthMonitor({ server: this, config }, { ...deps, logger, builtInChecks }),
       maintenance: this.#maintenance,
+      fileReach: this.#fileReach,
       onPublished: () => this.#readiness.becomeReady(),
     });
     const isCancelled = (): boolean => this.#shutdown.isClosing;
@@ -303,6 +314,12 @@ export class EtcdServer implements Server, AsyncDisposable {
   /** @internal */
   get capacity(): Server["capacity"] {
     return capacityOf(this.metrics());
+  }
+
+  /** @internal */
+  get historyStart(): HistoryStart {
+    const [first] = this.#stack.store.changes.timestamps();
+    return { changeLogMs: first?.unixMs ?? null, filesMs: this.#fileReach?.startMs ?? null };
   }
 
   get maintenance(): Maintenance {
@@ -412,6 +429,7 @@ export class EtcdServer implements Server, AsyncDisposable {
     return {
       ...collectMetrics(this.#stack, this.#stats, this.#counts),
       lastBackupMs: backups.lastSuccessMs,
+      historyStart: this.historyStart,
       hasStateMismatch: verifier.hasMismatch,
       isAuthEnabled: this.peek(AUTH_ENABLED_PATH) === "true",
     };

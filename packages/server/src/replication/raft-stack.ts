@@ -80,6 +80,8 @@ export class RaftStack {
   readonly fsyncDurations: DurationHistogram;
   /** The time of the last apply, in monotonic milliseconds. */
   appliedAtMs: number = Number.NEGATIVE_INFINITY;
+  /** The raft index of the last snapshot from the leader since the start, or 0. */
+  restoredIndex = 0;
   readonly #started: Bootstrapped;
   readonly #deps: RaftStackDeps;
   readonly #config: Pick<ServerConfig, "electionMs">;
@@ -328,11 +330,11 @@ export class RaftStack {
    *
    * @throws {WalError}
    */
-  async purge(config: ServerConfig): Promise<void> {
+  async purge(config: ServerConfig, gapIndex: number = 0): Promise<void> {
     const { featureLevel } = this.cluster;
     const historyBytes = featureLevel > 0 && config.keepsHistory === true ? HISTORY_SNAPSHOT_BYTES : 0;
     const minWalBytes = featureLevel > 0 && config.keepsWalHistory === true ? HISTORY_WAL_BYTES : 0;
-    for (const file of await this.#started.storage.purge(config, historyBytes, minWalBytes))
+    for (const file of await this.#started.storage.purge({ ...config, gapIndex }, historyBytes, minWalBytes))
       this.#deps.logger.info("purged file", { file });
   }
 
@@ -377,6 +379,7 @@ export class RaftStack {
     this.proposals.replacedThrough(this.applier.term);
     this.membership.replacedThrough(this.applier.term);
     this.snapshots.received(index);
+    this.restoredIndex = index;
     this.#peers.replace(this.#others());
     this.compatMode.changed();
     this.#nextRestore.resolve();

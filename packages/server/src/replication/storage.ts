@@ -19,7 +19,7 @@ export interface MemberStorage extends StableStorage {
   readonly raiseFormat: DiskStorage["raiseFormat"];
   /** Deletes WAL segments and snapshots that are no longer needed, and returns their names. */
   purge(
-    limits: Pick<ServerConfig, "maxSnapshots" | "maxWals">,
+    limits: Pick<ServerConfig, "maxSnapshots" | "maxWals"> & { readonly gapIndex?: number },
     historyBytes?: number,
     minWalBytes?: number,
   ): Promise<readonly string[]>;
@@ -44,7 +44,10 @@ export function diskStorage(
     raiseFormat: (format) => disk.raiseFormat(format),
     listFiles: () => disk.listFiles(),
     close: () => disk.close(),
-    purge: ({ maxSnapshots, maxWals }, historyBytes = 0, minWalBytes = 0) =>
-      disk.purge({ maxSnapshots, maxSegments: maxWals, historyBytes, minWalBytes }, { isSlow: true }),
+    purge: ({ maxSnapshots, maxWals, gapIndex = 0 }, historyBytes = 0, minWalBytes = 0) =>
+      disk.purge(
+        { maxSnapshots, maxSegments: maxWals, historyBytes, minWalBytes, gapIndex },
+        { isSlow: true },
+      ),
   };
 }

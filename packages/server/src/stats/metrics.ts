@@ -1,6 +1,7 @@
 // A member's metrics as plain fields, updated inline and read on demand. The host program chooses the
 // exported names and formats. Hot path.
 
+import type { HistoryStart } from "../api/status-api.ts";
 import type { NodeId } from "@kv/raft";
 import type { SendingType } from "@kv/rafthttp";
 import type { StoreStats } from "@kv/store";
@@ -137,6 +138,8 @@ export interface ServerMetrics {
   readonly hasStateMismatch?: boolean;
   /** @internal */
   readonly isAuthEnabled?: boolean;
+  /** @internal */
+  readonly historyStart?: HistoryStart;
 }
 
 function doubled(first: number, count: number): readonly number[] {

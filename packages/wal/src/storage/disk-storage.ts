@@ -1,15 +1,15 @@
 // Implements raft's `StableStorage` on a WAL and a snapshot directory, and defines the order of writes
 // between them.
 
-import type { HardState, Snapshot, SnapshotMeta } from "@kv/raft";
+import type { Entry, HardState, Snapshot, SnapshotMeta } from "@kv/raft";
 import type { SaveBatch, SnapshotFiles, StableStorage } from "@kv/raft/node";
 import { reasonOf } from "../errors.ts";
 import type { DirectoryLock } from "../lock.ts";
 import type { WalLogger, SaveOptions } from "../options.ts";
 import type { SnapshotChunks, Snapshotter } from "../snap/snapshotter.ts";
-import type { StoredFile } from "../stored-file.ts";
+import { replayInChunks, type StoredFile } from "../stored-file.ts";
 import type { Wal } from "../wal.ts";
-import type { MarkedFormat } from "../record.ts";
+import type { MarkedFormat, SnapshotPosition } from "../record.ts";
 
 /**
  * A `SaveBatch` in which the deprecated `isLone` is optional.
@@ -34,6 +34,13 @@ export interface Retention {
    * @internal
    */
   readonly minWalBytes?: number;
+  /**
+   * The raft index after a gap in the WAL. No replay crosses a gap, so `historyBytes` treats it as the start of a
+   * segment. Default: 0.
+   *
+   * @internal
+   */
+  readonly gapIndex?: number;
 }
 
 /** The components of a `DiskStorage`, which takes ownership of them. */
@@ -108,13 +115,13 @@ export class DiskStorage implements StableStorage {
     { isSlow = false }: { readonly isSlow?: boolean } = {},
   ): Promise<readonly string[]> {
     const { wal, snapshotter } = this.#parts;
-    const { maxSnapshots, historyBytes = 0, minWalBytes = 0 } = retention;
+    const { maxSnapshots, historyBytes = 0, minWalBytes = 0, gapIndex = 0 } = retention;
+    const starts = wal.segmentIndexes;
+    const segmentIndexes =
+      gapIndex > (starts[0] ?? 0) ? [...starts, gapIndex].toSorted((a, b) => a - b) : starts;
     const snapshots =
       historyBytes > 0
-        ? await snapshotter.purgeKeeping(maxSnapshots, {
-            segmentIndexes: wal.segmentIndexes,
-            limitBytes: historyBytes,
-          })
+        ? await snapshotter.purgeKeeping(maxSnapshots, { segmentIndexes, limitBytes: historyBytes })
         : await snapshotter.purge({ maxSnapshots, isSlow });
     let { maxSegments } = retention;
     if (maxSegments > 0 && minWalBytes > 0)
@@ -127,9 +134,16 @@ export class DiskStorage implements StableStorage {
    *
    * @internal
    */
-  async listFiles(): Promise<{ readonly snapshots: StoredFile[]; readonly segments: StoredFile[] }> {
+  async listFiles(): Promise<{
+    readonly snapshots: readonly StoredFile[];
+    readonly segments: readonly StoredFile[];
+    /** See `replayInChunks`. */
+    readonly replay: (at: SnapshotPosition) => AsyncIterable<readonly Entry[]>;
+  }> {
     const { wal, snapshotter } = this.#parts;
-    return { snapshots: await snapshotter.listFiles(), segments: await wal.listFiles() };
+    const snapshots = await snapshotter.listFiles();
+    const segments = await wal.listFiles();
+    return { snapshots, segments, replay: (at) => replayInChunks(segments, at) };
   }
 
   /** Closes the WAL cleanly and unlocks the directory. */

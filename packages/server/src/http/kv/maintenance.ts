@@ -187,6 +187,7 @@ async function listMembers(
       reachable: member.id === server.id || probe?.isReachable === true,
       version: status?.programVersion ?? null,
       featureLevel: status?.featureLevel ?? null,
+      historyStart: status?.historyStart ?? null,
       ...(status?.capacity ?? { memory: null, leaseRatio: null, quotaRatio: null }),
     };
   });

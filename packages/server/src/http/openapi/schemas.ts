@@ -73,6 +73,10 @@ export function namedSchemas(): Schemas {
         .describe("The memory budget for keys."),
       leaseRatio: z.number().nullish().describe("The used fraction of the limit on leases."),
       quotaRatio: z.number().nullish().describe("The used fraction of the fullest quota."),
+      historyStart: z
+        .object({ changeLogMs: z.number().nullable(), filesMs: z.number().nullable() })
+        .nullish()
+        .describe("The Unix time of the oldest state that each source can restore."),
     }),
   };
 }

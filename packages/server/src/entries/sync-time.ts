@@ -1,0 +1,16 @@
+// Reads the leader's clock from a raft entry.
+
+import type { Entry } from "@kv/raft";
+import { v2RequestIn } from "./summary.ts";
+
+/** A SYNC entry is smaller than this, so larger entries need no decoding to find the time. */
+const SYNC_BYTES_MAX = 128;
+const NANOS_PER_MS = 1_000_000n;
+
+/** Returns the leader's clock in a SYNC entry, in Unix milliseconds and rounded up, or null if the entry has no time. */
+export function timeOf(entry: Entry): number | null {
+  if ((entry.data?.length ?? 0) > SYNC_BYTES_MAX) return null;
+  const request = v2RequestIn(entry);
+  if (request?.method !== "SYNC" || request.time <= 0n) return null;
+  return Number((request.time + NANOS_PER_MS - 1n) / NANOS_PER_MS);
+}
