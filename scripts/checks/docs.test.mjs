@@ -105,7 +105,6 @@ describe("the manual", () => {
     "docs/README.md": 1,
     "docs/internals/architecture.md": 1,
     "docs/internals/disk-format.md": 3,
-    "docs/operate/undo.md": 3,
     "docs/reference/kv-api.md": 2,
     "docs/reference/kvctl.md": 1,
     "docs/reference/kvd.md": 2,

@@ -20,7 +20,7 @@ import { user } from "./commands/user.ts";
 import { watch } from "./commands/watch.ts";
 import { mk, mkdir, set, setdir, update, updatedir } from "./commands/write.ts";
 import { du, quota, top } from "./commands/usage.ts";
-import { history, rollback } from "./commands/history.ts";
+import { history, rollback, undo } from "./commands/history.ts";
 import { tls } from "./commands/pki.ts";
 import { lock, register } from "./commands/holders.ts";
 import { exec } from "./commands/exec.ts";
@@ -34,7 +34,7 @@ import { data } from "./commands/data.ts";
 export const SECTIONS: Readonly<Record<string, readonly (Command | CommandGroup)[]>> = {
   "Read and write keys": [get, ls, set, mk, update, rm, mkdir, setdir, updatedir, rmdir, watch, txn, lease],
 
-  "Manage configuration": [apply, diff, exportCommand, importCommand, history, rollback],
+  "Manage configuration": [apply, diff, exportCommand, importCommand, undo, history, rollback],
 
   "Run programs": [lock, register, exec, pull, dns, execWatch],
 

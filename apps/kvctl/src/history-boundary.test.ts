@@ -1,15 +1,24 @@
 // Tries the commands that read a past state at the first index of a server's history, and one index earlier.
 
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { TestMember } from "./history/member.test.support.ts";
 
-test("a server's history determines the state at its first index, and no earlier one", async () => {
+test.each([
+  ["a change log", ["files"]],
+  ["an older server's history", ["files", "history"]],
+])("%s determines the state at its first index, and no earlier one", async (_name, blocked) => {
   await using member = await new TestMember().start({ watchHistoryBytes: 4_096 });
   const values = new Map<number, string>();
   const write = async (value: string) =>
     values.set((await member.client.keys.set("/app/a", value)).node.modifiedIndex, value);
   for (let round = 0; round < 11; round++)
     await Promise.all(Array.from({ length: 100 }, (_, n) => write(`v${round}_${n}`)));
+  // The log evicts events for its timestamps, until it has two after the last write.
+  const timestamp = `"type":"time","index":${await member.index()},`;
+  const readLog = async () =>
+    (await fetch(`${member.client.endpoints[0]}/kv/history/app?recursive=true`)).text();
+  await vi.waitUntil(async () => (await readLog()).split(timestamp).length > 2, { timeout: 30_000 });
+  member.blocked = blocked;
   const start = Number(/starts after index (\d+)/.exec((await member.run("history", "/app")).stderr)?.[1]);
   expect(values.has(start - 1)).toBe(true);
 
@@ -19,6 +28,6 @@ test("a server's history determines the state at its first index, and no earlier
 
     expect(first).toMatchObject({ exitCode: 0, stdout: expect.stringContaining(`"${values.get(start)}"`) });
     expect(earlier).toMatchObject({ exitCode: 4, stdout: "" });
-    expect(earlier.stderr).toContain(`history starts at index ${start}`);
+    expect(earlier.stderr).toContain(`starts at index ${start}`);
   }
 });

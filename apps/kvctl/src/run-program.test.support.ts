@@ -1,5 +1,6 @@
 // Runs kvctl in the test's process and captures its output.
 
+import type { Confirm } from "./cli/command.ts";
 import { Printer } from "./io/print.ts";
 import { runProgram } from "./program.ts";
 import type { Client } from "@kv/client";
@@ -11,6 +12,7 @@ import { walk } from "./tree/walk.ts";
 export async function kvctl(
   argv: readonly string[],
   environment: Readonly<Record<string, string>> = {},
+  confirm: Confirm | null = null,
 ): Promise<{ exitCode: number; stdout: string; stderr: string }> {
   const output = { stdout: "", stderr: "" };
   const printer = new Printer({
@@ -18,7 +20,7 @@ export async function kvctl(
     stderr: { write: (text) => void (output.stderr += text) },
   });
   const words = ["--timeout=1m", "--total-timeout=0", ...argv];
-  const exitCode = await runProgram(words, { printer, confirm: () => null, environment });
+  const exitCode = await runProgram(words, { printer, confirm: () => confirm, environment });
   return { exitCode, ...output };
 }
 

@@ -1,6 +1,7 @@
 // Reads the files of `apply`, and makes a directory match them.
 
 import type { Node } from "@kv/client";
+import { runMarkOf } from "@kv/server/internal/history";
 import type { Call } from "../cli/command.ts";
 import type { Entry } from "../dump/format.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
@@ -9,7 +10,7 @@ import { planChanges } from "./plan.ts";
 import { reconcile } from "./reconcile.ts";
 import { nameSome } from "../io/pluralize.ts";
 import { isHidden } from "../tree/key-path.ts";
-import { HAS_HIDDEN_KEYS, VERSION_KEY } from "../tree/version-key.ts";
+import { showsHiddenKeys, VERSION_KEY, versionValue } from "../tree/version-key.ts";
 
 /** Runs `kvctl apply`. */
 export async function applyFile(call: Call, directory: string): Promise<void> {
@@ -21,7 +22,7 @@ export async function applyFile(call: Call, directory: string): Promise<void> {
   const { entries } = tree;
   // `export --hidden` includes the version key.
   const own = entries.get(VERSION_KEY);
-  if (own !== undefined && own.value !== "" && own.value !== HAS_HIDDEN_KEYS)
+  if (own !== undefined && own.value !== versionValue(runMarkOf(own.value), showsHiddenKeys(own.value)))
     throw argumentError("the key _apply is reserved; rename it");
   entries.delete(VERSION_KEY);
   if (prune && [...entries.values()].every(({ key, value }) => value === null || tree.collections.has(key)))
@@ -38,7 +39,7 @@ export async function applyFile(call: Call, directory: string): Promise<void> {
   await using session = await call.connect({ lists: true, writes: true });
   await reconcile(call, session, {
     directory,
-    entries,
+    hiddenKeys: hidden,
     createsEmpty: true,
     plan: (live) => planChanges(asInFile(live, entries), entries, { prune, replaces }),
   });

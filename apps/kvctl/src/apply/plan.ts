@@ -23,6 +23,8 @@ export interface PlanOptions {
   readonly replaces?: (key: string) => boolean;
   /** Whether to prune directories that already look empty. Default: false. */
   readonly prunesEmpty?: boolean;
+  /** Whether to prune hidden keys too. Default: false. */
+  readonly prunesHidden?: boolean;
   /** Selects keys that are never pruned, in addition to hidden and expiring ones. */
   readonly keeps?: (key: string) => boolean;
 }
@@ -41,7 +43,7 @@ export function expires(node: Node | undefined): boolean {
 export function planChanges(
   live: ReadonlyMap<string, Node>,
   wanted: ReadonlyMap<string, Entry>,
-  { prune, replaces, prunesEmpty = false, keeps }: PlanOptions,
+  { prune, replaces, prunesEmpty = false, prunesHidden = false, keeps }: PlanOptions,
 ): Change[] {
   const isPruned = (key: string): boolean => prune || replaces?.(key) === true;
   const first: Change[] = [];
@@ -51,7 +53,8 @@ export function planChanges(
   const filled = new Set([...wanted.keys()].flatMap(parentsOf));
   const isExpiring = (key: string): boolean =>
     [...parentsOf(key), key].some((path) => expires(live.get(path)));
-  const isSpared = (key: string): boolean => isHidden(key) || keeps?.(key) === true || isExpiring(key);
+  const isSpared = (key: string): boolean =>
+    (!prunesHidden && isHidden(key)) || keeps?.(key) === true || isExpiring(key);
   const occupied = new Set([...live.keys()].filter(isSpared).flatMap((key) => [...parentsOf(key), key]));
   const replacedDirectories = new Set<string>();
 

@@ -56,7 +56,7 @@ export const diff: Command = {
     const hidden =
       exported === null
         ? []
-        : await (await import("../apply/reconcile.ts")).readHiddenKeys(session, left, exported, options);
+        : await (await import("../apply/live-keys.ts")).readHiddenKeys(session, left, exported, options);
     const after = exported ?? (await read(right));
     // The user may delete the original after a clean diff.
     for (const key of inexact)

@@ -1,4 +1,4 @@
-// Declares `history` and `rollback`.
+// Declares `undo`, `history` and `rollback`.
 
 import type { Flag } from "../flags/flags.ts";
 import type { Command } from "../cli/command.ts";
@@ -6,24 +6,44 @@ import { argumentError } from "../errors/kvctl-error.ts";
 
 /** The flags that select where history is read. */
 export const SOURCE_FLAGS: readonly Flag[] = [
-  { name: "data-dir", kind: "text", help: "read from this data directory instead of a server" },
+  { name: "data-dir", kind: "text", help: "read from this data directory instead of the cluster" },
   { name: "wal-dir", kind: "text", help: "with --data-dir: the dedicated WAL directory, if any" },
   {
     name: "backup",
     kind: "text",
     help: "read from this backup file; with --data-dir, replay the WAL from it",
   },
-  { name: "hidden", kind: "boolean", help: "with --data-dir or --backup: include hidden keys" },
+  { name: "hidden", kind: "boolean", help: "include hidden keys; requires root, --data-dir or --backup" },
 ];
+
+const DRY_RUN: Flag = { name: "dry-run", kind: "boolean", help: "print the difference and write nothing" };
+const YES: Flag = { name: "yes", kind: "boolean", help: "skip the confirmation prompt" };
+
+export const undo: Command = {
+  name: "undo",
+  usage: "KEY",
+  summary: "revert the last change of a key or directory; prompts for confirmation",
+  example: "kvctl undo /config",
+  hasJson: true,
+  literalCount: 0,
+  flags: [YES, DRY_RUN],
+  run: async (call) => {
+    if (call.words.length !== 1 || call.words[0] === "") throw argumentError("expected one directory or key");
+    await (await import("../history/undo.ts")).undo(call);
+  },
+};
 
 export const history: Command = {
   name: "history",
   usage: "KEY",
   summary: "print each change of a key or directory, with the index that undoes it",
-  example: "kvctl history /config --data-dir /var/lib/kvd/default",
+  example: "kvctl history /config --limit 10",
   hasJson: true,
   literalCount: 0,
-  flags: SOURCE_FLAGS,
+  flags: [
+    { name: "limit", kind: "integer", help: "print the last N changes, from older sources if needed" },
+    ...SOURCE_FLAGS,
+  ],
   run: async (call) => {
     if (call.words.length !== 1) throw argumentError("expected one key");
     await (await import("../history/print-history.ts")).printHistory(call);
@@ -34,13 +54,15 @@ export const rollback: Command = {
   name: "rollback",
   usage: "DIR",
   summary: "restore a past state of a directory or key, except for expiring keys",
-  example: "kvctl rollback /config --to 812 --dry-run",
+  example: "kvctl rollback /config --to 90m --dry-run",
   hasJson: true,
   literalCount: 0,
   flags: [
     { name: "to", kind: "text", help: "an index, an RFC 3339 time, or an age such as 90m" },
-    { name: "dry-run", kind: "boolean", help: "print the difference and write nothing" },
+    DRY_RUN,
+    YES,
     { name: "batches", kind: "boolean", help: "write in several steps if one transaction is not possible" },
+    { name: "queues", kind: "boolean", help: "also restore and delete the items of queues" },
     ...SOURCE_FLAGS,
   ],
   run: async (call) => {

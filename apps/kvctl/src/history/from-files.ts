@@ -5,19 +5,21 @@
 
 import type { Entry } from "@kv/raft";
 import type { StoredState } from "@kv/server/stored";
-import type { NodeExtern, Store, StoreEvent } from "@kv/store";
+import { concerns, recordsOf } from "@kv/server/internal/history";
+import type { HistoryRecord } from "@kv/server/internal/history";
+import type { Store } from "@kv/store";
 import type { LogScan } from "@kv/wal";
 import { VERSION_KEY } from "../tree/version-key.ts";
 import { failure } from "../errors/kvctl-error.ts";
 import type { Timestamp } from "./clock.ts";
 import { formatTime } from "./moment.ts";
 import type { Moment } from "./moment.ts";
-import { checkNotInside, isRemoval } from "./past.ts";
-import type { HistoryVisitor, KeyChange, PastState, Revision, Subtree, Version } from "./past.ts";
+import { checkNotInside, OutOfReach } from "./past.ts";
+import type { HistoryVisitor, PastState, Revision, Subtree, Version } from "./past.ts";
+import { RevisionBuilder } from "./revisions.ts";
 import { baseBefore, readCommitted, timeOf } from "./timeline.ts";
 import type { Backup, Base, Timeline } from "./timeline.ts";
 import { searchWal } from "./wal-times.ts";
-import { isHidden as isHiddenKey, isWithin } from "../tree/key-path.ts";
 
 /** The store path that holds client keys. */
 const NAMESPACE = "/1";
@@ -32,9 +34,11 @@ export async function historyFromBackup(
   visitor: HistoryVisitor,
 ): Promise<void> {
   const { store } = await backup.load();
-  const start = store.changes.startIndex - 1;
-  visitor.onStart(start);
-  for (const revision of revisionsAfter(store, start, subtree)) visitor.onRevision(revision, null);
+  const index = store.changes.startIndex - 1;
+  const builder = new RevisionBuilder(visitor, NAMESPACE);
+  builder.add({ type: "start", index });
+  for (const record of recordsAfter(store, index, subtree)) builder.add(record);
+  builder.end();
 }
 
 /** @throws {KvctlError} if `moment` is not that of the backup */
@@ -51,33 +55,49 @@ export async function stateFromBackup(
   return pastStateOf(await backup.load(), subtree, clusterId);
 }
 
-/** @throws {KvctlError} after the last readable revision, if the WAL is corrupt */
+/**
+ * Visits the revisions after the first base. Returns whether they have a gap. `endMs` is the time of the changes
+ * after the last SYNC, if the files are known to be current.
+ *
+ * @throws {OutOfReach} after the last readable revision, if the WAL is corrupt
+ */
 export async function historyFromWal(
   timeline: Timeline,
   subtree: Subtree,
   visitor: HistoryVisitor,
-): Promise<void> {
+  endMs: number | null = null,
+): Promise<boolean> {
+  const builder = new RevisionBuilder(visitor, NAMESPACE);
   let reached = -1;
+  let startCount = 0;
   let error: Error | null = null;
   for (const base of timeline.bases) {
     if (base.position.index <= reached) continue;
     const state = await base.load();
-    const untimed: Revision[] = [];
-    const flush = (unixMs: number | null): void => {
-      for (const revision of untimed.splice(0)) visitor.onRevision(revision, unixMs);
+    const start = (): void => {
+      if (state.index !== base.position.index) return;
+      builder.add({ type: "start", index: state.store.index });
+      startCount++;
     };
+    let isTimed = true;
     ({ error } = await replay(timeline, base, state, (entry) => {
-      if (state.index === base.position.index) visitor.onStart(state.store.index);
-      for (const revision of applyEntry(state, entry, subtree)) untimed.push(revision);
-      const unixMs = untimed.length > 0 ? timeOf(entry) : null;
-      if (unixMs !== null) flush(unixMs);
+      start();
+      for (const record of applyEntry(state, entry, subtree)) {
+        builder.add(record);
+        isTimed = false;
+      }
+      const unixMs = isTimed ? null : timeOf(entry);
+      if (unixMs !== null) builder.add({ type: "time", index: state.store.index, unixMs });
+      isTimed ||= unixMs !== null;
       return true;
     }));
-    if (error === null && state.index === base.position.index) visitor.onStart(state.store.index);
-    flush(null);
+    if (error === null) start();
     reached = state.index;
   }
-  if (error !== null) throw failure(`the history is incomplete: ${error.message}; ${OTHER_SOURCE}`, error);
+  builder.end(error === null ? endMs : null);
+  if (error !== null)
+    throw new OutOfReach(`the history is incomplete: ${error.message}`, OTHER_SOURCE, error);
+  return startCount > 1;
 }
 
 /** @throws {KvctlError} if the files do not determine the state */
@@ -91,7 +111,7 @@ export async function stateFromWal(timeline: Timeline, subtree: Subtree, moment:
     const { store } = state;
     const { error, metadata } = await replay(timeline, base, state, (entry) => {
       if (store.index >= index) return false;
-      for (const revision of applyEntry(state, entry, subtree)) checkNotInside(revision, index);
+      for (const revision of applyChanges(state, entry, subtree)) checkNotInside(revision, index);
       return true;
     });
     if (store.index === index) return pastStateOf(state, subtree, metadata?.clusterId ?? null);
@@ -100,7 +120,7 @@ export async function stateFromWal(timeline: Timeline, subtree: Subtree, moment:
     if (error?.code !== "E_NO_SEGMENT") throw walEnds(`index ${store.index}`, error);
   }
   const next = nextStart === null ? "" : `, and its next snapshot is at index ${nextStart}`;
-  throw failure(`this member no longer has the state at index ${index}${next}; ${OLDER_SOURCE}`);
+  throw new OutOfReach(`the member no longer has the state at index ${index}${next}`, OLDER_SOURCE);
 }
 
 /** Returns the raft index of an entry after which the subtree was as it was at `unixMs`. */
@@ -112,8 +132,9 @@ async function entryAt(timeline: Timeline, subtree: Subtree, unixMs: number): Pr
     throw failure("the WAL has no timestamps; choose an index from history");
   }
   const noStateUntil = (end: Timestamp): Error =>
-    failure(
-      `this member has no state between ${formatTime(unixMs)} and ${formatTime(end.unixMs)}; ${OLDER_SOURCE}`,
+    new OutOfReach(
+      `the member has no state between ${formatTime(unixMs)} and ${formatTime(end.unixMs)}`,
+      OLDER_SOURCE,
     );
   if (from === null && to?.position === first.position) throw noStateUntil(first);
   if (from?.position === last.position && to === null) throw walEnds(formatTime(last.unixMs), error);
@@ -129,10 +150,10 @@ async function entryAt(timeline: Timeline, subtree: Subtree, unixMs: number): Pr
 async function checkUnchanged(timeline: Timeline, subtree: Subtree, from: number, to: number): Promise<void> {
   const base = timeline.bases.findLast(({ position }) => position.index <= from)!;
   const state = await base.load();
-  let first: Revision | undefined;
+  let first: Pick<Revision, "index"> | undefined;
   const { error } = await replay(timeline, base, state, (entry) => {
     if (entry.index <= from) state.apply(entry);
-    else if (entry.index <= to) first ??= applyEntry(state, entry, subtree)[0];
+    else if (entry.index <= to) first ??= applyChanges(state, entry, subtree)[0];
     return first === undefined && entry.index < to;
   });
   if (first !== undefined)
@@ -167,59 +188,43 @@ async function replay(
 
 function walEnds(where: string, error: Error | null): Error {
   if (error !== null)
-    return failure(`the WAL cannot be replayed after ${where}: ${error.message}; ${OTHER_SOURCE}`, error);
-  return failure(`the committed WAL ends at ${where}; choose an earlier moment, or try another member`);
+    return new OutOfReach(`the WAL cannot be replayed after ${where}: ${error.message}`, OTHER_SOURCE, error);
+  return new OutOfReach(
+    `the committed WAL ends at ${where}`,
+    "choose an earlier moment, or try another member",
+  );
 }
 
-function applyEntry(state: StoredState, entry: Entry, subtree: Subtree): Revision[] {
+/** Applies an entry, and returns the records of what it did to the subtree. */
+function applyEntry(state: StoredState, entry: Entry, subtree: Subtree): HistoryRecord[] {
   const { store } = state;
   const { index } = store;
   // One entry can delete more keys than the v2 history holds.
   store.changes.limit(Infinity);
   state.apply(entry);
-  const revisions = store.index === index ? [] : revisionsAfter(store, index, subtree);
+  const records = store.index === index ? [] : [...recordsAfter(store, index, subtree)];
   store.changes.limit(0);
-  return revisions;
+  return records;
 }
 
-function revisionsAfter(
+/** Like `applyEntry`, but returns only the index range of the transaction of each change. */
+function applyChanges(
+  state: StoredState,
+  entry: Entry,
+  subtree: Subtree,
+): Pick<Revision, "index" | "undoIndex">[] {
+  return applyEntry(state, entry, subtree).flatMap((record) =>
+    record.type === "change" ? { index: record.through, undoIndex: record.index - 1 } : [],
+  );
+}
+
+function* recordsAfter(
   { changes: log }: Store,
   index: number,
   { root, includesHidden }: Subtree,
-): Revision[] {
-  const path = NAMESPACE + root;
-  const revisions: (Revision & { readonly changes: KeyChange[] })[] = [];
-  for (const event of log.from(index + 1)) {
-    const { node, prevNode, refresh } = event;
-    // Skip heartbeats, but not the refresh that gives a permanent key a TTL.
-    if (refresh && prevNode !== null && versionOf(prevNode).expires) continue;
-    const isIncluded =
-      isWithin(node.key, path) && (includesHidden || !isHiddenKey(node.key.slice(path.length)));
-    if (!isIncluded && !log.matches(event, path, true)) continue;
-    const last = revisions.at(-1);
-    if (last?.index === event.groupThrough) last.changes.push(changeOf(event));
-    else
-      revisions.push({
-        index: event.groupThrough,
-        undoIndex: event.etcdIndex - 1,
-        changes: [changeOf(event)],
-      });
-  }
-  return revisions;
-}
-
-function changeOf({ action, node, prevNode, etcdIndex }: StoreEvent): KeyChange {
-  return {
-    index: etcdIndex,
-    action,
-    key: node.key.slice(NAMESPACE.length),
-    before: prevNode === null ? null : versionOf(prevNode),
-    after: isRemoval(action) ? null : versionOf(node),
-  };
-}
-
-function versionOf({ dir, value, expiration, lease }: NodeExtern): Version {
-  return { value: dir ? null : (value ?? ""), expires: expiration !== null || lease !== undefined };
+): Generator<HistoryRecord, void, void> {
+  const scope = { path: NAMESPACE + root, recursive: true, includesHidden };
+  for (const event of log.from(index + 1)) if (concerns(event, scope)) yield* recordsOf(log, event, scope);
 }
 
 function pastStateOf(

@@ -16,6 +16,7 @@ async function set(values: Readonly<Record<string, string>>): Promise<number> {
   return (await txn.commit()).index;
 }
 
+const OLDER = ["history", "files"];
 const files = (): string[] => ["--data-dir", member.dataDir];
 const exported = async (): Promise<string> => (await member.run("export", "/app")).stdout;
 const failed = (message: RegExp): object => ({
@@ -25,9 +26,12 @@ const failed = (message: RegExp): object => ({
 });
 
 describe.each([
-  ["a server", () => []],
-  ["a data directory", files],
-])("from %s", (_name, source) => {
+  ["a change log", ["files"], () => []],
+  ["a member's files", ["history", "watch"], () => []],
+  ["an older server", OLDER, () => []],
+  ["a data directory", [], files],
+])("from %s", (_name, blocked, source) => {
+  beforeEach(() => void (member.blocked = blocked));
   const rollBack = (key: string, to: number) => member.run("rollback", key, "--to", to, ...source());
 
   test("history groups applied changes by transaction, and names the index that undoes them", async () => {
@@ -42,7 +46,7 @@ describe.each([
       .set("/other", "")
       .commit();
 
-    const { stdout, stderr } = await member.run("history", "/app", ...source());
+    const { stdout, stderr } = await member.run("history", "/app", "--limit", 9, ...source());
     const json = await member.run("-o", "json", "history", "/app/b", ...source());
 
     expect(stderr).toBe("history starts after index 0\n");
@@ -149,10 +153,14 @@ test("a rollback that fails halfway prints its undo index", async () => {
 
   const { stderr } = await member.run("rollback", "/app", "--to", good, "--batches");
 
-  expect(stderr).toContain(`run the command again\nundo with --to ${bad}\n`);
+  expect(stderr).toContain(
+    `to continue, run: kvctl rollback /app --to ${good} --batches\n` +
+      `to go back, run: kvctl rollback /app --to ${bad} --batches\nundo with --to ${bad}\n`,
+  );
 });
 
-test("restores a deleted directory from the files, which the server's error names", async () => {
+test("restores a deleted directory from the files, which an older server's error names", async () => {
+  member.blocked = OLDER;
   const good = await set({ "/app/a": "1", "/app/_b": "2" });
   await member.client.keys.delete("/app", { recursive: true });
 
@@ -168,18 +176,20 @@ test("restores a deleted directory from the files, which the server's error name
 });
 
 test("reports where the server's history starts, and `data inspect --log` omits no key", async () => {
+  member.blocked = OLDER;
   await member.start({ watchHistoryBytes: 0 });
   const good = await set({ "/app/a": "1" });
   await set({ "/app/a": "2" });
   const others = Object.fromEntries(Array.from({ length: 128 }, (_, i) => [`/other/${i}`, ""]));
   for (let round = 0; round < 8; round++) await set(others);
 
-  expect((await member.run("history", "/app")).stderr).toMatch(/starts after index [1-9].*--data-dir/);
+  expect((await member.run("history", "/app")).stderr).toMatch(/starts after index [1-9]/);
   expect(await member.run("export", "/app", "--at", good)).toEqual(failed(/history starts.*--data-dir/));
   expect((await member.run("data", "inspect", "--log", member.dataDir)).stdout).toContain("/other/127");
 });
 
-test("fails if a refresh, which a server does not report, gave a permanent key a TTL", async () => {
+test("fails if a refresh, which an older server does not report, gave a permanent key a TTL", async () => {
+  member.blocked = OLDER;
   const good = await set({ "/app/a": "1" });
   await member.client.keys.refresh("/app/a", 600);
 
@@ -187,6 +197,7 @@ test("fails if a refresh, which a server does not report, gave a permanent key a
 });
 
 test("names the keys that a refresh may have given a TTL, and restores the others", async () => {
+  member.blocked = OLDER;
   await member.start({ watchHistoryBytes: 0 });
   const { keys } = member.client;
   await set({ "/app/a": "1", "/app/dir/b": "1", "/app/gone": "1", "/app/old": "1" });
@@ -214,7 +225,8 @@ test("the files show the refresh that gave a key a TTL, but no heartbeats", asyn
   expect(stdout.match(/--to \d+/g)).toEqual([`--to ${good - 1}`, `--to ${good}`]);
 });
 
-test("names a deleted directory that only looked empty", async () => {
+test("names a deleted directory that only looked empty to an older server", async () => {
+  member.blocked = OLDER;
   const good = await set({ "/app/dir/sub/_a": "1" });
   await member.client.keys.delete("/app/dir", { recursive: true });
 

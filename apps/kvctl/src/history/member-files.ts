@@ -5,16 +5,17 @@ import { randomUUID } from "node:crypto";
 import { open, unlink, type FileHandle } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { EtcdError } from "@kv/client";
+import { ClientError, EtcdError } from "@kv/client";
 import type { FileSystem } from "@kv/wal";
 import { Snapshotter } from "@kv/wal/snap";
 import * as z from "zod/mini";
 import { parse } from "../cluster/responses.ts";
 import type { Session } from "../connection/session.ts";
 import { bareMessage, isConnectionFailure } from "../errors/format-error.ts";
-import { failure, KvctlError, messageOf } from "../errors/kvctl-error.ts";
+import { KvctlError, messageOf } from "../errors/kvctl-error.ts";
 import type { Printer } from "../io/print.ts";
 import { formatMegabytes, Progress } from "../io/progress.ts";
+import { OutOfReach } from "./past.ts";
 import { baseAt, EMPTY_BASE, positionOf, rebuild } from "./timeline.ts";
 import type { Base, Timeline } from "./timeline.ts";
 
@@ -110,7 +111,7 @@ class Downloads {
       },
       open: async (path) => {
         const copy = await this.get(basename(path));
-        if (copy === null) throw failure(`${this.#endpoint} has just purged ${basename(path)}; try again`);
+        if (copy === null) throw new OutOfReach(`${this.#endpoint} has just purged ${basename(path)}`);
         return {
           read: async (target, position) => (await copy.read(target, 0, target.length, position)).bytesRead,
           close: () => Promise.resolve(),
@@ -148,8 +149,8 @@ class Downloads {
         const reason =
           code === OTHER_MEMBER
             ? "it reaches different members; pass one member's URL as --endpoints, with --no-sync"
-            : bareMessage(cause);
-        throw failure(`cannot download ${name} from ${this.#endpoint}: ${reason}`, cause);
+            : describe(cause);
+        throw new OutOfReach(`cannot download ${name} from ${this.#endpoint}: ${reason}`, "", cause);
       }
     }
   }
@@ -168,7 +169,8 @@ class Downloads {
       progress.show(`downloading ${name}: ${formatMegabytes(copiedBytes)} of ${formatMegabytes(sizeBytes)}`);
     }
     // A proxy that speaks HTTP/1.0 to the member cannot tell an aborted response from a complete one.
-    if (copiedBytes < sizeBytes) throw new Error(`received only ${copiedBytes} of ${sizeBytes} bytes`);
+    if (copiedBytes < sizeBytes)
+      throw new ClientError("E_CONNECTION", `received only ${copiedBytes} of ${sizeBytes} bytes`);
     return copy ?? (await this.#createFile());
   }
 
@@ -179,6 +181,10 @@ class Downloads {
     await unlink(path);
     return handle;
   }
+}
+
+function describe(error: unknown): string {
+  return error instanceof ClientError ? error.message : bareMessage(error);
 }
 
 function readOnly(): never {

@@ -1,9 +1,11 @@
 // Runs a single member with a data directory in the test's process.
 
+import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { Client } from "@kv/client";
 import { clientHandler, createServer, kvEngine, systemClock } from "@kv/server";
 import type { Clock, Logger, ServerOptions } from "@kv/server";
+import type { Confirm } from "../cli/command.ts";
 import { temporaryDirectory } from "../data/data.test.support.ts";
 import { kvctl } from "../run-program.test.support.ts";
 
@@ -29,6 +31,12 @@ export class TestMember {
   client!: Client;
   /** Whether a purge has finished and removed a file since the last start. */
   hasPurged = false;
+  /** The routes under /kv/ that the member pretends not to have, such as `history` and `files`. */
+  blocked: readonly string[] = [];
+  /** The URL of every request. */
+  readonly requests: string[] = [];
+  /** Answers prompts. Null means that there is no terminal. */
+  confirm: Confirm | null = null;
   #stop = (): Promise<void> => Promise.resolve();
 
   /** Starts or restarts the member, which then purges its old files. */
@@ -43,7 +51,12 @@ export class TestMember {
     };
     const server = await createServer(config, { logger: observer, clock });
     const address = { host: "127.0.0.1", port: 0, tls: null, logger };
-    const listener = await kvEngine(clientHandler(server, { logger }), address);
+    const handler = clientHandler(server, { logger });
+    const listener = await kvEngine((request) => {
+      this.requests.push(`${request.path}?${request.query}`);
+      const isBlocked = this.blocked.some((route) => request.path.startsWith(`/kv/${route}`));
+      return isBlocked ? { status: 404, headers: [], body: "not found" } : handler(request);
+    }, address);
     this.client = new Client({ endpoints: [listener.url] });
     this.#stop = async () => {
       await this.client.close();
@@ -66,13 +79,24 @@ export class TestMember {
     return (await this.client.keys.get("/", { quorum: true })).etcdIndex;
   }
 
+  /** Resolves once a snapshot has all changes so far. It needs a low `snapshotCount`. */
+  async waitForSnapshot(): Promise<void> {
+    const count = (): number =>
+      readdirSync(join(this.dataDir, "member/snap")).filter((name) => name.endsWith(".snap")).length;
+    for (const wanted = count() + 2; count() < wanted;) await this.index();
+  }
+
   /** Takes a backup and returns its path. */
   async backUp(): Promise<string> {
     return (await this.run("backup", "--to", join(this.#directory.path, "backups"))).stdout.trim();
   }
 
   run(...argv: readonly (string | number)[]): ReturnType<typeof kvctl> {
-    return kvctl(["--no-sync", "--endpoints", this.client.endpoints.join(), ...argv.map(String)]);
+    return kvctl(
+      ["--no-sync", "--endpoints", this.client.endpoints.join(), ...argv.map(String)],
+      {},
+      this.confirm,
+    );
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -1,8 +1,12 @@
 // The types that all sources of history share.
 
+import type { Node } from "@kv/client";
+import { compareText } from "@kv/store";
+import type { NodeExtern } from "@kv/store";
 import { parentsOf } from "../tree/key-path.ts";
 import type { Entry } from "../dump/format.ts";
-import { failure } from "../errors/kvctl-error.ts";
+import { ExitCode } from "../errors/exit-codes.ts";
+import { failure, KvctlError } from "../errors/kvctl-error.ts";
 
 /** The content of a key at one time. */
 export interface Version {
@@ -20,15 +24,28 @@ export interface KeyChange {
   readonly key: string;
   readonly before: Version | null;
   readonly after: Version | null;
+  /** Set if the change removed a directory. */
+  readonly removal?: Removal;
 }
 
-/** The changes that one write, transaction or ended lease made to a subtree. */
+/** What went with a removed directory. */
+export interface Removal {
+  readonly createdIndex: number;
+  /** The descendants within the subtree by absolute key, parents first, or null if the source lacks them. */
+  readonly contents: ReadonlyMap<string, Version> | null;
+}
+
+/** The changes that one write, transaction, ended lease or run of `apply` made to a subtree. */
 export interface Revision {
   /** The store index after the revision. */
   readonly index: number;
   /** The last store index at which the subtree had none of the changes. */
   readonly undoIndex: number;
   readonly changes: readonly KeyChange[];
+  /** The number of changes of hidden keys that `changes` omits. */
+  readonly hiddenCount: number;
+  /** Whether the revision is a run that began before the history starts. */
+  readonly isPartial: boolean;
 }
 
 /** Receives a history, oldest revision first. */
@@ -59,6 +76,31 @@ export interface PastState {
   readonly warnings?: readonly string[];
 }
 
+/** A source cannot establish what was requested, but another one may. */
+export class OutOfReach extends KvctlError {
+  readonly reason: string;
+
+  /** `advice` applies if the user has chosen the source. */
+  constructor(reason: string, advice: string = "", cause?: unknown) {
+    const message = `Error:  ${reason}${advice === "" ? "" : `; ${advice}`}`;
+    super("E_COMMAND", message, { exitCode: ExitCode.ServerError, cause });
+    this.reason = reason;
+  }
+}
+
+/** Returns the content of a node from a server or from a replay. */
+export function versionOf({ dir, value, expiration, lease }: Node | NodeExtern): Version {
+  return { value: dir ? null : (value ?? ""), expires: expiration !== null || lease !== undefined };
+}
+
+/** Sorts by key and depth first, by making the separator the lowest character. */
+export function inExportOrder<T>(entries: Iterable<readonly [string, T]>): Map<string, T> {
+  const sorted = Array.from(entries, (entry) => ({ entry, order: entry[0].replaceAll("/", "\0") })).toSorted(
+    (a, b) => compareText(a.order, b.order),
+  );
+  return new Map(sorted.map(({ entry }) => entry));
+}
+
 export function isRemoval(action: string): boolean {
   return action === "delete" || action === "compareAndDelete" || action === "expire";
 }
@@ -76,7 +118,7 @@ export function permanentEntries({ nodes }: PastState): Entry[] {
 }
 
 /** @throws {KvctlError} if `index` would show part of a revision, which no client has ever seen */
-export function checkNotInside(revision: Revision, index: number): void {
+export function checkNotInside(revision: Pick<Revision, "index" | "undoIndex">, index: number): void {
   if (index <= revision.undoIndex || index >= revision.index) return;
   throw failure(
     `index ${index} is inside a transaction; use ${revision.undoIndex} for the state before it, or ${revision.index} for the state after it`,

@@ -4,33 +4,90 @@ import type { Call } from "../cli/command.ts";
 import { printDifference } from "../dump/difference.ts";
 import { contentField } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
+import { argumentError } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
+import { ClusterSources } from "./from-cluster.ts";
+import { isRestorable, netChanges } from "./left-alone.ts";
 import { formatTime } from "./moment.ts";
-import type { Revision, Version } from "./past.ts";
-import { readHistory } from "./sources.ts";
+import type { HistoryVisitor, Revision, Version } from "./past.ts";
+import { RecentRevisions } from "./recent-revisions.ts";
+import { hasFileSource, readFileHistory, subtreeOf } from "./sources.ts";
 
 /** Runs `kvctl history`. */
 export async function printHistory(call: Call): Promise<void> {
-  const { flags, globals, printer } = call;
+  const limit = call.flags.integer("limit");
+  if (limit !== undefined && limit < 1) throw argumentError("--limit must be at least 1");
+  await (hasFileSource(call) ? printFromFiles(call, limit) : printFromCluster(call, limit));
+}
+
+async function printFromFiles(call: Call, limit: number | undefined): Promise<void> {
+  const hasWal = call.flags.has("data-dir");
+  // A backup alone has only its own state.
+  const reach = hasWal ? 0 : Number.POSITIVE_INFINITY;
+  const advice = hasWal ? "try an earlier --backup" : "try --data-dir";
+  if (limit === undefined) return readFileHistory(call, printerOf(call, reach, advice));
+  const recent = new RecentRevisions(limit, limit, false);
+  await readFileHistory(call, recent);
+  recent.replay(printerOf(call, reach, recent.isCut ? "raise --limit" : advice));
+}
+
+async function printFromCluster(call: Call, limit: number | undefined): Promise<void> {
+  const subtree = subtreeOf(call);
+  await using sources = await ClusterSources.open(call, subtree);
+  let wantedCount = limit ?? 1;
+  let previous: RecentRevisions | undefined;
+  const all = await sources.collect((kind) => {
+    // The files replace a log that is incomplete, so they must reach as far.
+    if (kind === "files" && limit === undefined && previous?.reach !== 0)
+      wantedCount = Math.max(wantedCount, previous?.count ?? 0);
+    return (previous = new RecentRevisions(limit, wantedCount, kind !== "files"));
+  }, true);
+  if (subtree.includesHidden && !sources.namesHidden)
+    throw argumentError("--hidden requires root, --data-dir or --backup");
+  const last = all.at(-1)!;
+  const suffices = last.shortfall() === null;
+  const best = suffices
+    ? last
+    : all.reduce((a, b) => (b.count > a.count || (b.count === a.count && b.reach < a.reach) ? b : a));
+  const more = limit === undefined ? `pass --limit ${2 * best.count}` : "raise --limit";
+  best.replay(printerOf(call, best.reach, best.isCut || suffices ? more : sources.advice));
+}
+
+/** `reach` is the lowest index to which a rollback works, and `advice` says how to get older changes. */
+function printerOf(call: Call, reach: number, advice: string | null): HistoryVisitor {
+  const { globals, printer } = call;
+  const { root } = subtreeOf(call);
   const print = globals.output === "json" ? printJson : printText;
-  const older = flags.has("data-dir") ? "an earlier --backup" : "--data-dir";
   let hasStarted = false;
-  await readHistory(call, {
+  return {
     onStart: (index) => {
-      const hint = index === 0 ? "" : `; for older changes, try ${older}`;
+      const hint = index === 0 || advice === null ? "" : `; for older changes, ${advice}`;
       if (hasStarted) printer.warn(`the history has a gap, and continues after index ${index}`);
       else printer.note(`history starts after index ${index}${hint}`);
       hasStarted = true;
     },
-    onRevision: (revision, unixMs) => print(revision, unixMs === null ? null : formatTime(unixMs), call),
-  });
+    onRevision: (revision, unixMs) => {
+      const { undoIndex, isPartial } = revision;
+      const works = undoIndex >= reach && !isPartial && isUndoable(revision, root);
+      print(revision, works ? undoIndex : null, unixMs === null ? null : formatTime(unixMs), call);
+    },
+  };
 }
 
-function printText({ index, undoIndex, changes }: Revision, time: string | null, call: Call): void {
+function isUndoable(revision: Revision, root: string): boolean {
+  for (const [key, change] of netChanges(revision, root)) if (isRestorable(key, change)) return true;
+  return false;
+}
+
+function printText(
+  { index, changes }: Revision,
+  undoIndex: number | null,
+  time: string | null,
+  call: Call,
+): void {
   const actions = [...new Set(changes.map(({ action }) => action))].join(", ");
-  call.printer.line(
-    `index ${index}${time === null ? "" : ` at ${time}`}: ${actions} (undo with --to ${undoIndex})`,
-  );
+  const offer = undoIndex === null ? "" : ` (undo with --to ${undoIndex})`;
+  call.printer.line(`index ${index}${time === null ? "" : ` at ${time}`}: ${actions}${offer}`);
   for (const { key, before, after } of changes)
     printDifference(entryOf(key, before), entryOf(key, after), call, { marksTtls: true });
 }
@@ -41,13 +98,20 @@ function entryOf(key: string, version: Version | null): Entry | undefined {
     : { key: onOneLine(key), value: version.value, ttl: version.expires ? 1 : null };
 }
 
-function printJson({ index, undoIndex, changes }: Revision, time: string | null, { printer }: Call): void {
-  const shown = changes.map((change) => ({
-    ...change,
-    before: jsonOf(change.before),
-    after: jsonOf(change.after),
+function printJson(
+  revision: Revision,
+  undoIndex: number | null,
+  time: string | null,
+  { printer }: Call,
+): void {
+  const changes = revision.changes.map(({ index, action, key, before, after }) => ({
+    index,
+    action,
+    key,
+    before: jsonOf(before),
+    after: jsonOf(after),
   }));
-  printer.line(JSON.stringify({ index, undoIndex, time, changes: shown }));
+  printer.line(JSON.stringify({ index: revision.index, undoIndex, time, changes }));
 }
 
 function jsonOf(version: Version | null): object | null {

@@ -1,4 +1,4 @@
-// Reads history from the source that the flags select: a server, --data-dir, --backup, or both files.
+// Reads history from the source that the flags select: the cluster, --data-dir, --backup, or both files.
 
 import { StoreDataError } from "@kv/store";
 import { WalError } from "@kv/wal";
@@ -7,7 +7,7 @@ import { pluralize } from "../io/pluralize.ts";
 import type { Entry } from "../dump/format.ts";
 import { argumentError, failure } from "../errors/kvctl-error.ts";
 import { historyFromBackup, historyFromWal, stateFromBackup, stateFromWal } from "./from-files.ts";
-import { historyFromServer, stateFromServer } from "./from-server.ts";
+import { ClusterSources } from "./from-cluster.ts";
 import { parseMoment } from "./moment.ts";
 import { permanentEntries } from "./past.ts";
 import type { HistoryVisitor, PastState, Subtree } from "./past.ts";
@@ -20,14 +20,17 @@ export function subtreeOf({ words, flags }: Call): Subtree {
   return { root: rootOf(words[0] ?? ""), includesHidden: flags.has("hidden") };
 }
 
-/** Visits every revision of the subtree that the source has. */
-export function readHistory(call: Call, visitor: HistoryVisitor): Promise<void> {
+export function hasFileSource({ flags }: Call): boolean {
+  if (!flags.has("data-dir") && flags.has("wal-dir")) throw argumentError("--wal-dir requires --data-dir");
+  return flags.has("data-dir") || flags.has("backup");
+}
+
+/** Visits every revision of the subtree that --data-dir and --backup have. */
+export function readFileHistory(call: Call, visitor: HistoryVisitor): Promise<void> {
   const subtree = subtreeOf(call);
   return withFiles(call, async (timeline, backup) => {
-    if (timeline !== null) return historyFromWal(timeline, subtree, visitor);
-    if (backup !== null) return historyFromBackup(backup, subtree, visitor);
-    await using session = await call.connect({ lists: true });
-    return await historyFromServer(session, subtree.root, visitor);
+    if (timeline !== null) await historyFromWal(timeline, subtree, visitor);
+    else if (backup !== null) await historyFromBackup(backup, subtree, visitor);
   });
 }
 
@@ -48,8 +51,8 @@ export async function readPast(
     if (timeline === null && backup !== null) return stateFromBackup(backup, subtree, moment);
     if (moment === null) throw argumentError(`--${flag} is required, unless --backup is the only source`);
     if (timeline !== null) return stateFromWal(timeline, subtree, moment);
-    await using session = await call.connect({ lists: true });
-    return await stateFromServer(session, subtree.root, moment);
+    await using sources = await ClusterSources.open(call, subtree);
+    return await sources.readState(moment);
   });
   for (const warning of past.warnings ?? []) printer.warn(warning);
   if (past.nodes.get("")?.expires === true)
@@ -58,8 +61,9 @@ export async function readPast(
   const entries = permanentEntries(past);
   if (entries.length < past.nodes.size)
     printer.warn(`${pluralize(past.nodes.size - entries.length, "key")} with a TTL or lease omitted`);
+  const advice = hasFileSource(call) ? "pass --hidden" : "pass --hidden, as root,";
   if (past.hiddenCount > 0)
-    printer.warn(`${pluralize(past.hiddenCount, "hidden key")} omitted; pass --hidden to include them`);
+    printer.warn(`${pluralize(past.hiddenCount, "hidden key")} omitted; ${advice} to include them`);
   return { ...past, entries };
 }
 
@@ -73,13 +77,12 @@ export async function exportPast(call: Call): Promise<readonly Entry[]> {
 }
 
 async function withFiles<T>(
-  { flags, printer }: Call,
+  call: Call,
   read: (timeline: Timeline | null, backup: Backup | null) => Promise<T>,
 ): Promise<T> {
+  const { flags, printer } = call;
   const [dataDir, file] = [flags.text("data-dir"), flags.text("backup")];
   if (dataDir === undefined && flags.has("wal-dir")) throw argumentError("--wal-dir requires --data-dir");
-  if ((dataDir ?? file) === undefined && flags.has("hidden"))
-    throw argumentError("--hidden requires --data-dir or --backup");
   printer.keepPromptsOffStdout();
   try {
     const backup = file === undefined ? null : await openBackup(file, printer);

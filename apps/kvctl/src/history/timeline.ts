@@ -17,6 +17,7 @@ import { decodeBackup } from "../data/inspect-backup.ts";
 import { findMember, unreadable } from "../data/locate.ts";
 import { failure, KvctlError } from "../errors/kvctl-error.ts";
 import type { Printer } from "../io/print.ts";
+import { OutOfReach } from "./past.ts";
 
 /** A snapshot, a backup, or the empty state before the first entry. */
 export interface Base {
@@ -106,7 +107,7 @@ export async function readCommitted(
   const commit = Math.max(log.hardState.commit, log.error === null ? wal.commit : 0);
   onSettled(committedEntries({ ...log, hardState: { ...log.hardState, commit } }, state));
   if (isWanted && log.error === null && log.lastIndex < wal.commit)
-    throw failure(`the member's WAL ends before its committed entry ${wal.commit}; try another member`);
+    throw new OutOfReach(`the member's WAL ends before its committed entry ${wal.commit}`);
   return log;
 }
 

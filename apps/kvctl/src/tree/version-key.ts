@@ -1,15 +1,26 @@
 // The hidden key that `apply` keeps in a directory. It is the only sign of other hidden keys, which no listing returns.
 
 import type { Client } from "@kv/client";
+import { VERSION_KEY } from "@kv/server/internal/history";
+import type { RunMark } from "@kv/server/internal/history";
 import { nullOnFailure } from "../errors/format-error.ts";
 import { rootOf } from "./key-path.ts";
 import type { ReadTreeOptions } from "./read-tree.ts";
 
-/** The relative key that every run of `apply` swaps. */
-export const VERSION_KEY = "/_apply";
+export { VERSION_KEY };
 
-/** The version key's value once a run has stored hidden keys. Otherwise it is empty. */
-export const HAS_HIDDEN_KEYS = "hidden";
+/** The last word of the version key's value once a run has stored hidden keys. */
+const HAS_HIDDEN_KEYS = "hidden";
+
+/** Returns the value that a run writes. Between runs it has no mark. */
+export function versionValue(mark: RunMark | null, storesHidden: boolean): string {
+  return `${mark ?? ""} ${storesHidden ? HAS_HIDDEN_KEYS : ""}`.trim();
+}
+
+/** Reports whether a value of the version key says that a run has stored hidden keys. */
+export function showsHiddenKeys(value: string | null | undefined): boolean {
+  return value?.endsWith(HAS_HIDDEN_KEYS) === true;
+}
 
 /** Reports whether `apply` has stored hidden keys in a directory. It is only for warnings, so a failure means no. */
 export async function hasHiddenKeys(
@@ -18,7 +29,7 @@ export async function hasHiddenKeys(
   options: Pick<ReadTreeOptions, "stale" | "signal">,
 ): Promise<boolean> {
   const version = await client.keys.find(rootOf(directory) + VERSION_KEY, options).catch(nullOnFailure);
-  return version?.node.value === HAS_HIDDEN_KEYS;
+  return showsHiddenKeys(version?.node.value);
 }
 
 /** Returns the start of a warning, to which the command adds what the user can do. */

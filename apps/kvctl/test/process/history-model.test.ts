@@ -13,6 +13,14 @@ import { TestMember } from "../../src/history/member.test.support.ts";
 const SEED = Number(process.env["KV_SEED"] ?? 1);
 const SMALL_FILES = { snapshotCount: 10, walSegmentBytes: 2_500, maxWals: 3 };
 const EXPIRING = Symbol("expiring");
+/** The routes to block, so that kvctl must use one source. */
+const BLOCKED: Record<string, string[]> = {
+  log: ["files", "watch"],
+  "log time": ["files", "watch"],
+  watch: ["files", "history"],
+  api: ["history", "watch"],
+  "api time": ["history", "watch"],
+};
 
 /** Null is a directory. */
 type Model = Map<string, string | null | typeof EXPIRING>;
@@ -73,9 +81,11 @@ test.each([0, 1, 2])("every source gives the exact state or an error (run %i)", 
     flags: readonly string[],
     at: string | number = index,
   ) => {
+    member.blocked = BLOCKED[source] ?? [];
     const { exitCode, stdout } = await member.run("export", "/app", "--at", at, ...flags);
+    member.blocked = [];
     const expected = new Map([...states.get(index)!].filter(([, value]) => value !== EXPIRING));
-    const mustSucceed = run === 0 && flags.includes("--data-dir");
+    const mustSucceed = run === 0 && source !== "watch" && source !== "log" && source !== "log time";
     const found = new Map(parseEntries(stdout).map(({ key, value }) => [`/app${key}`, value]));
     expect([0, 4]).toContain(exitCode);
     expect(found, `${source} at ${at}`).toEqual(exitCode === 0 || mustSucceed ? expected : new Map());
@@ -95,19 +105,31 @@ test.each([0, 1, 2])("every source gives the exact state or an error (run %i)", 
     }
     if (i % 30 === 20) await member.start(options);
     const recent = [...states.keys()].slice(-1 - (i % 8))[0]!;
-    await check("server", recent, []);
+    for (const source of ["log", "watch", "api", "cluster"]) await check(source, recent, []);
     await check("both", recent, [...files, ...backup]);
   }
-  for (const index of states.keys()) await check("data-dir", index, files);
+  for (const index of states.keys()) {
+    await check("data-dir", index, files);
+    await check("api", index, []);
+  }
   const { stdout } = await member.run("-o", "json", "history", "/app", ...files);
   const revisions: { time: string | null; index: number }[] = JSON.parse(
     `[${stdout.trim().replaceAll("\n", ",")}]`,
   );
   for (const [time, index] of new Map(revisions.map((one) => [one.time, one.index])))
-    if (time !== null) await check("time", index, files, time);
+    if (time !== null) {
+      await check("time", index, files, time);
+      for (const source of ["log time", "api time"]) await check(source, index, [], time);
+    }
 
   expect([...exact]).toEqual(
-    expect.arrayContaining(["backup", "server", ...(run === 0 ? ["both", "data-dir", "time"] : [])]),
+    expect.arrayContaining([
+      "backup",
+      "log",
+      "watch",
+      "cluster",
+      ...(run === 0 ? ["both", "data-dir", "time", "api", "api time", "log time"] : []),
+    ]),
   );
 });
 

@@ -51,7 +51,7 @@ test("the log starts with kvd's name and version, before etcd's lines and those 
 });
 
 describe.runIf(isInstalled("script", ["-qec", "true", "/dev/null"]))("on a terminal", () => {
-  test("the banner's commands turn transactions on and store a file, and a restart has no banner", async () => {
+  test("the banner's commands turn transactions on, store a file and undo it, and a restart has no banner", async () => {
     await using member = await newMember("a");
     const file = join(member.dir, "config.yaml");
     await writeFile(file, "color: green\n");
@@ -59,9 +59,12 @@ describe.runIf(isInstalled("script", ["-qec", "true", "/dev/null"]))("on a termi
     await screenOf(member, [alone(member)], BANNER, async (banner) => {
       expect(banner).toContain(`export ETCDCTL_ENDPOINTS=${member.clientUrl}`);
       const commands = [...banner.matchAll(/^ {2}kvctl (.*)/gm)].map(([, line = ""]) => line.split(" "));
-      const [upgrade = [], apply = []] = commands;
+      const [upgrade = [], apply = [], undo = []] = commands;
       await kvctl([member], ...upgrade, "--yes");
       await kvctl([member], ...apply.slice(0, -1), file);
+      await writeFile(file, "color: red\n");
+      await kvctl([member], ...apply.slice(0, -1), file);
+      await kvctl([member], ...undo, "--yes");
       expect(await kvctl([member], "get", "/config/color")).toBe("green\n");
     });
 

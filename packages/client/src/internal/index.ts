@@ -7,3 +7,6 @@
 
 export { isCode } from "../errors.ts";
 export { isRetryable, isTimeout } from "../transport/retry.ts";
+export { nodeOf, type WireNode } from "../kv/coding.ts";
+export { readLines } from "../kv/request.ts";
+export { keyPath } from "../percent-encoding.ts";

@@ -7,6 +7,7 @@ import type { NodeExtern } from "@kv/store";
 const LOCK_VALUE = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}\//;
 const IN_ORDER_NAME = /\/(\d+)$/;
 const ITEM_SUFFIX = /\/items\/[^/]+$/;
+const APPENDED_ITEM = /\/items\/\d{20}$/;
 
 /** A claim is named after its item, which need not be an in-order key. */
 const CLAIM_SUFFIX = /\/claims\/([^/]+)$/;
@@ -17,6 +18,11 @@ export function isLockKey({ key, value, expiration, lease }: NodeExtern): boolea
   if (!LOCK_VALUE.test(value ?? "") || !IN_ORDER_NAME.test(key)) return false;
   // A queue's item may have any value, but does not expire.
   return expiration !== null || lease !== undefined || !ITEM_SUFFIX.test(key);
+}
+
+/** Reports whether a key is named like the items that a queue appends. */
+export function isQueueItem(key: string): boolean {
+  return APPENDED_ITEM.test(key);
 }
 
 /** Orders a lock's keys, holder first: imported ones, whose name exceeds their index, and then by name. */

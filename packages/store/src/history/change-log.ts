@@ -52,6 +52,7 @@ export class ChangeLog {
   #favorsSmallEvents = false;
   #startIndex = 1;
   #droppedThrough = 0;
+  #untimedThrough = 0;
 
   /** @internal */
   constructor(recent: EventHistory) {
@@ -71,6 +72,15 @@ export class ChangeLog {
    */
   get droppedThrough(): number {
     return this.#droppedThrough;
+  }
+
+  /**
+   * The last index that came from a snapshot, which has no times.
+   *
+   * @internal
+   */
+  get untimedThrough(): number {
+    return this.#untimedThrough;
   }
 
   /** Estimated memory of the log, including the v2 history. */
@@ -128,7 +138,7 @@ export class ChangeLog {
   /**
    * Iterates over the leader's clock readings, oldest first, each with the store index after its SYNC entry and the
    * expirations that it caused. A change has the time of the first reading whose index is at least its own, except
-   * that changes up to the first reading may be much older. Do not write during iteration.
+   * for the changes up to `untimedThrough`. Do not write during iteration.
    *
    * @internal
    */
@@ -145,6 +155,16 @@ export class ChangeLog {
   removedBy(event: StoreEvent): NodeView | null {
     const content = this.#contentOf(event);
     return content?.kind === "directory" ? content.directory : null;
+  }
+
+  /**
+   * Returns the memory of the directory that `removedBy` returns, or 0.
+   *
+   * @internal
+   */
+  removedBytes(event: StoreEvent): number {
+    const content = this.#contentOf(event);
+    return content?.kind === "directory" ? subtreeBytes(content.directory) : 0;
   }
 
   /**
@@ -201,6 +221,7 @@ export class ChangeLog {
     recent.onEvict = this.#addOlder;
     // The snapshot skips SYNC entries, so its changes would get the time of a much later one.
     this.#timestamps = new Timestamps();
+    this.#untimedThrough = recent.lastIndex;
     if (isContinuation) {
       const boundary = oldest?.etcdIndex ?? Number.POSITIVE_INFINITY;
       previous.evictBefore(boundary);

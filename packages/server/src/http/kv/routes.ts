@@ -8,6 +8,7 @@ import type { LocalReads } from "../../streams/read-body.ts";
 import { consulRoutes } from "../consul/routes.ts";
 import { openApiDocument } from "../openapi/document.ts";
 import { fileRoutes } from "./files.ts";
+import { historyRoutes } from "./history.ts";
 import { levelRoutes } from "./level.ts";
 import { leaseRoutes } from "./leases.ts";
 import { maintenanceRoutes } from "./maintenance.ts";
@@ -31,6 +32,7 @@ const FEATURES: readonly ((deps: KvDeps, reads: LocalReads | undefined) => reado
   targetRoutes,
   usageRoutes,
   quotaRoutes,
+  historyRoutes,
   consulRoutes,
   fileRoutes,
 ];

@@ -1,18 +1,16 @@
-// Reads history from a server's change log. A past state is the current one with each later change undone.
+// Reads history from a watch stream, for servers of kv 1.1 and older. A stream has no times, TTL refreshes or contents of
+// deleted directories. A past state is the current one with each later change undone.
 
-import { EtcdErrorCode } from "@kv/client";
 import type { KeyEvent, Node } from "@kv/client";
-import { isCode } from "@kv/client/internal";
-import { compareText } from "@kv/store";
 import { expires } from "../apply/plan.ts";
 import { parentsOf } from "../tree/key-path.ts";
 import type { Session } from "../connection/session.ts";
-import { failure } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import type { Moment } from "./moment.ts";
-import { checkNotInside, isRemoval, wasExpiring } from "./past.ts";
+import { checkNotInside, inExportOrder, isRemoval, OutOfReach, versionOf, wasExpiring } from "./past.ts";
 import type { HistoryVisitor, PastState, Revision, Version } from "./past.ts";
-import { readTree } from "../tree/read-tree.ts";
+import { readPresent } from "./present.ts";
+import type { Root } from "./present.ts";
 import { nameSome } from "../io/pluralize.ts";
 
 const NEXT_SOURCE = "run the command on a member with --data-dir, or pass --backup";
@@ -30,30 +28,32 @@ interface ChangeLog {
 }
 
 /** Visits the revisions that the server remembers. */
-export async function historyFromServer(
+export async function historyFromWatch(
   session: Session,
-  root: string,
+  { key: root, index }: Root,
   visitor: HistoryVisitor,
 ): Promise<void> {
-  const { index } = await readRoot(session, root);
   const { start, groups } = await readChanges(session, root, index);
+  const removals = [
+    ...directoryRemovals(
+      groups.flatMap(({ events }) => events),
+      start,
+    ),
+  ];
+  const emptied = new Set(removals.filter(({ lookedEmpty }) => lookedEmpty).map(({ node }) => node));
   visitor.onStart(start);
-  for (const group of groups) visitor.onRevision(revisionOf(group), null);
+  for (const group of groups) visitor.onRevision(revisionOf(group, emptied), null);
 }
 
-/** @throws {KvctlError} if the server's history does not determine the state */
-export async function stateFromServer(session: Session, root: string, moment: Moment): Promise<PastState> {
-  if (!("index" in moment)) throw unavailable("a server's history has no times");
+/** @throws {OutOfReach} if the server's history does not determine the state */
+export async function stateFromWatch(session: Session, current: Root, moment: Moment): Promise<PastState> {
+  if (!("index" in moment)) throw new OutOfReach("this server's history has no times");
   const { index } = moment;
-  const current = await readRoot(session, root);
-  if (index > current.index)
-    throw failure(`index ${index} is ahead of the cluster, which is at ${current.index}`);
-  const live = new Map(current.node === null ? [] : [[root, current.node]]);
-  // The two reads may differ in their index, because every change between them is undone too.
-  const listedIndex = await listInto(live, session, root);
-  const log = await readChanges(session, root, Math.max(current.index, listedIndex));
-  if (index < log.start) throw unavailable(`the server's history starts at index ${log.start}`);
-  for (const group of log.groups) checkNotInside(revisionOf(group), index);
+  const root = current.key;
+  const { nodes: live, index: through } = await readPresent(session, current);
+  const log = await readChanges(session, root, through);
+  if (index < log.start) throw new OutOfReach(`the server's history starts at index ${log.start}`);
+  for (const group of log.groups) checkNotInside(revisionOf(group, new Set()), index);
 
   const existing = new Set(live.keys());
   const events = log.groups.flatMap((group) => group.events);
@@ -62,15 +62,15 @@ export async function stateFromServer(session: Session, root: string, moment: Mo
   // List the keys that have since been removed first, because the others are usually heartbeats.
   refreshed.sort((a, b) => Number(existing.has(a)) - Number(existing.has(b)));
   const nodes = new Map<string, Version>();
-  for (const node of inExportOrder(live.values()))
-    if (node.key.length >= root.length) nodes.set(node.key.slice(root.length), versionOf(node));
+  for (const [key, node] of inExportOrder(live))
+    if (key.length >= root.length) nodes.set(key.slice(root.length), versionOf(node));
   const emptied: string[] = [];
   for (const { node, lookedEmpty } of directoryRemovals(events, log.start)) {
     const { key, createdIndex, modifiedIndex } = node;
     if (createdIndex > index || modifiedIndex <= index || wasExpiring(nodes, key.slice(root.length)))
       continue;
     if (!lookedEmpty)
-      throw unavailable(
+      throw new OutOfReach(
         `the server's history lacks the contents of ${key}, which was deleted at index ${modifiedIndex}`,
       );
     emptied.push(key);
@@ -89,34 +89,6 @@ export async function stateFromServer(session: Session, root: string, moment: Mo
 function warningAbout(keys: readonly string[], problem: string): string[] {
   if (keys.length === 0) return [];
   return [`${problem}: ${onOneLine(nameSome(keys, NAMED_KEYS_MAX))}; to check, ${NEXT_SOURCE}`];
-}
-
-async function readRoot(
-  { client, signal }: Session,
-  root: string,
-): Promise<{ index: number; node: Node | null }> {
-  if (!(await client.features({ signal })).features.includes("watch"))
-    throw unavailable("this server does not offer its history");
-  const { index, reads } = await client.txn().get(root).commit({ stale: false, signal });
-  return { index, node: reads[0] ?? null };
-}
-
-/** Adds the subtree's nodes, and returns the index of the listing. */
-async function listInto(
-  nodes: Map<string, Node>,
-  { client, signal }: Session,
-  root: string,
-): Promise<number> {
-  try {
-    const tree = await readTree(client, root, { stale: false, signal });
-    if (!tree.isExact) throw unavailable("this server does not offer listings");
-    for (const node of tree.nodes) nodes.set(node.key, node);
-    return tree.index;
-  } catch (error) {
-    if (!isCode(error, EtcdErrorCode.KeyNotFound, EtcdErrorCode.NotDirectory) || error.index === null)
-      throw error;
-    return error.index;
-  }
 }
 
 async function readChanges({ client, signal }: Session, root: string, through: number): Promise<ChangeLog> {
@@ -182,32 +154,20 @@ function* directoryRemovals(
   }
 }
 
-/** Sorts depth first, by making the separator the lowest character. */
-function inExportOrder(nodes: Iterable<Node>): Node[] {
-  return Array.from(nodes, (node) => ({ node, order: node.key.replaceAll("/", "\0") }))
-    .toSorted((a, b) => compareText(a.order, b.order))
-    .map(({ node }) => node);
-}
-
-function revisionOf({ index, events }: Group): Revision {
+function revisionOf({ index, events }: Group, emptied: ReadonlySet<Node>): Revision {
   const changes = events.map(({ action, node, prevNode }) => ({
     index: node.modifiedIndex,
     action,
     key: node.key,
     before: prevNode === null ? null : versionOf(prevNode),
     after: isRemoval(action) ? null : versionOf(node),
+    ...(isRemoval(action) && prevNode?.dir === true
+      ? { removal: { createdIndex: node.createdIndex, contents: emptied.has(node) ? new Map() : null } }
+      : {}),
   }));
-  return { index, undoIndex: (changes[0]?.index ?? index) - 1, changes };
-}
-
-function versionOf(node: Node): Version {
-  return { value: node.dir ? null : (node.value ?? ""), expires: expires(node) };
+  return { index, undoIndex: (changes[0]?.index ?? index) - 1, changes, hiddenCount: 0, isPartial: false };
 }
 
 function unknownTtl(key: string): Error {
-  return unavailable(`the server's history does not show when the TTL of ${key} changed`);
-}
-
-function unavailable(reason: string): Error {
-  return failure(`${reason}; ${NEXT_SOURCE}`);
+  return new OutOfReach(`the server's history does not show when the TTL of ${key} changed`);
 }

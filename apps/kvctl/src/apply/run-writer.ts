@@ -1,0 +1,210 @@
+// Writes the batches of one run by compare-and-swap.
+//
+// Checking the changed keys is not enough: two runs that change different keys would both succeed and leave a
+// mixture of their files. Every run that writes therefore also swaps a hidden version key, which it read before
+// the directory. A run of several steps swaps it as it goes, with marks that join the steps in the history.
+
+import { setTimeout } from "node:timers/promises";
+import { EtcdError, EtcdErrorCode } from "@kv/client";
+import type { Node, Txn } from "@kv/client";
+import { isCode } from "@kv/client/internal";
+import { runMarkOf } from "@kv/server/internal/history";
+import type { RunMark } from "@kv/server/internal/history";
+import { failure } from "../errors/kvctl-error.ts";
+import { TXN_LIMITS } from "../tree/batches.ts";
+import type { Batch } from "../tree/batches.ts";
+import { isHidden } from "../tree/key-path.ts";
+import { showsHiddenKeys, VERSION_KEY, versionValue } from "../tree/version-key.ts";
+import { readKeys } from "./live-keys.ts";
+import type { Target } from "./live-keys.ts";
+import type { Change } from "./plan.ts";
+
+/** Another run counts as interrupted if it writes no mark for this long. */
+const OTHER_RUN = { pollMs: 100, idleMs: 1_000 };
+
+/** Single writes get a mark after about as much as a transaction holds. Each counts at least this many bytes. */
+const SINGLE_WRITE_BYTES = TXN_LIMITS.bytes / TXN_LIMITS.writes;
+
+/** Reports whether a quota or the memory budget rejected a write. */
+export function isOutOfSpace(error: unknown): boolean {
+  return error instanceof EtcdError && (error.rejection === "quota" || error.rejection === "memory");
+}
+
+/** The writes of one command, across its attempts. */
+export class RunWriter {
+  /** Whether to omit a swap of the version key that does not fit, so that a run can free space. */
+  isFull = false;
+  readonly #target: Target;
+  readonly #report: (changes: readonly Change[]) => void;
+  readonly #usesVersion: boolean;
+  /** The version key's modified index as last read or written, or null if it does not exist. */
+  #versionIndex: number | null = null;
+  #storesHidden = false;
+  /** Whether the version key holds a mark of this run. */
+  #isMarked = false;
+
+  /** A change of one key needs no version key, and so no permission for it. */
+  constructor(target: Target, usesVersion: boolean, report: (changes: readonly Change[]) => void) {
+    this.#target = target;
+    this.#usesVersion = usesVersion;
+    this.#report = report;
+  }
+
+  /** Reads the version key, once no other run is writing. Call it before reading the directory. */
+  async begin(): Promise<void> {
+    if (!this.#usesVersion) return;
+    const { signal } = this.#target;
+    for (let idleMs = 0; ; idleMs += OTHER_RUN.pollMs) {
+      const version = (await readKeys(this.#target, [VERSION_KEY])).get(VERSION_KEY);
+      const index = version?.modifiedIndex ?? null;
+      if (index !== this.#versionIndex) [this.#versionIndex, this.#isMarked, idleMs] = [index, false, 0];
+      this.#storesHidden = showsHiddenKeys(version?.value);
+      if (this.#isMarked || runMarkOf(version?.value ?? null) === null || idleMs >= OTHER_RUN.idleMs) return;
+      await setTimeout(OTHER_RUN.pollMs);
+      signal?.throwIfAborted();
+    }
+  }
+
+  /**
+   * Writes the batches and reports each. Without batches, it writes only the version key, which creates the directory.
+   * Returns false if another client interfered.
+   *
+   * @param isAtomic Whether one transaction holds all values. The other steps only add or remove directories.
+   */
+  async write(batches: readonly Batch<Change>[], isAtomic: boolean): Promise<boolean> {
+    this.#storesHidden ||= batches.some(({ items }) =>
+      items.some(({ key, after }) => after !== null && isHidden(key)),
+    );
+    const [first] = batches;
+    const isOneStep = batches.length <= 1 && isAtomic && !this.#isMarked;
+    try {
+      if (first === undefined) return await this.#swap(null);
+      if (isOneStep || !this.#usesVersion) {
+        for (const batch of batches) if (!(await this.#writeBatch(batch, null))) return false;
+        return true;
+      }
+      return await this.#writeSteps(batches, isAtomic);
+    } catch (error) {
+      if (isConflict(error)) return false;
+      throw error;
+    }
+  }
+
+  async #writeSteps(batches: readonly Batch<Change>[], isAtomic: boolean): Promise<boolean> {
+    // Once all values are written atomically, a later run may take over the version key.
+    const mark = async (): Promise<boolean> => (await this.#swap(this.#nextMark)) || isAtomic;
+    let unmarkedBytes = 0;
+    if (batches[0]?.isTxn === false && !(await this.#swap(this.#nextMark))) return false;
+    for (const batch of batches) {
+      if (!(await this.#writeBatch(batch, this.#nextMark))) return false;
+      unmarkedBytes = batch.isTxn
+        ? 0
+        : unmarkedBytes + batch.items.reduce((sum, item) => sum + sizeOf(item), 0);
+      if (unmarkedBytes < TXN_LIMITS.bytes) continue;
+      if (!(await mark())) return false;
+      unmarkedBytes = 0;
+    }
+    if (unmarkedBytes > 0 && !(await mark())) return false;
+    return (await this.#swap(null)) || isAtomic;
+  }
+
+  get #nextMark(): RunMark {
+    return this.#isMarked ? "step" : "start";
+  }
+
+  async #writeBatch({ items, isTxn }: Batch<Change>, mark: RunMark | null): Promise<boolean> {
+    if (!isTxn) {
+      for (const change of items) if (await writeOne(this.#target, change)) this.#report([change]);
+      return true;
+    }
+    const isWritten = await this.#commit(items, mark, this.#usesVersion).catch((error: unknown) => {
+      if (this.isFull && this.#usesVersion && isOutOfSpace(error)) return this.#commit(items, mark, false);
+      throw error;
+    });
+    if (isWritten) this.#report(items);
+    return isWritten;
+  }
+
+  async #commit(changes: readonly Change[], mark: RunMark | null, swapsVersion: boolean): Promise<boolean> {
+    const { client, signal, root } = this.#target;
+    const key = root + VERSION_KEY;
+    const txn = client.txn();
+    for (const change of changes) addTo(txn, root, change);
+    if (this.#usesVersion)
+      txn.check(
+        this.#versionIndex === null ? { key, exists: false } : { key, modifiedIndex: this.#versionIndex },
+      );
+    if (swapsVersion) txn.set(key, versionValue(mark, this.#storesHidden));
+    const result = await txn.commit({ signal });
+    if (result.ok && swapsVersion) this.#swapped(result.writes.at(-1)?.modifiedIndex ?? null, mark);
+    return result.ok;
+  }
+
+  /** Writes only the version key. Returns false if another run has written it. */
+  async #swap(mark: RunMark | null): Promise<boolean> {
+    const { client, signal, root } = this.#target;
+    const condition = this.#versionIndex === null ? { prevExist: false } : { prevIndex: this.#versionIndex };
+    try {
+      const value = versionValue(mark, this.#storesHidden);
+      const { node } = await client.keys.set(root + VERSION_KEY, value, { ...condition, signal });
+      this.#swapped(node.modifiedIndex, mark);
+      return true;
+    } catch (error) {
+      if (isConflict(error)) return false;
+      if (this.isFull && isOutOfSpace(error)) return true;
+      throw error;
+    }
+  }
+
+  #swapped(index: number | null, mark: RunMark | null): void {
+    this.#versionIndex = index;
+    this.#isMarked = mark !== null;
+  }
+}
+
+function isConflict(error: unknown): boolean {
+  const { CompareFailed, KeyExists, KeyNotFound } = EtcdErrorCode;
+  return isCode(error, CompareFailed, KeyExists, KeyNotFound);
+}
+
+function sizeOf({ before, after }: Change): number {
+  return SINGLE_WRITE_BYTES + (before?.value?.length ?? 0) + (after?.value?.length ?? 0);
+}
+
+function pathOf(root: string, key: string, before: Node | null): string {
+  return before?.key ?? root + key;
+}
+
+function addTo(txn: Txn, root: string, { key, before, after, isReplaced }: Change): void {
+  const path = pathOf(root, key, before);
+  txn.check(before ?? { key: path, exists: false });
+  // Only a recursive delete may precede a write below the same key. The check ensures that it is a file.
+  if (after === null) txn.delete(path, { recursive: isReplaced });
+  else txn.set(path, after.value ?? "", { ttl: after.ttl ?? undefined });
+}
+
+/** Writes through /v2. Returns false if a directory was kept because it has hidden or new keys. */
+async function writeOne(target: Target, { key, before, after, isReplaced }: Change): Promise<boolean> {
+  const { client, signal, root } = target;
+  const path = pathOf(root, key, before);
+  if (after !== null) {
+    const condition = before === null ? { prevExist: false } : { prevIndex: before.modifiedIndex };
+    const options = {
+      ...condition,
+      dir: after.value === null || undefined,
+      ttl: after.ttl ?? undefined,
+      signal,
+    };
+    await client.keys.set(path, after.value ?? "", options);
+    return true;
+  }
+  try {
+    const condition = before?.dir === true ? { dir: true } : { prevIndex: before?.modifiedIndex };
+    await client.keys.delete(path, { ...condition, signal });
+    return true;
+  } catch (error) {
+    if (!isCode(error, EtcdErrorCode.DirectoryNotEmpty)) throw error;
+    if (isReplaced === true) throw failure(`cannot replace ${path}, which has hidden or new keys`, error);
+    return false;
+  }
+}

@@ -1,0 +1,247 @@
+// Finds a source of history in a running cluster. It tries each member's change log, then each member's snapshots and
+// WAL, which only root may read, and last a watch stream, which is all that older servers offer.
+
+import { setTimeout } from "node:timers/promises";
+import { ClientError, EtcdError, EtcdErrorCode } from "@kv/client";
+import { isCode } from "@kv/client/internal";
+import { StoreDataError } from "@kv/store";
+import { WalError } from "@kv/wal";
+import type { Call } from "../cli/command.ts";
+import type { Session } from "../connection/session.ts";
+import { bareMessage, withDeniedDirectory } from "../errors/format-error.ts";
+import { failure } from "../errors/kvctl-error.ts";
+import { historyFromWal, stateFromWal } from "./from-files.ts";
+import { historyFromLog, readHead, stateFromLog } from "./from-log.ts";
+import type { MemberLog } from "./from-log.ts";
+import { historyFromWatch, stateFromWatch } from "./from-watch.ts";
+import { openMemberFiles } from "./member-files.ts";
+import type { Moment } from "./moment.ts";
+import { OutOfReach } from "./past.ts";
+import type { HistoryVisitor, PastState, Subtree } from "./past.ts";
+import { readPresent, readRoot } from "./present.ts";
+import type { Root } from "./present.ts";
+import type { Timeline } from "./timeline.ts";
+
+/** How long after the first member the others may report the reach of their logs, and still be sorted by it. */
+const PROBE_GRACE_MS = 250;
+const LAST = Number.MAX_SAFE_INTEGER;
+
+/** Receives one source's history, and decides whether it needs another. */
+export interface Collector extends HistoryVisitor {
+  /** Returns what the history lacks, or null if it suffices. */
+  readonly shortfall: () => string | null;
+}
+
+/** The kinds of source, from the least to the most complete. */
+export type SourceKind = "watch" | "log" | "files";
+
+/** The sources of one subtree. */
+export class ClusterSources implements AsyncDisposable {
+  readonly session: Session;
+  readonly root: Root;
+  /** Whether a change log names hidden keys, as it does on request for root. */
+  namesHidden = false;
+  readonly #call: Call;
+  readonly #subtree: Subtree;
+  readonly #isMember: boolean;
+  /** Why the most complete source so far did not suffice. */
+  #reason: string | null = null;
+  /** The first error of a member that could not be read. */
+  #outage: unknown = null;
+  #hasOlderServer = false;
+  #files: "untried" | "read" | "denied" = "untried";
+
+  private constructor(call: Call, session: Session, subtree: Subtree, root: Root, isMember: boolean) {
+    this.#call = call;
+    this.session = session;
+    this.#subtree = subtree;
+    this.root = root;
+    this.#isMember = isMember;
+  }
+
+  /** @throws {KvctlError} if the server has no history */
+  static async open(call: Call, subtree: Subtree): Promise<ClusterSources> {
+    const session = await call.connect({ lists: true });
+    try {
+      const { features } = await session.client.features({ signal: session.signal });
+      if (!features.includes("watch") || !features.includes("list"))
+        throw failure(
+          "this server does not offer its history; on a member, run kvctl history or kvctl rollback with --data-dir",
+        );
+      const root = await readRoot(session, subtree.root);
+      return new ClusterSources(call, session, subtree, root, features.includes("level"));
+    } catch (error) {
+      await session[Symbol.asyncDispose]();
+      throw error;
+    }
+  }
+
+  /** How this user can reach further back in this cluster, or null if every source has been tried. */
+  get advice(): string | null {
+    if (this.#files === "read" || !this.#isMember) return null;
+    if (this.#files === "denied")
+      return "run the command as root, which can read the members' snapshots and WALs";
+    return "on a member, run kvctl history or kvctl rollback with --data-dir";
+  }
+
+  /** @throws {KvctlError} if no source determines the state */
+  async readState(moment: Moment): Promise<PastState> {
+    const { session, root } = this;
+    if ("index" in moment && moment.index > root.index)
+      throw failure(`index ${moment.index} is ahead of the cluster, which is at ${root.index}`);
+    // Listings omit hidden keys, so only the files have all of them.
+    const hasLogs = !this.#subtree.includesHidden;
+    if (hasLogs) {
+      const { nodes } = await readPresent(session, root);
+      for await (const log of this.#logs()) {
+        const state = await this.#try(() => stateFromLog(log, nodes, moment));
+        if (state !== undefined) return state;
+      }
+    } else this.#reason = "--hidden needs a member's snapshot and WAL";
+    for await (const timeline of this.#timelines()) {
+      const state = await this.#try(() => stateFromWal(timeline, this.#subtree, moment));
+      if (state !== undefined) return { ...state, clusterId: null };
+    }
+    // A watch stream can also establish that a directory was empty when it was deleted.
+    const reason = this.#reason;
+    const state = hasLogs ? await this.#try(() => stateFromWatch(session, root, moment)) : undefined;
+    if (state !== undefined) return state;
+    this.#reason = reason ?? this.#reason;
+    const choice = "index" in moment ? "" : "choose an index from kvctl history, or ";
+    const backup = "to use the state of a backup, pass --backup FILE and no moment";
+    throw this.#failure(this.advice === null ? choice + backup : choice + this.advice);
+  }
+
+  /**
+   * Passes the history of one source after another to a new collector, until one suffices. Returns all collectors.
+   *
+   * @throws {KvctlError} if no source could be read
+   */
+  async collect<T extends Collector>(create: (kind: SourceKind) => T, usesWatch: boolean): Promise<T[]> {
+    const collectors: T[] = [];
+    /** Returns undefined if the source failed. */
+    const suffices = (kind: SourceKind, read: (visitor: T) => Promise<void>): Promise<boolean | undefined> =>
+      this.#try(async () => {
+        const collector = create(kind);
+        await read(collector);
+        collectors.push(collector);
+        this.#reason = collector.shortfall();
+        return this.#reason === null;
+      });
+    for await (const log of this.#logs())
+      if ((await suffices("log", (visitor) => historyFromLog(log, visitor))) === true) return collectors;
+    if (usesWatch && this.#hasOlderServer)
+      if ((await suffices("watch", (visitor) => historyFromWatch(this.session, this.root, visitor))) === true)
+        return collectors;
+    for await (const timeline of this.#timelines()) {
+      const openedAtMs = Date.now();
+      let hasGap = false;
+      // Each pass replays twice as many snapshots' entries, so that a recent change needs only recent files.
+      for (let count = 1; count < 2 * timeline.bases.length; count *= 2) {
+        const recent = { ...timeline, bases: timeline.bases.slice(-count) };
+        const isDone = await suffices("files", async (visitor) => {
+          hasGap = await historyFromWal(recent, this.#subtree, visitor, openedAtMs);
+        });
+        if (isDone === true) return collectors;
+        hasGap ||= isDone === undefined;
+        if (hasGap) break;
+      }
+      if (!hasGap) break; // the other members' files are shorter
+    }
+    if (collectors.length > 0) return collectors;
+    this.#reason ??= this.#hasOlderServer ? "this command needs a server of kv 1.2 or later" : null;
+    throw this.#failure(this.#isMember || !usesWatch ? "use kvctl history and kvctl rollback" : null);
+  }
+
+  [Symbol.asyncDispose](): PromiseLike<void> {
+    return this.session[Symbol.asyncDispose]();
+  }
+
+  /** Yields the members' change logs, longest first. */
+  async *#logs(): AsyncGenerator<MemberLog, void, void> {
+    const { session, root } = this;
+    // On a gateway, a directory vanishes with its last key, without an event.
+    const isRecursive = root.node?.dir ?? !this.#isMember;
+    const { includesHidden } = this.#subtree;
+    const open = async (endpoint: string): Promise<MemberLog & { readonly startIndex: number }> => {
+      const log = { session, endpoint, root, isRecursive, includesHidden };
+      const { startIndex, hidden } = await readHead(log);
+      this.namesHidden = hidden;
+      return { ...log, startIndex };
+    };
+    yield* this.#probe(open, ({ startIndex }) => startIndex);
+  }
+
+  /** Yields the members' files, longest first. */
+  async *#timelines(): AsyncGenerator<Timeline, void, void> {
+    if (!this.#isMember) return;
+    const open = (endpoint: string): Promise<(Timeline & AsyncDisposable) | undefined> =>
+      openMemberFiles(this.session, endpoint, this.#call.printer).catch((error: unknown) => {
+        if (!isCode(error, EtcdErrorCode.Unauthorized)) throw error;
+        this.#files = "denied";
+        return undefined;
+      });
+    for await (await using timeline of this.#probe(open, ({ bases }) => bases[0]?.position.index ?? LAST)) {
+      this.#files = "read";
+      yield timeline;
+    }
+  }
+
+  /** Opens a source on all members concurrently, and yields them by where they start. A late member comes last. */
+  async *#probe<T>(
+    open: (endpoint: string) => Promise<T | undefined>,
+    startOf: (source: T) => number,
+  ): AsyncGenerator<T, void, void> {
+    const probes = this.session.client.endpoints.map((endpoint) => ({ start: LAST, opened: open(endpoint) }));
+    const all = probes.map(async (probe) => {
+      const source = await probe.opened;
+      if (source !== undefined) probe.start = startOf(source);
+    });
+    const grace = Promise.any(all).then(
+      () => delay(PROBE_GRACE_MS),
+      () => undefined,
+    );
+    await Promise.race([Promise.allSettled(all), grace]);
+    const { timeoutMs } = this.#call.globals;
+    for (const { opened } of probes.toSorted((a, b) => a.start - b.start)) {
+      const source = await this.#try(() =>
+        timeoutMs === 0 ? opened : Promise.race([opened, delay(timeoutMs)]),
+      );
+      if (source !== undefined) yield source;
+    }
+  }
+
+  /** Returns undefined if the source is missing, unreachable or insufficient. */
+  async #try<T>(read: () => Promise<T>): Promise<T | undefined> {
+    try {
+      return await read();
+    } catch (error) {
+      if (isCode(error, EtcdErrorCode.Unauthorized))
+        throw withDeniedDirectory(error, `${this.root.key}/`, "read");
+      if (error instanceof OutOfReach) this.#reason = error.reason;
+      else if (error instanceof WalError || error instanceof StoreDataError) this.#reason = error.message;
+      else if (isMissingRoute(error)) this.#hasOlderServer = true;
+      else if (error instanceof ClientError || error instanceof EtcdError) this.#outage ??= error;
+      else throw error;
+      return undefined;
+    }
+  }
+
+  #failure(advice: string | null): unknown {
+    if (this.#reason === null) return this.#outage ?? failure("no member sent its history in time");
+    if (this.#outage !== null)
+      this.#call.printer.warn(`a member could not be read: ${bareMessage(this.#outage)}`);
+    return failure(advice === null ? this.#reason : `${this.#reason}; ${advice}`);
+  }
+}
+
+/** An older server responds with error 605, and a proxy that blocks the route with a page of its own. */
+function isMissingRoute(error: unknown): boolean {
+  if (error instanceof ClientError) return error.code === "E_BAD_RESPONSE";
+  if (!(error instanceof EtcdError)) return false;
+  return error.errorCode === EtcdErrorCode.NotImplemented || (error.errorCode === null && error.status < 500);
+}
+
+function delay(delayMs: number): Promise<undefined> {
+  return setTimeout(delayMs, undefined, { ref: false });
+}

@@ -1,0 +1,89 @@
+// Finds the revision that `undo` reverts: the last one that changed a key which a rollback would not leave alone.
+
+import { isHidden, parentsOf } from "../tree/key-path.ts";
+import type { Collector } from "./from-cluster.ts";
+import { isRestorable, netChanges } from "./left-alone.ts";
+import type { NetChange } from "./left-alone.ts";
+import type { Revision } from "./past.ts";
+
+/** A later revision can disqualify a candidate, so a few are kept. */
+const CANDIDATES_MAX = 64;
+
+export interface Candidate {
+  readonly revision: Revision;
+  readonly unixMs: number | null;
+  /** By absolute key. */
+  readonly changes: ReadonlyMap<string, NetChange>;
+  /** A removed directory whose contents the source lacks. */
+  readonly lacking: string | undefined;
+}
+
+/** Visits a history, and keeps its last change. */
+export class LastChange implements Collector {
+  readonly #root: string;
+  readonly #expiringNow: ReadonlySet<string>;
+  #start = 0;
+  #candidates: Candidate[] = [];
+  /** The index of the last revision that removed an expiring directory, or made an expiring key permanent. */
+  readonly #expiredAt = new Map<string, number>();
+
+  /** `expiringNow` has the absolute keys that now have a TTL or lease. */
+  constructor(root: string, expiringNow: ReadonlySet<string>) {
+    this.#root = root;
+    this.#expiringNow = expiringNow;
+  }
+
+  /** The last change, even if the source lacks a part of it. */
+  get found(): Candidate | undefined {
+    return this.#candidates.findLast((candidate) => this.#counts(candidate));
+  }
+
+  readonly onStart = (index: number): void => {
+    this.#start = index;
+    this.#candidates = [];
+    this.#expiredAt.clear();
+  };
+
+  readonly onRevision = (revision: Revision, unixMs: number | null): void => {
+    const changes = netChanges(revision, this.#root);
+    for (const [key, { before, after }] of this.#candidates.length === 0 ? [] : changes)
+      if (before?.expires === true && (before.value === null || after?.expires === false))
+        this.#expiredAt.set(key, revision.index);
+    const lacking = revision.changes.find(
+      ({ removal, before }) => removal?.contents === null && !before?.expires,
+    )?.key;
+    const candidate = { revision, unixMs, changes, lacking };
+    if (!this.#counts(candidate)) return;
+    if (this.#candidates.push(candidate) > CANDIDATES_MAX)
+      this.#start = this.#candidates.shift()!.revision.index;
+  };
+
+  readonly shortfall = (): string | null => {
+    const { found } = this;
+    const root = this.#root || "/";
+    if (found === undefined)
+      return this.#start === 0
+        ? null
+        : `the history starts after index ${this.#start}, and has no change of ${root} to undo`;
+    if (found.revision.isPartial) return `the last change of ${root} began before the history starts`;
+    if (found.lacking === undefined) return null;
+    return `the change log lacks the contents of ${found.lacking}, which was deleted at index ${found.revision.index}`;
+  };
+
+  /** Reports whether `undo` would revert a candidate's change of a key. */
+  isUndone({ revision }: Candidate, key: string, change: NetChange): boolean {
+    const { before, after } = change;
+    if (!isRestorable(key, change)) return false;
+    if (before !== null && after !== null && before.value === after.value && !after.expires) return false;
+    return [...parentsOf(key), key].every(
+      (path) => !this.#expiringNow.has(path) && (this.#expiredAt.get(path) ?? 0) <= revision.index,
+    );
+  }
+
+  #counts(candidate: Candidate): boolean {
+    if (candidate.lacking !== undefined) return true;
+    for (const [key, change] of candidate.changes)
+      if (!isHidden(key.slice(this.#root.length)) && this.isUndone(candidate, key, change)) return true;
+    return false;
+  }
+}

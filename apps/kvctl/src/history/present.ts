@@ -1,0 +1,41 @@
+// Reads the current state of a subtree, from which a server's history leads back.
+
+import { EtcdErrorCode } from "@kv/client";
+import type { Node } from "@kv/client";
+import { isCode } from "@kv/client/internal";
+import type { Session } from "../connection/session.ts";
+import { readTree } from "../tree/read-tree.ts";
+
+/** The top of a subtree, as of a linearizable read. */
+export interface Root {
+  readonly key: string;
+  readonly index: number;
+  readonly node: Node | null;
+}
+
+/** Reads a key without its children. The server must have the /kv/ API. */
+export async function readRoot({ client, signal }: Session, key: string): Promise<Root> {
+  const { index, reads } = await client.txn().get(key).commit({ stale: false, signal });
+  return { key, index, node: reads[0] ?? null };
+}
+
+/**
+ * Returns the subtree's nodes by absolute key. The root may be older than `index`, which does no harm if every change
+ * after the root's index is undone.
+ */
+export async function readPresent(
+  { client, signal }: Session,
+  root: Root,
+): Promise<{ readonly index: number; readonly nodes: Map<string, Node> }> {
+  const nodes = new Map(root.node === null ? [] : [[root.key, root.node]]);
+  if (root.node?.dir !== true) return { index: root.index, nodes };
+  try {
+    const tree = await readTree(client, root.key, { stale: false, signal });
+    for (const node of tree.nodes) nodes.set(node.key, node);
+    return { index: tree.index, nodes };
+  } catch (error) {
+    if (!isCode(error, EtcdErrorCode.KeyNotFound, EtcdErrorCode.NotDirectory) || error.index === null)
+      throw error;
+    return { index: error.index, nodes };
+  }
+}

@@ -1,0 +1,203 @@
+// Writes past values back, for `rollback` and `undo`. The writes are new events, so watches and fencing tokens stay
+// valid.
+
+import { EtcdError, EtcdErrorCode } from "@kv/client";
+import type { Node } from "@kv/client";
+import { isQueueItem } from "@kv/server/internal/history";
+import { expires, planChanges } from "../apply/plan.ts";
+import type { Change } from "../apply/plan.ts";
+import { reconcile } from "../apply/reconcile.ts";
+import type { Goal } from "../apply/reconcile.ts";
+import type { Call } from "../cli/command.ts";
+import type { Session } from "../connection/session.ts";
+import type { Entry } from "../dump/format.ts";
+import { failure } from "../errors/kvctl-error.ts";
+import { onOneLine } from "../io/escape.ts";
+import { nameSome, pluralize } from "../io/pluralize.ts";
+import { shellWord } from "../io/shell-quote.ts";
+import { trapTermination } from "../process/signals.ts";
+import { isHidden, isWithin, parentOf, parentsOf } from "../tree/key-path.ts";
+import { hasListings } from "../tree/read-tree.ts";
+import { VERSION_KEY } from "../tree/version-key.ts";
+import { readRoot } from "./present.ts";
+
+const IN_ORDER_KEY = /\/\d{20}$/;
+
+/** The past state of some keys of a subtree. All keys are absolute. */
+export interface Restoration {
+  readonly root: string;
+  /** The index at which the keys had this state. */
+  readonly index: number;
+  /** The value of each key that existed, or null for a directory. Parents come first. */
+  readonly values: ReadonlyMap<string, string | null>;
+  /** Selects the live keys that stay although `values` lacks them. */
+  readonly keeps: (key: string, node: Node) => boolean;
+  /** The hidden keys to delete. */
+  readonly hiddenDeletions: readonly string[];
+  /** The flags with which `rollback` reaches the same state. */
+  readonly flags: readonly string[];
+}
+
+/** What the root is now. */
+export interface Probe {
+  readonly index: number;
+  readonly kind: "file" | "directory" | "missing";
+}
+
+/** Returns the goal of a restoration. Its plan prints each warning once. */
+export function goalOf(
+  call: Call,
+  restoration: Restoration,
+  current: Probe["kind"],
+  removesRoot = false,
+): Goal {
+  const { root, values, keeps, hiddenDeletions } = restoration;
+  const past = values.get(root);
+  // A file, or a directory without keys, is restored within its parent, whose other keys are kept.
+  const isSingle =
+    removesRoot ||
+    current === "file" ||
+    typeof past === "string" ||
+    (current === "missing" && values.size === 1 && past === null);
+  const directory = isSingle ? parentOf(root) : root;
+  const relative = (key: string): string => key.slice(directory.length);
+  const isOneFile = isSingle && current !== "directory" && past !== null && values.size <= 1;
+  const includesQueues = call.flags.has("queues");
+  const warned = new Set<string>();
+  const warn = (text: string): void => {
+    if (!warned.has(text)) call.printer.warn(text);
+    warned.add(text);
+  };
+
+  const plan = (live: ReadonlyMap<string, Node>): Change[] => {
+    const wanted = new Map<string, Entry>();
+    const items: string[] = [];
+    for (const [absolute, value] of values) {
+      const key = relative(absolute);
+      if (key === "" || key === VERSION_KEY) continue;
+      if (expires(live.get(key))) warn(`${absolute} is not restored, because it now has a TTL or lease`);
+      if ([...parentsOf(key), key].some((path) => expires(live.get(path)))) continue;
+      if (includesQueues || !isQueueItem(absolute)) wanted.set(key, { key, value, ttl: null });
+      else if (live.get(key)?.value !== value) items.push(absolute);
+    }
+    const kept = new Set<string>();
+    for (const [key, node] of live) {
+      if (!isWithin(node.key, root) || keeps(node.key, node)) kept.add(key);
+      else if (!includesQueues && isQueueItem(node.key) && !expires(node)) {
+        kept.add(key);
+        if (!values.has(node.key)) items.push(node.key);
+      }
+    }
+    const prunesHidden = hiddenDeletions.length > 0;
+    const changes = planChanges(live, wanted, {
+      prune: true,
+      prunesEmpty: true,
+      prunesHidden,
+      keeps: (key) => kept.has(key),
+    });
+    if (items.length > 0) {
+      const queues = nameSome([...new Set(items.map((key) => onOneLine(parentOf(parentOf(key)) || "/")))]);
+      warn(
+        `${pluralize(items.length, "item")} of the queue ${queues} left alone, so that no job is lost or repeated; ` +
+          `to restore them too, run ${rollbackCommand(root, restoration.index, [...restoration.flags, "--queues"])}`,
+      );
+    }
+    const ordered = changes.filter(({ key }) => IN_ORDER_KEY.test(key) && !isQueueItem(directory + key));
+    if (ordered.length > 0)
+      warn(
+        `this changes ${pluralize(ordered.length, "in-order key")}; if they form a queue, jobs can be lost or repeated`,
+      );
+    return changes;
+  };
+  return {
+    directory,
+    only: isOneFile ? relative(root) : undefined,
+    hiddenKeys: [...values.keys(), ...hiddenDeletions]
+      .map(relative)
+      .filter((key) => isHidden(key) && key !== VERSION_KEY),
+    plan,
+  };
+}
+
+/**
+ * Writes a goal. If it stops halfway, it prints the commands that continue and that go back. After any
+ * write, `onWritten` gets the index that undoes it.
+ */
+export async function restore(
+  call: Call,
+  restoration: Restoration,
+  goal: Goal,
+  onWritten: (undoIndex: number) => void = () => undefined,
+): Promise<void> {
+  const { printer } = call;
+  const { root, index, flags } = restoration;
+  await using session = await call.connect({ lists: true, writes: true });
+  const trap = trapTermination();
+  const signal = AbortSignal.any([trap.signal, ...(session.signal === undefined ? [] : [session.signal])]);
+  // The writes are conditional on the read, so an index between the two has exactly the values that they replace.
+  let undoIndex: number | undefined;
+  const beforeFirstWrite = async (): Promise<void> => {
+    undoIndex = (await probe({ ...session, signal }, root)).index;
+  };
+  try {
+    await reconcile(call, { ...session, signal }, { ...goal, beforeFirstWrite, remedy: "" });
+  } catch (error) {
+    if (undoIndex !== undefined) {
+      const queues = call.flags.has("queues") ? ["--queues"] : [];
+      printer.note(`to continue, run: ${rollbackCommand(root, index, [...flags, ...queues])}`);
+      printer.note(`to go back, run: ${rollbackCommand(root, undoIndex, queues)}`);
+    }
+    throw error;
+  } finally {
+    if (undoIndex !== undefined) onWritten(undoIndex);
+    trap[Symbol.dispose]();
+    // A shell aborts its script only if the command dies of the signal.
+    if (trap.signal.aborted) process.kill(process.pid, String(trap.signal.reason));
+  }
+}
+
+export function rollbackCommand(root: string, index: number, flags: readonly string[]): string {
+  return onOneLine(
+    ["kvctl rollback", ...[root || "/", "--to", String(index), "--batches", ...flags].map(shellWord)].join(
+      " ",
+    ),
+  );
+}
+
+/**
+ * Returns the store index, and what `root` is now, without listing a directory.
+ *
+ * @throws {KvctlError} if the root is a directory with a TTL, with which the restored keys would expire
+ */
+export async function probe(session: Session, root: string): Promise<Probe> {
+  const { client, signal } = session;
+  const checkPermanent = (node: Node | null | undefined): void => {
+    if (node?.dir === true && expires(node))
+      throw failure(`${root} now has a TTL; remove it with updatedir, and run the command again`);
+  };
+  if (await hasListings(client, signal)) {
+    const { index, node } = await readRoot(session, root);
+    checkPermanent(node);
+    if (node === null) return { index, kind: "missing" };
+    return { index, kind: node.dir ? "directory" : "file" };
+  }
+  const found = await probeBelow(session, root);
+  if (found.kind === "directory")
+    checkPermanent((await client.keys.find(`${root}/`, { stale: false, signal }))?.node);
+  return found;
+}
+
+/** Probes through the v2 API. A permission for DIR/* covers a key below the directory, but not DIR itself. */
+async function probeBelow({ client, signal }: Session, root: string): Promise<Probe> {
+  try {
+    const { etcdIndex } = await client.keys.get(root + VERSION_KEY, { quorum: true, signal });
+    return { index: etcdIndex, kind: "directory" };
+  } catch (error) {
+    if (!(error instanceof EtcdError) || error.index === null) throw error;
+    const { index, errorCode, etcdCause } = error;
+    if (errorCode === EtcdErrorCode.NotDirectory) return { index, kind: "file" };
+    if (errorCode !== EtcdErrorCode.KeyNotFound) throw error;
+    // The cause is the first missing key of the path.
+    return { index, kind: etcdCause.endsWith(VERSION_KEY) ? "directory" : "missing" };
+  }
+}

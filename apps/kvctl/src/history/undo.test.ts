@@ -1,0 +1,381 @@
+// Runs `undo`, and the checks of `rollback`, against a member.
+
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { TestMember } from "./member.test.support.ts";
+
+let member: TestMember;
+
+beforeEach(async () => void (member = await new TestMember().start()));
+afterEach(() => member[Symbol.asyncDispose]());
+
+const exported = async (key = "/app"): Promise<string> => (await member.run("export", key)).stdout;
+const undo = (key = "/app", ...flags: string[]) => member.run("undo", key, "--yes", ...flags);
+const valueOf = async (key: string) => (await member.client.keys.find(key))?.node.value;
+const numbered = (count: number, value: string) =>
+  Object.fromEntries(Array.from({ length: count }, (_, i) => [`k${i}`, value]));
+
+async function set(values: Readonly<Record<string, string>>): Promise<number> {
+  const txn = member.client.txn();
+  for (const [key, value] of Object.entries(values)) txn.set(key, value);
+  return (await txn.commit()).index;
+}
+
+async function setMany(entries: [string, string][]): Promise<void> {
+  while (entries.length > 0) await set(Object.fromEntries(entries.splice(0, 128)));
+}
+
+function filled(name: string, length: number, value: string): [string, string][] {
+  return Array.from({ length }, (_, i) => [`/app/${name}${i}`, value]);
+}
+
+async function apply(content: object, ...flags: string[]): Promise<void> {
+  const file = join(member.dataDir, "..", "file.json");
+  writeFileSync(file, JSON.stringify(content));
+  expect(await member.run("apply", "/app", "--file", file, "--prune", ...flags)).toMatchObject({
+    exitCode: 0,
+  });
+}
+
+async function history(key: string, ...flags: (string | number)[]) {
+  const { stdout } = await member.run("-o", "json", "history", key, ...flags);
+  return JSON.parse(`[${stdout.trim().replaceAll("\n", ",")}]`);
+}
+
+/** Moves the changes so far out of the change log, as a restart from a snapshot does. */
+async function forget(): Promise<void> {
+  await member.start({ watchHistoryBytes: 0 });
+  for (let round = 0; round < 8; round++)
+    await set(Object.fromEntries(Object.keys(numbered(128, "")).map((key) => [`/other/${key}`, ""])));
+}
+
+async function restrictGuests(...patterns: string[]): Promise<void> {
+  const { auth } = member.client;
+  await auth.setPassword("root", "secret");
+  await auth.createRole("guest", { read: patterns, write: patterns });
+  await auth.enable();
+}
+
+describe.each([
+  ["a change log", ["files"]],
+  ["a member's files", ["history", "watch"]],
+])("from %s", (_name, blocked) => {
+  beforeEach(() => void (member.blocked = blocked));
+
+  test.each([
+    ["removes directories", { a: { x: "1" }, b: { c: { y: "1" } } }, { a: { x: "2" }, d: { e: { z: "2" } } }],
+    [
+      "runs in batches",
+      { a: numbered(200, "1"), b: { y: "1" } },
+      { a: numbered(150, "2"), c: numbered(150, "2") },
+    ],
+    ["swaps keys and directories", { a: "1", b: { y: "1" } }, { a: { x: "2" }, b: "2" }],
+    ["writes a value that no transaction holds", { a: "1", b: "1" }, { a: "x".repeat(1_100_000), b: "2" }],
+  ])("an apply that %s is one change, and a second undo reverts the first", async (_case, good, bad) => {
+    await apply(good, "--batches");
+    const before = await exported();
+    await apply(bad, "--batches");
+    const after = await exported();
+
+    expect(await history("/app", "--limit", 9)).toHaveLength(2);
+    for (const state of [before, after, before]) {
+      expect(await undo()).toMatchObject({ exitCode: 0 });
+      expect(await exported()).toBe(state);
+    }
+    expect(await history("/", "--limit", 9)).toHaveLength(5);
+    expect(await valueOf("/app/_apply")).toBe("");
+  });
+
+  test("undoes a subdirectory's part of a batched apply", async () => {
+    await apply({ a: numbered(200, "1"), b: "1" }, "--batches");
+    const before = await exported("/app/a");
+    await apply({ a: numbered(200, "2"), b: "2" }, "--batches");
+
+    await undo("/app/a");
+
+    expect([await exported("/app/a"), await valueOf("/app/b")]).toEqual([before, "2"]);
+  });
+
+  test("restores a deleted directory with its hidden keys, but without expiring keys", async () => {
+    const { keys } = member.client;
+    await set({ "/app/a/b": "\udcff", "/app/_secret": "s" });
+    await keys.setDir("/app/empty");
+    const before = await exported();
+    await keys.set("/app/session", "1", { ttl: 600 });
+    await keys.setDir("/app/temporary", { ttl: 600 });
+    await keys.set("/app/temporary/x", "1");
+    await keys.delete("/app", { recursive: true });
+
+    const { stderr } = await undo();
+
+    expect([await exported(), await valueOf("/app/_secret")]).toEqual([before, "s"]);
+    expect(stderr).toMatch(
+      /was \d+ seconds? ago \(\S+Z\), at index \d+\n.*3 keys with a TTL or lease left alone/,
+    );
+    await undo();
+    expect(await valueOf("/app/_secret")).toBeUndefined();
+  });
+
+  test("restores one key of a deleted parent, and removes a new directory", async () => {
+    await set({ "/app/a/b": "1", "/app/c": "1" });
+    await member.client.keys.delete("/app", { recursive: true });
+    await member.client.keys.setDir("/new");
+
+    expect((await undo("/app/a/b")).stdout).toBe('+ /b "1"\n');
+    expect((await undo("/new")).stdout).toBe("- /new/\n");
+    expect(await valueOf("/app/c")).toBeUndefined();
+  });
+
+  test("skips the changes that a rollback leaves alone, and writes that changed nothing", async () => {
+    const { keys } = member.client;
+    await set({ "/app/a": "1" });
+    await set({ "/app/a": "2" });
+    await set({ "/app/a": "2" });
+    await keys.set("/app/_hidden", "1");
+    await keys.set("/app/lock", "1", { ttl: 600 });
+    await keys.delete("/app/lock");
+    await keys.set("/app/promoted", "1", { ttl: 600 });
+    await keys.set("/app/promoted", "2");
+    await keys.set("/app/demoted", "1");
+    await keys.refresh("/app/demoted", 600);
+    for (const name of ["live", "gone"]) {
+      await keys.setDir(`/app/${name}`, { ttl: 600 });
+      for (const value of "12") await keys.set(`/app/${name}/x`, value);
+    }
+    await keys.delete("/app/gone", { recursive: true });
+    await member.client.txn().append("/app/jobs/items", "job").commit();
+
+    expect(await undo()).toMatchObject({ exitCode: 0, stdout: '- /a "2"\n+ /a "1"\n' });
+    expect((await undo("/app/lock")).stderr).toContain("has no change to undo");
+  });
+});
+
+test("a batched apply at level 0 is one change", async () => {
+  await member[Symbol.asyncDispose]();
+  member = await new TestMember().start({ featureLevel: 0 });
+  await apply(numbered(140, "1"), "--batches");
+  const before = await exported();
+  await apply(numbered(135, "2"), "--batches");
+
+  await undo();
+
+  expect(await exported()).toBe(before);
+});
+
+test("prints the difference and asks first, or requires --yes", async () => {
+  await set({ "/app/a": "1" });
+  await set({ "/app/a": "2" });
+  const stdout = '- /a "2"\n+ /a "1"\n';
+
+  expect(await member.run("undo", "/app")).toMatchObject({
+    exitCode: 1,
+    stdout,
+    stderr: expect.stringContaining("--yes"),
+  });
+  expect(await member.run("undo", "/app", "--dry-run")).toMatchObject({ exitCode: 0, stdout });
+  member.confirm = () => Promise.resolve(false);
+  expect(await member.run("undo", "/app")).toMatchObject({ exitCode: 1, stdout });
+  expect(await valueOf("/app/a")).toBe("2");
+  member.confirm = () => Promise.resolve(true);
+  expect(await member.run("undo", "/app")).toMatchObject({ exitCode: 0, stdout });
+  expect(await valueOf("/app/a")).toBe("1");
+});
+
+test.each([
+  ["writes", () => set({ "/app/a": "3" }), "3"],
+  ["deletes", () => member.client.keys.delete("/app/a"), undefined],
+])("fails if another client %s the key during the prompt", async (_name, interfere, value) => {
+  await set({ "/app/a": "1", "/app/b": "1" });
+  await set({ "/app/a": "2", "/app/b": "2" });
+  member.confirm = () => interfere().then(() => true);
+
+  expect(await member.run("undo", "/app")).toMatchObject({
+    exitCode: 4,
+    stderr: expect.stringContaining("meanwhile"),
+  });
+  expect([await valueOf("/app/a"), await valueOf("/app/b")]).toEqual([value, "2"]);
+});
+
+test("leaves a hidden key alone that has changed again", async () => {
+  await set({ "/app/a": "1", "/app/_b": "1" });
+  await set({ "/app/a": "2", "/app/_b": "2" });
+  await set({ "/app/_b": "3" });
+
+  expect((await undo()).stderr).toContain("/app/_b is left alone");
+  expect([await valueOf("/app/a"), await valueOf("/app/_b")]).toEqual(["1", "3"]);
+});
+
+test("undoing one key needs a permission for that key only, and lists nothing", async () => {
+  const good = await set({ "/app/a": "1", "/app/b": "1" });
+  await set({ "/app/a": "2", "/app/b": "2" });
+  await restrictGuests("/app/a");
+  member.requests.length = 0;
+
+  expect(await undo("/app/a")).toMatchObject({ exitCode: 0, stdout: '- /a "2"\n+ /a "1"\n' });
+  await member.client.keys.delete("/app/a");
+  expect(await member.run("rollback", "/app/a", "--to", good)).toMatchObject({
+    exitCode: 0,
+    stdout: '+ /a "1"\n',
+  });
+  expect(member.requests.filter((url) => /\/kv\/(list|files)|recursive=true/.test(url))).toEqual([]);
+  expect(await undo("/app")).toMatchObject({ exitCode: 4, stdout: "" });
+});
+
+test("a user restores a deleted directory from the change log, without learning its hidden keys", async () => {
+  await set({ "/app/a/b": "1", "/app/_secret": "s" });
+  await member.client.keys.delete("/app", { recursive: true });
+  await restrictGuests("/app/*");
+
+  const { stdout, stderr } = await undo();
+
+  expect(stdout).toBe('+ /a/b "1"\n');
+  expect(stderr).toMatch(
+    /1 hidden key left alone.*as root: kvctl rollback \/app --to \d+ --batches --hidden/,
+  );
+  expect(await member.run("history", "/app", "--hidden")).toMatchObject({ exitCode: 1, stdout: "" });
+});
+
+test("finds a change that the log has lost in the files, which need root", async () => {
+  const good = await set({ "/app/a": "1" });
+  await member.client.keys.delete("/app", { recursive: true });
+  await forget();
+  await forget();
+  await restrictGuests("/app/*");
+  const denied = { exitCode: 4, stdout: "", stderr: expect.stringContaining("run the command as root") };
+
+  expect(await undo()).toMatchObject(denied);
+  expect(await member.run("rollback", "/app", "--to", good)).toMatchObject(denied);
+  expect(await history("/app", "-u", "root:secret")).toMatchObject([
+    { index: good },
+    { undoIndex: good, time: expect.any(String) },
+  ]);
+  expect((await undo("/app", "-u", "root:secret")).stdout).toBe('+ /a "1"\n');
+});
+
+test("history shows times, takes a limit, and offers no index that would undo nothing", async () => {
+  const indexes = [await set({ "/app/a": "1" }), await set({ "/app/a": "2" })];
+  await member.client.keys.set("/app/lock", "1", { ttl: 600 });
+  const time = expect.stringMatching(/Z$/);
+
+  expect(await history("/app", "--limit", 2)).toMatchObject([
+    { undoIndex: indexes[0], time },
+    { undoIndex: null, time },
+  ]);
+  expect((await member.run("history", "/app", "--limit", 2)).stderr).toBe(
+    `history starts after index ${indexes[0]}; for older changes, raise --limit\n`,
+  );
+  expect(await history("/app", "--limit", 1, "--data-dir", member.dataDir)).toHaveLength(1);
+  expect(await history("/app", "--backup", await member.backUp())).toMatchObject([
+    { undoIndex: null },
+    {},
+    {},
+  ]);
+  expect(await member.run("history", "/app", "--limit", 0)).toMatchObject({ exitCode: 1 });
+});
+
+test("history offers no index before a deleted directory whose contents it lacks", async () => {
+  await member.start({ snapshotCount: 2 });
+  await set({ "/app/a/b": "1" });
+  await member.client.keys.delete("/app/a", { recursive: true });
+  const last = await set({ "/app/c": "1" });
+  await member.waitForSnapshot();
+  await member.start();
+  member.blocked = ["files"];
+
+  expect(await history("/app")).toMatchObject([
+    { undoIndex: null, time: null },
+    { undoIndex: null },
+    { undoIndex: last - 1 },
+  ]);
+  await member.client.keys.delete("/app/c");
+  expect((await undo("/app/a")).stderr).toContain("lacks the contents of /app/a");
+});
+
+test("an older server cannot undo, and names the commands that work", async () => {
+  await set({ "/app/a": "1" });
+  member.blocked = ["history", "files"];
+
+  expect(await undo()).toMatchObject({
+    exitCode: 4,
+    stderr: expect.stringMatching(/kv 1\.2.*kvctl rollback/),
+  });
+});
+
+describe("rollback", () => {
+  test("leaves a queue's items alone, unless --queues is given", async () => {
+    const { writes } = await member.client
+      .txn()
+      .append("/app/jobs/items", "done")
+      .set("/app/items/menu", "1")
+      .commit();
+    const good = await set({ "/app/a": "1" });
+    await member.client
+      .txn()
+      .delete(writes[0]!.key)
+      .append("/app/jobs/items", "new")
+      .set("/app/items/menu", "2")
+      .commit();
+
+    const { stdout, stderr } = await member.run("rollback", "/app", "--to", good);
+
+    expect(stdout).toBe('- /items/menu "2"\n+ /items/menu "1"\n');
+    expect(stderr).toContain("2 items of the queue /app/jobs left alone");
+    expect((await member.run("rollback", "/app", "--to", good, "--queues")).stdout).toMatch(
+      /^\+ .* "done"\n- .* "new"\n$/,
+    );
+  });
+
+  test("asks on a terminal before it empties the directory", async () => {
+    await set({ "/app/a": "1", "/app/b": "1" });
+    const good = await set({ "/app/a": "2" });
+    await set({ "/app/a": "3" });
+    const confirm = (member.confirm = vi
+      .fn<(question: string) => Promise<boolean>>()
+      .mockResolvedValue(false));
+
+    expect(await member.run("rollback", "/app", "--to", 1)).toMatchObject({ exitCode: 1, stdout: "" });
+    expect(await member.run("rollback", "/app", "--to", good)).toMatchObject({ exitCode: 0 });
+    expect(await member.run("rollback", "/app", "--to", 1, "--yes")).toMatchObject({ exitCode: 0 });
+    expect(confirm.mock.calls).toEqual([[expect.stringMatching(/as in 1m\)\. Delete 2 keys\?/)]]);
+  });
+
+  test("asks on a terminal before it uses another cluster's files", async () => {
+    await using foreign = await new TestMember().start({ initialClusterToken: "other" });
+    await foreign.client.keys.set("/app/a", "foreign");
+    await set({ "/app/a": "1" });
+    member.confirm = () => Promise.resolve(false);
+
+    expect(await member.run("rollback", "/app", "--backup", await foreign.backUp())).toMatchObject({
+      exitCode: 1,
+    });
+    expect(await valueOf("/app/a")).toBe("1");
+  });
+
+  test("needs --batches for many changes, except to restore a deleted directory", async () => {
+    await apply(numbered(200, "1"), "--batches");
+    const [good, before] = [await member.index(), await exported()];
+    await apply(numbered(200, "2"), "--batches");
+
+    expect((await member.run("rollback", "/app", "--to", good)).stderr).toContain("pass --batches");
+    await member.client.keys.delete("/app", { recursive: true });
+    await member.run("rollback", "/app", "--to", good);
+    expect(await exported()).toBe(before);
+  });
+
+  test.each([
+    ["one transaction that frees little", 1, 0],
+    ["batches", 300, 300],
+  ])("frees space at a full quota in %s", async (_name, count, restoredCount) => {
+    await setMany([...filled("a", restoredCount, "x".repeat(50)), ...filled("z", count, "")]);
+    const [good, before] = [await member.index(), await exported()];
+    await setMany([...filled("a", restoredCount, ""), ...filled("z", count, "x".repeat(60))]);
+    await member.run("quota", "set", "/app", 0);
+
+    expect(
+      await member.run("rollback", "/app", "--to", good, ...(count > 1 ? ["--batches"] : [])),
+    ).toMatchObject({ exitCode: 0 });
+    expect(await exported()).toBe(before);
+    expect((await undo()).stderr).toContain("quota");
+  });
+});

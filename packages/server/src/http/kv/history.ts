@@ -1,0 +1,64 @@
+// GET /kv/history. It authorizes the request; the body comes from ../../streams.
+
+import { z } from "zod";
+import { checkReadable } from "../../api/local-state.ts";
+import { HistoryBody } from "../../streams/history-body.ts";
+import type { LocalReads } from "../../streams/read-body.ts";
+import { streamHeaders, type KvCall } from "./call.ts";
+import { cleanKey, storePath } from "./coding.ts";
+import { flag, integer, recursiveFlag } from "./params.ts";
+import { route, type KvDeps, type Route } from "./route.ts";
+import type { HttpResponse } from "@kv/rafthttp/http";
+
+const JSON_LINES = streamHeaders("application/x-ndjson");
+const NANOS_PER_MS = 1_000_000n;
+
+const historyQuery = z.strictObject({
+  recursive: recursiveFlag,
+  hidden: flag.describe("Name the hidden keys if the caller is root. Otherwise they are only counted."),
+  from: integer.default(1).describe("The first index to send. Default: the oldest one."),
+});
+
+/** Creates the route. `reads` is undefined if the server has no local store. */
+export function historyRoutes(deps: KvDeps, reads: LocalReads | undefined): Route[] {
+  return [
+    route({
+      method: "GET",
+      path: "/kv/history/*",
+      id: "getHistory",
+      summary: "Get the recent changes of a key or directory, with times and deleted contents",
+      feature: "history",
+      access: "caller",
+      audit: null,
+      query: historyQuery,
+      responses: () => ({
+        200: [
+          "application/x-ndjson",
+          'The line {"index","startIndex","hidden"}, then lines with a "type" up to "end".',
+        ],
+      }),
+      handle: reads ? (call, { query }) => sendHistory(call, query, deps, reads) : null,
+    }),
+  ];
+}
+
+async function sendHistory(
+  call: KvCall,
+  { recursive, hidden, from }: z.infer<typeof historyQuery>,
+  { server, now }: KvDeps,
+  reads: LocalReads,
+): Promise<HttpResponse> {
+  const key = cleanKey(call.param || "/");
+  const { identity } = await call.prepareRead(false, (caller) =>
+    caller.require({ key, isWrite: false, recursive }),
+  );
+  checkReadable(reads.local);
+  const body = new HistoryBody(reads, {
+    path: storePath(key),
+    recursive,
+    includesHidden: hidden && identity.isRoot,
+    from,
+    nowMs: server.featureLevel === undefined ? null : Number(now() / NANOS_PER_MS),
+  });
+  return { status: 200, headers: call.headers(JSON_LINES, reads.local.store.index), body };
+}

@@ -1,0 +1,121 @@
+// Describes what an event of the change log did to a subtree, in enough detail to undo it. `GET /kv/history` sends these
+// records, and kvctl derives the same ones when it replays a WAL.
+
+import type { Action, ChangeLog, NodeExtern, NodeView, StoreEvent } from "@kv/store";
+import { runMarkOf, VERSION_KEY, type RunMark } from "../api/apply-runs.ts";
+
+/** The keys whose history is read. */
+export interface HistoryScope {
+  /** A clean store path. */
+  readonly path: string;
+  readonly recursive: boolean;
+  /** Whether hidden keys have records with their names and values. Otherwise they are only counted. */
+  readonly includesHidden: boolean;
+}
+
+/** One item of a history. `through` is the last index of the event's transaction or ended lease. */
+export type HistoryRecord<Node = NodeExtern> =
+  /** Every change after `index` follows. It comes first, and after each gap. */
+  | { readonly type: "start"; readonly index: number }
+  /** The leader's clock after the changes up to `index`, or null if their time is unknown. */
+  | { readonly type: "time"; readonly index: number; readonly unixMs: number | null }
+  | {
+      readonly type: "change";
+      readonly index: number;
+      readonly through: number;
+      readonly action: Action;
+      readonly node: Node;
+      readonly prevNode: Node | null;
+      /** Whether the change removed a directory whose contents are unknown. */
+      readonly lacksContents: boolean;
+    }
+  /** A node that the preceding change removed with its directory. Parents come first. */
+  | { readonly type: "removed"; readonly node: Node }
+  /** A permanent hidden key was changed or removed. */
+  | { readonly type: "hidden"; readonly index: number; readonly through: number }
+  | { readonly type: "run"; readonly through: number; readonly key: string; readonly mark: RunMark };
+
+/** Reports whether `recordsOf` may yield anything for an event. It is much cheaper. */
+export function concerns({ node: { key } }: StoreEvent, { path }: HistoryScope): boolean {
+  return key.startsWith(path) || path.startsWith(key) || key.endsWith(VERSION_KEY);
+}
+
+/** Returns an event's records. They stay valid if the log evicts the event while they are iterated. */
+export function recordsOf(log: ChangeLog, event: StoreEvent, scope: HistoryScope): Iterable<HistoryRecord> {
+  const { action, node, prevNode, etcdIndex: index, groupThrough: through } = event;
+  const { key } = node;
+  const { path, recursive, includesHidden } = scope;
+  // Skip heartbeats, but not the refresh that gives a permanent key a TTL.
+  if (event.refresh && expires(prevNode) && expires(node)) return [];
+  const isDescendant = recursive && isBelow(key, path);
+  const isHidden = isDescendant && !includesHidden && key.includes("/_", path.length);
+  const records: HistoryRecord[] = [];
+  if (isHidden) {
+    if (!key.endsWith(VERSION_KEY) && !expires(prevNode ?? node))
+      records.push({ type: "hidden", index, through });
+  } else if (key === path || isDescendant || (event.isDirectoryRemoval() && isBelow(path, key))) {
+    if (log.isLost(event)) return [{ type: "start", index: through }];
+    const directory = event.isDirectoryRemoval() ? log.removedBy(event) : null;
+    const lacksContents = event.isDirectoryRemoval() && directory === null;
+    const change = { type: "change", index, through, action, node, prevNode, lacksContents } as const;
+    if (directory !== null) return removalRecords(change, directory, scope);
+    records.push(change);
+  }
+  const mark = key.endsWith(VERSION_KEY) ? runMarkOf(node.value) : null;
+  if (mark !== null && overlaps(key.slice(0, -VERSION_KEY.length), scope))
+    records.push({ type: "run", through, key, mark });
+  return records;
+}
+
+/** Reports whether a directory has keys of the scope. */
+function overlaps(directory: string, { path, recursive, includesHidden }: HistoryScope): boolean {
+  if (directory === path || isBelow(path, directory)) return true;
+  return recursive && isBelow(directory, path) && (includesHidden || !directory.includes("/_", path.length));
+}
+
+function* removalRecords(
+  change: HistoryRecord & { readonly type: "change" },
+  directory: NodeView,
+  { path, recursive, includesHidden }: HistoryScope,
+): Generator<HistoryRecord, void, void> {
+  const { index, through, node } = change;
+  const isAncestor = node.key.length < path.length;
+  let top: NodeView | undefined = directory;
+  if (isAncestor)
+    for (const name of path.slice(node.key.length + 1).split("/")) top = top?.children?.get(name);
+  if (top === undefined) return;
+  yield change;
+  const topPath = isAncestor ? path : node.key;
+  if (isAncestor) yield { type: "removed", node: externOf(top, path) };
+  const open =
+    recursive && top.children !== null ? [{ path: topPath, children: top.children.entries() }] : [];
+  for (let parent = open.at(-1); parent !== undefined; parent = open.at(-1)) {
+    const next = parent.children.next();
+    if (next.done === true) {
+      open.pop();
+      continue;
+    }
+    const [name, child] = next.value;
+    const removed = externOf(child, `${parent.path}/${name}`);
+    if (includesHidden || !removed.key.includes("/_", path.length)) yield { type: "removed", node: removed };
+    else if (!removed.dir && !expires(removed) && `/${name}` !== VERSION_KEY)
+      yield { type: "hidden", index, through };
+    if (child.children !== null) open.push({ path: removed.key, children: child.children.entries() });
+  }
+}
+
+function externOf(node: NodeView, key: string): NodeExtern {
+  const { expiration, modifiedIndex, createdIndex, lease } = node;
+  const dir = node.children !== null;
+  const value = dir ? null : node.value;
+  const extern = { key, value, dir, expiration, ttl: 0, nodes: null, modifiedIndex, createdIndex };
+  return lease === undefined ? extern : { ...extern, lease };
+}
+
+function expires(node: NodeExtern | null): boolean {
+  return node !== null && (node.expiration !== null || node.lease !== undefined);
+}
+
+function isBelow(path: string, directory: string): boolean {
+  return path[directory.length] === "/" && path.startsWith(directory);
+}
