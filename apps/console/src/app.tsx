@@ -188,7 +188,7 @@ function NoticeLine({ notice }: { readonly notice: Notice }) {
   };
   return (
     <p class={isProblem ? "notice problem" : "notice"}>
-      {text}
+      <span>{text}</span>
       {undo !== null && (
         <Button kind="plain" onClick={() => void takeBack()}>
           Undo

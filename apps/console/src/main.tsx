@@ -14,6 +14,7 @@ import { openKeys, reveal } from "./keys/tree.tsx";
 import { credentials, startLive, streamState } from "./live/live.ts";
 import { startClock } from "./parts/now.ts";
 import { applyPreferences } from "./parts/preferences.ts";
+import { copyExactly } from "./parts/whitespace.ts";
 import { route, watchRoute } from "./route.ts";
 import { onOutdated } from "./session/api.ts";
 import { identify, watchPermissions } from "./session/login.tsx";
@@ -23,6 +24,7 @@ applyPreferences();
 watchRoute();
 startClock();
 guardDrafts();
+document.addEventListener("copy", copyExactly);
 
 // Another tab can change the credentials, and the server can change the user's permissions.
 effect(() => {

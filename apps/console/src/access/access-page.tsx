@@ -13,6 +13,7 @@ import { newPasswordFields, withNewPassword } from "./new-password.ts";
 import { Roles } from "./roles.tsx";
 import { access, createUser, enableAccess, readAccess, type Access } from "./users.ts";
 import { Users } from "./user-list.tsx";
+import { visibleKey } from "../parts/whitespace.ts";
 
 const ROOT = "root";
 const GUEST = "guest";
@@ -150,5 +151,7 @@ function OwnPermissions() {
 }
 
 function formatPatterns(patterns: readonly string[] = []) {
-  return patterns.length === 0 ? "none" : patterns.map((pattern) => <code key={pattern}>{pattern}</code>);
+  return patterns.length === 0
+    ? "none"
+    : patterns.map((pattern) => <code key={pattern}>{visibleKey(pattern)}</code>);
 }

@@ -1,6 +1,7 @@
 import { problemOf } from "../keys/writes.ts";
 import { IconButton } from "../parts/button.tsx";
 import { notifyProblem } from "../parts/notice.ts";
+import { visibleKey } from "../parts/whitespace.ts";
 
 /** Shows a granted role or key pattern. `remove` revokes it. */
 export function Chip(props: {
@@ -11,7 +12,7 @@ export function Chip(props: {
   const { text, label, remove } = props;
   return (
     <span class="chip">
-      <code>{text}</code>
+      <code>{visibleKey(text)}</code>
       {remove !== null && (
         <IconButton icon="close" label={label} onClick={() => void problemOf(remove).then(notifyProblem)} />
       )}

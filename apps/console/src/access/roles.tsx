@@ -16,6 +16,7 @@ import {
   type Permission,
   type Role,
 } from "./users.ts";
+import { visible } from "../parts/whitespace.ts";
 
 const PERMISSIONS: readonly Permission[] = ["read", "write"];
 const READ_HINT = "/config/* also grants /config, so that the role can list the directory.";
@@ -68,7 +69,7 @@ function RoleRow(props: { readonly role: Role; readonly known: Access; readonly 
   const holders = known.users.filter(({ roles }) => roles.includes(role.name)).map(({ name }) => name);
   return (
     <li>
-      <b>{role.name}</b>
+      <b>{visible(role.name)}</b>
       <div class="chips">
         {PERMISSIONS.map((one) => (
           <span key={one} class="chips">
@@ -105,7 +106,7 @@ function RoleRow(props: { readonly role: Role; readonly known: Access; readonly 
       )}
       {(openDialog === "read" || openDialog === "write") && (
         <FormDialog
-          title={`Grant ${openDialog} permission to ${role.name}`}
+          title={[`Grant ${openDialog} permission to `, visible(role.name)]}
           action="Add"
           fields={[
             {
@@ -126,7 +127,7 @@ function RoleRow(props: { readonly role: Role; readonly known: Access; readonly 
       )}
       {openDialog === "delete" && (
         <FormDialog
-          title={`Delete the role ${role.name}?`}
+          title={["Delete the role ", visible(role.name), "?"]}
           action="Delete"
           isDanger
           submit={() => problemOf(() => deleteRole(role.name))}

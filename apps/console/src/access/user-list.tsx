@@ -19,6 +19,7 @@ import {
   type Access,
   type User,
 } from "./users.ts";
+import { visible } from "../parts/whitespace.ts";
 
 const NAME: Field = { name: "name", label: "Name", isRequired: true };
 
@@ -99,7 +100,7 @@ function UserRow(props: { readonly user: User; readonly known: Access; readonly 
   const free = known.roles.map(({ name }) => name).filter((name) => !user.roles.includes(name));
   return (
     <li>
-      <b>{user.name}</b>
+      <b>{visible(user.name)}</b>
       <span class="chips">
         {user.roles.map((role) => (
           <Chip
@@ -123,7 +124,7 @@ function UserRow(props: { readonly user: User; readonly known: Access; readonly 
       )}
       {dialog.value === "password" && (
         <FormDialog
-          title={`New password for ${user.name}`}
+          title={["New password for ", visible(user.name)]}
           action="Set"
           fields={newPasswordFields()}
           submit={(typed) => withNewPassword(typed, (password) => changePassword(user.name, password))}
@@ -132,7 +133,7 @@ function UserRow(props: { readonly user: User; readonly known: Access; readonly 
       )}
       {dialog.value === "delete" && (
         <FormDialog
-          title={`Delete the user ${user.name}?`}
+          title={["Delete the user ", visible(user.name), "?"]}
           action="Delete"
           isDanger
           submit={() => problemOf(() => deleteUser(user.name))}

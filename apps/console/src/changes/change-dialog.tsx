@@ -1,102 +1,246 @@
-// Shows the whole diff of one change, and offers to revert it.
+// Shows the whole diff of a change and of its transaction. It offers to revert them, or if their keys have changed
+// since, to restore the version from before or after the change.
 
 import { useSignal } from "@preact/signals";
-import { structuredPatch } from "diff";
+import { Fragment } from "preact";
 import { useEffect, useMemo } from "preact/hooks";
-import { isRemoval } from "../keys/names.ts";
-import { valueOf } from "../keys/value.ts";
-import { problemOf } from "../keys/writes.ts";
+import { isAtOrBelow, parentOf, shellWord } from "../keys/path.ts";
+import { readNodes } from "../keys/value.ts";
+import { describeError } from "../keys/writes.ts";
 import type { EventNode, KeyEvent } from "../live/messages.ts";
 import { FormDialog } from "../parts/form-dialog.tsx";
-import { number, size } from "../parts/format.ts";
+import { count } from "../parts/format.ts";
 import { Problem } from "../parts/problem.tsx";
+import { visibleKey } from "../parts/whitespace.ts";
+import { ApiError, Code } from "../session/api.ts";
 import { mayWrite } from "../session/me.ts";
 import type { Change } from "./feed.ts";
-import { loadEvent } from "./history.ts";
-import { obstacleToRevert, revert } from "./revert.ts";
+import { messageOf } from "./history.ts";
+import { Patch } from "./patch.tsx";
+import {
+  isNeeded,
+  obstacleTo,
+  restore,
+  stepsOf,
+  versionOf,
+  warningOf,
+  type Side,
+  type Step,
+} from "./revert.ts";
+import { obstacleToWhole, readTransaction, type Transaction } from "./transaction.ts";
 
-/** Limits on the diff, whose cost is quadratic in the changed lines, and on what the browser must lay out. */
-const CHANGED_LINES_MAX = 1_000;
-const LINE_UNITS_MAX = 20_000;
+const CONFLICTS: ReadonlySet<number> = new Set([Code.CompareFailed, Code.NotFound, Code.Exists]);
+
+/** A transaction and the current nodes of its keys. They are not kept up to date, because a restore is conditional on them. */
+interface Loaded extends Transaction {
+  readonly nodes: readonly EventNode[];
+}
+
+/** What the dialog offers. */
+interface Offer {
+  readonly steps: readonly Step[];
+  readonly side: Side;
+  /** Whether a key is no longer as the change left it. */
+  readonly hasChanged: boolean;
+  readonly obstacle: string | null;
+}
 
 export function ChangeDialog({ change, onClose }: { readonly change: Change; readonly onClose: () => void }) {
-  const loaded = useSignal(change.event);
+  const loaded = useSignal<Loaded | null>(null);
   const problem = useSignal<string | null>(null);
+  const isAlone = useSignal(false);
+  const chosenSide = useSignal<Side | null>(null);
+  const load = async (signal: AbortSignal): Promise<void> => {
+    try {
+      const transaction = loaded.value ?? (await readTransaction(change, signal));
+      const keys = transaction.events.map(({ node }) => node.key ?? "");
+      loaded.value = {
+        ...transaction,
+        nodes: mayWrite(change.key) ? (await readNodes(keys, signal)).nodes : [],
+      };
+    } catch (error) {
+      problem.value = messageOf(error);
+    }
+  };
   useEffect(() => {
     const loading = new AbortController();
-    if (loaded.value === null) {
-      void loadEvent(change, loading.signal).then((result) => {
-        if (typeof result === "string") problem.value = result;
-        else loaded.value = result;
-      });
-    }
+    void load(loading.signal);
     return () => loading.abort();
   }, []);
-  const event = loaded.value;
-  const obstacle = event === null ? null : obstacleToRevert(event, Date.now());
-  const isOffered = event !== null && obstacle === null && mayWrite(change.key);
+  const shown = loaded.value;
+  const offer = useMemo(
+    () => (shown !== null && mayWrite(change.key) ? offerOf(shown, isAlone.value, chosenSide.value) : null),
+    [shown, isAlone.value, chosenSide.value],
+  );
+  const submit = async (_: object, gone: AbortSignal): Promise<string | null> => {
+    try {
+      if (offer !== null) await restore(offer.steps, gone);
+      return null;
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      if (error.code === Code.TooLarge) return `${error.message}. Nothing was written. Use kvctl undo DIR.`;
+      if (!CONFLICTS.has(error.code)) return describeError(error);
+      chosenSide.value = offer?.side ?? null;
+      await load(gone);
+      return "A key has changed since this dialog read it. Nothing was written. Check the current version above.";
+    }
+  };
+  const isOffered = offer !== null && offer.obstacle === null && offer.steps.some(isNeeded);
   return (
     <FormDialog
-      title={`${change.key} ${change.kind} at index ${number(change.index)}`}
-      action={isOffered ? "Revert" : null}
+      title={[visibleKey(change.key), ` ${change.kind} at index ${change.index}`]}
+      action={isOffered ? actionOf(offer) : null}
       isDanger
       isWide
-      submit={(_, gone) => problemOf(async () => (event === null ? undefined : revert(event, gone)))}
+      submit={submit}
       onClose={onClose}
     >
-      {event === null ? problem.value === null && <p>Loading…</p> : <Patch event={event} />}
+      {shown === null && problem.value === null && <p>Loading…</p>}
+      {shown !== null && (shown.size ?? 1) > 1 && (
+        <p class="note">One transaction changed {count(shown.size ?? 0, "key")}.</p>
+      )}
+      <Diffs
+        events={shown?.events ?? (problem.value !== null && change.event !== null ? [change.event] : [])}
+      />
       <Problem text={problem.value} />
-      {mayWrite(change.key) && event !== null && <p>{obstacle ?? effectOf(event)}</p>}
+      {shown !== null && offer !== null && (
+        <>
+          {offer.obstacle === null ? (
+            <Effects offer={offer} onSide={(side) => (chosenSide.value = side)} />
+          ) : (
+            <Obstacle offer={offer} transaction={shown} onSide={(side) => (chosenSide.value = side)} />
+          )}
+          {shown.size !== 1 && (
+            <label class="check">
+              <input
+                type="checkbox"
+                checked={isAlone.value}
+                onChange={(event) => (isAlone.value = event.currentTarget.checked)}
+              />
+              <span>Write only {visibleKey(change.key)}, and leave the other keys as they are</span>
+            </label>
+          )}
+        </>
+      )}
     </FormDialog>
   );
 }
 
-function effectOf({ prevNode }: KeyEvent): string {
-  const condition = "unless the key has changed since.";
-  if (prevNode === undefined) return `Revert deletes this key, ${condition}`;
-  const ttl = prevNode.expiration === undefined ? "without an expiry" : "with a TTL";
-  return `Revert restores the previous value ${prevNode.lease === undefined ? ttl : "with its lease"}, ${condition}`;
+function offerOf(loaded: Loaded, isAlone: boolean, chosenSide: Side | null): Offer {
+  const events = isAlone ? [loaded.event] : loaded.events;
+  const hasChanged = stepsOf(events, loaded.nodes, "after").some(isNeeded);
+  // A user who opens an old creation wants its value more often than a deletion.
+  const defaultSide = events.every(({ prevNode }) => prevNode === undefined) ? "after" : "before";
+  const side = hasChanged ? (chosenSide ?? defaultSide) : "before";
+  const steps = stepsOf(events, loaded.nodes, side);
+  const obstacle = (isAlone ? null : obstacleToWhole(loaded)) ?? obstacleTo(steps, Date.now());
+  return { steps, side, hasChanged, obstacle };
 }
 
-function Patch({ event }: { readonly event: KeyEvent }) {
-  const lines = useMemo(() => patchLines(event), [event]);
+function actionOf({ steps, hasChanged }: Offer): string {
+  const verb = hasChanged ? "Restore" : "Revert";
+  return steps.length === 1 ? verb : `${verb} ${count(steps.length, "key")}`;
+}
+
+function Diffs({ events }: { readonly events: readonly KeyEvent[] }) {
   return (
-    <div class="patch" role="region" aria-label="Diff" tabIndex={0}>
-      {lines.map((line, at) => (
-        <p key={at} class={{ "-": "before", "+": "after" }[line.charAt(0)]}>
-          {/^[-+ ]/.test(line) ? (
-            <>
-              <span>{line.charAt(0)}</span>
-              <code>
-                {line.length > LINE_UNITS_MAX ? `${line.slice(1, LINE_UNITS_MAX)}…` : line.slice(1)}
-              </code>
-            </>
-          ) : (
-            line
-          )}
-        </p>
+    <div class="patches">
+      {events.map((event) => (
+        <Fragment key={event.node.key}>
+          {events.length > 1 && <h3>{visibleKey(event.node.key ?? "")}</h3>}
+          <Patch label="Diff" before={event.prevNode} after={versionOf(event, "after")} />
+        </Fragment>
       ))}
     </div>
   );
 }
 
-/** Returns the lines of a unified diff. A line that starts with none of `-`, `+` and space is a remark. */
-function patchLines(event: KeyEvent): string[] {
-  const [before, after] = [textOf(event.prevNode), isRemoval(event) ? "" : textOf(event.node)];
-  const options = { context: 3, maxEditLength: CHANGED_LINES_MAX };
-  const hunks = structuredPatch("", "", before, after, "", "", options)?.hunks;
-  if (hunks === undefined) return [`More than ${number(CHANGED_LINES_MAX)} lines differ.`];
-  if (hunks.length === 0)
-    return [
-      event.prevNode?.valueBase64 === event.node.valueBase64 ? "The value is the same." : "The bytes differ.",
-    ];
-  return hunks.flatMap(({ oldStart, lines }) =>
-    oldStart > 1 ? [`Line ${number(oldStart)}`, ...lines] : lines,
+interface OfferProps {
+  readonly offer: Offer;
+  readonly onSide: (side: Side) => void;
+}
+
+function SideChoice({ offer, onSide }: OfferProps) {
+  if (!offer.hasChanged) return null;
+  return (
+    <p class="buttons" role="radiogroup" aria-label="Version to restore">
+      {offer.steps.length === 1 ? "The key has" : "A key has"} changed since. Restore the version from
+      {(["before", "after"] as const).map((side) => (
+        <label key={side} class="check">
+          <input type="radio" name="side" checked={offer.side === side} onChange={() => onSide(side)} />
+          {side} this change
+        </label>
+      ))}
+    </p>
   );
 }
 
-/** The added newline keeps the diff from remarking on a missing one, and shows an existing one as a line. */
-function textOf(node: EventNode | undefined): string {
-  if (node === undefined) return "";
-  return `${node.valueBase64 === undefined ? (node.value ?? "") : `(binary, ${size(valueOf(node).sizeBytes)})`}\n`;
+function Effects({ offer, onSide }: OfferProps) {
+  const { steps, hasChanged } = offer;
+  const needed = steps.filter(isNeeded);
+  return (
+    <>
+      <SideChoice offer={offer} onSide={onSide} />
+      {hasChanged && (
+        <div class="patches">
+          {needed.map(({ key, current, target }) => (
+            <Fragment key={key}>
+              <h3>
+                {visibleKey(key)}{" "}
+                <span class="soft">
+                  {current === undefined ? "does not exist now" : `is now at index ${current.modifiedIndex}`}
+                </span>
+              </h3>
+              <Patch label="Diff from the current version" before={current} after={target} />
+            </Fragment>
+          ))}
+        </div>
+      )}
+      {needed.map((step) => {
+        const warning = warningOf(step);
+        return (
+          warning !== null && (
+            <p key={step.key} class="warning">
+              {visibleKey(step.key)} {warning}
+            </p>
+          )
+        );
+      })}
+      <p class="note">{effectOf(offer)}</p>
+    </>
+  );
+}
+
+function effectOf({ steps }: Offer): string {
+  if (!steps.some(isNeeded)) return "This is the current version, so there is nothing to write.";
+  if (steps.length > 1)
+    return "All keys are restored in one transaction. If one of them changes first, nothing is written.";
+  const effect = steps[0]?.target === undefined ? "The key is deleted" : "The value is restored";
+  return `${effect}, unless the key changes first.`;
+}
+
+function Obstacle({ offer, transaction, onSide }: OfferProps & { readonly transaction: Transaction }) {
+  const { event, events, size } = transaction;
+  const isComplete = events.length === size;
+  const hasAdvice = event.action !== "expire" && (size !== 1 || (event.prevNode ?? event.node).dir === true);
+  return (
+    <>
+      {offer.obstacle !== obstacleToWhole(transaction) && <SideChoice offer={offer} onSide={onSide} />}
+      <p class="warning">{offer.obstacle}</p>
+      {hasAdvice && (
+        <p class="note">
+          Run <code>kvctl undo {isComplete ? shellWord(commonPath(events) || "/") : "DIR"}</code> as a user
+          who may write all of the keys{!isComplete && ", with a directory that contains them"}. If this is
+          not the last change there, use <code>kvctl rollback</code>.
+        </p>
+      )}
+    </>
+  );
+}
+
+/** Returns the deepest path that is at or above every key. */
+function commonPath(events: readonly KeyEvent[]): string {
+  let path = events[0]?.node.key ?? "";
+  for (const { node } of events) while (!isAtOrBelow(node.key ?? "", path)) path = parentOf(path);
+  return path;
 }

@@ -5,10 +5,11 @@ import { Button } from "../parts/button.tsx";
 import { now } from "../parts/now.ts";
 import { age, number } from "../parts/format.ts";
 import { linkTo } from "../route.ts";
-import { difference, type Parts } from "./difference.ts";
+import { difference } from "./difference.ts";
 import type { Change } from "./feed.ts";
+import { visibleKey, visibleParts, type Parts } from "../parts/whitespace.ts";
 
-/** The key is shown relative to the directory `below`. With `onOpen`, a change to a file gets a button. */
+/** The key is shown relative to the directory `below`. With `onOpen`, the change gets a button. */
 export function ChangeLine(props: {
   readonly change: Change;
   readonly below: string;
@@ -23,14 +24,14 @@ export function ChangeLine(props: {
       <p>
         <span class="mark" />
         <a href={linkTo("keys", key)}>
-          {name}
+          {visibleKey(name)}
           {isDirectory && "/"}
         </a>
         <span class="what">{kind}</span>
         {times > 1 && <span class="times">{number(times)}×</span>}
-        {ageOf !== undefined && <span class="what index">index {number(change.index)}</span>}
+        {ageOf !== undefined && <span class="what index">index {change.index}</span>}
         <time>{whenOf(change, ageOf)}</time>
-        {onOpen !== undefined && !isDirectory && (
+        {onOpen !== undefined && (
           <Button kind="plain" onClick={onOpen}>
             Details
           </Button>
@@ -64,11 +65,7 @@ function Side({ label, parts }: { readonly label: "before" | "after"; readonly p
       <span aria-label={label} role="img">
         {label === "before" ? "−" : "+"}
       </span>{" "}
-      <code>
-        {parts[0]}
-        <mark>{parts[1]}</mark>
-        {parts[2]}
-      </code>
+      <code>{visibleParts(parts)}</code>
     </p>
   );
 }

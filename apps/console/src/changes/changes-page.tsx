@@ -5,14 +5,13 @@ import { Path } from "../keys/heading.tsx";
 import { shellWord } from "../keys/path.ts";
 import { me } from "../session/me.ts";
 import { route } from "../route.ts";
-import { number } from "../parts/format.ts";
 import { Problem } from "../parts/problem.tsx";
 import { useAges } from "../parts/ages.ts";
 import { Button } from "../parts/button.tsx";
 import { ChangeDialog } from "./change-dialog.tsx";
 import { ChangeLine } from "./change-line.tsx";
 import type { Change } from "./feed.ts";
-import { useHistory, type History } from "./history.ts";
+import { useHistory, type Gap, type History } from "./history.ts";
 import type { Row } from "./recent.ts";
 
 const FIRST_ROWS = 200;
@@ -57,15 +56,25 @@ export function ChangesPage() {
       </header>
       <Problem text={history.problem && `Failed to read earlier changes: ${history.problem}`} />
       <ul class="changes">
-        {changes.map((change) => (
-          <ChangeLine
-            key={change.id}
-            change={change}
-            below={key}
-            ageOf={ageOf}
-            onOpen={() => (opened.value = change)}
-          />
-        ))}
+        {withGaps(changes, history).map((row) =>
+          "id" in row ? (
+            <ChangeLine
+              key={row.id}
+              change={row}
+              below={key}
+              ageOf={ageOf}
+              onOpen={() => (opened.value = row)}
+            />
+          ) : (
+            <li key={row.through} class="gap">
+              The server no longer has the{" "}
+              {row.from === row.through
+                ? `change at index ${row.from}`
+                : `changes from index ${row.from} to ${row.through}`}
+              .
+            </li>
+          ),
+        )}
       </ul>
       <HistoryStart history={history} onOlder={showOlder} />
       {opened.value !== null && <ChangeDialog change={opened.value} onClose={() => (opened.value = null)} />}
@@ -73,9 +82,20 @@ export function ChangesPage() {
   );
 }
 
+/** Inserts the gaps between the rows, newest first. A gap before rows that are not shown waits for them. */
+function withGaps(rows: readonly Row[], { gaps, hasOlder }: History): readonly (Row | Gap)[] {
+  const oldestIndex = hasOlder ? (rows.at(-1)?.index ?? 0) : 0;
+  const shown = gaps.filter(({ through }) => through > oldestIndex);
+  return [...rows, ...shown].toSorted((a, b) => indexOf(b) - indexOf(a));
+}
+
+function indexOf(row: Row | Gap): number {
+  return "id" in row ? row.index : row.through;
+}
+
 /** Offers older changes, or states where the server's history starts. */
 function HistoryStart({ history, onOlder }: { readonly history: History; readonly onOlder: () => void }) {
-  const { changes, isLoading, hasOlder, startIndex, problem } = history;
+  const { changes, isLoading, hasOlder, startIndex, gaps, problem } = history;
   if (hasOlder) {
     return (
       <p class="buttons">
@@ -90,19 +110,18 @@ function HistoryStart({ history, onOlder }: { readonly history: History; readonl
   if (startIndex === 1)
     return (
       <p class="note">
-        {changes.length === 0
+        {changes.length + gaps.length === 0
           ? "No changes yet. They appear here as they happen."
           : "There are no earlier changes."}
       </p>
     );
   return (
     <p class="note">
-      The server's history starts at index {number(startIndex)}.
+      The server's history starts at index {startIndex}.
       {me.value?.isGateway === false && (
         <>
           {" "}
-          To look further back, run{" "}
-          <code>kvctl history --data-dir DIR {shellWord(route.value.key || "/")}</code> on a member.
+          To look further back, run <code>kvctl history {shellWord(route.value.key || "/")}</code> as root.
         </>
       )}
     </p>

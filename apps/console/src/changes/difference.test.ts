@@ -18,9 +18,9 @@ test("marks the part in which two strings differ", () => {
   ]);
 });
 
-test("truncates a long diff and keeps it on one line", () => {
+test("truncates a long diff and keeps its whitespace", () => {
   const [, now] = difference("", `a\n\tb${"x".repeat(1_000)}`);
 
   expect(now[1].length).toBeLessThan(210);
-  expect(now[1]).toMatch(/^a bx+…$/);
+  expect(now[1]).toMatch(/^a\n\tbx+…$/);
 });

@@ -1,12 +1,11 @@
 // Computes a one-line diff of two strings, with a little context.
 
+import type { Parts } from "../parts/whitespace.ts";
+
 const AROUND_UNITS = 12;
 const LINE_UNITS = 200;
 
-/** A string split into common prefix, changed part and common suffix. */
-export type Parts = readonly [before: string, middle: string, after: string];
-
-/** Trims both strings to the part that differs, and collapses whitespace into single spaces. */
+/** Splits both strings into the end of the common prefix, the part that differs, and the start of the common suffix. */
 export function difference(old: string, now: string): readonly [old: Parts, now: Parts] {
   const shortest = Math.min(old.length, now.length);
   let start = 0;
@@ -23,12 +22,9 @@ export function difference(old: string, now: string): readonly [old: Parts, now:
 function partsOf(text: string, start: number, end: number): Parts {
   const from = Math.max(0, start - AROUND_UNITS);
   const before = (from > 0 ? "…" : "") + text.slice(from, start);
-  const middle =
-    end - start > LINE_UNITS ? `${text.slice(start, start + LINE_UNITS)}…` : text.slice(start, end);
-  const after = text.slice(end, end + LINE_UNITS);
-  return [onOneLine(before), onOneLine(middle), onOneLine(after)];
+  return [before, shortened(text.slice(start, end)), shortened(text.slice(end))];
 }
 
-function onOneLine(text: string): string {
-  return text.replace(/\s+/g, " ");
+function shortened(text: string): string {
+  return text.length > LINE_UNITS ? `${text.slice(0, LINE_UNITS)}…` : text;
 }

@@ -146,5 +146,5 @@ function cut(node: EventNode | undefined): string | null {
   const value = node?.valueBase64 === undefined ? node?.value : "(binary)";
   if (value === undefined || value.length <= SHOWN_UNITS) return value ?? null;
   const copy: string = JSON.parse(JSON.stringify(value.slice(0, SHOWN_UNITS)));
-  return copy;
+  return `${copy}…`;
 }

@@ -8,7 +8,6 @@ import { watchedDirectories } from "../live/patterns.ts";
 import { watch, type WatchMessage } from "../live/watch.ts";
 import { ApiError, requestJson } from "../session/api.ts";
 import { me, type Me } from "../session/me.ts";
-import type { Change } from "./feed.ts";
 import { RecentChanges, type Grouping, type Row } from "./recent.ts";
 
 /** The server reads only forwards. A read covers this many indexes, and is widened until it finds enough rows. */
@@ -16,6 +15,12 @@ const FIRST_SPAN = 2_000;
 const SPAN_FACTOR = 16;
 
 const INTERRUPTED = "The response was interrupted.";
+
+/** Indexes within the history whose changes the server has lost. */
+export interface Gap {
+  readonly from: number;
+  readonly through: number;
+}
 
 /** The state of {@link useHistory}. */
 export interface History {
@@ -25,6 +30,8 @@ export interface History {
   readonly hasOlder: boolean;
   /** The oldest index that the server retains, if the read has reached it. */
   readonly startIndex: number;
+  /** The gaps after `startIndex`, oldest first. */
+  readonly gaps: readonly Gap[];
   readonly isLoading: boolean;
   readonly problem: string | null;
 }
@@ -35,6 +42,7 @@ export function useHistory(key: string, grouping: Grouping, limit: number): Hist
     changes: [],
     hasOlder: false,
     startIndex: 1,
+    gaps: [],
     isLoading: true,
     problem: null,
   });
@@ -48,7 +56,7 @@ export function useHistory(key: string, grouping: Grouping, limit: number): Hist
     const newRows = (): RecentChanges => new RecentChanges(key, grouping, limit);
     const early: KeyEvent[] = [];
     let receive = (events: readonly KeyEvent[]): void => events.forEach((event) => early.push(event));
-    const follow = ({ rows, through, startIndex }: Past, problem: string | null): void => {
+    const follow = ({ rows, through, startIndex, gaps }: Past, problem: string | null): void => {
       if (loading.signal.aborted) return;
       const show = (): void => update({ changes: rows.changes, hasOlder: rows.isTruncated });
       receive = (events) => {
@@ -57,13 +65,13 @@ export function useHistory(key: string, grouping: Grouping, limit: number): Hist
       };
       receive(early.splice(0));
       show();
-      update({ startIndex, isLoading: false, problem });
+      update({ startIndex, gaps, isLoading: false, problem });
     };
     listen({ restart: () => void reloads.value++, changed: (events) => receive(events) }, loading.signal);
     update({ isLoading: true });
     readPast(key, newRows, loading.signal).then(
       (past) => follow(past, null),
-      (error: unknown) => follow({ rows: newRows(), through: 0, startIndex: 1 }, messageOf(error)),
+      (error: unknown) => follow({ rows: newRows(), through: 0, startIndex: 1, gaps: [] }, messageOf(error)),
     );
     return () => loading.abort();
   }, [key, grouping, limit, reloads.value]);
@@ -75,35 +83,34 @@ interface Past {
   readonly rows: RecentChanges;
   readonly through: number;
   readonly startIndex: number;
+  readonly gaps: readonly Gap[];
 }
 
-async function readPast(key: string, newRows: () => RecentChanges, signal: AbortSignal): Promise<Past> {
+/** Reads backwards until the rows are full or the history ends. */
+export async function readPast(
+  key: string,
+  newRows: () => RecentChanges,
+  signal: AbortSignal,
+): Promise<Past> {
   const { index }: Me = await requestJson("/ui/api/me", { signal });
-  for (let span = FIRST_SPAN; ; span *= SPAN_FACTOR) {
+  for (let span = FIRST_SPAN; ;) {
     const from = Math.max(1, index - span);
-    const past = { rows: newRows(), through: 0, startIndex: 1 };
+    const rows = newRows();
+    const gaps: Gap[] = [];
+    let through = 0;
     for await (const message of watchReadable(key, from, signal)) {
-      if (message.type === "gap") past.startIndex = message.index + 1;
-      if (message.type === "changes") past.rows.add(message.events, null);
-      past.through = message.index;
+      if (message.type === "gap") {
+        const adjacent = gaps.at(-1)?.through === message.from - 1 ? gaps.pop() : undefined;
+        gaps.push({ from: adjacent?.from ?? message.from, through: message.index });
+      }
+      if (message.type === "changes") rows.add(message.events, null);
+      through = message.index;
       if (message.index >= index) break;
     }
-    if (from === 1 || past.startIndex > 1 || past.rows.isTruncated) return past;
-  }
-}
-
-/** Reads the whole event of a change whose values were truncated. Resolves to it or to an error message. */
-export async function loadEvent({ key, index }: Change, signal: AbortSignal): Promise<KeyEvent | string> {
-  try {
-    for await (const message of watchReadable(key, index, signal)) {
-      const events = message.type === "changes" ? message.events : [];
-      const event = events.find(({ node }) => node.key === key && node.modifiedIndex === index);
-      if (event !== undefined) return event;
-      if (message.type === "gap" || message.index >= index) break;
-    }
-    return "The server no longer has the values of this change, so it cannot be shown or reverted.";
-  } catch (error) {
-    return messageOf(error);
+    const start = gaps[0]?.from === 1 ? gaps.shift() : undefined;
+    if (from === 1 || rows.isTruncated) return { rows, through, startIndex: (start?.through ?? 0) + 1, gaps };
+    // A gap at the first index is either the start of the history or one evicted change with older ones before it.
+    span = gaps[0]?.from === from ? index : span * SPAN_FACTOR;
   }
 }
 
@@ -114,6 +121,7 @@ function watchReadable(key: string, from: number, signal: AbortSignal): AsyncGen
   return watch(recursive ? directories : [key], { from, recursive, signal });
 }
 
-function messageOf(error: unknown): string {
+/** Describes a failed read. A stream that breaks throws the browser's own error. */
+export function messageOf(error: unknown): string {
   return error instanceof ApiError ? error.message : INTERRUPTED;
 }

@@ -1,53 +1,143 @@
-// Reverts a change by compare-and-swap, with the same writes and undo actions as the editor.
+// Restores the versions from before or after a change, if its keys are still as the user saw them. One key is written
+// like in the editor, which needs no feature level and offers an undo. Several keys are written in one transaction.
 
-import { isOwned, NOT_RESTORED } from "../holders/ownership.ts";
+import { isOwned, isQueueItem, NOT_RESTORED } from "../holders/ownership.ts";
 import { isRemoval } from "../keys/names.ts";
 import { expiryOf, isSameContent, readNodes, valueOf, type Expiry, type StoredValue } from "../keys/value.ts";
 import { createValue, deleteValue, replaceValue, whileSame } from "../keys/writes.ts";
 import type { EventNode, KeyEvent } from "../live/messages.ts";
-import { ApiError, Code } from "../session/api.ts";
+import { count } from "../parts/format.ts";
+import { notify } from "../parts/notice.ts";
+import { ApiError, Code, requestJson } from "../session/api.ts";
+import { keyField, valueField } from "../session/wire.ts";
 
-/** Returns why an event cannot be reverted, or null if it can. */
-export function obstacleToRevert({ action, node, prevNode }: KeyEvent, nowMs: number): string | null {
-  if (node.dir === true || prevNode?.dir === true) return "A change to a directory cannot be reverted.";
-  if (action === "expire") return "An expiry cannot be reverted.";
-  if (prevNode !== undefined && isOwned(prevNode)) return NOT_RESTORED;
-  if (isOwned(node))
-    return "This key belongs to a lock, election or queue claim. To release it, delete the key.";
-  // If the key still has a TTL, the revert keeps that one.
-  const hasExpired = prevNode !== undefined && (ttlLeft(prevNode, nowMs) ?? 1) <= 0;
-  return hasExpired && (isRemoval({ action, node }) || node.expiration === undefined)
-    ? "The previous value's TTL has expired, so it cannot be restored."
+const TXN_BODY_MAX_BYTES = 1_048_576;
+
+/** One of the two versions of a change. */
+export type Side = "before" | "after";
+
+/** What a restore does to one key. A node is undefined if the key does not exist. */
+export interface Step {
+  readonly key: string;
+  readonly event: KeyEvent;
+  readonly current: EventNode | undefined;
+  readonly target: EventNode | undefined;
+}
+
+/** Returns the key's node on one side of an event, or undefined if the key did not exist. */
+export function versionOf(event: KeyEvent, side: Side): EventNode | undefined {
+  if (side === "before") return event.prevNode;
+  return isRemoval(event) ? undefined : event.node;
+}
+
+/** Returns a step for each event. `nodes` are the keys that exist now. */
+export function stepsOf(events: readonly KeyEvent[], nodes: readonly EventNode[], side: Side): Step[] {
+  return events.map((event) => {
+    const { key = "" } = event.node;
+    return { key, event, current: nodes.find((node) => node.key === key), target: versionOf(event, side) };
+  });
+}
+
+/** Reports whether the key differs from the target. */
+export function isNeeded({ current, target }: Step): boolean {
+  return !isSameState(current, target);
+}
+
+/** Returns why the steps cannot be applied, or null if they can. */
+export function obstacleTo(steps: readonly Step[], nowMs: number): string | null {
+  const obstacle = steps.map((step) => obstacleToStep(step, nowMs)).find((text) => text !== null);
+  if (obstacle !== undefined) return obstacle;
+  return steps.length > 1 && new Blob([JSON.stringify(txnOf(steps))]).size > TXN_BODY_MAX_BYTES
+    ? "The values are too large for one transaction."
+    : null;
+}
+
+function obstacleToStep(step: Step, nowMs: number): string | null {
+  const { event, current, target } = step;
+  if (event.node.dir === true || event.prevNode?.dir === true)
+    return "The console cannot revert a change to a directory.";
+  if (event.action === "expire") return "An expiry cannot be reverted.";
+  if (!isNeeded(step)) return null;
+  if (current?.dir === true) return "A directory has replaced the key.";
+  if (target !== undefined && isOwned(target)) return NOT_RESTORED;
+  if (current !== undefined && isOwned(current))
+    return "The key belongs to a lock, election or queue claim. To release it, delete the key.";
+  // If the key still has a TTL, the restore keeps that one.
+  return target !== undefined && (ttlLeft(target, nowMs) ?? 1) <= 0 && current?.expiration === undefined
+    ? "The value's TTL has expired, so it cannot be restored."
+    : null;
+}
+
+/** Returns what a step does besides the value, which the user must know before confirming, or null. */
+export function warningOf(step: Step): string | null {
+  const { key, current, target } = step;
+  if (!isNeeded(step)) return null;
+  if (target === undefined)
+    return isQueueItem(key) ? "is deleted. If it is a queue item, its job never runs." : null;
+  if (target.lease !== undefined) return `is restored with its lease ${target.lease}, and expires with it.`;
+  if (target.expiration !== undefined)
+    return current?.expiration === undefined
+      ? "is restored with its remaining TTL."
+      : "keeps its current TTL.";
+  if ((current?.expiration ?? current?.lease) !== undefined) return "no longer expires.";
+  return current === undefined && isQueueItem(key)
+    ? "is created again. If it is a queue item, its job runs again."
     : null;
 }
 
 /**
- * Restores the state before `event`, if the key is still as the event left it. Nothing is written once `gone`
- * is aborted.
+ * Applies all steps or none. Nothing is written once `gone` is aborted.
  *
- * @throws {ApiError} with code 101 if the key has changed since
+ * @throws {ApiError} with code 101 if a key differs from its step's `current`
  */
-export async function revert(event: KeyEvent, gone: AbortSignal): Promise<void> {
-  const { node, prevNode } = event;
-  const key = node.key ?? "";
-  // Compare the content rather than the index: a TTL refresh or the revert of a later change alters only that.
-  const [current] = (await readNodes([key], new AbortController().signal)).nodes;
-  if (gone.aborted) return;
-  const obstacle = obstacleToRevert(event, Date.now());
-  if (obstacle !== null) throw new ApiError(0, 0, obstacle);
-  if (isRemoval(event) ? current !== undefined : current === undefined || !isSameState(current, node))
-    throw new ApiError(0, Code.CompareFailed, "The key has changed.");
-  if (prevNode === undefined) return deleteValue(valueOf(current ?? node));
-  const { bytes, text } = valueOf(prevNode);
-  if (current === undefined) return createValue(key, bytes ?? text, restoredExpiry(prevNode, null));
-  return whileSame(valueOf(current), (now) =>
-    replaceValue(now, bytes ?? text, restoredExpiry(prevNode, now)),
+export async function restore(shown: readonly Step[], gone: AbortSignal): Promise<void> {
+  // Compare the content rather than the index, which a TTL refresh also changes.
+  const { nodes } = await readNodes(
+    shown.map(({ key }) => key),
+    new AbortController().signal,
   );
+  if (gone.aborted) return;
+  const steps = shown.map((step) => ({ ...step, current: nodes.find(({ key }) => key === step.key) }));
+  if (steps.some(({ current }, at) => !isSameState(current, shown[at]?.current)))
+    throw new ApiError(0, Code.CompareFailed, "A key has changed.");
+  const obstacle = obstacleTo(steps, Date.now());
+  if (obstacle !== null) throw new ApiError(0, 0, obstacle);
+  if (steps.length === 1 && steps[0] !== undefined) return restoreKey(steps[0]);
+  await requestJson("/kv/txn", { method: "POST", json: txnOf(steps) });
+  notify(`Restored ${count(steps.filter(isNeeded).length, "key")}.`);
 }
 
-function isSameState(a: EventNode, b: EventNode): boolean {
+async function restoreKey({ key, current, target }: Step): Promise<void> {
+  if (target === undefined) return current && deleteValue(valueOf(current));
+  const { bytes, text } = valueOf(target);
+  if (current === undefined) return createValue(key, bytes ?? text, restoredExpiry(target, null));
+  return whileSame(valueOf(current), (now) => replaceValue(now, bytes ?? text, restoredExpiry(target, now)));
+}
+
+function txnOf(steps: readonly Step[]): object {
+  const checks = steps.map(({ key, current }) => ({
+    ...keyField(key),
+    ...(current === undefined ? { exists: false } : { modifiedIndex: current.modifiedIndex }),
+  }));
+  const writes = steps.filter(isNeeded).map(({ key, current, target }) => {
+    if (target === undefined) return { op: "delete", ...keyField(key) };
+    const { value = "", valueBase64 } = target;
+    const expiry = restoredExpiry(target, current === undefined ? null : valueOf(current));
+    const content = valueBase64 === undefined ? valueField(value) : { valueBase64 };
+    return {
+      op: "set",
+      ...keyField(key),
+      ...content,
+      ...(typeof expiry === "number" ? { ttl: expiry } : expiry),
+    };
+  });
+  return { checks, writes };
+}
+
+function isSameState(a: EventNode | undefined, b: EventNode | undefined): boolean {
+  if (a === undefined || b === undefined) return a === b;
   const hasSameExpiry = a.lease === b.lease && (a.expiration === undefined) === (b.expiration === undefined);
-  return a.dir !== true && hasSameExpiry && isSameContent(valueOf(a), valueOf(b));
+  return (a.dir === true) === (b.dir === true) && hasSameExpiry && isSameContent(valueOf(a), valueOf(b));
 }
 
 /** If both values have a TTL, the current one is kept, because the client that refreshes it relies on it. */

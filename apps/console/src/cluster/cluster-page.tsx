@@ -45,8 +45,8 @@ export function ClusterPage() {
         ))}
       </div>
       <dl class="figures">
-        <Metric name="Term" value={number(best?.term ?? 0)} />
-        <Metric name="Commit index" value={number(best?.commit ?? 0)} />
+        <Metric name="Term" value={String(best?.term ?? 0)} />
+        <Metric name="Commit index" value={String(best?.commit ?? 0)} />
         <Metric name="Watchers on this member" value={number(view.watchers)} />
         <Metric name="Cluster ID" value={view.clusterId} />
         <Metric name="Served by" value={responder === undefined ? view.answeredBy : memberName(responder)} />

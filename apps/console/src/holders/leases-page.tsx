@@ -14,6 +14,7 @@ import { Code, request } from "../session/api.ts";
 import { me } from "../session/me.ts";
 import { keyFromBase64 } from "../session/wire.ts";
 import { Remaining, TitleBar, useSelection } from "./listing.tsx";
+import { visible, visibleKey } from "../parts/whitespace.ts";
 
 const PAGE_ROWS = 50;
 
@@ -63,12 +64,12 @@ export function LeasesPage() {
                 <td>
                   <code>{id}</code>
                 </td>
-                <td>{owner ?? <span class="soft">none</span>}</td>
+                <td>{owner == null ? <span class="soft">none</span> : visible(owner)}</td>
                 <td>
                   {firstKey === undefined ? (
                     <span class="soft">{keyCount === 0 ? "none" : "a very long key"}</span>
                   ) : (
-                    <a href={linkTo("keys", firstKey)}>{firstKey}</a>
+                    <a href={linkTo("keys", firstKey)}>{visibleKey(firstKey)}</a>
                   )}
                   {keyCount > 1 && (
                     <Button onClick={() => (opened.value = { id, isRevoking: false })}>
@@ -136,7 +137,7 @@ function LeaseDialog(props: {
       <ul class="preview key-list">
         {keys?.map((key) => (
           <li key={key}>
-            <a href={linkTo("keys", key)}>{key}</a>
+            <a href={linkTo("keys", key)}>{visibleKey(key)}</a>
           </li>
         ))}
       </ul>

@@ -14,6 +14,8 @@ import { ApiError, Code } from "../session/api.ts";
 import { mayWrite } from "../session/me.ts";
 import { ListingHeader, Remaining, useListing, type HeldKey } from "./listing.tsx";
 import { DELETION_EFFECTS, labelOf } from "./ownership.ts";
+import { PREVIEW_UNITS } from "../keys/directories.ts";
+import { visible, visibleKey } from "../parts/whitespace.ts";
 
 const PAGE_LOCKS = 20;
 
@@ -38,6 +40,13 @@ export function LocksPage() {
       {data?.locks.map((lock) => (
         <LockTable key={lock.key} lock={lock} atMs={atMs} ageOf={ageOf} onChange={reload} />
       ))}
+      {data !== null && data.total > 0 && (
+        <p class="note">
+          The label of <code>kvctl lock</code> is <code>HOST:PID</code>. A program names its host and process
+          in the <code>label</code> option of <code>lock()</code>. In an election, the label is the
+          candidate's value.
+        </p>
+      )}
     </main>
   );
 }
@@ -58,7 +67,7 @@ function LockTable(props: {
   return (
     <section>
       <h2>
-        <a href={linkTo("keys", lock.key)}>{lock.key}</a>
+        <a href={linkTo("keys", lock.key)}>{visibleKey(lock.key)}</a>
         <span class="soft">{count(lock.keyCount - 1, "waiter")}</span>
       </h2>
       <Table
@@ -71,10 +80,10 @@ function LockTable(props: {
           <tr key={held.key}>
             <td>{at === 0 ? <span class="holder">Holder</span> : `Waiter ${at}`}</td>
             <td>
-              <code class="side">{labelOf(held.value) || "–"}</code>
+              <Label value={held.value} />
             </td>
             <td class="figure">
-              <a href={linkTo("keys", held.key)}>{nameOf(held.key).replace(/^0+(?=\d)/, "")}</a>
+              <a href={linkTo("keys", held.key)}>{visible(nameOf(held.key).replace(/^0+(?=\d)/, ""))}</a>
             </td>
             <td class="figure">{ageOf(held.createdIndex) ?? "–"}</td>
             <Remaining of={held} atMs={atMs} />
@@ -91,7 +100,7 @@ function LockTable(props: {
       {omittedCount > 0 && <p class="note">and {count(omittedCount, "more waiter")}</p>}
       {deleting !== undefined && (
         <FormDialog
-          title={`Delete the ${role}'s key of ${lock.key}?`}
+          title={[`Delete the ${role}'s key of `, visibleKey(lock.key), "?"]}
           action="Delete"
           isDanger
           submit={(_, gone) => problemOf(() => deleteKey(deleting, gone).then(onChange))}
@@ -102,6 +111,12 @@ function LockTable(props: {
       )}
     </section>
   );
+}
+
+function Label({ value }: { readonly value: string }) {
+  const label = labelOf(value);
+  if (label === "") return <span class="soft">none</span>;
+  return <code class="side">{visible(value.length < PREVIEW_UNITS ? label : `${label}…`)}</code>;
 }
 
 async function deleteKey({ key, value }: HeldKey, gone: AbortSignal): Promise<void> {

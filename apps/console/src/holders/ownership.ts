@@ -19,11 +19,21 @@ export function ownershipOf(
   expires: boolean,
 ): Ownership | null {
   const id = UUID.exec(value instanceof Uint8Array ? new TextDecoder().decode(value) : (value ?? ""))?.[0];
-  if (id === undefined) return null;
+  if (id === undefined || !expires) return null;
+  if (id.endsWith("/")) return /\/\d{20}$/.test(key) ? "lock" : null;
   // A claim is named after its item, which need not be an in-order key.
-  if (!id.endsWith("/")) return expires && /\/claims\/[^/]+$/.test(key) ? "claim" : null;
-  // A queue's item may have any value, but does not expire. A leased lock has no TTL in older exports.
-  return /\/\d+$/.test(key) && (expires || !/\/items\/\d+$/.test(key)) ? "lock" : null;
+  return /\/claims\/[^/]+$/.test(key) ? "claim" : null;
+}
+
+/** Reports whether an exported key held a lock or a claim. A leased lock has no TTL in older exports. */
+export function wasOwned(key: string, value: string | Uint8Array | null, hasTtl: boolean): boolean {
+  const ownership = ownershipOf(key, value, true);
+  return hasTtl ? ownership !== null : ownership === "lock" && !isQueueItem(key);
+}
+
+/** Reports whether a key is where a queue keeps its items, which may have any name and value. */
+export function isQueueItem(key: string): boolean {
+  return /\/items\/[^/]+$/.test(key);
 }
 
 /** Reports whether a node of an event holds a lock or a claim. */

@@ -9,6 +9,9 @@ import { Problem } from "../parts/problem.tsx";
 import { Pager, Table } from "../parts/table.tsx";
 import { linkTo, route } from "../route.ts";
 import { ListingHeader, Remaining, useListing, type HeldKey } from "./listing.tsx";
+import type { ComponentChildren } from "preact";
+import { PREVIEW_UNITS } from "../keys/directories.ts";
+import { visible, visibleKey, visibleStart } from "../parts/whitespace.ts";
 
 const PAGE_ROWS = 50;
 const DEPARTURES_SHOWN = 20;
@@ -48,10 +51,10 @@ export function ServicesPage() {
                     </a>
                   </td>
                   <td>
-                    <a href={linkTo("keys", instance.key)}>{nameOf(instance.key)}</a>
+                    <a href={linkTo("keys", instance.key)}>{visible(nameOf(instance.key))}</a>
                   </td>
                   <td>
-                    <code class="side">{instance.value}</code>
+                    <code class="side">{visibleStart(instance.value, PREVIEW_UNITS)}</code>
                   </td>
                   <td class="figure">{ageOf(instance.createdIndex) ?? "–"}</td>
                   <Remaining of={instance} atMs={atMs} />
@@ -82,7 +85,7 @@ function ServiceCounts({ data }: { readonly data: Instances }) {
 }
 
 function Departures({ ageOf }: { readonly ageOf: AgeOf }) {
-  const { changes, isLoading, problem } = useHistory(route.value.key, "removals", DEPARTURES_SHOWN);
+  const { changes, isLoading, problem, gaps } = useHistory(route.value.key, "removals", DEPARTURES_SHOWN);
   return (
     <section class="departures" aria-labelledby="departures">
       <h2 id="departures">Recent departures</h2>
@@ -90,6 +93,7 @@ function Departures({ ageOf }: { readonly ageOf: AgeOf }) {
       {changes.length === 0 && problem === null && (
         <p class="note">{isLoading ? "Loading…" : "The server's history has none."}</p>
       )}
+      {gaps.length > 0 && <p class="warning">The server's history has gaps, so departures may be missing.</p>}
       <ul class="changes">
         {changes.map((change) => (
           <li key={change.key} class={`change ${change.kind}`}>
@@ -101,10 +105,10 @@ function Departures({ ageOf }: { readonly ageOf: AgeOf }) {
               </a>
               {change.times > 1 && <span class="times">{number(change.times)}×</span>}
               <span class="what">{change.kind}</span>
-              <time>{whenOf(change, ageOf) ?? `index ${number(change.index)}`}</time>
+              <time>{whenOf(change, ageOf) ?? `index ${change.index}`}</time>
             </p>
             <p class="side">
-              <code>{change.before}</code>
+              <code>{visible(change.before ?? "")}</code>
             </p>
           </li>
         ))}
@@ -114,6 +118,6 @@ function Departures({ ageOf }: { readonly ageOf: AgeOf }) {
 }
 
 /** Returns a key's path below the page's directory, or the name of that directory itself. */
-function relative(key: string): string {
-  return key.slice(route.value.key.length + 1) || nameOf(key) || "/";
+function relative(key: string): ComponentChildren {
+  return visibleKey(key.slice(route.value.key.length + 1) || nameOf(key) || "/");
 }

@@ -11,6 +11,7 @@ import { requestJson } from "../session/api.ts";
 import { encodeKey, nameOf, parentOf } from "./path.ts";
 import { expiryOf, type StoredValue } from "./value.ts";
 import { deleteDirectory, deleteValue, problemOf } from "./writes.ts";
+import { visible } from "../parts/whitespace.ts";
 
 export function DeleteValueDialog(props: { readonly value: StoredValue; readonly onClose: () => void }) {
   const { value, onClose } = props;
@@ -21,7 +22,7 @@ export function DeleteValueDialog(props: { readonly value: StoredValue; readonly
     });
   return (
     <FormDialog
-      title={`Delete ${nameOf(value.key)}?`}
+      title={["Delete ", visible(nameOf(value.key)), "?"]}
       action="Delete"
       isDanger
       submit={submit}
@@ -60,6 +61,8 @@ export function DeleteDirectoryDialog(props: { readonly path: string; readonly o
   const { path, onClose } = props;
   const inside = useSignal<Count | null>(null);
   const name = nameOf(path);
+  // A tab or a newline cannot be typed into the field.
+  const typed = name.trim() || name;
   const fetchCount = (): Promise<Count> => requestJson(`/ui/api/count${encodeKey(path)}/`);
   useEffect(() => void problemOf(async () => void (inside.value = await fetchCount())), []);
   const submit = async (_: object, gone: AbortSignal): Promise<string | null> => {
@@ -80,11 +83,11 @@ export function DeleteDirectoryDialog(props: { readonly path: string; readonly o
   };
   return (
     <FormDialog
-      title={`Delete ${name} and its contents?`}
+      title={["Delete ", visible(name), " and its contents?"]}
       action="Delete"
       isDanger
-      fields={[{ name: "name", label: `Type ${name} to confirm` }]}
-      isDisabled={(values) => inside.value === null || values["name"] !== name}
+      fields={[{ name: "name", label: `Type ${typed} to confirm` }]}
+      isDisabled={(values) => inside.value === null || ![name, typed].includes(values["name"] ?? "")}
       submit={submit}
       onClose={onClose}
     >

@@ -21,6 +21,7 @@ import { isJson } from "./json.ts";
 import type { Shown } from "./shown.ts";
 import type { StoredValue } from "./value.ts";
 import { Facts } from "./value-view.tsx";
+import { visible, visibleStart } from "../parts/whitespace.ts";
 
 /** The maximum length shown of a conflicting value. */
 const CONFLICT_VALUE_UNITS = 200_000;
@@ -105,6 +106,11 @@ export function Editor({ draft, now }: { readonly draft: Draft; readonly now: Sh
           />
         </div>
       </div>
+      {text !== text.trim() && (
+        <p class="note">
+          The value has outer whitespace: <code>{visible(text, (content) => content && "…")}</code>
+        </p>
+      )}
       {isBroken && <p class="warning">This is not valid JSON. It will be saved as typed.</p>}
       {conflicting === null && <Problem text={problem} />}
       <p class="buttons">
@@ -136,10 +142,7 @@ function ConflictingValue({ before, now }: { readonly before: StoredValue; reado
   return (
     <>
       <Diff before={before.text} after={now.text} />
-      <pre class="theirs">
-        {now.text.slice(0, CONFLICT_VALUE_UNITS)}
-        {now.text.length > CONFLICT_VALUE_UNITS && "…"}
-      </pre>
+      <pre class="theirs">{visibleStart(now.text, CONFLICT_VALUE_UNITS)}</pre>
     </>
   );
 }

@@ -9,6 +9,7 @@ import { linkTo } from "../route.ts";
 import { PREVIEW_UNITS, type Directory } from "./directories.ts";
 import { readNodes, type ReadResult } from "./value.ts";
 import { describeError } from "./writes.ts";
+import { visible, visibleStart } from "../parts/whitespace.ts";
 
 /** One transaction reads a page's values, and a transaction has at most 128 reads. */
 const PAGE_ROWS = 100;
@@ -67,10 +68,10 @@ function Table(
       {rows.map((name) => (
         <li key={name}>
           <a href={linkTo("keys", `${path}/${name}`)}>
-            {name}
+            {visible(name)}
             {found.names.isDirectory(name) && "/"}
           </a>
-          <code>{preview(name)?.slice(0, PREVIEW_UNITS).replace(/\s+/g, " ")}</code>
+          <code>{visibleStart(preview(name) ?? "", PREVIEW_UNITS)}</code>
         </li>
       ))}
     </ul>

@@ -5,6 +5,7 @@ import { copy } from "../parts/clipboard.ts";
 import { Icon } from "../parts/icon.tsx";
 import { linkTo, type Page } from "../route.ts";
 import { shellWord } from "./path.ts";
+import { visible } from "../parts/whitespace.ts";
 
 export function Path({ path, page = "keys" }: { readonly path: string; readonly page?: Page }) {
   const parts = path.split("/").slice(1);
@@ -17,9 +18,9 @@ export function Path({ path, page = "keys" }: { readonly path: string; readonly 
         <>
           {at > 0 && <span class="slash">/</span>}
           {at === parts.length - 1 ? (
-            <b>{part}</b>
+            <b>{visible(part)}</b>
           ) : (
-            <a href={linkTo(page, `/${parts.slice(0, at + 1).join("/")}`)}>{part}</a>
+            <a href={linkTo(page, `/${parts.slice(0, at + 1).join("/")}`)}>{visible(part)}</a>
           )}
         </>
       ))}

@@ -13,6 +13,7 @@ import { parentOf } from "./path.ts";
 import { refresh, shown, type Shown } from "./shown.ts";
 import { Tree } from "./tree.tsx";
 import { ValueView } from "./value-view.tsx";
+import { visibleKey, visibleStart } from "../parts/whitespace.ts";
 
 const LIVE_LIMIT = 30;
 const DENIED = "You do not have permission to read this key.";
@@ -57,7 +58,7 @@ function Content({ now }: { readonly now: Shown }) {
           </p>
           {now.last?.bytes === null && now.last.text !== "" && (
             <div class="value plain gone">
-              <pre>{now.last.text.slice(0, 10_000)}</pre>
+              <pre>{visibleStart(now.last.text, 10_000)}</pre>
             </div>
           )}
         </>
@@ -81,7 +82,7 @@ function LivePanel({ directory }: { readonly directory: string }) {
   return (
     <aside class="live" aria-label="Changes">
       <h2>
-        Changes in <a href={linkTo("changes", directory)}>{directory === "" ? "/" : directory}</a>
+        Changes in <a href={linkTo("changes", directory)}>{visibleKey(directory || "/")}</a>
       </h2>
       {changes.length === 0 ? (
         <p class="note">{emptyFeedText()}</p>

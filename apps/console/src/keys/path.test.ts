@@ -18,6 +18,7 @@ test("leaves invalid percent escapes unchanged", () => {
 
 test.each([
   ["/config/web", Buffer.from("/config/web")],
+  ["/ a\u00a0/\tb\r\n", Buffer.from("/ a\u00a0/\tb\r\n")],
   ["/it's $HOME\\n/ü", Buffer.from("/it's $HOME\\n/ü")],
   [
     "/it's caf\udce9a\\n/ü",

@@ -2,6 +2,7 @@
 // surrogates U+DC80 to U+DCFF, so that every key can be opened.
 
 const STRAY_BYTE_BASE = 0xdc00;
+const ESCAPED = /\p{Surrogate}|[^\S ]/gu;
 
 /** Percent-encodes each part of a key, for URLs and fragments. */
 export function encodeKey(key: string): string {
@@ -43,13 +44,15 @@ function decodeBytes(escapes: string): string {
   return text;
 }
 
-/** Quotes a key as one shell word. Invalid bytes use the `$'\xNN'` syntax of bash and zsh. */
+/** Quotes a key as one shell word. Invalid bytes and whitespace other than spaces use the `$'\xNN'` syntax of bash and zsh. */
 export function shellWord(key: string): string {
   if (/^[\w/.:@%+=,-]+$/.test(key)) return key;
-  if (key.isWellFormed()) return `'${key.replaceAll("'", String.raw`'\''`)}'`;
-  const escaped = key.replaceAll(/[\\']/g, String.raw`\$&`).replaceAll(/\p{Surrogate}/gu, (stray) => {
-    return String.raw`\x${(stray.charCodeAt(0) - STRAY_BYTE_BASE).toString(16)}`;
-  });
+  if (key.search(ESCAPED) < 0) return `'${key.replaceAll("'", String.raw`'\''`)}'`;
+  const escaped = key.replaceAll(/[\\']/g, String.raw`\$&`).replaceAll(ESCAPED, (character) =>
+    encodeKey(character)
+      .toLowerCase()
+      .replaceAll("%", String.raw`\x`),
+  );
   return `$'${escaped}'`;
 }
 

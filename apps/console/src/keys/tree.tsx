@@ -11,6 +11,7 @@ import { drafts, hasChanged } from "./drafts.ts";
 import { Layout, type Run } from "./layout.ts";
 import { nameOf, parentOf } from "./path.ts";
 import { shown } from "./shown.ts";
+import { visible } from "../parts/whitespace.ts";
 
 const ROW_PX = 28;
 /** Browsers limit element height to about 17 million pixels. Above this height, scrolling is scaled. */
@@ -125,13 +126,13 @@ export function Tree() {
     event.preventDefault();
   };
 
-  const visible: { row: number; run: Run; key: string }[] = [];
+  const inView: { row: number; run: Run; key: string }[] = [];
   for (let row = first; row < last; row++) {
     const run = layout.value.runAt(row);
     const key = keyAt(row);
-    if (run !== undefined && key !== null) visible.push({ row, run, key });
+    if (run !== undefined && key !== null) inView.push({ row, run, key });
   }
-  const isActiveSeen = visible.some(({ key }) => key === active.value);
+  const isActiveSeen = inView.some(({ key }) => key === active.value);
   return (
     <div
       ref={element}
@@ -144,7 +145,7 @@ export function Tree() {
       onScroll={(event) => (scrollPx.value = event.currentTarget.scrollTop)}
     >
       <div class="rows" role="presentation" style={{ height: `${heightPx}px` }}>
-        {visible.map(({ row, run, key }) => (
+        {inView.map(({ row, run, key }) => (
           <Row key={key} row={row} run={run} path={key} topPx={row * ROW_PX - contentPx + scrollPx.value} />
         ))}
       </div>
@@ -197,7 +198,7 @@ function Row(props: {
         {isDirectory && <Icon name="chevron" />}
       </span>
       <Icon name={isDirectory ? "folder" : "file"} />
-      <span class="name">{name}</span>
+      <span class="name">{visible(name)}</span>
       {draft !== undefined && hasChanged(draft) && <span class="unsaved">edited</span>}
       {inside?.problem != null && (
         <span class="unsaved" title={inside.problem}>

@@ -8,7 +8,7 @@ import { download, pickFile } from "../parts/files.ts";
 import { now } from "../parts/now.ts";
 import { notifyProblem } from "../parts/notice.ts";
 import { useShortcut } from "../parts/shortcuts.ts";
-import { clock, number, size } from "../parts/format.ts";
+import { clock, size } from "../parts/format.ts";
 import { mayWrite } from "../session/me.ts";
 import { Code, LineNumbers } from "./code.tsx";
 import { DeleteValueDialog } from "./delete-dialog.tsx";
@@ -19,6 +19,7 @@ import { nameOf } from "./path.ts";
 import { refresh } from "./shown.ts";
 import { expiryOf, ttlOf, type StoredValue } from "./value.ts";
 import { problemOf, replaceValue, whileSame } from "./writes.ts";
+import { splitOuter, visible } from "../parts/whitespace.ts";
 
 /** Longer values are truncated until the user clicks "Show all". */
 const SHOWN_UNITS = 200_000;
@@ -84,8 +85,8 @@ export function Facts({ value }: { readonly value: StoredValue }) {
       <li>{size(value.sizeBytes)}</li>
       {value.expiresAtMs !== null && <Expiry value={value} />}
       {value.lease !== null && <li>Lease {value.lease}</li>}
-      <li>Modified index {number(value.modifiedIndex)}</li>
-      <li>Created index {number(value.createdIndex)}</li>
+      <li>Modified index {value.modifiedIndex}</li>
+      <li>Created index {value.createdIndex}</li>
     </ul>
   );
 }
@@ -104,15 +105,17 @@ function Expiry({ value }: { readonly value: StoredValue }) {
 function Text({ value }: { readonly value: StoredValue }) {
   const isLong = value.text.length > SHOWN_UNITS && shownInFull.value !== value.key;
   const text = useMemo(() => {
-    const whole = value.isJson && oneLineOf(value.text) !== null ? spreadJson(value.text) : value.text;
-    return isLong ? whole.slice(0, SHOWN_UNITS) : whole;
+    const [leading, content, trailing] = splitOuter(value.text);
+    const isSpread = value.isJson && oneLineOf(value.text) !== null;
+    const whole = isSpread ? leading + spreadJson(content) + trailing : value.text;
+    return isLong ? `${whole.slice(0, SHOWN_UNITS)}…` : whole;
   }, [value.text, isLong]);
   if (value.text === "") return <p class="value empty">The value is empty.</p>;
   return (
     <>
       <div class={`value ${value.isJson ? "json" : "plain"}`} tabIndex={0} role="region" aria-label="Value">
         {value.isJson && <LineNumbers text={text} />}
-        <pre>{value.isJson ? <Code text={text} /> : text}</pre>
+        <pre>{visible(text, (content) => (value.isJson ? <Code text={content} /> : content))}</pre>
       </div>
       {isLong && (
         <p class="more">

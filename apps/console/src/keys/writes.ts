@@ -1,6 +1,7 @@
 // Key writes and their undo actions. Value writes are conditional, so the server rejects them if another
 // client wrote first.
 
+import type { ComponentChildren } from "preact";
 import { NOT_RESTORED, ownershipOf } from "../holders/ownership.ts";
 import type { EventNode } from "../live/messages.ts";
 import { ApiError, request, requestJson, Code, type Form } from "../session/api.ts";
@@ -9,6 +10,7 @@ import { offerUndo, notify } from "../parts/notice.ts";
 import { encodeKey, nameOf } from "./path.ts";
 import { readValue } from "./shown.ts";
 import { expiryOf, isSameContent, type Expiry, type StoredValue } from "./value.ts";
+import { visible } from "../parts/whitespace.ts";
 
 /** A value to write. */
 export type Content = string | Uint8Array;
@@ -46,7 +48,7 @@ export async function replaceValue(base: StoredValue, content: Content, expiry: 
   const index = await write(base.key, content, expiry, base);
   const held = typeof content === "string" ? { text: content, bytes: null } : { text: "", bytes: content };
   const saved = { ...base, ...held, modifiedIndex: index };
-  offerUndo(`Saved ${nameOf(base.key)}.`, base.key, () =>
+  offerUndo(report("Saved", base.key), base.key, () =>
     // If a client has refreshed the TTL since the save, keep that TTL, because the client relies on it.
     whileSame(saved, (now) => restore(now === saved ? base : { ...base, expiresAtMs: now.expiresAtMs }, now)),
   );
@@ -55,14 +57,14 @@ export async function replaceValue(base: StoredValue, content: Content, expiry: 
 /** @throws {ApiError} with code 105 if the key exists. */
 export async function createValue(key: string, content: Content, expiry: Expiry): Promise<void> {
   const index = await write(key, content, expiry, null);
-  offerUndo(`Created ${nameOf(key)}.`, key, () => remove(key, { prevIndex: String(index) }));
+  offerUndo(report("Created", key), key, () => remove(key, { prevIndex: String(index) }));
 }
 
 /** @throws {ApiError} with code 105 if the key exists. */
 export async function createDirectory(key: string, ttl: number | null): Promise<void> {
   await put(key, { dir: "true", prevExist: "false", ...withTtl(ttl) });
   // Without `recursive`, the server deletes the directory only if it is empty.
-  offerUndo(`Created ${nameOf(key)}.`, key, () => remove(key, { dir: "true" }));
+  offerUndo(report("Created", key), key, () => remove(key, { dir: "true" }));
 }
 
 /**
@@ -74,7 +76,7 @@ export async function deleteValue(value: StoredValue): Promise<void> {
     await remove(now.key, unchanged(now));
     return now;
   });
-  const text = `Deleted ${nameOf(value.key)}.`;
+  const text = report("Deleted", value.key);
   if (ownershipOf(value.key, value.text, expiryOf(deleted) !== null) !== null) notify(text);
   else offerUndo(text, value.key, () => restore(deleted, null));
 }
@@ -82,7 +84,7 @@ export async function deleteValue(value: StoredValue): Promise<void> {
 /** Deletes a directory recursively. */
 export async function deleteDirectory(key: string): Promise<void> {
   await remove(key, { dir: "true", recursive: "true" });
-  notify(`Deleted ${nameOf(key)} and its contents.`);
+  notify(report("Deleted", key, " and its contents."));
 }
 
 /**
@@ -133,6 +135,10 @@ async function restore(previous: StoredValue, current: StoredValue | null): Prom
   if (expiresAtMs !== null && expiresAtMs <= performance.now())
     throw new ApiError(0, 0, "Cannot undo: the previous value's TTL has expired.");
   await write(key, bytes ?? text, expiryOf(previous), current);
+}
+
+function report(verb: string, key: string, end = "."): ComponentChildren {
+  return [`${verb} `, visible(nameOf(key)), end];
 }
 
 function unchanged({ modifiedIndex }: StoredValue): Readonly<Record<string, string>> {

@@ -9,7 +9,8 @@ import type { KeyEvent } from "./messages.ts";
 /** A message of the stream. The server has sent every change up to `index`, or after a gap, has lost some. */
 export type WatchMessage =
   | { readonly type: "changes"; readonly index: number; readonly events: readonly KeyEvent[] }
-  | { readonly type: "progress" | "gap"; readonly index: number };
+  | { readonly type: "progress"; readonly index: number }
+  | { readonly type: "gap"; readonly from: number; readonly index: number };
 
 /** The server ended a stream with a `closed` event. */
 export class StreamClosedError extends ApiError {
@@ -50,7 +51,10 @@ export async function* watch(
 function decode(type: string, data: string): WatchMessage | null {
   if (type === "closed") throw new StreamClosedError(JSON.parse(data).reason);
   if (type === "progress") return { type, index: JSON.parse(data).index };
-  if (type === "gap") return { type, index: JSON.parse(data).through };
+  if (type === "gap") {
+    const { from, through }: { from: number; through: number } = JSON.parse(data);
+    return { type, from, index: through };
+  }
   if (type !== "changes") return null;
   const { index, events }: { index: number; events: KeyEvent[] } = JSON.parse(data);
   return { type, index, events: events.map((event) => ({ ...event, node: fromWire(event.node) })) };

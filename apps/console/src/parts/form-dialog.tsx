@@ -4,6 +4,7 @@ import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useId, useLayoutEffect, useRef } from "preact/hooks";
 import { Problem } from "./problem.tsx";
+import { visibleKey } from "./whitespace.ts";
 
 /** One input field. */
 export interface Field {
@@ -23,7 +24,7 @@ export interface Field {
  * aborted and `submit` must start no further work.
  */
 export function FormDialog(props: {
-  readonly title: string;
+  readonly title: ComponentChildren;
   readonly fields?: readonly Field[];
   /** The label of the submit button, or null if the dialog can only be closed. */
   readonly action: string | null;
@@ -136,7 +137,7 @@ function FieldLine(props: {
         />
       ) : (
         <span class="prefixed">
-          {prefix !== undefined && <span class="prefix">{prefix}</span>}
+          {prefix !== undefined && <span class="prefix">{visibleKey(prefix)}</span>}
           {kind === "password" ? <input type="password" {...shared} /> : <input type="text" {...shared} />}
         </span>
       )}

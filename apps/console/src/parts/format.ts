@@ -7,6 +7,7 @@ export function count(amount: number, one: string, many: string = `${one}s`): st
   return `${NUMBER.format(amount)} ${amount === 1 ? one : many}`;
 }
 
+/** Formats a quantity. Print an index without it, because kvctl accepts no separators. */
 export function number(value: number): string {
   return NUMBER.format(value);
 }

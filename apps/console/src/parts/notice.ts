@@ -1,9 +1,10 @@
 // Toast notifications with optional undo.
 
 import { computed, signal } from "@preact/signals";
+import type { ComponentChildren } from "preact";
 
 export interface Notice {
-  readonly text: string;
+  readonly text: ComponentChildren;
   /** The undo action and its subject, or null if there is none. */
   readonly undo: { readonly about: string; readonly act: () => Promise<void> } | null;
   readonly isProblem: boolean;
@@ -20,7 +21,7 @@ const pending = signal<readonly Notice[]>([]);
 export const notices = computed(() => pending.value.slice(-SHOWN_MAX));
 
 /** Shows a notice until it times out or the next one replaces it. */
-export function notify(text: string, options: { readonly isProblem?: boolean } = {}): void {
+export function notify(text: ComponentChildren, options: { readonly isProblem?: boolean } = {}): void {
   put({ text, undo: null, isProblem: options.isProblem === true });
 }
 
@@ -33,7 +34,7 @@ export function notifyProblem(text: string | null): void {
  * Shows a notice with an Undo button, replacing any earlier one for `about`. `act` performs the undo and
  * rejects if that is no longer possible.
  */
-export function offerUndo(text: string, about: string, act: () => Promise<void>): void {
+export function offerUndo(text: ComponentChildren, about: string, act: () => Promise<void>): void {
   put({ text, undo: { about, act }, isProblem: false });
 }
 

@@ -9,6 +9,10 @@ import { useShortcut } from "../parts/shortcuts.ts";
 import { goTo } from "../route.ts";
 import { ApiError, ignoreNotFound, requestJson } from "../session/api.ts";
 import { me } from "../session/me.ts";
+import { visibleKey, visibleParts, type Parts } from "../parts/whitespace.ts";
+
+/** The context that the server returns on each side of a match. */
+const AROUND_UNITS = 60;
 
 /** The debounce delay, since searches are expensive for the server. */
 const TYPING_MS = 250;
@@ -127,16 +131,10 @@ export function SearchBox() {
                 onClick={() => open(hit.key)}
               >
                 <code>
-                  {hit.key}
+                  {visibleKey(hit.key)}
                   {hit.dir && "/"}
                 </code>
-                {hit.around !== null && (
-                  <code class="side">
-                    {hit.around[0]}
-                    <mark>{hit.around[1]}</mark>
-                    {hit.around[2]}
-                  </code>
-                )}
+                {hit.around !== null && <code class="side">{visibleParts(withEllipses(hit.around))}</code>}
               </li>
             ))}
           </ul>
@@ -144,6 +142,15 @@ export function SearchBox() {
       )}
     </search>
   );
+}
+
+/** Shows where the server has cut the context, so that whitespace there is not taken for the value's end. */
+function withEllipses([before, match, after]: Parts): Parts {
+  return [
+    before.length < AROUND_UNITS ? before : `…${before}`,
+    match,
+    after.length < AROUND_UNITS ? after : `${after}…`,
+  ];
 }
 
 function statusText(isKey: boolean, hitCount: number): string {

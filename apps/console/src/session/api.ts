@@ -46,6 +46,7 @@ export const Code = {
   Unfinished: 300,
   LevelTooLow: 600,
   LeaseNotFound: 601,
+  TooLarge: 602,
 } as const;
 
 /** The fields of a form. */

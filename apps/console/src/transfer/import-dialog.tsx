@@ -1,6 +1,7 @@
 // Previews an import before applying it.
 
 import { useSignal } from "@preact/signals";
+import type { ComponentChildren } from "preact";
 import { useRef } from "preact/hooks";
 import { Diff } from "../changes/change-line.tsx";
 import { NOT_RESTORED } from "../holders/ownership.ts";
@@ -11,6 +12,7 @@ import { notify, notifyProblem } from "../parts/notice.ts";
 import { count, size } from "../parts/format.ts";
 import type { Plan, Step } from "./plan.ts";
 import { executeImport } from "./transfer.ts";
+import { visibleKey, visibleKeys } from "../parts/whitespace.ts";
 
 const SHOWN = 200;
 
@@ -38,17 +40,20 @@ export function ImportDialog(props: {
         notifyProblem(`Import stopped after ${done.size} of ${count(steps.length, "entry", "entries")}.`);
         return;
       }
-      const left =
-        describeSkipped(conflicts.filter(isUnseen), "conflict with existing keys") +
+      const left = [
+        describeSkipped(conflicts.filter(isUnseen), "conflict with existing keys"),
         describeSkipped(
           conflicts.filter((step) => !isUnseen(step)),
           "changed by another client",
-        );
-      notify(`Imported ${count(done.size, "entry", "entries")}.${left}`, { isProblem: left !== "" });
+        ),
+      ];
+      notify([`Imported ${count(done.size, "entry", "entries")}.`, left], {
+        isProblem: conflicts.length > 0,
+      });
     });
   return (
     <FormDialog
-      title={`Import into ${root === "" ? "/" : root}`}
+      title={["Import into ", visibleKey(root || "/")]}
       action={doneCount.value > 0 ? `${doneCount.value} of ${steps.length}…` : "Import"}
       isWide
       isDisabled={() => steps.length === 0}
@@ -67,13 +72,13 @@ export function ImportDialog(props: {
       )}
       {clashes.length > 0 && (
         <p class="warning">
-          Skipped because a directory conflicts with a value: {clashes.slice(0, 10).join(", ")}{" "}
+          Skipped because a directory conflicts with a value: {visibleKeys(clashes.slice(0, 10))}{" "}
           {clashes.length > 10 && " …"}
         </p>
       )}
       {owned.length > 0 && (
         <p class="warning">
-          Skipped {count(owned.length, "key")}: {owned.slice(0, 3).join(", ")}
+          Skipped {count(owned.length, "key")}: {visibleKeys(owned.slice(0, 3))}
           {owned.length > 3 && " and others"}. {NOT_RESTORED}
         </p>
       )}
@@ -94,10 +99,10 @@ function isUnseen({ entry }: Step): boolean {
   return isHidden(entry.key);
 }
 
-function describeSkipped(steps: readonly Step[], reason: string): string {
-  if (steps.length === 0) return "";
+function describeSkipped(steps: readonly Step[], reason: string): ComponentChildren {
+  if (steps.length === 0) return null;
   const keys = steps.slice(0, 5).map(({ key }) => key);
-  return ` Skipped ${count(steps.length, "key")} (${reason}): ${keys.join(", ")}.`;
+  return [` Skipped ${count(steps.length, "key")} (${reason}): `, visibleKeys(keys), "."];
 }
 
 function textOf(value: Step["entry"]["value"]): string | null {
@@ -111,7 +116,7 @@ function StepLine({ step }: { readonly step: Step }) {
       <p>
         <span class="mark" />
         <code>
-          {key}
+          {visibleKey(key)}
           {entry.value === null && "/"}
         </code>
         <span class="what">{isUnseen(step) ? "hidden" : now === null ? "new" : "changed"}</span>

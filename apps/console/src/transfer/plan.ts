@@ -1,6 +1,6 @@
 // Computes the writes that an import needs.
 
-import { ownershipOf } from "../holders/ownership.ts";
+import { wasOwned } from "../holders/ownership.ts";
 import { parentOf } from "../keys/path.ts";
 import type { EventNode } from "../live/messages.ts";
 import { contentOf, hasContent, type Entry } from "./entries.ts";
@@ -35,7 +35,7 @@ export function planImport(entries: readonly Entry[], root: string, nodes: reado
     const key = root + entry.key;
     const node = present.get(key);
     const valueAbove = node === undefined ? valueAboveOf(key, present) : null;
-    if (ownershipOf(key, entry.value, entry.ttl !== null) !== null) owned.push(key);
+    if (wasOwned(key, entry.value, entry.ttl !== null)) owned.push(key);
     else if (valueAbove !== null) clashes.add(valueAbove);
     else if (node === undefined) {
       if (key !== "") steps.push({ key, entry, now: null });

@@ -131,12 +131,13 @@ test("exports exact bytes, and gives leased keys a TTL", async () => {
 test("imports no key of a lock or claim, but keeps similar data", () => {
   const id = "0b0e3f8c-5d3a-4f6e-9c1b-7a2d4e6f8a90";
   const owned = [
-    { key: "/job/007", value: `${id}/host`, ttl: 9 },
-    { key: "/leased/008", value: `${id}/`, ttl: null },
+    { key: "/job/00000000000000000007", value: `${id}/host`, ttl: 9 },
+    { key: "/leased/00000000000000000008", value: `${id}/`, ttl: null },
     { key: "/q/claims/009", value: id, ttl: 9 },
   ];
   const data = [
-    { key: "/q/items/009", value: `${id}/upload.png`, ttl: null },
+    { key: "/users/42", value: `${id}/avatar.png`, ttl: null },
+    { key: "/q/items/00000000000000000009", value: `${id}/upload.png`, ttl: null },
     { key: "/insurance/claims/1", value: id, ttl: null },
     { key: "/sessions/1", value: id, ttl: 9 },
   ];

@@ -6,6 +6,7 @@ import { usePoll } from "../parts/poll.ts";
 import { Problem } from "../parts/problem.tsx";
 import { Table } from "../parts/table.tsx";
 import { linkTo, route } from "../route.ts";
+import { visible, visibleKey } from "../parts/whitespace.ts";
 
 /** The share of a limit at which the server also logs a warning. */
 const WARNING_RATIO = 0.8;
@@ -64,7 +65,7 @@ function Storage({ directory }: { readonly directory: string }) {
   return (
     <section>
       <h2>
-        Storage in {directory || "/"}
+        <span>Storage in {visibleKey(directory || "/")}</span>
         {directory !== "" && <a href={linkTo("usage", parentOf(directory))}>Up</a>}
       </h2>
       <Problem text={error && `Failed to measure this directory: ${error.message}`} />
@@ -80,7 +81,7 @@ function Storage({ directory }: { readonly directory: string }) {
             <tr key={key}>
               <td>
                 <a href={linkTo(dir === true ? "usage" : "keys", key)}>
-                  {nameOf(key)}
+                  {visible(nameOf(key))}
                   {dir === true && "/"}
                 </a>
               </td>
@@ -122,7 +123,11 @@ function Quotas() {
               .map(({ kind, name, used, limit }) => (
                 <tr key={`${kind} ${name}`}>
                   <td>
-                    {kind === "bytes" ? <a href={linkTo("usage", name)}>{name}</a> : `Leases of ${name}`}
+                    {kind === "bytes" ? (
+                      <a href={linkTo("usage", name)}>{visibleKey(name)}</a>
+                    ) : (
+                      ["Leases of ", visible(name)]
+                    )}
                   </td>
                   <td class="figure">{kind === "bytes" ? size(used) : number(used)}</td>
                   <td class="figure">{kind === "bytes" ? size(limit) : number(limit)}</td>
@@ -157,7 +162,7 @@ function Clients() {
           {data.clients.map((client) => (
             <tr key={`${client.kind} ${client.name}`}>
               <td>
-                {client.name} <span class="soft">{describeKind(client)}</span>
+                {visible(client.name)} <span class="soft">{describeKind(client)}</span>
               </td>
               {CLIENT_COLUMNS.map(([field]) => (
                 <td key={field} class="figure">

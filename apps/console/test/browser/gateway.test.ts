@@ -27,6 +27,13 @@ test.skipIf(path === null || !hasEtcd)("a gateway offers only the pages that wor
   await page.locator("li.changed").getByRole("button", { name: "Details" }).click();
   await page.getByRole("button", { name: "Revert" }).click();
   await page.getByText("Saved a.").waitFor();
+  for (const value of ["1", "2"]) await client.txn().set("/shop/a", value).set("/bank/b", value).commit();
+  await page.goto(`${clientUrl}/ui/#/changes/shop`);
+  await page.getByRole("listitem").filter({ hasText: "2×" }).getByRole("button").click();
+  await page.getByRole("button", { name: "Revert 2 keys" }).click();
+  await page.getByText("Restored 2 keys.").waitFor();
+  expect((await client.keys.get("/bank/b")).node.value).toBe("1");
+  await page.goto(`${clientUrl}/ui/#/keys`);
   await links.getByText("Services").click();
   await page.getByRole("cell", { name: "10.0.0.1:80" }).waitFor();
   await links.getByText("Locks").click();

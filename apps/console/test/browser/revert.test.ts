@@ -3,6 +3,7 @@
 import type { Locator, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { startSingle, type Member } from "../../../../testing/harness/member.ts";
+import { expectAccessible } from "../harness/appearance.ts";
 import { Browser, findBrowser } from "../harness/browser.ts";
 import { Keys } from "../harness/keys.ts";
 
@@ -46,6 +47,13 @@ describe.skipIf(path === null)("console revert", () => {
     await button("Close").click();
   }
 
+  const setAll = (values: Readonly<Record<string, string>>) =>
+    call("/kv/txn", "POST", {
+      writes: Object.entries(values).map(([key, value]) => ({ op: "set", key, value })),
+    });
+  const valuesOf = async (...names: string[]) =>
+    Promise.all(names.map(async (key) => ((await read(key)) as { value: string } | null)?.value));
+
   beforeAll(async () => {
     server = await startSingle(["--feature-level=1"]);
     keys = new Keys(server.clientUrl);
@@ -88,14 +96,16 @@ describe.skipIf(path === null)("console revert", () => {
     await keys.put("/raced", "1");
     await keys.put("/raced", "2");
     await open("raced", "changed");
+    await button("Revert").waitFor();
     await keys.put("/raced", "3");
-    await expectRejection("Another client has changed this key");
+    await expectRejection("has changed since this dialog read it");
 
+    await page.locator("li.changed").filter({ hasText: "raced" }).getByText("3×").waitFor();
     await page.route("**/v2/keys/raced", (route) => keys.put("/raced", "4").then(() => route.continue()), {
       times: 1,
     });
     await open("raced", "changed");
-    await expectRejection("Another client has changed this key");
+    await expectRejection("has changed since this dialog read it");
     expect(await read("/raced")).toMatchObject({ value: "4" });
   });
 
@@ -129,11 +139,157 @@ describe.skipIf(path === null)("console revert", () => {
     await keys.put("/leased", "2");
     await call(`/kv/leases/${String(lease)}`, "DELETE");
     await open("leased", "changed");
+    await dialog.getByText("is restored with its lease").waitFor();
     await expectRejection("lease has expired");
 
     await keys.put("/brief", "1", { ttl: "1" });
     await open("brief", "expired");
     await expectNoRevert("An expiry cannot be reverted");
+  });
+
+  test("reverts a whole transaction from a page that shows one of its keys, or writes nothing", async () => {
+    await setAll({ "/shop/price": "12", "/bank/currency": "EUR", "/bank/old": "x" });
+    const writes = [
+      { op: "set", key: "/bank/currency", value: "JPY" },
+      { op: "set", key: "/shop/price", value: "1900" },
+      { op: "set", key: "/bank/new", value: "y" },
+      { op: "delete", key: "/bank/old" },
+    ];
+    const state = () => valuesOf(...writes.map(({ key }) => key));
+    await call("/kv/txn", "POST", { writes });
+    await page.goto(`${server.clientUrl}/ui/#/changes/shop`);
+    await page.getByRole("link", { name: "price", exact: true }).waitFor();
+    await open("price", "changed");
+    await button("Revert 4 keys").waitFor();
+    await expectAccessible(page);
+
+    await page.route("**/kv/txn", (route) => keys.put("/bank/old", "z").then(() => route.continue()), {
+      times: 1,
+    });
+    await button("Revert 4 keys").click();
+    await dialog.getByText("Nothing was written").first().waitFor();
+    expect(await state()).toEqual(["JPY", "1900", "y", "z"]);
+
+    await button("Restore 4 keys").click();
+    await dialog.waitFor({ state: "detached" });
+    expect(await state()).toEqual(["EUR", "12", undefined, "x"]);
+    await page.goto(`${server.clientUrl}/ui/#/changes`);
+  });
+
+  test.each([
+    ["hidden", { "/hidden/_version": "2" }, "are hidden"],
+    ["leased", null, "more than 128 keys"],
+  ])(
+    "names kvctl undo for a change with %s keys that it cannot revert whole",
+    async (name, others, reason) => {
+      const key = `/${name}-group/a`;
+      await keys.put(key, "1");
+      if (others === null) {
+        const { id: lease } = await call("/kv/leases", "POST", { ttl: 600 });
+        const names = Array.from({ length: 128 }, (_, at) => `/_leased/${at}`);
+        for (const part of [names, [key]])
+          await call("/kv/txn", "POST", {
+            writes: part.map((one) => ({ op: "set", key: one, value: "2", lease })),
+          });
+        await call(`/kv/leases/${String(lease)}`, "DELETE");
+      } else await setAll({ ...others, [key]: "2" });
+      await open(key.slice(1), others === null ? "deleted" : "changed");
+      await dialog.getByText("kvctl undo DIR").waitFor();
+      await expectNoRevert(reason);
+    },
+  );
+
+  test("reverts one key of a transaction only on request, if the user may not write the others", async () => {
+    await setAll({ "/team/a/x": "1", "/team/b/x": "1" });
+    await setAll({ "/team/a/x": "2", "/team/b/x": "2" });
+    const limited = await browser.context.newPage();
+    await limited.route("**/ui/api/me", async (route) =>
+      route.fulfill({ json: { ...(await (await route.fetch()).json()), write: ["/team/a/*"] } }),
+    );
+    await limited.goto(`${server.clientUrl}/ui/#/changes/team/a`);
+    await limited.getByRole("button", { name: "Details" }).click();
+    await limited.getByText("kvctl undo /team", { exact: true }).waitFor();
+    expect(await limited.getByRole("button", { name: "Revert" }).count()).toBe(0);
+
+    await limited.getByLabel("Write only /team/a/x").check();
+    await limited.getByRole("button", { name: "Revert" }).click();
+    await limited.getByText("Saved x.").waitFor();
+    expect(await valuesOf("/team/a/x", "/team/b/x")).toEqual(["1", "2"]);
+    await limited.close();
+  });
+
+  test("restores either version of an older change, and shows the current one", async () => {
+    for (const value of ["good", "bad", "worse"]) await keys.put("/versions", value);
+    await page.goto(`${server.clientUrl}/ui/#/changes/versions`);
+    await page.getByText("There are no earlier changes.").waitFor();
+    await expect.poll(() => page.locator("li.change").count(), { timeout: 30_000 }).toBe(3);
+    for (const [side, lines] of [
+      ["before", ["-worse", "+good"]],
+      ["after", ["-good", "+bad"]],
+    ] as const) {
+      await page.locator("li.changed").last().getByRole("button").click();
+      await dialog.getByLabel(`${side} this change`).check();
+      const diff = dialog.getByRole("region", { name: "Diff from the current version" });
+      expect(await diff.locator("p").allTextContents()).toEqual(lines);
+      await button("Restore").click();
+      await dialog.waitFor({ state: "detached" });
+      expect(await valuesOf("/versions")).toEqual([lines[1].slice(1)]);
+    }
+    await page.goto(`${server.clientUrl}/ui/#/changes`);
+  });
+
+  test("shows a gap between the changes around it", async () => {
+    const indexes = [];
+    for (const value of ["old", "large", "new"])
+      indexes.push((await keys.put("/gapped", value)).modifiedIndex);
+    const frames = indexes.map((index, at) => {
+      const events = [
+        { action: "set", node: { key: "/gapped", value: "v", createdIndex: index, modifiedIndex: index } },
+      ];
+      const [type, data] =
+        at === 1 ? ["gap", { from: index, through: index }] : ["changes", { index, events }];
+      return `event: ${type}\ndata: ${JSON.stringify(data)}\n\n`;
+    });
+    const body = `${frames.join("")}event: progress\ndata: {"index":1000000}\n\n`;
+    const gapped = await browser.context.newPage();
+    await gapped.route(/watch\?key=\/gapped/, (route) =>
+      route.fulfill({ contentType: "text/event-stream", body }),
+    );
+    await gapped.goto(`${server.clientUrl}/ui/#/changes/gapped`);
+    await gapped.getByText("There are no earlier changes.").waitFor();
+
+    expect(await gapped.locator(".changes li").allTextContents()).toEqual([
+      expect.stringContaining(`index ${indexes[2]}`),
+      `The server no longer has the change at index ${indexes[1]}.`,
+      expect.stringContaining(`index ${indexes[0]}`),
+    ]);
+    await gapped.close();
+  });
+
+  test("marks outer whitespace in names, values and diffs, and copies the real text", async () => {
+    const value = "\t\u00a0on \r\n";
+    for (const text of ["on", value]) await keys.put("/spaced/ a", text);
+    const spaced = await browser.open(server.clientUrl, "#/keys/spaced/%20a");
+    const marksIn = async (selector: string): Promise<unknown[]> => {
+      const marks = spaced.locator(`${selector} .whitespace`);
+      await marks.first().waitFor();
+      return Promise.all((await marks.all()).map((mark) => mark.getAttribute("data-marks")));
+    };
+    expect([await marksIn(".path"), await marksIn(".tree"), await marksIn(".value")]).toEqual([
+      ["·"],
+      ["·"],
+      ["→°", "·␍↵"],
+    ]);
+    await spaced.locator(".value pre").selectText();
+    await spaced.keyboard.press("ControlOrMeta+c");
+    await browser.context.grantPermissions(["clipboard-read"]);
+    expect(await spaced.evaluate("navigator.clipboard.readText()")).toBe(value);
+
+    await spaced.getByRole("link", { name: "History" }).click();
+    expect(await marksIn("li.changed .after")).toEqual(["→°", "·␍↵"]);
+    await spaced.locator("li.changed").getByRole("button").click();
+    expect(await marksIn(".patch .after")).toEqual(["→°", "·␍↵"]);
+    await spaced.close();
   });
 
   test("finds a key's history after thousands of heartbeats, and pages to older changes", async () => {
@@ -155,6 +311,7 @@ describe.skipIf(path === null)("console revert", () => {
 
     await later.getByText("blue").waitFor();
     expect(await later.locator(".after code").allTextContents()).toEqual(["blue", "MISTAKE", "green"]);
+    expect(await later.locator(".index").first().textContent()).toMatch(/^index \d{4}$/);
     await later.close();
   });
 

@@ -30,6 +30,11 @@ test.each(["lock", "item", "claim", "ticket"])("recognizes the %s key of the ref
   expect(claimedItem(node.key, node.value)).toBe(kind === "claim" ? exampleOf("item").key : null);
 });
 
+test("takes neither a numbered nor a permanent key for a lock", () => {
+  expect(isLockKey(nodeOf("/1/sessions/42", `${UUID}/alice`, 1n))).toBe(false);
+  expect(isLockKey(nodeOf(`/1/uploads/${INDEX}`, `${UUID}/photo.png`, null))).toBe(false);
+});
+
 test("a claim can be for an item of any name", () => {
   expect(claimedItem("/1/d/claims/report.pdf", UUID)).toBe("/1/d/items/report.pdf");
 });

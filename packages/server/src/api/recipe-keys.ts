@@ -5,9 +5,9 @@ import type { NodeExtern } from "@kv/store";
 
 /** The value of a key of a lock or an election: `UUID/LABEL`. */
 const LOCK_VALUE = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}\//;
-const IN_ORDER_NAME = /\/(\d+)$/;
-const ITEM_SUFFIX = /\/items\/[^/]+$/;
 const APPENDED_ITEM = /\/items\/\d{20}$/;
+const IN_ORDER_NAME = /\/\d{20}$/;
+const NUMERIC_NAME = /\/(\d+)$/;
 
 /** A claim is named after its item, which need not be an in-order key. */
 const CLAIM_SUFFIX = /\/claims\/([^/]+)$/;
@@ -15,9 +15,8 @@ const CLAIM_VALUE_MAX_UNITS = 64;
 
 /** Reports whether a node is the key of a lock's holder or waiter. */
 export function isLockKey({ key, value, expiration, lease }: NodeExtern): boolean {
-  if (!LOCK_VALUE.test(value ?? "") || !IN_ORDER_NAME.test(key)) return false;
-  // A queue's item may have any value, but does not expire.
-  return expiration !== null || lease !== undefined || !ITEM_SUFFIX.test(key);
+  const expires = expiration !== null || lease !== undefined;
+  return expires && LOCK_VALUE.test(value ?? "") && IN_ORDER_NAME.test(key);
 }
 
 /** Reports whether a key is named like the items that a queue appends. */
@@ -38,5 +37,5 @@ export function claimedItem(path: string, value: string | null): string | null {
 }
 
 function tokenOf({ key, createdIndex }: NodeExtern): number {
-  return Number(IN_ORDER_NAME.exec(key)?.[1] ?? createdIndex);
+  return Number(NUMERIC_NAME.exec(key)?.[1] ?? createdIndex);
 }

@@ -11,6 +11,7 @@ import { isLockKey } from "../../api/recipe-keys.ts";
 import { route, type KvDeps, type Route } from "../kv/route.ts";
 import type { ReaderBudget } from "../reader-budget.ts";
 import { clusterView } from "./cluster-view.ts";
+import { groupAt } from "./event-group.ts";
 import { listInstances, listLocks } from "./holders.ts";
 import { KeyReader } from "./key-reader.ts";
 import { listLeases } from "./lease-list.ts";
@@ -72,6 +73,19 @@ export function consoleRoutes(deps: ConsoleApiDeps, isReadOnly: boolean): Route[
       handle(call) {
         call.caller.requireAny("read");
         return call.json({ ranges: server.indexAges?.(Number(deps.now() / 1_000_000n)) ?? [] });
+      },
+    }),
+    route({
+      ...READ,
+      path: "/ui/api/group",
+      id: "consoleGroup",
+      summary: "Get the extent of the transaction at an index",
+      access: "caller",
+      query: z.strictObject({ index: integer }),
+      handle(call, { query }) {
+        call.caller.requireAny("read");
+        const changes = deps.reads?.local.store.changes;
+        return call.json({ group: changes === undefined ? null : groupAt(changes, query.index) });
       },
     }),
     route({

@@ -169,10 +169,11 @@ test.each([
 });
 
 const UUID = "0b0e3f8c-5d3a-4f6e-9c1b-7a2d4e6f8a90";
+const inOrder = (index: number): string => String(index).padStart(20, "0");
 
 test("pages and filters the instances of several directories", async () => {
   for (const name of ["c", "a", "b"]) await put(`/v2/keys/s/web/${name}`, `value=${name}.example:80&ttl=30`);
-  await put("/v2/keys/s/web/leader/1", `value=${UUID}/a&ttl=30`);
+  await put(`/v2/keys/s/web/leader/${inOrder(1)}`, `value=${UUID}/a&ttl=30`);
   await put("/v2/keys/t/db", "value=db:5432");
 
   expect(await json("/ui/api/instances?key=/s&key=/missing&key=/t&start=2&limit=2")).toMatchObject({
@@ -190,18 +191,24 @@ test("pages and filters the instances of several directories", async () => {
 });
 
 test("lists each lock once, with its keys in the order in which clients acquire it", async () => {
-  await put("/v2/keys/q/items/1", `value=${UUID}/upload.png`);
-  for (let name = 2; name <= 300; name++) await put(`/v2/keys/job/${name}`, `value=${UUID}/w&ttl=30`);
-  await put("/v2/keys/job/9000", `value=${UUID}/imported&ttl=30`);
-  await put("/v2/keys/job/2-nested/note", "value=not+a+lock");
-  await put("/v2/keys/job/2-nested/303", `value=${UUID}/blocked&ttl=30`);
+  await put(`/v2/keys/q/items/${inOrder(1)}`, `value=${UUID}/upload.png`);
+  for (let name = 2; name <= 300; name++)
+    await put(`/v2/keys/job/${inOrder(name)}`, `value=${UUID}/w&ttl=30`);
+  await put(`/v2/keys/job/${inOrder(9_000)}`, `value=${UUID}/imported&ttl=30`);
+  await put(`/v2/keys/job/${inOrder(2)}-nested/note`, "value=not+a+lock");
+  await put(`/v2/keys/job/${inOrder(2)}-nested/${inOrder(303)}`, `value=${UUID}/blocked&ttl=30`);
 
   const first = [9_000, ...Array.from({ length: 50 }, (_, at) => at + 2)];
   expect(await json("/ui/api/locks?key=/")).toMatchObject({
     total: 2,
     locks: [
-      { key: "/job", keyCount: 300, keys: first.map((name) => ({ key: `/job/${name}` })) },
-      { keys: [{ key: "/job/2-nested/note" }, { key: "/job/2-nested/303" }] },
+      { key: "/job", keyCount: 300, keys: first.map((name) => ({ key: `/job/${inOrder(name)}` })) },
+      {
+        keys: [
+          { key: `/job/${inOrder(2)}-nested/note` },
+          { key: `/job/${inOrder(2)}-nested/${inOrder(303)}` },
+        ],
+      },
     ],
   });
   expect(await json("/ui/api/count/job")).toMatchObject({ hasLocks: true });
@@ -210,10 +217,10 @@ test("lists each lock once, with its keys in the order in which clients acquire 
 test("does not repeat a long directory name for a page of its children", async () => {
   for (let i = 0; i < 20; i++) {
     const value = i % 2 === 0 ? "host:80" : `${UUID}/host`;
-    server.store.set(`/1/${"d".repeat(200_000)}/${i}`, {
+    server.store.set(`/1/${"d".repeat(200_000)}/${inOrder(i)}`, {
       dir: false,
       value,
-      expiration: null,
+      expiration: 2n * now(),
       refresh: false,
     });
   }

@@ -1,0 +1,28 @@
+// Measures the event group of an index. A watch stream omits hidden and unreadable keys, so the console cannot tell
+// from the stream alone whether it has all of a transaction.
+
+import type { ChangeLog } from "@kv/store";
+
+/** A gateway's group can have millions of events. The console handles far fewer than this. */
+const COUNTED_EVENTS_MAX = 1_000;
+
+/** The indexes of a group, and its number of events. On a gateway, all events share one index. */
+interface GroupExtent {
+  readonly from: number;
+  readonly through: number;
+  readonly size: number;
+}
+
+/** Returns the group that contains `index`, or null if the change log no longer has it. */
+export function groupAt(changes: ChangeLog, index: number): GroupExtent | null {
+  const [found] = changes.from(index);
+  if (found === undefined || found.groupFrom > index || found.groupFrom < changes.startIndex) return null;
+  const { groupFrom: from, groupThrough: through } = found;
+  if (from < through) return { from, through, size: through - from + 1 };
+  let size = 0;
+  for (const event of changes.from(from)) {
+    if (event.groupThrough !== through || size === COUNTED_EVENTS_MAX) break;
+    size++;
+  }
+  return { from, through, size };
+}
