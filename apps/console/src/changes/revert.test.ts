@@ -24,7 +24,7 @@ test.each([
   expect(obstacleTo(reverting({ action, node: after, prevNode: expiring }), nowMs) !== null).toBe(isBlocked);
 });
 
-const deletion = (prevNode: EventNode) => ({
+const deletion = (prevNode: EventNode & { key: string }) => ({
   action: "delete",
   node: { ...node, key: prevNode.key },
   prevNode,
@@ -39,7 +39,8 @@ test("one key that cannot be restored blocks its whole transaction", () => {
 });
 
 test("rejects values that fit a transaction only one at a time", () => {
-  const [a, b] = ["/a", "/b"].map((key) => deletion({ ...node, key, value: "é".repeat(300_000) }));
+  const value = "é".repeat(300_000);
+  const [a, b] = [deletion({ ...node, value }), deletion({ ...node, key: "/b", value })];
 
   expect(obstacleTo(reverting(a), 0)).toBeNull();
   expect(obstacleTo(reverting(a, b), 0)).toMatch(/too large/);

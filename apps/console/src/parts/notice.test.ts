@@ -4,7 +4,7 @@ import { dismissNotice, notices, offerUndo, notify } from "./notice.ts";
 afterEach(() => void vi.useRealTimers());
 
 const undo = (): Promise<void> => Promise.resolve();
-const message = (): readonly string[] => notices.value.map(({ text }) => text);
+const message = (): readonly unknown[] => notices.value.map(({ text }) => text);
 
 test("an undo notice outlasts later notices", () => {
   vi.useFakeTimers();

@@ -13,7 +13,7 @@ function textOf(children: ComponentChildren, isSeen: boolean): string {
 }
 
 test.each([
-  [visible(" \ta b\u00a0\u2003\r\n"), "·→a b°□␍↵", " \ta b\u00a0\u2003\r\n"],
+  [visible(" \ta b\u00a0\u2003\r\n"), "·→a b°□←↵", " \ta b\u00a0\u2003\r\n"],
   [visible("  "), "··", "  "],
   [visible(" ".repeat(500)), `${"·".repeat(80)}…`, " ".repeat(500)],
   [visibleKey("/a /b c/ d"), "/a·/b c/·d", "/a /b c/ d"],

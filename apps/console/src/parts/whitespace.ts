@@ -2,9 +2,9 @@
 
 import { h, type ComponentChildren } from "preact";
 
-const MARKS: Readonly<Record<string, string>> = { " ": "·", "\t": "→", "\n": "↵", "\r": "␍", "\u00a0": "°" };
+const MARKS: Readonly<Record<string, string>> = { " ": "·", "\t": "→", "\n": "↵", "\r": "←", "\u00a0": "°" };
 const OTHER_MARK = "□";
-const LEGEND = "Whitespace: · space, → tab, ↵ newline, ␍ CR, ° no-break space, □ other";
+const LEGEND = "Whitespace: · space, → tab, ↵ newline, ← CR, ° no-break space, □ other";
 const MARKS_MAX = 80;
 
 /** A text in three parts, such as a match and its context. */

@@ -71,6 +71,7 @@ describe.skipIf(path === null)("console revert", () => {
     await keys.put("/app", "host: a\nport: 80\n<b>tls</b>: on");
     await keys.put("/app", "host: a\nport: 8080\n<b>tls</b>: on");
     await open("app", "changed");
+    await button("Revert").waitFor();
     expect(await dialog.locator(".patch p").allTextContents()).toEqual([
       " host: a",
       "-port: 80",
@@ -278,7 +279,7 @@ describe.skipIf(path === null)("console revert", () => {
     expect([await marksIn(".path"), await marksIn(".tree"), await marksIn(".value")]).toEqual([
       ["·"],
       ["·"],
-      ["→°", "·␍↵"],
+      ["→°", "·←↵"],
     ]);
     await spaced.locator(".value pre").selectText();
     await spaced.keyboard.press("ControlOrMeta+c");
@@ -286,9 +287,9 @@ describe.skipIf(path === null)("console revert", () => {
     expect(await spaced.evaluate("navigator.clipboard.readText()")).toBe(value);
 
     await spaced.getByRole("link", { name: "History" }).click();
-    expect(await marksIn("li.changed .after")).toEqual(["→°", "·␍↵"]);
+    expect(await marksIn("li.changed .after")).toEqual(["→°", "·←↵"]);
     await spaced.locator("li.changed").getByRole("button").click();
-    expect(await marksIn(".patch .after")).toEqual(["→°", "·␍↵"]);
+    expect(await marksIn(".patch .after")).toEqual(["→°", "·←↵"]);
     await spaced.close();
   });
 

@@ -46,7 +46,10 @@ export interface LockOptions {
    * The number of seconds after which the lock is released if its holder crashes. An integer of at least 1.
    */
   readonly ttl: number;
-  /** A label for operators, stored in the key's value as `<uuid>/<label>`. */
+  /**
+   * A label for operators, such as the host name and process ID, which the console's Locks page shows. It is
+   * stored in the key's value as `<uuid>/<label>`. Default: none.
+   */
   readonly label?: string | undefined;
   /**
    * The timeout for each attempt of a request. For a watch, it covers only the wait for the response headers.
