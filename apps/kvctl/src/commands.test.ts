@@ -229,9 +229,9 @@ describe("watch", () => {
   });
 
   test("with --resume, reports missed events and continues", async () => {
-    // Exceed the 32 MiB of the stream history, and then the v2 history.
+    // Exceed the stream history with values of a watched key, and then the v2 history.
     const large = "x".repeat(1_000_000);
-    for (let i = 0; i < 35; i++) await server.client.txn().set("/_large", large).commit();
+    for (let i = 0; i < 35; i++) await server.client.txn().set("/large", large).commit();
     await clearHistory();
 
     const result = await run(["watch", "--resume", "--recursive", "--count", "2", "--after-index", "1", "/"]);
@@ -239,7 +239,7 @@ describe("watch", () => {
     expect(result).toMatchObject({
       exitCode: 0,
       stderr: expect.stringMatching(
-        /^Warning: {2}missed events 2 to \d+: they are no longer in the server's history\n$/,
+        /^Warning: {2}missed events \d+ to \d+: they are no longer in the server's history\n$/,
       ),
     });
     expect(result.stdout.match(/^\[set\] /gm)).toHaveLength(2);

@@ -107,9 +107,9 @@ export class ClusterSources implements AsyncDisposable {
     const state = hasLogs ? await this.#try(() => stateFromWatch(session, root, moment)) : undefined;
     if (state !== undefined) return state;
     this.#reason = reason ?? this.#reason;
-    const choice = "index" in moment ? "" : "choose an index from kvctl history, or ";
-    const backup = "to use the state of a backup, pass --backup FILE and no moment";
-    throw this.#failure(this.advice === null ? choice + backup : choice + this.advice);
+    const backup = this.#isMember ? "pass --backup FILE alone to use a backup's state" : null;
+    const advice = ["index" in moment ? null : "choose an index from kvctl history", this.advice ?? backup];
+    throw this.#failure(advice.filter((text) => text !== null).join(", or ") || null);
   }
 
   /**

@@ -46,6 +46,21 @@ describe.runIf(isInstalled("etcd", ["--version"]))("kvctl through a gateway", { 
     expect(await run("apply", "/large", "--file", file, "--batches")).toContain("applied 70 changes");
   });
 
+  test("undoes a recursive delete that exceeds etcd's limit, and then the undo", async () => {
+    for (let i = 0; i < 70; i++)
+      await fetch(`${gateway.clientUrl}/kv/raw/undone/d${i}/a`, { method: "PUT", body: "1" });
+    const before = await run("export", "/undone");
+    await run("rm", "--recursive", "/undone");
+
+    expect(await run("undo", "/undone", "--yes")).toContain("applied 70 changes");
+    expect(await run("export", "/undone")).toBe(before);
+    await run("undo", "/undone", "--yes");
+    expect(await run("ls", "--recursive", "/undone")).toBe("");
+    await expect(run("rollback", "/undone", "--to", "1m")).rejects.toThrow(
+      /no times; choose an index from kvctl history\n/,
+    );
+  });
+
   test("runs a job under a lock, and has no feature level to raise", async () => {
     expect(await run("lock", "/locks/report", "--", "echo", "alone")).toBe("alone\n");
     await expect(run("cluster", "upgrade")).rejects.toThrow("has no feature level");

@@ -89,6 +89,7 @@ test("every JSON response matches its schema and has no undescribed field", asyn
     "GET /kv/backup",
     "POST /kv/members/promote", // succeeds only with a second running member
     ...["GET", "HEAD", "PUT", "DELETE"].map((method) => `${method} /kv/raw/{key}`),
+    "GET /kv/history/{key}",
     "GET /kv/files", // needs a data directory; see kv/files.test.ts
     "GET /kv/files/{file}",
     "HEAD /v2/keys/{key}",
