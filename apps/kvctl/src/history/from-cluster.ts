@@ -41,6 +41,8 @@ export class ClusterSources implements AsyncDisposable {
   readonly root: Root;
   /** Whether a change log names hidden keys, as it does on request for root. */
   namesHidden = false;
+  /** How far the cluster's clock is ahead of this machine's, once a change log has been opened. */
+  clockOffsetMs = 0;
   readonly #call: Call;
   readonly #subtree: Subtree;
   readonly #isMember: boolean;
@@ -91,15 +93,17 @@ export class ClusterSources implements AsyncDisposable {
       throw failure(`index ${moment.index} is ahead of the cluster, which is at ${root.index}`);
     // Listings omit hidden keys, so only the files have all of them.
     const hasLogs = !this.#subtree.includesHidden;
-    if (hasLogs) {
-      const { nodes } = await readPresent(session, root);
-      for await (const log of this.#logs()) {
-        const state = await this.#try(() => stateFromLog(log, nodes, moment));
-        if (state !== undefined) return state;
-      }
-    } else this.#reason = "--hidden needs a member's snapshot and WAL";
+    const present = hasLogs ? await readPresent(session, root) : null;
+    const onClusterClock = (): Moment =>
+      "isAge" in moment ? { unixMs: moment.unixMs + this.clockOffsetMs } : moment;
+    for await (const log of this.#logs()) {
+      if (present === null) break;
+      const state = await this.#try(() => stateFromLog(log, present.nodes, onClusterClock()));
+      if (state !== undefined) return state;
+    }
+    if (!hasLogs) this.#reason = "--hidden needs a member's snapshot and WAL";
     for await (const timeline of this.#timelines()) {
-      const state = await this.#try(() => stateFromWal(timeline, this.#subtree, moment));
+      const state = await this.#try(() => stateFromWal(timeline, this.#subtree, onClusterClock()));
       if (state !== undefined) return { ...state, clusterId: null };
     }
     // A watch stream can also establish that a directory was empty when it was deleted.
@@ -134,7 +138,7 @@ export class ClusterSources implements AsyncDisposable {
       if ((await suffices("watch", (visitor) => historyFromWatch(this.session, this.root, visitor))) === true)
         return collectors;
     for await (const timeline of this.#timelines()) {
-      const openedAtMs = Date.now();
+      const openedAtMs = Date.now() + this.clockOffsetMs;
       let hasGap = false;
       // Each pass replays twice as many snapshots' entries, so that a recent change needs only recent files.
       for (let count = 1; count < 2 * timeline.bases.length; count *= 2) {
@@ -163,10 +167,19 @@ export class ClusterSources implements AsyncDisposable {
     // On a gateway, a directory vanishes with its last key, without an event.
     const isRecursive = root.node?.dir ?? !this.#isMember;
     const { includesHidden } = this.#subtree;
+    const offsets: number[] = [];
     const open = async (endpoint: string): Promise<MemberLog & { readonly startIndex: number }> => {
       const log = { session, endpoint, root, isRecursive, includesHidden };
-      const { startIndex, hidden } = await readHead(log);
+      const sentAtMs = Date.now();
+      const { startIndex, hidden, time } = await readHead(log);
       this.namesHidden = hidden;
+      // The member has read its clock while the request was in flight.
+      const memberMs = time === null ? sentAtMs : Date.parse(time);
+      offsets.push(Math.max(memberMs - Date.now(), Math.min(0, memberMs - sentAtMs)));
+      // One member's clock may be wrong too, so prefer the median, and then the smaller correction.
+      const sorted = offsets.toSorted((a, b) => a - b);
+      const [low, high] = [sorted[(sorted.length - 1) >> 1]!, sorted[sorted.length >> 1]!];
+      this.clockOffsetMs = Math.abs(low) < Math.abs(high) ? low : high;
       return { ...log, startIndex };
     };
     yield* this.#probe(open, ({ startIndex }) => startIndex);

@@ -51,12 +51,12 @@ interface Records {
   readonly nowMs: number | null;
 }
 
-/** Returns the index after which the member's log is complete, and whether it names hidden keys. */
-export async function readHead(log: MemberLog): Promise<Pick<Line, "startIndex" | "hidden">> {
+/** Returns the index after which the member's log is complete, whether it names hidden keys, and the member's clock. */
+export async function readHead(log: MemberLog): Promise<Pick<Line, "startIndex" | "hidden" | "time">> {
   const lines: Line[] = [];
   for await (const chunk of linesOf(log, Number.MAX_SAFE_INTEGER)) lines.push(...chunk);
   if (typeof lines[0]?.startIndex !== "number") throw incomplete(log);
-  return lines[0];
+  return { ...lines[0], time: lines.at(-1)?.time ?? null };
 }
 
 /** Visits the revisions that the member remembers. */

@@ -37,6 +37,8 @@ export class TestMember {
   readonly requests: string[] = [];
   /** Answers prompts. Null means that there is no terminal. */
   confirm: Confirm | null = null;
+  /** How far the member's clock is ahead of the test's. */
+  clockOffsetMs = 0;
   #stop = (): Promise<void> => Promise.resolve();
 
   /** Starts or restarts the member, which then purges its old files. */
@@ -49,9 +51,10 @@ export class TestMember {
       info: (message) => void (this.hasPurged ||= message === "purged file"),
       child: () => observer,
     };
-    const server = await createServer(config, { logger: observer, clock });
+    const now = (): bigint => systemClock.unixNanos() + BigInt(this.clockOffsetMs) * 1_000_000n;
+    const server = await createServer(config, { logger: observer, clock: { ...clock, unixNanos: now } });
     const address = { host: "127.0.0.1", port: 0, tls: null, logger };
-    const handler = clientHandler(server, { logger });
+    const handler = clientHandler(server, { logger, now });
     const listener = await kvEngine((request) => {
       this.requests.push(`${request.path}?${request.query}`);
       const isBlocked = this.blocked.some((route) => request.path.startsWith(`/kv/${route}`));

@@ -4,8 +4,8 @@ import { parseDurationMs } from "../flags/flags.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { pluralize } from "../io/pluralize.ts";
 
-/** Selects the state after a store index, or at a time. */
-export type Moment = { readonly index: number } | { readonly unixMs: number };
+/** Selects the state after a store index, or at a time. An age has been subtracted from this machine's clock. */
+export type Moment = { readonly index: number } | { readonly unixMs: number; readonly isAge?: true };
 
 const UNITS = [
   ["day", 86_400],
@@ -18,8 +18,9 @@ const RFC_3339 = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d
 /** @throws {KvctlError} E_ARGUMENT unless `text` is an index, an RFC 3339 time, or an age with a unit */
 export function parseMoment(flag: string, text: string, nowMs: number): Moment {
   if (/^\d+$/.test(text) && Number.isSafeInteger(Number(text))) return { index: Number(text) };
-  const unixMs = /^\d.*[dhms]$/.test(text) ? nowMs - (parseDurationMs(text) ?? NaN) : parseTime(text);
-  if (unixMs >= 0) return { unixMs };
+  const isAge = /^\d.*[dhms]$/.test(text);
+  const unixMs = isAge ? nowMs - (parseDurationMs(text) ?? NaN) : parseTime(text);
+  if (unixMs >= 0) return isAge ? { unixMs, isAge } : { unixMs };
   throw argumentError(
     `--${flag} must be an index, a time such as 2030-01-31T09:00:00Z, or an age such as 90m or 2d`,
   );

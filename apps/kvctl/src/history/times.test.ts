@@ -56,7 +56,7 @@ test("rejects a time between distant SYNCs only if the key changed between them"
 
 test.each([
   ["90", { index: 90 }],
-  ["1m30s", { unixMs: 10_000 }],
+  ["1m30s", { unixMs: 10_000, isAge: true }],
   ["1970-01-01T01:00:01.5+01:00", { unixMs: 1_500 }],
 ])("parses the moment %s", (text, moment) => {
   expect(parseMoment("to", text, 100_000)).toEqual(moment);
@@ -70,7 +70,7 @@ test.each(["", "-1", "1.5", "09:00", "2030-01-31", "2030-01-31T09:00:00", "2030-
 );
 
 test("an age in days counts 24 hours for each", () => {
-  expect(parseMoment("to", "2d", 172_800_005)).toEqual({ unixMs: 5 });
+  expect(parseMoment("to", "2d", 172_800_005)).toEqual({ unixMs: 5, isAge: true });
 });
 
 test.each([

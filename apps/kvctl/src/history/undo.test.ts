@@ -303,6 +303,20 @@ test("an older server cannot undo, and names the commands that work", async () =
 });
 
 describe("rollback", () => {
+  test("counts an age on the cluster's clock", async () => {
+    await member[Symbol.asyncDispose]();
+    member = new TestMember();
+    member.clockOffsetMs = -3_600_000;
+    await member.start();
+    await set({ "/app/a": "1" });
+
+    await vi.waitUntil(
+      async () => (await member.run("export", "/app/a", "--at", "0s")).stdout.includes('"1"'),
+      { timeout: 20_000 },
+    );
+    expect((await undo()).stderr).toMatch(/was \d+ seconds? ago/);
+  });
+
   test("leaves a queue's items alone, unless --queues is given", async () => {
     const { writes } = await member.client
       .txn()

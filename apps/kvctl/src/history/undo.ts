@@ -26,6 +26,8 @@ import type { Probe, Restoration } from "./restore.ts";
 interface Found extends Candidate {
   readonly kind: Probe["kind"];
   readonly expiringCount: number;
+  /** The cluster's clock. */
+  readonly nowMs: number;
 }
 
 /** Runs `kvctl undo`. */
@@ -35,9 +37,9 @@ export async function undo(call: Call): Promise<void> {
   printer.outliveReader();
   printer.keepPromptsOffStdout();
   const found = await findLastChange(call, root);
-  const { revision, unixMs, expiringCount } = found;
+  const { revision, unixMs, expiringCount, nowMs } = found;
   const time =
-    unixMs === null ? "at an unknown time" : `${formatAge(Date.now() - unixMs)} ago (${formatTime(unixMs)})`;
+    unixMs === null ? "at an unknown time" : `${formatAge(nowMs - unixMs)} ago (${formatTime(unixMs)})`;
   printer.note(`the last change of ${onOneLine(root || "/")} was ${time}, at index ${revision.index}`);
   if (expiringCount > 0) printer.warn(`${pluralize(expiringCount, "key")} with a TTL or lease left alone`);
   if (revision.hiddenCount > 0)
@@ -75,7 +77,13 @@ async function findLastChange(call: Call, root: string): Promise<Found> {
   }
   const { node } = sources.root;
   const kind = node?.dir === true ? "directory" : "file";
-  return { ...found, changes, expiringCount, kind: node === null ? "missing" : kind };
+  return {
+    ...found,
+    changes,
+    expiringCount,
+    nowMs: Date.now() + sources.clockOffsetMs,
+    kind: node === null ? "missing" : kind,
+  };
 }
 
 function restorationOf(root: string, { revision: { undoIndex }, changes }: Found): Restoration {
