@@ -14,7 +14,6 @@ import { allMembers, probeMembers } from "./member-health.ts";
 import { listMemberDetails } from "./responses.ts";
 import { capacityWarnings, readMemberMetrics, summarizeMetrics } from "./member-metrics.ts";
 import { describeSplit } from "./split.ts";
-import { formatTime } from "../history/moment.ts";
 import { formatTable } from "../io/table.ts";
 
 interface MemberRow extends MemberMetrics {
@@ -92,7 +91,7 @@ function rowOf(
 }
 
 function isoTime(unixMs: number | null): string | null {
-  return unixMs === null ? null : formatTime(unixMs);
+  return unixMs === null ? null : new Date(unixMs).toISOString();
 }
 
 function describeHistory({ name, historyStart }: MemberRow): string[] {

@@ -10,3 +10,15 @@ test("finds the group of an index only while the change log has it", () => {
   expect(groupAt(store.changes, 1_050)).toEqual({ from: 1_050, through: 1_050, size: 1 });
   expect([groupAt(store.changes, 50), groupAt(store.changes, 1_101)]).toEqual([null, null]);
 });
+
+test.each([
+  ["an apply of one step", "", 2],
+  ["one step of a longer apply", "start", 3],
+])("counts the keys of %s", (_name, version, size) => {
+  const store = new Store({ now: () => 0n });
+  const write = { op: "set", value: version, ttl: 0, lease: null, recursive: false, owner: null } as const;
+  const writes = ["/d/a", "/d/b", "/d/_apply"].map((path) => ({ ...write, path }));
+  store.transact({ checks: [], reads: [], writes, time: 0n });
+
+  expect(groupAt(store.changes, 2)).toEqual({ from: 1, through: 3, size });
+});

@@ -2,6 +2,7 @@
 // from the stream alone whether it has all of a transaction.
 
 import type { ChangeLog } from "@kv/store";
+import { runMarkOf, VERSION_KEY } from "../../api/apply-runs.ts";
 
 /** A gateway's group can have millions of events. The console handles far fewer than this. */
 const COUNTED_EVENTS_MAX = 1_000;
@@ -18,11 +19,11 @@ export function groupAt(changes: ChangeLog, index: number): GroupExtent | null {
   const [found] = changes.from(index);
   if (found === undefined || found.groupFrom > index || found.groupFrom < changes.startIndex) return null;
   const { groupFrom: from, groupThrough: through } = found;
-  if (from < through) return { from, through, size: through - from + 1 };
   let size = 0;
   for (const event of changes.from(from)) {
     if (event.groupThrough !== through || size === COUNTED_EVENTS_MAX) break;
-    size++;
+    // An `apply` of one step also swaps its version key, which needs no revert.
+    if (!event.node.key.endsWith(VERSION_KEY) || runMarkOf(event.node.value) !== null) size++;
   }
   return { from, through, size };
 }
