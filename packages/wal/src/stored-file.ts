@@ -52,12 +52,13 @@ export class StoredFile {
   }
 
   /**
-   * Reads `maxBytes`, or fewer at the end of the file.
+   * Fills `buffer`, or a part of it at the end of the file, and returns that part. Reuse the buffer, because a new one
+   * for each chunk causes several full GCs per second.
    *
    * @throws {WalError} `E_IO` if the file has been purged or truncated.
    */
-  async read(offset: number, maxBytes: number): Promise<Uint8Array> {
-    const chunk = Buffer.allocUnsafeSlow(Math.min(maxBytes, this.sizeBytes - offset));
+  async read(offset: number, buffer: Uint8Array): Promise<Uint8Array> {
+    const chunk = buffer.subarray(0, this.sizeBytes - offset);
     try {
       const path = join(this.#directory, this.name);
       const count = await withFile(this.#fileSystem, path, "read", (file) => file.read(chunk, offset));
@@ -71,6 +72,7 @@ export class StoredFile {
 
 /**
  * Yields the committed entries after a snapshot, one batch for each chunk that it reads, except for the last few.
+ * Their data is overwritten when the next batch is requested.
  *
  * @throws {WalError} `E_IO`, or the error of a gap or of corruption.
  */
@@ -79,23 +81,26 @@ export async function* replayInChunks(
   at: SnapshotPosition,
 ): AsyncGenerator<readonly Entry[], void, void> {
   const replay = new Replay(at);
+  const chunk = new Uint8Array(CHUNK_BYTES);
   let crc: number | null = null;
   for (const file of segments.slice(segments.findLastIndex(({ position }) => position.index <= at.index))) {
     replay.beginSegment();
-    for (let [offset, wantedBytes] = [0, CHUNK_BYTES]; offset < file.sizeBytes;) {
-      const decoder: Decoder = new Decoder(await file.read(offset, wantedBytes), crc);
+    for (let [offset, buffer] = [0, chunk]; offset < file.sizeBytes;) {
+      const decoder: Decoder = new Decoder(await file.read(offset, buffer), crc);
       while (decoder.next()) replay.take(decoder, file.name);
       yield replay.takeSettled();
+      for (const [i, entry] of replay.entries.entries())
+        if (entry.data?.buffer === chunk.buffer) replay.entries[i] = { ...entry, data: entry.data.slice() };
       if (decoder.stop === "zeros") break; // etcd 3's preallocation
       if (decoder.offset > 0) {
-        [offset, wantedBytes, crc] = [offset + decoder.offset, CHUNK_BYTES, decoder.crc];
+        [offset, buffer, crc] = [offset + decoder.offset, chunk, decoder.crc];
         continue;
       }
       const frame = frameLengthAt(decoder.bytes, 0);
       const frameBytes = frame === null ? 0 : LENGTH_FIELD_BYTES + frame.recordBytes + frame.paddingBytes;
-      if (!(frameBytes > wantedBytes && offset + frameBytes <= file.sizeBytes))
+      if (!(frameBytes > buffer.length && offset + frameBytes <= file.sizeBytes))
         throw new WalError("E_DAMAGED", decoder.reason, { at: { segment: file.name, offset } });
-      wantedBytes = frameBytes;
+      buffer = new Uint8Array(frameBytes);
     }
   }
 }

@@ -5,7 +5,7 @@
 
 import type { Entry } from "@kv/raft";
 import type { StoredState } from "@kv/server/stored";
-import { concerns, recordsOf } from "@kv/server/internal/history";
+import { concerns, recordsOf, timeOf } from "@kv/server/internal/history";
 import type { HistoryRecord } from "@kv/server/internal/history";
 import type { Store } from "@kv/store";
 import type { LogScan } from "@kv/wal";
@@ -17,7 +17,7 @@ import type { Moment } from "./moment.ts";
 import { checkNotInside, OutOfReach } from "./past.ts";
 import type { HistoryVisitor, PastState, Revision, Subtree, Version } from "./past.ts";
 import { RevisionBuilder } from "./revisions.ts";
-import { baseBefore, readCommitted, timeOf } from "./timeline.ts";
+import { baseBefore, readCommitted } from "./timeline.ts";
 import type { Backup, Base, Timeline } from "./timeline.ts";
 import { searchWal } from "./wal-times.ts";
 

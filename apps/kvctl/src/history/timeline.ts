@@ -7,7 +7,8 @@ import { Readable } from "node:stream";
 import { setImmediate } from "node:timers/promises";
 import type { Entry, SnapshotMeta } from "@kv/raft";
 import { committedEntries } from "@kv/server/internal";
-import { BackupError, StoredState, summarize } from "@kv/server/stored";
+import { timeOf } from "@kv/server/internal/history";
+import { BackupError, StoredState } from "@kv/server/stored";
 import type { BackupHeader } from "@kv/server/stored";
 import { nodeFileSystem, scanLog, WalError } from "@kv/wal";
 import type { FileSystem, LogScan, LogVisitor, SnapshotPosition } from "@kv/wal";
@@ -42,9 +43,6 @@ export interface Timeline {
 
 type Wal = Omit<Timeline, "bases">;
 
-/** A SYNC entry is smaller than this, so larger entries need no decoding to find the time. */
-const SYNC_BYTES_MAX = 128;
-const NANOS_PER_MS = 1_000_000n;
 /** How far the leader's clock may be ahead of the member that took a backup. */
 const CLOCK_SKEW_MAX_MS = 60_000;
 
@@ -156,15 +154,6 @@ export async function rebuild(wal: Wal, older: Base | undefined, raftIndex: numb
     "E_NO_SNAPSHOT",
     `the snapshot of entry ${raftIndex} is corrupt or has just been purged`,
   );
-}
-
-/** Returns the leader's clock in a SYNC entry, rounded up, or null if the entry has no time. */
-export function timeOf(entry: Entry): number | null {
-  if ((entry.data?.length ?? 0) > SYNC_BYTES_MAX) return null;
-  const summary = summarize(entry);
-  if (summary.kind !== "request" || summary.request.method !== "SYNC" || summary.request.time <= 0n)
-    return null;
-  return Number((summary.request.time + NANOS_PER_MS - 1n) / NANOS_PER_MS);
 }
 
 /** Parses the name of a snapshot or segment. For a segment, `term` is its sequence number. */

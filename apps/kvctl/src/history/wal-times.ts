@@ -1,8 +1,9 @@
 // Finds a time among the SYNC entries of a WAL. It searches from the newest base backwards, so a recent time needs
 // only recent segments, and every later timestamp is seen. It loads no snapshot.
 
+import { timeOf } from "@kv/server/internal/history";
 import { TimeSearch } from "./clock.ts";
-import { positionOf, readCommitted, timeOf } from "./timeline.ts";
+import { positionOf, readCommitted } from "./timeline.ts";
 import type { Base, Timeline } from "./timeline.ts";
 
 export interface WalTimes {

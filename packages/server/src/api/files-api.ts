@@ -19,9 +19,17 @@ export interface FileListing {
 }
 
 /** @internal */
+export interface FileReader {
+  /** Aborts the download. */
+  readonly signal: AbortSignal | undefined;
+  /** Whether the chunks so far have been sent, so that their memory can be reused. */
+  readonly isFlushed: () => boolean;
+}
+
+/** @internal */
 export interface FileService {
   /** Lists the files once they hold every applied entry. @throws {EtcdError} 300 if the disk does not keep up. */
   list(): Promise<FileListing>;
   /** Returns a file's chunks, or null if it is not listed. The iterator throws if it cannot yield all of them. */
-  open(name: string, signal: AbortSignal | undefined): Promise<AsyncIterable<Uint8Array> | null>;
+  open(name: string, reader: FileReader): Promise<AsyncIterable<Uint8Array> | null>;
 }

@@ -2,7 +2,7 @@
 
 import { ErrorCode, EtcdError } from "@kv/store";
 import type { DiskStorage } from "@kv/wal";
-import type { FileInfo, FileListing, FileService } from "../api/files-api.ts";
+import type { FileInfo, FileListing, FileReader, FileService } from "../api/files-api.ts";
 import type { MemoryHolder } from "../memory/memory-holder.ts";
 import type { Clock } from "../runtime/clock.ts";
 
@@ -42,16 +42,19 @@ export class FileServer implements FileService {
 
   async open(
     name: string,
-    signal: AbortSignal | undefined,
+    { signal, isFlushed }: FileReader,
   ): Promise<(AsyncIterable<Uint8Array> & MemoryHolder) | null> {
     const { snapshots, segments } = await this.#enqueue(this.#deps.listFiles);
     const file = [...snapshots, ...segments].find((listed) => listed.name === name);
     if (file === undefined) return null;
-    const read = (offset: number): Promise<Uint8Array> => this.#enqueue(() => file.read(offset, CHUNK_BYTES));
+    const read = (offset: number, buffer: Uint8Array): Promise<Uint8Array> =>
+      this.#enqueue(() => file.read(offset, buffer));
     async function* chunks(sizeBytes: number): AsyncGenerator<Uint8Array> {
+      let buffer: Uint8Array | null = null;
       for (let offset = 0; offset < sizeBytes; offset += CHUNK_BYTES) {
         signal?.throwIfAborted();
-        yield await read(offset);
+        if (buffer === null || !isFlushed()) buffer = new Uint8Array(CHUNK_BYTES);
+        yield await read(offset, buffer);
       }
     }
     return Object.assign(chunks(file.sizeBytes), { reservedBytes: CHUNK_BYTES });

@@ -1,5 +1,6 @@
 // The routes for a member's snapshots and WAL segments. They hold every key and password hash, so they require root.
 
+import { Socket } from "node:net";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
@@ -67,7 +68,9 @@ async function sendFile(
     // A TCP load balancer chooses a member for each connection, so a retry needs a new one.
     return { ...error, headers: [...error.headers, ["Connection", "close"]] };
   }
-  const body = await files.open(call.param, shutdown);
+  const socket = "socket" in call.request ? call.request.socket : null;
+  const isFlushed = (): boolean => socket instanceof Socket && socket.writableLength === 0;
+  const body = await files.open(call.param, { signal: shutdown, isFlushed });
   if (body === null) throw new EtcdError(ErrorCode.KeyNotFound, "no such file", 0);
   const headers = call.headers(streamHeaders("application/octet-stream"), server.etcdIndex);
   return { status: 200, headers, body };
