@@ -15,6 +15,7 @@ const PROCESS = { testTimeout: 180_000, hookTimeout: 180_000 };
 const SLOW = [
   "apps/kvctl/src/history-boundary.test.ts",
   "apps/kvctl/src/history/history.test.ts",
+  "apps/kvctl/src/history/member-files.test.ts",
   "apps/kvctl/src/history/undo.test.ts",
   "apps/kvd/src/proxy/proxy-handler.test.ts",
   "apps/kvd/src/proxy/upstream.test.ts",

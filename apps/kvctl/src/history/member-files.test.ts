@@ -9,7 +9,7 @@ import { Client } from "@kv/client";
 import { pathsOf } from "@kv/wal";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { HttpTransport } from "../connection/http-transport.ts";
-import { temporaryDirectory } from "../data/data.test.support.ts";
+import { request, temporaryDirectory, writeMember } from "../data/data.test.support.ts";
 import { Printer } from "../io/print.ts";
 import { historyFromWal, stateFromWal } from "./from-files.ts";
 import { openMemberFiles } from "./member-files.ts";
@@ -110,6 +110,15 @@ test("downloads one snapshot for a recent index or time, and bisects for an old 
   const old = await downloadsFor({ index: indexes[10]! });
   expect(old.value).toBe("10");
   expect(old.snapshots).toBeLessThanOrEqual(Math.log2(old.baseCount) + 2);
+});
+
+test("replays through the reported commit index, which the WAL does not record yet", async () => {
+  using directory = temporaryDirectory();
+  const requests = ["a", "b", "c"].map((value) => request("PUT", "/1/d/k", value));
+  await writeMember(directory.path, requests, { members: ["a", "b"], openCount: 2 });
+  const timeline = await openTimeline(directory.path, "", null);
+  expect(await historyOf(timeline)).toHaveLength(1);
+  expect(await historyOf({ ...timeline, commit: 4 })).toHaveLength(2);
 });
 
 test("replaces a corrupt snapshot and a purged one by a replay from an older base", async () => {
