@@ -71,7 +71,7 @@ export function formatBanner(banner: Banner): string {
       : [
           "",
           "Transactions, leases, quotas and learners are off, so that etcd can still open the data.",
-          "kvctl apply and kvctl undo need transactions. To turn all of these on permanently, run:",
+          "kvctl apply needs transactions. To turn all of these on permanently, run:",
           "  kvctl cluster upgrade",
         ]),
     "",

@@ -147,6 +147,7 @@ function grantPatterns(role: string, permission: Permission, patterns: readonly 
 }
 
 function withDirectory(permission: Permission, pattern: string): readonly string[] {
-  const directory = /^(.+)\/\*$/s.exec(pattern)?.[1];
+  // Only a final `*` is a wildcard, so dropping `/*` from `/a*/*` would widen the permission.
+  const directory = /^(.*[^*])\/\*$/s.exec(pattern)?.[1];
   return permission === "read" && directory !== undefined ? [directory, pattern] : [pattern];
 }

@@ -59,6 +59,10 @@ describe.skipIf(path === null)("console access control", () => {
       .getByLabel("Keys")
       .fill((await page.getByRole("dialog").getByLabel("Keys").getAttribute("placeholder")) ?? "");
     await submit("Add");
+    // This must not also grant /s*, which would cover /secret.
+    await button("add read permission for reader").click();
+    await page.getByRole("dialog").getByLabel("Keys").fill("/s*/*");
+    await submit("Add");
     await button("New user").click();
     await page.getByRole("dialog").getByLabel("Name").fill("bob");
     for (const label of ["Password", "Confirm"]) await page.getByRole("dialog").getByLabel(label).fill("pw");
