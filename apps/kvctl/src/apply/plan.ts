@@ -29,6 +29,11 @@ export interface PlanOptions {
   readonly keeps?: (key: string) => boolean;
 }
 
+/** Reports whether a change creates or deletes a directory. */
+export function isDirectory({ before, after }: Change): boolean {
+  return before?.dir === true || after?.value === null;
+}
+
 /** Reports whether a node has a TTL or a lease. */
 export function expires(node: Node | undefined): boolean {
   return node !== undefined && (node.expiration !== null || node.lease !== undefined);

@@ -14,7 +14,7 @@ import type { Batch, TxnCost } from "../tree/batches.ts";
 import { failure } from "../errors/kvctl-error.ts";
 import { readDirectory, readKeys } from "./live-keys.ts";
 import type { Target } from "./live-keys.ts";
-import { expires } from "./plan.ts";
+import { expires, isDirectory } from "./plan.ts";
 import type { Change } from "./plan.ts";
 import { isOutOfSpace, RunWriter } from "./run-writer.ts";
 import { rootOf } from "../tree/key-path.ts";
@@ -46,6 +46,8 @@ export interface Goal {
   readonly isPrinted?: boolean;
   /** What to do after a run that stopped halfway. Default: to run the command again. */
   readonly remedy?: string;
+  /** Called after each write that has changed a key. */
+  readonly onWrite?: () => void;
   /** Runs between an attempt's read and its writes, unless an earlier attempt has written. */
   readonly beforeFirstWrite?: () => Promise<void>;
 }
@@ -77,6 +79,7 @@ export async function reconcile(
   const report = (changes: readonly Change[]): void => {
     if (goal.isPrinted !== true) for (const change of changes) printChange(change, call);
     count += changes.length;
+    goal.onWrite?.();
   };
   const writer = new RunWriter(target, goal.only === undefined, report);
   let { plan } = goal;
@@ -111,9 +114,9 @@ export async function reconcile(
       }
       if (writer.isFull || !isOutOfSpace(error)) throw error;
       const { freesSpace, inFreeingOrder } = await import("./freeing-order.ts");
-      if (!freesSpace(changes)) throw error;
+      if (!freesSpace(root, changes, live ?? new Map())) throw error;
       writer.isFull = true;
-      plan = (nodes) => inFreeingOrder(goal.plan(nodes), LIMITS.writes);
+      plan = (nodes) => inFreeingOrder(root, goal.plan(nodes), nodes, LIMITS.writes);
       return false;
     }
     if (isOnlyCreation) report(changes);
@@ -144,12 +147,8 @@ function readLive(target: Target, { only, hiddenKeys }: Goal): Promise<Map<strin
   return only === undefined ? readDirectory(target, hiddenKeys) : readKeys(target, [only]);
 }
 
-/** A transaction can neither create an empty directory nor delete a directory only if it is empty. */
-function isDirectory({ before, after }: Change): boolean {
-  return before?.dir === true || after?.value === null;
-}
-
 function costOf(change: Change, root: string): TxnCost | null {
+  // A transaction can neither create an empty directory nor delete a directory only if it is empty.
   if (isDirectory(change)) return null;
   const path = root + change.key;
   const bytes = Buffer.byteLength(JSON.stringify([path, path, change.after?.value])) + CHANGE_OVERHEAD_BYTES;

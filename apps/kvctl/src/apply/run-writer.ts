@@ -17,6 +17,7 @@ import { isHidden } from "../tree/key-path.ts";
 import { showsHiddenKeys, VERSION_KEY, versionValue } from "../tree/version-key.ts";
 import { readKeys } from "./live-keys.ts";
 import type { Target } from "./live-keys.ts";
+import { isDirectory } from "./plan.ts";
 import type { Change } from "./plan.ts";
 
 /** Another run counts as interrupted if it writes no mark for this long. */
@@ -42,6 +43,8 @@ export class RunWriter {
   #storesHidden = false;
   /** Whether the version key holds a mark of this run. */
   #isMarked = false;
+  /** Whether a file has been written outside a transaction since the last mark. */
+  #hasSingleFiles = false;
 
   /** A change of one key needs no version key, and so no permission for it. */
   constructor(target: Target, usesVersion: boolean, report: (changes: readonly Change[]) => void) {
@@ -109,11 +112,13 @@ export class RunWriter {
   }
 
   get #nextMark(): RunMark {
-    return this.#isMarked ? "step" : "start";
+    if (!this.#isMarked) return "start";
+    return this.#hasSingleFiles ? "files" : "step";
   }
 
   async #writeBatch({ items, isTxn }: Batch<Change>, mark: RunMark | null): Promise<boolean> {
     if (!isTxn) {
+      this.#hasSingleFiles ||= !items.every(isDirectory);
       for (const change of items) if (await writeOne(this.#target, change)) this.#report([change]);
       return true;
     }
@@ -159,6 +164,7 @@ export class RunWriter {
   #swapped(index: number | null, mark: RunMark | null): void {
     this.#versionIndex = index;
     this.#isMarked = mark !== null;
+    this.#hasSingleFiles = false;
   }
 }
 

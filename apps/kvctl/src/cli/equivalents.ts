@@ -8,6 +8,7 @@ const EQUIVALENTS: ReadonlyMap<string, string> = new Map([
   ["put", "Use 'kvctl set KEY VALUE'."],
   ["del", "Use 'kvctl rm KEY'."],
   ["delete", "Use 'kvctl rm KEY'."],
+  ["revert", "Use 'kvctl undo KEY'."],
   ["list", "Use 'kvctl ls [KEY]'."],
   ["status", STATUS],
   ["health", HEALTH],

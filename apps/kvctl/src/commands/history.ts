@@ -36,7 +36,7 @@ export const undo: Command = {
 export const history: Command = {
   name: "history",
   usage: "KEY",
-  summary: "print each change of a key or directory, with the index that undoes it",
+  summary: "print each change of a key or directory, with the index for rollback --to",
   example: "kvctl history /config --limit 10",
   hasJson: true,
   literalCount: 0,

@@ -1,6 +1,7 @@
 // Prints how a key differs between two states, for `diff`, `apply`, `history` and `rollback`.
 
 import type { Call } from "../cli/command.ts";
+import { onOneLine } from "../io/escape.ts";
 import { formatEntry } from "./format.ts";
 import type { Entry } from "./format.ts";
 
@@ -28,5 +29,6 @@ function stateOf(entry: Entry | undefined): object | null {
 
 /** Formats an entry. The root of the subtree is shown as `.`, or as `/` if it is a directory. */
 function describe({ key, value }: Entry): string {
-  return value === null ? `${key}/` : `${key === "" ? "." : key} ${JSON.stringify(value)}`;
+  const name = onOneLine(key);
+  return value === null ? `${name}/` : `${name === "" ? "." : name} ${JSON.stringify(value)}`;
 }

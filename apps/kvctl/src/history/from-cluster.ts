@@ -86,6 +86,12 @@ export class ClusterSources implements AsyncDisposable {
     return "on a member, run kvctl history or kvctl rollback with --data-dir";
   }
 
+  /** Returns the error for a history that does not suffice. `lastResort` applies if a member's files were read too. */
+  failure(reason: string, lastResort: string): Error {
+    const advice = this.advice ?? (this.#isMember ? lastResort : null);
+    return failure(advice === null ? reason : `${reason}; ${advice}`);
+  }
+
   /** @throws {KvctlError} if no source determines the state */
   async readState(moment: Moment): Promise<PastState> {
     const { session, root } = this;
@@ -113,7 +119,7 @@ export class ClusterSources implements AsyncDisposable {
     this.#reason = reason ?? this.#reason;
     const backup = this.#isMember ? "pass --backup FILE alone to use a backup's state" : null;
     const advice = ["index" in moment ? null : "choose an index from kvctl history", this.advice ?? backup];
-    throw this.#failure(advice.filter((text) => text !== null).join(", or ") || null);
+    throw this.#exhausted(advice.filter((text) => text !== null).join(", or ") || null);
   }
 
   /**
@@ -154,7 +160,7 @@ export class ClusterSources implements AsyncDisposable {
     }
     if (collectors.length > 0) return collectors;
     this.#reason ??= this.#hasOlderServer ? "this command needs a server of kv 1.2 or later" : null;
-    throw this.#failure(this.#isMember || !usesWatch ? "use kvctl history and kvctl rollback" : null);
+    throw this.#exhausted(usesWatch ? null : "use kvctl history and kvctl rollback");
   }
 
   [Symbol.asyncDispose](): PromiseLike<void> {
@@ -240,7 +246,7 @@ export class ClusterSources implements AsyncDisposable {
     }
   }
 
-  #failure(advice: string | null): unknown {
+  #exhausted(advice: string | null): unknown {
     if (this.#reason === null) return this.#outage ?? failure("no member sent its history in time");
     if (this.#outage !== null)
       this.#call.printer.warn(`a member could not be read: ${bareMessage(this.#outage)}`);

@@ -136,7 +136,8 @@ async function entryAt(timeline: Timeline, subtree: Subtree, unixMs: number): Pr
       `the member has no state between ${formatTime(unixMs)} and ${formatTime(end.unixMs)}`,
       OLDER_SOURCE,
     );
-  if (from === null && to?.position === first.position) throw noStateUntil(first);
+  if (from === null && to?.position === first.position)
+    throw new OutOfReach(`the member's history starts only at ${formatTime(first.unixMs)}`, OLDER_SOURCE);
   if (from?.position === last.position && to === null) throw walEnds(formatTime(last.unixMs), error);
   if (from === null || to === null)
     throw failure("the leader's clock stepped back across that time; choose an index from history");

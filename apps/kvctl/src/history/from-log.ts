@@ -7,6 +7,7 @@ import { keyPath, nodeOf, readLines } from "@kv/client/internal";
 import type { WireNode } from "@kv/client/internal";
 import type { HistoryRecord } from "@kv/server/internal/history";
 import type { Session } from "../connection/session.ts";
+import { failure } from "../errors/kvctl-error.ts";
 import { isWithin } from "../tree/key-path.ts";
 import { TimeSearch } from "./clock.ts";
 import { formatTime } from "./moment.ts";
@@ -131,7 +132,8 @@ function indexAt({ records, index, nowMs }: Records, unixMs: number): number {
   const { from, to } = search;
   if (nowMs === null) throw new OutOfReach("the change log has no times");
   if (from === null) throw new OutOfReach(`the change log does not reach back to ${formatTime(unixMs)}`);
-  if (to === null && unixMs > nowMs) throw new OutOfReach(`the cluster's time is only ${formatTime(nowMs)}`);
+  if (to === null && unixMs > nowMs)
+    throw failure(`${formatTime(unixMs)} is in the future; the cluster's time is ${formatTime(nowMs)}`);
   if (to !== null && search.isExact) return from.position;
   const through = to?.position ?? index;
   for (const record of records)

@@ -6,6 +6,7 @@ import { open, unlink, type FileHandle } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { ClientError, EtcdError } from "@kv/client";
+import { isTimeout } from "@kv/client/internal";
 import type { FileSystem } from "@kv/wal";
 import { Snapshotter } from "@kv/wal/snap";
 import * as z from "zod/mini";
@@ -141,7 +142,7 @@ class Downloads {
         const code = cause instanceof EtcdError ? cause.errorCode : null;
         if (code === NO_SUCH_FILE) return null;
         if (code === OTHER_MEMBER && misrouted++ < MISROUTED_MAX) continue;
-        if (isConnectionFailure(cause) && interrupted++ < INTERRUPTED_MAX) continue;
+        if (isConnectionFailure(cause) && !isTimeout(cause) && interrupted++ < INTERRUPTED_MAX) continue;
         if (cause instanceof Error && "syscall" in cause) {
           const message = `cannot store ${name} in ${tmpdir()}: ${messageOf(cause)}; set TMPDIR to another directory`;
           throw new KvctlError("E_FILE", message, { cause });

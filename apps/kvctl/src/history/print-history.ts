@@ -6,6 +6,7 @@ import { contentField } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
+import { shellWord } from "../io/shell-quote.ts";
 import { ClusterSources } from "./from-cluster.ts";
 import { isRestorable, netChanges } from "./left-alone.ts";
 import { formatTime } from "./moment.ts";
@@ -18,6 +19,11 @@ export async function printHistory(call: Call): Promise<void> {
   const limit = call.flags.integer("limit");
   if (limit !== undefined && limit < 1) throw argumentError("--limit must be at least 1");
   await (hasFileSource(call) ? printFromFiles(call, limit) : printFromCluster(call, limit));
+  const key = onOneLine(shellWord(subtreeOf(call).root || "/"));
+  if (call.globals.output !== "json")
+    call.printer.hint(
+      `To revert the last change, run kvctl undo ${key}; to go further back, kvctl rollback ${key} --to INDEX.`,
+    );
 }
 
 async function printFromFiles(call: Call, limit: number | undefined): Promise<void> {
@@ -93,9 +99,7 @@ function printText(
 }
 
 function entryOf(key: string, version: Version | null): Entry | undefined {
-  return version === null
-    ? undefined
-    : { key: onOneLine(key), value: version.value, ttl: version.expires ? 1 : null };
+  return version === null ? undefined : { key, value: version.value, ttl: version.expires ? 1 : null };
 }
 
 function printJson(

@@ -11,6 +11,7 @@ import type { Goal } from "../apply/reconcile.ts";
 import type { Call } from "../cli/command.ts";
 import type { Session } from "../connection/session.ts";
 import type { Entry } from "../dump/format.ts";
+import { isOutcomeUnknown } from "../errors/format-error.ts";
 import { failure } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { nameSome, pluralize } from "../io/pluralize.ts";
@@ -139,10 +140,12 @@ export async function restore(
   const beforeFirstWrite = async (): Promise<void> => {
     undoIndex = (await probe({ ...session, signal }, root)).index;
   };
+  let hasWritten = false;
+  const onWrite = (): void => void (hasWritten = true);
   try {
-    await reconcile(call, { ...session, signal }, { ...goal, beforeFirstWrite, remedy: "" });
+    await reconcile(call, { ...session, signal }, { ...goal, beforeFirstWrite, onWrite, remedy: "" });
   } catch (error) {
-    if (undoIndex !== undefined) {
+    if (undoIndex !== undefined && (hasWritten || trap.signal.aborted || isOutcomeUnknown(error))) {
       const queues = call.flags.has("queues") ? ["--queues"] : [];
       printer.note(`to continue, run: ${rollbackCommand(root, index, [...flags, ...queues])}`);
       printer.note(`to go back, run: ${rollbackCommand(root, undoIndex, queues)}`);

@@ -4,7 +4,7 @@
 
 import type { Node } from "@kv/client";
 import { VERSION_KEY } from "@kv/server/internal/history";
-import type { HistoryRecord } from "@kv/server/internal/history";
+import type { HistoryRecord, RunMark } from "@kv/server/internal/history";
 import type { NodeExtern } from "@kv/store";
 import { isWithin } from "../tree/key-path.ts";
 import { isRemoval, versionOf } from "./past.ts";
@@ -13,6 +13,8 @@ import type { HistoryVisitor, KeyChange, Version } from "./past.ts";
 /** The size of the buffer, which exceeds what a run writes between two marks. A change counts 256 bytes more. */
 const BUFFER_BYTES = 32 * 1024 * 1024;
 const CHANGE_BYTES = 256;
+
+const CONDITIONAL_ACTIONS = new Set(["create", "compareAndSwap", "compareAndDelete"]);
 
 export type AnyRecord = HistoryRecord<Node | NodeExtern>;
 
@@ -129,19 +131,20 @@ export class RevisionBuilder {
     this.#grow(draft, CHANGE_BYTES + (node.value?.length ?? 0));
   }
 
-  /** Moves the directory's revisions since the previous mark into their run, and the run to the last one's place. */
+  /** Moves the steps since the previous mark into their run, and the run to the last one's place. */
   #join({ key, mark, through }: AnyRecord & { readonly type: "run" }): void {
     const directory = key.slice(this.#namespace.length, -VERSION_KEY.length);
-    const known = mark === "step" ? this.#runs.get(directory) : undefined;
+    const known = mark !== "start" ? this.#runs.get(directory) : undefined;
     const run = known ?? {
-      through: mark === "step" ? this.#start : through - 1,
-      draft: { ...newDraft(through, 0), isRun: true, isPartial: mark === "step" },
+      through: mark !== "start" ? this.#start : through - 1,
+      draft: { ...newDraft(through, 0), isRun: true, isPartial: mark !== "start" },
     };
     const { draft } = run;
     const isStep = (other: Draft): boolean =>
       other.index > run.through &&
       !other.isRun &&
-      other.changes.every((change) => isWithin(change.key, directory));
+      other.changes.every((change) => isWithin(change.key, directory)) &&
+      (other.index === through || isSingleStep(other, mark));
     const oldest = draft.index === 0 ? run.through + 1 : draft.index;
     const tail = this.#drafts.splice(this.#drafts.findLastIndex(({ index }) => index < oldest) + 1);
     const others: Draft[] = [];
@@ -155,6 +158,16 @@ export class RevisionBuilder {
     run.through = through;
     this.#runs.set(directory, run);
   }
+}
+
+/** Reports whether a revision looks like a write that a run sends outside a transaction. */
+function isSingleStep({ changes }: Draft, mark: RunMark): boolean {
+  const [change] = changes;
+  if (change === undefined || changes.length > 1) return change === undefined && mark === "files";
+  const { action, after, removal } = change;
+  if (removal !== undefined) return action === "delete" && (removal.contents?.size ?? 0) === 0;
+  if (after?.value === null) return action === "create";
+  return mark === "files" && CONDITIONAL_ACTIONS.has(action);
 }
 
 function newDraft(undoIndex: number, index: number): Draft {

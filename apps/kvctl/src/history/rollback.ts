@@ -2,6 +2,7 @@
 
 import type { Node } from "@kv/client";
 import { expires } from "../apply/plan.ts";
+import type { Change } from "../apply/plan.ts";
 import { previewChanges } from "../apply/reconcile.ts";
 import type { Goal } from "../apply/reconcile.ts";
 import type { Call } from "../cli/command.ts";
@@ -50,12 +51,17 @@ async function prepare(
   await using session = await call.connect({ lists: true });
   const { kind } = await probe(session, root);
   const whole = goalOf(call, restoration, kind);
+  let confirmed: ReadonlySet<string> | undefined;
   const goal: Goal = {
     ...whole,
     plan: (live) => {
       if (past.nodes.size === 0 && live.size === 0)
         throw failure(`${root} did not exist at index ${past.index}, and has no keys now`);
-      return whole.plan(live);
+      const changes = whole.plan(live);
+      const unconfirmed = deletedFiles(changes).find((key) => confirmed?.has(key) === false);
+      if (unconfirmed !== undefined)
+        throw failure(`another client has created ${unconfirmed} meanwhile; run the command again`);
+      return changes;
     },
     // Readers of a deleted directory cannot see a mixture of old and new values.
     allowsSteps: (live) => ![...live.values()].some(isPermanentFile),
@@ -68,9 +74,8 @@ async function prepare(
     questions.push(`Write the other cluster's keys to ${session.client.endpoints[0]}?`);
   }
   if (isInteractive && [...values.values()].every((value) => value === null)) {
-    const count = (await previewChanges(session, goal)).filter(({ before }) =>
-      isPermanentFile(before),
-    ).length;
+    confirmed = new Set(deletedFiles(await previewChanges(session, goal)));
+    const count = confirmed.size;
     const to = call.flags.text("to") ?? "";
     const unit = /^\d{1,3}$/.test(to) ? ` (an age needs a unit, as in ${to}m)` : "";
     if (count > 0)
@@ -81,6 +86,10 @@ async function prepare(
   return { goal, questions };
 }
 
-function isPermanentFile(node: Node | null): boolean {
-  return node !== null && !node.dir && !expires(node);
+function deletedFiles(changes: readonly Change[]): string[] {
+  return changes.flatMap(({ before, after }) => (after === null && before?.dir === false ? before.key : []));
+}
+
+function isPermanentFile(node: Node): boolean {
+  return !node.dir && !expires(node);
 }

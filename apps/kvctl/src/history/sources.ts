@@ -49,7 +49,10 @@ export async function readPast(
   const moment = text === undefined ? null : parseMoment(flag, text, Date.now());
   const past = await withFiles(call, async (timeline, backup) => {
     if (timeline === null && backup !== null) return stateFromBackup(backup, subtree, moment);
-    if (moment === null) throw argumentError(`--${flag} is required, unless --backup is the only source`);
+    if (moment === null)
+      throw argumentError(
+        `--${flag} is required; kvctl history lists the changes, and kvctl undo reverts the last one`,
+      );
     if (timeline !== null) return stateFromWal(timeline, subtree, moment);
     await using sources = await ClusterSources.open(call, subtree);
     return await sources.readState(moment);

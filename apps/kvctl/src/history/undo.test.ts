@@ -197,6 +197,39 @@ test.each([
   expect([await valueOf("/app/a"), await valueOf("/app/b")]).toEqual([value, "2"]);
 });
 
+test("keeps the writes that another client made between the batches of an apply", async () => {
+  await apply(numbered(200, "1"), "--batches");
+  const { prototype } = member.client.txn().constructor;
+  const { commit } = prototype;
+  using spy = vi.spyOn(prototype, "commit");
+  spy.mockImplementation(async function (this: unknown, ...args: unknown[]) {
+    const result = await commit.apply(this, args);
+    if (result.writes.length === 128)
+      for (const key of ["/app/k0", "/app/new"])
+        await member.client.keys.set(key, "mine", { prevExist: key !== "/app/new" });
+    return result;
+  });
+  await apply(numbered(200, "2"), "--batches");
+  spy.mockRestore();
+
+  expect((await undo()).stderr).toMatch(/\/app\/k0 is left alone[^]*applied 199 changes/);
+  expect(await Promise.all(["k0", "k1", "new"].map((name) => valueOf(`/app/${name}`)))).toEqual([
+    "mine",
+    "1",
+    "mine",
+  ]);
+});
+
+test("escapes control characters in the difference, and gives no advice if it has written nothing", async () => {
+  await set({ "/app/a\n\u001b": "1" });
+  await member.client.auth.setPassword("root", "secret");
+  await member.client.auth.createRole("guest", { read: ["/*"], write: [] });
+  await member.client.auth.enable();
+
+  expect((await member.run("undo", "/app", "--dry-run")).stdout).toBe('- /a\\u000a\\u001b "1"\n');
+  expect(await undo()).toMatchObject({ exitCode: 4, stderr: expect.not.stringContaining("to continue") });
+});
+
 test("leaves a hidden key alone that has changed again", async () => {
   await set({ "/app/a": "1", "/app/_b": "1" });
   await set({ "/app/a": "2", "/app/_b": "2" });
@@ -352,6 +385,34 @@ describe("rollback", () => {
     expect(await member.run("rollback", "/app", "--to", good)).toMatchObject({ exitCode: 0 });
     expect(await member.run("rollback", "/app", "--to", 1, "--yes")).toMatchObject({ exitCode: 0 });
     expect(confirm.mock.calls).toEqual([[expect.stringMatching(/as in 1m\)\. Delete 2 keys\?/)]]);
+  });
+
+  test("deletes no key that was created during the prompt, and rejects a time in the future", async () => {
+    await set({ "/app/a": "1" });
+    member.confirm = () => set({ "/app/late": "1" }).then(() => true);
+
+    expect((await member.run("rollback", "/app", "--to", 1)).stderr).toContain("created /app/late meanwhile");
+    expect([await valueOf("/app/a"), await valueOf("/app/late")]).toEqual(["1", "1"]);
+    await vi.waitUntil(async () => (await member.run("export", "/app", "--at", "0s")).exitCode === 0, {
+      timeout: 20_000,
+    });
+    expect((await member.run("rollback", "/app", "--to", "2099-01-01T00:00:00Z")).stderr).toContain(
+      "in the future",
+    );
+  });
+
+  test("makes room by removing directories before it creates others at a full quota", async () => {
+    const inDirectories = (name: string, value: string) =>
+      Object.fromEntries(Array.from({ length: 140 }, (_, i) => [`${name}${i}`, { k: value }]));
+    await apply({ ...inDirectories("d", "1"), swapped: { a: "1" }, file: "1" }, "--batches");
+    const before = await exported();
+    await apply({ ...inDirectories("e", "x".repeat(30)), swapped: "2", file: { a: "2" } }, "--batches");
+    const { bytes } = JSON.parse((await member.run("-o", "json", "du", "/app")).stdout);
+    await member.run("quota", "set", "/app", bytes);
+
+    expect((await undo()).stderr).toMatch(/\napplied \d+ changes\n$/);
+    expect(await exported()).toBe(before);
+    expect(await history("/app")).toHaveLength(3);
   });
 
   test("asks on a terminal before it uses another cluster's files", async () => {

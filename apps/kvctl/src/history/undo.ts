@@ -57,20 +57,29 @@ export async function undo(call: Call): Promise<void> {
 /** @throws {KvctlError} if there is no such change, or no source has all of it */
 async function findLastChange(call: Call, root: string): Promise<Found> {
   await using sources = await ClusterSources.open(call, { root, includesHidden: true });
-  const { nodes } = await readPresent(sources.session, sources.root);
+  const { nodes, index } = await readPresent(sources.session, sources.root);
   const expiringNow = new Set([...nodes.values()].filter(expires).map(({ key }) => key));
   const last = (await sources.collect(() => new LastChange(root, expiringNow), false)).at(-1)!;
   const [found, shortfall] = [last.found, last.shortfall()];
   if (shortfall !== null)
-    throw failure(sources.advice === null ? shortfall : `${shortfall}; ${sources.advice}`);
+    throw sources.failure(shortfall, "for a backup's state, run kvctl rollback --backup FILE");
   if (found === undefined)
     throw failure(
       `${root || "/"} has no change to undo; keys with a TTL or lease, hidden keys and queue items do not count`,
     );
   const changes = new Map<string, NetChange>();
   let expiringCount = 0;
+  const isOverwritten = (key: string, { after }: NetChange): boolean => {
+    const node = nodes.get(key);
+    if (isHidden(key.slice(root.length)) || node?.dir === true || after?.value === null) return false;
+    return node === undefined ? after?.expires === false : node.value !== after?.value;
+  };
   for (const [key, change] of inExportOrder(found.changes)) {
     if (key.endsWith(VERSION_KEY)) continue;
+    if (index >= found.revision.index && last.isUndone(found, key, change) && isOverwritten(key, change)) {
+      call.printer.warn(`${onOneLine(key)} is left alone, because another client wrote it during the change`);
+      continue;
+    }
     if (last.isUndone(found, key, change) || (isQueueItem(key) && change.before?.expires !== true))
       changes.set(key, change);
     else if (change.before?.expires === true || expiringNow.has(key)) expiringCount++;

@@ -40,6 +40,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   ],
   "1.1.0": [
     { reason: "Each member has the new field `historyStart`.", cases: ["cluster/status -o json"] },
+    { reason: "history shows times without --data-dir too.", cases: ["history/text", "history/-o json"] },
     { reason: "top has two more columns at the end, for bytes.", cases: ["top/columns"] },
     {
       reason: "Correction: a signal to kvctl's process group reaches the command's group, as in 1.0.0.",

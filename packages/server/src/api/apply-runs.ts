@@ -5,13 +5,15 @@
 export const VERSION_KEY = "/_apply";
 
 /**
- * The first word of the version key's value during a run of several steps. `step` joins the directory's changes since
- * the previous mark to the run.
+ * The first word of the version key's value during a run of several steps. `step` joins its own transaction to the run,
+ * and the directories that were created or removed since the previous mark. `files` also joins the conditional writes of
+ * single files.
  */
-export type RunMark = "start" | "step";
+export type RunMark = "start" | "step" | "files";
+
+const MARKS: readonly RunMark[] = ["start", "step", "files"];
 
 /** Returns the mark in a value of the version key, or null if it has none. */
 export function runMarkOf(value: string | null): RunMark | null {
-  if (value === "start" || value === "start hidden") return "start";
-  return value === "step" || value === "step hidden" ? "step" : null;
+  return MARKS.find((mark) => value === mark || value === `${mark} hidden`) ?? null;
 }

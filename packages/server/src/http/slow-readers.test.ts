@@ -35,6 +35,7 @@ const READERS: readonly (readonly [request: string, shape: keyof typeof SHAPES, 
   ["GET /kv/watch?key=/d&initial=true", "file"],
   ["GET /kv/list/d", "values"],
   ["GET /kv/list/d", "file"],
+  ["GET /kv/history/d", "file"],
   ["GET /kv/raw/d", "file"],
   ["GET /kv/targets/d", "targets"],
   ["GET /v1/kv/d?recurse", "values"],
@@ -83,6 +84,8 @@ describe.each([
         for (const [key, value] of SHAPES[shape](round))
           store.set(`/1${key}`, { dir: false, value, expiration: null, refresh: false });
       };
+      // A reader of the history retains only what the log has evicted.
+      if (request.includes("history")) store.limitHistory(0);
       write(0);
       const sockets = [];
       for (const round of [1, 2]) {
@@ -92,6 +95,8 @@ describe.each([
           `${request} HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}\r\n\r\n${body}`,
         );
         await new Promise((resolve) => socket.once("readable", resolve).on("error", resolve));
+        // A history sends its headers before it reads the log.
+        if (request.includes("history")) await vi.waitUntil(() => socket.readableLength > 1_000, WAIT);
         write(round);
       }
       expect((await fetch(`${url}/v2/keys/small?value=1`, { method: "PUT" })).status).toBe(201);
