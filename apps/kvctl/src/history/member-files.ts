@@ -142,7 +142,8 @@ class Downloads {
         const code = cause instanceof EtcdError ? cause.errorCode : null;
         if (code === NO_SUCH_FILE) return null;
         if (code === OTHER_MEMBER && misrouted++ < MISROUTED_MAX) continue;
-        if (isConnectionFailure(cause) && !isTimeout(cause) && interrupted++ < INTERRUPTED_MAX) continue;
+        const isStalled = cause instanceof ClientError && isTimeout(cause);
+        if (isConnectionFailure(cause) && !isStalled && interrupted++ < INTERRUPTED_MAX) continue;
         if (cause instanceof Error && "syscall" in cause) {
           const message = `cannot store ${name} in ${tmpdir()}: ${messageOf(cause)}; set TMPDIR to another directory`;
           throw new KvctlError("E_FILE", message, { cause });

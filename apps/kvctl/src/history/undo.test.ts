@@ -2,6 +2,7 @@
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import type { Txn } from "@kv/client";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { TestMember } from "./member.test.support.ts";
 
@@ -20,6 +21,10 @@ async function set(values: Readonly<Record<string, string>>): Promise<number> {
   const txn = member.client.txn();
   for (const [key, value] of Object.entries(values)) txn.set(key, value);
   return (await txn.commit()).index;
+}
+
+function inDirectories(name: string, value: string): object {
+  return Object.fromEntries(Array.from({ length: 140 }, (_, i) => [`${name}${i}`, { k: value }]));
 }
 
 async function setMany(entries: [string, string][]): Promise<void> {
@@ -199,10 +204,10 @@ test.each([
 
 test("keeps the writes that another client made between the batches of an apply", async () => {
   await apply(numbered(200, "1"), "--batches");
-  const { prototype } = member.client.txn().constructor;
-  const { commit } = prototype;
+  const prototype: Txn = Object.getPrototypeOf(member.client.txn());
+  const commit: Txn["commit"] = Reflect.get(prototype, "commit");
   using spy = vi.spyOn(prototype, "commit");
-  spy.mockImplementation(async function (this: unknown, ...args: unknown[]) {
+  spy.mockImplementation(async function (this: Txn, ...args) {
     const result = await commit.apply(this, args);
     if (result.writes.length === 128)
       for (const key of ["/app/k0", "/app/new"])
@@ -402,8 +407,6 @@ describe("rollback", () => {
   });
 
   test("makes room by removing directories before it creates others at a full quota", async () => {
-    const inDirectories = (name: string, value: string) =>
-      Object.fromEntries(Array.from({ length: 140 }, (_, i) => [`${name}${i}`, { k: value }]));
     await apply({ ...inDirectories("d", "1"), swapped: { a: "1" }, file: "1" }, "--batches");
     const before = await exported();
     await apply({ ...inDirectories("e", "x".repeat(30)), swapped: "2", file: { a: "2" } }, "--batches");
