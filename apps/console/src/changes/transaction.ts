@@ -52,7 +52,7 @@ export function obstacleToWhole({ events, size }: Transaction): string | null {
   if (size === null) return "The server no longer knows whether this change was part of a transaction.";
   if (size > KEYS_MAX) return `The console cannot revert more than ${KEYS_MAX} keys in one transaction.`;
   if (events.length < size)
-    return "Some keys of this transaction are hidden, not readable by you, or no longer in the server's history.";
+    return "This change has further steps, or some of its keys are hidden, not readable by you, or no longer in the server's history.";
   return events.every(({ node }) => mayWrite(node.key ?? ""))
     ? null
     : "You do not have permission to write all keys of this transaction.";

@@ -39,6 +39,7 @@ export type SourceKind = "watch" | "log" | "files";
 export class ClusterSources implements AsyncDisposable {
   readonly session: Session;
   readonly root: Root;
+  readonly offersFiles: boolean;
   /** Whether a change log names hidden keys, as it does on request for root. */
   namesHidden = false;
   /** How far the cluster's clock is ahead of this machine's, once a change log has been opened. */
@@ -53,12 +54,19 @@ export class ClusterSources implements AsyncDisposable {
   #hasOlderServer = false;
   #files: "untried" | "read" | "denied" = "untried";
 
-  private constructor(call: Call, session: Session, subtree: Subtree, root: Root, isMember: boolean) {
+  private constructor(
+    call: Call,
+    session: Session,
+    subtree: Subtree,
+    root: Root,
+    features: readonly string[],
+  ) {
     this.#call = call;
     this.session = session;
     this.#subtree = subtree;
     this.root = root;
-    this.#isMember = isMember;
+    this.#isMember = features.includes("level");
+    this.offersFiles = features.includes("files");
   }
 
   /** @throws {KvctlError} if the server has no history */
@@ -71,7 +79,7 @@ export class ClusterSources implements AsyncDisposable {
           "this server does not offer its history; on a member, run kvctl history or kvctl rollback with --data-dir",
         );
       const root = await readRoot(session, subtree.root);
-      return new ClusterSources(call, session, subtree, root, features.includes("level"));
+      return new ClusterSources(call, session, subtree, root, features);
     } catch (error) {
       await session[Symbol.asyncDispose]();
       throw error;

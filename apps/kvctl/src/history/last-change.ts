@@ -49,6 +49,9 @@ export class LastChange implements Collector {
     for (const [key, { before, after }] of this.#candidates.length === 0 ? [] : changes)
       if (before?.expires === true && (before.value === null || after?.expires === false))
         this.#expiredAt.set(key, revision.index);
+    // A removed directory may be above the root.
+    for (const { key, before, removal } of revision.changes)
+      if (removal !== undefined && before?.expires === true) this.#expiredAt.set(key, revision.index);
     const lacking = revision.changes.find(
       ({ removal, before }) => removal?.contents === null && !before?.expires,
     )?.key;

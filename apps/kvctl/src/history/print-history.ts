@@ -56,7 +56,9 @@ async function printFromCluster(call: Call, limit: number | undefined): Promise<
     ? last
     : all.reduce((a, b) => (b.count > a.count || (b.count === a.count && b.reach < a.reach) ? b : a));
   const more = limit === undefined ? `pass --limit ${2 * best.count}` : "raise --limit";
-  best.replay(printerOf(call, best.reach, best.isCut || suffices ? more : sources.advice));
+  best.replay(
+    printerOf(call, best.reach, best.isCut || (suffices && sources.offersFiles) ? more : sources.advice),
+  );
 }
 
 /** `reach` is the lowest index to which a rollback works, and `advice` says how to get older changes. */

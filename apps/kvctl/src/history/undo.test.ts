@@ -152,7 +152,8 @@ describe.each([
     await member.client.txn().append("/app/jobs/items", "job").commit();
 
     expect(await undo()).toMatchObject({ exitCode: 0, stdout: '- /a "2"\n+ /a "1"\n' });
-    expect((await undo("/app/lock")).stderr).toContain("has no change to undo");
+    for (const key of ["/app/lock", "/app/gone/x"])
+      expect((await undo(key)).stderr).toContain("has no change to undo");
   });
 });
 

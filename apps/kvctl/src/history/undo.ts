@@ -62,7 +62,10 @@ async function findLastChange(call: Call, root: string): Promise<Found> {
   const last = (await sources.collect(() => new LastChange(root, expiringNow), false)).at(-1)!;
   const [found, shortfall] = [last.found, last.shortfall()];
   if (shortfall !== null)
-    throw sources.failure(shortfall, "for a backup's state, run kvctl rollback --backup FILE");
+    throw sources.failure(
+      shortfall,
+      "for older states, run kvctl rollback with --backup or an old --data-dir",
+    );
   if (found === undefined)
     throw failure(
       `${root || "/"} has no change to undo; keys with a TTL or lease, hidden keys and queue items do not count`,
