@@ -458,3 +458,42 @@ describe("rollback", () => {
     expect((await undo()).stderr).toContain("quota");
   });
 });
+
+test("undoing a new key removes the parents that it created, and keeps an older one", async () => {
+  await member.client.keys.setDir("/app/older");
+  const before = await exported();
+  await set({ "/app/older/newer/a": "1" });
+
+  expect(await undo()).toMatchObject({ exitCode: 0 });
+  expect(await exported()).toBe(before);
+});
+
+test("reverts no part of an apply whose first batches the change log has lost", async () => {
+  member.blocked = ["files"];
+  await member.start({ watchHistoryBytes: 0 });
+  await apply(numbered(1_200, "1"), "--batches");
+  const applied = await exported();
+
+  expect(await undo()).toMatchObject({
+    exitCode: 4,
+    stderr: expect.stringContaining("began before the history starts"),
+  });
+  expect(await exported()).toBe(applied);
+});
+
+test("does not revert an older change if a proxy truncates the history after it", async () => {
+  member.blocked = ["files"];
+  await set({ "/app/a": "1" });
+  await set({ "/app/b": "cut here" });
+  const { prototype } = member.client.constructor;
+  const { download } = prototype;
+  using spy = vi.spyOn(prototype, "download");
+  spy.mockImplementation(async function* (this: unknown, ...args: unknown[]) {
+    const chunks = [];
+    for await (const chunk of download.apply(this, args)) chunks.push(chunk);
+    yield Buffer.from(String(Buffer.concat(chunks)).replace(/^.*cut here[^]*/m, ""));
+  });
+
+  expect(await undo()).toMatchObject({ exitCode: 4, stderr: expect.stringContaining("incomplete history") });
+  expect(await valueOf("/app/a")).toBe("1");
+});
