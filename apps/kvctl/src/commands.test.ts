@@ -266,7 +266,7 @@ test("cluster-health shows an unstarted member as unreachable and succeeds with 
 });
 
 /** Returns the stderr output of `role grant` on a terminal. */
-async function grantStderr(...paths: string[]): Promise<string> {
+async function grantStderr(permission: string, ...paths: string[]): Promise<string> {
   let stderr = "";
   const printer = new Printer({
     stdout: { write: () => undefined },
@@ -280,7 +280,7 @@ async function grantStderr(...paths: string[]): Promise<string> {
     "role",
     "grant",
     "web",
-    "--read",
+    permission,
     ...paths.flatMap((path) => ["--path", path]),
   ];
   await runProgram(argv, { printer, confirm: () => null, environment: {} });
@@ -289,13 +289,20 @@ async function grantStderr(...paths: string[]): Promise<string> {
 
 test("role grant notes on a terminal which half of a directory a path leaves out", async () => {
   await run(["role", "add", "web"]);
-  expect(await grantStderr("/web/")).toBe(
+  expect(await grantStderr("--read", "/web/")).toBe(
     "This grants access to the key /web/ only. For the keys under it, use --path '/web/*'\n",
   );
-  expect(await grantStderr("/web/*")).toBe(
+  expect(await grantStderr("--read", "/web/*")).toBe(
     "This grants access to the keys under /web only. To list the directory too, use --path /web --read\n",
   );
-  expect(await grantStderr("/app", "/app/*", "/*", "/db*")).toBe("");
+  expect(await grantStderr("--read", "/app", "/app/*", "/*", "/db*")).toBe("");
+  expect(await grantStderr("--read", "/my app/*")).toContain("use --path '/my app' --read");
+});
+
+test("role grant suggests no read permission for a write permission, and no wider pattern", async () => {
+  await run(["role", "add", "web"]);
+  expect(await grantStderr("--write", "/inbox/*")).toBe("");
+  expect(await grantStderr("--read", "/team*/*")).toBe("");
 });
 
 test("user grant rejects a nonexistent role", async () => {

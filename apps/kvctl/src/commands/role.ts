@@ -132,7 +132,8 @@ function missingHalfOf(pattern: string, granted: Permissions): string | null {
     if (pathsIn(granted).has(below)) return null;
     return `This grants access to the key ${pattern} only. For the keys under it, use --path ${shellWord(below)}`;
   }
-  const directory = /^(.+)\/\*$/s.exec(pattern)?.[1];
+  // Only a final `*` is a wildcard, so dropping `/*` from `/a*/*` would widen the permission.
+  const directory = /^(.*[^*])\/\*$/s.exec(pattern)?.[1];
   if (directory === undefined || !granted.read.includes(pattern) || granted.read.includes(directory))
     return null;
   return `This grants access to the keys under ${directory} only. To list the directory too, use --path ${shellWord(directory)} --read`;
