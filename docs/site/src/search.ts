@@ -29,6 +29,8 @@ export const SEARCH_OPTIONS: SearchOptions = {
   boostDocument: (id: string, term, section) => {
     // A code's entry ranks first for the whole code. "restore backup" means the task, not "backup-restored-twice".
     if (/^[a-z0-9]+-/.test(String(section?.title))) return term.startsWith("-") ? 4 : 0.8;
+    // The sections of these pages list measurements under the names of features, whose own pages come first.
+    if (/^\/docs\/operate\/(performance|metrics)\./.test(id) && String(section?.titles) !== "") return 1.1;
     if (/^\/docs\/(operate|deploy|secure)\//.test(id)) return 1.6;
     if (/^\/docs\/(start|develop)\//.test(id)) return 1.3;
     return /^\/docs\/(reference|migrate)\//.test(id) ? 1 : 0.3;

@@ -13,10 +13,11 @@ import { OUTPUT, ROOT } from "../src/paths.ts";
 
 /** The page or section that must come first, relative to /docs/. */
 const FIRST_RESULTS = {
-  "restore backup": "operate/backup-restore",
+  "restore backup": "operate/backup-restore#restore-a-cluster",
   "lock stuck": "operate/troubleshooting#a-lock-is-stuck",
   "out of memory": "operate/troubleshooting#out-of-memory-oom",
   "connection refused": "operate/troubleshooting#connection-refused",
+  ECONNREFUSED: "operate/troubleshooting#connection-refused",
   "how do I restore a backup": "operate/backup-restore",
   "restore kubernetes": "operate/backup-restore#on-kubernetes",
   "disk full": "operate/disaster-recovery#free-disk-space",
@@ -47,6 +48,10 @@ const FIRST_RESULTS = {
   "peer protocol": "internals/peer-protocol",
   "disk format": "internals/disk-format",
   "error codes": "reference/error-codes",
+  lease: "develop/leases",
+  quota: "operate/share-a-cluster",
+  metrics: "operate/metrics",
+  performance: "operate/performance",
   "typed values": "develop/typed-values",
   "migrate from etcd": "migrate/",
 };
