@@ -9,6 +9,7 @@ import { GLOBAL_FLAGS, VERSION_FLAG } from "../../apps/kvctl/src/flags/global-fl
 import { FLAGS, IGNORED_FLAGS } from "../../apps/kvd/src/config/flags.ts";
 import { connectionMemory, connectionsWithin } from "../../apps/kvd/src/process/fd-limit.ts";
 import { connectionLimitBytes } from "../../packages/server/src/memory/allocation.ts";
+import { HISTORY_SNAPSHOT_BYTES, HISTORY_WAL_BYTES } from "../../packages/server/src/replication/storage.ts";
 import { documentPaths, readDocument, ROOT } from "./documents.mjs";
 
 const documents = documentPaths().map(readDocument);
@@ -95,6 +96,14 @@ test("the documented connection limits are those of kvd", () => {
     expect(cells.slice(4)).toEqual([plainBytes, tlsBytes].map((cost) => Math.min(clients, fitting(cost))));
   }
   expect(page).toContain(`- ${connectionsWithin(0, 2 ** 20).clients} per MiB of V8's total heap`);
+});
+
+test.each([
+  ["max-wals", `at least ${HISTORY_WAL_BYTES / 1e6} MB`],
+  ["max-snapshots", `up to ${HISTORY_SNAPSHOT_BYTES / 1e6} MB`],
+])("the help of --%s and the manual give kvd's retention default", (flag, limit) => {
+  expect(FLAGS[flag].description).toContain(limit);
+  expect(readDocument("docs/reference/history.md").prose.replaceAll("\n", " ")).toContain(limit);
 });
 
 describe("the manual", () => {

@@ -134,11 +134,12 @@ function importsAll(project, scope) {
   return true;
 }
 
-/** Runs the README's client example with the specifier that the README gives for this kind of install. */
+/** Runs the README's client example. A git install has its own README, whose example imports `specifier`. */
 function runsReadme(project, bin, specifier) {
-  const readme = readFileSync(join(ROOT, "README.md"), "utf8");
+  const folder = specifier.startsWith("@") ? ROOT : join(project, "node_modules", "kv");
+  const readme = readFileSync(join(folder, "README.md"), "utf8");
   if (!readme.includes(`\`${specifier}\``)) throw new Error(`the README does not mention ${specifier}`);
-  const example = /```ts\n([^]*?)```/.exec(readme)[1].replace('"@kv/client"', `"${specifier}"`);
+  const example = /```ts\n([^]*?)```/.exec(readme)[1];
   return serves(bin, libraryEnv, (_, endpoint) => {
     writeFileSync(join(project, "example.mjs"), example.replace("http://127.0.0.1:2379", endpoint));
     const options = { env: libraryEnv, cwd: project, encoding: "utf8", timeout: SERVES_WITHIN_MS };

@@ -1,5 +1,5 @@
 import { afterEach, expect, test, vi } from "vitest";
-import { createUser, lossWith } from "./users.ts";
+import { createUser, grantPattern, lossWith } from "./users.ts";
 
 afterEach(() => void vi.unstubAllGlobals());
 
@@ -13,6 +13,22 @@ test("creating a user does not overwrite the password of a concurrently created 
 
   await expect(createUser("web", "pw")).rejects.toThrow("A user with this name already exists.");
   expect(new Set(methods)).toEqual(new Set(["GET"]));
+});
+
+test.each([
+  ["read", ["/config", "/config/*"]],
+  ["write", ["/config/*"]],
+] as const)("a %s permission for /config/* grants %j", async (permission, patterns) => {
+  const grants: unknown[] = [];
+  vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
+  vi.stubGlobal("fetch", async (_: string, { method, body }: { method: string; body: string }) => {
+    if (method === "PUT") grants.push(JSON.parse(body).grant.kv);
+    return Response.json({ enabled: true, users: null, roles: null });
+  });
+
+  await grantPattern({ name: "web", read: [], write: [] }, permission, "/config/*");
+
+  expect(grants).toEqual([{ [permission]: patterns }]);
 });
 
 test("warns that deleting the guest role denies clients without credentials", () => {

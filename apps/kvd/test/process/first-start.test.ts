@@ -79,4 +79,12 @@ describe.runIf(isInstalled("script", ["-qec", "true", "/dev/null"]))("on a termi
     expect(screen).toContain("is ready at feature level 1");
     expect(screen).not.toContain("cluster upgrade");
   });
+
+  test("a JSON log has no banner", async () => {
+    await using member = await newMember("a");
+
+    const screen = await screenOf(member, [alone(member), "--log-format=json"], /leads the cluster/);
+
+    expect(screen).not.toMatch(BANNER);
+  });
 });
