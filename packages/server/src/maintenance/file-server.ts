@@ -1,7 +1,6 @@
 // Streams a member's snapshots and WAL segments, from which kvctl replays past states.
 
 import { ErrorCode, EtcdError } from "@kv/store";
-import type { DiskStorage } from "@kv/wal";
 import type { FileInfo, FileListing, FileReader, FileService } from "../api/files-api.ts";
 import type { MemoryHolder } from "../memory/memory-holder.ts";
 import type { Clock } from "../runtime/clock.ts";
@@ -11,8 +10,12 @@ const CHUNK_BYTES = 256 * 1024;
 const CHUNK_PAUSE_MS = 2;
 const SAVE_POLL_MS = 5;
 
+interface ReadableFile extends FileInfo {
+  read(offset: number, buffer: Uint8Array): Promise<Uint8Array>;
+}
+
 export interface FileServerDeps {
-  readonly listFiles: DiskStorage["listFiles"];
+  readonly listFiles: () => Promise<Record<"snapshots" | "segments", readonly ReadableFile[]>>;
   readonly clock: Clock;
   readonly timeoutMs: number;
   readonly appliedIndex: () => number;

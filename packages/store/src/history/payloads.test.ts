@@ -99,7 +99,7 @@ test("a directory that is too large displaces nothing, and watches still know it
   check();
 });
 
-test("a kept directory does not retain its former ancestors", () => {
+test("a kept directory does not retain its previous ancestors", () => {
   const store = newStore();
   write(store, 1, () => "/a/b/c");
   const [event] = store.changes.from(remove(store, "/a/b"));
