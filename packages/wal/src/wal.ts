@@ -217,7 +217,7 @@ export class Wal implements AsyncDisposable {
   }
 
   /**
-   * Durably and permanently marks the WAL as data format 2, which etcd and releases that predate the format
+   * Durably and permanently marks the WAL with a data format, which etcd and releases that predate the format
    * reject. Call it before saving entries that those programs would misread. Idempotent.
    */
   raiseFormat(format: MarkedFormat): Promise<void> {

@@ -250,6 +250,9 @@ export const MAX_INFLIGHT_APPENDS = 512;
 /** The release announced to clients and peers. */
 export const RELEASE: Release = { version: "2.3.8", minCluster: "2.2.0" };
 
+/** The etcd version that clients see from feature level 2 on, where they may use the v3 API. */
+export const V3_VERSION = "3.5.0";
+
 /** The release announced with `etcd3Peers`: the etcd version that this mode was tested against. */
 const ETCD3_RELEASE: Release = { version: "3.4.23", minCluster: "3.0.0" };
 

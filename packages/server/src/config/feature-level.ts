@@ -1,5 +1,6 @@
-// Feature levels. Level 0 is compatible with etcd. Level 1 adds raft entries that etcd and older kv releases
-// would skip, so raising the level locks those programs out. Level N is stored as cluster version 100.N.0.
+// Feature levels. Level 0 is compatible with etcd. Level 1 adds transactions and leases, and level 2 adds etcd's
+// v3 API. Each level has raft entries that etcd and older kv releases would skip, so raising the level locks those
+// programs out. Level N is stored as cluster version 100.N.0.
 
 import { assert } from "../errors/assert.ts";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
@@ -8,6 +9,7 @@ import { KvError, KvErrorCode } from "../errors/kv-error.ts";
 const LEVELS = [
   { level: 0, clusterVersion: "2.3.0", walFormat: 1 },
   { level: 1, clusterVersion: "100.1.0", walFormat: 2 },
+  { level: 2, clusterVersion: "100.2.0", walFormat: 3 },
 ] as const;
 
 /**
@@ -21,7 +23,7 @@ export type FeatureLevel = (typeof LEVELS)[number]["level"];
 export const FEATURE_LEVELS: readonly FeatureLevel[] = Object.freeze(LEVELS.map(({ level }) => level));
 
 /** The highest feature level that this release supports. */
-export const MAX_FEATURE_LEVEL: number = LEVELS.length - 1;
+export const MAX_FEATURE_LEVEL: number = FEATURE_LEVELS.length - 1;
 
 /** Returns the feature level that a cluster version stands for. etcd's versions are level 0. */
 export function featureLevelOf(clusterVersion: string | null): number {
