@@ -77,6 +77,13 @@ export interface HttpResponse {
    * omit it.
    */
   readonly again?: (rawPath: string) => (HttpResponse & { readonly body: string }) | null;
+  /**
+   * Returns the trailers, after the body has been sent. Only HTTP/2 sends them. There, a response with neither a body
+   * nor trailers is a single frame.
+   *
+   * @internal
+   */
+  readonly trailers?: () => HttpHeaders;
 }
 
 /** Maps a request to a response. It returns synchronously if the response is already known. */

@@ -6,7 +6,7 @@ import { isIP } from "node:net";
 import type { TlsOptions } from "node:tls";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { kvEngine, nodeEngine } from "@kv/server";
-import type { ConnectionLimit, Engine, Listener } from "@kv/server";
+import type { ConnectionLimit, Engine, Listener, ListenOptions } from "@kv/server";
 import { addressOf } from "../config/listen-url.ts";
 import type { Address } from "../config/listen-url.ts";
 import type { EngineName } from "../config/types.ts";
@@ -62,16 +62,16 @@ export class Listeners {
   readonly #kind: string;
   readonly #engine: Engine;
   readonly #logger: Logger;
-  readonly #limit: ConnectionLimit;
+  readonly #shared: Pick<ListenOptions, "limit" | "http2">;
   readonly #open: { readonly url: string; readonly listener: Listener }[] = [];
 
   /** `kind` names the listeners in the log: `peers` or `client requests`. They share `limit`. */
   constructor(
     kind: string,
     engine: EngineName,
-    deps: { readonly limit: ConnectionLimit; readonly logger: Logger },
+    deps: { readonly limit: ConnectionLimit; readonly logger: Logger } & Pick<ListenOptions, "http2">,
   ) {
-    this.#limit = deps.limit;
+    this.#shared = deps;
     this.#kind = kind;
     this.#engine = ENGINES[engine];
     this.#logger = deps.logger;
@@ -93,7 +93,7 @@ export class Listeners {
           fields: { code: "tls-cert-required", url },
         });
       const open = async (at: Address): Promise<Listener> => {
-        const options = { ...at, tls: urlTls, logger: this.#logger, limit: this.#limit };
+        const options = { ...this.#shared, ...at, tls: urlTls, logger: this.#logger };
         const listener = await this.#engine(handler, options);
         this.#open.push({ url, listener });
         return listener;

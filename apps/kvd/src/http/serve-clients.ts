@@ -1,8 +1,10 @@
 // Opens the client listeners of a member, proxy or gateway, with the middleware that all three share.
 
+import { WarningLimiter } from "@kv/rafthttp";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { systemClock, withAuditLog, withBrowserChecks, withCors } from "@kv/server";
 import type { AuditLogOptions, ConnectionLimit } from "@kv/server";
+import { GrpcCode, grpcFailure, grpcTransport, isGrpcCall } from "@kv/server/internal/grpc";
 import type { KvdConfig } from "../config/config.ts";
 import type { Logger } from "../log/logger.ts";
 import type { Certificates } from "../tls/reloader.ts";
@@ -17,6 +19,11 @@ export const DRAIN_MS = 1_000;
 /** How long clients may take to read their last responses at shutdown. */
 export const FLUSH_MS = 2_000;
 
+const V3_NOT_SERVED = grpcFailure(
+  GrpcCode.Unimplemented,
+  "a kvd proxy or gateway does not serve the v3 API: connect to a member, or for etcdctl set ETCDCTL_API=2",
+);
+
 interface ServeOptions {
   /** The client certificates, which are reloaded from now on. The caller closes them. */
   readonly certificates: Certificates;
@@ -29,6 +36,8 @@ interface ServeOptions {
   /** Makes `drain` wait for writes in flight. Needed if closing a connection cancels its request. */
   readonly waitsForWrites: boolean;
   readonly audit?: AuditLogOptions | undefined;
+  /** Reports whether a member has the v3 API yet. Without it, gRPC calls do not reach the handler. */
+  readonly servesV3?: () => boolean;
 }
 
 export type ClientListeners = Pick<Listeners, "drain" | "close" | "logStopping">;
@@ -62,12 +71,14 @@ export async function serveClients(
 async function serveClientUrls(
   { listenClientUrls, httpEngine, cors, hostWhitelist }: KvdConfig,
   handler: HttpHandler,
-  { certificates, onReload, limit, logger, requestLogger, waitsForWrites, audit }: ServeOptions,
+  { certificates, onReload, limit, logger, requestLogger, waitsForWrites, audit, servesV3 }: ServeOptions,
 ): Promise<ClientListeners> {
-  const listeners = new Listeners("client requests", httpEngine, { limit, logger });
+  const http2 = grpcTransport(servesV3 ?? (() => false));
+  const listeners = new Listeners("client requests", httpEngine, { limit, logger, http2 });
   const writes = new InflightWrites(systemClock);
   const tracked = waitsForWrites ? writes.track(handler) : handler;
-  const checked = withBrowserChecks(withCors(tracked, cors), { origins: cors, hosts: hostWhitelist });
+  const served = servesV3 === undefined ? withoutGrpc(tracked, logger) : tracked;
+  const checked = withBrowserChecks(withCors(served, cors), { origins: cors, hosts: hostWhitelist });
   const audited = audit ? withAuditLog(checked, audit) : checked;
   try {
     await listeners.listen(listenClientUrls, withRequestLog(audited, requestLogger), certificates.listen);
@@ -83,5 +94,14 @@ async function serveClientUrls(
     drain: (limitMs) => listeners.drain(limitMs).then(() => writes.drain()),
     close: (graceMs) => listeners.close(graceMs),
     logStopping: () => listeners.logStopping(),
+  };
+}
+
+function withoutGrpc(handler: HttpHandler, logger: Logger): HttpHandler {
+  const warnings = new WarningLimiter(logger, systemClock);
+  return (request) => {
+    if (!isGrpcCall(request)) return handler(request);
+    warnings.warn("rejected v3 API request", { code: "v3-api-unsupported", from: request.remote.address });
+    return V3_NOT_SERVED;
   };
 }

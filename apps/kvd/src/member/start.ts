@@ -104,6 +104,7 @@ export async function startMember(
     return opened;
   };
   let hasNewDirectory = false;
+  let started: { readonly featureLevel: number } | null = null;
   try {
     const peerTls = await open("peer", config.peerTls, config.listenPeerUrls);
     await peers.listen(config.listenPeerUrls, forPeers.handle, peerTls.listen);
@@ -117,6 +118,7 @@ export async function startMember(
       requestLogger: logger.child({ pkg: "etcdhttp" }),
       waitsForWrites: false,
       audit,
+      servesV3: () => (started?.featureLevel ?? 0) >= 2,
     });
     clients = listeners;
     hasNewDirectory = await ensureWritable(config.server.dataDir);
@@ -162,6 +164,7 @@ export async function startMember(
       ...(load === null ? {} : { console: { isReadOnly: config.ui === "read-only", load } }),
     });
     forClients.serve(handler);
+    started = server;
     warnIfClientUrlsUnreachable(config, log);
     warnIfLoopbackOnly(config, log);
     warnIfSanMissing(config, clientTls, log);

@@ -74,5 +74,6 @@ function corsHeaders(origin: string): HttpHeaders {
  */
 function withHeaders(response: HttpResponse, added: HttpHeaders): HttpResponse {
   const others = response.headers.filter(([name]) => !OF_CORS.test(name));
-  return { status: response.status, headers: [...others, ...added], body: response.body };
+  const { status, body, trailers } = response;
+  return { status, headers: [...others, ...added], body, ...(trailers && { trailers }) };
 }

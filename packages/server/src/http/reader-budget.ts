@@ -2,7 +2,7 @@
 // `track`, so a route only declares what its body keeps alive, with the getters of `MemoryHolder`.
 //
 // Costs are sampled on a timer, which keeps the accounting out of writes and event delivery. The budget drops a reader
-// by closing its connection; the engine then releases the response, as it does after any disconnect.
+// by closing its connection, or its HTTP/2 stream; the engine then releases the response, as after any disconnect.
 //
 // Hot path: `track`, one call per response.
 
@@ -10,6 +10,7 @@ import { Socket } from "node:net";
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { stringBytes, type NodeExtern } from "@kv/store";
 import type { Clock } from "../runtime/clock.ts";
+import { FREE_RESPONSE_BYTES } from "./engine/http2/limits.ts";
 import { isStream, type WholeBody } from "./engine/response-body.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { MemoryHolder } from "../memory/memory-holder.ts";
@@ -71,9 +72,17 @@ export interface ReaderBudgetDeps {
   readonly metrics: StreamMetrics;
 }
 
-/** The latest tracked response of a connection, as of its last sample. */
+/** Where a response is written: an HTTP/1.1 connection, or one stream of an HTTP/2 connection. */
+export type ReaderOutput = Pick<Socket, "writableLength" | "bytesWritten" | "destroyed" | "remoteAddress"> & {
+  destroy(): void;
+};
+
+/** The engines' requests expose their connection, and those of HTTP/2 also their stream. */
+type EngineRequest = HttpRequest & { readonly socket?: unknown; readonly output?: ReaderOutput };
+
+/** The latest tracked response of an output, as of its last sample. */
 interface Reader {
-  readonly socket: Socket;
+  readonly socket: ReaderOutput;
   readonly caller: string;
   readonly holder: MemoryHolder;
   /** Whether the response is over once the socket has drained. */
@@ -89,7 +98,7 @@ interface Reader {
 /** The memory budget for the responses of one client handler. */
 export class ReaderBudget {
   readonly #deps: ReaderBudgetDeps;
-  readonly #readers = new Map<Socket, Reader>();
+  readonly #readers = new Map<ReaderOutput, Reader>();
   /** The rest of the current pass, and the buffers that the pass has counted. */
   #unsampled: Reader[] = [];
   readonly #counted = new Set<Uint8Array>();
@@ -116,11 +125,12 @@ export class ReaderBudget {
   }
 
   /** Accounts for a response until it is sent. Returns false if the caller must discard it and send an error. */
-  track(request: HttpRequest, { body }: HttpResponse): boolean {
+  track(request: EngineRequest, { body }: HttpResponse): boolean {
     if (body === null) return true;
     const isWhole = !isStream(body);
     const sizeBytes = isWhole ? lengthOf(body) : 0;
-    if (isWhole && sizeBytes <= FREE_BODY_BYTES) return true;
+    if (isWhole && sizeBytes <= (request.output === undefined ? FREE_BODY_BYTES : FREE_RESPONSE_BYTES))
+      return true;
     const holder: object = isWhole ? { buffer: body } : body;
     const reader = this.#add(request, holder, isWhole);
     // Any other method may have written, and its client must learn the outcome.
@@ -139,6 +149,24 @@ export class ReaderBudget {
     if (!this.#exceedsReservations(reader)) return () => this.#remove(reader);
     this.#reject(reader);
     return null;
+  }
+
+  /**
+   * Whether the streaming response to `request` may add `sizeBytes` to its `reservedBytes`, for example for another
+   * watch. If so, they count immediately.
+   */
+  mayReserve(request: HttpRequest, sizeBytes: number): boolean {
+    const output = outputOf(request);
+    const reader = output === null ? undefined : this.#readers.get(output);
+    if (reader === undefined) return this.#reserved.allows(clientIdentity(request), sizeBytes);
+    const wantedBytes = reservationOf(reader, sizeBytes);
+    if (wantedBytes > 0 && !this.#reserved.allows(reader.caller, wantedBytes - reader.reservedBytes)) {
+      this.#deps.metrics.readersRejected++;
+      this.#warn(reader, "rejected");
+      return false;
+    }
+    this.#charge(reader, wantedBytes, reader.heldBytes);
+    return true;
   }
 
   /** Accounts for `holder` while a handler prepares its response. `work` must settle if the request is aborted. */
@@ -171,8 +199,8 @@ export class ReaderBudget {
 
   /** Returns null for a request of a custom engine, which exposes no socket. */
   #add(request: HttpRequest, holder: MemoryHolder, isWhole: boolean): Reader | null {
-    const socket = "socket" in request ? request.socket : null;
-    if (!(socket instanceof Socket)) return null;
+    const socket = outputOf(request);
+    if (socket === null) return null;
     const reader = {
       socket,
       caller: clientIdentity(request),
@@ -321,7 +349,12 @@ function isUnread({ socket, writtenBytes }: Reader): boolean {
   return socket.writableLength > 0 && socket.bytesWritten === writtenBytes;
 }
 
-function reservationOf({ holder: { reservedBytes = 0 }, urlBytes }: Reader): number {
+function outputOf({ output, socket }: EngineRequest): ReaderOutput | null {
+  return output ?? (socket instanceof Socket ? socket : null);
+}
+
+function reservationOf({ holder, urlBytes }: Reader, addedBytes: number = 0): number {
+  const reservedBytes = (holder.reservedBytes ?? 0) + addedBytes;
   return reservedBytes === 0 ? 0 : Math.max(0, Math.ceil(reservedBytes) + urlBytes - FREE_RESERVED_BYTES);
 }
 

@@ -68,6 +68,11 @@ export class Upload implements Uploader {
     );
   }
 
+  /** Like `bytes`, for an engine that reads a body of unknown length on behalf of the handler. */
+  bytesOf(source: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+    return this.#readAll(source, (chunks) => Buffer.concat(chunks));
+  }
+
   evict(): void {
     this.#reject?.(rejection("overloaded", "the upload is too slow and blocks other uploads"));
   }
@@ -86,9 +91,13 @@ export class Upload implements Uploader {
     if (sizeBytes > this.#limitBytes) return whole();
     if (sizeBytes >= BUDGETED_BODY_BYTES) this.#enterBacklog(Math.min(sizeBytes, LARGE_BODY_BYTES));
     if (sizeBytes < LARGE_BODY_BYTES) return whole();
+    return this.#readAll(this.#request.chunks, join);
+  }
+
+  #readAll<T>(source: AsyncIterable<Uint8Array>, join: (chunks: Uint8Array[]) => T): Promise<T> {
     return new Promise((resolve, reject) => {
       this.#reject = reject;
-      this.#readChunks(join).then(resolve, reject);
+      this.#readChunks(source, join).then(resolve, reject);
     });
   }
 
@@ -99,10 +108,10 @@ export class Upload implements Uploader {
     this.#backlogBytes = sizeBytes;
   }
 
-  async #readChunks<T>(join: (chunks: Uint8Array[]) => T): Promise<T> {
+  async #readChunks<T>(source: AsyncIterable<Uint8Array>, join: (chunks: Uint8Array[]) => T): Promise<T> {
     let sizeBytes = 0;
     let pausedMs = 0;
-    for await (const chunk of this.#request.chunks) {
+    for await (const chunk of source) {
       if (this.#isReleased) throw new HttpBodyError("aborted", "the upload was evicted");
       sizeBytes += chunk.length;
       if (sizeBytes > this.#limitBytes)

@@ -45,7 +45,7 @@ export interface ConnectionMemory {
 const UNLIMITED_MEMORY: ConnectionMemory = { limitBytes: Infinity, plainBytes: 0, tlsBytes: 0 };
 
 interface Connection {
-  readonly costBytes: number;
+  costBytes: number;
   /** The TCP socket, and after a handshake the TLS socket. */
   socket: Socket;
   state: ConnectionState;
@@ -120,6 +120,15 @@ export class ConnectionEvictor {
     this.#unattached.delete(key);
     connection.socket = socket;
     connection.state = state;
+  }
+
+  /** Adds to the cost of an attached connection. The search is short for one that has just been accepted. */
+  charge(socket: Socket, sizeBytes: number): void {
+    const connection = this.#connections.findLast((open) => open.socket === socket);
+    if (connection === undefined) return;
+    connection.costBytes += sizeBytes;
+    this.#usedBytes += sizeBytes;
+    this.#makeRoom(0, 0);
   }
 
   /** Counts the open connections of each address. */

@@ -30,6 +30,11 @@ export class ConnectionLimit {
     this.#evictor?.attach(socket, state);
   }
 
+  /** @internal Adds to the memory that an evicting limit counts for a connection. */
+  charge(socket: Socket, sizeBytes: number): void {
+    this.#evictor?.charge(socket, sizeBytes);
+  }
+
   /** @internal Counts the open connections of each address. Only an evicting limit knows them. */
   openByAddress(): Iterable<[address: string, count: number]> {
     return this.#evictor?.openByAddress() ?? [];

@@ -5,6 +5,7 @@ import type { TlsOptions } from "node:tls";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { Logger } from "../../runtime/logger.ts";
 import type { ConnectionLimit } from "./connection-limit.ts";
+import type { Http2Transport } from "./kv/http2-preface.ts";
 
 /** Options for opening a listener. */
 export interface ListenOptions {
@@ -17,6 +18,8 @@ export interface ListenOptions {
   readonly logger: Logger;
   /** Connection limit, which may be shared with other listeners. Default: unlimited. */
   readonly limit?: ConnectionLimit;
+  /** @internal Serves gRPC calls with the same handler. Only the kv engine supports it. */
+  readonly http2?: Http2Transport;
 }
 
 /** A listening socket that serves requests. */

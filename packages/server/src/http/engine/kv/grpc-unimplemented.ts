@@ -1,21 +1,14 @@
-// Responds to etcd v3 clients with the gRPC status UNIMPLEMENTED. A gRPC client treats an HTTP/1.1 response
-// as an unavailable server and retries until it times out, as etcdctl does without ETCDCTL_API=2. This file
-// implements just enough of HTTP/2 (RFC 9113 section 6) to send one fixed response to every call.
+// Responds to etcd v3 clients with the gRPC status UNIMPLEMENTED, on a listener without an HTTP/2 transport. A gRPC
+// client treats an HTTP/1.1 response as an unavailable server and retries until it times out. This file implements
+// just enough of HTTP/2 (RFC 9113 section 6) to send one fixed response to every call.
 
 import type { Duplex } from "node:stream";
-
-/** The HTTP/2 connection preface. */
-const PREFACE = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
+import { HEAD_BYTES, PAYLOAD_MAX_BYTES, PREFACE, SETTINGS } from "./http2-preface.ts";
 
 const REASON = "there is only etcd's v2 API here: for etcdctl set ETCDCTL_API=2";
 const UNIMPLEMENTED = "12";
 
-const HEAD_BYTES = 9;
-/** The default SETTINGS_MAX_FRAME_SIZE, which a client must not exceed. */
-const PAYLOAD_MAX_BYTES = 16_384;
-
 const HEADERS = 1;
-const SETTINGS = 4;
 const PING = 6;
 
 const SETTING_BYTES = 6;
@@ -38,17 +31,9 @@ const RESPONSE = Buffer.concat([
  * Reports whether a connection starts like an etcd v3 client, whose SETTINGS frame omits ENABLE_PUSH. Other
  * clients send that setting, including a gateway that probes for etcd 3. The gateway would mistake our
  * response for etcd's and not try its next endpoint.
- *
- * @returns null if more input is needed.
  */
-export function isV3Client(bytes: Buffer): boolean | null {
-  if (!bytes.subarray(0, PREFACE.length).equals(PREFACE)) return false;
-  const settings = bytes.subarray(PREFACE.length);
-  if (settings.length < HEAD_BYTES) return null;
-  const end = HEAD_BYTES + settings.readUIntBE(0, 3);
-  if (settings.readUInt8(3) !== SETTINGS || end > HEAD_BYTES + PAYLOAD_MAX_BYTES) return false;
-  if (settings.length < end) return null;
-  for (let at = HEAD_BYTES; at + SETTING_BYTES <= end; at += SETTING_BYTES)
+export function isV3Client(settings: Buffer): boolean {
+  for (let at = 0; at + SETTING_BYTES <= settings.length; at += SETTING_BYTES)
     if (settings.readUInt16BE(at) === ENABLE_PUSH) return false;
   return true;
 }
@@ -58,7 +43,7 @@ export class GrpcUnimplemented {
   readonly #socket: Duplex;
   #rest: Buffer = NOTHING;
 
-  /** `bytes` is the input that `isV3Client` accepted. */
+  /** `bytes` is the input so far, which starts with the preface. */
   constructor(socket: Duplex, bytes: Buffer) {
     this.#socket = socket;
     this.#write(SETTINGS, 0, 0, NOTHING);

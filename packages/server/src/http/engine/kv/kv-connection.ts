@@ -42,7 +42,9 @@ import { discard, isStream, type StreamBody } from "../response-body.ts";
 import { HeadReservation } from "../head-reservation.ts";
 import { HeadCache } from "./head-cache.ts";
 import { isV3Client, GrpcUnimplemented } from "./grpc-unimplemented.ts";
+import { initialSettings, type Http2Server } from "./http2-preface.ts";
 import type { Activity, ConnectionState } from "../connection-evictor.ts";
+import type { ListenOptions } from "../engine.ts";
 
 /** State shared by all connections of a listener. */
 export interface ConnectionContext {
@@ -53,6 +55,8 @@ export interface ConnectionContext {
   readonly deadlines: Deadlines;
   readonly batcher: WriteBatcher;
   readonly admission: Admission;
+  readonly http2?: ListenOptions["http2"];
+  readonly limit?: ListenOptions["limit"];
   /** Set by `drain` and `close`. Responses then carry `Connection: close`. */
   isLeaving: boolean;
   /** Set by `close`. No new streams are started. */
@@ -84,8 +88,10 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
   #isAdmitted = false;
   #isFirstRequest = true;
   readonly #repeats = new HeadCache();
-  /** Set if the client speaks gRPC. All further input goes to it. */
-  #grpc: GrpcUnimplemented | null = null;
+  /** Set if the client speaks HTTP/2. All further input goes to it. */
+  #grpc: GrpcUnimplemented | Http2Server | null = null;
+  /** The same object, unless it only rejects calls. */
+  #http2: Http2Server | null = null;
 
   constructor(socket: Socket, context: ConnectionContext) {
     this.#socket = socket;
@@ -99,19 +105,26 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
   }
 
   get isNew(): boolean {
-    return this.#isFirstRequest;
+    return this.#http2?.isNew ?? this.#isFirstRequest;
   }
 
   get activity(): Activity {
+    if (this.#http2 !== null) return this.#http2.activity;
     if (this.#exchange !== null) return this.#exchange.head.method === "GET" ? "reading" : "busy";
     if (this.#isQueued) return this.#input.view().toString("latin1", 0, 4) === "GET " ? "reading" : "busy";
     return this.#isFirstRequest ? "unused" : "idle";
+  }
+
+  /** Asks an HTTP/2 client to reconnect. An HTTP/1.1 client is asked in its next response. */
+  drain(): void {
+    this.#http2?.drain();
   }
 
   /** Closes the connection after the pending response. A stream has no definite end, so it is aborted. */
   close(): void {
     const exchange = this.#exchange;
     if (this.#isEnded) return;
+    if (this.#http2 !== null) return this.#http2.close();
     if (exchange === null) {
       this.#end();
       return;
@@ -206,6 +219,7 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
 
   /** Handles a half-close. The client may still read a pending response, but streams are aborted. */
   #onEnd(): void {
+    if (this.#http2 !== null) return this.destroy();
     if (this.#isQueued) {
       // Serves the request first, as if it had not been queued. Otherwise a retry on a new connection could overtake it.
       this.#serveQueued();
@@ -323,9 +337,7 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
     this.#context.deadlines.clear(this);
     const head = parseHead(input.bytes, input.start, end);
     if (typeof head === "number") {
-      const isV3 = head === 505 && isV3Client(input.view());
-      if (isV3 === null) this.#context.deadlines.set(this, HEAD_TIME_MAX_MS);
-      else if (isV3) this.#rejectV3();
+      if (head === 505) this.#switchProtocol();
       else this.#reject(head);
       return false;
     }
@@ -342,6 +354,24 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
   #releaseHead(): void {
     this.#largeHead?.release();
     this.#largeHead = null;
+  }
+
+  /** Handles a head of another HTTP version, which may be the start of HTTP/2's preface. */
+  #switchProtocol(): void {
+    const { http2, limit, deadlines } = this.#context;
+    const bytes = this.#input.view();
+    const settings = initialSettings(bytes);
+    if (settings === null) return deadlines.set(this, HEAD_TIME_MAX_MS);
+    if (settings === false) return this.#reject(505);
+    if (http2 === undefined) return isV3Client(settings) ? this.#rejectV3() : this.#reject(505);
+    if (!this.#isFirstRequest || !http2.accepts(settings)) return this.#reject(505);
+    this.#input.clear();
+    this.#releaseHead();
+    this.#grpc = this.#http2 = http2.open(this.#socket, this.#context);
+    this.#socket.resume();
+    this.#http2.read(bytes);
+    if (this.#context.isLeaving) this.#http2.drain();
+    limit?.charge(this.#socket, http2.sessionBytes);
   }
 
   #rejectV3(): void {
@@ -522,7 +552,7 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
   #updateReading(): void {
     const isInputFull = (this.#exchange !== null || this.#isQueued) && this.#input.size >= PIPELINE_MAX_BYTES;
     const mustPause = isInputFull || this.#body?.isFull === true || this.#output.isStuck;
-    if (mustPause === this.#isPaused || this.#isEnded) return;
+    if (mustPause === this.#isPaused || this.#isEnded || this.#http2 !== null) return;
     this.#isPaused = mustPause;
     if (mustPause) this.#socket.pause();
     else this.#socket.resume();

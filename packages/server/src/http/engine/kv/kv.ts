@@ -21,6 +21,9 @@ const SOCKET_OPTIONS = {
   noDelay: true,
 };
 
+/** gRPC clients offer only `h2`, so all others stay on HTTP/1. Node rejects a client whose offer is not listed. */
+const ALPN = { ALPNProtocols: ["http/1.1", "http/1.0", "h2"] };
+
 /** Opens a listener with the kv engine. Uses TLS if `options.tls` is set. */
 export const listenKv: Engine<Required<Listener>> = kvEngineWith(systemClock);
 
@@ -30,7 +33,12 @@ export function kvEngineWith(clock: Timers): Engine<Required<Listener>> {
     const server =
       options.tls === null
         ? createTcpServer(SOCKET_OPTIONS)
-        : createTlsServer({ ...options.tls, ...SOCKET_OPTIONS, allowHalfOpen: false });
+        : createTlsServer({
+            ...options.tls,
+            ...(options.http2 && ALPN),
+            ...SOCKET_OPTIONS,
+            allowHalfOpen: false,
+          });
     const admission = new Admission();
     admission.attach(server);
     const context: ConnectionContext = {
@@ -40,6 +48,8 @@ export function kvEngineWith(clock: Timers): Engine<Required<Listener>> {
       deadlines: new Deadlines(clock),
       batcher: new WriteBatcher(),
       admission,
+      http2: options.http2,
+      limit: options.limit,
       isLeaving: false,
       isClosing: false,
     };
@@ -51,14 +61,12 @@ export function kvEngineWith(clock: Timers): Engine<Required<Listener>> {
 class KvConnections implements Shutdown {
   readonly #context: ConnectionContext;
   readonly #clock: Timers;
-  readonly #limit: ListenOptions["limit"];
   /** The TCP sockets of a TLS listener, including those that are still in the handshake. */
   readonly #sockets = new ChurnMap<Socket, Socket>();
   readonly #connections = new ChurnMap<Socket, KvConnection>();
   #onEmpty: (() => void) | null = null;
 
-  constructor(server: Server, context: ConnectionContext, clock: Timers, { tls, limit }: ListenOptions) {
-    this.#limit = limit;
+  constructor(server: Server, context: ConnectionContext, clock: Timers, { tls }: ListenOptions) {
     this.#context = context;
     this.#clock = clock;
     if (tls === null) {
@@ -77,6 +85,7 @@ class KvConnections implements Shutdown {
 
   drain(limitMs: number): Promise<void> {
     this.#context.isLeaving = true;
+    for (const [, connection] of this.#connections) connection.drain();
     return this.#untilEmpty(limitMs);
   }
 
@@ -99,7 +108,7 @@ class KvConnections implements Shutdown {
   #accept(socket: Socket): void {
     const connection = new KvConnection(socket, this.#context);
     this.#connections.set(socket, connection);
-    this.#limit?.attach(socket, connection);
+    this.#context.limit?.attach(socket, connection);
     socket.on("close", () => {
       this.#connections.delete(socket);
       if (this.#connections.size === 0) this.#onEmpty?.();

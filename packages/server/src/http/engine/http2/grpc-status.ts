@@ -1,0 +1,45 @@
+// gRPC errors that are sent without a method's handler.
+
+import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
+
+/** The content type of gRPC, which may have a suffix such as `+proto`. */
+export const GRPC_TYPE = "application/grpc";
+
+/** The status codes that the transport uses. */
+export const GrpcCode = {
+  Unknown: 2,
+  PermissionDenied: 7,
+  ResourceExhausted: 8,
+  Unimplemented: 12,
+  Unavailable: 14,
+} as const;
+
+/** Any other HTTP status is UNKNOWN, which clients do not retry. */
+const CODE_OF_STATUS: ReadonlyMap<number, number> = new Map([
+  [403, GrpcCode.PermissionDenied],
+  [404, GrpcCode.Unimplemented],
+  [421, GrpcCode.PermissionDenied],
+  [503, GrpcCode.Unavailable],
+]);
+
+const MESSAGE_MAX_UNITS = 512;
+
+/** Returns the trailers of a failed call. */
+export function statusFields(code: number, message: string): HttpHeaders {
+  const escaped = message.toWellFormed().replace(/[^ -$&-~]+/g, encodeURIComponent);
+  return [
+    ["grpc-status", String(code)],
+    ["grpc-message", escaped],
+  ];
+}
+
+/** Returns a trailers-only response. */
+export function grpcFailure(code: number, message: string): HttpResponse {
+  return { status: 200, headers: [["content-type", GRPC_TYPE], ...statusFields(code, message)], body: null };
+}
+
+/** Converts a middleware's HTTP error into a gRPC status, because gRPC clients do not show the body of an HTTP error. */
+export function fromHttpError({ status, body }: HttpResponse): HttpResponse {
+  const text = typeof body === "string" ? body.slice(0, MESSAGE_MAX_UNITS).trim() : `HTTP status ${status}`;
+  return grpcFailure(CODE_OF_STATUS.get(status) ?? GrpcCode.Unknown, text);
+}

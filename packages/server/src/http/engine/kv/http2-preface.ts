@@ -1,0 +1,49 @@
+// Recognizes the start of an HTTP/2 connection, and declares what the kv engine hands such a connection to. The
+// transport is an option, so that programs without gRPC do not load it.
+
+import type { Socket } from "node:net";
+import type { Activity } from "../connection-evictor.ts";
+import type { ConnectionContext } from "./kv-connection.ts";
+
+/** The HTTP/2 connection preface. */
+export const PREFACE: Buffer = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
+
+/** The size of a frame's header. */
+export const HEAD_BYTES = 9;
+
+/** The default SETTINGS_MAX_FRAME_SIZE, which a client must not exceed. */
+export const PAYLOAD_MAX_BYTES = 16_384;
+
+/** The type of a SETTINGS frame. */
+export const SETTINGS = 4;
+
+/** Serves the HTTP/2 connections of a listener. */
+export interface Http2Transport {
+  /** The memory of a session, in addition to that of its socket. */
+  readonly sessionBytes: number;
+  /** Whether to serve a client whose first frame has these settings. */
+  accepts(settings: Buffer): boolean;
+  open(socket: Socket, context: ConnectionContext): Http2Server;
+}
+
+/** The server side of one HTTP/2 connection. */
+export interface Http2Server {
+  readonly activity: Activity;
+  readonly isNew: boolean;
+  /** Consumes input, starting with the preface. It may pause the socket. */
+  read(chunk: Buffer): void;
+  /** Sends GOAWAY, and closes the connection after its last stream. */
+  drain(): void;
+  /** Like `drain`, but also ends streaming responses. */
+  close(): void;
+}
+
+/** Returns the payload of a client's first SETTINGS frame, false if `bytes` is not HTTP/2, or null if it is incomplete. */
+export function initialSettings(bytes: Buffer): Buffer | false | null {
+  if (!PREFACE.subarray(0, bytes.length).equals(bytes.subarray(0, PREFACE.length))) return false;
+  const frame = bytes.subarray(PREFACE.length);
+  if (frame.length < HEAD_BYTES) return null;
+  const end = HEAD_BYTES + frame.readUIntBE(0, 3);
+  if (frame.readUInt8(3) !== SETTINGS || end > HEAD_BYTES + PAYLOAD_MAX_BYTES) return false;
+  return frame.length < end ? null : frame.subarray(HEAD_BYTES, end);
+}
