@@ -42,6 +42,8 @@ export interface Goal {
   readonly createsEmpty?: boolean;
   /** Whether the run may take several steps without --batches. It is called until it returns true. */
   readonly allowsSteps?: (live: ReadonlyMap<string, Node>) => boolean;
+  /** Whether the history must show even a single step as a run. Default: false. */
+  readonly marksOneStep?: boolean;
   /** Whether the changes have been printed already. Default: false. */
   readonly isPrinted?: boolean;
   /** What to do after a run that stopped halfway. Default: to run the command again. */
@@ -104,7 +106,8 @@ export async function reconcile(
     }
     if (changes.length > 0 && count === 0) await goal.beforeFirstWrite?.();
     try {
-      if (changes.length > 0 && !(await writer.write(batches, obstacle === null))) return false;
+      if (changes.length > 0 && !(await writer.write(batches, obstacle === null, goal.marksOneStep)))
+        return false;
     } catch (error) {
       if (level < 1 && hasTxn && isCode(error, EtcdErrorCode.LimitExceeded)) {
         if (!allowsSteps)

@@ -73,13 +73,14 @@ export class RunWriter {
    * Returns false if another client interfered.
    *
    * @param isAtomic Whether one transaction holds all values. The other steps only add or remove directories.
+   * @param marksOneStep Whether even a single step gets a mark.
    */
-  async write(batches: readonly Batch<Change>[], isAtomic: boolean): Promise<boolean> {
+  async write(batches: readonly Batch<Change>[], isAtomic: boolean, marksOneStep = false): Promise<boolean> {
     this.#storesHidden ||= batches.some(({ items }) =>
       items.some(({ key, after }) => after !== null && isHidden(key)),
     );
     const [first] = batches;
-    const isOneStep = batches.length <= 1 && isAtomic && !this.#isMarked;
+    const isOneStep = batches.length <= 1 && isAtomic && !this.#isMarked && !marksOneStep;
     try {
       if (first === undefined) return await this.#swap(null);
       if (isOneStep || !this.#usesVersion) {

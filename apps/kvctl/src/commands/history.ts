@@ -26,8 +26,20 @@ export const undo: Command = {
   example: "kvctl undo /config",
   hasJson: true,
   literalCount: 0,
-  flags: [YES, DRY_RUN],
+  flags: [
+    YES,
+    DRY_RUN,
+    { name: "change", kind: "integer", help: "revert the change at this index instead of the last one" },
+    { name: "queues", kind: "boolean", help: "with --change: also restore and delete the items of queues" },
+    { name: "redo", kind: "integer", help: "with --change: write again what was undone after this index" },
+    { name: "to", kind: "text", help: "not supported; use --change, or kvctl rollback --to" },
+  ],
   run: async (call) => {
+    if (call.flags.has("to"))
+      throw argumentError("undo has no --to; use kvctl rollback --to, or --change to revert one change");
+    for (const name of ["queues", "redo"])
+      if (call.flags.has(name) && !call.flags.has("change"))
+        throw argumentError(`--${name} requires --change`);
     if (call.words.length !== 1 || call.words[0] === "") throw argumentError("expected one directory or key");
     await (await import("../history/undo.ts")).undo(call);
   },

@@ -10,6 +10,7 @@ import type { Call } from "../cli/command.ts";
 import type { Session } from "../connection/session.ts";
 import { bareMessage, withDeniedDirectory } from "../errors/format-error.ts";
 import { failure } from "../errors/kvctl-error.ts";
+import { onOneLine } from "../io/escape.ts";
 import { historyFromWal, stateFromWal } from "./from-files.ts";
 import { historyFromLog, readHead, stateFromLog } from "./from-log.ts";
 import type { MemberLog } from "./from-log.ts";
@@ -244,7 +245,7 @@ export class ClusterSources implements AsyncDisposable {
       return await read();
     } catch (error) {
       if (isCode(error, EtcdErrorCode.Unauthorized))
-        throw withDeniedDirectory(error, `${this.root.key}/`, "read");
+        throw withDeniedDirectory(error, `${onOneLine(this.root.key)}/`, "read");
       if (error instanceof OutOfReach) this.#reason = error.reason;
       else if (error instanceof WalError || error instanceof StoreDataError) this.#reason = error.message;
       else if (isMissingRoute(error)) this.#hasOlderServer = true;

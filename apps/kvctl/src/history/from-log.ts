@@ -8,6 +8,7 @@ import type { WireNode } from "@kv/client/internal";
 import type { HistoryRecord } from "@kv/server/internal/history";
 import type { Session } from "../connection/session.ts";
 import { failure } from "../errors/kvctl-error.ts";
+import { onOneLine } from "../io/escape.ts";
 import { isWithin } from "../tree/key-path.ts";
 import { TimeSearch } from "./clock.ts";
 import { formatTime } from "./moment.ts";
@@ -31,6 +32,7 @@ interface Line extends Pick<WireNode, "key" | "keyBase64"> {
   readonly node: WireNode;
   readonly prevNode?: WireNode;
   readonly lacksContents?: boolean;
+  readonly isShared?: boolean;
   readonly mark: Extract<LogRecord, { type: "run" }>["mark"];
 }
 
@@ -88,7 +90,7 @@ export async function stateFromLog(
   const removals = new Set<number>();
   for (const record of read.records.toReversed()) {
     if (record.type === "start" && record.index > index)
-      throw new OutOfReach(`the change log of ${root || "/"} starts at index ${record.index}`);
+      throw new OutOfReach(`the change log of ${onOneLine(root || "/")} starts at index ${record.index}`);
     if (record.type === "removed") contents.push(record.node);
     if (record.type !== "change") continue;
     const { node, prevNode } = record;
@@ -114,7 +116,7 @@ export async function stateFromLog(
   for (const { node, index: removedAt } of unknown)
     if (!wasExpiring(past, node.key.slice(root.length)))
       throw new OutOfReach(
-        `the change log lacks the contents of ${node.key}, which was deleted at index ${removedAt}`,
+        `the change log lacks the contents of ${onOneLine(node.key)}, which was deleted at index ${removedAt}`,
       );
   return { index, clusterId: null, nodes: past, hiddenCount };
 }
@@ -199,9 +201,9 @@ function recordOf(line: Line): LogRecord | null {
     return { type, through, key, mark: line.mark };
   }
   if (type !== "change") return null;
-  const { action, lacksContents = false } = line;
+  const { action, lacksContents = false, isShared = false } = line;
   const prevNode = line.prevNode === undefined ? null : decode(line.prevNode);
-  return { type, index, through, action, node: decode(line.node), prevNode, lacksContents };
+  return { type, index, through, action, node: decode(line.node), prevNode, lacksContents, isShared };
 }
 
 function decode(wire: WireNode): Node {

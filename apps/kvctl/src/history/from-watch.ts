@@ -71,7 +71,7 @@ export async function stateFromWatch(session: Session, current: Root, moment: Mo
       continue;
     if (!lookedEmpty)
       throw new OutOfReach(
-        `the server's history lacks the contents of ${key}, which was deleted at index ${modifiedIndex}`,
+        `the server's history lacks the contents of ${onOneLine(key)}, which was deleted at index ${modifiedIndex}`,
       );
     emptied.push(key);
   }
@@ -169,5 +169,5 @@ function revisionOf({ index, events }: Group, emptied: ReadonlySet<Node>): Revis
 }
 
 function unknownTtl(key: string): Error {
-  return new OutOfReach(`the server's history does not show when the TTL of ${key} changed`);
+  return new OutOfReach(`the server's history does not show when the TTL of ${onOneLine(key)} changed`);
 }

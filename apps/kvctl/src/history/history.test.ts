@@ -146,18 +146,22 @@ test("the undo index includes a write that arrives while the rollback prepares",
   expect(await exported()).toContain("concurrent");
 });
 
-test("a rollback that fails halfway prints its undo index", async () => {
-  const good = await set({ "/app/a": "1" });
-  await member.client.keys.delete("/app/a");
-  const bad = await set({ "/app/a/b": "2", "/app/a/_hidden": "2" });
+test.each(["--batches", "--batches --hidden"])(
+  "a rollback %s that fails halfway prints its undo index",
+  async (flags) => {
+    const good = await set({ "/app/a": "1" });
+    await member.client.keys.delete("/app/a");
+    const bad = await set({ "/app/a/b": "2", "/app/a/_hidden": "2" });
 
-  const { stderr } = await member.run("rollback", "/app", "--to", good, "--batches");
+    const { stderr } = await member.run("rollback", "/app", "--to", good, ...flags.split(" "));
 
-  expect(stderr).toContain(
-    `to continue, run: kvctl rollback /app --to ${good} --batches\n` +
-      `to go back, run: kvctl rollback /app --to ${bad} --batches\nundo with --to ${bad}\n`,
-  );
-});
+    expect(stderr).toContain(
+      `to continue, run: kvctl rollback /app --to ${good} ${flags}\n` +
+        `to go back, run: kvctl rollback /app --to ${bad} ${flags}\n` +
+        `both commands also revert what other clients have written to /app since\nundo with --to ${bad}\n`,
+    );
+  },
+);
 
 test("restores a deleted directory from the files, which an older server's error names", async () => {
   member.blocked = OLDER;

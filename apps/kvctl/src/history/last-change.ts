@@ -1,10 +1,13 @@
-// Finds the revision that `undo` reverts: the last one that changed a key which a rollback would not leave alone.
+// Finds the revision that `undo` reverts: the last one that changed a key which a rollback would not leave alone,
+// or the one that `--change` names.
 
+import { onOneLine } from "../io/escape.ts";
 import { isHidden, parentsOf } from "../tree/key-path.ts";
 import type { Collector } from "./from-cluster.ts";
 import { isRestorable, netChanges } from "./left-alone.ts";
 import type { NetChange } from "./left-alone.ts";
 import type { Revision } from "./past.ts";
+import { isSingleStep } from "./revisions.ts";
 
 /** A later revision can disqualify a candidate, so a few are kept. */
 const CANDIDATES_MAX = 64;
@@ -20,6 +23,9 @@ export interface Candidate {
 
 /** Visits a history, and keeps its last change. */
 export class LastChange implements Collector {
+  /** For a named change: the last later write of each key, and whether an undo may have made it. */
+  readonly laterWrites: Map<string, { readonly index: number; readonly isOfRun: boolean }> = new Map();
+  readonly #index: number | undefined;
   readonly #root: string;
   readonly #expiringNow: ReadonlySet<string>;
   #start = 0;
@@ -27,8 +33,9 @@ export class LastChange implements Collector {
   /** The index of the last revision that removed an expiring directory, or made an expiring key permanent. */
   readonly #expiredAt = new Map<string, number>();
 
-  /** `expiringNow` has the absolute keys that now have a TTL or lease. */
-  constructor(root: string, expiringNow: ReadonlySet<string>) {
+  /** `expiringNow` has the absolute keys that now have a TTL or lease. `index` names a change by any of its writes. */
+  constructor(root: string, expiringNow: ReadonlySet<string>, index: number | undefined) {
+    this.#index = index;
     this.#root = root;
     this.#expiringNow = expiringNow;
   }
@@ -56,6 +63,16 @@ export class LastChange implements Collector {
       ({ removal, before }) => removal?.contents === null && !before?.expires,
     )?.key;
     const candidate = { revision, unixMs, changes, lacking };
+    if (this.#index !== undefined && this.#candidates.length > 0) {
+      const isOfRun = revision.runDirectory !== undefined || isSingleStep(revision, "files");
+      // A run is visited after the writes that other clients made between its steps.
+      const indexes = new Map(revision.changes.map(({ key, index }) => [key, index]));
+      for (const [key, { before, after }] of changes) {
+        const index = indexes.get(key) ?? revision.index;
+        if (this.#candidates[0]?.changes.has(key) !== true || before?.value === after?.value) continue;
+        if (index > (this.laterWrites.get(key)?.index ?? 0)) this.laterWrites.set(key, { index, isOfRun });
+      }
+    }
     if (!this.#counts(candidate)) return;
     if (this.#candidates.push(candidate) > CANDIDATES_MAX)
       this.#start = this.#candidates.shift()!.revision.index;
@@ -63,14 +80,14 @@ export class LastChange implements Collector {
 
   readonly shortfall = (): string | null => {
     const { found } = this;
-    const root = this.#root || "/";
+    const root = onOneLine(this.#root || "/");
     if (found === undefined)
-      return this.#start === 0
+      return this.#start === 0 || this.#start < (this.#index ?? 0)
         ? null
         : `the history starts after index ${this.#start}, and has no change of ${root} to undo`;
-    if (found.revision.isPartial) return `the last change of ${root} began before the history starts`;
+    if (found.revision.isPartial) return `the change of ${root} began before the history starts`;
     if (found.lacking === undefined) return null;
-    return `the change log lacks the contents of ${found.lacking}, which was deleted at index ${found.revision.index}`;
+    return `the change log lacks the contents of ${onOneLine(found.lacking)}, which was deleted at index ${found.revision.index}`;
   };
 
   /** Reports whether `undo` would revert a candidate's change of a key. */
@@ -84,6 +101,8 @@ export class LastChange implements Collector {
   }
 
   #counts(candidate: Candidate): boolean {
+    if (this.#index !== undefined)
+      return [candidate.revision, ...candidate.revision.changes].some(({ index }) => index === this.#index);
     if (candidate.lacking !== undefined) return true;
     for (const [key, change] of candidate.changes)
       if (!isHidden(key.slice(this.#root.length)) && this.isUndone(candidate, key, change)) return true;

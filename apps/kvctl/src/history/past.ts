@@ -46,6 +46,10 @@ export interface Revision {
   readonly hiddenCount: number;
   /** Whether the revision is a run that began before the history starts. */
   readonly isPartial: boolean;
+  /** Whether one of its transactions also wrote keys outside the subtree. A watch stream does not show that. */
+  readonly isShared?: boolean;
+  /** The directory of the run, if the revision is one. */
+  readonly runDirectory?: string | undefined;
 }
 
 /** Receives a history, oldest revision first. */

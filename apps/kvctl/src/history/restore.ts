@@ -27,16 +27,16 @@ const IN_ORDER_KEY = /\/\d{20}$/;
 /** The past state of some keys of a subtree. All keys are absolute. */
 export interface Restoration {
   readonly root: string;
-  /** The index at which the keys had this state. */
-  readonly index: number;
   /** The value of each key that existed, or null for a directory. Parents come first. */
   readonly values: ReadonlyMap<string, string | null>;
   /** Selects the live keys that stay although `values` lacks them. */
   readonly keeps: (key: string, node: Node) => boolean;
   /** The hidden keys to delete. */
   readonly hiddenDeletions: readonly string[];
-  /** The flags with which `rollback` reaches the same state. */
-  readonly flags: readonly string[];
+  /** The command that also restores the items of queues. */
+  readonly queuesCommand: string;
+  /** Returns the lines that say how to continue and how to go back, if the writes after `undoIndex` stop halfway. */
+  readonly adviceAfter: (undoIndex: number) => readonly string[];
 }
 
 /** What the root is now. */
@@ -76,7 +76,8 @@ export function goalOf(
     for (const [absolute, value] of values) {
       const key = relative(absolute);
       if (key === "" || key === VERSION_KEY) continue;
-      if (expires(live.get(key))) warn(`${absolute} is not restored, because it now has a TTL or lease`);
+      if (expires(live.get(key)))
+        warn(`${onOneLine(absolute)} is not restored, because it now has a TTL or lease`);
       if ([...parentsOf(key), key].some((path) => expires(live.get(path)))) continue;
       if (includesQueues || !isQueueItem(absolute)) wanted.set(key, { key, value, ttl: null });
       else if (live.get(key)?.value !== value) items.push(absolute);
@@ -100,7 +101,7 @@ export function goalOf(
       const queues = nameSome([...new Set(items.map((key) => onOneLine(parentOf(parentOf(key)) || "/")))]);
       warn(
         `${pluralize(items.length, "item")} of the queue ${queues} left alone, so that no job is lost or repeated; ` +
-          `to restore them too, run ${rollbackCommand(root, restoration.index, [...restoration.flags, "--queues"])}`,
+          `to restore them too, run ${restoration.queuesCommand}`,
       );
     }
     const ordered = changes.filter(({ key }) => IN_ORDER_KEY.test(key) && !isQueueItem(directory + key));
@@ -131,7 +132,7 @@ export async function restore(
   onWritten: (undoIndex: number) => void = () => undefined,
 ): Promise<void> {
   const { printer } = call;
-  const { root, index, flags } = restoration;
+  const { root } = restoration;
   await using session = await call.connect({ lists: true, writes: true });
   const trap = trapTermination();
   const signal = AbortSignal.any([trap.signal, ...(session.signal === undefined ? [] : [session.signal])]);
@@ -146,9 +147,7 @@ export async function restore(
     await reconcile(call, { ...session, signal }, { ...goal, beforeFirstWrite, onWrite, remedy: "" });
   } catch (error) {
     if (undoIndex !== undefined && (hasWritten || trap.signal.aborted || isOutcomeUnknown(error))) {
-      const queues = call.flags.has("queues") ? ["--queues"] : [];
-      printer.note(`to continue, run: ${rollbackCommand(root, index, [...flags, ...queues])}`);
-      printer.note(`to go back, run: ${rollbackCommand(root, undoIndex, queues)}`);
+      for (const line of restoration.adviceAfter(undoIndex)) printer.note(line);
     }
     throw error;
   } finally {
@@ -159,12 +158,9 @@ export async function restore(
   }
 }
 
-export function rollbackCommand(root: string, index: number, flags: readonly string[]): string {
-  return onOneLine(
-    ["kvctl rollback", ...[root || "/", "--to", String(index), "--batches", ...flags].map(shellWord)].join(
-      " ",
-    ),
-  );
+/** Formats a kvctl command for a shell. */
+export function commandLine(name: string, root: string, flags: readonly string[]): string {
+  return onOneLine(["kvctl", name, root || "/", ...flags].map(shellWord).join(" "));
 }
 
 /**
@@ -176,7 +172,7 @@ export async function probe(session: Session, root: string): Promise<Probe> {
   const { client, signal } = session;
   const checkPermanent = (node: Node | null | undefined): void => {
     if (node?.dir === true && expires(node))
-      throw failure(`${root} now has a TTL; remove it with updatedir, and run the command again`);
+      throw failure(`${onOneLine(root)} now has a TTL; remove it with updatedir, and run the command again`);
   };
   if (await hasListings(client, signal)) {
     const { index, node } = await readRoot(session, root);

@@ -40,6 +40,7 @@ function build(script: string, value = ""): string[] {
       node,
       prevNode: null,
       lacksContents: false,
+      isShared: false,
     };
   };
   for (const [at, word] of words.entries()) {

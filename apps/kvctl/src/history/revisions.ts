@@ -8,7 +8,7 @@ import type { HistoryRecord, RunMark } from "@kv/server/internal/history";
 import type { NodeExtern } from "@kv/store";
 import { isWithin } from "../tree/key-path.ts";
 import { isRemoval, versionOf } from "./past.ts";
-import type { HistoryVisitor, KeyChange, Version } from "./past.ts";
+import type { HistoryVisitor, KeyChange, Revision, Version } from "./past.ts";
 
 /** The size of the buffer, which exceeds what a run writes between two marks. A change counts 256 bytes more. */
 const BUFFER_BYTES = 32 * 1024 * 1024;
@@ -24,7 +24,8 @@ interface Draft {
   readonly changes: KeyChange[];
   hiddenCount: number;
   isPartial: boolean;
-  isRun: boolean;
+  isShared: boolean;
+  runDirectory: string | undefined;
   sizeBytes: number;
   /** Undefined until the next timestamp. */
   unixMs: number | null | undefined;
@@ -92,7 +93,7 @@ export class RevisionBuilder {
   #flush(count: number): void {
     for (const draft of this.#drafts.splice(0, count)) {
       this.#sizeBytes -= draft.sizeBytes;
-      if (draft.isRun)
+      if (draft.runDirectory !== undefined)
         for (const [directory, run] of this.#runs) if (run.draft === draft) this.#runs.delete(directory);
       if (draft.changes.length > 0) this.#visitor.onRevision(draft, draft.unixMs ?? null);
     }
@@ -114,6 +115,7 @@ export class RevisionBuilder {
   #addChange(record: AnyRecord & { readonly type: "change" }): void {
     const { index, action, node, prevNode, lacksContents } = record;
     const draft = this.#draftOf(record);
+    draft.isShared ||= record.isShared;
     const key = node.key.slice(this.#namespace.length);
     const before = prevNode === null ? null : versionOf(prevNode);
     const change = { index, action, key, before, after: isRemoval(action) ? null : versionOf(node) };
@@ -137,12 +139,12 @@ export class RevisionBuilder {
     const known = mark !== "start" ? this.#runs.get(directory) : undefined;
     const run = known ?? {
       through: mark !== "start" ? this.#start : through - 1,
-      draft: { ...newDraft(through, 0), isRun: true, isPartial: mark !== "start" },
+      draft: { ...newDraft(through, 0), runDirectory: directory, isPartial: mark !== "start" },
     };
     const { draft } = run;
     const isStep = (other: Draft): boolean =>
       other.index > run.through &&
-      !other.isRun &&
+      other.runDirectory === undefined &&
       other.changes.every((change) => isWithin(change.key, directory)) &&
       (other.index === through || isSingleStep(other, mark));
     const oldest = draft.index === 0 ? run.through + 1 : draft.index;
@@ -161,7 +163,7 @@ export class RevisionBuilder {
 }
 
 /** Reports whether a revision looks like a write that a run sends outside a transaction. */
-function isSingleStep({ changes }: Draft, mark: RunMark): boolean {
+export function isSingleStep({ changes }: Revision, mark: RunMark): boolean {
   const [change] = changes;
   if (change === undefined || changes.length > 1) return change === undefined && mark === "files";
   const { action, after, removal } = change;
@@ -177,7 +179,8 @@ function newDraft(undoIndex: number, index: number): Draft {
     changes: [],
     hiddenCount: 0,
     isPartial: false,
-    isRun: false,
+    isShared: false,
+    runDirectory: undefined,
     sizeBytes: 0,
     unixMs: undefined,
   };
@@ -187,6 +190,7 @@ function absorb(run: Draft, step: Draft): void {
   if (run.index === 0) run.undoIndex = step.undoIndex;
   run.index = step.index;
   run.unixMs = step.unixMs;
+  run.isShared ||= step.isShared;
   run.hiddenCount += step.hiddenCount;
   run.sizeBytes += step.sizeBytes;
   for (const change of step.changes) run.changes.push(change);

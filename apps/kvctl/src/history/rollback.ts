@@ -11,7 +11,7 @@ import { onOneLine } from "../io/escape.ts";
 import { pluralize } from "../io/pluralize.ts";
 import { wasExpiring } from "./past.ts";
 import type { PastState } from "./past.ts";
-import { goalOf, probe, restore } from "./restore.ts";
+import { commandLine, goalOf, probe, restore } from "./restore.ts";
 import type { Restoration } from "./restore.ts";
 import { readPast, subtreeOf } from "./sources.ts";
 
@@ -24,13 +24,21 @@ export async function rollBack(call: Call): Promise<void> {
   const files = ["data-dir", "wal-dir", "backup"].flatMap((name) =>
     flags.has(name) ? `--${name}=${flags.text(name)}` : [],
   );
+  const hidden = includesHidden ? ["--hidden"] : [];
+  const queues = flags.has("queues") ? ["--queues"] : [];
+  const command = (index: number, ...more: string[]): string =>
+    commandLine("rollback", root, ["--to", String(index), "--batches", ...hidden, ...more]);
   const restoration: Restoration = {
     root,
-    index: past.index,
     values: new Map(past.entries.map(({ key, value }) => [root + key, value])),
     keeps: (key) => wasExpiring(past.nodes, key.slice(root.length)),
     hiddenDeletions: [],
-    flags: includesHidden ? [...files, "--hidden"] : files,
+    queuesCommand: command(past.index, ...files, "--queues"),
+    adviceAfter: (undoIndex) => [
+      `to continue, run: ${command(past.index, ...files, ...queues)}`,
+      `to go back, run: ${command(undoIndex, ...queues)}`,
+      `both commands also revert what other clients have written to ${onOneLine(root || "/")} since`,
+    ],
   };
   const confirm = flags.has("yes") || flags.has("dry-run") ? null : call.confirm();
   const { goal, questions } = await prepare(call, restoration, past, confirm !== null);
@@ -56,11 +64,13 @@ async function prepare(
     ...whole,
     plan: (live) => {
       if (past.nodes.size === 0 && live.size === 0)
-        throw failure(`${root} did not exist at index ${past.index}, and has no keys now`);
+        throw failure(`${onOneLine(root)} did not exist at index ${past.index}, and has no keys now`);
       const changes = whole.plan(live);
       const unconfirmed = deletedFiles(changes).find((key) => confirmed?.has(key) === false);
       if (unconfirmed !== undefined)
-        throw failure(`another client has created ${unconfirmed} meanwhile; run the command again`);
+        throw failure(
+          `another client has created ${onOneLine(unconfirmed)} meanwhile; run the command again`,
+        );
       return changes;
     },
     // Readers of a deleted directory cannot see a mixture of old and new values.

@@ -3,6 +3,7 @@
 import { StoreDataError } from "@kv/store";
 import { WalError } from "@kv/wal";
 import type { Call } from "../cli/command.ts";
+import { onOneLine } from "../io/escape.ts";
 import { pluralize } from "../io/pluralize.ts";
 import type { Entry } from "../dump/format.ts";
 import { argumentError, failure } from "../errors/kvctl-error.ts";
@@ -59,7 +60,9 @@ export async function readPast(
   });
   for (const warning of past.warnings ?? []) printer.warn(warning);
   if (past.nodes.get("")?.expires === true)
-    throw failure(`${subtree.root} had a TTL or lease at index ${past.index}; history shows its values`);
+    throw failure(
+      `${onOneLine(subtree.root)} had a TTL or lease at index ${past.index}; history shows its values`,
+    );
   if (moment === null || "unixMs" in moment) printer.note(`using the state at index ${past.index}`);
   const entries = permanentEntries(past);
   if (entries.length < past.nodes.size)
@@ -75,7 +78,8 @@ export async function exportPast(call: Call): Promise<readonly Entry[]> {
   for (const name of ["before", "without-log", "quorum"])
     if (call.flags.has(name)) throw argumentError(`--${name} cannot be used with --at or --backup`);
   const { entries, index } = await readPast(call, "at");
-  if (entries.length === 0) throw failure(`${subtreeOf(call).root} did not exist at index ${index}`);
+  if (entries.length === 0)
+    throw failure(`${onOneLine(subtreeOf(call).root)} did not exist at index ${index}`);
   return entries;
 }
 

@@ -4,6 +4,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Txn } from "@kv/client";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { failure } from "../errors/kvctl-error.ts";
 import { TestMember } from "./member.test.support.ts";
 
 let member: TestMember;
@@ -62,6 +63,34 @@ async function restrictGuests(...patterns: string[]): Promise<void> {
   await auth.enable();
 }
 
+/** Runs the command that follows a label in kvctl's output. */
+async function runPrinted(stderr: string, label: string, ...flags: string[]): Promise<string> {
+  const result = await member.run(
+    ...new RegExp(`${label} kvctl (.*)`).exec(stderr)![1]!.split(" "),
+    ...flags,
+  );
+  expect(result).toMatchObject({ exitCode: 0 });
+  return result.stderr;
+}
+
+/** Runs `undo`, and fails it once the member has applied `batchCount` batches. Returns stderr. */
+async function interruptedUndo(
+  batchCount = 1,
+  afterBatch = async (): Promise<unknown> => null,
+): Promise<string> {
+  const prototype: Txn = Object.getPrototypeOf(member.client.txn());
+  const commit: Txn["commit"] = Reflect.get(prototype, "commit");
+  using spy = vi.spyOn(prototype, "commit");
+  spy.mockImplementation(async function (this: Txn, ...args) {
+    const result = await commit.apply(this, args);
+    if (result.writes.length < 128) return result;
+    if (--batchCount === 0) spy.mockRejectedValue(failure("interrupted"));
+    else await afterBatch();
+    return result;
+  });
+  return (await undo()).stderr;
+}
+
 describe.each([
   ["a change log", ["files"]],
   ["a member's files", ["history", "watch"]],
@@ -90,6 +119,43 @@ describe.each([
     }
     expect(await history("/", "--limit", 9)).toHaveLength(5);
     expect(await valueOf("/app/_apply")).toBe("");
+  });
+
+  test.each([
+    ["to continue, run:", "1"],
+    ["to go back, run:", "2"],
+  ])("the command after '%s' keeps other clients' writes", async (label, value) => {
+    await apply({ _h: "1", ...numbered(200, "1") }, "--batches");
+    await apply({ _h: "2", ...numbered(200, "2") }, "--batches");
+    const stderr = await interruptedUndo();
+    // The undo has reverted k0 and k1, but not k98 and k99.
+    const others = { k0: "mine", k1: "2", k98: "1", k99: "mine", new: "mine" };
+    for (const [name, text] of Object.entries(others)) await set({ [`/app/${name}`]: text });
+
+    await runPrinted(stderr, label);
+
+    const expected = { _h: value, ...numbered(200, value), ...others };
+    const nodes = await Promise.all(Object.keys(expected).map((name) => valueOf(`/app/${name}`)));
+    expect(nodes).toEqual(Object.values(expected));
+  });
+
+  test.each([
+    ["an earlier key", true, () => set({ "/secret": "1", "/app/a": "2" })],
+    ["a later key", true, () => set({ "/app/a": "2", "/app/_b": "2", "/secret": "1" })],
+    ["a deleted parent", true, () => member.client.keys.delete("/app", { recursive: true }), "/app/a"],
+    ["other batches", true, () => apply({ a: "2", ...numbered(127, "") }, "--batches"), "/app/a"],
+    ["only hidden keys", false, () => set({ "/app/_b": "2", "/app/a": "2" })],
+    ["only a version key", false, () => apply({ a: "2" }), "/app/a"],
+  ])("before it asks, reports whether a change also has %s", async (_case, warns, change, key = "/app") => {
+    await set({ "/app/a": "1" });
+    await change();
+    if (blocked.includes("files")) await restrictGuests("/app/*");
+
+    const { stderr } = await member.run("undo", key);
+
+    expect(stderr).toContain("confirm with --yes");
+    expect(stderr.includes(`covers more than ${key};`)).toBe(warns);
+    expect(stderr).not.toContain("secret");
   });
 
   test("undoes a subdirectory's part of a batched apply", async () => {
@@ -269,10 +335,11 @@ test("a user restores a deleted directory from the change log, without learning 
   const { stdout, stderr } = await undo();
 
   expect(stdout).toBe('+ /a/b "1"\n');
-  expect(stderr).toMatch(
-    /1 hidden key left alone.*as root: kvctl rollback \/app --to \d+ --batches --hidden/,
-  );
+  expect(stderr).toMatch(/1 hidden key left alone.*as root: kvctl undo \/app --change \d+ --yes/);
   expect(await member.run("history", "/app", "--hidden")).toMatchObject({ exitCode: 1, stdout: "" });
+  await set({ "/app/a/b": "mine" });
+  await runPrinted(stderr, "as root:", "-u", "root:secret");
+  expect([await valueOf("/app/a/b"), await valueOf("/app/_secret")]).toEqual(["mine", "s"]);
 });
 
 test("finds a change that the log has lost in the files, which need root", async () => {
@@ -496,4 +563,93 @@ test("does not revert an older change if a proxy truncates the history after it"
 
   expect(await undo()).toMatchObject({ exitCode: 4, stderr: expect.stringContaining("incomplete history") });
   expect(await valueOf("/app/a")).toBe("1");
+});
+
+test.each([
+  ["a deleted directory", { a: numbered(200, "1"), b: "1" }, { b: "1" }],
+  ["a new directory", { b: "1" }, { a: numbered(200, "1"), b: "1" }],
+  [
+    "swaps",
+    { a: "1", b: { y: "1" }, c: numbered(200, "1") },
+    { a: { x: "2" }, b: "2", c: numbered(200, "2") },
+  ],
+])("an interrupted undo of %s can go back, continue, and go back again", async (_case, good, bad) => {
+  await apply(good, "--batches");
+  const before = await exported();
+  await apply(bad, "--batches");
+  const after = await exported();
+  const stderr = await interruptedUndo();
+
+  for (const state of [after, before, after]) {
+    expect(await runPrinted(stderr, state === after ? "go back, run:" : "continue, run:")).not.toContain(
+      "Warning",
+    );
+    expect(await exported()).toBe(state);
+  }
+});
+
+test("continuing keeps a value that another client wrote again between the undo's batches", async () => {
+  await apply(numbered(300, "1"), "--batches");
+  await apply(numbered(300, "2"), "--batches");
+  const stderr = await interruptedUndo(2, () => member.client.keys.set("/app/k0", "2"));
+
+  expect(await runPrinted(stderr, "continue, run:")).toContain("/app/k0 is left alone");
+  expect([await valueOf("/app/k0"), await valueOf("/app/k99")]).toEqual(["2", "1"]);
+});
+
+test("the command for a queue's items reverts only those of the change", async () => {
+  await member.client.txn().set("/app/a", "1").append("/app/jobs/items", "bad").commit();
+  const { stderr } = await undo();
+  await member.client.txn().set("/app/a", "mine").append("/app/jobs/items", "new").commit();
+
+  await runPrinted(stderr, "too, run");
+
+  expect((await exported()).match(/mine|bad|new/g)).toEqual(["mine", "new"]);
+});
+
+test.each([
+  [["--to", "1"], 1, "kvctl rollback"],
+  [["--queues"], 1, "requires --change"],
+  [["--redo", "1"], 1, "requires --change"],
+  [["--change", "999"], 4, "no change at index 999"],
+])("rejects %j", async (flags, exitCode, text) => {
+  await set({ "/app/a": "1" });
+
+  expect(await undo("/app", ...flags)).toMatchObject({ exitCode, stderr: expect.stringContaining(text) });
+});
+
+test("escapes key names in warnings and errors", async () => {
+  const key = "/app/a\nb";
+  const escaped = String.raw`/app/a\u000ab`;
+  expect((await undo(key)).stderr).toContain(`${escaped} has no change`);
+  expect((await member.run("rollback", `${key}/c`, "--to", 1)).stderr).toContain(
+    `${escaped}/c did not exist`,
+  );
+  const good = await set({ [key]: "1" });
+  member.confirm = () => set({ [key]: "2" }).then(() => true);
+  expect((await member.run("undo", "/app")).stderr).toContain(`changed ${escaped} meanwhile`);
+  const { node } = await member.client.keys.set(key, "3", { ttl: 600 });
+  expect((await member.run("rollback", "/app", "--to", good)).stderr).toContain(`${escaped} is not restored`);
+  expect((await member.run("rollback", key, "--to", node.modifiedIndex)).stderr).toContain(
+    `${escaped} had a TTL`,
+  );
+});
+
+test("at level 0, going back includes the single writes that no mark has joined", async () => {
+  await member[Symbol.asyncDispose]();
+  member = await new TestMember().start({ featureLevel: 0 });
+  await apply(numbered(5, "1"), "--batches");
+  await apply(numbered(5, "2"), "--batches");
+  const after = await exported();
+  const prototype: typeof member.client.keys = Object.getPrototypeOf(member.client.keys);
+  const write: typeof prototype.set = Reflect.get(prototype, "set");
+  using spy = vi.spyOn(prototype, "set");
+  spy.mockImplementation(function (this: unknown, ...args) {
+    return args[0] === "/app/k3" ? Promise.reject(failure("interrupted")) : write.apply(this, args);
+  });
+  const { stderr } = await undo();
+  spy.mockRestore();
+
+  expect(await runPrinted(stderr, "go back, run:")).toContain("applied 3 changes");
+  expect(await exported()).toBe(after);
 });

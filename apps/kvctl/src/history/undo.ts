@@ -1,4 +1,5 @@
-// `undo` reverts the last change of a key or directory. Unlike `rollback`, it writes only the keys of that change.
+// `undo` reverts the last change of a key or directory, or the one that `--change` names. Unlike `rollback`, it writes
+// only the keys of that change. So do the commands that it prints.
 
 import type { Node } from "@kv/client";
 import { isQueueItem } from "@kv/server/internal/history";
@@ -10,7 +11,7 @@ import type { Call } from "../cli/command.ts";
 import { failure, KvctlError } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { pluralize } from "../io/pluralize.ts";
-import { isHidden, parentsOf, rootOf } from "../tree/key-path.ts";
+import { isHidden, isWithin, parentsOf, rootOf } from "../tree/key-path.ts";
 import { VERSION_KEY } from "../tree/version-key.ts";
 import { ClusterSources } from "./from-cluster.ts";
 import { LastChange } from "./last-change.ts";
@@ -19,8 +20,10 @@ import type { NetChange } from "./left-alone.ts";
 import { formatAge, formatTime } from "./moment.ts";
 import { inExportOrder } from "./past.ts";
 import { readPresent } from "./present.ts";
-import { goalOf, restore, rollbackCommand } from "./restore.ts";
+import { commandLine, goalOf, restore } from "./restore.ts";
 import type { Probe, Restoration } from "./restore.ts";
+
+const NOT_COUNTED = "keys with a TTL or lease, hidden keys and queue items do not count";
 
 /** The last change, with only the keys that `undo` reverts or that the plan reports as queue items. */
 interface Found extends Candidate {
@@ -40,14 +43,19 @@ export async function undo(call: Call): Promise<void> {
   const { revision, unixMs, expiringCount, nowMs } = found;
   const time =
     unixMs === null ? "at an unknown time" : `${formatAge(nowMs - unixMs)} ago (${formatTime(unixMs)})`;
-  printer.note(`the last change of ${onOneLine(root || "/")} was ${time}, at index ${revision.index}`);
+  const name = onOneLine(root || "/");
+  const which = flags.has("change") ? "change" : "last change";
+  printer.note(`the ${which} of ${name} was ${time}, at index ${revision.index}`);
+  const paths = [revision.runDirectory ?? root, ...revision.changes.map(({ key }) => key)];
+  if (revision.isShared === true || paths.some((path) => !isWithin(path, root)))
+    printer.warn(`the change covers more than ${name}; its other keys are left alone`);
   if (expiringCount > 0) printer.warn(`${pluralize(expiringCount, "key")} with a TTL or lease left alone`);
   if (revision.hiddenCount > 0)
     printer.warn(
       `${pluralize(revision.hiddenCount, "hidden key")} left alone; to restore hidden keys, run as root: ` +
-        rollbackCommand(root, revision.undoIndex, ["--hidden"]),
+        undoCommand(call, root, found),
     );
-  const restoration = restorationOf(root, found);
+  const restoration = restorationOf(call, root, found);
   const isAsking = !flags.has("yes") && !flags.has("dry-run");
   const goal = { ...guardedGoal(call, restoration, found), allowsSteps: () => true, isPrinted: isAsking };
   if (isAsking) await confirmChanges(call, goal);
@@ -59,33 +67,41 @@ async function findLastChange(call: Call, root: string): Promise<Found> {
   await using sources = await ClusterSources.open(call, { root, includesHidden: true });
   const { nodes, index } = await readPresent(sources.session, sources.root);
   const expiringNow = new Set([...nodes.values()].filter(expires).map(({ key }) => key));
-  const last = (await sources.collect(() => new LastChange(root, expiringNow), false)).at(-1)!;
+  const [named, redoAfter] = [call.flags.integer("change"), call.flags.integer("redo")];
+  const last = (await sources.collect(() => new LastChange(root, expiringNow, named), false)).at(-1)!;
   const [found, shortfall] = [last.found, last.shortfall()];
   if (shortfall !== null)
     throw sources.failure(
       shortfall,
       "for older states, run kvctl rollback with --backup or an old --data-dir",
     );
-  if (found === undefined)
-    throw failure(
-      `${root || "/"} has no change to undo; keys with a TTL or lease, hidden keys and queue items do not count`,
-    );
+  const wanted = named === undefined ? `to undo; ${NOT_COUNTED}` : `at index ${named}; see kvctl history`;
+  if (found === undefined) throw failure(`${onOneLine(root || "/")} has no change ${wanted}`);
   const changes = new Map<string, NetChange>();
   let expiringCount = 0;
-  const isOverwritten = (key: string, { after }: NetChange): boolean => {
+  const isOverwritten = (key: string, { before, after }: NetChange): boolean => {
     const node = nodes.get(key);
+    if (last.laterWrites.get(key)?.isOfRun === false) return true;
     if (isHidden(key.slice(root.length)) || node?.dir === true || after?.value === null) return false;
-    return node === undefined ? after?.expires === false : node.value !== after?.value;
+    // An interrupted undo may have deleted a file to make way for a directory.
+    if (node === undefined) return after?.expires === false && before?.value !== null;
+    return node.value !== after?.value;
   };
-  for (const [key, change] of inExportOrder(found.changes)) {
+  const filled = new Set([...found.changes].flatMap(([key, { after }]) => (after ? parentsOf(key) : [])));
+  for (const [key, original] of inExportOrder(found.changes)) {
     if (key.endsWith(VERSION_KEY)) continue;
-    if (index >= found.revision.index && last.isUndone(found, key, change) && isOverwritten(key, change)) {
-      call.printer.warn(`${onOneLine(key)} is left alone, because another client wrote it during the change`);
+    if (redoAfter !== undefined && (last.laterWrites.get(key)?.index ?? 0) <= redoAfter) continue;
+    const change = redoAfter === undefined ? original : reversed(original, filled.has(key));
+    const isItem = isQueueItem(key) && change.before?.expires !== true;
+    if (!isItem && !last.isUndone(found, key, original)) {
+      if (change.before?.expires === true || expiringNow.has(key)) expiringCount++;
       continue;
     }
-    if (last.isUndone(found, key, change) || (isQueueItem(key) && change.before?.expires !== true))
-      changes.set(key, change);
-    else if (change.before?.expires === true || expiringNow.has(key)) expiringCount++;
+    const isReverted = nodes.get(key)?.value === change.before?.value && !isHidden(key.slice(root.length));
+    const isWritten = !isItem || call.flags.has("queues");
+    if (index >= found.revision.index && isWritten && !isReverted && isOverwritten(key, change))
+      call.printer.warn(`${onOneLine(key)} is left alone, because another client has written it`);
+    else changes.set(key, change);
   }
   const { node } = sources.root;
   const kind = node?.dir === true ? "directory" : "file";
@@ -98,22 +114,44 @@ async function findLastChange(call: Call, root: string): Promise<Found> {
   };
 }
 
-function restorationOf(root: string, { revision: { undoIndex }, changes }: Found): Restoration {
+/** Returns what undoing `change` did. `isFilled` means that the change replaced the key with a directory of new keys. */
+function reversed({ before, after }: NetChange, isFilled: boolean): NetChange {
+  if (after === null && isFilled) return { before: { value: null, expires: false }, after: before };
+  return { before: after?.expires === true ? null : after, after: before };
+}
+
+/** Returns the command that repeats this call for the same change, with more flags. */
+function undoCommand({ flags }: Call, root: string, { revision }: Found, ...more: string[]): string {
+  // The index of a run depends on whether the reader sees its hidden keys, but the index of a write does not.
+  const { index } = revision.changes.at(-1) ?? revision;
+  const redo = flags.has("redo") ? [`--redo=${flags.text("redo")}`] : [];
+  const kept = ["queues", "yes"].flatMap((name) => (flags.has(name) ? `--${name}` : []));
+  return commandLine("undo", root, ["--change", String(index), ...new Set([...redo, ...more, ...kept])]);
+}
+
+function restorationOf(call: Call, root: string, found: Found): Restoration {
+  const { changes } = found;
+  const undoIndex = call.flags.integer("redo") ?? found.revision.undoIndex;
   const values = new Map<string, string | null>();
   const parents = new Set<string>();
   for (const [key, { before }] of changes) {
     if (before !== null) values.set(key, before.value);
     else for (const parent of parentsOf(key)) parents.add(parent);
   }
-  const hidden = [...changes.keys()].filter((key) => isHidden(key.slice(root.length)));
+  const command = (...more: string[]): string => undoCommand(call, root, found, ...more);
+  // One key is written in one step and without a mark, so `--redo` would not recognize the write.
+  const hasWayBack = !call.flags.has("redo") && !(changes.size === 1 && changes.has(root));
   return {
     root,
-    index: undoIndex,
     values,
     // The creation of a parent directory has no event.
     keeps: (key, node) => !changes.has(key) && !(parents.has(key) && node.createdIndex > undoIndex),
     hiddenDeletions: [...changes.keys()].filter((key) => isHidden(key) && !values.has(key)),
-    flags: hidden.length > 0 ? ["--hidden"] : [],
+    queuesCommand: command("--queues"),
+    adviceAfter: (index) => [
+      `to continue, run: ${command("--yes")}`,
+      ...(hasWayBack ? [`to go back, run: ${command(`--redo=${index}`, "--yes")}`] : []),
+    ],
   };
 }
 
@@ -132,11 +170,11 @@ function guardedGoal(call: Call, restoration: Restoration, { changes, kind }: Fo
       if (isCurrent(change)) return true;
       const key = goal.directory + change.key;
       if (!isHidden(key.slice(root.length)))
-        throw failure(`another client has changed ${key} meanwhile; kvctl history shows the changes`);
-      call.printer.warn(`the hidden key ${key} is left alone, because it has changed again`);
+        throw failure(`another client has changed ${onOneLine(key)} meanwhile; see kvctl history`);
+      call.printer.warn(`the hidden key ${onOneLine(key)} is left alone, because it has changed again`);
       return false;
     });
-  return { ...goal, plan };
+  return { ...goal, plan, marksOneStep: goal.directory === root };
 }
 
 /** Uses its own session, so that time spent at the prompt does not count against the writes. */

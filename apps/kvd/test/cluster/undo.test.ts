@@ -56,7 +56,7 @@ test("restores 10,000 keys from a member's files, and an interrupted run names t
   second.stdout.resume();
   expect(await once(second, "close")).toEqual([null, "SIGINT"]);
 
-  expect(stderr).toMatch(/applied only \d+ changes\nto continue, run: kvctl rollback /);
+  expect(stderr).toMatch(/applied only \d+ changes\nto continue, run: kvctl undo /);
   await kvctl(members, .../to go back, run: kvctl (.*)/.exec(stderr)![1]!.split(" "));
   expect(await exported()).toBe(before);
   await kvctl(members, .../to continue, run: kvctl (.*)/.exec(stderr)![1]!.split(" "));

@@ -175,6 +175,7 @@ function* recordParts(record: HistoryRecord): Generator<string, void, void> {
       yield `,"prevNode":`;
       yield* nodeParts(prevNode);
     }
+    if (record.isShared) yield `,"isShared":true`;
     yield lacksContents ? `,"lacksContents":true}\n` : "}\n";
   } else if (record.type === "removed") {
     yield `{"type":"removed","node":`;

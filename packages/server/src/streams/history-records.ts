@@ -28,6 +28,8 @@ export type HistoryRecord<Node = NodeExtern> =
       readonly prevNode: Node | null;
       /** Whether the change removed a directory whose contents are unknown. */
       readonly lacksContents: boolean;
+      /** Whether the change's transaction also wrote keys outside the scope. */
+      readonly isShared: boolean;
     }
   /** A node that the preceding change removed with its directory. Parents come first. */
   | { readonly type: "removed"; readonly node: Node }
@@ -57,7 +59,8 @@ export function recordsOf(log: ChangeLog, event: StoreEvent, scope: HistoryScope
     if (log.isLost(event)) return [{ type: "start", index: through }];
     const directory = event.isDirectoryRemoval() ? log.removedBy(event) : null;
     const lacksContents = event.isDirectoryRemoval() && directory === null;
-    const change = { type: "change", index, through, action, node, prevNode, lacksContents } as const;
+    const flags = { lacksContents, isShared: event.groupFrom < through && writesOutside(log, event, scope) };
+    const change = { type: "change", index, through, action, node, prevNode, ...flags } as const;
     if (directory !== null) return removalRecords(change, directory, scope);
     records.push(change);
   }
@@ -65,6 +68,22 @@ export function recordsOf(log: ChangeLog, event: StoreEvent, scope: HistoryScope
   if (mark !== null && overlaps(key.slice(0, -VERSION_KEY.length), scope))
     records.push({ type: "run", through, key, mark });
   return records;
+}
+
+/** The last result of `writesOutside` for each reader, so that a group is scanned only once. */
+const scannedGroups = new WeakMap<HistoryScope, { readonly through: number; readonly result: boolean }>();
+
+/** Reports whether an event's group wrote a key outside the scope, other than a version key. */
+function writesOutside(log: ChangeLog, event: StoreEvent, scope: HistoryScope): boolean {
+  const known = scannedGroups.get(scope);
+  if (known?.through === event.groupThrough) return known.result;
+  let result = false;
+  for (const { node, groupThrough } of log.from(event.groupFrom)) {
+    if (result || groupThrough > event.groupThrough) break;
+    result = node.key !== scope.path && !isBelow(node.key, scope.path) && !node.key.endsWith(VERSION_KEY);
+  }
+  scannedGroups.set(scope, { through: event.groupThrough, result });
+  return result;
 }
 
 /** Reports whether a directory has keys of the scope. */
