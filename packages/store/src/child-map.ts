@@ -5,8 +5,10 @@
 //   #slots:  hash, position + 1 | 0, 0 | hash, position + 1 | …      open addressing; null for small directories
 //   #nodes:  node, node, null (removed), node, …
 
+import type { SlotIndex } from "./flat/slots.ts";
 import { NameIndex } from "./name-index.ts";
 import type { StoreNode } from "./node.ts";
+import { isHiddenName } from "./path.ts";
 
 /** Directories with up to this many children use a linear search. */
 const LINEAR_SEARCH_MAX = 8;
@@ -15,6 +17,14 @@ const LINEAR_SEARCH_MAX = 8;
 // signed like the slots, because it is the hash of the empty name
 const HASH_START = (Math.random() * 2 ** 32) | 0;
 const HASH_FACTOR = Math.trunc(Math.random() * 2 ** 32) | 1;
+
+/** An order of the visible children. It is built in steps, and once it is complete every write keeps it complete. */
+export interface ChildIndex {
+  /** The number of positions in the `ChildMap` that the index covers. The map maintains it. */
+  covered: number;
+  add(node: StoreNode): void;
+  delete(node: StoreNode): void;
+}
 
 /**
  * Maps names to children. If the map changes during iteration, each child that remains is visited exactly
@@ -25,14 +35,18 @@ export class ChildMap implements ReadonlyMap<string, StoreNode> {
   #slots: Int32Array | null = null;
   #size = 0;
   /** Null unless the directory has been read in pages. */
-  #index: NameIndex | null = null;
+  #index: NameIndex<StoreNode> | null = null;
+  /** Null unless the directory is large and has been read as a range of flat keys. @internal */
+  slotIndex: SlotIndex | null = null;
   /** Length of the directory's full path in UTF-16 units; 0 for the root. Stored here so that files do not pay for it. */
   readonly pathLength: number;
-  // The cost of all descendants, and the number of files among them. See usage.ts.
+  // The cost of all descendants, the number of files among them, and the number of visible files. See usage.ts.
   /** @internal */
   totalBytes = 0;
   /** @internal */
   totalFiles = 0;
+  /** @internal */
+  totalKeys = 0;
 
   constructor(pathLength: number = 0) {
     this.pathLength = pathLength;
@@ -63,7 +77,8 @@ export class ChildMap implements ReadonlyMap<string, StoreNode> {
     if (this.#slots !== null) put(this.#slots, hashOfName(node), this.#nodes.length);
     this.#nodes.push(node);
     this.#size++;
-    if (this.#index?.covered === this.#nodes.length - 1) this.extendIndex(1);
+    if (this.#index?.covered === this.#nodes.length - 1) this.extend(this.#index, 1);
+    if (this.slotIndex?.covered === this.#nodes.length - 1) this.extend(this.slotIndex, 1);
   }
 
   /** Removes a child and reports whether it existed. */
@@ -71,21 +86,28 @@ export class ChildMap implements ReadonlyMap<string, StoreNode> {
     const position = this.#positionOf(name, 0, name.length);
     if (position === -1) return false;
     if (this.#slots !== null) release(this.#slots, hashOf(name, 0, name.length), position);
+    const node = this.#nodes[position]!;
     this.#nodes[position] = null;
     this.#size--;
-    this.#index?.delete(name);
+    this.#index?.delete(node);
+    this.slotIndex?.delete(node);
     if (this.#nodes.length > LINEAR_SEARCH_MAX && this.#size < this.#nodes.length / 4) this.#rebuild();
     return true;
   }
 
-  /** Adds up to `count` more children to the sorted index. Once it is complete, every write keeps it complete. */
+  /** Adds up to `count` more children to the index of names. */
   extendIndex(count: number): void {
-    const index = (this.#index ??= new NameIndex());
+    this.extend((this.#index ??= new NameIndex()), count);
+  }
+
+  /** Adds up to `count` more children to one of this map's indexes, and reports whether it is complete. */
+  extend(index: ChildIndex, count: number): boolean {
     const end = Math.min(index.covered + count, this.#nodes.length);
     while (index.covered < end) {
       const node = this.#nodes[index.covered++];
-      if (node) index.add(node);
+      if (node && !isHiddenName(node.name)) index.add(node);
     }
+    return end === this.#nodes.length;
   }
 
   /** Returns the visible children from the name `first` on in byte order, or null if the index is incomplete. */
@@ -163,9 +185,9 @@ export class ChildMap implements ReadonlyMap<string, StoreNode> {
     this.#nodes.forEach((node, position) => {
       moved[position] = node === null ? -1 : nodes.push(node) - 1;
     });
-    const index = this.#index;
-    if (index !== null)
-      index.covered = (moved.subarray(0, index.covered).findLast((to) => to >= 0) ?? -1) + 1;
+    for (const index of [this.#index, this.slotIndex])
+      if (index !== null)
+        index.covered = (moved.subarray(0, index.covered).findLast((to) => to >= 0) ?? -1) + 1;
     this.#nodes = nodes; // active iterators keep using the old array
     return moved;
   }

@@ -7,6 +7,7 @@
 //                otherwise               → its current fields
 //   directory:   its current children + its ghosts
 
+import type { Stamped } from "./flat/revisions.ts";
 import { FILE_BYTES, stringBytes } from "./memory-cost.ts";
 import type { StoreNode } from "./node.ts";
 import type { UnixNanos } from "./timestamp.ts";
@@ -30,7 +31,7 @@ export class CowView implements ChangeListener {
   /** The store index of the view. */
   readonly index: number;
   readonly #tree: Tree;
-  readonly #images = new Map<StoreNode, NodeFields>();
+  readonly #images = new Map<StoreNode, NodeFields & Stamped>();
   readonly #ghosts = new Map<StoreNode, StoreNode[]>();
   /** Nodes created after the view but at the same index, which `Store.follow` allows. */
   readonly #latecomers = new Set<StoreNode>();
@@ -72,8 +73,8 @@ export class CowView implements ChangeListener {
   beforeChange(node: StoreNode): void {
     if (!this.existed(node) || this.#images.has(node) || !isWithin(node, this.#top)) return;
     this.#imageBytes += FILE_BYTES + stringBytes(node.value);
-    const { createdIndex, modifiedIndex, expiration, value, lease } = node;
-    this.#images.set(node, { createdIndex, modifiedIndex, expiration, value, lease });
+    const { createdIndex, modifiedIndex, expiration, value, lease, firstRevision, stamp } = node;
+    this.#images.set(node, { createdIndex, modifiedIndex, expiration, value, lease, firstRevision, stamp });
   }
 
   beforeRemove(node: StoreNode): void {
@@ -95,7 +96,7 @@ export class CowView implements ChangeListener {
   }
 
   /** Returns a node's fields as of the view. */
-  fieldsOf(node: StoreNode): NodeFields {
+  fieldsOf(node: StoreNode): NodeFields & Stamped {
     return this.#images.get(node) ?? node;
   }
 

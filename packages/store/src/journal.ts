@@ -38,6 +38,11 @@ export class Journal {
     return this.#hub.count;
   }
 
+  /** The revision of the next change: the last index of its group. */
+  get nextRevision(): number {
+    return this.#group?.through ?? this.#rules.index + 1;
+  }
+
   /** Advances the index, records the event and notifies watchers. */
   record(action: Action, node: NodeExtern, prevNode: NodeExtern | null, refresh: boolean): StoreEvent {
     this.#rules.index++;

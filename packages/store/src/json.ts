@@ -33,5 +33,7 @@ function nodeToJsonParts(node: NodeExtern): readonly JsonPart[] {
   if (node.lease !== undefined) out += `,"lease":${quoteStored(node.lease)}`;
   if (node.modifiedIndex !== 0) out += `,"modifiedIndex":${node.modifiedIndex}`;
   if (node.createdIndex !== 0) out += `,"createdIndex":${node.createdIndex}`;
+  if (node.version !== undefined)
+    out += `,"revisions":[${node.createRevision},${node.modRevision},${node.version}]`;
   return node.value === null ? [`${key}${out}}`] : [`${key},"value":`, { value: node.value }, `${out}}`];
 }

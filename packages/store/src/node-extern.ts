@@ -1,5 +1,6 @@
 // The external representation of a node: an immutable copy for events and responses. Hot path.
 
+import { createRevisionOf, modRevisionOf, versionOf } from "./flat/revisions.ts";
 import type { StoreNode } from "./node.ts";
 import { isHiddenName } from "./path.ts";
 import { sortByText } from "./byte-strings.ts";
@@ -20,6 +21,12 @@ export interface NodeExtern {
   readonly createdIndex: number;
   /** The ID of the file's lease. Absent if it has none. */
   readonly lease?: string | undefined;
+  /** The three numbers are in the events of feature level 2, except in the `node` of a removal. @internal */
+  readonly createRevision?: number;
+  /** @internal */
+  readonly modRevision?: number;
+  /** For a directory, the number of visible files in it. @internal */
+  readonly version?: number;
 }
 
 /** The clock used to compute `ttl`. It never affects the tree. */
@@ -38,6 +45,25 @@ export function externOf(node: StoreNode, key: string, now: Now): NodeExtern {
     nodes: null,
     modifiedIndex: node.modifiedIndex,
     createdIndex: node.createdIndex,
+  };
+  return node.lease === undefined ? extern : { ...extern, lease: node.lease };
+}
+
+/** Like `externOf`, with the numbers that an event has at feature level 2. */
+export function versionedExternOf(node: StoreNode, key: string, now: Now): NodeExtern {
+  const { children } = node;
+  const extern = {
+    key,
+    value: children === null ? node.value : null,
+    dir: children !== null,
+    expiration: node.expiration,
+    ttl: node.expiration === null ? 0 : secondsUntil(node.expiration, now()),
+    nodes: null,
+    modifiedIndex: node.modifiedIndex,
+    createdIndex: node.createdIndex,
+    createRevision: children === null ? createRevisionOf(node) : 0,
+    modRevision: children === null ? modRevisionOf(node) : 0,
+    version: children === null ? versionOf(node) : children.totalKeys,
   };
   return node.lease === undefined ? extern : { ...extern, lease: node.lease };
 }

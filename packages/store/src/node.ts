@@ -2,6 +2,7 @@
 // built from its ancestors on demand. Hot path.
 
 import { ChildMap } from "./child-map.ts";
+import type { Stamp } from "./flat/revisions.ts";
 import type { UnixNanos } from "./timestamp.ts";
 
 /** A read-only, live view of a node. Later writes change it. */
@@ -35,6 +36,9 @@ export class StoreNode {
   heapPosition: number;
   /** The ID of the file's lease, if it has one. */
   lease: string | undefined;
+  // The file's revisions and version. Use the functions in flat/revisions.ts.
+  firstRevision: number;
+  stamp: Stamp;
 
   constructor(
     name: string,
@@ -52,6 +56,8 @@ export class StoreNode {
     this.children = children;
     this.heapPosition = -1;
     this.lease = undefined;
+    this.firstRevision = 0;
+    this.stamp = null;
   }
 
   get isDirectory(): boolean {

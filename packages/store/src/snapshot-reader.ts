@@ -4,12 +4,13 @@
 import type { StoreDataError } from "./errors.ts";
 import { StoreEvent, type Action } from "./event.ts";
 import type { HistoryState } from "./event-history.ts";
+import type { Revisions } from "./flat/revisions.ts";
 import { JsonReader } from "./json-reader.ts";
 import type { NodeExtern } from "./node-extern.ts";
 import { ValueInterner } from "./value-interner.ts";
 import { newStats, STAT_NAMES, type StoreStats } from "./stats.ts";
 import type { UnixNanos } from "./timestamp.ts";
-import { readTime, TreeReader } from "./tree-reader.ts";
+import { readRevisions, readTime, TreeReader } from "./tree-reader.ts";
 import type { Tree } from "./tree.ts";
 import { readLease } from "./txn/lease-json.ts";
 import type { Lease } from "./txn/lease-table.ts";
@@ -280,19 +281,22 @@ function readExtern(reader: JsonReader, values: ValueInterner): NodeExtern {
     createdIndex: 0,
   };
   let lease = null as string | null;
+  let revisions = null as Revisions | null;
   reader.object((name) => {
     if (name === "key") node.key = reader.string();
     else if (name === "value") node.value = reader.acceptNull() ? null : reader.string();
     else if (name === "dir") node.dir = reader.boolean();
     else if (name === "expiration") node.expiration = readTime(reader, reader.string());
     else if (name === "ttl") node.ttl = reader.integer();
+    else if (name === "revisions") revisions = readRevisions(reader);
     else if (name === "lease") lease = reader.string();
     else if (name === "modifiedIndex") node.modifiedIndex = reader.integer();
     else if (name === "createdIndex") node.createdIndex = reader.integer();
     else reader.skip();
   });
   if (node.value !== null) node.value = values.textOf(node.key, node.modifiedIndex, node.value);
-  return lease === null ? node : { ...node, lease };
+  const extern = revisions === null ? node : { ...node, ...revisions };
+  return lease === null ? extern : { ...extern, lease };
 }
 
 function readStats(reader: JsonReader): StoreStats {

@@ -2,6 +2,14 @@
 
 import { assert } from "./assert.ts";
 import { childrenAt, type Children } from "./cow-children.ts";
+import {
+  createRevisionOf,
+  hasDefaultRevisions,
+  modRevisionOf,
+  REVISIONS_LEVEL,
+  versionOf,
+  type Stamped,
+} from "./flat/revisions.ts";
 import { eventToJsonParts, statsToJson } from "./json.ts";
 import type { HistoryState } from "./event-history.ts";
 import { ascii, JsonWriter } from "./json-writer.ts";
@@ -38,6 +46,8 @@ const MODIFIED_INDEX = ascii(',"ModifiedIndex":');
 const EXPIRE_TIME = ascii(',"ExpireTime":"');
 const VALUE = ascii('","Value":');
 const NEVER_AND_VALUE = ascii(`,"ExpireTime":"${ZERO_TIME}","Value":`);
+const REVISIONS = ascii(',"Revisions":[');
+const END_OF_ARRAY = ascii("]");
 const LEASE = ascii(',"Lease":');
 const CHILDREN = ascii(',"Children":{');
 const NO_CHILDREN = ascii(',"Children":null}');
@@ -182,9 +192,11 @@ export class FrozenStore {
         out.escaped(node.name);
         const pathEnd = out.length;
         const prefix = node.children === null ? null : withSlash(out.written(pathStart, pathEnd));
-        const { value, lease } = this.#putFields(node);
+        const fields = this.#putFields(node);
+        const { value, lease } = fields;
         if (value.length <= VALUE_CHUNK_UNITS) out.string(value);
         else yield* this.#encodeLongValue(value);
+        if (fields.stamp !== null) this.#putRevisions(fields);
         if (lease !== undefined) {
           out.raw(LEASE);
           out.string(lease);
@@ -249,7 +261,7 @@ export class FrozenStore {
   }
 
   /** Writes a node from the closing quote of its path up to its value, and returns its fields. */
-  #putFields(node: StoreNode): NodeFields {
+  #putFields(node: StoreNode): NodeFields & Stamped {
     const out = this.#out;
     const fields = this.#view.fieldsOf(node);
     const { createdIndex, modifiedIndex, expiration } = fields;
@@ -264,6 +276,19 @@ export class FrozenStore {
       out.raw(VALUE);
     }
     return fields;
+  }
+
+  /** A backup that is restored at a lower level loses its revisions. */
+  #putRevisions(fields: Stamped): void {
+    if ((this.#parts.featureLevel ?? 0) < REVISIONS_LEVEL || hasDefaultRevisions(fields)) return;
+    const out = this.#out;
+    out.raw(REVISIONS);
+    out.number(createRevisionOf(fields));
+    out.raw(COMMA);
+    out.number(modRevisionOf(fields));
+    out.raw(COMMA);
+    out.number(versionOf(fields));
+    out.raw(END_OF_ARRAY);
   }
 
   #isSliceFull(): boolean {

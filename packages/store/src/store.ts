@@ -8,6 +8,8 @@
 import { assert } from "./assert.ts";
 import { StoreEvent } from "./event.ts";
 import { EventHistory } from "./event-history.ts";
+import { FlatKeys } from "./flat/flat-keys.ts";
+import { REVISIONS_LEVEL } from "./flat/revisions.ts";
 import { FrozenStore } from "./snapshot-writer.ts";
 import type { ChangeLog } from "./history/change-log.ts";
 import type { StoreImage } from "./image.ts";
@@ -68,6 +70,8 @@ export class Store {
   readonly changes: ChangeLog;
   /** @internal */
   readonly usage: StoreUsage = new StoreUsage(() => this.rules.tree);
+  /** The keys as etcd's v3 API sees them. @internal */
+  readonly flat: FlatKeys;
   readonly #now: Now;
   readonly #journal: Journal;
   readonly #writer: TreeWriter;
@@ -80,11 +84,17 @@ export class Store {
     this.rules = new Rules(new Set(["/", ...namespaces]));
     addNamespaces(this.rules.tree, namespaces);
     this.#journal = new Journal(this.rules);
-    this.#writer = new TreeWriter(this.rules, this.#journal, options.now);
+    this.#writer = new TreeWriter(
+      this.rules,
+      this.#journal,
+      options.now,
+      () => this.featureLevel >= REVISIONS_LEVEL,
+    );
+    this.flat = new FlatKeys(this.rules, this.#journal, options.now);
     this.changes = this.#journal.changes;
     this.leases = new Leases(
       () => this.rules.tree,
-      (action, files) => this.#writer.removeLeased(action, files),
+      (action, files, floor) => this.#writer.removeLeased(action, files, floor),
     );
   }
 

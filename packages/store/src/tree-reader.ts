@@ -1,10 +1,12 @@
 // Parses the node tree of a snapshot. It is the bulk of the data, so it is parsed in slices as input arrives.
 
+import { keepRevisions, type Revisions } from "./flat/revisions.ts";
 import { literal, type JsonReader } from "./json-reader.ts";
 import { newChildMap, StoreNode } from "./node.ts";
+import { isHiddenName } from "./path.ts";
 import { parseTimestamp, ZERO_TIME, type UnixNanos } from "./timestamp.ts";
 import { Tree } from "./tree.ts";
-import { addToAncestors, subtreeBytes, subtreeFiles } from "./usage.ts";
+import { addToAncestors, subtreeBytes, subtreeFiles, subtreeKeys } from "./usage.ts";
 
 /** The number of steps per slice, which takes 2 to 4 ms. A file takes one step. */
 const SLICE_STEPS = 2_048;
@@ -14,6 +16,7 @@ const CREATED_INDEX = literal('"CreatedIndex":');
 const MODIFIED_INDEX = literal('"ModifiedIndex":');
 const EXPIRE_TIME = literal('"ExpireTime":');
 const VALUE = literal('"Value":');
+const REVISIONS = literal('"Revisions":');
 const NEVER = literal(`"${ZERO_TIME}"`);
 /** The JSON that ends a file. */
 const NO_CHILDREN = literal(',"Children":null}');
@@ -92,7 +95,8 @@ export class TreeReader {
     const twin = parent.children?.get(child.name);
     if (twin !== undefined) {
       // So far only the parent counts the twin, but a removal subtracts it from all ancestors.
-      addToAncestors(parent, subtreeBytes(twin), subtreeFiles(twin));
+      const keyCount = isHiddenName(parent.name) ? 0 : subtreeKeys(twin);
+      addToAncestors(parent, subtreeBytes(twin), subtreeFiles(twin), keyCount);
       this.tree.remove(twin);
     }
     parent.children?.add(child);
@@ -131,6 +135,7 @@ function readExpectedFields(reader: JsonReader, node: StoreNode): void {
     node.expiration = reader.acceptLiteral(NEVER) ? null : readExpireTime(reader);
   }
   if (reader.acceptMember(VALUE)) node.value = reader.string();
+  if (reader.acceptMember(REVISIONS)) keepRevisions(node, readRevisions(reader));
 }
 
 function readField(reader: JsonReader, field: string, node: StoreNode): void {
@@ -138,9 +143,21 @@ function readField(reader: JsonReader, field: string, node: StoreNode): void {
   else if (field === "ModifiedIndex") node.modifiedIndex = reader.integer();
   else if (field === "ExpireTime") node.expiration = readExpireTime(reader);
   else if (field === "Value") node.value = reader.string();
+  else if (field === "Revisions") keepRevisions(node, readRevisions(reader));
   else if (field === "Lease") node.lease = reader.string();
   // Path is derived from the names, and the ACL field of etcd 2.0 is obsolete.
   else reader.skip();
+}
+
+/** Parses `[create revision, modify revision, version]`. */
+export function readRevisions(reader: JsonReader): Revisions {
+  const numbers: number[] = [];
+  reader.enterArray();
+  while (reader.nextItem()) numbers.push(reader.integer());
+  const [createRevision, modRevision, version] = numbers;
+  if (createRevision === undefined || modRevision === undefined || version === undefined)
+    throw reader.error("E_SHAPE", "expected two revisions and a version");
+  return { createRevision, modRevision, version };
 }
 
 function readExpireTime(reader: JsonReader): UnixNanos | null {

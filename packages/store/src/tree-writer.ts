@@ -3,8 +3,12 @@
 
 import { assert } from "./assert.ts";
 import type { Action, StoreEvent } from "./event.ts";
+import { GroupWriter } from "./flat/group-writer.ts";
+import { keyOfStorePath } from "./flat/key-mapping.ts";
+import { fileOf } from "./flat/range-reader.ts";
+import { keepRevisions, revisionsOf, stampWrite, type Revisions } from "./flat/revisions.ts";
 import { pathOf, type StoreNode } from "./node.ts";
-import { externOf, type Now } from "./node-extern.ts";
+import { externOf, versionedExternOf, type NodeExtern, type Now } from "./node-extern.ts";
 import type {
   CompareAndSwapOptions,
   Condition,
@@ -29,8 +33,10 @@ export class TreeWriter {
   readonly #rules: Rules;
   readonly #journal: Journal;
   readonly #now: Now;
+  readonly #hasRevisions: () => boolean;
 
-  constructor(rules: Rules, journal: Journal, now: Now) {
+  constructor(rules: Rules, journal: Journal, now: Now, hasRevisions: () => boolean) {
+    this.#hasRevisions = hasRevisions;
     this.#rules = rules;
     this.#journal = journal;
     this.#now = now;
@@ -43,19 +49,19 @@ export class TreeWriter {
     const old = place.node;
 
     const index = this.#rules.index + 1;
-    const prevNode = old === null ? null : externOf(old, path, this.#now);
+    const prevNode = old === null ? null : this.#shown(old, path);
     const value = refresh && old !== null ? old.value : options.value;
     const expiration = permanentIfAncient(options.expiration);
     this.#rules.stats.setsSuccess++;
     if (old !== null && !dir) {
       this.#rules.tree.replaceFile(old, value, expiration, index);
       if (lease !== undefined) this.#rules.tree.leases.attach(old, lease);
-      return this.#journal.record("set", externOf(old, path, this.#now), prevNode, refresh);
+      return this.#journal.record("set", this.#written(old, path, prevNode, refresh), prevNode, refresh);
     }
     if (old !== null) this.#rules.tree.remove(old);
     const node = this.#rules.tree.add(place, path, { dir, value, expiration }, index);
     if (lease !== undefined) this.#rules.tree.leases.attach(node, lease);
-    return this.#journal.record("set", externOf(node, path, this.#now), prevNode, refresh);
+    return this.#journal.record("set", this.#written(node, path, null, false), prevNode, refresh);
   }
 
   create(rawPath: string, options: CreateOptions): StoreEvent {
@@ -66,7 +72,7 @@ export class TreeWriter {
     const expiration = permanentIfAncient(options.expiration);
     const node = this.#rules.tree.add(place, path, { dir, value, expiration }, index);
     this.#rules.stats.createSuccess++;
-    return this.#journal.record("create", externOf(node, path, this.#now), null, false);
+    return this.#journal.record("create", this.#written(node, path, null, false), null, false);
   }
 
   update(rawPath: string, options: UpdateOptions): StoreEvent {
@@ -106,7 +112,8 @@ export class TreeWriter {
     const plan = planTransaction(this.#rules, txn);
     if (!Array.isArray(plan)) return { index: this.#rules.index, reads, writes: [], failure: plan };
     const steps = plan.filter(({ modifiedIndex }) => modifiedIndex !== null);
-    this.#journal.applyGroup(steps, (step) => this.#applyStep(step, txn.time));
+    const replaced = this.#replacedKeys(steps);
+    this.#journal.applyGroup(steps, (step) => this.#applyStep(step, txn.time, replaced?.get(step) ?? null));
     const writes = plan.map(({ path, modifiedIndex }) => ({ path, modifiedIndex }));
     return { index: this.#rules.index, reads, writes, failure: null };
   }
@@ -129,12 +136,31 @@ export class TreeWriter {
   }
 
   /** Removes the files of a revoked or expired lease as one event group. */
-  removeLeased(action: "delete" | "expire", files: readonly LeasedFile[]): void {
+  removeLeased(action: "delete" | "expire", files: readonly LeasedFile[], floor: number | undefined): void {
+    if (floor !== undefined) {
+      const group = new GroupWriter(this.#rules, this.#journal, this.#now);
+      for (const { node } of files) group.remove(action, node, floor);
+      return group.finish();
+    }
     this.#rules.stats[action === "delete" ? "deleteSuccess" : "expireCount"] += files.length;
     this.#journal.applyGroup(files, ({ node, path }) => this.#remove(action, node, path));
   }
 
-  #applyStep({ path, node: old, write }: Step, time: UnixNanos): void {
+  /**
+   * Returns the revisions of each key that a transaction writes again after deleting it with its directory. The write
+   * continues them, so a v3 client sees a rollback as an update.
+   */
+  #replacedKeys(steps: readonly Step[]): Map<Step, Revisions> | null {
+    if (!this.#hasRevisions() || !steps.some(({ write }) => write.op === "delete")) return null;
+    const replaced = new Map<Step, Revisions>();
+    for (const step of steps) {
+      const file = step.write.op === "set" ? fileOf(this.#rules, keyOfStorePath(step.path) ?? "") : null;
+      if (file !== null) replaced.set(step, revisionsOf(file));
+    }
+    return replaced;
+  }
+
+  #applyStep({ path, node: old, write }: Step, time: UnixNanos, replaced: Revisions | null): void {
     const { op, value, ttl, lease } = write;
     const { tree, stats } = this.#rules;
     if (op === "delete") {
@@ -145,26 +171,41 @@ export class TreeWriter {
     }
     const index = this.#rules.index + 1;
     const expiration = ttl === 0 ? null : permanentIfAncient(time + BigInt(ttl) * NANOS_PER_SECOND);
-    const prevNode = old === null ? null : externOf(old, path, this.#now);
+    const prevNode = old === null ? null : this.#shown(old, path);
     if (old !== null) tree.replaceFile(old, value, expiration, index);
     const node = old ?? tree.add(tree.locate(path, index), path, { dir: false, value, expiration }, index);
     if (lease !== null) tree.leases.attach(node, lease);
     stats[op === "set" ? "setsSuccess" : "createSuccess"]++;
-    this.#journal.record(op === "set" ? "set" : "create", externOf(node, path, this.#now), prevNode, false);
+    const shown = this.#written(node, path, prevNode ?? replaced, false);
+    this.#journal.record(op === "set" ? "set" : "create", shown, prevNode, false);
   }
 
   #overwrite(action: Action, node: StoreNode, path: string, options: UpdateOptions): StoreEvent {
-    const prevNode = externOf(node, path, this.#now);
+    const prevNode = this.#shown(node, path);
     const index = this.#rules.index + 1;
     this.#rules.tree.write(node, options.refresh ? node.value : options.value, options.expiration, index);
-    const shown = externOf(node, path, this.#now);
+    const shown = this.#written(node, path, prevNode, options.refresh);
     // For a directory, the event has the new index but the node keeps its old one.
     const shownNode = node.isDirectory ? { ...shown, modifiedIndex: index } : shown;
     return this.#journal.record(action, shownNode, prevNode, options.refresh);
   }
 
+  /** Returns a node as an event shows it. */
+  #shown(node: StoreNode, path: string): NodeExtern {
+    return this.#hasRevisions() ? versionedExternOf(node, path, this.#now) : externOf(node, path, this.#now);
+  }
+
+  /** Like `#shown`, for a node that has just been written. It first advances the revisions of a file. */
+  #written(node: StoreNode, path: string, previous: Partial<Revisions> | null, refresh: boolean): NodeExtern {
+    if (node.children === null && this.#hasRevisions()) {
+      if (refresh && previous !== null) keepRevisions(node, previous);
+      else stampWrite(node, previous, this.#journal.nextRevision);
+    }
+    return this.#shown(node, path);
+  }
+
   #remove(action: Action, node: StoreNode, path: string): StoreEvent {
-    const prevNode = externOf(node, path, this.#now);
+    const prevNode = this.#shown(node, path);
     this.#rules.tree.remove(node);
     return this.#journal.recordRemoval(action, node, path, prevNode);
   }

@@ -8,7 +8,7 @@ import type { UnixNanos } from "./timestamp.ts";
 import { TreeSize } from "./tree-size.ts";
 import { TtlHeap } from "./ttl-heap.ts";
 import { LeaseTable } from "./txn/lease-table.ts";
-import { addToAncestors, addToParent, subtreeBytes, subtreeFiles } from "./usage.ts";
+import { addToAncestors, addToParent, subtreeBytes, subtreeFiles, subtreeKeys } from "./usage.ts";
 
 /** Is notified of every change to a node. */
 export interface ChangeListener {
@@ -157,7 +157,7 @@ export class Tree {
     this.size.added(node);
     let top = node;
     for (; top.parent !== place.directory && top.parent !== null; top = top.parent) addToParent(top);
-    addToAncestors(top, subtreeBytes(top), subtreeFiles(top));
+    addToAncestors(top, subtreeBytes(top), subtreeFiles(top), subtreeKeys(top));
     this.#renew(node, content.expiration);
     return node;
   }
@@ -171,7 +171,7 @@ export class Tree {
       this.leases.forget(node);
       node.lease = undefined;
       const growthBytes = this.size.rewritten(node.value, value);
-      if (growthBytes !== 0) addToAncestors(node, growthBytes, 0);
+      if (growthBytes !== 0) addToAncestors(node, growthBytes, 0, 0);
       node.value = value;
       node.modifiedIndex = index;
     }
@@ -191,7 +191,8 @@ export class Tree {
     for (const listener of this.listeners) listener.beforeRemove(node);
     node.parent.children?.delete(node.name);
     this.#forgetExpirations(node);
-    addToAncestors(node, -subtreeBytes(node), 0 - subtreeFiles(node)); // -0 would make the field a double
+    // -0 would make a field a double.
+    addToAncestors(node, -subtreeBytes(node), 0 - subtreeFiles(node), 0 - subtreeKeys(node));
     this.size.removed(node);
   }
 
@@ -214,13 +215,17 @@ export class Tree {
         "exactly the nodes with a TTL are in the heap",
       );
       assert(node.createdIndex <= node.modifiedIndex, "a node is not modified before it is created");
-      let { totalBytes = 0, totalFiles = 0 } = node.children ?? {};
+      let { totalBytes = 0, totalFiles = 0, totalKeys = 0 } = node.children ?? {};
       for (const [name, child] of node.children ?? []) {
         assert(child.name === name && child.parent === node, "a child knows its name and its parent");
         totalBytes -= subtreeBytes(child);
         totalFiles -= subtreeFiles(child);
+        totalKeys -= subtreeKeys(child);
       }
-      assert(totalBytes === 0 && totalFiles === 0, "a directory's totals are the sums over its children");
+      assert(
+        totalBytes === 0 && totalFiles === 0 && totalKeys === 0,
+        "a directory's totals are the sums over its children",
+      );
     }
     assert(expiringCount === this.expiring.size, "the heap holds no node that is gone");
     this.size.settle(Number.POSITIVE_INFINITY);

@@ -1,8 +1,9 @@
 // The memory and key count of each subtree. Every directory holds the totals of its descendants, so reading them takes
-// constant time and a write updates one pair of numbers per ancestor. Hot path.
+// constant time and a write updates three numbers per ancestor. Hot path.
 
 import { nodeBytes } from "./memory-cost.ts";
 import type { StoreNode } from "./node.ts";
+import { isHiddenName } from "./path.ts";
 import type { Tree } from "./tree.ts";
 
 /** A file, or a directory with all its descendants. */
@@ -49,19 +50,35 @@ export function subtreeFiles(node: StoreNode): number {
   return node.children?.totalFiles ?? 1;
 }
 
+/** Returns the number of files at or below a node that a recursive listing of its parent shows. */
+export function subtreeKeys(node: StoreNode): number {
+  return isHiddenName(node.name) ? 0 : (node.children?.totalKeys ?? 1);
+}
+
 /** Adds a subtree to its parent's totals only, for building a tree from the bottom up. */
 export function addToParent(node: StoreNode): void {
   const siblings = node.parent?.children;
   if (!siblings) return;
   siblings.totalBytes += subtreeBytes(node);
   siblings.totalFiles += subtreeFiles(node);
+  siblings.totalKeys += subtreeKeys(node);
 }
 
 /** Changes the totals of all ancestors of a node. */
-export function addToAncestors(node: StoreNode, sizeBytes: number, fileCount: number): void {
-  for (let at = node.parent; at?.children; at = at.parent) {
+export function addToAncestors(
+  node: StoreNode,
+  sizeBytes: number,
+  fileCount: number,
+  keyCount: number,
+): void {
+  let visibleCount = keyCount;
+  for (let child = node, at = node.parent; at?.children; child = at, at = at.parent) {
     at.children.totalBytes += sizeBytes;
     at.children.totalFiles += fileCount;
+    if (visibleCount === 0) continue;
+    at.children.totalKeys += visibleCount;
+    if (child !== node) at.children.slotIndex?.reweigh(child);
+    if (isHiddenName(at.name)) visibleCount = 0;
   }
 }
 

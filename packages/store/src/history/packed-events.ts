@@ -9,7 +9,7 @@ import type { NodeExtern } from "../node-extern.ts";
 import type { Payload } from "./payloads.ts";
 
 /** A slot has three fields of each kind for the event, then those of `node` and `prevNode`, and last the payload. */
-const NODE_NUMBERS = 4;
+const NODE_NUMBERS = 7;
 const NODE_REFERENCES = 3;
 const NUMBERS = 3 + 2 * NODE_NUMBERS;
 const PAYLOAD = 3 + 2 * NODE_REFERENCES;
@@ -107,7 +107,12 @@ export class PackedEvents {
       modifiedIndex: this.#numbers[n]!,
       createdIndex: this.#numbers[n + 1]!,
     };
-    return lease === undefined ? node : { ...node, lease };
+    const version = this.#numbers[n + 6]!;
+    const extern =
+      version < 0
+        ? node
+        : { ...node, createRevision: this.#numbers[n + 4]!, modRevision: this.#numbers[n + 5]!, version };
+    return lease === undefined ? extern : { ...extern, lease };
   }
 
   /* oxlint-enable typescript/no-unsafe-type-assertion */
@@ -117,6 +122,9 @@ export class PackedEvents {
     this.#numbers[n + 1] = node.createdIndex;
     this.#numbers[n + 2] = node.ttl;
     this.#numbers[n + 3] = node.dir ? 1 : 0;
+    this.#numbers[n + 4] = node.createRevision ?? 0;
+    this.#numbers[n + 5] = node.modRevision ?? 0;
+    this.#numbers[n + 6] = node.version ?? -1;
     this.#references[r] = node.value;
     this.#references[r + 1] = node.expiration;
     this.#references[r + 2] = node.lease;

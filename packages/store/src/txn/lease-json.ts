@@ -5,21 +5,24 @@ import { quoteStored } from "../quote-json.ts";
 import type { Lease } from "./lease-table.ts";
 
 /** Serializes a lease. */
-export function leaseToJson({ id, ttl, deadlineMs, owner }: Lease): string {
+export function leaseToJson({ id, ttl, deadlineMs, owner, floor }: Lease): string {
   const ownerJson = owner === null ? "null" : quoteStored(owner);
-  return `{"ID":${quoteStored(id)},"TTL":${ttl},"Deadline":${deadlineMs},"Owner":${ownerJson}}`;
+  const floorJson = floor === undefined ? "" : `,"Floor":${floor}`;
+  return `{"ID":${quoteStored(id)},"TTL":${ttl},"Deadline":${deadlineMs},"Owner":${ownerJson}${floorJson}}`;
 }
 
 /** Parses a lease. */
 export function readLease(reader: JsonReader): Lease {
   const lease = { id: "", ttl: 0, deadlineMs: 0, owner: null as string | null };
+  let floor = null as number | null;
   reader.object((name) => {
     if (name === "ID") lease.id = reader.string();
     else if (name === "TTL") lease.ttl = reader.integer();
     else if (name === "Deadline") lease.deadlineMs = reader.integer();
     else if (name === "Owner") lease.owner = reader.acceptNull() ? null : reader.string();
+    else if (name === "Floor") floor = reader.integer();
     else reader.skip();
   });
   if (lease.id === "") throw reader.error("E_SHAPE", "a lease without an ID");
-  return lease;
+  return floor === null ? lease : { ...lease, floor };
 }

@@ -15,6 +15,13 @@ export interface Lease {
   readonly deadlineMs: number;
   /** The user who may use the lease, or null if every caller may. */
   readonly owner: string | null;
+  /**
+   * Set if the v3 API has granted the lease. Its end then also removes the directories that it empties, unless they
+   * are at most this deep.
+   *
+   * @internal
+   */
+  readonly floor?: number;
 }
 
 const NO_FILES: ReadonlySet<StoreNode> = new Set();

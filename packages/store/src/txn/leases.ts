@@ -3,7 +3,8 @@
 // Deadlines refer to the lease clock, which is part of the replicated state and moves only in `advanceClock`. It
 // is paused while the cluster has no leader, and wall clocks never affect it.
 
-import { compareText } from "../byte-strings.ts";
+import { compareText, sortByText } from "../byte-strings.ts";
+import { keyOfStorePath } from "../flat/key-mapping.ts";
 import { pathOf, type StoreNode } from "../node.ts";
 import { NANOS_PER_SECOND, type UnixNanos } from "../timestamp.ts";
 import type { Tree } from "../tree.ts";
@@ -40,8 +41,15 @@ export interface LeasedFile {
   readonly path: string;
 }
 
-/** Removes files as one event group. */
-type RemoveFiles = (action: "delete" | "expire", files: readonly LeasedFile[]) => void;
+/** Removes files as one event group. `floor` is that of their lease. */
+type RemoveFiles = (
+  action: "delete" | "expire",
+  files: readonly LeasedFile[],
+  floor: number | undefined,
+) => void;
+
+/** The longest TTL that a restore gives a file, in seconds. It keeps the expiration within 64-bit nanoseconds. */
+const RESTORED_TTL_MAX = 2 ** 31 - 1;
 
 /**
  * The leases of a store. Only removed files take a store index.
@@ -103,13 +111,22 @@ export class Leases {
   grant(id: string, ttl: number, owner: string | null): Lease | LeaseFailure {
     const { leases } = this.#tree().leases;
     if (leases.has(id)) return "lease-exists";
-    return leases.size >= LEASE_LIMITS.count ? "too-many-leases" : this.#start(id, ttl, owner);
+    return leases.size >= LEASE_LIMITS.count ? "too-many-leases" : this.#start(id, ttl, owner, undefined);
+  }
+
+  /**
+   * Creates a lease of the v3 API. The proposer checks the number of leases, so that limit is not part of the format.
+   *
+   * @internal
+   */
+  grantFlat(id: string, ttl: number, owner: string | null, floor: number): Lease | "lease-exists" {
+    return this.#tree().leases.leases.has(id) ? "lease-exists" : this.#start(id, ttl, owner, floor);
   }
 
   /** Restarts a lease's TTL. This also saves a lease that is overdue but has not been removed yet. */
   renew(id: string, user: string | null): Lease | LeaseFailure {
     const lease = this.get(id, user);
-    return lease === null ? "lease-not-found" : this.#start(lease.id, lease.ttl, lease.owner);
+    return lease === null ? "lease-not-found" : this.#start(lease.id, lease.ttl, lease.owner, lease.floor);
   }
 
   /** Removes a lease and deletes its files. */
@@ -149,7 +166,7 @@ export class Leases {
   replaceWithTtls(now: UnixNanos): void {
     const tree = this.#tree();
     for (const lease of this.all()) {
-      const expiration = now + BigInt(lease.ttl) * NANOS_PER_SECOND;
+      const expiration = now + BigInt(Math.min(lease.ttl, RESTORED_TTL_MAX)) * NANOS_PER_SECOND;
       for (const node of tree.leases.filesOf(lease.id))
         tree.write(node, node.value, expiration, node.modifiedIndex);
       tree.leases.delete(lease);
@@ -157,19 +174,34 @@ export class Leases {
     tree.leases.clockMs = 0;
   }
 
-  #start(id: string, ttl: number, owner: string | null): Lease {
+  #start(id: string, ttl: number, owner: string | null, floor: number | undefined): Lease {
     const table = this.#tree().leases;
-    const lease = { id, ttl, deadlineMs: table.clockMs + ttl * 1_000 + LEASE_LIMITS.tickMs, owner };
+    const deadlineMs = table.clockMs + ttl * 1_000 + LEASE_LIMITS.tickMs;
+    const lease =
+      floor === undefined ? { id, ttl, deadlineMs, owner } : { id, ttl, deadlineMs, owner, floor };
     table.put(lease);
     return lease;
   }
 
   /** Returns the number of removed files. */
   #end(lease: Lease, action: "delete" | "expire"): number {
-    const files = this.#sortedFiles(lease.id);
-    if (files.length > 0) this.#removeFiles(action, files);
+    const files = lease.floor === undefined ? this.#sortedFiles(lease.id) : this.#filesInKeyOrder(lease.id);
+    if (files.length > 0) this.#removeFiles(action, files, lease.floor);
     this.#tree().leases.delete(lease);
     return files.length;
+  }
+
+  /** Sorts by flat key, as etcd does. Hidden files have none, and come last. */
+  #filesInKeyOrder(id: string): readonly LeasedFile[] {
+    const files = Array.from(this.#tree().leases.filesOf(id), (node) => {
+      const path = pathOf(node);
+      return { node, path, key: keyOfStorePath(path) };
+    });
+    const [visible, hidden] = [
+      files.filter(({ key }) => key !== null),
+      files.filter(({ key }) => key === null),
+    ];
+    return [...sortByText(visible, ({ key }) => key ?? ""), ...sortByText(hidden, ({ path }) => path)];
   }
 
   /**

@@ -4,7 +4,7 @@
 // recursive delete at or above its path. It meets an empty subtree, where it cannot fail. Hot path.
 
 import { ErrorCode, EtcdError } from "../errors.ts";
-import type { StoreNode } from "../node.ts";
+import type { NodeView, StoreNode } from "../node.ts";
 import { canonicalPath, inOrderName, isBelow } from "../path.ts";
 import type { Rules } from "../preconditions.ts";
 import { LEASE_LIMITS } from "./leases.ts";
@@ -66,7 +66,8 @@ export function findOverlap(writes: readonly TxnWrite[]): TxnFailure | null {
   return null;
 }
 
-function holds(check: TxnCheck, node: StoreNode | null): boolean {
+/** Reports whether a check holds for the node at its path. */
+export function holds(check: TxnCheck, node: NodeView | null): boolean {
   const { exists, value, modifiedIndex, createdIndex } = check;
   return (
     (exists === null || exists === (node !== null)) &&

@@ -1,0 +1,103 @@
+// The visible files of the keys namespace as etcd 3's flat, ordered key space. It requires feature level 2.
+
+import type { Journal } from "../journal.ts";
+import { pathOf } from "../node.ts";
+import type { Now } from "../node-extern.ts";
+import type { Rules } from "../preconditions.ts";
+import { GroupWriter, targetOf } from "./group-writer.ts";
+import { keyValueOf, RevisionGroup } from "./key-changes.ts";
+import { boundsOf, countKeys, sliceBudget } from "./key-walk.ts";
+import { fileOf, readRange, spansIn } from "./range-reader.ts";
+import type { FlatFailure, FlatTxn, FlatTxnResponse, KeyRange, KeyValue, ResponseOp } from "./requests.ts";
+import { chooseBranch, findFailure, operationsIn, type Branch } from "./txn-planner.ts";
+import { TxnWriter } from "./txn-writer.ts";
+
+export interface ApplyOptions {
+  /** Whether a put may attach its key to a lease. */
+  readonly mayAttach: (lease: string) => boolean;
+  /** If false, the response lacks the results of reads. */
+  readonly wantsResults: boolean;
+}
+
+/** A method that returns a generator yields after each slice of work, and the store may change in between. */
+export class FlatKeys {
+  readonly #rules: Rules;
+  readonly #journal: Journal;
+  readonly #now: Now;
+
+  constructor(rules: Rules, journal: Journal, now: Now) {
+    this.#rules = rules;
+    this.#journal = journal;
+    this.#now = now;
+  }
+
+  get(key: string): KeyValue | null {
+    const file = fileOf(this.#rules, key);
+    return file && keyValueOf(key, file);
+  }
+
+  /** Returns the store path at which a put would write a key, and that of the file that it would move. */
+  locate(key: string): { readonly path: string; readonly movedPath: string | null } {
+    const { path, obstacle } = targetOf(this.#rules.tree, key);
+    return { path, movedPath: obstacle && pathOf(obstacle) };
+  }
+
+  *count(range: KeyRange): Generator<void, number, void> {
+    if (range.rangeEnd === "") return fileOf(this.#rules, range.key) === null ? 0 : 1;
+    for (; ; yield) {
+      const count = countKeys(spansIn(this.#rules, boundsOf(range)), sliceBudget());
+      if (count !== null) return count;
+    }
+  }
+
+  /**
+   * Executes a transaction without writes, at the revision at which it starts. A read of that revision too fails with
+   * `compacted` if the change log loses a change to its range between two slices.
+   */
+  *read(txn: FlatTxn): Generator<void, FlatTxnResponse | FlatFailure, void> {
+    const { index: revision } = this.#rules;
+    const branch = chooseBranch(this.#rules, txn);
+    if (operationsIn(branch).some(({ requestRange }) => (requestRange?.revision ?? 0) > revision))
+      return "future-revision";
+    const responses = yield* this.#readBranch(branch, revision);
+    return responses === null
+      ? "compacted"
+      : { header: { revision }, succeeded: branch.succeeded, responses };
+  }
+
+  /** Applies a transaction as one revision, or returns why it has no effect. */
+  apply(txn: FlatTxn, { mayAttach, wantsResults }: ApplyOptions): FlatTxnResponse | FlatFailure {
+    const rules = this.#rules;
+    const branch = chooseBranch(rules, txn);
+    return (
+      findFailure(rules, branch, mayAttach) ??
+      new TxnWriter(rules, new GroupWriter(rules, this.#journal, this.#now), wantsResults).execute(branch)
+    );
+  }
+
+  /** Yields the groups from a revision on, which must be at least `ChangeLog.startIndex`. Do not write meanwhile. */
+  groupsFrom(revision: number): Generator<RevisionGroup, void, void> {
+    return RevisionGroup.from(this.#journal.changes, revision);
+  }
+
+  *#readBranch({ steps }: Branch, revision: number): Generator<void, ResponseOp[] | null, void> {
+    const responses: ResponseOp[] = [];
+    for (const step of steps) {
+      if ("steps" in step) {
+        const nested = yield* this.#readBranch(step, revision);
+        if (nested === null) return null;
+        responses.push({
+          responseTxn: { header: { revision: 0 }, succeeded: step.succeeded, responses: nested },
+        });
+      } else if (step.requestRange) {
+        const request = step.requestRange;
+        const at = request.revision > 0 ? request.revision : revision;
+        const responseRange = yield* readRange(this.#rules, this.#journal.changes, request, at, revision);
+        if (responseRange === "compacted") return null;
+        responses.push({ responseRange });
+        if (steps.length > 1 && (request.rangeEnd !== "" || at < revision)) yield;
+      }
+    }
+    return responses;
+  }
+}

@@ -1,0 +1,168 @@
+// Applies the writes of one revision to the tree, and then records their events as one group. Hot path.
+//
+// The revision is the group's last index. Moves and emptied directories take indexes too, so it is known only at the
+// end. Until then, written keys have the group's first index as their revision.
+
+import { assert } from "../assert.ts";
+import type { Action } from "../event.ts";
+import type { Journal } from "../journal.ts";
+import { pathOf, type StoreNode } from "../node.ts";
+import { versionedExternOf, type NodeExtern, type Now } from "../node-extern.ts";
+import type { Rules } from "../preconditions.ts";
+import type { Tree } from "../tree.ts";
+import { KEYS_ROOT, pathOfKey, VALUE_NAME } from "./key-mapping.ts";
+import type { PutRequest } from "./requests.ts";
+import { keepRevisions, revisionsOf, stampWrite } from "./revisions.ts";
+
+/** An event that has not been recorded yet. */
+interface Pending {
+  readonly action: Action;
+  readonly node: StoreNode;
+  /** Null for a removal. */
+  readonly shown: NodeExtern | null;
+  readonly prevNode: NodeExtern | null;
+}
+
+/** Anything that may hold the provisional revision. */
+export type Renumbered = { createRevision?: number; modRevision?: number; revision?: number };
+
+/** Where a put writes. */
+export interface Target {
+  /** The store path of the key's file. */
+  readonly path: string;
+  /** The key's current file. */
+  readonly file: StoreNode | null;
+  /** The file at an ancestor of `path`, which has to move first. */
+  readonly obstacle: StoreNode | null;
+}
+
+export function targetOf(tree: Tree, key: string): Target {
+  let path = KEYS_ROOT + pathOfKey(key);
+  let node = tree.root;
+  for (let start = 1; ;) {
+    if (start > path.length) {
+      if (node.children === null) return { path, file: node, obstacle: null };
+      path += `/${VALUE_NAME}`;
+    }
+    if (node.children === null) return { path, file: null, obstacle: node };
+    const slash = path.indexOf("/", start);
+    const end = slash === -1 ? path.length : slash;
+    const child = node.children.find(path, start, end);
+    if (child === undefined) return { path, file: null, obstacle: null };
+    node = child;
+    start = end + 1;
+  }
+}
+
+/** Returns the number of names in a node's path, without the namespace. */
+export function depthOf(node: StoreNode): number {
+  let depth = -1;
+  for (let at = node; at.parent !== null; at = at.parent) depth++;
+  return depth;
+}
+
+/** The writes of one revision. */
+export class GroupWriter {
+  readonly #rules: Rules;
+  readonly #journal: Journal;
+  readonly #now: Now;
+  readonly #pending: (Pending | null)[] = [];
+
+  constructor(rules: Rules, journal: Journal, now: Now) {
+    this.#rules = rules;
+    this.#journal = journal;
+    this.#now = now;
+  }
+
+  /** The revision that a read sees now. */
+  get revision(): number {
+    return this.#rules.index + Math.min(1, this.#pending.length);
+  }
+
+  get #nextIndex(): number {
+    return this.#rules.index + this.#pending.length + 1;
+  }
+
+  put({ path, file, obstacle }: Target, request: PutRequest): void {
+    const { tree, stats } = this.#rules;
+    if (obstacle !== null) this.#move(obstacle);
+    const prevNode = file === null ? null : versionedExternOf(file, path, this.#now);
+    const value = request.ignoreValue ? (file?.value ?? "") : request.value;
+    const lease = request.ignoreLease ? file?.lease : (request.lease ?? undefined);
+    const expiration = request.ignoreLease ? (file?.expiration ?? null) : null;
+    const index = this.#nextIndex;
+    if (file !== null) tree.replaceFile(file, value, expiration, index);
+    const node = file ?? tree.add(tree.locate(path, index), path, { dir: false, value, expiration }, index);
+    if (lease !== undefined) tree.leases.attach(node, lease);
+    stampWrite(node, prevNode, this.#rules.index + 1);
+    stats.setsSuccess++;
+    this.#pending.push({ action: "set", node, shown: versionedExternOf(node, path, this.#now), prevNode });
+  }
+
+  /** Removes a node, and then the directories deeper than `floor` that it leaves empty. */
+  remove(action: "delete" | "expire", node: StoreNode, floor: number): void {
+    this.#rules.stats[action === "delete" ? "deleteSuccess" : "expireCount"]++;
+    this.#removeNode(action, node);
+    let top = node.parent;
+    if (top?.children?.size !== 0) return;
+    let depth = depthOf(top);
+    if (depth <= floor) return;
+    while (--depth > floor && top.parent?.children?.size === 1) top = top.parent;
+    this.#removeNode(action, top);
+  }
+
+  /** Records the events, and gives the written keys and `results` their final revision. */
+  finish(results: Iterable<Renumbered> = []): void {
+    const pending = this.#pending;
+    if (pending.length === 0) return;
+    if (pending.length > 1) this.#renumber(results);
+    let at = 0;
+    this.#journal.applyGroup(pending, (event) => {
+      assert(event !== null, "an event is recorded once");
+      const { action, node, shown, prevNode } = event;
+      // Recording copies a path, and the copies of a large group may not fit into the heap together.
+      pending[at++] = null;
+      if (shown !== null) this.#journal.record(action, shown, prevNode, false);
+      else if (prevNode !== null) this.#journal.recordRemoval(action, node, prevNode.key, prevNode);
+    });
+  }
+
+  #renumber(results: Iterable<Renumbered>): void {
+    const provisional = this.#rules.index + 1;
+    const final = this.#rules.index + this.#pending.length;
+    const renumber = (item: Renumbered | null): void => {
+      if (item?.createRevision === provisional) item.createRevision = final;
+      if (item?.modRevision === provisional) item.modRevision = final;
+      if (item?.revision === provisional) item.revision = final;
+    };
+    for (const item of results) renumber(item);
+    for (const event of this.#pending) {
+      renumber(event?.prevNode ?? null);
+      if (!event?.shown) continue;
+      const revisions = revisionsOf(event.node);
+      renumber(event.shown);
+      renumber(revisions);
+      keepRevisions(event.node, revisions);
+    }
+  }
+
+  /** Replaces a file with a directory that holds the file as `~value`. */
+  #move(file: StoreNode): void {
+    const { tree } = this.#rules;
+    const { value, expiration, lease } = file;
+    const path = `${pathOf(file)}/${VALUE_NAME}`;
+    this.#removeNode("delete", file);
+    const index = this.#nextIndex;
+    const node = tree.add(tree.locate(path, index), path, { dir: false, value, expiration }, index);
+    if (lease !== undefined) tree.leases.attach(node, lease);
+    keepRevisions(node, revisionsOf(file));
+    const shown = versionedExternOf(node, path, this.#now);
+    this.#pending.push({ action: "create", node, shown, prevNode: null });
+  }
+
+  #removeNode(action: Action, node: StoreNode): void {
+    const prevNode = versionedExternOf(node, pathOf(node), this.#now);
+    this.#rules.tree.remove(node);
+    this.#pending.push({ action, node, shown: null, prevNode });
+  }
+}

@@ -1,0 +1,119 @@
+// Executes the chosen branch of a transaction that may write. Hot path.
+
+import { assert } from "../assert.ts";
+import type { StoreNode } from "../node.ts";
+import type { Rules } from "../preconditions.ts";
+import { depthOf, targetOf, type GroupWriter, type Renumbered } from "./group-writer.ts";
+import { keyValueOf } from "./key-changes.ts";
+import { readRange, visitRange } from "./range-reader.ts";
+import type {
+  DeleteRangeRequest,
+  DeleteRangeResponse,
+  FlatTxnResponse,
+  KeyValue,
+  PutRequest,
+  PutResponse,
+  RangeRequest,
+  RangeResponse,
+  ResponseOp,
+} from "./requests.ts";
+import { valueFileOf } from "./slots.ts";
+import type { Branch } from "./txn-planner.ts";
+
+/**
+ * A delete removes a directory with more keys than this by one event, if it selects every file in it. That decides how
+ * many indexes the delete takes, so it is part of the data format.
+ */
+const KEYS_DELETED_SINGLY_MAX = 128;
+
+/** Executes one transaction. */
+export class TxnWriter {
+  readonly #rules: Rules;
+  readonly #group: GroupWriter;
+  readonly #wantsResults: boolean;
+  /** The headers and keys of the responses. */
+  readonly #results: Renumbered[] = [];
+
+  /** Without `wantsResults`, it skips reads and previous values, which only the proposing member needs. */
+  constructor(rules: Rules, group: GroupWriter, wantsResults: boolean) {
+    this.#rules = rules;
+    this.#group = group;
+    this.#wantsResults = wantsResults;
+  }
+
+  execute(branch: Branch): FlatTxnResponse {
+    const responses = this.#responsesOf(branch);
+    this.#group.finish(this.#results);
+    return { header: { revision: this.#rules.index }, succeeded: branch.succeeded, responses };
+  }
+
+  #responsesOf({ steps }: Branch): ResponseOp[] {
+    return steps.map((step): ResponseOp => {
+      if ("steps" in step) {
+        const responses = this.#responsesOf(step);
+        return { responseTxn: { header: { revision: 0 }, succeeded: step.succeeded, responses } };
+      }
+      if (step.requestPut) return { responsePut: this.#put(step.requestPut) };
+      if (step.requestDeleteRange) return { responseDeleteRange: this.#delete(step.requestDeleteRange) };
+      return step.requestRange && this.#wantsResults ? { responseRange: this.#range(step.requestRange) } : {};
+    });
+  }
+
+  #range(request: RangeRequest): RangeResponse {
+    const { revision } = this.#group;
+    for (const slices = readRange(this.#rules, null, request, revision, revision); ;) {
+      const { done, value } = slices.next();
+      if (done !== true) continue;
+      assert(value !== "compacted", "a read of the current state needs no history");
+      this.#results.push(value.header);
+      for (const kv of value.kvs) if (kv.modRevision === revision) this.#results.push(kv);
+      return value;
+    }
+  }
+
+  #put(request: PutRequest): PutResponse {
+    const target = targetOf(this.#rules.tree, request.key);
+    const prevKv =
+      request.prevKv && target.file !== null ? this.#previous(request.key, target.file) : undefined;
+    this.#group.put(target, request);
+    return { header: this.#header(), prevKv };
+  }
+
+  #delete(request: DeleteRangeRequest): DeleteRangeResponse {
+    const prevKvs: KeyValue[] = [];
+    if (request.prevKv && this.#wantsResults)
+      visitRange(this.#rules, request, { file: (key, node) => prevKvs.push(this.#previous(key, node)) > 0 });
+    let deleted = 0;
+    for (const node of this.#nodesToDelete(request)) {
+      deleted += node.children?.totalKeys ?? 1;
+      this.#group.remove("delete", node, request.floor ?? 0);
+    }
+    return { header: this.#header(), deleted, prevKvs };
+  }
+
+  #nodesToDelete(request: DeleteRangeRequest): Set<StoreNode> {
+    const nodes = new Set<StoreNode>();
+    const subtree = (directory: StoreNode): boolean => {
+      const { totalKeys = 0, totalFiles = 0 } = directory.children ?? {};
+      if (totalKeys <= KEYS_DELETED_SINGLY_MAX || totalFiles > totalKeys) return false;
+      // The directory's own value sorts before its other keys, so the range may have started after it.
+      const own = valueFileOf(directory);
+      if ((own !== null && !nodes.has(own)) || depthOf(directory) <= (request.floor ?? 0)) return false;
+      return nodes.add(directory).size > 0;
+    };
+    visitRange(this.#rules, request, { file: (_, node) => nodes.add(node).size > 0, subtree });
+    return nodes;
+  }
+
+  #previous(key: string, file: StoreNode): KeyValue {
+    const kv = keyValueOf(key, file);
+    if (kv.modRevision > this.#rules.index) this.#results.push(kv);
+    return kv;
+  }
+
+  #header(): { revision: number } {
+    const header = { revision: this.#group.revision };
+    this.#results.push(header);
+    return header;
+  }
+}

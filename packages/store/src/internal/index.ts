@@ -1,0 +1,15 @@
+/**
+ * `@kv/store/internal`: the flat key space of etcd's v3 API, for kv's own packages. It is outside the compatibility
+ * policy.
+ *
+ * @internal
+ * @module
+ */
+
+export type { FlatKeys } from "../flat/flat-keys.ts";
+export { keyPrefixOf, type KeyChange, type RevisionGroup } from "../flat/key-changes.ts";
+export { homeOf, keyOfPath, keyOfStorePath, pathOfKey } from "../flat/key-mapping.ts";
+export { boundsOf, includes, type Bounds } from "../flat/key-walk.ts";
+export { visitedKeys } from "../flat/range-reader.ts";
+export * from "../flat/requests.ts";
+export { holds as holdsCheck } from "../txn/planner.ts";
