@@ -8,6 +8,7 @@ import type { Action } from "../event.ts";
 import type { Journal } from "../journal.ts";
 import { pathOf, type StoreNode } from "../node.ts";
 import { versionedExternOf, type NodeExtern, type Now } from "../node-extern.ts";
+import { isBelow } from "../path.ts";
 import type { Rules } from "../preconditions.ts";
 import type { Tree } from "../tree.ts";
 import { KEYS_ROOT, pathOfKey, VALUE_NAME } from "./key-mapping.ts";
@@ -85,7 +86,7 @@ export class GroupWriter {
 
   put({ path, file, obstacle }: Target, request: PutRequest): void {
     const { tree, stats } = this.#rules;
-    if (obstacle !== null) this.#move(obstacle);
+    if (obstacle !== null) this.#move(obstacle, path);
     const prevNode = file === null ? null : versionedExternOf(file, path, this.#now);
     const value = request.ignoreValue ? (file?.value ?? "") : request.value;
     const lease = request.ignoreLease ? file?.lease : (request.lease ?? undefined);
@@ -146,11 +147,12 @@ export class GroupWriter {
     }
   }
 
-  /** Replaces a file with a directory that holds the file as `~value`. */
-  #move(file: StoreNode): void {
+  /** Replaces a file with a directory that holds the file as `~value`, to make way for `targetPath`. */
+  #move(file: StoreNode, targetPath: string): void {
     const { tree } = this.#rules;
     const { value, expiration, lease } = file;
-    const path = `${pathOf(file)}/${VALUE_NAME}`;
+    let path = `${pathOf(file)}/${VALUE_NAME}`;
+    while (isBelow(targetPath, path)) path += `/${VALUE_NAME}`;
     this.#removeNode("delete", file);
     const index = this.#nextIndex;
     const node = tree.add(tree.locate(path, index), path, { dir: false, value, expiration }, index);

@@ -69,7 +69,7 @@ export class RevisionGroup {
       if (key === null) continue;
       if (event.isDirectoryRemoval()) {
         if (!(yield* this.#removedKeys(event, key, bounds, history))) return false;
-      } else if (isMove(event, events[at + 1])) at++;
+      } else if (isMove(events[at + 1])) at++;
       else if (!(prevNode ?? node).dir && includes(bounds, key)) {
         if ((prevNode ?? node).version === undefined) return false;
         const isDelete = node.dir || node.version === undefined;
@@ -171,7 +171,7 @@ function keyValueOfExtern(key: string, node: NodeExtern): KeyValue {
   return { key, value: value ?? "", createRevision, modRevision, version, lease };
 }
 
-/** No other operation creates a file with this name by the action `create` within a group. */
-function isMove(removal: StoreEvent, next: StoreEvent | undefined): boolean {
-  return next?.action === "create" && next.node.key === `${removal.node.key}/${VALUE_NAME}`;
+/** Reports whether the next event of a group completes a move. Any other `create` in a group has an in-order name. */
+function isMove(next: StoreEvent | undefined): boolean {
+  return next?.action === "create" && next.node.key.endsWith(`/${VALUE_NAME}`);
 }

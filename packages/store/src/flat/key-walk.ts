@@ -119,8 +119,8 @@ export function walkKeys(spans: readonly Span[], budget: Budget, visitor: Visito
       open.pop();
       continue;
     }
-    // A pause on the way down to the first key would make no progress.
-    if (budget.left-- <= 0 && compareText(slot.name, span.from) > 0) return span.prefix + slot.name;
+    // The way down to the first key is free. Otherwise a slice in a deep tree could end before it makes progress.
+    if (compareText(slot.name, span.from) > 0 && budget.left-- <= 0) return span.prefix + slot.name;
     if (isSubtree(slot)) enter(spanAt(span, slot.name));
     else {
       const file = valueFileOf(nodeOf(slot));
@@ -203,7 +203,7 @@ function scan({ directory, position }: Span, bounds: Bounds, budget: Budget): Sl
   const slots: Slot[] = [];
   const select = (slot: Slot): void => void (includes(bounds, slot.name) && slots.push(slot));
   for (const child of directory.children?.values() ?? []) forEachSlot(child, position, select);
-  budget.left -= directory.children?.size ?? 0;
+  if (bounds.from === "") budget.left -= directory.children?.size ?? 0;
   return slots;
 }
 
