@@ -282,7 +282,7 @@ importers:
         specifier: workspace:^
         version: link:../rafthttp
       '@kv/store':
-        specifier: workspace:^
+        specifier: workspace:*
         version: link:../store
       '@kv/wal':
         specifier: workspace:^

@@ -5,7 +5,7 @@
 
 import { connect, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
-import { Writer } from "../packages/gateway/src/etcd/wire.ts";
+import { Writer } from "../packages/server/src/entries/v3/wire.ts";
 import { encodeFrame, encodeHeaders, FLAG, frameDecoder, PREFACE, TYPE, type Frame } from "./http2-frames.ts";
 
 /** Raises the receive window by about 2 GB, which is more than a connection receives in a sample. */

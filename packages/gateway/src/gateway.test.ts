@@ -3,7 +3,7 @@ import { createServer, type Http2Server, type ServerHttp2Session } from "node:ht
 import { setTimeout as delay } from "node:timers/promises";
 import { newRequest, type Logger } from "@kv/server";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { Writer } from "./etcd/wire.ts";
+import { Writer } from "@kv/server/internal/v3";
 import { Gateway } from "./gateway.ts";
 import { Writer as KeyWriter } from "./write/writer.ts";
 

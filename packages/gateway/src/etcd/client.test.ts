@@ -3,7 +3,7 @@ import { createServer, type Http2Server, type IncomingHttpHeaders, type ServerHt
 import { createServer as createTcpServer, type Server } from "node:net";
 import { expect, test, vi } from "vitest";
 import { EtcdClient } from "./client.ts";
-import { Writer } from "./wire.ts";
+import { Writer } from "@kv/server/internal/v3";
 
 const TOKEN = "token.1";
 

@@ -9,7 +9,7 @@ import { afterEach, expect, test, vi } from "vitest";
 import { EtcdClient } from "./client.ts";
 import { Cluster } from "./cluster.ts";
 import { Connection } from "./connection.ts";
-import { Writer } from "./wire.ts";
+import { Writer } from "@kv/server/internal/v3";
 
 const NO_USER = { "grpc-status": "3", "grpc-message": "etcdserver: user name is empty" };
 const NOT_ENABLED = { "grpc-status": "9", "grpc-message": "etcdserver: authentication is not enabled" };

@@ -13,7 +13,7 @@ import type { LookupFunction } from "node:net";
 import type { SecureContextOptions } from "node:tls";
 import { RpcError, rpcErrorOf, RpcStatus } from "./errors.ts";
 import { checkServerIdentity } from "./tls-identity.ts";
-import { FrameReader } from "./wire.ts";
+import { FrameReader } from "@kv/server/internal/v3";
 
 /** The CA and client certificate for https endpoints. */
 export type EtcdTls = Pick<SecureContextOptions, "ca" | "cert" | "key" | "minVersion">;

@@ -2,7 +2,7 @@
 // kv.proto and auth.proto. Range compares and nested transactions need etcd 3.3. Hot path.
 
 import type { SplitTxn } from "./split-txn.ts";
-import { Reader, Writer } from "./wire.ts";
+import { Reader, Writer } from "@kv/server/internal/v3";
 
 /** The responding member's revision and term. */
 export interface ResponseHeader {

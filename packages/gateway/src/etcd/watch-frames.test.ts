@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { decodeWatch } from "./messages.ts";
 import { WatchFrameReader } from "./watch-frames.ts";
-import { Writer } from "./wire.ts";
+import { Writer } from "@kv/server/internal/v3";
 
 /** The sizes of the values in each response. */
 const RESPONSES = [

@@ -1,7 +1,7 @@
 // Splits large watch responses into fragments as they arrive, which bounds the memory and time to decode each.
 // etcd can do this itself, but takes quadratic time (see cache/backlog.ts). Hot path.
 
-import { FRAME_HEADER_BYTES, frameLength, Reader, Writer } from "./wire.ts";
+import { FRAME_HEADER_BYTES, frameLength, Reader, Writer } from "@kv/server/internal/v3";
 
 const FRAGMENT_BYTES = 64 * 1024;
 /** A field's tag and length fit in this many bytes. */

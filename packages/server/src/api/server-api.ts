@@ -7,6 +7,7 @@ import type { Maintenance } from "./maintenance-api.ts";
 import type { Request } from "../entries/v2/request.ts";
 import type { LeaseService, LeaseStatus, TxnService } from "./txn-api.ts";
 import type { UsageService } from "./usage-api.ts";
+import type { V3Service } from "./v3-api.ts";
 import type { FileService } from "./files-api.ts";
 import type { LocalState } from "./local-state.ts";
 import type { Result } from "../entries/v2/result.ts";
@@ -153,6 +154,8 @@ export interface Server {
   readonly txn?: TxnService;
   /** Leases. Without them, `/kv/leases` fails with error 605. */
   readonly leases?: LeaseService;
+  /** etcd's v3 API. Absent on a gateway. @internal */
+  readonly v3?: V3Service;
   /** Enables `/kv/watch` and `/kv/list`. */
   readonly localState?: LocalState;
   /**

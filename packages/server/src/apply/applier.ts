@@ -132,7 +132,12 @@ export class Applier {
         this.#v2.apply(request, waiter);
         return;
       case "TXN": {
-        const outcome = this.txns.apply(request, waiter?.value.method === "TXN" ? waiter.value.reads : []);
+        const outcome = this.txns.apply(request, waiter?.value.method === "TXN" ? waiter.value.reads : null);
+        waiter?.resolve(outcome);
+        return;
+      }
+      case "V3": {
+        const outcome = this.txns.applyV3(request, waiter !== null);
         waiter?.resolve(outcome);
         return;
       }

@@ -1,12 +1,14 @@
-// Applies TXN entries and lease ticks to the store, and counts their results. Hot path.
+// Applies TXN entries, V3 entries and lease ticks to the store, and counts their results. Hot path.
 
 import type { Lease, LeaseFailure, Store } from "@kv/store";
 import type { LeaseOp, TxnOutcome, TxnRequest } from "../entries/txn/txn-request.ts";
+import type { V3Outcome, V3Request } from "../entries/v3/v3-request.ts";
 import type { TxnCounts } from "../stats/metrics.ts";
+import { applyV3 } from "./v3-applier.ts";
 
 const COUNTERS = { grant: "granted", renew: "renewed", revoke: "revoked" } as const;
 
-/** The part of the state machine that feature level 1 adds. */
+/** The part of the state machine that feature levels 1 and 2 add. */
 export class TxnApplier {
   readonly #store: Store;
   readonly #counts = { committed: 0, rejected: 0, granted: 0, renewed: 0, revoked: 0, expired: 0 };
@@ -20,18 +22,27 @@ export class TxnApplier {
     return { ...this.#counts };
   }
 
-  /** Applies a decoded entry. `reads` are those of the local client that waits for it. */
-  apply({ leaseOps, checks, writes, time }: TxnRequest, reads: readonly string[]): TxnOutcome {
+  /** Applies a decoded entry. `reads` are those of the local client that waits for it, or null if none does. */
+  apply({ leaseOps, checks, writes, time }: TxnRequest, reads: readonly string[] | null): TxnOutcome {
     let revokedPaths: readonly string[] | undefined;
     const leases = leaseOps.map((op) => {
-      if (op.op === "revoke") revokedPaths = this.#store.leases.keysOf(op.lease);
+      if (op.op === "revoke" && reads !== null) revokedPaths = this.#store.leases.keysOf(op.lease);
       const result = this.#applyLeaseOp(op);
       if (typeof result !== "string") this.#counts[COUNTERS[op.op]]++;
       return result;
     });
-    const txn = this.#store.transact({ checks, reads, writes, time });
+    const txn = this.#store.transact({ checks, reads: reads ?? [], writes, time });
     if (writes.length > 0) this.#counts[txn.failure === null ? "committed" : "rejected"]++;
     return { txn, leases, revokedPaths };
+  }
+
+  /** Applies a decoded V3 entry. `wantsResults` is true if a local client waits for it. */
+  applyV3(request: V3Request, wantsResults: boolean): V3Outcome {
+    const outcome = applyV3(this.#store, request, wantsResults);
+    const isApplied = typeof outcome !== "string";
+    if (request.txn !== undefined) this.#counts[isApplied ? "committed" : "rejected"]++;
+    else if (isApplied) this.#counts.granted++;
+    return outcome;
   }
 
   /** Applies the lease tick of a SYNC entry. */

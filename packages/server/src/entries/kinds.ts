@@ -10,12 +10,15 @@ import { TXN_KIND } from "./txn/txn-kind.ts";
 import type { TxnOutcome, TxnRequest } from "./txn/txn-request.ts";
 import type { Request, RequestMethod } from "./v2/request.ts";
 import { V2_KIND } from "./v2/v2-kind.ts";
+import { V3_KIND } from "./v3/v3-kind.ts";
+import type { V3Outcome, V3Request } from "./v3/v3-request.ts";
 
 /** A request that goes through the raft log. */
-export type Proposal = Request | TxnRequest;
+export type Proposal = Request | TxnRequest | V3Request;
 
 interface Results extends Record<RequestMethod, Result> {
   TXN: TxnOutcome;
+  V3: V3Outcome;
 }
 
 /** The result of an applied proposal. */
@@ -32,6 +35,7 @@ const KINDS: { readonly [M in Proposal["method"]]: EntryKind<ProposalWith<M>> } 
   DELETE: V2_KIND,
   SYNC: V2_KIND,
   TXN: TXN_KIND,
+  V3: V3_KIND,
 };
 
 const NEWEST_FIRST = [...new Set(Object.values(KINDS))].toSorted((a, b) => b.level - a.level);
@@ -52,7 +56,7 @@ export function kindOfEntry(data: Uint8Array): Pick<EntryKind<Proposal>, "level"
   return V2_KIND;
 }
 
-/** Decodes a normal entry. Returns null if it is malformed or of an unknown kind, such as a v3 request. */
+/** Decodes a normal entry. Returns null if it is malformed or of an unknown kind, such as one of etcd 3. */
 export function decodeEntry(data: Uint8Array): Proposal | null {
   try {
     return kindOfEntry(data).decode(data);

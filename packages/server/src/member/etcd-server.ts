@@ -51,6 +51,8 @@ import { MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
 import { clusterVersionOf } from "../cluster/versions.ts";
 import type { LeaseService, TxnService } from "../api/txn-api.ts";
 import { TxnProposer } from "../propose/txn-proposer.ts";
+import { V3Proposer } from "../propose/v3-proposer.ts";
+import type { V3Service } from "../api/v3-api.ts";
 import { applyStallDetector } from "../streams/apply-stall.ts";
 import type { LocalState } from "../api/local-state.ts";
 import type { UsageService } from "../api/usage-api.ts";
@@ -77,6 +79,8 @@ export class EtcdServer implements Server, AsyncDisposable {
   readonly readiness: Readiness;
   readonly txn: Required<TxnService>;
   readonly leases: LeaseService;
+  /** @internal */
+  readonly v3: V3Service;
   readonly localState: LocalState;
   /** @internal */
   readonly usage: UsageService;
@@ -203,6 +207,7 @@ export class EtcdServer implements Server, AsyncDisposable {
     });
     const { store, proposals, memory, quotas } = this.#stack;
     this.txn = this.leases = new TxnProposer({ server: this, store, proposals, clock, random });
+    this.v3 = new V3Proposer({ server: this, store, proposals, clock, random });
     const usage = new MemberUsage({ server: this, stack: this.#stack, config, clock, random });
     this.usage = usage;
     const isStalled = applyStallDetector({

@@ -14,6 +14,8 @@
 
 import { LEASE_BYTES, type EtcdError, type Store, type TxnCheck } from "@kv/store";
 import { isV2Request, type Proposal } from "../entries/kinds.ts";
+import type { TxnRequest } from "../entries/txn/txn-request.ts";
+import type { V3Request } from "../entries/v3/v3-request.ts";
 import { rejection } from "../errors/rejection.ts";
 import { ChurnMap } from "../runtime/churn-map.ts";
 import type { Limit, MemoryBudget } from "./budget.ts";
@@ -127,7 +129,7 @@ export class AdmissionGate {
   }
 
   #worstCaseOf(request: Proposal): Admission {
-    const changes = changesOf(request);
+    const changes = changesOf(request, this.#store);
     const boundBytes = growthBound(changes);
     const charges: Charge[] = [];
     const hasQuotas = this.#table.refresh();
@@ -138,8 +140,7 @@ export class AdmissionGate {
     }
     let grantCount = 0;
     if (!isV2Request(request)) {
-      for (const { op, owner } of request.leaseOps) {
-        if (op !== "grant") continue;
+      for (const owner of grantOwnersOf(request)) {
         grantCount++;
         const limit = hasQuotas && owner !== null ? this.#table.find("leases", owner) : undefined;
         if (limit !== undefined) charges.push({ limit, worstCase: 1, growth: null });
@@ -236,4 +237,10 @@ export class AdmissionGate {
         : `the grant exceeds the quota of user ${limit.name}: ${use}`,
     );
   }
+}
+
+/** Returns the owner of each lease that a request grants. */
+function grantOwnersOf(request: TxnRequest | V3Request): (string | null)[] {
+  if (request.method === "V3") return request.grant === undefined ? [] : [request.user || null];
+  return request.leaseOps.filter(({ op }) => op === "grant").map(({ owner }) => owner);
 }

@@ -42,6 +42,7 @@ export class ClaimAllowance {
 
 /** Reports whether all that a request adds is one claim, with a TTL, for an existing item. */
 export function isQueueClaim(request: Proposal, changes: readonly Change[], usage: Store["usage"]): boolean {
+  if (request.method === "V3") return false;
   const [claim, another] = changes.filter(({ op }) => op !== "delete");
   if (claim?.op !== "set" || another !== undefined) return false;
   const expires = isV2Request(request)

@@ -26,10 +26,10 @@ test("predicts the exact growth of every transaction that succeeds", () => {
     for (const writes of all) {
       const request = newTxnRequest({ writes });
       const predicted = ROOTS.map(
-        (root) => sizeOf(root) + subtreeGrowth(store.usage, root, changesOf(request), Infinity),
+        (root) => sizeOf(root) + subtreeGrowth(store.usage, root, changesOf(request, store), Infinity),
       );
       for (const [at, root] of ROOTS.entries())
-        expect(predicted[at]).toBeLessThanOrEqual(sizeOf(root) + growthBound(changesOf(request)));
+        expect(predicted[at]).toBeLessThanOrEqual(sizeOf(root) + growthBound(changesOf(request, store)));
       if (store.transact(request).failure !== null) continue;
       expect(ROOTS.map(sizeOf)).toEqual(predicted);
     }

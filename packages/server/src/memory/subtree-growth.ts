@@ -1,7 +1,8 @@
 // Predicts by how many bytes a request would grow a subtree of the local store. Hot path.
 
 import { cleanPath, DIRECTORY_BYTES, FILE_BYTES, stringBytes, type Store } from "@kv/store";
-import { isV2Request, type Proposal } from "../entries/kinds.ts";
+import { operationsOf, type FlatTxn } from "@kv/store/internal";
+import type { Proposal } from "../entries/kinds.ts";
 import type { Request } from "../entries/v2/request.ts";
 import { escapeBytes } from "../entries/write-cost.ts";
 
@@ -13,9 +14,12 @@ const PATH_UNIT_MAX_BYTES = 4;
 
 const SLASH = 0x2f;
 
-/** A write to a clean store path. `update` needs an existing key, and `append` always creates one. */
+/**
+ * A write to a clean store path. `update` needs an existing key, and `append` always creates one. `may-set` is in a
+ * branch that may not be executed, so it earns no credit for a smaller value.
+ */
 export interface Change {
-  readonly op: "set" | "update" | "append" | "delete";
+  readonly op: "set" | "may-set" | "update" | "append" | "delete";
   readonly path: string;
   /** Null for a directory. */
   readonly value: string | null;
@@ -34,8 +38,9 @@ export interface Assumptions {
 }
 
 /** Returns the changes of a PUT, POST or transaction. A refresh has none. */
-export function changesOf(request: Proposal): readonly Change[] {
-  if (!isV2Request(request)) return request.writes.map(({ op, path, value }) => change(op, path, value));
+export function changesOf(request: Proposal, store: Store): readonly Change[] {
+  if (request.method === "V3") return request.txn === undefined ? [] : flatChangesOf(request.txn, store);
+  if (request.method === "TXN") return request.writes.map(({ op, path, value }) => change(op, path, value));
   const { path, val, prevExist, measured } = request;
   const value = request.dir ? null : val;
   if (request.method === "POST") return [change("append", path, value, measured)];
@@ -43,6 +48,26 @@ export function changesOf(request: Proposal): readonly Change[] {
   if (request.refresh === true) return [];
   const isUpdate = prevExist === true || request.prevIndex !== 0 || request.prevValue !== "";
   return [isUpdate ? change("update", path, val, measured) : change("set", path, value, measured)];
+}
+
+/** Counts the puts of both branches, and the larger of two that write one key. Deletes earn no credit. */
+function flatChangesOf(txn: FlatTxn, { flat }: Store): Change[] {
+  const changes = new Map<string, Change>();
+  const add = (path: string, value: string | null): void => {
+    const known = changes.get(path);
+    if (known === undefined || contentBytes(known.value) < contentBytes(value))
+      changes.set(path, { op: "may-set", path, value, escapeBytes: value === null ? 0 : escapeBytes(value) });
+  };
+  const puts = operationsOf(txn).flatMap(({ requestPut }) =>
+    requestPut?.ignoreValue === false ? requestPut : [],
+  );
+  for (const { key, value } of puts) {
+    const { path, movedPath } = flat.locate(key);
+    add(path, value);
+    // A move adds about as much as a directory with the new name of the file.
+    if (movedPath !== null) add(`${movedPath}/~value`, null);
+  }
+  return [...changes.values()];
 }
 
 /**
@@ -72,7 +97,7 @@ export function subtreeGrowth(
     if (!isWithin(path, root)) continue;
     const existing = op === "append" ? null : surviving(usage, deleted, path);
     if (existing !== null) {
-      const addedBytes = overwriteGrowth(existing.value, value);
+      const addedBytes = Math.max(overwriteGrowth(existing.value, value), op === "may-set" ? 0 : -Infinity);
       assumptions?.overwritten.push(path);
       if (addedBytes < 0) assumptions?.shrunk.push({ path, sizeBytes: -addedBytes });
       growthBytes += addedBytes;

@@ -79,13 +79,7 @@ export class TxnProposer implements TxnService, LeaseService {
   async grant(ttl: number, owner: string | null, context?: RequestContext): Promise<Lease> {
     const { store, random } = this.#deps;
     checkLeaseTtl(ttl);
-    const lease = [0, 1]
-      .map(() =>
-        random(2 ** 32)
-          .toString(16)
-          .padStart(8, "0"),
-      )
-      .join("");
+    const lease = randomLeaseId(random, store.featureLevel >= 2);
     // The store checks this too, but clients that retry should not fill the raft log.
     if (store.leases.size >= LEASE_LIMITS.count) throw leaseError("too-many-leases", lease, store.index);
     const request = newTxnRequest({ leaseOps: [{ op: "grant", lease, ttl, owner }] });
@@ -169,11 +163,25 @@ export class TxnProposer implements TxnService, LeaseService {
 
   async #proposeWhenReady(request: TxnRequest, context?: RequestContext): Promise<TxnOutcome> {
     const { server, proposals } = this.#deps;
-    // The feature level is unknown until the WAL has been replayed.
-    if (server.readiness?.isReady === false) await waitUntilReady(server.readiness, context);
-    requireFeatureLevel(server, 1);
+    await awaitFeatureLevel(server, 1, context);
     return proposals.propose(request, context ?? null);
   }
+}
+
+/** Like `requireFeatureLevel`, but first waits for the replay of the WAL, until which the level is unknown. */
+export async function awaitFeatureLevel(
+  server: TxnProposerDeps["server"],
+  level: number,
+  context?: RequestContext,
+): Promise<void> {
+  if (server.readiness?.isReady === false) await waitUntilReady(server.readiness, context);
+  requireFeatureLevel(server, level);
+}
+
+/** Returns 16 random hex digits. The v3 API shows an ID as an int64, which its clients expect to be positive. */
+export function randomLeaseId(random: TxnProposerDeps["random"], isPositive: boolean): string {
+  const halves = [isPositive ? 1 + random(2 ** 31 - 1) : random(2 ** 32), random(2 ** 32)];
+  return halves.map((half) => half.toString(16).padStart(8, "0")).join("");
 }
 
 function leaseIn({ leases, txn }: TxnOutcome, position: number, id: string): Lease {

@@ -71,12 +71,17 @@ export function decodeTxnRequest(bytes: Uint8Array): TxnRequest | null {
   return request;
 }
 
-/** Reports whether the method after the ID is TXN, without decoding anything. */
+/** Reports whether an entry is a TXN entry, without decoding it. */
 export function isTxnEntry(bytes: Uint8Array): boolean {
+  return hasMethod(bytes, METHOD);
+}
+
+/** Reports whether the ID of an entry is followed by `method`, an encoded field. */
+export function hasMethod(bytes: Uint8Array, method: Uint8Array): boolean {
   if (bytes[0] !== 0x08) return false;
   let at = 1;
   while ((bytes[at++] ?? 0) >= 0x80);
-  for (let i = 0; i < METHOD.length; i++) if (bytes[at + i] !== METHOD[i]) return false;
+  for (let i = 0; i < method.length; i++) if (bytes[at + i] !== method[i]) return false;
   return true;
 }
 

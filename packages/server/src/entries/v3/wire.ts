@@ -47,6 +47,16 @@ export class Writer {
     return this;
   }
 
+  /** Writes well-formed text as UTF-8. */
+  text(field: number, value: string): this {
+    const length = Buffer.byteLength(value);
+    this.#reserve(2 * VARINT_MAX_BYTES + length);
+    this.#varint((field << 3) | BYTES);
+    this.#varint(length);
+    this.#end += this.#buffer.write(value, this.#end);
+    return this;
+  }
+
   /** Writes a nested message, even an empty one. `write` adds its fields. */
   message(field: number, write: (writer: this) => void): this {
     this.#reserve(VARINT_MAX_BYTES + NESTED_LENGTH_BYTES);
@@ -96,7 +106,7 @@ export class Writer {
   }
 }
 
-/** A malformed response from etcd. */
+/** A malformed message. */
 export class WireError extends Error {
   override readonly name = "WireError";
   readonly code = "E_WIRE";
@@ -124,6 +134,20 @@ export class Reader {
     return this.#at;
   }
 
+  get hasMore(): boolean {
+    return this.#at < this.#end;
+  }
+
+  get isVarint(): boolean {
+    return this.#type === VARINT;
+  }
+
+  /** Checks that the current field is a varint, or else has a length. */
+  expect(isVarint: boolean): void {
+    if (this.#type !== (isVarint ? VARINT : BYTES))
+      throw new WireError(`field ${this.field} has the wrong wire type`);
+  }
+
   next(): boolean {
     if (this.#at >= this.#end) return false;
     const tag = this.number();
@@ -142,7 +166,17 @@ export class Reader {
       if (byte < 0x80) return value;
       unit *= 0x80;
     }
-    throw new WireError("etcd sent an unterminated varint");
+    throw new WireError("a varint is not terminated");
+  }
+
+  /** Reads an int64, clamped to the safe integers. */
+  signed(): number {
+    const start = this.#at;
+    const value = this.number();
+    if (value <= Number.MAX_SAFE_INTEGER) return value;
+    this.#at = start;
+    const exact = Number(BigInt.asIntN(64, this.long()));
+    return Math.max(Number.MIN_SAFE_INTEGER, Math.min(exact, Number.MAX_SAFE_INTEGER));
   }
 
   /** Reads a 64-bit varint. */
@@ -153,7 +187,7 @@ export class Reader {
       value |= BigInt(byte & 0x7f) << shift;
       if (byte < 0x80) return BigInt.asUintN(64, value);
     }
-    throw new WireError("etcd sent an unterminated varint");
+    throw new WireError("a varint is not terminated");
   }
 
   /** Returns a view into the message, without copying. */
@@ -178,7 +212,7 @@ export class Reader {
     else if (this.#type === BYTES) this.#skipBytes();
     else if (this.#type === FIXED_64) this.#advance(8);
     else if (this.#type === FIXED_32) this.#advance(4);
-    else throw new WireError(`etcd sent a field with unknown wire type ${this.#type}`);
+    else throw new WireError(`a field has the unknown wire type ${this.#type}`);
   }
 
   #skipBytes(): number {
@@ -190,12 +224,12 @@ export class Reader {
 
   #advance(byteCount: number): void {
     this.#at += byteCount;
-    if (this.#at > this.#end) throw new WireError("etcd sent a truncated message");
+    if (this.#at > this.#end) throw new WireError("the message is truncated");
   }
 
   #byte(): number {
     const byte = this.#at < this.#end ? this.#buffer[this.#at++] : undefined;
-    if (byte === undefined) throw new WireError("etcd sent a truncated message");
+    if (byte === undefined) throw new WireError("the message is truncated");
     return byte;
   }
 }
@@ -229,6 +263,6 @@ export class FrameReader {
 /** Returns the length of the frame that starts the buffer, or of its header if that is incomplete. */
 export function frameLength(buffer: Buffer): number {
   if (buffer.length < FRAME_HEADER_BYTES) return FRAME_HEADER_BYTES;
-  if (buffer[0] !== 0) throw new WireError("etcd sent an unexpected compressed message");
+  if (buffer[0] !== 0) throw new WireError("the message is compressed");
   return FRAME_HEADER_BYTES + buffer.readUInt32BE(1);
 }

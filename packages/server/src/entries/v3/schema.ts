@@ -1,0 +1,93 @@
+// Describes the messages of etcd's v3 API as tables of fields. The protobuf and the JSON codec both read them.
+
+/**
+ * How a field is represented:
+ *
+ * - `int` is a number. A value beyond 53 bits is clamped.
+ * - `long` is a signed bigint, and `unsigned` an unsigned one.
+ * - `lease` is an int64 as 16 hex digits, or null for 0.
+ * - `bytes` and `string` are both byte strings, as the store keeps them.
+ */
+type Scalar = "int" | "long" | "unsigned" | "lease" | "bool" | "bytes" | "string";
+
+/** The names of an enum's values, which count from 0. The field is a number. */
+export type EnumNames = readonly string[];
+
+interface FieldOptions {
+  readonly isRepeated?: boolean;
+  /** The name in JSON. Default: the property's name in snake case. */
+  readonly json?: string;
+}
+
+/** A function defers the type of a recursive message. */
+type Declaration = readonly [
+  number: number,
+  type: Scalar | EnumNames | (() => Schema),
+  options?: FieldOptions,
+];
+
+export type Field = Required<FieldOptions> & { readonly name: string; readonly number: number } & (
+    | { readonly type: Scalar }
+    | { readonly type: "enum"; readonly names: EnumNames }
+    | { readonly type: "message"; readonly schema: () => Schema }
+  );
+
+/** A message whose decoded form is `T`. */
+export interface Schema<T extends object = object> {
+  readonly fields: readonly Field[];
+  /** The fields by their numbers. */
+  readonly numbered: readonly (Field | undefined)[];
+  /** Returns a message whose fields all have their defaults. A nested message is undefined. */
+  empty(): T;
+}
+
+export const REPEATED: FieldOptions = { isRepeated: true };
+
+const DEFAULTS = {
+  int: 0,
+  enum: 0,
+  long: 0n,
+  unsigned: 0n,
+  lease: null,
+  bool: false,
+  bytes: "",
+  string: "",
+  message: undefined,
+};
+
+/** Declares a message. Every required property of `T` needs a field. */
+export function message<T extends object>(
+  declarations: NoInfer<{ readonly [K in keyof T]: Declaration }>,
+): Schema<T> {
+  const fields = Object.entries<Declaration>(declarations).map(([name, declaration]) =>
+    fieldOf(name, declaration),
+  );
+  const numbered: Field[] = [];
+  for (const field of fields) numbered[field.number] = field;
+  const defaults = Object.fromEntries(fields.map(({ name, type }) => [name, DEFAULTS[type]]));
+  const lists = fields.filter(({ isRepeated }) => isRepeated);
+  const empty = (): T => {
+    const value: Record<string, unknown> = { ...defaults };
+    for (const { name } of lists) value[name] = [];
+    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the declarations name every property of T
+    return value as T;
+  };
+  return { fields, numbered, empty };
+}
+
+function fieldOf(name: string, [number, type, options]: Declaration): Field {
+  const json = options?.json ?? name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+  const common = { name, number, json, isRepeated: options?.isRepeated ?? false };
+  if (typeof type === "function") return { ...common, type: "message", schema: type };
+  return typeof type === "string" ? { ...common, type } : { ...common, type: "enum", names: type };
+}
+
+/** Converts an int64 to a lease ID. */
+export function leaseIdOf(value: bigint): string | null {
+  return value === 0n ? null : BigInt.asUintN(64, value).toString(16).padStart(16, "0");
+}
+
+/** Converts a lease ID to a signed int64. */
+export function leaseNumberOf(id: string | null): bigint {
+  return id === null ? 0n : BigInt.asIntN(64, BigInt(`0x${id}`));
+}

@@ -1,0 +1,56 @@
+// The errors of etcd's v3 API. Clients match both the status code and the text, so etcd's texts must not change.
+
+/** The gRPC status codes that kv uses. */
+export const GrpcStatus = {
+  Canceled: 1,
+  Unknown: 2,
+  InvalidArgument: 3,
+  DeadlineExceeded: 4,
+  NotFound: 5,
+  PermissionDenied: 7,
+  ResourceExhausted: 8,
+  FailedPrecondition: 9,
+  OutOfRange: 11,
+  Unimplemented: 12,
+  Internal: 13,
+  Unavailable: 14,
+  Unauthenticated: 16,
+} as const;
+
+export type GrpcStatus = (typeof GrpcStatus)[keyof typeof GrpcStatus];
+
+/** A failed v3 call. */
+export class V3Error extends Error {
+  override readonly name = "V3Error";
+  readonly status: GrpcStatus;
+
+  constructor(status: GrpcStatus, message: string) {
+    super(message);
+    this.status = status;
+  }
+}
+
+const ETCD_ERRORS = {
+  "empty-key": ["InvalidArgument", "key is not provided"],
+  "key-not-found": ["InvalidArgument", "key not found"],
+  "value-provided": ["InvalidArgument", "value is provided"],
+  "lease-provided": ["InvalidArgument", "lease is provided"],
+  "too-many-operations": ["InvalidArgument", "too many operations in txn request"],
+  "duplicate-key": ["InvalidArgument", "duplicate key given in txn request"],
+  "invalid-sort": ["InvalidArgument", "invalid sort option"],
+  "too-large": ["InvalidArgument", "request is too large"],
+  compacted: ["OutOfRange", "mvcc: required revision has been compacted"],
+  "future-revision": ["OutOfRange", "mvcc: required revision is a future revision"],
+  "lease-not-found": ["NotFound", "requested lease not found"],
+  "lease-exists": ["FailedPrecondition", "lease already exists"],
+  "ttl-too-large": ["OutOfRange", "too large lease TTL"],
+  "permission-denied": ["PermissionDenied", "permission denied"],
+  "too-many-requests": ["ResourceExhausted", "too many requests"],
+  "no-leader": ["Unavailable", "no leader"],
+} as const;
+
+/** Returns one of etcd's errors. */
+export function etcdV3Error(name: keyof typeof ETCD_ERRORS): V3Error {
+  const [status, text] = ETCD_ERRORS[name];
+  return new V3Error(GrpcStatus[status], `etcdserver: ${text}`);
+}

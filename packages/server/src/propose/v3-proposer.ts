@@ -1,0 +1,129 @@
+// Validates the transactions and lease grants of the v3 API, and reads them locally or proposes them as V3 entries.
+// Hot path.
+
+import { LEASE_LIMITS } from "@kv/store";
+import {
+  forEachTxn,
+  operationsOf,
+  visitedKeys,
+  type FlatTxn,
+  type FlatTxnResponse,
+  type KeyRange,
+} from "@kv/store/internal";
+import type { RequestContext } from "../api/server-api.ts";
+import type { V3Service } from "../api/v3-api.ts";
+import { checkTxn, checkWriteSize, LEASE_TTL } from "../entries/v3/v3-limits.ts";
+import { newV3Request, type V3Grant, type V3Outcome, type V3Request } from "../entries/v3/v3-request.ts";
+import { assert } from "../errors/assert.ts";
+import { etcdV3Error, GrpcStatus, V3Error } from "../errors/v3-error.ts";
+import { nextIteration } from "../scheduling/time-slicing.ts";
+import { cancelledError, isCancelled } from "./cancellation.ts";
+import { leaseError } from "./lease-errors.ts";
+import { awaitFeatureLevel, randomLeaseId, type TxnProposerDeps } from "./txn-proposer.ts";
+
+/**
+ * The most keys that the comparisons and reads of a transaction may visit, besides its largest range. Without a limit,
+ * a few kilobytes that name all keys 128 times would block every member.
+ */
+const VISITED_KEYS_MAX = 250_000;
+
+/** How often a read of the current revision starts again because the change log could not follow the writes. */
+const READ_ATTEMPTS_MAX = 4;
+
+/** A member's v3 API. */
+export class V3Proposer implements V3Service {
+  readonly keys: V3Service["keys"];
+  readonly #deps: TxnProposerDeps;
+
+  constructor(deps: TxnProposerDeps) {
+    this.#deps = deps;
+    this.keys = deps.store.flat;
+  }
+
+  async read(txn: FlatTxn, context?: RequestContext): Promise<FlatTxnResponse> {
+    checkTxn(txn);
+    await awaitFeatureLevel(this.#deps.server, 2, context);
+    if (txn.compare.length + txn.success.length > 1 || txn.success[0]?.requestRange === undefined)
+      await inSlices(this.#checkCost(txn), context);
+    for (let attempt = 1; attempt <= READ_ATTEMPTS_MAX; attempt++) {
+      const result = await inSlices(this.#deps.store.flat.read(txn), context);
+      if (
+        result !== "compacted" ||
+        operationsOf(txn).some(({ requestRange }) => (requestRange?.revision ?? 0) > 0)
+      )
+        return responseIn(result);
+    }
+    throw etcdV3Error("too-many-requests");
+  }
+
+  async commit(txn: FlatTxn, user: string | null, context?: RequestContext): Promise<FlatTxnResponse> {
+    checkTxn(txn);
+    checkWriteSize(txn);
+    await inSlices(this.#checkCost(txn), context);
+    return responseIn(await this.#propose(newV3Request({ txn, user: user ?? "" }), context));
+  }
+
+  async grant(
+    request: V3Grant,
+    owner: string | null,
+    context?: RequestContext,
+  ): ReturnType<V3Service["grant"]> {
+    const { store, random } = this.#deps;
+    if (request.ttl > LEASE_TTL.max) throw etcdV3Error("ttl-too-large");
+    const id = request.id ?? randomLeaseId(random, true);
+    if (store.leases.size >= LEASE_LIMITS.count) throw leaseError("too-many-leases", id, store.index);
+    const grant = { id, ttl: Math.max(request.ttl, LEASE_TTL.min), floor: request.floor };
+    const outcome = effectOf(await this.#propose(newV3Request({ grant, user: owner ?? "" }), context));
+    assert("lease" in outcome, "a grant returns a lease");
+    return outcome;
+  }
+
+  async #propose(request: V3Request, context?: RequestContext): Promise<V3Outcome> {
+    await awaitFeatureLevel(this.#deps.server, 2, context);
+    return this.#deps.proposals.propose(request, context ?? null);
+  }
+
+  /** Counting also sorts the large directories at the ends of each range, which applying would do without a pause. */
+  *#checkCost(txn: FlatTxn): Generator<void, void, void> {
+    const ranges: [KeyRange, (count: number) => number][] = [];
+    forEachTxn(txn, ({ compare, success, failure }) => {
+      for (const range of compare) ranges.push([range, (count) => count]);
+      for (const { requestRange: read, requestDeleteRange: deletion } of [...success, ...failure]) {
+        if (read !== undefined) ranges.push([read, (count) => visitedKeys(read, count)]);
+        // Overlapping deletes visit each key only once.
+        if (deletion !== undefined) ranges.push([deletion, () => 0]);
+      }
+    });
+    let [total, largest] = [0, 0];
+    for (const [range, costOf] of ranges) {
+      if (range.rangeEnd === "") continue;
+      const cost = costOf(yield* this.keys.count(range));
+      [total, largest] = [total + cost, Math.max(largest, cost)];
+    }
+    if (total - largest <= VISITED_KEYS_MAX) return;
+    const text = `kv: the ranges of the transaction have ${total} keys; read them with separate requests`;
+    throw new V3Error(GrpcStatus.InvalidArgument, text);
+  }
+}
+
+/** Like `runSliced`, but stops when the caller has gone. */
+async function inSlices<T>(slices: Generator<void, T, void>, context?: RequestContext): Promise<T> {
+  for (;;) {
+    const step = slices.next();
+    if (step.done === true) return step.value;
+    await nextIteration();
+    if (context !== undefined && isCancelled(context)) throw cancelledError();
+  }
+}
+
+function effectOf(outcome: V3Outcome): Exclude<V3Outcome, string> {
+  if (typeof outcome !== "string") return outcome;
+  assert(outcome !== "guard-failed", "a write whose guards fail is admitted again");
+  throw etcdV3Error(outcome === "move-denied" ? "permission-denied" : outcome);
+}
+
+function responseIn(outcome: V3Outcome): FlatTxnResponse {
+  const response = effectOf(outcome);
+  assert("responses" in response, "a transaction returns responses");
+  return response;
+}
