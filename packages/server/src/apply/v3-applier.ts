@@ -9,7 +9,7 @@ import { assert } from "../errors/assert.ts";
 /** Applies a decoded entry. `wantsResults` is true if a local client waits. */
 export function applyV3(store: Store, request: V3Request, wantsResults: boolean): V3Outcome {
   const { txn, grant, guards } = request;
-  const user = request.user === "" ? null : request.user;
+  const user = request.user?.name ?? null;
   if (!guards.every((guard) => holdsCheck(checkOf(guard), store.peekNode(guard.path)))) return "guard-failed";
   if (txn !== undefined) {
     const mayAttach = (id: string): boolean =>

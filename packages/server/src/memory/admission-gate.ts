@@ -241,6 +241,6 @@ export class AdmissionGate {
 
 /** Returns the owner of each lease that a request grants. */
 function grantOwnersOf(request: TxnRequest | V3Request): (string | null)[] {
-  if (request.method === "V3") return request.grant === undefined ? [] : [request.user || null];
+  if (request.method === "V3") return request.grant === undefined ? [] : [request.user?.name ?? null];
   return request.leaseOps.filter(({ op }) => op === "grant").map(({ owner }) => owner);
 }

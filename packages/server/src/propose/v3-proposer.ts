@@ -60,7 +60,7 @@ export class V3Proposer implements V3Service {
     checkTxn(txn);
     checkWriteSize(txn);
     await inSlices(this.#checkCost(txn), context);
-    return responseIn(await this.#propose(newV3Request({ txn, user: user ?? "" }), context));
+    return responseIn(await this.#propose(newV3Request({ txn, user: userOf(user) }), context));
   }
 
   async grant(
@@ -73,7 +73,7 @@ export class V3Proposer implements V3Service {
     const id = request.id ?? randomLeaseId(random, true);
     if (store.leases.size >= LEASE_LIMITS.count) throw leaseError("too-many-leases", id, store.index);
     const grant = { id, ttl: Math.max(request.ttl, LEASE_TTL.min), floor: request.floor };
-    const outcome = effectOf(await this.#propose(newV3Request({ grant, user: owner ?? "" }), context));
+    const outcome = effectOf(await this.#propose(newV3Request({ grant, user: userOf(owner) }), context));
     assert("lease" in outcome, "a grant returns a lease");
     return outcome;
   }
@@ -114,6 +114,10 @@ async function inSlices<T>(slices: Generator<void, T, void>, context?: RequestCo
     await nextIteration();
     if (context !== undefined && isCancelled(context)) throw cancelledError();
   }
+}
+
+function userOf(name: string | null): V3Request["user"] {
+  return name === null ? undefined : { name };
 }
 
 function effectOf(outcome: V3Outcome): Exclude<V3Outcome, string> {

@@ -4,6 +4,8 @@ import { boundsOf } from "./key-walk.ts";
 import type {
   DeleteRangeRequest,
   FlatTxn,
+  FlatTxnResponse,
+  RangeResponse,
   KeyRange,
   PutRequest,
   RangeRequest,
@@ -42,7 +44,7 @@ export function txn(...success: RequestOp[]): FlatTxn {
   return { compare: [], success, failure: [] };
 }
 
-export function apply(store: Store, ...operations: RequestOp[]) {
+export function apply(store: Store, ...operations: RequestOp[]): FlatTxnResponse {
   const mayAttach = (id: string): boolean => store.leases.get(id, null) !== null;
   const result = store.flat.apply(txn(...operations), { mayAttach, wantsResults: true });
   if (typeof result === "string") throw new Error(result);
@@ -57,7 +59,11 @@ export function run<T>(slices: Generator<void, T, void>, between?: () => void): 
   }
 }
 
-export function read(store: Store, request: KeyRange & Partial<RangeRequest>, between?: () => void) {
+export function read(
+  store: Store,
+  request: KeyRange & Partial<RangeRequest>,
+  between?: () => void,
+): RangeResponse {
   const result = run(store.flat.read(txn(range(request))), between);
   if (typeof result === "string") throw new Error(result);
   return result.responses[0]!.responseRange!;

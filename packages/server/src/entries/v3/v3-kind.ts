@@ -19,12 +19,13 @@ const METHOD = Uint8Array.of(0x12, 2, 0x56, 0x33);
 const ENTRY_LIMITS = { depth: 1_024, items: Number.POSITIVE_INFINITY };
 
 const GRANT = message<V3Grant>({ id: [1, "lease"], ttl: [2, "int"], floor: [3, "int"] });
+const USER = message<{ name: string }>({ name: [1, "string"] });
 const GUARD = message<V3Guard>({ path: [1, "bytes"], modifiedIndex: [2, "int"] });
 
 const BODY = message<V3Body>({
   txn: [1, () => ENTRY_TXN],
   grant: [2, () => GRANT],
-  user: [3, "string"],
+  user: [3, () => USER],
   guards: [4, () => GUARD, REPEATED],
 });
 

@@ -22,8 +22,8 @@ export interface V3Guard {
 export interface V3Body {
   readonly txn: FlatTxn | undefined;
   readonly grant: V3Grant | undefined;
-  /** For a grant, the owner. Otherwise the user who must be allowed to use the leases of the puts. "" for none. */
-  readonly user: string;
+  /** For a grant, the owner. Otherwise the user who must be allowed to use the leases of the puts; "" is a guest. */
+  readonly user: { readonly name: string } | undefined;
   readonly guards: readonly V3Guard[];
 }
 
@@ -42,7 +42,7 @@ export type V3Outcome =
   | "lease-exists"
   | "guard-failed";
 
-export function newV3Request({ txn, grant, user = "", guards = [] }: Partial<V3Body>): V3Request {
+export function newV3Request({ txn, grant, user, guards = [] }: Partial<V3Body>): V3Request {
   return { method: "V3", idHigh: 0, idLow: 0, txn, grant, user, guards };
 }
 
