@@ -86,6 +86,15 @@ export async function readAppliedIndex(
   return sample(text ?? "", "etcd_server_proposals_applied_total");
 }
 
+/** Returns the highest feature level that a member reports, 0 if it reports none, or null if it is unreachable. */
+export async function readMaxFeatureLevel(client: Client, { clientURLs }: Member): Promise<number | null> {
+  for (const endpoint of clientURLs) {
+    const text = await readText(client.download("/metrics", { endpoint })).catch(nullOnFailure);
+    if (text !== null) return sample(text, "kv_feature_level_max") ?? 0;
+  }
+  return null;
+}
+
 /** Returns lines with the cluster's feature level and memory use, as far as they are known. */
 export function summarizeMetrics(members: readonly MemberMetrics[]): string[] {
   const levels = members.flatMap(({ featureLevel }) => featureLevel ?? []);

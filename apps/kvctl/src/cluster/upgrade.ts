@@ -1,29 +1,37 @@
-// `cluster upgrade` raises the feature level to 1. The step is permanent, so it needs confirmation.
+// `cluster upgrade` raises the feature level. The step is permanent, so it needs confirmation.
 
-import { EtcdErrorCode } from "@kv/client";
+import { EtcdErrorCode, type Client } from "@kv/client";
 import { isCode } from "@kv/client/internal";
-import { KvctlError } from "../errors/kvctl-error.ts";
+import { argumentError, KvctlError } from "../errors/kvctl-error.ts";
 import type { Call } from "../cli/command.ts";
+import { readMaxFeatureLevel } from "./member-metrics.ts";
 
-const LEVEL = 1;
+const INVALID_FIELD = 209;
 const CONSEQUENCE =
   "This cannot be undone: etcd and older versions of kvd can no longer join or open the data.";
 
 /** Runs `kvctl cluster upgrade`. */
 export async function upgradeCluster(call: Call): Promise<void> {
+  const wanted = call.flags.integer("level") ?? 1;
+  if (wanted !== 1 && wanted !== 2) throw argumentError("--level must be 1 or 2");
   const { level, endpoint } = await currentLevel(call);
-  if (level >= LEVEL) return call.printer.line(`The cluster is already at feature level ${level}`);
-  if (!call.flags.has("yes")) await confirmUpgrade(call, endpoint);
+  if (level >= wanted) return call.printer.line(`The cluster is already at feature level ${level}`);
+  if (!call.flags.has("yes")) await confirmUpgrade(call, endpoint, wanted);
   // A new session, because the prompt may have outlasted --total-timeout.
   await using session = await call.connect({ writes: true });
+  const { client, signal } = session;
   try {
-    const options = { json: { level: LEVEL }, idempotent: true, signal: session.signal };
-    await session.client.request("PUT", "/kv/level", options);
+    await client.request("PUT", "/kv/level", { json: { level: wanted }, idempotent: true, signal });
   } catch (cause) {
-    if (!isCode(cause, EtcdErrorCode.FeatureLevelTooLow)) throw cause;
-    throw new KvctlError("E_ARGUMENT", `The feature level was not raised: ${cause.etcdCause}`, { cause });
+    const notRaised = (reason: string): KvctlError =>
+      new KvctlError("E_ARGUMENT", `The feature level was not raised: ${reason}`, { cause });
+    if (isCode(cause, EtcdErrorCode.FeatureLevelTooLow)) throw notRaised(cause.etcdCause);
+    // A member that does not know the level rejects it as invalid, without looking at its peers.
+    const isUnknown = wanted > 1 && isCode(cause, INVALID_FIELD, EtcdErrorCode.NotImplemented);
+    const obstacles = isUnknown ? await findObstacles(client, wanted) : [];
+    throw obstacles.length > 0 ? notRaised(obstacles.join("; ")) : cause;
   }
-  call.printer.line(`Raised the feature level to ${LEVEL}`);
+  call.printer.line(`Raised the feature level to ${wanted}`);
 }
 
 async function currentLevel(call: Call): Promise<{ level: number; endpoint: string }> {
@@ -38,9 +46,20 @@ async function currentLevel(call: Call): Promise<{ level: number; endpoint: stri
 }
 
 /** Shows the endpoint, because a stale environment variable may point to another cluster. */
-async function confirmUpgrade({ confirm }: Call, endpoint: string): Promise<void> {
+async function confirmUpgrade({ confirm }: Call, endpoint: string, level: number): Promise<void> {
   const prompt = confirm();
   if (prompt === null) throw new KvctlError("E_ARGUMENT", `${CONSEQUENCE} Confirm with --yes.`);
-  if (!(await prompt(`${CONSEQUENCE}\nRaise the cluster at ${endpoint} to feature level ${LEVEL}? [y/N] `)))
+  if (!(await prompt(`${CONSEQUENCE}\nRaise the cluster at ${endpoint} to feature level ${level}? [y/N] `)))
     throw new KvctlError("E_ARGUMENT", "The feature level was not raised");
+}
+
+/** Describes each member that is unreachable or does not support a level above 1. */
+async function findObstacles(client: Client, level: number): Promise<string[]> {
+  const obstacles = (await client.members.list()).map(async (member) => {
+    const supported = await readMaxFeatureLevel(client, member);
+    const name = member.name === "" ? member.id : `${member.name} (${member.id})`;
+    if (supported === null) return `member ${name} is not reachable`;
+    return supported < level ? `member ${name} runs etcd or an older kvd: upgrade it first` : [];
+  });
+  return (await Promise.all(obstacles)).flat();
 }

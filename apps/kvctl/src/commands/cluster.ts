@@ -29,9 +29,12 @@ const verify: Command = {
 const upgrade: Command = {
   name: "upgrade",
   usage: "",
-  summary: "permanently raise the feature level to 1, which enables transactions, leases and learners",
+  summary: "permanently raise the feature level: 1 enables transactions and leases, 2 also etcd's v3 API",
   example: "kvctl cluster upgrade --yes",
-  flags: [{ name: "yes", kind: "boolean", help: "do not ask for confirmation" }],
+  flags: [
+    { name: "level", kind: "integer", help: "1 or 2 (default: 1)" },
+    { name: "yes", kind: "boolean", help: "do not ask for confirmation" },
+  ],
   style: "members",
   run: async (call) => {
     noArguments(call);

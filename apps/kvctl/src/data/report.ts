@@ -48,7 +48,7 @@ export interface Report {
   readonly clusterId: string | null;
   readonly clusterVersion: string | null;
   readonly featureLevel: number;
-  /** 1 is the format of etcd 2. Format 2 is written just before the feature level is raised. */
+  /** 1 is the format of etcd 2. Format N + 1 is written just before the feature level is raised to N. */
   readonly dataFormat: number;
   readonly members: readonly ReportedMember[];
   /** Newest first. */
@@ -129,7 +129,7 @@ function worstOf(problems: readonly Problem[]): Report["status"] {
 }
 
 function formatOf({ log, state }: MemberData): number {
-  return log.format ?? (state.store.featureLevel > 0 ? 2 : 1);
+  return log.format ?? state.store.featureLevel + 1;
 }
 
 /** Identifies the writer. Without a snapshot or a clean shutdown, kv's WAL is byte-identical to etcd 2's. */

@@ -5,6 +5,7 @@ import process from "node:process";
 import { getHeapStatistics } from "node:v8";
 import { heapLimitBytes } from "@kv/server";
 import type { ConnectionLimit, EtcdServer, PeerMetrics, ServerMetrics } from "@kv/server";
+import { MAX_FEATURE_LEVEL } from "@kv/server/internal";
 import type { DiskUsage } from "./disk-usage.ts";
 import type { MirrorRegistry, Series } from "./prometheus.ts";
 import type { TlsKind } from "../tls/load.ts";
@@ -50,6 +51,11 @@ export function addStateMetrics(registry: MirrorRegistry, observed: Observed, no
     "kv_feature_level",
     "The feature level that this member has applied.",
     () => server.featureLevel,
+  );
+  registry.gauge(
+    "kv_feature_level_max",
+    "The highest feature level that this member supports.",
+    () => MAX_FEATURE_LEVEL,
   );
   addPeers(registry, server, () => now().member);
   registry.gauge("etcd_server_is_leader", "Whether this member is the leader.", () =>
