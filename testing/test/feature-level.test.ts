@@ -56,6 +56,27 @@ test("the level is not raised while a member is down, and any member raises it a
     expect(levels(cluster)).toEqual([1, 1, 1]);
   }));
 
+test("one error names all members that prevent the upgrade from level 0 to 2", () =>
+  withCluster({}, async (cluster, world) => {
+    const leader = cluster.machine("leader");
+    const others = cluster.machines.filter((one) => one !== leader);
+    for (const one of others) one.crash(false, 1_000);
+    await world.sleep(100);
+    const names = others.map(({ name, id }) => `(?=.*member ${name} \\(${id}\\))`).join("");
+    await expect(on(leader, (server) => server.raiseFeatureLevel(2))).rejects.toMatchObject({
+      etcdCause: expect.stringMatching(names),
+    });
+    await world.sleep(5_000);
+    await on(leader, (server) => server.raiseFeatureLevel(2));
+    await world.sleep(500);
+    expect(levels(cluster)).toEqual([2, 2, 2]);
+  }));
+
+test("a new cluster reaches its initial level", () =>
+  withCluster({ featureLevel: 1, initialFeatureLevel: 2 }, async (cluster) => {
+    expect(levels(cluster)).toEqual([2, 2, 2]);
+  }));
+
 test("a member that joins from a level 1 snapshot gets the format record", () =>
   withCluster({ featureLevel: 1, snapshotCatchUpEntries: 0 }, async (cluster, world) => {
     cluster.operator.add(() => {});

@@ -1,4 +1,4 @@
-// Released names that have been renamed. Each stays as an alias so that existing programs keep working.
+// Released names that have been renamed or superseded. Each stays so that existing programs keep working.
 
 import type { AdminHooks } from "./http/admin-hooks.ts";
 import { heapLimitBytes, heapUsageRatio } from "./memory/process-limits.ts";
@@ -33,3 +33,9 @@ export const heapRoomBytes: () => number = heapLimitBytes;
 
 /** @deprecated Use {@link heapUsageRatio}. */
 export const heapShare: () => number = heapUsageRatio;
+
+/** Feature levels 0 and 1. The `featureLevel` options also accept later levels, so this type does not grow. */
+export type FeatureLevel = 0 | 1;
+
+/** The values of {@link FeatureLevel}, in ascending order. */
+export const FEATURE_LEVELS: readonly FeatureLevel[] = Object.freeze([0, 1]);

@@ -5,7 +5,6 @@ export type { StopReason } from "./member/shutdown.ts";
 export { RELEASE, type Release } from "./config/config.ts";
 export type { ServerConfig, ServerOptions } from "./config/public-config.ts";
 export type { MemoryServerConfig } from "./start/in-memory.ts";
-export { FEATURE_LEVELS, type FeatureLevel } from "./config/feature-level.ts";
 export { warningsOnly } from "./runtime/logger.ts";
 export type { LogFields, Logger } from "./runtime/logger.ts";
 export { systemClock, type Clock } from "./runtime/clock.ts";

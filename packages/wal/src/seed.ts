@@ -25,6 +25,12 @@ export interface Seed {
   readonly meta: SnapshotMeta;
   /** The snapshot's data. Each chunk is written before the next is requested. */
   readonly state: AsyncIterable<Uint8Array>;
+  /**
+   * The data format to mark the WAL with. Default: 1.
+   *
+   * @internal
+   */
+  readonly format?: number;
 }
 
 /**
@@ -53,7 +59,7 @@ export async function checkDataDirEmpty(
  */
 export async function seedDataDir(
   target: SeedTarget,
-  { metadata, meta, state }: Seed,
+  { metadata, meta, state, format = 1 }: Seed,
   fileSystem: FileSystem,
 ): Promise<void> {
   const { member, snap, wal } = pathsOf(target.dataDir, target);
@@ -68,7 +74,7 @@ export async function seedDataDir(
     await checkDataDirEmpty(target, fileSystem); // a node may have run before the lock was taken
     await new Snapshotter(snap, { fileSystem }).save(meta, state);
     const hardState = { term: meta.term, vote: NONE, commit: meta.index };
-    await writeLog(wal, { metadata, hardState, entries: [] }, meta, fileSystem);
+    await writeLog(wal, { metadata, hardState, entries: [], format }, meta, fileSystem);
   } finally {
     await lock.release();
   }

@@ -1,7 +1,8 @@
 // Builds the process configuration from flags. The checks run in etcd's order, so that a command line with
 // two errors reports the same one as etcd.
 
-import { FEATURE_LEVELS, UrlError, parseInitialCluster } from "@kv/server";
+import { UrlError, parseInitialCluster } from "@kv/server";
+import { FEATURE_LEVELS } from "@kv/server/internal";
 import type { Logger, ServerConfig } from "@kv/server";
 import { KvdError, verifyError } from "../errors.ts";
 import { quote } from "./flag-set.ts";
@@ -37,7 +38,7 @@ export interface ProxyConfig {
 
 /** The validated, frozen configuration of the process. */
 export interface KvdConfig {
-  readonly server: ServerConfig<"auto">;
+  readonly server: ServerConfig<"auto", 2>;
   readonly listenPeerUrls: readonly string[];
   readonly listenClientUrls: readonly string[];
   /** Listeners that serve only probes and metrics. */
@@ -123,13 +124,12 @@ export function configFrom(flags: FlagSet): KvdConfig {
   checkElection(flags);
   const initialCluster = initialClusterOf(flags, initialAdvertisePeerUrls);
   assertSupported(flags);
-  const featureLevel = FEATURE_LEVELS[Number(flags.get("feature-level"))] ?? 0;
-  if (featureLevel > 0 && flags.get("etcd3-peers"))
-    throw verifyError(`--feature-level=${featureLevel} cannot be combined with --etcd3-peers`);
+  const featureLevel = levelOf(flags, "feature-level");
+  const initialFeatureLevel = levelOf(flags, "initial-feature-level");
   if (flags.get("initial-cluster-state") === "auto") checkAuto(flags);
 
   const name = flags.get("name");
-  const server: ServerConfig<"auto"> = Object.freeze({
+  const server: ServerConfig<"auto", 2> = Object.freeze({
     name,
     dataDir: flags.get("data-dir") || `${name}.etcd`,
     walDir: flags.get("wal-dir") || null,
@@ -154,6 +154,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
     takeOverV3Data: flags.get("take-over-v3-data"),
     etcd3Peers: flags.get("etcd3-peers"),
     featureLevel,
+    ...(initialFeatureLevel > 0 && { initialFeatureLevel }),
   });
   return Object.freeze({
     server,
@@ -276,6 +277,13 @@ function urlsOf(flags: FlagSet, name: keyof typeof ADDRESS_FLAGS, prefix: FlagPr
 function mayBecomeProxy(flags: FlagSet): boolean {
   if (flags.get("proxy") !== "off") return true;
   return flags.isSet("discovery") && flags.get("discovery-fallback") === "proxy";
+}
+
+function levelOf(flags: FlagSet, name: "feature-level" | "initial-feature-level"): 0 | 1 | 2 {
+  const level = FEATURE_LEVELS[Number(flags.get(name))] ?? 0;
+  if (level > 0 && flags.get("etcd3-peers"))
+    throw verifyError(`--${name}=${level} cannot be combined with --etcd3-peers`);
+  return level;
 }
 
 function checkAuto(flags: FlagSet): void {

@@ -2,7 +2,7 @@
 // environment variables (environment.ts), the configuration file (config-file.ts) and the help text
 // (help.ts).
 
-import { FEATURE_LEVELS } from "@kv/server";
+import { FEATURE_LEVELS } from "@kv/server/internal";
 import type { z } from "zod";
 import {
   boolean,
@@ -141,7 +141,12 @@ const TABLE = {
   "feature-level": clustering(
     word(FEATURE_LEVELS.map(String)),
     "0",
-    "raise the cluster to this feature level; 1 enables transactions and leases, and cannot be undone",
+    "permanently raise the cluster to this feature level: 1 for transactions and leases, 2 also for etcd's v3 API",
+  ),
+  "initial-feature-level": clustering(
+    word(FEATURE_LEVELS.map(String)),
+    "0",
+    "feature level of a cluster that this member creates; never raises existing data",
   ),
   "strict-reconfig-check": clustering(
     boolean,

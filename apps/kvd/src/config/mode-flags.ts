@@ -14,6 +14,7 @@ const MEMBER_ONLY: readonly FlagName[] = [
   "initial-cluster-state",
   "initial-cluster-token",
   "strict-reconfig-check",
+  "initial-feature-level",
   "verify-interval",
   "peer-bind-addr",
   "peer-client-cert-auth",

@@ -1,9 +1,10 @@
-// Tests feature level 1 with real processes: the upgrade, a joining member, a backup, and etcd's rejection.
+// Tests feature levels with real processes: the upgrade, a joining member, a backup, and what stops older programs.
 
-import { readdir, rm } from "node:fs/promises";
+import { readdir, readFile, rm } from "node:fs/promises";
 import { join as joinPath } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
+import { nodeFileSystem, readLog } from "@kv/wal";
 import { expect, test } from "vitest";
 import { join, startCluster } from "../../../../testing/harness/cluster.ts";
 import { get, getJson, postJson } from "../../../../testing/harness/keys.ts";
@@ -62,3 +63,53 @@ test.runIf(isInstalled("etcd", ["--version"]))(
     expect(etcd.process.log).toContain("unexpected block type 100");
   },
 );
+
+test(
+  "level 2 shows clients etcd 3.5, and has every mark that stops release 1.1.0",
+  { timeout: 120_000 },
+  async () => {
+    await using member = await startSingle(["--feature-level=1"]);
+    const run = (...args: readonly string[]) => kvctl("--endpoints", member.clientUrl, ...args);
+    await postJson(`${member.clientUrl}/kv/txn`, TXN);
+    await expect(run("cluster", "upgrade", "--level=3", "--yes")).rejects.toThrow("--level must be 1 or 2");
+    expect(await run("cluster", "upgrade", "--yes")).toBe("The cluster is already at feature level 1\n");
+    expect(await run("cluster", "upgrade", "--level=2", "--yes")).toBe("Raised the feature level to 2\n");
+    expect(await run("cluster", "upgrade")).toBe("The cluster is already at feature level 2\n");
+    expect(await getJson(`${member.clientUrl}/version`)).toEqual({
+      etcdserver: "3.5.16",
+      etcdcluster: "3.5.0",
+    });
+
+    // A joining 1.1.0 member exits at this cluster version. One that has data announces this capability.
+    expect(await getJson(`${member.peerUrl}/version`)).toEqual({
+      etcdserver: "2.3.8",
+      etcdcluster: "100.2.0",
+    });
+    const headers = { "x-kv-raft": "2", "x-server-version": "2.3.8", "x-min-cluster-version": "100.1.0" };
+    const response = await fetch(`${member.peerUrl}/raft`, { method: "POST", headers });
+    expect([response.status, await response.text()]).toEqual([412, "incompatible version\n"]);
+
+    // 1.1.0 restores backups up to level 1, and reads WALs up to format 2.
+    const backups = joinPath(member.dir, "backups");
+    await run("backup", "--to", backups);
+    const file = joinPath(backups, (await readdir(backups))[0]!);
+    expect(await readFile(file, "utf8")).toMatch(/^\{"format":"kv-backup",.*"level":2,/);
+    await member.crash();
+    expect(await formatOf(member.dataDir)).toBe(3);
+    for (const [level, format] of [
+      [2, 3],
+      [1, undefined],
+    ]) {
+      await using restored = await newMember("restored");
+      await kvctl("restore", file, "--data-dir", restored.dataDir, `--level=${level}`);
+      expect(await formatOf(restored.dataDir)).toBe(format);
+      await restored.start();
+      expect([await levelOf(restored), (await get(restored.clientUrl, "/t")).value]).toEqual([level, "1"]);
+    }
+  },
+);
+
+async function formatOf(dataDir: string): Promise<number | undefined> {
+  const at = { index: Number.MAX_SAFE_INTEGER, term: 0 };
+  return (await readLog(joinPath(dataDir, "member", "wal"), { at, fileSystem: nodeFileSystem })).format;
+}

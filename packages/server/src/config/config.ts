@@ -89,10 +89,16 @@ export interface ServerConfig {
   readonly etcd3Peers: boolean;
   /**
    * The feature level that this member raises the cluster to while it is the leader, once every member is
-   * connected and supports it. Level 1 cannot be undone, and etcd cannot read its data. Default: 0, which
-   * leaves the level unchanged.
+   * connected and supports it. Raising the level cannot be undone, and etcd reads only level 0's data.
+   * Default: 0, which leaves the level unchanged.
    */
-  readonly featureLevel?: FeatureLevel;
+  readonly featureLevel?: 0 | 1 | 2;
+  /**
+   * Like `featureLevel`, but only for a cluster that this member creates. Default: 0.
+   *
+   * @internal
+   */
+  readonly initialFeatureLevel?: FeatureLevel;
 }
 
 /** The options of `createServer`. Only `name` and `dataDir` are required. */
@@ -134,6 +140,7 @@ export function withDefaults({
   takeOverV3Data = false,
   etcd3Peers = false,
   featureLevel = 0,
+  initialFeatureLevel,
 }: ServerOptions): ServerConfig {
   // JavaScript callers have no compiler to catch these.
   for (const [option, value] of Object.entries({ name, dataDir })) {
@@ -173,7 +180,7 @@ export function withDefaults({
   check(FEATURE_LEVELS.includes(featureLevel), `featureLevel must be ${FEATURE_LEVELS.join(" or ")}`);
   check(
     featureLevel >= 1 || initialClusterState !== "auto",
-    'featureLevel must be 1 with initialClusterState "auto"',
+    'featureLevel must be 1 or higher with initialClusterState "auto"',
   );
   check(featureLevel === 0 || !etcd3Peers, "featureLevel must be 0 with etcd3Peers");
   return {
@@ -204,6 +211,7 @@ export function withDefaults({
     takeOverV3Data,
     etcd3Peers,
     featureLevel,
+    ...(initialFeatureLevel ? { initialFeatureLevel } : {}),
   };
 }
 
@@ -250,8 +258,11 @@ export const MAX_INFLIGHT_APPENDS = 512;
 /** The release announced to clients and peers. */
 export const RELEASE: Release = { version: "2.3.8", minCluster: "2.2.0" };
 
-/** The etcd version that clients see from feature level 2 on, where they may use the v3 API. */
-export const V3_VERSION = "3.5.0";
+/**
+ * The etcd version that clients see from feature level 2 on: the one that the v3 API is tested against.
+ * kube-apiserver relies on watch progress requests only from 3.5.13 on.
+ */
+export const V3_VERSION = "3.5.16";
 
 /** The release announced with `etcd3Peers`: the etcd version that this mode was tested against. */
 const ETCD3_RELEASE: Release = { version: "3.4.23", minCluster: "3.0.0" };

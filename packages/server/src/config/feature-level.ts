@@ -12,11 +12,7 @@ const LEVELS = [
   { level: 2, clusterVersion: "100.2.0", walFormat: 3 },
 ] as const;
 
-/**
- * A feature level that this release supports.
- *
- * @useDeclaredType
- */
+/** A feature level that this release supports. */
 export type FeatureLevel = (typeof LEVELS)[number]["level"];
 
 /** The feature levels that this release supports, in ascending order. */

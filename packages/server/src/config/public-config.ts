@@ -1,13 +1,16 @@
-// The configuration types as the package exports them. `auto` is opt-in through a type argument, because existing
-// programs may rely on `initialClusterState` having only two values.
+// The configuration types as the package exports them. `auto` and level 2 are opt-in through type arguments, because
+// existing programs may rely on `initialClusterState` and `featureLevel` having only two values each.
 
 import type { ServerConfig as MemberConfig } from "./config.ts";
 
-/** The settings of one member. Use `ServerConfig<"auto">` to allow that initial cluster state too. */
-export interface ServerConfig<State extends "auto" = never> extends MemberConfig {
+/** The settings of one member. `ServerConfig<"auto", 2>` also allows that initial cluster state and feature level. */
+export interface ServerConfig<State extends "auto" = never, Level extends 2 = never> extends MemberConfig {
   readonly initialClusterState: "new" | "existing" | State;
+  readonly featureLevel?: 0 | 1 | Level;
 }
 
 /** The options of `createServer`. Only `name` and `dataDir` are required. */
-export type ServerOptions<State extends "auto" = never> = Partial<ServerConfig<State>> &
+export type ServerOptions<State extends "auto" = never, Level extends 2 = never> = Partial<
+  ServerConfig<State, Level>
+> &
   Pick<ServerConfig, "name" | "dataDir">;

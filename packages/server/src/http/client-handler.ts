@@ -37,7 +37,7 @@ import type { AdminHooks } from "./admin-hooks.ts";
 import { leaderStatsHandler, selfStatsHandler, storeStatsHandler } from "./v2/stats.ts";
 import type { Console } from "./ui/console.ts";
 import { isAlwaysServed, redirectBrowser, uiHandler } from "./ui/ui.ts";
-import { versionHandler } from "./version.ts";
+import { clientVersionHandler } from "./version.ts";
 import { whenReady } from "./when-ready.ts";
 
 /** Dependencies of the client handlers. */
@@ -148,7 +148,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     ["/v2/stats/leader", leaderStatsHandler(server)],
     ["/v2/stats/store", storeStatsHandler(server)],
     ["/v2/machines", machinesHandler(server)],
-    ["/version", versionHandler(server)],
+    ["/version", clientVersionHandler(server)],
     ["/health", healthHandler(server)],
   ]);
   if (deps.console !== undefined) exact.set("/", redirectBrowser);

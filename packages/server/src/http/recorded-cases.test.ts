@@ -39,6 +39,8 @@ const OF_PROGRAM = new Set(["misc/metrics"]);
 /** Cases that Node's parser decides differently. See engine/node/node.ts. */
 const OF_NODE_PARSER = new Set(["http/method-lower-case-405"]);
 
+const LEVELS = [1, 2] as const;
+
 const CASE_TIMEOUT_MS = 30_000;
 
 const cases = readdirSync(new URL("cases/", CONFORMANCE))
@@ -58,7 +60,7 @@ const isExpectedToFail = (title: string): boolean => OF_PROGRAM.has(title);
 async function runAlone(
   recorded: RecordedCase,
   listen: Engine = listenKv,
-  level: 0 | 1 = 0,
+  level: 0 | 1 | 2 = 0,
 ): Promise<string[]> {
   await using server = await startedServer(level);
   const handler = clientHandler(server, { now, logger: silentLogger, process: fakeProcess() });
@@ -81,7 +83,8 @@ beforeAll(() => {
   for (const { title, recorded } of titled) {
     if (recorded.slow !== true) continue;
     slowRuns.set(title, runAlone(recorded));
-    slowRuns.set(`${title} at level 1`, runAlone(recorded, listenKv, 1));
+    for (const level of LEVELS)
+      slowRuns.set(`${title} at level ${level}`, runAlone(recorded, listenKv, level));
   }
 });
 
@@ -95,12 +98,14 @@ test.each(expectedToPass)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title
   expect(await (slowRuns.get(title) ?? runAlone(recorded))).toEqual([]);
 });
 
-const atLevel1 = expectedToPass
-  .filter((_, index) => process.env["KV_CASES"] === "all" || index % 4 === 0)
-  .map(({ title, recorded }) => ({ title: `${title} at level 1`, recorded }));
+const atLevels = LEVELS.flatMap((level) =>
+  expectedToPass
+    .filter((_, index) => process.env["KV_CASES"] === "all" || index % 8 === level)
+    .map(({ title, recorded }) => ({ title: `${title} at level ${level}`, recorded, level })),
+);
 
-test.each(atLevel1)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title, recorded }) => {
-  expect(await (slowRuns.get(title) ?? runAlone(recorded, listenKv, 1))).toEqual([]);
+test.each(atLevels)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title, recorded, level }) => {
+  expect(await (slowRuns.get(title) ?? runAlone(recorded, listenKv, level))).toEqual([]);
 });
 
 // Run the engine-dependent themes on node:http too.

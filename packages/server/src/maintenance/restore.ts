@@ -12,7 +12,7 @@ import { checkDataDirEmpty, nodeFileSystem, seedDataDir, type FileSystem } from 
 import { systemClock, type Clock } from "../runtime/clock.ts";
 import { attributesPath, MEMBERS, NAMESPACES, REMOVED } from "../cluster/cluster.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
-import { clusterVersionAt, MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
+import { clusterVersionAt, levelInfo, MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
 import { attributesJson, clusterId, memberId, newMember, raftAttributesJson } from "../cluster/member.ts";
 import { NO_PEER_URLS } from "../config/config.ts";
 import { compareBytewise, parseInitialCluster, UrlError } from "../cluster/urls.ts";
@@ -36,7 +36,7 @@ export interface RestoreOptions {
   readonly initialClusterToken?: string | undefined;
   /**
    * Added to the store index, so that no index of a lost write is used again. Default: 1,000,000,000 at level 0.
-   * At level 1, the default is a floor from the wall clock, with a warning on stderr if the clock is behind.
+   * From level 1 on, the default is a floor from the wall clock, with a warning on stderr if the clock is behind.
    */
   readonly bumpIndex?: number | undefined;
   /** The feature level, at most that of the backup, which is the default. */
@@ -155,7 +155,9 @@ export async function restoreWith(
     confState: { voters, learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false },
   };
   const state = store.freeze().encode({ pause, reuseBuffer: true });
-  await seedDataDir({ dataDir, walDir }, { metadata, meta, state }, fileSystem);
+  // Releases that know only level 1 stop at the format record, before they could take a newer snapshot for a corrupt one.
+  const format = level > 1 ? levelInfo(level).walFormat : 1;
+  await seedDataDir({ dataDir, walDir }, { metadata, meta, state, format }, fileSystem);
   const isAuthEnabled = store.peek("/2/enabled") === "true";
   return {
     backup: header,

@@ -63,6 +63,8 @@ export interface BackgroundTasksDeps {
   readonly maintenance: Pick<MemberMaintenance, "tick">;
   /** Absent without a data directory. */
   readonly fileReach?: FileReach | undefined;
+  /** See `pendingInitialLevel`. */
+  readonly initialLevel: () => number;
   /** Called when the first proposal since the start has been applied. */
   readonly onPublished: () => void;
 }
@@ -91,7 +93,7 @@ export class BackgroundTasks {
       logger,
       isLeader: () => stack.leadership.isOwn,
       fetchServerVersion: (member) => this.#serverVersionOf(member),
-      wantedFeatureLevel: config.featureLevel ?? 0,
+      wantedFeatureLevel: () => Math.max(config.featureLevel ?? 0, deps.initialLevel()),
       maxFeatureLevel: (id) => stack.transport.maxFeatureLevel(id),
     });
     this.#leaseTicker = new LeaseTicker({

@@ -30,6 +30,7 @@ import { statusPoller } from "../cluster/status-poller.ts";
 import { shownToClients } from "../cluster/placeholder-urls.ts";
 import { checkDivergence, digestLog } from "../start/checks/log-divergence.ts";
 import type { LogDigest } from "../cluster/peer-reports.ts";
+import { pendingInitialLevel } from "../start/initial-level.ts";
 import { JoinCoordinator } from "../start/join-coordinator.ts";
 import { Reconfigurer } from "./reconfigurer.ts";
 import { recoveryEpochOf } from "../replication/recovery-epoch.ts";
@@ -227,6 +228,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       },
     };
     this.#digest = () => digestLog(started.memory);
+    const initialLevel = (): number => pendingInitialLevel(started.initialLevel ?? 0, this.#stack);
     this.peerHandler = peerHandler(this, this.#stack.raftHandler, {
       // The initial members of a new cluster query each other before there is a leader, and all have the same
       // member list, so they need not wait for readiness.
@@ -239,7 +241,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       clients: () => ({ id: this.id, clients: usage.clients.report() }),
       past: this.#digest,
       loggedMembers: () => this.#stack.loggedMembers(),
-      joins: new JoinCoordinator({ server: this, config, clock, logger, stack: this.#stack }),
+      joins: new JoinCoordinator({ server: this, config, clock, logger, stack: this.#stack, initialLevel }),
       auditLog: deps.auditLog,
       hash: (raftIndex) => this.#maintenance.verifier.report(raftIndex),
       members: () => this.#stack.cluster.members(),
@@ -261,6 +263,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       health: new HealthMonitor({ server: this, config }, { ...deps, logger, builtInChecks }),
       maintenance: this.#maintenance,
       fileReach: this.#fileReach,
+      initialLevel,
       onPublished: () => this.#readiness.becomeReady(),
     });
     const isCancelled = (): boolean => this.#shutdown.isClosing;

@@ -54,7 +54,7 @@ async function proposed(
       polled.push(member.id);
       return Promise.resolve(peers[Number(member.id) - 2] ?? null);
     },
-    wantedFeatureLevel: 0,
+    wantedFeatureLevel: () => 0,
     maxFeatureLevel: (id) => (peers[Number(id) - 2] === null ? null : 1),
   });
   await Promise.all([monitor.check(), monitor.check()]);

@@ -23,7 +23,7 @@ export interface VersionMonitorDeps {
   /** The server version of a member, or null when it cannot be reached. */
   readonly fetchServerVersion: (member: Member) => Promise<string | null>;
   /** The feature level that the leader raises the cluster to. */
-  readonly wantedFeatureLevel: number;
+  readonly wantedFeatureLevel: () => number;
   /** The highest feature level that a member supports, or null if it is not connected. */
   readonly maxFeatureLevel: (id: NodeId) => number | null;
 }
@@ -48,8 +48,8 @@ export class VersionMonitor {
 
   /** Whether the configured feature level is above the cluster's, and nothing prevents raising it. */
   get mayRaiseFeatureLevel(): boolean {
-    const { cluster, wantedFeatureLevel } = this.#deps;
-    return wantedFeatureLevel > cluster.featureLevel && this.#obstacleTo(wantedFeatureLevel) === null;
+    const wanted = this.#deps.wantedFeatureLevel();
+    return wanted > this.#deps.cluster.featureLevel && this.#obstacleTo(wanted) === null;
   }
 
   /**
@@ -79,13 +79,13 @@ export class VersionMonitor {
     const { cluster, id, release, maxFeatureLevel } = this.#deps;
     if (release.version !== RELEASE.version) return "restart all members without --etcd3-peers first";
     if (cluster.member(id) === null) return "this member has not joined the cluster yet";
-    for (const member of cluster.members()) {
+    const obstacles = cluster.members().flatMap((member) => {
       const supported = member.id === id ? level : maxFeatureLevel(member.id);
       const name = member.name === "" ? member.id : `${member.name} (${member.id})`;
       if (supported === null) return `member ${name} is not connected: start it or remove it first`;
-      if (supported < level) return `member ${name} runs etcd or an older kvd: upgrade it first`;
-    }
-    return null;
+      return supported < level ? `member ${name} runs etcd or an older kvd: upgrade it first` : [];
+    });
+    return obstacles.join("; ") || null;
   }
 
   /** Whether a poll, which opens a connection to each peer, could neither raise the version nor find a peer down. */
@@ -103,7 +103,7 @@ export class VersionMonitor {
     const isPolled = cluster.featureLevel === 0 && !this.mayRaiseFeatureLevel && !this.#isSettled;
     const lowest = isPolled ? await this.#lowestVersion() : null;
     const wanted = this.mayRaiseFeatureLevel
-      ? clusterVersionAt(wantedFeatureLevel)
+      ? clusterVersionAt(wantedFeatureLevel())
       : this.#versionFor(lowest);
     if (wanted === null || (cluster.version !== null && !isLowerRelease(cluster.version, wanted))) return;
     await this.#proposeOrWarn(wanted);

@@ -23,6 +23,12 @@ export interface Bootstrapped extends StartPlan {
   readonly isRestart: boolean;
   /** The data format of the WAL, if it is above 1. */
   readonly format?: number | undefined;
+  /**
+   * The configured initial feature level, if it applies to this data.
+   *
+   * @internal
+   */
+  readonly initialLevel?: number;
   /** The members that --force-new-cluster has just dropped. */
   readonly previousPeers?: readonly Member[];
   /** Set if the member has not published since it started without data. */

@@ -39,6 +39,7 @@ import { clusterVersionIn } from "../entries/summary.ts";
 import { joinStateFile, planAuto } from "./auto.ts";
 import { openAfterEtcd35 } from "./etcd35-replay.ts";
 import { forceNewCluster, maybeRaiseRestored } from "./force-new-cluster.ts";
+import { readInitialLevel, recordInitialLevel } from "./initial-level.ts";
 import { joinCluster } from "./join.ts";
 import { bootstrapPlan, planNewCluster } from "./new-cluster.ts";
 import { diskStorage } from "../replication/storage.ts";
@@ -89,6 +90,9 @@ export async function bootstrap(config: ServerConfig, deps: BootstrapDeps): Prom
     const plan = await PLANNERS[mode](context);
     if (mode === "auto" || plan.known.length > 1)
       await firstStartFile(context).write({ mode, initialMembers: plan.peers === null ? [] : plan.known });
+    // With `auto`, a founding member that is slower than the others joins too.
+    if (mode !== "join") await recordInitialLevel(context, plan.clusterId);
+    const initialLevel = await readInitialLevel(context, plan.clusterId);
     const metadata = { nodeId: plan.id, clusterId: plan.clusterId };
     const { stable } = await createStorage(context.paths, { ...options, metadata });
     const firstStart = await continueFirstStart(context).catch(async (error: unknown) => {
@@ -97,7 +101,7 @@ export async function bootstrap(config: ServerConfig, deps: BootstrapDeps): Prom
     });
     await updateForceMarker(context);
     const storage = diskStorage(stable, fsyncDurations, await watchWalDir(context));
-    return { ...plan, ...emptyState(deps.now), storage, firstStart };
+    return { ...plan, ...emptyState(deps.now), storage, firstStart, initialLevel };
   } catch (error) {
     throw error instanceof WalError ? asStartError(error) : error;
   }
@@ -146,6 +150,7 @@ async function restart(
       isRestart: plan === null,
       firstStart: await continueFirstStart(context),
       format: opened.log.format,
+      initialLevel: await readInitialLevel(context, metadata.clusterId),
     };
   } catch (error) {
     await stable.close();

@@ -7,15 +7,14 @@ import { withDefaults, type ServerConfig } from "../config/config.ts";
 import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/member.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import type { MemberStorage } from "../replication/storage.ts";
-import type { FeatureLevel } from "../config/feature-level.ts";
 
-/** The configuration of an in-memory member. */
-export interface MemoryServerConfig {
+/** The configuration of an in-memory member. `MemoryServerConfig<2>` also allows that feature level. */
+export interface MemoryServerConfig<Level extends 2 = never> {
   readonly name: string;
   /** The client URLs to publish. */
   readonly advertiseClientUrls: readonly string[];
   /** The feature level. Default: 0. */
-  readonly featureLevel?: FeatureLevel;
+  readonly featureLevel?: 0 | 1 | Level;
 }
 
 // Part of the member ID, and shown by the members API. Port 0 means no listener.
@@ -44,7 +43,7 @@ class InMemoryStorage extends MemoryStable implements MemberStorage {
 }
 
 /** Returns the initial state of an in-memory member. */
-export function bootstrapInMemory(config: MemoryServerConfig, now: () => bigint): Bootstrapped {
+export function bootstrapInMemory(config: MemoryServerConfig<2>, now: () => bigint): Bootstrapped {
   const id = memberId(PEER_URLS, "", null);
   const member = newMember(id, PEER_URLS, config.name);
   return {
@@ -58,7 +57,7 @@ export function bootstrapInMemory(config: MemoryServerConfig, now: () => bigint)
 }
 
 /** Fills in the defaults of a member on disk. */
-export function memoryServerConfig(config: MemoryServerConfig): ServerConfig {
+export function memoryServerConfig(config: MemoryServerConfig<2>): ServerConfig {
   const { name, advertiseClientUrls, featureLevel = 0 } = config;
   return withDefaults({
     name,

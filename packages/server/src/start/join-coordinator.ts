@@ -25,6 +25,8 @@ export interface JoinCoordinatorDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly stack: RaftStack;
+  /** See `pendingInitialLevel`. */
+  readonly initialLevel: () => number;
 }
 
 const wait = (reason: string): Admission => ({ outcome: "wait", reason });
@@ -118,7 +120,7 @@ export class JoinCoordinator {
       });
     }
     // If an initial member lost its disk before it connected, the level can be raised only now.
-    await server.raiseFeatureLevel(1);
+    await server.raiseFeatureLevel(Math.max(1, this.#deps.initialLevel()));
     await this.#maybeUpdateOwnUrls(joiner);
     const isVoter = stack.store.peek(autoPromotePath(id)) !== "false";
     const isSlotTaken = cluster.members().some((member) => cluster.learner(member.id)?.autoPromote);

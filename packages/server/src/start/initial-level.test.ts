@@ -1,0 +1,48 @@
+import { rm } from "node:fs/promises";
+import { createReadStream } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
+import type { ServerConfig } from "../config/config.ts";
+import { silentLogger } from "../http/testing/silent-logger.ts";
+import { restoreBackup } from "../maintenance/restore.ts";
+import { createServer } from "../server.ts";
+import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
+
+const FIXTURES = join(import.meta.dirname, "../../fixtures");
+const INITIAL = { initialFeatureLevel: 2 } as const;
+
+/** A single member becomes ready only after it has raised the level. */
+async function levelAfterStart(dataDir: string, options: Partial<ServerConfig>): Promise<number> {
+  await using server = (await startSingle(memberConfig(dataDir, options))).server;
+  return server.featureLevel;
+}
+
+test("new data gets the initial level, also if the first start ends before an election", async () => {
+  await using directory = await temporaryDirectory();
+  const deps = { logger: silentLogger, clock: new ManualClock() };
+  await (await createServer(memberConfig(directory.path, INITIAL), deps)).close();
+
+  expect(await levelAfterStart(directory.path, { ...INITIAL, featureLevel: 1 })).toBe(2);
+});
+
+test.for([
+  ["a016240", 0],
+  ["1.0.0", 0],
+  ["1.1.0/level-1", 1],
+] as const)("the data of %s stays at level %i", async ([release, level]) => {
+  await using directory = await temporaryDirectory();
+  unpackArchive(join(FIXTURES, release, "data.tar.gz"), directory.path);
+
+  expect(await levelAfterStart(directory.path, INITIAL)).toBe(level);
+});
+
+test("a backup keeps its level if it is restored in place of a cluster with an initial level", async () => {
+  await using directory = await temporaryDirectory();
+  expect(await levelAfterStart(directory.path, INITIAL)).toBe(2);
+  for (const name of ["wal", "snap"]) await rm(join(directory.path, "member", name), { recursive: true });
+  const backup = createReadStream(join(FIXTURES, "1.1.0/level-1/kv.backup"));
+  await restoreBackup(backup, { dataDir: directory.path, level: 0 });
+
+  expect(await levelAfterStart(directory.path, INITIAL)).toBe(0);
+});
