@@ -17,6 +17,7 @@ import type { MemoryHolder } from "../memory/memory-holder.ts";
 import type { StreamMetrics } from "../streams/metrics.ts";
 import { FairShare } from "../memory/fair-share.ts";
 import { clientIdentity } from "../runtime/client-identity.ts";
+import { isMarkedRead } from "./request-meter.ts";
 
 const SAMPLE_INTERVAL_MS = 100;
 
@@ -75,6 +76,8 @@ export interface ReaderBudgetDeps {
 /** Where a response is written: an HTTP/1.1 connection, or one stream of an HTTP/2 connection. */
 export type ReaderOutput = Pick<Socket, "writableLength" | "bytesWritten" | "destroyed" | "remoteAddress"> & {
   destroy(): void;
+  /** A stream calls this when it closes. */
+  onClose?: (() => void) | null;
 };
 
 /** The engines' requests expose their connection, and those of HTTP/2 also their stream. */
@@ -105,7 +108,7 @@ export class ReaderBudget {
   /** The number of readers of each overwritten file, by modified index, in the current and the previous pass. */
   #sharers = { current: new Map<number, number>(), previous: new Map<number, number>() };
   readonly #reserved: FairShare;
-  #heldBytes = 0;
+  readonly #held: FairShare;
   /** What each caller held when the budget was last exceeded. */
   readonly #heldByCaller = new Map<string, number>();
   /** Advances with each sample, so that a pause of the process does not make clients look slow. */
@@ -121,6 +124,11 @@ export class ReaderBudget {
       reserve: limitBytes * FAIR_RATIOS.reserve,
       share: limitBytes * FAIR_RATIOS.share,
     });
+    this.#held = new FairShare({
+      limit: limitBytes * OVERLOAD.ratio,
+      reserve: limitBytes,
+      share: limitBytes / 2,
+    });
     deps.metrics.readerLimitBytes = deps.limitBytes;
   }
 
@@ -133,6 +141,7 @@ export class ReaderBudget {
       return true;
     const holder: object = isWhole ? { buffer: body } : body;
     const reader = this.#add(request, holder, isWhole);
+    if (reader !== null && request.output !== undefined) return this.#trackCall(request, reader, sizeBytes);
     // Any other method may have written, and its client must learn the outcome.
     if (reader === null || request.method !== "GET") return true;
     const isRejected = isWhole
@@ -173,6 +182,24 @@ export class ReaderBudget {
   during<T>(request: HttpRequest, holder: MemoryHolder, work: Promise<T>): Promise<T> {
     const reader = this.#add(request, holder, false);
     return reader === null ? work : work.finally(() => this.#remove(reader));
+  }
+
+  /**
+   * Charges a gRPC response before the next sample, because one connection can start thousands until then. If it does
+   * not fit, a read is rejected. Any other call may have written, so it is dropped without a status.
+   */
+  #trackCall(request: HttpRequest, reader: Reader, sizeBytes: number): boolean {
+    reader.socket.onClose = () => this.#remove(reader);
+    const heldBytes = Math.ceil(Math.min(sizeBytes, this.#unreservedBytes * BUFFER_RATIO));
+    const isRejected = heldBytes > 0 && !this.#held.allows(reader.caller, heldBytes);
+    if (!isRejected) this.#charge(reader, reader.reservedBytes, heldBytes);
+    else if (isMarkedRead(request)) this.#reject(reader);
+    else this.#drop(reader, "dropped");
+    return !isRejected;
+  }
+
+  get #heldBytes(): number {
+    return this.#held.total;
   }
 
   get #unreservedBytes(): number {
@@ -229,7 +256,7 @@ export class ReaderBudget {
 
   #charge(reader: Reader, reservedBytes: number, heldBytes: number): void {
     this.#reserved.add(reader.caller, reservedBytes - reader.reservedBytes);
-    this.#heldBytes += heldBytes - reader.heldBytes;
+    this.#held.add(reader.caller, heldBytes - reader.heldBytes);
     reader.reservedBytes = reservedBytes;
     reader.heldBytes = heldBytes;
     this.#deps.metrics.readerBytes = this.#reserved.total + this.#heldBytes;

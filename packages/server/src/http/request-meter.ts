@@ -29,6 +29,11 @@ export function markRead(request: MeteredRequest): void {
   if (request[ROUTED] !== undefined) request[ROUTED].isRead = true;
 }
 
+/** Reports whether `markRead` has been called. */
+export function isMarkedRead(request: MeteredRequest): boolean {
+  return request[ROUTED]?.isRead === true;
+}
+
 /** The request accounting of one client handler. */
 export class RequestMeter {
   readonly #routes: RouteMetrics;

@@ -8,6 +8,7 @@ import type { ServerHttp2Session, ServerHttp2Stream } from "node:http2";
 import type { Socket } from "node:net";
 import { Duplex } from "node:stream";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
+import { TaskQueue, type Task } from "../../../scheduling/scheduler.ts";
 import type { Activity } from "../connection-evictor.ts";
 import type { Expiring } from "../kv/deadlines.ts";
 import type { ConnectionContext } from "../kv/kv-connection.ts";
@@ -28,6 +29,7 @@ const SESSION_OPTIONS = {
 
 const NOT_GRPC = { status: 505, headers: [], body: null };
 const TOO_MANY_STREAMS = grpcFailure(GrpcCode.ResourceExhausted, "etcdserver: too many requests");
+const METADATA_TOO_LARGE = grpcFailure(GrpcCode.ResourceExhausted, "request metadata is too large");
 const NO_BYTES = Buffer.alloc(0);
 
 /** The settings of every released gateway: no push, and a window of 8 MiB. */
@@ -52,6 +54,8 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
   readonly #pipe: Duplex;
   readonly #session: ServerHttp2Session;
   readonly #exchanges = new Set<StreamExchange>();
+  /** Calls that wait for admission, to start or to continue with more input. */
+  readonly #tasks = new TaskQueue({ order: "fifo" });
   /** Input that waits for admission, or for the session to read. The socket is paused meanwhile. */
   #input: Buffer = NO_BYTES;
   #isQueued = false;
@@ -99,7 +103,7 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
     if (this.socket.writableEnded) return;
     this.#input = this.#input.length === 0 ? chunk : Buffer.concat([this.#input, chunk]);
     if (!this.#isQueued && !this.#isPipeFull && this.context.admission.mayServe()) this.#feed();
-    else this.#enqueue();
+    this.#enqueue();
   }
 
   drain(): void {
@@ -141,24 +145,35 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
     });
   }
 
-  #enqueue(): void {
-    if (this.#input.length === 0) return;
-    this.socket.pause();
-    if (this.#isQueued || this.#isPipeFull) return;
-    this.#isQueued = true;
-    this.context.admission.enqueue(this.#feed, this.isNew);
+  admit(task: Task): void {
+    this.#tasks.push(task);
+    this.#enqueue();
   }
 
-  readonly #feed = (): void => {
+  #enqueue(): void {
+    if (this.#input.length > 0) this.socket.pause();
+    if (this.#isQueued || (this.#tasks.isEmpty && (this.#input.length === 0 || this.#isPipeFull))) return;
+    this.#isQueued = true;
+    this.context.admission.enqueue(this.#step, this.isNew);
+  }
+
+  /** Runs one task, or else parses more input. A connection thus gets the same share with any number of streams. */
+  readonly #step = (): void => {
+    const task = this.#tasks.take();
+    if (task === undefined) this.#feed();
+    else task();
     this.#isQueued = false;
+    this.#enqueue();
+  };
+
+  #feed(): void {
     if (this.#input.length === 0) return;
     const slice = this.#input.subarray(0, limits.INPUT_SLICE_BYTES);
     this.#input = slice.length === this.#input.length ? NO_BYTES : this.#input.subarray(slice.length);
     if (!this.context.deadlines.has(this)) this.context.deadlines.set(this, HEAD_TIME_MAX_MS);
     this.#isPipeFull = !this.#pipe.push(slice);
     if (this.#input.length === 0) this.socket.resume();
-    else this.#enqueue();
-  };
+  }
 
   #onStream(stream: ServerHttp2Stream, fields: IncomingHttpHeaders): void {
     stream.on("error", () => undefined); // a reset; the close event that follows does the cleanup
@@ -167,8 +182,11 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
     const target = parseTarget(fields[":path"] ?? "");
     const isGrpc = fields[":method"] === "POST" && fields["content-type"]?.startsWith(GRPC_TYPE) === true;
     if (target === null || !isGrpc) return respondOnly(stream, NOT_GRPC);
-    let costBytes = this.#exchanges.size < limits.FREE_STREAMS ? 0 : limits.STREAM_BYTES;
-    if (costBytes > 0) for (const name in fields) costBytes += name.length + (fields[name]?.length ?? 0);
+    let metadataBytes = 0;
+    for (const name in fields) metadataBytes += name.length + String(fields[name]).length;
+    // Node enforces the setting only after the client has acknowledged it.
+    if (metadataBytes > limits.METADATA_MAX_BYTES) return respondOnly(stream, METADATA_TOO_LARGE);
+    const costBytes = this.#exchanges.size < limits.FREE_STREAMS ? 0 : limits.STREAM_BYTES + metadataBytes;
     const caller = clientIdentity(this.socket);
     if (costBytes > 0 && !limits.streamBudget.allows(caller, costBytes)) {
       this.context.warnings.warn("rejected a gRPC call at the stream limit", {
@@ -178,7 +196,7 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
     }
     const exchange = new StreamExchange(stream, { fields, target, costBytes }, this);
     this.#exchanges.add(exchange);
-    void exchange.serve();
+    this.admit(() => void exchange.serve());
   }
 
   /** Gives the client time to read the session's last frames, because closing with unread input resets the connection. */

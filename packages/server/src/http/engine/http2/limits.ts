@@ -7,7 +7,7 @@ import { processLimits } from "../../../memory/process-limits.ts";
 /** Maximum size of a request's metadata, as HPACK counts it. gRPC's own default is 8 KiB. */
 export const METADATA_MAX_BYTES = 16_384;
 
-/** The cost of an open stream, with a small request and a small response, but without its metadata. */
+/** The cost of a stream with a small request and response. An idle one takes 6 KiB of heap and 13 KiB of RSS. */
 export const STREAM_BYTES = 16_384;
 
 /** The connection limit covers this many streams of each connection, so that every client can authenticate. */
@@ -19,16 +19,16 @@ export const SESSION_BYTES: number = 65_536 + FREE_STREAMS * STREAM_BYTES;
 /** Maximum streams of a connection. A gRPC client queues further calls, so `streamBudget` is usually lower. */
 export const STREAMS_MAX = 65_536;
 
-const STREAMS_BYTES = Math.max(2_048 * STREAM_BYTES, budgetBytes(processLimits(), "clustered"));
+const STREAMS_BYTES = Math.max(2_048 * STREAM_BYTES, budgetBytes(processLimits(), "clustered") / 2);
 
 /** Counts the open streams of each client in this process. */
 export const streamBudget: FairShare = new FairShare({
   limit: STREAMS_BYTES,
-  reserve: STREAMS_BYTES / 2,
-  share: STREAMS_BYTES / 8,
+  reserve: STREAMS_BYTES / 4,
+  share: STREAMS_BYTES / 16,
 });
 
-/** Input is parsed in slices of this size, each with its own admission. One slice can open hundreds of streams. */
+/** Input is parsed in slices of this size. One slice can open hundreds of streams. */
 export const INPUT_SLICE_BYTES = 8_192;
 
 /** Output is written in chunks of this size, so that the reader budget sees the progress of a slow client. */

@@ -21,6 +21,8 @@ const STOPPING = statusFields(GrpcCode.Unavailable, "etcdserver: server stopped"
 export interface StreamOwner {
   readonly socket: Socket;
   readonly context: ConnectionContext;
+  /** Runs `task` when the scheduler has time for this connection. */
+  admit(task: () => void): void;
   /** Called if a stream is dropped because the client does not read it. */
   onDropped(): void;
   /** Called once, when the stream has closed and the handler has returned. */
@@ -31,6 +33,7 @@ export interface StreamOwner {
 export class StreamExchange implements Expiring {
   readonly input: StreamInput;
   bytesWritten = 0;
+  onClose: (() => void) | null = null;
   readonly #stream: ServerHttp2Stream;
   readonly #owner: StreamOwner;
   readonly #request: StreamRequest;
@@ -57,7 +60,7 @@ export class StreamExchange implements Expiring {
     this.#caller = clientIdentity(owner.socket);
     streamBudget.add(this.#caller, head.costBytes);
     this.#request = new StreamRequest(head.fields, head.target, owner.socket, this);
-    this.input = new StreamInput(stream, this.#request, owner.context.deadlines, () =>
+    this.input = new StreamInput(stream, this.#request, owner, () =>
       this.#reset(constants.NGHTTP2_ENHANCE_YOUR_CALM),
     );
     // Node treats a reset without an error code like the end of the request.
@@ -115,6 +118,7 @@ export class StreamExchange implements Expiring {
 
   /** Runs the handler and sends its response. Never rejects. */
   async serve(): Promise<void> {
+    if (this.destroyed) return this.#release();
     const response = await this.#handle();
     this.#request.releaseBody();
     // The handler has verified the user, who may not be the one of the connection's previous request.
@@ -223,6 +227,7 @@ export class StreamExchange implements Expiring {
     this.input.close();
     this.#owner.context.deadlines.clear(this);
     this.#onWritten?.();
+    this.onClose?.();
   }
 
   #abort(reason: HttpBodyError): void {
@@ -237,6 +242,7 @@ export class StreamExchange implements Expiring {
 
   #release(): void {
     if (--this.#openCount > 0) return;
+    this.#request.releaseBody();
     streamBudget.add(this.#caller, -this.#costBytes);
     this.#owner.onFinished(this);
   }
@@ -250,6 +256,6 @@ export function respondOnly(stream: ServerHttp2Stream, { status, headers }: Http
 
 /** Frees a stream whose client may never end its request. Node submits trailers in an earlier immediate. */
 function closeAfterResponse(stream: ServerHttp2Stream): void {
-  stream.removeAllListeners("readable").resume();
+  stream.resume();
   if (!stream.readableEnded) setImmediate(() => stream.close());
 }

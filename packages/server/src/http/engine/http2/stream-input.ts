@@ -10,6 +10,7 @@ import { clientIdentity } from "../../../runtime/client-identity.ts";
 import type { Deadlines, Expiring } from "../kv/deadlines.ts";
 import { BODY_STEP_BYTES, BODY_STEP_MS } from "../limits.ts";
 import { INPUT_SLICE_BYTES } from "./limits.ts";
+import type { StreamOwner } from "./stream-exchange.ts";
 
 /** A flag byte and a 32-bit length precede each message. */
 const PREFIX_BYTES = 5;
@@ -24,6 +25,7 @@ const FREE_INPUT_BYTES = INPUT_SLICE_BYTES + 8 * CHUNK_OVERHEAD_BYTES;
 export class StreamInput implements Expiring {
   readonly #stream: ServerHttp2Stream;
   readonly #request: HttpRequest;
+  readonly #owner: StreamOwner;
   readonly #deadlines: Deadlines;
   readonly #reject: () => void;
   #wake: (() => void) | null = null;
@@ -40,10 +42,11 @@ export class StreamInput implements Expiring {
   #caller = "";
 
   /** `reject` must close the stream. It is called if the input stalls or does not fit into the backlog. */
-  constructor(stream: ServerHttp2Stream, request: HttpRequest, deadlines: Deadlines, reject: () => void) {
+  constructor(stream: ServerHttp2Stream, request: HttpRequest, owner: StreamOwner, reject: () => void) {
     this.#stream = stream;
     this.#request = request;
-    this.#deadlines = deadlines;
+    this.#owner = owner;
+    this.#deadlines = owner.context.deadlines;
     this.#reject = reject;
     // Joins the frames that arrived together with the headers.
     const early = this.#takeBuffered();
@@ -52,16 +55,11 @@ export class StreamInput implements Expiring {
     // No event reports a chunk that is only buffered.
     const push = stream.push.bind(stream);
     stream.push = (chunk: Buffer | null): boolean => {
-      if (chunk === null) this.#isEnded = true;
+      if (chunk === null) this.#end();
       else if (!this.#isClosed) this.#count(chunk);
-      this.#wake?.();
       return push(chunk);
     };
-    stream.once("end", () => {
-      this.#isEnded = true;
-      this.#wake?.();
-    });
-    stream.on("readable", () => this.#wake?.());
+    stream.once("end", () => this.#end());
   }
 
   /**
@@ -102,11 +100,17 @@ export class StreamInput implements Expiring {
     this.#wake?.();
   }
 
+  #end(): void {
+    this.#isEnded = true;
+    this.#wake?.();
+  }
+
   async #untilInput(isDue: boolean): Promise<void> {
     if (!isDue) this.#deadlines.clear(this);
     else if (!this.#deadlines.has(this)) this.#awaitStep();
     await new Promise<void>((resolve) => (this.#wake = resolve));
     this.#wake = null;
+    await new Promise<void>((resolve) => this.#owner.admit(resolve));
   }
 
   #awaitStep(): void {
@@ -125,6 +129,7 @@ export class StreamInput implements Expiring {
     this.#lastBuffer = buffer;
     this.#unreadBytes += costBytes;
     this.#hold(this.#heldBytes + costBytes);
+    this.#wake?.();
   }
 
   #hold(sizeBytes: number): void {

@@ -28,7 +28,7 @@ export class StreamRequest implements HttpRequest {
   /** What `ReaderBudget` samples and drops, in place of the connection. */
   readonly output: RequestStream;
   readonly #fields: IncomingHttpHeaders;
-  #upload: Upload | null = null;
+  #releaseUpload: (() => void) | null = null;
 
   constructor(fields: IncomingHttpHeaders, target: Target, socket: Socket, stream: RequestStream) {
     this.path = target.path;
@@ -52,8 +52,11 @@ export class StreamRequest implements HttpRequest {
 
   /** Reads the body within the upload budget. gRPC declares no length, so a handler cannot tell that it is large. */
   body(limit: number): Promise<Uint8Array> {
-    this.#upload = new Upload(this, limit);
-    return this.#upload.bytesOf(this.output.input.chunks(true));
+    const upload = new Upload(this, limit);
+    const body = upload.bytesOf(this.output.input.chunks(true));
+    const release = (): void => upload.release();
+    this.#releaseUpload = () => void body.then(release, release); // it may still be waiting for the budget
+    return body;
   }
 
   async latin1(limit: number): Promise<string> {
@@ -72,10 +75,10 @@ export class StreamRequest implements HttpRequest {
     return this.output.signal;
   }
 
-  /** Releases the body's share of the upload budget, once the handler has returned. */
+  /** Releases the body's share of the upload budget, once the handler has returned or the call is over. */
   releaseBody(): void {
-    this.#upload?.release();
-    this.#upload = null;
+    this.#releaseUpload?.();
+    this.#releaseUpload = null;
   }
 }
 

@@ -67,8 +67,14 @@ export const listenNode: Engine<Required<Listener>> = async (handler, options) =
   };
   server.on("request", (incoming, outgoing) => serve(incoming, outgoing, false));
   server.on("checkContinue", (incoming, outgoing) => serve(incoming, outgoing, true));
+  const warnings = new WarningLimiter(options.logger, systemClock);
   server.on("clientError", (error: NodeJS.ErrnoException, socket: Socket) => {
     pendingBySocket.get(socket)?.flush(); // the error page must follow the responses to earlier requests
+    if (options.http2 !== undefined && error.code === "HPE_PAUSED_H2_UPGRADE")
+      warnings.warn("the v3 API needs --http-engine=kv", {
+        code: "v3-api-unsupported",
+        from: socket.remoteAddress ?? "",
+      });
     front.reject(error, socket);
   });
   return bind(server, options, {

@@ -1,0 +1,345 @@
+import { once } from "node:events";
+import { connect, constants, type ClientHttp2Session } from "node:http2";
+import { connect as connectTls } from "node:tls";
+import type { HttpHandler, HttpRequest } from "@kv/rafthttp/http";
+import { expect, test, vi } from "vitest";
+import { uploadBacklog, uploadBudget } from "../../../memory/upload-budget.ts";
+import { setVerifiedUser } from "../../../runtime/client-identity.ts";
+import { withResolvers } from "../../../runtime/with-resolvers.ts";
+import { scheduler } from "../../../scheduling/scheduler.ts";
+import { StreamMetrics } from "../../../streams/metrics.ts";
+import { ManualClock } from "../../../testing/manual-clock.ts";
+import { ReaderBudget } from "../../reader-budget.ts";
+import { markRead, markRoute } from "../../request-meter.ts";
+import { RawConnection } from "../../testing/raw-connection.ts";
+import { silentLogger } from "../../testing/silent-logger.ts";
+import { TEST_CERTIFICATE, TEST_KEY } from "../../testing/test-certificate.ts";
+import { ConnectionLimit } from "../connection-limit.ts";
+import { OVERLOADED } from "../error-pages.ts";
+import { BODY_STEP_MS, HEAD_TIME_MAX_MS } from "../limits.ts";
+import { listenNode } from "../node/node.ts";
+import { grpcTransport } from "./http2-connection.ts";
+import { call, echo, listen, message, ok, roundTrip, unary, until } from "./grpc-listener.test.support.ts";
+import { FLUSH_MAX_MS, FREE_STREAMS, SESSION_BYTES, streamBudget } from "./limits.ts";
+
+const CALMED = `reset ${constants.NGHTTP2_ENHANCE_YOUR_CALM}`;
+const DROPPED = `reset ${constants.NGHTTP2_INTERNAL_ERROR}`;
+const [DATA, HEADERS, RST_STREAM, SETTINGS, PING, WINDOW_UPDATE] = [0, 1, 3, 4, 6, 8];
+const END_HEADERS = 4;
+
+function frame(type: number, flags: number, stream: number, payload = ""): string {
+  const head = Buffer.from([0, 0, 0, type, flags, 0, 0, 0, 0]);
+  head.writeUIntBE(payload.length, 0, 3);
+  head.writeUInt32BE(stream, 5);
+  return head.toString("latin1") + payload;
+}
+
+const PREFACE = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const START = PREFACE + frame(SETTINGS, 0, 0);
+/** POST http://h/ with gRPC's content type. */
+const CALL = "\x83\x86\x84\x01\x01h\x0f\x10\x10application/grpc";
+
+async function sendAll(connection: RawConnection, frames: string): Promise<void> {
+  const mark = String(connection.received.length).padStart(8, "#");
+  connection.send(frames + frame(PING, 0, 0, mark));
+  await connection.until(mark);
+}
+
+/** Leaves `freeBytes` of a budget to the test's clients, until the result is disposed. */
+function fill(budget: typeof streamBudget, caller: string, freeBytes: number): Disposable {
+  let sizeBytes = 0;
+  for (let step = 2 ** 40; step >= 1; step /= 2)
+    if (budget.allows(caller, sizeBytes + step + freeBytes)) sizeBytes += step;
+  budget.add(caller, sizeBytes);
+  return { [Symbol.dispose]: () => budget.add(caller, -sizeBytes) };
+}
+
+const asUser: HttpHandler = (request) => {
+  setVerifiedUser(request, request.header("token") ?? "");
+  return echo(request);
+};
+
+async function openStream(session: ClientHttp2Session, path = "/stream", headers = {}) {
+  const opened = call(session, path, headers);
+  await once(opened.stream, "response");
+  return opened;
+}
+
+test("serves a thousand concurrent streams on one connection", async () => {
+  const session = (await listen(echo)).dial();
+  const calls = await Promise.all(Array.from({ length: 1_000 }, () => openStream(session)));
+
+  const results = await Promise.all(calls.map(({ stream, result }) => (stream.end(message(1)), result())));
+
+  expect(new Set(results.map(({ status }) => status))).toEqual(new Set(["0"]));
+});
+
+test("rejects the streams of a user who has too many, and serves another user on the same host", async () => {
+  const { dial } = await listen(asUser);
+  const [greedy, modest] = [dial(), dial()];
+  using _ = fill(streamBudget, "user:greedy", 0);
+  for (let i = 0; i < FREE_STREAMS; i++) await openStream(greedy, "/stream", { token: "greedy" });
+
+  const rejected = await unary(greedy, "/unary", message(1), { token: "greedy" });
+  for (let i = 0; i < 20; i++) await openStream(modest, "/stream", { token: "modest" });
+
+  expect(rejected.fields).toMatchObject({
+    "grpc-status": "8",
+    "grpc-message": "etcdserver: too many requests",
+  });
+  expect((await unary(modest, "/unary")).status).toBe("0");
+});
+
+test("counts a call that was reset until its handler returns", async () => {
+  const finished = withResolvers<void>();
+  let callCount = 0;
+  const { listener } = await listen(() => (callCount++, finished.promise.then(() => ok(null))));
+  await using connection = await RawConnection.open(listener.url);
+  using _ = fill(streamBudget, "127.0.0.1", 0);
+  await sendAll(connection, START);
+
+  for (let id = 1; id < 40; id += 2) {
+    await sendAll(connection, frame(HEADERS, END_HEADERS, id, CALL));
+    await sendAll(connection, frame(RST_STREAM, 0, id, "\0\0\0\x08"));
+  }
+
+  expect(callCount).toBe(FREE_STREAMS);
+  finished.resolve();
+});
+
+test("starts one call of a connection for each admission", async () => {
+  const handler = vi.fn<HttpHandler>(echo);
+  const session = (await listen(handler)).dial();
+  await roundTrip(session);
+  const tasks: (() => void)[] = [];
+  using mayRun = vi.spyOn(scheduler, "mayRun").mockReturnValue(false);
+  using enqueue = vi.spyOn(scheduler, "enqueue").mockImplementation((_queue, task) => void tasks.push(task));
+
+  const results = Promise.all([unary(session, "/a"), unary(session, "/b")]);
+  await until(() => expect(tasks).toHaveLength(1));
+
+  expect(handler).not.toHaveBeenCalled();
+  await until(() => (tasks.shift()?.(), expect(handler).toHaveBeenCalled()));
+  expect(handler).toHaveBeenCalledOnce();
+  for (const spy of [mayRun, enqueue]) spy.mockRestore();
+  for (const task of tasks) task();
+  expect((await results).map(({ status }) => status)).toEqual(["0", "0"]);
+});
+
+test("counts sessions in the connection limit, and evicts an idle one before one with a watch", async () => {
+  const memory = { limitBytes: 2.5 * SESSION_BYTES, plainBytes: 1, tlsBytes: 1 };
+  const { dial } = await listen(echo, { limit: ConnectionLimit.evicting(100, silentLogger, memory) });
+  const [watching, idle] = [dial(), dial()];
+  await openStream(watching);
+  await unary(idle, "/unary");
+  const evicted = new Promise((resolve) => idle.once("close", resolve));
+
+  expect((await unary(dial(), "/unary")).status).toBe("0");
+
+  await evicted;
+  await roundTrip(watching);
+});
+
+test("rejects oversized metadata, and keeps the connection", async () => {
+  const session = (await listen(echo)).dial();
+
+  const send = async (size: number) =>
+    (await unary(session, "/a", message(1), { token: "x".repeat(size) })).status;
+
+  expect(await send(20_000)).toBe("8"); // before the client has the settings
+  expect(await send(20_000)).toBe(CALMED);
+  expect(await send(8_000)).toBe("0");
+});
+
+test("reads a large unary message within the upload budget", async () => {
+  using reserve = vi.spyOn(uploadBudget, "reserve");
+  using release = vi.spyOn(uploadBudget, "release");
+
+  await unary((await listen(echo)).dial(), "/unary", message(500_000));
+
+  expect(reserve.mock.calls.reduce((sum, [, sizeBytes]) => sum + sizeBytes, 0)).toBe(500_005);
+  expect(release).toHaveBeenCalledOnce();
+});
+
+const consume: HttpHandler = async ({ chunks }) => {
+  for await (const chunk of chunks) void chunk;
+  return ok(null);
+};
+
+test("counts a streamed message until it is complete, and rejects one that does not fit", async () => {
+  const session = (await listen(consume)).dial();
+  using _ = fill(uploadBacklog, "127.0.0.1", 300_000);
+
+  const many = Buffer.concat(Array.from({ length: 30 }, () => message(50_000)));
+  expect((await unary(session, "/stream", many)).status).toBe("0");
+  expect((await unary(session, "/stream", message(1_000_000))).status).toBe(CALMED);
+});
+
+test("counts the overhead of tiny frames that the handler has not read", async () => {
+  const { listener } = await listen(async ({ signal }) => (await once(signal, "abort"), ok(null)));
+  await using connection = await RawConnection.open(listener.url);
+  using _ = fill(uploadBacklog, "127.0.0.1", 300_000);
+
+  connection.send(START + frame(HEADERS, END_HEADERS, 1, CALL) + frame(DATA, 0, 1, "x").repeat(5_000));
+
+  const reset = frame(RST_STREAM, 0, 1, "\0\0\0\x0b");
+  expect(await connection.until(reset)).toContain(reset);
+});
+
+test("times out a stalled message, but not an idle stream", async () => {
+  const { dial, clock } = await listen((request) => (request.path === "/unary" ? echo : consume)(request));
+  const session = dial();
+  const [unsent, partial, idle] = [call(session, "/unary"), call(session, "/s"), call(session, "/s")];
+  partial.stream.write(Buffer.concat([message(3), message(10).subarray(0, 7)]));
+  idle.stream.write(message(10));
+  await roundTrip(session);
+
+  clock.advance(BODY_STEP_MS + 1_000);
+
+  expect([(await unsent.result()).status, (await partial.result()).status]).toEqual([CALMED, CALMED]);
+  await roundTrip(session);
+  clock.advance(BODY_STEP_MS + 1_000);
+  idle.stream.end();
+  expect((await idle.result()).status).toBe("0");
+});
+
+test("disconnects a client that stalls inside a request's headers", async () => {
+  const { listener, clock } = await listen(echo);
+  await using connection = await RawConnection.open(listener.url);
+  connection.send(START + frame(HEADERS, 0, 1, CALL));
+  await connection.until(frame(SETTINGS, 1, 0));
+
+  for (let i = 0; i < 2; i++) clock.advance(HEAD_TIME_MAX_MS + 1_000);
+
+  expect(await connection.untilClosed()).not.toContain("grpc");
+});
+
+test("times out a small response that the client gives no window for", async () => {
+  const { dial, clock } = await listen(() => ok(message(1)));
+  const { result } = await openStream(dial({ settings: { initialWindowSize: 0 } }));
+
+  clock.advance(BODY_STEP_MS + 1_000);
+
+  expect((await result()).status).toBe(DROPPED);
+});
+
+function budgeted(handler: HttpHandler) {
+  const clock = new ManualClock();
+  const metrics = new StreamMetrics();
+  const readers = new ReaderBudget({ limitBytes: 1_000_000, clock, metrics, logger: silentLogger });
+  const tracked: HttpHandler = async (request) => {
+    const response = await handler(request);
+    return readers.track(request, response) ? response : OVERLOADED;
+  };
+  const pass = (delayMs: number) => {
+    for (let ms = 0; ms < delayMs; ms += 100) clock.advance(100);
+  };
+  return { tracked, readers, metrics, pass };
+}
+
+test.each([
+  ["exceeds the reader budget", 3, 2_000],
+  ["is unread for a minute", 1, 61_000],
+])("drops only the stream whose response %s", async (_name, count, delayMs) => {
+  const { tracked, metrics, pass } = budgeted((request) =>
+    request.path === "/large" ? ok(message(600_000)) : echo(request),
+  );
+  const session = (await listen(tracked)).dial();
+  const watch = await openStream(session);
+  const large = await Promise.all(Array.from({ length: count }, () => openStream(session, "/large")));
+  await roundTrip(session);
+
+  pass(delayMs);
+
+  const statuses = await Promise.all(large.map(async ({ result }) => (await result()).status));
+  expect(statuses.filter((status) => status === DROPPED)).toHaveLength(Math.max(1, count - 1));
+  expect(metrics.readersDropped).toBe(Math.max(1, count - 1));
+  watch.stream.end();
+  expect((await watch.result()).status).toBe("0");
+});
+
+test("fails large responses as soon as a user has too many, and serves another user", async () => {
+  const { tracked } = budgeted((request) => {
+    setVerifiedUser(request, request.header("token") ?? "");
+    markRoute(request, request.path);
+    if (request.path === "/read") markRead(request);
+    return ok(message(400_000));
+  });
+  const session = (await listen(tracked)).dial();
+  for (let i = 0; i < 10; i++) expect((await unary(session, "/read")).status).toBe("0");
+  for (let i = 0; i < 4; i++) await openStream(session, "/read");
+
+  expect((await unary(session, "/read")).status).toBe("14");
+  expect((await unary(session, "/write")).status).toBe(DROPPED);
+  expect((await unary(session, "/write", message(1), { token: "other" })).status).toBe("0");
+});
+
+test("disconnects a client whose socket still holds the output of a dropped stream", async () => {
+  const requests: HttpRequest[] = [];
+  const { tracked, pass } = budgeted((request) => (requests.push(request), ok(message(32_000_000))));
+  const { listener, clock } = await listen(tracked);
+  await using connection = await RawConnection.open(listener.url);
+  const windows = frame(SETTINGS, 0, 0, "\0\x04\x7f\0\0\0") + frame(WINDOW_UPDATE, 0, 0, "\x7f\0\0\0");
+  connection.pause();
+  connection.send(PREFACE + windows + frame(HEADERS, END_HEADERS, 1, CALL));
+  await until(() => expect(requests).toMatchObject([{ socket: { writableNeedDrain: true } }]));
+
+  pass(61_000);
+  clock.advance(FLUSH_MAX_MS + 1_000);
+
+  expect(requests).toMatchObject([{ socket: { destroyed: true } }]);
+});
+
+test("lets a stream's reservation grow up to the budget, and releases it with the stream", async () => {
+  const requests: HttpRequest[] = [];
+  const holder = { reservedBytes: 0 };
+  const { tracked, readers, metrics, pass } = budgeted((request) => {
+    requests.push(request);
+    return ok(
+      Object.assign(holder, { [Symbol.asyncIterator]: () => request.chunks[Symbol.asyncIterator]() }),
+    );
+  });
+  const { stream } = await openStream((await listen(tracked)).dial());
+
+  while (readers.mayReserve(requests[0]!, 100_000)) holder.reservedBytes += 100_000;
+
+  expect(holder.reservedBytes).toBe(500_000);
+  expect(metrics.readerBytes).toBeGreaterThan(490_000);
+  stream.close(constants.NGHTTP2_CANCEL);
+  await until(() => (pass(100), expect(metrics.readerBytes).toBe(0)));
+});
+
+test("with TLS, only gRPC clients get HTTP/2, also after a certificate reload", async () => {
+  const files = { cert: TEST_CERTIFICATE, key: TEST_KEY, ca: TEST_CERTIFICATE };
+  const { dial, listener } = await listen(({ remote, isSecure }) => ok(`${remote.commonName} ${isSecure}`), {
+    tls: { ...files, requestCert: true },
+  });
+  const negotiate = async (ALPNProtocols: string[]) => {
+    const port = Number(new URL(listener.url).port);
+    const socket = connectTls({ ...files, host: "127.0.0.1", port, ALPNProtocols });
+    await once(socket, "secureConnect");
+    const protocol = socket.alpnProtocol;
+    socket.destroy();
+    return protocol;
+  };
+  const session = dial(files);
+  await roundTrip(session);
+
+  listener.useCertificates(files);
+
+  expect(await negotiate(["h2", "http/1.1"])).toBe("http/1.1");
+  expect(await negotiate(["http/1.0"])).toBe("http/1.0");
+  expect(await negotiate(["h2"])).toBe("h2");
+  for (const client of [session, dial(files)])
+    expect(String((await unary(client, "/unary")).body)).toBe("alice true");
+});
+
+test("the node engine logs that it cannot serve v3", async () => {
+  const warn = vi.fn<typeof silentLogger.warn>();
+  const options = { host: "127.0.0.1", port: 0, tls: null, logger: { ...silentLogger, warn } };
+  await using listener = await listenNode(echo, { ...options, http2: grpcTransport(() => true) });
+
+  await once(connect(listener.url), "error");
+
+  expect(warn).toHaveBeenCalledWith("the v3 API needs --http-engine=kv", expect.anything());
+});
