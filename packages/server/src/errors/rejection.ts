@@ -19,6 +19,11 @@ export function rejection(reason: RejectionReason, cause: string, index: number 
   return markRejected(new EtcdError(ErrorCode.RaftInternal, cause, index), reason);
 }
 
+/** Returns why a request was rejected, or undefined if the error is not a rejection. */
+export function rejectionReasonOf(error: Error): RejectionReason | undefined {
+  return reasons.get(error);
+}
+
 /** Gives a reason to an error that has a code of its own. */
 export function markRejected<E extends Error>(error: E, reason: RejectionReason): E {
   reasons.set(error, reason);

@@ -46,6 +46,7 @@ const ETCD_ERRORS = {
   "ttl-too-large": ["OutOfRange", "too large lease TTL"],
   "permission-denied": ["PermissionDenied", "permission denied"],
   "too-many-requests": ["ResourceExhausted", "too many requests"],
+  stopped: ["Unavailable", "server stopped"],
   "no-leader": ["Unavailable", "no leader"],
 } as const;
 

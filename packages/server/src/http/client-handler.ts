@@ -38,6 +38,8 @@ import { leaderStatsHandler, selfStatsHandler, storeStatsHandler } from "./v2/st
 import type { Console } from "./ui/console.ts";
 import { isAlwaysServed, redirectBrowser, uiHandler } from "./ui/ui.ts";
 import { clientVersionHandler } from "./version.ts";
+import { methodTable } from "./v3/methods.ts";
+import { isV3Request, v3Router } from "./v3/router.ts";
 import { whenReady } from "./when-ready.ts";
 
 /** Dependencies of the client handlers. */
@@ -142,6 +144,9 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   };
   const reads = localReads(kvDeps);
   const kv = kvRouter(routeTable(kvDeps, reads), kvDeps);
+  const { v3, leases } = server;
+  const v3Deps = v3 && leases && reads ? { ...kvDeps, ...reads, v3, leases, readers } : null;
+  const serveV3 = v3Router(v3Deps === null ? [] : methodTable(v3Deps), v3Deps);
   const checks = serverChecks(server);
   const exact = new Map<string, HttpHandler>([
     ["/v2/stats/self", selfStatsHandler(server, deps)],
@@ -172,6 +177,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     if (!isCleanPath(path)) return KEY_ROUTES.test(path) ? kv(request) : redirectToCleanPath(request);
     if (isAtOrBelow(path, KEYS)) return keys.handle(request, path.slice(KEYS.length));
     if (authorizer.isEnabled) noteUncheckedPassword(request);
+    if (isV3Request(request)) return serveV3(request);
     if (isAtOrBelow(path, MEMBERS)) return members.handle(request, path.slice(MEMBERS.length));
     if (isAtOrBelow(path, AUTH)) return auth.handle(request, path.slice(AUTH.length));
     if (isAtOrBelow(path, KV)) return kv(request);

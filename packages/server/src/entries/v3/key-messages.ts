@@ -28,7 +28,7 @@ export interface ResponseHeader {
   readonly raftTerm?: number;
 }
 
-export const RESPONSE_HEADER: Schema<ResponseHeader> = message({
+const RESPONSE_HEADER: Schema<ResponseHeader> = message({
   clusterId: [1, "unsigned"],
   memberId: [2, "unsigned"],
   revision: [3, "int"],
@@ -45,7 +45,14 @@ export const KEY_VALUE: Schema<KeyValue> = message({
 });
 
 const KEY_RANGE = { key: [1, "bytes"], rangeEnd: [2, "bytes"] } as const;
-const HEADER = { header: [1, () => RESPONSE_HEADER] } as const;
+
+export interface WithHeader {
+  readonly header: ResponseHeader;
+}
+
+/** The first field of every response. */
+export const HEADER: { readonly header: readonly [1, () => Schema] } = { header: [1, () => RESPONSE_HEADER] };
+export const HEADER_ONLY: Schema<WithHeader> = message(HEADER);
 
 export const RANGE_REQUEST: Schema<RangeRequest> = message({
   ...KEY_RANGE,

@@ -2,9 +2,13 @@
 
 import { isUtf8 } from "node:buffer";
 import { textToBytes } from "@kv/store";
+import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import { decodeInvalidUtf8 } from "../../runtime/invalid-utf8.ts";
-import { leaseIdOf, leaseNumberOf, type Field, type Schema } from "./schema.ts";
-import { Reader, WireError, Writer } from "./wire.ts";
+import { isLarge, itemsOf, leaseIdOf, leaseNumberOf, type Field, type Schema } from "./schema.ts";
+import { FRAME_HEADER_BYTES, Reader, WireError, Writer } from "./wire.ts";
+
+const CHUNK_BYTES = 65_536;
+const FRAME_MAX_BYTES = 2 ** 31 - 1;
 
 /** What decoding may spend on a message. A message that exceeds a limit is malformed. */
 export interface DecodeLimits {
@@ -20,8 +24,52 @@ export function encodeFrame<T extends object>(schema: Schema<T>, value: Partial<
   return writer.frame();
 }
 
-/** Writes the fields of a message. */
-export function writeFields(writer: Writer, { fields }: Schema, value: object): void {
+/**
+ * Like `encodeFrame`, in chunks. A length precedes its content, so a first pass measures the message and yields null
+ * for each chunk. That needs no memory for the whole encoding.
+ */
+export function* frameChunks(schema: Schema, value: object): Generator<Buffer | null, void, void> {
+  const sizes = new Map<object, number>();
+  for (const _ of fieldChunks(schema, value, sizes)) yield null;
+  const sizeBytes = sizes.get(value) ?? 0;
+  if (sizeBytes > FRAME_MAX_BYTES)
+    throw new V3Error(GrpcStatus.ResourceExhausted, "kv: the response is larger than 2 GiB: set a limit");
+  const header = Buffer.alloc(FRAME_HEADER_BYTES);
+  header.writeUInt32BE(sizeBytes, 1);
+  yield header;
+  yield* fieldChunks(schema, value, sizes);
+}
+
+/** Reads the lengths of large nested messages from `sizes`, and adds this message's. */
+function* fieldChunks(
+  { fields }: Schema,
+  value: object,
+  sizes: Map<object, number>,
+): Generator<Buffer, void, void> {
+  let writer = new Writer();
+  let sizeBytes = 0;
+  const take = (): Buffer => {
+    const chunk = writer.frame().subarray(FRAME_HEADER_BYTES);
+    writer = new Writer();
+    sizeBytes += chunk.length;
+    return chunk;
+  };
+  for (const field of fields) {
+    for (const item of itemsOf(value, field)) {
+      if (field.type === "message" && item instanceof Object && isLarge(field.schema(), item)) {
+        writer.lengthPrefix(field.number, sizes.get(item) ?? 0);
+        yield take();
+        yield* fieldChunks(field.schema(), item, sizes);
+        sizeBytes += sizes.get(item) ?? 0;
+      } else writeField(writer, field, item);
+      if (writer.sizeBytes >= CHUNK_BYTES) yield take();
+    }
+  }
+  if (writer.sizeBytes > 0) yield take();
+  sizes.set(value, sizeBytes);
+}
+
+function writeFields(writer: Writer, { fields }: Schema, value: object): void {
   for (const field of fields) {
     const item: unknown = Reflect.get(value, field.name);
     if (Array.isArray(item)) for (const element of item) writeField(writer, field, element);

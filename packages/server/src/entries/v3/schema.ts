@@ -43,6 +43,10 @@ export interface Schema<T extends object = object> {
 
 export const REPEATED: FieldOptions = { isRepeated: true };
 
+/** A character has the weight 1. */
+const SMALL_WEIGHT = 262_144;
+const FIELD_WEIGHT = 32;
+
 const DEFAULTS = {
   int: 0,
   enum: 0,
@@ -80,6 +84,30 @@ function fieldOf(name: string, [number, type, options]: Declaration): Field {
   const common = { name, number, json, isRepeated: options?.isRepeated ?? false };
   if (typeof type === "function") return { ...common, type: "message", schema: type };
   return typeof type === "string" ? { ...common, type } : { ...common, type: "enum", names: type };
+}
+
+/** Returns the items of a list, or the value of any other field unless it is the default. */
+export function itemsOf(value: object, { name }: Field): readonly unknown[] {
+  const item: unknown = Reflect.get(value, name);
+  if (Array.isArray(item)) return item;
+  return item ? [item] : []; // every default is falsy
+}
+
+/** Reports whether encoding a message takes more than about a millisecond. */
+export function isLarge(schema: Schema, value: object): boolean {
+  return weightLeft(schema, value, SMALL_WEIGHT) < 0;
+}
+
+function weightLeft({ fields }: Schema, value: object, weight: number): number {
+  let left = weight;
+  for (const field of fields) {
+    for (const item of itemsOf(value, field)) {
+      left -= FIELD_WEIGHT + (typeof item === "string" ? item.length : 0);
+      if (field.type === "message" && item instanceof Object) left = weightLeft(field.schema(), item, left);
+      if (left < 0) return left;
+    }
+  }
+  return left;
 }
 
 /** Converts an int64 to a lease ID. */

@@ -20,6 +20,11 @@ export class Writer {
   #buffer = Buffer.allocUnsafe(INITIAL_BYTES);
   #end = FRAME_HEADER_BYTES;
 
+  /** The length of the message so far. */
+  get sizeBytes(): number {
+    return this.#end - FRAME_HEADER_BYTES;
+  }
+
   /** Writes a varint field, omitting the default value 0. */
   number(field: number, value: number | bigint): this {
     return value === 0 || value === 0n ? this : this.oneofNumber(field, value);
@@ -71,6 +76,14 @@ export class Writer {
     }
     if (length > 0) throw new RangeError("nested protobuf message is too large");
     return this;
+  }
+
+  /** Starts a nested message whose fields are written elsewhere. The prefix has the same size for every length. */
+  lengthPrefix(field: number, length: number): void {
+    this.#reserve(2 * VARINT_MAX_BYTES);
+    this.#varint((field << 3) | BYTES);
+    for (let shift = 0; shift < 28; shift += 7) this.#buffer[this.#end++] = (length >>> shift) | 0x80;
+    this.#buffer[this.#end++] = length >>> 28;
   }
 
   /** Returns the finished frame. The writer must not be used afterwards. */
@@ -240,6 +253,11 @@ export class FrameReader {
   #sizeBytes = 0;
   /** The length of the next frame, or of its header if that is incomplete. */
   #wantedBytes = FRAME_HEADER_BYTES;
+
+  /** The length of the incomplete frame, as far as it is known. */
+  get wantedBytes(): number {
+    return this.#wantedBytes;
+  }
 
   /** Adds a chunk and returns the messages that are now complete. */
   push(chunk: Buffer): readonly Buffer[] {

@@ -39,7 +39,8 @@ export function grpcFailure(code: number, message: string): HttpResponse {
 }
 
 /** Converts a middleware's HTTP error into a gRPC status, because gRPC clients do not show the body of an HTTP error. */
-export function fromHttpError({ status, body }: HttpResponse): HttpResponse {
+export function fromHttpError({ status, headers, body }: HttpResponse): HttpResponse {
+  if (headers.some(([name]) => name === "grpc-status")) return { status: 200, headers, body: null };
   const text = typeof body === "string" ? body.slice(0, MESSAGE_MAX_UNITS).trim() : `HTTP status ${status}`;
   return grpcFailure(CODE_OF_STATUS.get(status) ?? GrpcCode.Unknown, text);
 }

@@ -1,0 +1,71 @@
+// One call of the v3 API. It shares authentication and the read barrier with the /kv/ routes.
+
+import type { HttpRequest } from "@kv/rafthttp/http";
+import { auditOf } from "../../auth/audit-record.ts";
+import type { ResponseHeader } from "../../entries/v3/key-messages.ts";
+import { etcdV3Error } from "../../errors/v3-error.ts";
+import { cancelledError, isCancelled } from "../../propose/cancellation.ts";
+import { clientIdentity } from "../../runtime/client-identity.ts";
+import { withResolvers } from "../../runtime/with-resolvers.ts";
+import type { SlotHolder } from "../../streams/listing-slots.ts";
+import { KvCall } from "../kv/call.ts";
+import type { Format } from "./format.ts";
+import type { V3Deps } from "./method.ts";
+
+/** The first argument of a method's handler. */
+export class V3Call extends KvCall {
+  readonly format: Format;
+  /** Whether the call has reached a write, whose outcome a timeout leaves unknown. */
+  isWrite = false;
+  /** Called if the client has stopped reading a response that holds a listing slot. */
+  onStalled: (() => void) | null = null;
+  readonly #deps: V3Deps;
+  #slot: SlotHolder | null = null;
+
+  constructor(request: HttpRequest, format: Format, deps: V3Deps) {
+    super(request, "", deps);
+    this.format = format;
+    this.#deps = deps;
+  }
+
+  /** Whether the client wants the call to fail while this member has no leader. */
+  get requiresLeader(): boolean {
+    return this.format.metadata(this.request, "hasleader") === "true";
+  }
+
+  /** Returns the header of a response. */
+  header(revision: number = this.#deps.server.etcdIndex): Required<ResponseHeader> {
+    const { clusterId, id, raftTerm } = this.#deps.server;
+    return { clusterId: BigInt(`0x${clusterId}`), memberId: BigInt(`0x${id}`), revision, raftTerm };
+  }
+
+  /** Marks the call as a write for the audit log, the metrics and its errors. Call it just before proposing. */
+  beginWrite(): void {
+    this.isWrite = true;
+    const record = auditOf(this.request);
+    if (record !== undefined) record.isRecorded = true;
+  }
+
+  /** Waits for a listing slot, which limits the large results that are in memory at a time. */
+  async takeSlot(): Promise<void> {
+    const { request } = this;
+    const { promise, resolve, reject } = withResolvers<void>();
+    this.#slot = { caller: clientIdentity(request), granted: resolve, timedOut: () => this.onStalled?.() };
+    if (this.#deps.slots.acquire(this.#slot)) return;
+    const abort = (): void => reject(isCancelled(request) ? cancelledError() : etcdV3Error("stopped"));
+    if (request.signal.aborted) abort();
+    request.signal.addEventListener("abort", abort);
+    await promise.finally(() => request.signal.removeEventListener("abort", abort));
+  }
+
+  /** Notes that the client has read a part of the response. */
+  touch(): void {
+    if (this.#slot !== null) this.#deps.slots.touch(this.#slot);
+  }
+
+  /** Frees the listing slot, if there is one. */
+  release(): void {
+    if (this.#slot !== null) this.#deps.slots.release(this.#slot);
+    this.#slot = null;
+  }
+}

@@ -1,0 +1,69 @@
+// Messages as length-prefixed protobuf, with the status in the trailers. Hot path.
+
+import { HttpBodyError, type HttpHeaders, type HttpRequest } from "@kv/rafthttp/http";
+import { decodeMessage, encodeFrame, frameChunks } from "../../entries/v3/protobuf.ts";
+import type { Schema } from "../../entries/v3/schema.ts";
+import { MESSAGE_MAX_BYTES, REQUEST_LIMITS } from "../../entries/v3/v3-limits.ts";
+import { FRAME_HEADER_BYTES, frameLength, FrameReader, WireError } from "../../entries/v3/wire.ts";
+import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
+import { nextIteration } from "../../scheduling/time-slicing.ts";
+import { GRPC_TYPE, grpcFailure, statusFields } from "../engine/http2/grpc-status.ts";
+import type { Format } from "./format.ts";
+
+const HEADERS: HttpHeaders = [["content-type", GRPC_TYPE]];
+const OK: HttpHeaders = [["grpc-status", "0"]];
+
+/** The most messages of a stream that are decoded without a pause. */
+const BATCH_MESSAGES = 512;
+
+export const GRPC_FORMAT: Format = {
+  async readOne(request, schema) {
+    let body: Uint8Array;
+    try {
+      body = await request.body(FRAME_HEADER_BYTES + MESSAGE_MAX_BYTES);
+    } catch (error) {
+      throw error instanceof HttpBodyError && error.code === "too_large" ? tooLarge() : error;
+    }
+    const frame = Buffer.from(body.buffer, body.byteOffset, body.length);
+    if (frameLength(frame) > FRAME_HEADER_BYTES + MESSAGE_MAX_BYTES) throw tooLarge();
+    if (frameLength(frame) !== frame.length) throw new WireError("expected exactly one message");
+    return decodeMessage(schema, frame.subarray(FRAME_HEADER_BYTES), REQUEST_LIMITS);
+  },
+  readAll: (request, schema) => Promise.resolve(batchesOf(request, schema)),
+  metadata: (request, name) => request.header(name),
+  encode: encodeFrame,
+  chunks: frameChunks,
+  lastChunk: () => null,
+  respond(body, errorOf) {
+    const trailers = (): HttpHeaders => {
+      const error = errorOf();
+      return error === null ? OK : statusFields(error.status, error.message);
+    };
+    return { status: 200, headers: HEADERS, body, trailers };
+  },
+  fail: (error, status) => ({ ...grpcFailure(error.status, error.message), status }),
+};
+
+async function* batchesOf<T extends object>(
+  request: HttpRequest,
+  schema: Schema<T>,
+): AsyncGenerator<T[], void, void> {
+  const frames = new FrameReader();
+  for await (const chunk of request.chunks) {
+    const messages = frames.push(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length));
+    if (frames.wantedBytes > FRAME_HEADER_BYTES + MESSAGE_MAX_BYTES) throw tooLarge();
+    for (let at = 0; at < messages.length; at += BATCH_MESSAGES) {
+      if (at > 0) await nextIteration();
+      yield messages
+        .slice(at, at + BATCH_MESSAGES)
+        .map((bytes) => decodeMessage(schema, bytes, REQUEST_LIMITS));
+    }
+  }
+}
+
+function tooLarge(): V3Error {
+  return new V3Error(
+    GrpcStatus.ResourceExhausted,
+    `grpc: received message larger than max (${MESSAGE_MAX_BYTES})`,
+  );
+}

@@ -1,0 +1,54 @@
+// Messages as JSON, as etcd's gRPC gateway serves them under /v3/. Each response of a stream is one line.
+
+import { HttpBodyError, type HttpRequest } from "@kv/rafthttp/http";
+import { jsonChunks, jsonOf, parseMessages } from "../../entries/v3/json-codec.ts";
+import type { Schema } from "../../entries/v3/schema.ts";
+import { MESSAGE_MAX_BYTES, REQUEST_LIMITS } from "../../entries/v3/v3-limits.ts";
+import { etcdV3Error, type V3Error } from "../../errors/v3-error.ts";
+import { JSON_TYPE } from "../responses.ts";
+import { isBudgeted, Upload } from "../upload.ts";
+import type { Format } from "./format.ts";
+
+/** Base64 takes four bytes for three. */
+const BODY_MAX_BYTES = 1.5 * MESSAGE_MAX_BYTES;
+
+const HEADERS = [JSON_TYPE];
+
+export const UNARY_JSON_FORMAT: Format = jsonFormat("", "");
+export const STREAM_JSON_FORMAT: Format = jsonFormat('{"result":', "}\n");
+
+function jsonFormat(before: string, after: string): Format {
+  return {
+    readOne: async (request, schema) => (await readMessages(request, schema))[0] ?? schema.empty(),
+    readAll: async (request, schema) => oneBatch(await readMessages(request, schema)),
+    metadata: (request, name) => request.header(`grpc-metadata-${name}`),
+    encode: (schema, message) => before + jsonOf(schema, message) + after,
+    chunks: (schema, message) => jsonChunks(schema, message, before, after),
+    lastChunk: (error) => `{"error":${errorJson(error)}}\n`,
+    respond: (body) => ({ status: 200, headers: HEADERS, body }),
+    fail: (error, status) => ({ status, headers: HEADERS, body: errorJson(error) }),
+  };
+}
+
+/** Builds of etcd 3.5 differ in whether they repeat the message as `error`, which some clients read. */
+function errorJson({ status, message }: V3Error): string {
+  const text = message.toWellFormed();
+  return JSON.stringify({ error: text, code: status, message: text });
+}
+
+async function readMessages<T extends object>(request: HttpRequest, schema: Schema<T>): Promise<T[]> {
+  const upload = isBudgeted(request) ? new Upload(request, BODY_MAX_BYTES) : null;
+  try {
+    const body = await (upload?.bytes() ?? request.body(BODY_MAX_BYTES));
+    const text = Buffer.from(body.buffer, body.byteOffset, body.length).toString();
+    return parseMessages(schema, text, REQUEST_LIMITS);
+  } catch (error) {
+    throw error instanceof HttpBodyError && error.code === "too_large" ? etcdV3Error("too-large") : error;
+  } finally {
+    upload?.release();
+  }
+}
+
+async function* oneBatch<T>(messages: readonly T[]): AsyncGenerator<readonly T[], void, void> {
+  yield messages;
+}

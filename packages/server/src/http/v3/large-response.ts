@@ -1,0 +1,86 @@
+// Streams a response that is too large to encode in one step, and reports what it keeps alive meanwhile.
+
+import { stringBytes } from "@kv/store";
+import type { KeyValue } from "@kv/store/internal";
+import type { V3Service } from "../../api/v3-api.ts";
+import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
+import type { MemoryHolder } from "../../memory/memory-holder.ts";
+import { nextIteration } from "../../scheduling/time-slicing.ts";
+import type { V3Call } from "./call.ts";
+
+/** A `KeyValue` with its slot in a list and the unflattened string of its key. */
+const KEY_VALUE_BYTES = 120;
+
+/** One key is sampled for each such part of the values, and for each 1/64 of them at most. */
+const SAMPLE_MIN_BYTES = 65_536;
+const SAMPLES_MAX = 64;
+
+type Chunk = Uint8Array | string;
+
+/** A response body. Its values cost memory only once the store has replaced them, which a sample of them shows. */
+export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder {
+  readonly #call: V3Call;
+  readonly #keys: V3Service["keys"];
+  #held: {
+    readonly chunks: Iterator<Chunk | null, void>;
+    readonly fixedBytes: number;
+    readonly sampleBytes: number;
+    readonly samples: readonly KeyValue[];
+  } | null;
+  #isStalled = false;
+
+  constructor(
+    call: V3Call,
+    chunks: Iterator<Chunk | null, void>,
+    kvs: readonly KeyValue[],
+    keys: V3Service["keys"],
+  ) {
+    this.#call = call;
+    this.#keys = keys;
+    let [keyUnits, valueUnits] = [0, 0];
+    for (const { key, value } of kvs)
+      [keyUnits, valueUnits] = [keyUnits + key.length, valueUnits + value.length];
+    const sampleBytes = Math.max(SAMPLE_MIN_BYTES, valueUnits / SAMPLES_MAX);
+    const samples: KeyValue[] = [];
+    let offset = 0;
+    for (const kv of kvs)
+      for (offset += kv.value.length; offset >= sampleBytes; offset -= sampleBytes) samples.push(kv);
+    this.#held = { chunks, fixedBytes: keyUnits + kvs.length * KEY_VALUE_BYTES, sampleBytes, samples };
+    call.onStalled = () => {
+      this.#isStalled = true;
+      void this.return();
+    };
+  }
+
+  get retainedBytes(): number {
+    if (this.#held === null) return 0;
+    const { fixedBytes, sampleBytes, samples } = this.#held;
+    let sizeBytes = fixedBytes;
+    for (const { key, value, modRevision } of samples)
+      if (this.#keys.get(key)?.modRevision !== modRevision)
+        sizeBytes += (sampleBytes * stringBytes(value)) / value.length;
+    return sizeBytes;
+  }
+
+  async next(): Promise<IteratorResult<Chunk, undefined>> {
+    for (;;) {
+      await nextIteration();
+      if (this.#isStalled)
+        throw new V3Error(GrpcStatus.DeadlineExceeded, "kv: the client did not read the response");
+      this.#call.touch();
+      const step = this.#held?.chunks.next();
+      if (step === undefined || step.done === true) return this.return();
+      if (step.value !== null) return { done: false, value: step.value };
+    }
+  }
+
+  return(): Promise<IteratorResult<Chunk, undefined>> {
+    this.#held = null;
+    this.#call.release();
+    return Promise.resolve({ done: true, value: undefined });
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+}

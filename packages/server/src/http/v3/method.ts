@@ -1,0 +1,80 @@
+// The types through which a service adds methods to etcd's v3 API. They do not depend on the transport.
+
+import type { KeyValue } from "@kv/store/internal";
+import type { LocalState } from "../../api/local-state.ts";
+import type { LeaseService } from "../../api/txn-api.ts";
+import type { V3Service } from "../../api/v3-api.ts";
+import type { Schema } from "../../entries/v3/schema.ts";
+import type { MemoryHolder } from "../../memory/memory-holder.ts";
+import type { ListingSlots } from "../../streams/listing-slots.ts";
+import type { KvDeps } from "../kv/route.ts";
+import type { ReaderBudget } from "../reader-budget.ts";
+import type { V3Call } from "./call.ts";
+
+/** Dependencies of the v3 methods. */
+export interface V3Deps extends KvDeps {
+  readonly v3: V3Service;
+  readonly leases: LeaseService;
+  readonly local: LocalState;
+  readonly slots: ListingSlots;
+  readonly readers: Pick<ReaderBudget, "reserve" | "mayReserve">;
+}
+
+interface Declaration<Request extends object, Response extends object> {
+  /** The gRPC path, such as `/etcdserverpb.KV/Range`. */
+  readonly name: string;
+  /** The JSON paths after `/v3`. */
+  readonly paths: readonly string[];
+  /** As for a `/kv/` route. With `caller`, the handler checks each key. */
+  readonly access: "public" | "caller" | "root";
+  readonly request: Schema<Request>;
+  readonly response: Schema<Response>;
+}
+
+/** A method with one request and one response. Omitted fields of the response have their defaults. */
+export interface UnaryMethod<
+  Request extends object = object,
+  Response extends object = object,
+> extends Declaration<Request, Response> {
+  handle(call: V3Call, request: Request): Partial<Response> | Promise<Partial<Response>>;
+  /** Returns the keys in a large response, so that the reader budget can count what it keeps alive. */
+  keysIn?(response: Response): readonly KeyValue[];
+}
+
+/** A method that streams its responses. */
+export interface StreamMethod<
+  Request extends object = object,
+  Response extends object = object,
+> extends Declaration<Request, Response> {
+  /**
+   * Returns the responses, encoded with `call.format`. The iterator throws to end the call with an error.
+   *
+   * @param requests The client's messages, in the batches in which they arrive. It throws if the client has gone.
+   */
+  open(
+    call: V3Call,
+    requests: AsyncIterable<readonly Request[]>,
+  ): AsyncIterable<Uint8Array | string> & MemoryHolder;
+}
+
+/** A method of etcd that kv does not serve. */
+export interface UnimplementedMethod extends Pick<Declaration<object, object>, "name" | "paths"> {
+  /** What to do instead. */
+  readonly hint: string;
+}
+
+export type Method = UnaryMethod | StreamMethod | UnimplementedMethod;
+
+/** Declares a method, and infers the types of its handler from the schemas. */
+export function unary<Request extends object, Response extends object>(
+  method: UnaryMethod<Request, Response>,
+): Method {
+  return method;
+}
+
+/** Like `unary`, for a method that streams. */
+export function streaming<Request extends object, Response extends object>(
+  method: StreamMethod<Request, Response>,
+): Method {
+  return method;
+}

@@ -1,0 +1,20 @@
+// The method table of etcd's v3 API.
+
+import { keyMethods } from "./key-methods.ts";
+import { leaseMethods } from "./lease-methods.ts";
+import type { Method, V3Deps } from "./method.ts";
+import { statusMethods } from "./status-methods.ts";
+import { unimplementedMethods } from "./unimplemented-methods.ts";
+
+/** Each entry creates the methods of one service. */
+const SERVICES: readonly ((deps: V3Deps) => readonly Method[])[] = [
+  // One service per line.
+  keyMethods,
+  leaseMethods,
+  statusMethods,
+  unimplementedMethods,
+];
+
+export function methodTable(deps: V3Deps): Method[] {
+  return SERVICES.flatMap((methodsOf) => methodsOf(deps));
+}

@@ -1,0 +1,135 @@
+// Routes the calls of etcd's v3 API and enforces the method declarations: it authenticates, decodes the request, calls
+// the handler, and encodes the response or the error. Hot path.
+
+import { NONE } from "@kv/raft";
+import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
+import { audit } from "../../auth/audit-record.ts";
+import { isLarge } from "../../entries/v3/schema.ts";
+import { WireError } from "../../entries/v3/wire.ts";
+import { withRejection } from "../../errors/rejection.ts";
+import { etcdV3Error, GrpcStatus, V3Error } from "../../errors/v3-error.ts";
+import type { MemoryHolder } from "../../memory/memory-holder.ts";
+import { isGrpcCall } from "../engine/http2/stream-request.ts";
+import { markRead, markRoute } from "../request-meter.ts";
+import { V3Call } from "./call.ts";
+import { httpStatusOf, v3ErrorOf } from "./errors.ts";
+import type { Format } from "./format.ts";
+import { GRPC_FORMAT } from "./grpc-format.ts";
+import { STREAM_JSON_FORMAT, UNARY_JSON_FORMAT } from "./json-format.ts";
+import { LargeResponse } from "./large-response.ts";
+import type { Method, StreamMethod, UnaryMethod, V3Deps } from "./method.ts";
+
+const JSON_PREFIX = /^\/v3(?:beta)?(?=\/)/;
+
+const NEEDS_UPGRADE =
+  "kv: the v3 API requires feature level 2: run kvctl cluster upgrade --level 2, or set ETCDCTL_API=2 for etcdctl";
+const NOT_A_MEMBER = "kv: a gateway serves only etcd's v2 API: for etcdctl set ETCDCTL_API=2";
+
+type Body = AsyncIterable<Uint8Array | string> & MemoryHolder;
+
+/** Reports whether a request is for the v3 API. */
+export function isV3Request(request: HttpRequest): boolean {
+  return JSON_PREFIX.test(request.path) || isGrpcCall(request);
+}
+
+/** Creates the handler for the requests that `isV3Request` accepts. `deps` is null on a server that is not a member. */
+export function v3Router(methods: readonly Method[], deps: V3Deps | null): HttpHandler {
+  const byName = new Map(methods.map((method) => [method.name, method]));
+  const byPath = new Map(methods.flatMap((method) => method.paths.map((path) => [path, method])));
+  return (request) => {
+    audit(request, { isRecorded: false });
+    const isJson = JSON_PREFIX.test(request.path);
+    const method = isJson ? byPath.get(request.path.replace(JSON_PREFIX, "")) : byName.get(request.path);
+    const jsonFormat = method !== undefined && "open" in method ? STREAM_JSON_FORMAT : UNARY_JSON_FORMAT;
+    const format = isJson ? jsonFormat : GRPC_FORMAT;
+    // Without the API, the status stays 404, by which clients detect that.
+    if (deps === null || (deps.server.featureLevel ?? 0) < 2)
+      return unimplemented(format, deps === null ? NOT_A_MEMBER : NEEDS_UPGRADE, 404);
+    if (method === undefined && isJson)
+      return format.fail(new V3Error(GrpcStatus.NotFound, "Not Found"), 404);
+    if (method === undefined)
+      return unimplemented(format, `unknown method ${request.path.slice(0, 200)}`, 404);
+    if (request.method !== "POST") return unimplemented(format, "Method Not Allowed", 501);
+    markRoute(request, method.name);
+    if ("hint" in method) return unimplemented(format, `kv: this call is not supported: ${method.hint}`, 501);
+    return serve(method, new V3Call(request, format, deps), deps);
+  };
+}
+
+function unimplemented(format: Format, message: string, status: number): HttpResponse {
+  return format.fail(new V3Error(GrpcStatus.Unimplemented, message), status);
+}
+
+async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3Deps): Promise<HttpResponse> {
+  const { request, format } = call;
+  try {
+    if (call.requiresLeader && deps.server.leader === NONE) throw etcdV3Error("no-leader");
+    if (deps.authorizer.isEnabled) await admit(method, call);
+    if ("open" in method)
+      return streamed(method.open(call, await format.readAll(request, method.request)), call, deps);
+    const input = await format.readOne(request, method.request);
+    if (deps.authorizer.isEnabled) await admit(method, call); // permissions may have been revoked during the upload
+    const response = await method.handle(call, input);
+    if (isLarge(method.response, response)) {
+      const chunks = format.chunks(method.response, response);
+      return streamed(
+        new LargeResponse(call, chunks, method.keysIn?.(response) ?? [], deps.v3.keys),
+        call,
+        deps,
+      );
+    }
+    call.release();
+    return format.respond(format.encode(method.response, response), () => null);
+  } catch (cause) {
+    call.release();
+    if (cause instanceof HttpBodyError) throw cause; // the client has disconnected
+    const error = errorOf(cause, call, deps);
+    if (error.status === GrpcStatus.DeadlineExceeded) audit(request, { isUnknown: true });
+    const response = format.fail(error, httpStatusOf(error));
+    return { ...response, headers: withRejection(response.headers, cause) };
+  } finally {
+    if (!call.isWrite) markRead(request);
+  }
+}
+
+async function admit({ access }: UnaryMethod | StreamMethod, call: V3Call): Promise<void> {
+  if (access === "public") return;
+  const caller = await call.authenticate();
+  if (access === "root") caller.requireRoot();
+}
+
+/** Responds with a streamed body, and reports an error of its source in the way of the call's format. */
+function streamed(body: Body, call: V3Call, deps: V3Deps): HttpResponse {
+  const source = body[Symbol.asyncIterator]();
+  let error: V3Error | null = null;
+  const iterator: AsyncIterator<Uint8Array | string> = {
+    async next() {
+      try {
+        return error === null ? await source.next() : { done: true, value: undefined };
+      } catch (cause) {
+        call.release();
+        if (cause instanceof HttpBodyError) throw cause;
+        error = errorOf(cause, call, deps);
+        const value = call.format.lastChunk(error);
+        return value === null ? { done: true, value: undefined } : { done: false, value };
+      }
+    },
+    return: async () => (await source.return?.()) ?? { done: true, value: undefined },
+  };
+  // The reader budget and `top` read the getters of the source.
+  const guarded = new Proxy(body, {
+    get: (target, name) => (name === Symbol.asyncIterator ? () => iterator : Reflect.get(target, name)),
+  });
+  return call.format.respond(guarded, () => error);
+}
+
+function errorOf(cause: unknown, call: V3Call, { logger }: V3Deps): V3Error {
+  if (cause instanceof WireError) {
+    const status = call.format === GRPC_FORMAT ? GrpcStatus.Internal : GrpcStatus.InvalidArgument;
+    return new V3Error(status, `cannot decode the request: ${cause.message}`);
+  }
+  const error = v3ErrorOf(cause, call.isWrite);
+  if (error !== null) return error;
+  logger.error("request failed unexpectedly", { code: "request-failed", error: String(cause) });
+  return new V3Error(GrpcStatus.Unknown, "kv: internal error");
+}
