@@ -228,6 +228,7 @@ export class StreamExchange implements Expiring {
     this.#owner.context.deadlines.clear(this);
     this.#onWritten?.();
     this.onClose?.();
+    this.onClose = null; // it refers to the response, and a task queue may retain this object
   }
 
   #abort(reason: HttpBodyError): void {
