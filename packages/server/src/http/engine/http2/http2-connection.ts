@@ -191,6 +191,7 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
     if (costBytes > 0 && !limits.streamBudget.allows(caller, costBytes)) {
       this.context.warnings.warn("rejected a gRPC call at the stream limit", {
         code: "grpc-streams-rejected",
+        from: this.socket.remoteAddress ?? "",
       });
       return respondOnly(stream, TOO_MANY_STREAMS);
     }
