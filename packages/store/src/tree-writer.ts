@@ -139,7 +139,11 @@ export class TreeWriter {
   removeLeased(action: "delete" | "expire", files: readonly LeasedFile[], floor: number | undefined): void {
     if (floor !== undefined) {
       const group = new GroupWriter(this.#rules, this.#journal, this.#now);
-      for (const { node } of files) group.remove(action, node, floor);
+      group.remove(
+        action,
+        files.map(({ node }) => node),
+        floor,
+      );
       return group.finish();
     }
     this.#rules.stats[action === "delete" ? "deleteSuccess" : "expireCount"] += files.length;

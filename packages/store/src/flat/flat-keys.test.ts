@@ -128,6 +128,21 @@ describe("a delete", () => {
   });
 });
 
+test("removes the directories that a lease leaves empty by one event", () => {
+  const store = newStore();
+  store.leases.grantFlat(LEASE, 1, null, 0);
+  apply(
+    store,
+    put("/a/kept"),
+    ...["/a/b/1/x", "/a/b/2/x", "/a/b/y", "/a/c/x"].map((key) => put(key, "v", { lease: LEASE })),
+  );
+
+  store.leases.revoke(LEASE, null);
+
+  expect(actionsSince(store, 9)).toEqual(["delete /1/a/b 11", "delete /1/a/c 11"]);
+  expect(pathsOf(store)).toEqual(["/a/", "/a/kept"]);
+});
+
 test("ends a lease with any number of keys as one revision, in key order", () => {
   const store = newStore();
   store.leases.grantFlat(LEASE, 1, null, 1);

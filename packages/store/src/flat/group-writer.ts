@@ -100,16 +100,27 @@ export class GroupWriter {
     this.#pending.push({ action: "set", node, shown: versionedExternOf(node, path, this.#now), prevNode });
   }
 
-  /** Removes a node, and then the directories deeper than `floor` that it leaves empty. */
-  remove(action: "delete" | "expire", node: StoreNode, floor: number): void {
-    this.#rules.stats[action === "delete" ? "deleteSuccess" : "expireCount"]++;
-    this.#removeNode(action, node);
-    let top = node.parent;
-    if (top?.children?.size !== 0) return;
-    let depth = depthOf(top);
-    if (depth <= floor) return;
-    while (--depth > floor && top.parent?.children?.size === 1) top = top.parent;
-    this.#removeNode(action, top);
+  /** Removes nodes, and then the directories deeper than `floor` that they leave empty, each subtree by one event. */
+  remove(action: "delete" | "expire", nodes: readonly StoreNode[], floor: number): void {
+    const emptied = new Set<StoreNode>();
+    const emptiedChildren = new Map<StoreNode, number>();
+    this.#rules.stats[action === "delete" ? "deleteSuccess" : "expireCount"] += nodes.length;
+    for (const node of nodes) {
+      this.#removeNode(action, node);
+      let depth = -1;
+      for (
+        let at = node.parent;
+        at?.parent && at.children?.size === (emptiedChildren.get(at) ?? 0);
+        at = at.parent
+      ) {
+        depth = depth < 0 ? depthOf(at) : depth - 1;
+        if (depth <= floor) break;
+        emptied.add(at);
+        emptiedChildren.set(at.parent, (emptiedChildren.get(at.parent) ?? 0) + 1);
+      }
+    }
+    for (const directory of emptied)
+      if (directory.parent !== null && !emptied.has(directory.parent)) this.#removeNode(action, directory);
   }
 
   /** Records the events, and gives the written keys and `results` their final revision. */

@@ -5,6 +5,7 @@ import type { StoreNode } from "../node.ts";
 import type { Rules } from "../preconditions.ts";
 import { depthOf, targetOf, type GroupWriter, type Renumbered } from "./group-writer.ts";
 import { keyValueOf } from "./key-changes.ts";
+import { VALUE_NAME } from "./key-mapping.ts";
 import { readRange, visitRange } from "./range-reader.ts";
 import type {
   DeleteRangeRequest,
@@ -17,7 +18,7 @@ import type {
   RangeResponse,
   ResponseOp,
 } from "./requests.ts";
-import { valueFileOf } from "./slots.ts";
+import { keysBelow, valueFileOf } from "./slots.ts";
 import type { Branch } from "./txn-planner.ts";
 
 /**
@@ -83,26 +84,32 @@ export class TxnWriter {
     const prevKvs: KeyValue[] = [];
     if (request.prevKv && this.#wantsResults)
       visitRange(this.#rules, request, { file: (key, node) => prevKvs.push(this.#previous(key, node)) > 0 });
-    let deleted = 0;
-    for (const node of this.#nodesToDelete(request)) {
-      deleted += node.children?.totalKeys ?? 1;
-      this.#group.remove("delete", node, request.floor ?? 0);
-    }
+    const { nodes, deleted } = this.#select(request);
+    this.#group.remove("delete", nodes, request.floor ?? 0);
     return { header: this.#header(), deleted, prevKvs };
   }
 
-  #nodesToDelete(request: DeleteRangeRequest): Set<StoreNode> {
-    const nodes = new Set<StoreNode>();
+  /** Returns the files and directories to delete, and the number of their keys. */
+  #select(request: DeleteRangeRequest): { nodes: StoreNode[]; deleted: number } {
+    const nodes: StoreNode[] = [];
+    const valueFiles = new Set<StoreNode>();
+    let deleted = 0;
+    const file = (_: string, node: StoreNode): boolean => {
+      if (node.name === VALUE_NAME) valueFiles.add(node);
+      deleted++;
+      return nodes.push(node) > 0;
+    };
     const subtree = (directory: StoreNode): boolean => {
       const { totalKeys = 0, totalFiles = 0 } = directory.children ?? {};
       if (totalKeys <= KEYS_DELETED_SINGLY_MAX || totalFiles > totalKeys) return false;
       // The directory's own value sorts before its other keys, so the range may have started after it.
       const own = valueFileOf(directory);
-      if ((own !== null && !nodes.has(own)) || depthOf(directory) <= (request.floor ?? 0)) return false;
-      return nodes.add(directory).size > 0;
+      if ((own !== null && !valueFiles.has(own)) || depthOf(directory) <= (request.floor ?? 0)) return false;
+      deleted += keysBelow(directory);
+      return nodes.push(directory) > 0;
     };
-    visitRange(this.#rules, request, { file: (_, node) => nodes.add(node).size > 0, subtree });
-    return nodes;
+    visitRange(this.#rules, request, { file, subtree });
+    return { nodes, deleted };
   }
 
   #previous(key: string, file: StoreNode): KeyValue {
