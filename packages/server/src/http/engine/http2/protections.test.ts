@@ -107,6 +107,18 @@ test("counts a call that was reset until its handler returns", async () => {
   finished.resolve();
 });
 
+test("aborts a call that is reset without an error code, although its request is unread", async () => {
+  const aborted = withResolvers<void>();
+  const { listener } = await listen(({ signal }) => once(signal, "abort").then(() => (aborted.resolve(), ok(null))));
+  await using connection = await RawConnection.open(listener.url);
+  await sendAll(connection, START + frame(HEADERS, END_HEADERS, 1, CALL) + frame(DATA, 0, 1, "x"));
+  await sendAll(connection, "");
+
+  connection.send(frame(RST_STREAM, 0, 1, "\0\0\0\0"));
+
+  await expect(aborted.promise).resolves.toBeUndefined();
+});
+
 test("starts one call of a connection for each admission", async () => {
   const handler = vi.fn<HttpHandler>(echo);
   const session = (await listen(handler)).dial();
