@@ -76,8 +76,8 @@ export interface ReaderBudgetDeps {
 /** Where a response is written: an HTTP/1.1 connection, or one stream of an HTTP/2 connection. */
 export type ReaderOutput = Pick<Socket, "writableLength" | "bytesWritten" | "destroyed" | "remoteAddress"> & {
   destroy(): void;
-  /** A stream calls this when it closes. */
-  onClose?: (() => void) | null;
+  /** A stream calls this when it closes, and before and after it writes a large chunk. */
+  onChange?: (() => void) | null;
 };
 
 /** The engines' requests expose their connection, and those of HTTP/2 also their stream. */
@@ -189,13 +189,23 @@ export class ReaderBudget {
    * not fit, a read is rejected. Any other call may have written, so it is dropped without a status.
    */
   #trackCall(request: HttpRequest, reader: Reader, sizeBytes: number): boolean {
-    reader.socket.onClose = () => this.#remove(reader);
-    const heldBytes = Math.ceil(Math.min(sizeBytes, this.#unreservedBytes * BUFFER_RATIO));
-    const isRejected = heldBytes > 0 && !this.#held.allows(reader.caller, heldBytes);
-    if (!isRejected) this.#charge(reader, reader.reservedBytes, heldBytes);
-    else if (isMarkedRead(request)) this.#reject(reader);
+    const { socket, holder } = reader;
+    socket.onChange = () => {
+      if (socket.destroyed) this.#remove(reader);
+      else if (!this.#maybeHold(reader, socket.writableLength, holder.retainedBytes))
+        this.#drop(reader, "dropped");
+    };
+    if (this.#maybeHold(reader, sizeBytes)) return true;
+    if (isMarkedRead(request)) this.#reject(reader);
     else this.#drop(reader, "dropped");
-    return !isRejected;
+    return false;
+  }
+
+  #maybeHold(reader: Reader, outputBytes: number, retainedBytes: number = 0): boolean {
+    const heldBytes = Math.ceil(retainedBytes + Math.min(outputBytes, this.#unreservedBytes * BUFFER_RATIO));
+    if (outputBytes > 0 && !this.#held.allows(reader.caller, heldBytes - reader.heldBytes)) return false;
+    this.#charge(reader, reader.reservedBytes, heldBytes);
+    return true;
   }
 
   get #heldBytes(): number {
@@ -281,7 +291,9 @@ export class ReaderBudget {
     const pendingBytes = socket.writableLength;
     if (socket.destroyed || (reader.isWhole && pendingBytes === 0)) return this.#remove(reader);
     const retainedBytes = (holder.retainedBytes ?? 0) + this.#shareOf(holder.retainedFiles ?? []);
-    const outputBytes = Math.max(pendingBytes, this.#bufferBytes(holder.buffer ?? null));
+    const cappedBytes =
+      socket instanceof Socket ? pendingBytes : Math.min(pendingBytes, this.#unreservedBytes * BUFFER_RATIO);
+    const outputBytes = Math.max(cappedBytes, this.#bufferBytes(holder.buffer ?? null));
     this.#charge(reader, reservationOf(reader), Math.ceil(retainedBytes + outputBytes));
     // Engines write only after the socket has drained, so more written bytes mean that the client has read.
     const writtenBytes = pendingBytes === 0 ? 0 : socket.bytesWritten;

@@ -109,7 +109,9 @@ test("counts a call that was reset until its handler returns", async () => {
 
 test("aborts a call that is reset without an error code, although its request is unread", async () => {
   const aborted = withResolvers<void>();
-  const { listener } = await listen(({ signal }) => once(signal, "abort").then(() => (aborted.resolve(), ok(null))));
+  const { listener } = await listen(({ signal }) =>
+    once(signal, "abort").then(() => (aborted.resolve(), ok(null))),
+  );
   await using connection = await RawConnection.open(listener.url);
   await sendAll(connection, START + frame(HEADERS, END_HEADERS, 1, CALL) + frame(DATA, 0, 1, "x"));
   await sendAll(connection, "");
@@ -284,6 +286,20 @@ test("fails large responses as soon as a user has too many, and serves another u
   expect((await unary(session, "/read")).status).toBe("14");
   expect((await unary(session, "/write")).status).toBe(DROPPED);
   expect((await unary(session, "/write", message(1), { token: "other" })).status).toBe("0");
+});
+
+async function* oneLargeMessage() {
+  yield message(400_000);
+}
+
+test("counts a large message of a streaming response as soon as it is produced", async () => {
+  const { tracked, metrics } = budgeted(() => ok(oneLargeMessage()));
+  const session = (await listen(tracked)).dial();
+  for (let i = 0; i < 10; i++) expect((await unary(session, "/stream")).status).toBe("0");
+  for (let i = 0; i < 4; i++) await openStream(session);
+
+  expect(metrics.readerBytes).toBe(4 * 400_005);
+  expect((await unary(session, "/stream")).status).toBe(DROPPED);
 });
 
 test("disconnects a client whose socket still holds the output of a dropped stream", async () => {

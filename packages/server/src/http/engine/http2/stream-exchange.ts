@@ -33,7 +33,9 @@ export interface StreamOwner {
 export class StreamExchange implements Expiring {
   readonly input: StreamInput;
   bytesWritten = 0;
-  onClose: (() => void) | null = null;
+  onChange: (() => void) | null = null;
+  /** The size of the part of the body that is being written. All of it is alive until its last chunk is sent. */
+  #partBytes = 0;
   readonly #stream: ServerHttp2Stream;
   readonly #owner: StreamOwner;
   readonly #request: StreamRequest;
@@ -89,7 +91,7 @@ export class StreamExchange implements Expiring {
   }
 
   get writableLength(): number {
-    return this.#stream.writableLength;
+    return Math.max(this.#partBytes, this.#stream.writableLength);
   }
 
   get destroyed(): boolean {
@@ -180,6 +182,9 @@ export class StreamExchange implements Expiring {
   async #write(part: Uint8Array | string): Promise<void> {
     const bytes = typeof part === "string" ? Buffer.from(part) : part;
     const stream = this.#stream;
+    const isReported = this.isStreaming && bytes.length > FREE_RESPONSE_BYTES;
+    this.#partBytes = bytes.length;
+    if (isReported) this.onChange?.();
     for (let at = 0; at < bytes.length && !this.destroyed; at += OUTPUT_CHUNK_BYTES) {
       const chunk = bytes.subarray(at, at + OUTPUT_CHUNK_BYTES);
       this.bytesWritten += chunk.length;
@@ -188,6 +193,8 @@ export class StreamExchange implements Expiring {
         stream.write(chunk, () => resolve());
       });
     }
+    this.#partBytes = 0;
+    if (isReported) this.onChange?.();
   }
 
   #sendTrailers(): void {
@@ -227,8 +234,8 @@ export class StreamExchange implements Expiring {
     this.input.close();
     this.#owner.context.deadlines.clear(this);
     this.#onWritten?.();
-    this.onClose?.();
-    this.onClose = null; // it refers to the response, and a task queue may retain this object
+    this.onChange?.();
+    this.onChange = null; // it refers to the response, and a task queue may retain this object
   }
 
   #abort(reason: HttpBodyError): void {
