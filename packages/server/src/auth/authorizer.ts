@@ -11,7 +11,7 @@ import { whyNotCertificateUser } from "./certificate-user.ts";
 import { parseCredentials } from "./credentials.ts";
 import type { AuthFailureLog } from "./failure-log.ts";
 import type { Passwords } from "./passwords.ts";
-import { covers } from "./permissions.ts";
+import { coversPath } from "./permissions.ts";
 import { allows, GUEST_ROLE_NAME, ROOT_ROLE, ROOT_ROLE_NAME, type KeyAccess } from "./role.ts";
 import type { User } from "./user.ts";
 
@@ -219,12 +219,7 @@ export class Authorizer {
 
 /** Like `Authorizer.permits`, but does not log a denial. Use it to filter keys that the caller did not name. */
 export function isPermitted(identity: Identity, access: KeyAccess): boolean {
-  if (identity.isRoot) return true;
-  // The root already ends in a slash. A second one would match `//*`, which covers no key in v2.
-  const asDirectory = access.key === "/" ? "/" : `${access.key}/`;
-  for (const pattern of access.isWrite ? identity.write : identity.read)
-    if (covers(pattern, access.key, access) || covers(pattern, asDirectory, access)) return true;
-  return false;
+  return identity.isRoot || coversPath(access.isWrite ? identity.write : identity.read, access);
 }
 
 function hasRootRole({ roles }: User): boolean {

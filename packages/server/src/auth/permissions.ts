@@ -53,6 +53,18 @@ export function covers(
   return !recursive && pattern !== "" && key === pattern;
 }
 
+/** Reports whether any pattern matches a clean key. `/dir/*` covers `/dir`, as it does in v2 for a key sent as `/dir/`. */
+export function coversPath(
+  patterns: readonly string[],
+  access: { readonly key: string; readonly recursive: boolean },
+): boolean {
+  // The root already ends in a slash. A second one would match `//*`, which covers no key in v2.
+  const asDirectory = access.key === "/" ? "/" : `${access.key}/`;
+  for (const pattern of patterns)
+    if (covers(pattern, access.key, access) || covers(pattern, asDirectory, access)) return true;
+  return false;
+}
+
 /**
  * Adds patterns.
  *
