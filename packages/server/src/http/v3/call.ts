@@ -46,8 +46,9 @@ export class V3Call extends KvCall {
     if (record !== undefined) record.isRecorded = true;
   }
 
-  /** Waits for a listing slot, which limits the large results that are in memory at a time. */
+  /** Waits for a listing slot, which limits the large results that are in memory at a time. Idempotent. */
   async takeSlot(): Promise<void> {
+    if (this.#slot !== null) return;
     const { request } = this;
     const { promise, resolve, reject } = withResolvers<void>();
     this.#slot = { caller: clientIdentity(request), granted: resolve, timedOut: () => this.onStalled?.() };

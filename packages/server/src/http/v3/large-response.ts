@@ -2,11 +2,10 @@
 
 import { stringBytes } from "@kv/store";
 import type { KeyValue } from "@kv/store/internal";
-import type { V3Service } from "../../api/v3-api.ts";
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
-import { nextIteration } from "../../scheduling/time-slicing.ts";
 import type { V3Call } from "./call.ts";
+import type { V3Deps } from "./method.ts";
 
 /** A `KeyValue` with its slot in a list and the unflattened string of its key. */
 const KEY_VALUE_BYTES = 120;
@@ -20,7 +19,7 @@ type Chunk = Uint8Array | string;
 /** A response body. Its values cost memory only once the store has replaced them, which a sample of them shows. */
 export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder {
   readonly #call: V3Call;
-  readonly #keys: V3Service["keys"];
+  readonly #deps: V3Deps;
   #held: {
     readonly chunks: Iterator<Chunk | null, void>;
     readonly fixedBytes: number;
@@ -29,14 +28,9 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
   } | null;
   #isStalled = false;
 
-  constructor(
-    call: V3Call,
-    chunks: Iterator<Chunk | null, void>,
-    kvs: readonly KeyValue[],
-    keys: V3Service["keys"],
-  ) {
+  constructor(call: V3Call, chunks: Iterator<Chunk | null, void>, kvs: readonly KeyValue[], deps: V3Deps) {
     this.#call = call;
-    this.#keys = keys;
+    this.#deps = deps;
     let [keyUnits, valueUnits] = [0, 0];
     for (const { key, value } of kvs)
       [keyUnits, valueUnits] = [keyUnits + key.length, valueUnits + value.length];
@@ -57,14 +51,15 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
     const { fixedBytes, sampleBytes, samples } = this.#held;
     let sizeBytes = fixedBytes;
     for (const { key, value, modRevision } of samples)
-      if (this.#keys.get(key)?.modRevision !== modRevision)
+      if (this.#deps.v3.keys.get(key)?.modRevision !== modRevision)
         sizeBytes += (sampleBytes * stringBytes(value)) / value.length;
     return sizeBytes;
   }
 
   async next(): Promise<IteratorResult<Chunk, undefined>> {
+    if (this.#held !== null) await this.#call.takeSlot();
     for (;;) {
-      await nextIteration();
+      await this.#deps.pacer.wait();
       if (this.#isStalled)
         throw new V3Error(GrpcStatus.DeadlineExceeded, "kv: the client did not read the response");
       this.#call.touch();

@@ -1,22 +1,19 @@
 // The types through which a service adds methods to etcd's v3 API. They do not depend on the transport.
 
 import type { KeyValue } from "@kv/store/internal";
-import type { LocalState } from "../../api/local-state.ts";
 import type { LeaseService } from "../../api/txn-api.ts";
 import type { V3Service } from "../../api/v3-api.ts";
 import type { Schema } from "../../entries/v3/schema.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
-import type { ListingSlots } from "../../streams/listing-slots.ts";
+import type { LocalReads } from "../../streams/read-body.ts";
 import type { KvDeps } from "../kv/route.ts";
 import type { ReaderBudget } from "../reader-budget.ts";
 import type { V3Call } from "./call.ts";
 
 /** Dependencies of the v3 methods. */
-export interface V3Deps extends KvDeps {
+export interface V3Deps extends KvDeps, LocalReads {
   readonly v3: V3Service;
   readonly leases: LeaseService;
-  readonly local: LocalState;
-  readonly slots: ListingSlots;
   readonly readers: Pick<ReaderBudget, "reserve" | "mayReserve">;
 }
 

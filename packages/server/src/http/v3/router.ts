@@ -72,11 +72,7 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
     const response = await method.handle(call, input);
     if (isLarge(method.response, response)) {
       const chunks = format.chunks(method.response, response);
-      return streamed(
-        new LargeResponse(call, chunks, method.keysIn?.(response) ?? [], deps.v3.keys),
-        call,
-        deps,
-      );
+      return streamed(new LargeResponse(call, chunks, method.keysIn?.(response) ?? [], deps), call, deps);
     }
     call.release();
     return format.respond(format.encode(method.response, response), () => null);
