@@ -39,7 +39,7 @@ import type { Console } from "./ui/console.ts";
 import { isAlwaysServed, redirectBrowser, uiHandler } from "./ui/ui.ts";
 import { clientVersionHandler } from "./version.ts";
 import { methodTable } from "./v3/methods.ts";
-import { isV3Request, v3Router } from "./v3/router.ts";
+import { isV3Request, v3Router, v3Unavailable } from "./v3/router.ts";
 import { whenReady } from "./when-ready.ts";
 
 /** Dependencies of the client handlers. */
@@ -218,7 +218,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
       ? reject(request, "unavailable", cause)
       : messageResponse(503, cause, [clusterIdHeader(server.clusterId), [REJECTION_HEADER, "unavailable"]]);
   const handleWhenReady = whenReady(readiness, handle, (request, cause) =>
-    count(request, notReady(request, cause)),
+    count(request, (isV3Request(request) ? v3Unavailable : notReady)(request, cause)),
   );
   return (request) =>
     readiness.isReady ||

@@ -121,6 +121,10 @@ test("reports a failed wait in the resource's error format", async () => {
   expect(await bodyOf(await send("POST", "/kv/txn"))).toContain(
     '"request rejected (unavailable): no leader yet"',
   );
+  expect(JSON.parse(await bodyOf(await send("POST", "/v3/kv/put")))).toMatchObject({
+    code: 14,
+    message: "no leader yet",
+  });
   expect(members.status).toBe(503);
   expect(await bodyOf(members)).toBe('{"message":"no leader yet"}');
   expect(headerOf(members, "X-Etcd-Cluster-Id")).toBe("cdf818194e3a8c32");

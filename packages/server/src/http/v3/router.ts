@@ -6,6 +6,7 @@ import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } 
 import { audit } from "../../auth/audit-record.ts";
 import { isLarge } from "../../entries/v3/schema.ts";
 import { WireError } from "../../entries/v3/wire.ts";
+import { REJECTION_HEADER } from "../../errors/rejection-header.ts";
 import { withRejection } from "../../errors/rejection.ts";
 import { etcdV3Error, GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
@@ -30,6 +31,13 @@ type Body = AsyncIterable<Uint8Array | string> & MemoryHolder;
 /** Reports whether a request is for the v3 API. */
 export function isV3Request(request: HttpRequest): boolean {
   return JSON_PREFIX.test(request.path) || isGrpcCall(request);
+}
+
+/** Returns the response to a call that arrived before the member was ready. Clients retry it on another member. */
+export function v3Unavailable(request: HttpRequest, cause: string): HttpResponse {
+  const format = JSON_PREFIX.test(request.path) ? UNARY_JSON_FORMAT : GRPC_FORMAT;
+  const response = format.fail(new V3Error(GrpcStatus.Unavailable, cause), 503);
+  return { ...response, headers: [...response.headers, [REJECTION_HEADER, "unavailable"]] };
 }
 
 /** Creates the handler for the requests that `isV3Request` accepts. `deps` is null on a server that is not a member. */
