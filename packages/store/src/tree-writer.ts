@@ -199,10 +199,18 @@ export class TreeWriter {
     return this.#hasRevisions() ? versionedExternOf(node, path, this.#now) : externOf(node, path, this.#now);
   }
 
-  /** Like `#shown`, for a node that has just been written. It first advances the revisions of a file. */
-  #written(node: StoreNode, path: string, previous: Partial<Revisions> | null, refresh: boolean): NodeExtern {
+  /**
+   * Like `#shown`, for a node that has just been written. It first advances the revisions of a file. A refresh keeps
+   * them unless it has detached a lease, which v3 clients see.
+   */
+  #written(
+    node: StoreNode,
+    path: string,
+    previous: (Partial<Revisions> & Pick<NodeExtern, "lease">) | null,
+    refresh: boolean,
+  ): NodeExtern {
     if (node.children === null && this.#hasRevisions()) {
-      if (refresh && previous !== null) keepRevisions(node, previous);
+      if (refresh && previous !== null && previous.lease === node.lease) keepRevisions(node, previous);
       else stampWrite(node, previous, this.#journal.nextRevision);
     }
     return this.#shown(node, path);

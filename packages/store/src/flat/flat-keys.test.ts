@@ -161,6 +161,19 @@ test("ends a lease with any number of keys as one revision, in key order", () =>
   expect(pathsOf(copy)).toEqual(["/l/"]);
 });
 
+test("counts a refresh that detaches a lease as a write, so that past reads still show the lease", () => {
+  const store = newStore();
+  store.leases.grantFlat(LEASE, 10, null, 0);
+  apply(store, put("/a", "v", { lease: LEASE }));
+
+  for (let i = 0; i < 2; i++) store.update("/1/a", { value: "", expiration: 2n ** 61n, refresh: true });
+
+  expect(changesSince(store, 1)).toMatchObject([
+    { kv: { value: "v", modRevision: 2, version: 2, lease: null }, prevKv: { lease: LEASE } },
+  ]);
+  expect(read(store, { key: "/a", rangeEnd: "", revision: 1 }).kvs).toMatchObject([{ lease: LEASE }]);
+});
+
 test("keeps the revisions of a leased key when a restore gives it a TTL", () => {
   const store = newStore();
   store.leases.grantFlat(LEASE, 9_000_000_000, null, 0);
