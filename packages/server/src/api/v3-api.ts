@@ -17,8 +17,10 @@ export interface V3Service {
   /**
    * Executes a transaction without writes on the local store, in slices. Await `Server.readBarrier` first for a
    * linearizable result.
+   *
+   * @param pause Awaited before each slice, unless the transaction reads one current key. Default: one iteration.
    */
-  read(txn: FlatTxn, context?: RequestContext): Promise<FlatTxnResponse>;
+  read(txn: FlatTxn, context?: RequestContext, pause?: () => Promise<void>): Promise<FlatTxnResponse>;
   /** Commits a transaction. `user` is compared with the owners of its leases, and null may use every lease. */
   commit(txn: FlatTxn, user: string | null, context?: RequestContext): Promise<FlatTxnResponse>;
   /** Creates a lease, with a random ID if the request has none. If `owner` is null, every caller may use it. */

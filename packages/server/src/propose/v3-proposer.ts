@@ -40,13 +40,15 @@ export class V3Proposer implements V3Service {
     this.keys = deps.store.flat;
   }
 
-  async read(txn: FlatTxn, context?: RequestContext): Promise<FlatTxnResponse> {
+  async read(txn: FlatTxn, context?: RequestContext, pause?: () => Promise<void>): Promise<FlatTxnResponse> {
     checkTxn(txn);
     await awaitFeatureLevel(this.#deps.server, 2, context);
-    if (txn.compare.length + txn.success.length > 1 || txn.success[0]?.requestRange === undefined)
-      await inSlices(this.#checkCost(txn), context);
+    const only = txn.compare.length + txn.success.length === 1 ? txn.success[0]?.requestRange : undefined;
+    // A read barrier releases many reads together.
+    if (only?.rangeEnd !== "" || only.revision > 0) await pause?.();
+    if (only === undefined) await inSlices(this.#checkCost(txn), context, pause);
     for (let attempt = 1; attempt <= READ_ATTEMPTS_MAX; attempt++) {
-      const result = await inSlices(this.#deps.store.flat.read(txn), context);
+      const result = await inSlices(this.#deps.store.flat.read(txn), context, pause);
       if (
         result !== "compacted" ||
         operationsOf(txn).some(({ requestRange }) => (requestRange?.revision ?? 0) > 0)
@@ -107,11 +109,15 @@ export class V3Proposer implements V3Service {
 }
 
 /** Like `runSliced`, but stops when the caller has gone. */
-async function inSlices<T>(slices: Generator<void, T, void>, context?: RequestContext): Promise<T> {
+async function inSlices<T>(
+  slices: Generator<void, T, void>,
+  context?: RequestContext,
+  pause: () => Promise<void> = nextIteration,
+): Promise<T> {
   for (;;) {
     const step = slices.next();
     if (step.done === true) return step.value;
-    await nextIteration();
+    await pause();
     if (context !== undefined && isCancelled(context)) throw cancelledError();
   }
 }

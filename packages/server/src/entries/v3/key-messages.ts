@@ -98,7 +98,7 @@ export const DELETE_RANGE_RESPONSE: Schema<DeleteRangeResponse> = message({
   prevKvs: [3, () => KEY_VALUE, REPEATED],
 });
 
-const COMPARE = message<Compare>({
+export const COMPARE: Schema<Compare> = message({
   result: [1, Object.keys(CompareResult)],
   target: [2, Object.keys(CompareTarget)],
   key: [3, "bytes"],

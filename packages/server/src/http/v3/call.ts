@@ -17,6 +17,8 @@ export class V3Call extends KvCall {
   readonly format: Format;
   /** Whether the call has reached a write, whose outcome a timeout leaves unknown. */
   isWrite = false;
+  /** Whether a write is retried after a leader change even if the client has gone. */
+  isDetached = false;
   /** Called if the client has stopped reading a response that holds a listing slot. */
   onStalled: (() => void) | null = null;
   readonly #deps: V3Deps;

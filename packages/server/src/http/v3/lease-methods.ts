@@ -29,7 +29,7 @@ const LEASE_RESPONSE = message<LeaseResponse>(LEASE_FIELDS);
 const ID_ONLY = message<WithId>({ id: [1, "lease", ID] });
 
 export function leaseMethods(deps: V3Deps): Method[] {
-  const { v3, leases } = deps;
+  const { leases } = deps;
   return [
     unary({
       name: "/etcdserverpb.Lease/LeaseGrant",
@@ -38,12 +38,7 @@ export function leaseMethods(deps: V3Deps): Method[] {
       request: message<WithId & { ttl: number }>({ ttl: [1, "int", TTL], id: [2, "lease", ID] }),
       response: LEASE_RESPONSE,
       async handle(call, { id, ttl }) {
-        call.beginWrite();
-        const { lease, revision } = await v3.grant(
-          { id, ttl, floor: 0 },
-          call.caller.identity.name,
-          call.request,
-        );
+        const { lease, revision } = await grantLease(call, { id, ttl }, deps);
         return { header: call.header(revision), id: lease.id, ttl: lease.ttl };
       },
     }),
@@ -114,6 +109,17 @@ export function leaseMethods(deps: V3Deps): Method[] {
       },
     }),
   ];
+}
+
+/** Grants a lease to the caller. */
+export function grantLease(
+  call: V3Call,
+  { id, ttl }: WithId & { ttl: number },
+  { v3 }: V3Deps,
+): ReturnType<V3Deps["v3"]["grant"]> {
+  call.caller.requireRoot();
+  call.beginWrite();
+  return v3.grant({ id, ttl, floor: 0 }, call.caller.identity.name, call.request);
 }
 
 /** A lease that does not exist has the TTL 0. */

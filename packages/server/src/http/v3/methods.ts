@@ -1,7 +1,9 @@
 // The method table of etcd's v3 API.
 
+import { electionMethods } from "./election-methods.ts";
 import { keyMethods } from "./key-methods.ts";
 import { leaseMethods } from "./lease-methods.ts";
+import { lockMethods } from "./lock-methods.ts";
 import type { Method, V3Deps } from "./method.ts";
 import { statusMethods } from "./status-methods.ts";
 import { unimplementedMethods } from "./unimplemented-methods.ts";
@@ -11,6 +13,8 @@ const SERVICES: readonly ((deps: V3Deps) => readonly Method[])[] = [
   // One service per line.
   keyMethods,
   leaseMethods,
+  lockMethods,
+  electionMethods,
   statusMethods,
   unimplementedMethods,
 ];

@@ -8,7 +8,7 @@ import type { V3Call } from "./call.ts";
 import type { V3Deps } from "./method.ts";
 
 /** A transaction whose reads may collect more keys than this needs a listing slot. */
-const UNSLOTTED_KEYS_MAX = 4_096;
+const UNSLOTTED_KEYS_MAX = 256;
 
 /** As in etcd, a transaction without writes is linearizable unless all its reads are serializable. */
 export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promise<FlatTxnResponse> {
@@ -19,11 +19,11 @@ export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promis
   if (isRanged && (await runSliced(resultKeys(txn, deps))) > UNSLOTTED_KEYS_MAX) await call.takeSlot();
   if (mayWrite(txn)) {
     call.beginWrite();
-    return deps.v3.commit(txn, leaseUserOf(call.caller.identity), call.request);
+    return deps.v3.commit(txn, leaseUserOf(call.caller.identity), call.isDetached ? undefined : call.request);
   }
   const isStale = operations.length > 0 && operations.every(({ requestRange }) => requestRange?.serializable);
   await call.prepareRead(isStale, (caller) => caller.requireRoot());
-  return deps.v3.read(txn, call.request);
+  return deps.v3.read(txn, call.request, () => deps.pacer.wait());
 }
 
 /** Returns the most keys that a transaction collects for its response. */

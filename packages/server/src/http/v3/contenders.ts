@@ -1,0 +1,184 @@
+// The queue behind a lock or an election. Each contender has the key NAME/LEASE, and the oldest key wins. etcd's client
+// libraries use the same keys, so their contenders and those of the Lock and Election services exclude each other.
+
+import {
+  CompareTarget,
+  pathOfKey,
+  SortOrder,
+  SortTarget,
+  type Compare,
+  type FlatTxn,
+  type FlatTxnResponse,
+  type KeyValue,
+  type RangeRequest,
+  type RequestOp,
+} from "@kv/store/internal";
+import { storePath } from "../../entries/v2/request.ts";
+import { COMPARE, PUT_REQUEST, RANGE_REQUEST } from "../../entries/v3/key-messages.ts";
+import { leaseNumberOf } from "../../entries/v3/schema.ts";
+import { assert } from "../../errors/assert.ts";
+import { etcdV3Error } from "../../errors/v3-error.ts";
+import { reasonOf } from "../../errors/fatal-errors.ts";
+import type { V3Call } from "./call.ts";
+import { untilChange, WAITER_BYTES } from "./key-waiter.ts";
+import { grantLease } from "./lease-methods.ts";
+import type { V3Deps } from "./method.ts";
+import { transact } from "./transact.ts";
+
+/** The TTL of the lease that a request without one gets, in seconds. */
+const DEFAULT_TTL = 60;
+
+/** One contender's key, as of its creation. */
+export interface Contender {
+  readonly key: string;
+  readonly rev: number;
+  readonly lease: string | null;
+}
+
+/** The contenders for one name, as one call sees them. */
+export class Contenders {
+  readonly #call: V3Call;
+  readonly #name: string;
+  readonly #deps: V3Deps;
+
+  constructor(call: V3Call, name: string, deps: V3Deps) {
+    this.#call = call;
+    this.#name = name;
+    this.#deps = deps;
+  }
+
+  /** The store path of the directory that holds the keys. */
+  get directory(): string {
+    return storePath(pathOfKey(`${this.#name}/x`)).slice(0, -"/x".length);
+  }
+
+  /**
+   * Joins the queue, or continues with the lease's key if that exists, and waits until the key is the oldest.
+   *
+   * @param value Replaces the value of an existing key, unless it is null.
+   * @returns The contender and the revisions at which it joined and won, or null if its key has been deleted.
+   */
+  async acquire(
+    leaseId: string | null,
+    value: string | null,
+  ): Promise<{ own: Contender; joinedAt: number; wonAt: number } | null> {
+    const [call, deps] = [this.#call, this.#deps];
+    const release = deps.readers.reserve(call.request, WAITER_BYTES + 4 * this.#name.length);
+    if (release === null) throw etcdV3Error("too-many-requests");
+    try {
+      const lease = leaseId ?? (await grantLease(call, { id: null, ttl: DEFAULT_TTL }, deps)).lease.id;
+      const key = `${this.#name}/${leaseNumberOf(lease).toString(16)}`;
+      // Reading the queue here checks that permission before the key exists.
+      const reads = [rangeOp({ key }), rangeOp(this.#firstOf(SortOrder.ASCEND))];
+      const txn = {
+        compare: [createdAt(key, 0)],
+        success: [putOp(key, value ?? "", lease), ...reads],
+        failure: reads,
+      };
+      const { header, responses } = await this.#transact(txn);
+      const kv = responses.at(-2)?.responseRange?.kvs[0];
+      assert(kv !== undefined, "a contender's key exists after it has joined");
+      const own = { key, rev: kv.createRevision, lease };
+      const isFirst = responses.at(-1)?.responseRange?.kvs[0]?.createRevision === own.rev;
+      const wonAt = await this.#keepingPlace(own, async () => {
+        if (value !== null && value !== kv.value && !(await this.proclaim(own, value)).succeeded) return null;
+        return isFirst ? header.revision : this.#waitForTurn(own);
+      });
+      return wonAt === null ? null : { own, joinedAt: header.revision, wonAt };
+    } finally {
+      release();
+    }
+  }
+
+  /** Sets a contender's value, unless its key has been deleted. */
+  proclaim({ key, rev, lease }: Contender, value: string): Promise<FlatTxnResponse> {
+    // Without a lease, the put would make the key permanent.
+    const put = putOp(key, value, lease, lease === null);
+    return this.#transact({ compare: [createdAt(key, rev)], success: [put], failure: [] });
+  }
+
+  /** Deletes a contender's key, unless another has replaced it. */
+  resign({ key, rev }: Contender): Promise<FlatTxnResponse> {
+    const success = [{ requestDeleteRange: { key, rangeEnd: "", prevKv: false } }];
+    return this.#transact({ compare: [createdAt(key, rev)], success, failure: [] });
+  }
+
+  /** Returns the oldest key, and the revision of the read. */
+  leader(serializable: boolean): Promise<{ kv: KeyValue | undefined; revision: number }> {
+    return this.read({ ...this.#firstOf(SortOrder.ASCEND), serializable });
+  }
+
+  async read(request: Partial<RangeRequest>): Promise<{ kv: KeyValue | undefined; revision: number }> {
+    const { header, responses } = await this.#transact({
+      compare: [],
+      success: [rangeOp(request)],
+      failure: [],
+    });
+    return { kv: responses[0]?.responseRange?.kvs[0], revision: header.revision };
+  }
+
+  /** Removes the key if `wait` fails, because it would otherwise win for a client that does not know. */
+  async #keepingPlace<T>(own: Contender, wait: () => Promise<T>): Promise<T> {
+    try {
+      return await wait();
+    } catch (error) {
+      this.#call.isDetached = true;
+      await this.resign(own).catch((cause: unknown) =>
+        this.#deps.logger.warn("cannot remove the key of a cancelled v3 lock or campaign", {
+          code: "v3-contender-left",
+          key: own.key.slice(0, 200),
+          reason: reasonOf(cause),
+        }),
+      );
+      throw error;
+    }
+  }
+
+  /** Each contender watches only the key before its own, so a release wakes one of them. */
+  async #waitForTurn(own: Contender): Promise<number | null> {
+    const [call, deps] = [this.#call, this.#deps];
+    const exists = (key: string, rev: number): boolean => deps.v3.keys.get(key)?.createRevision === rev;
+    while (exists(own.key, own.rev)) {
+      if (call.request.signal.aborted) throw etcdV3Error("stopped");
+      // This member has applied the contender's key, so it knows every older one.
+      const { kv } = await this.read({
+        ...this.#firstOf(SortOrder.DESCEND),
+        maxCreateRevision: own.rev - 1,
+        serializable: true,
+      });
+      if (kv === undefined) break;
+      const paths = [kv.key, own.key].map((key) => storePath(pathOfKey(key)));
+      if (exists(kv.key, kv.createRevision) && exists(own.key, own.rev))
+        await untilChange(call, paths, call.request.signal, deps);
+    }
+    const { kv, revision } = await this.read({ key: own.key });
+    return kv?.createRevision === own.rev ? revision : null;
+  }
+
+  /** A long queue needs a listing slot, which the call must not keep while it waits. */
+  #transact(txn: FlatTxn): Promise<FlatTxnResponse> {
+    return transact(this.#call, txn, this.#deps).finally(() => this.#call.release());
+  }
+
+  #firstOf(sortOrder: number): Partial<RangeRequest> {
+    return {
+      key: `${this.#name}/`,
+      rangeEnd: `${this.#name}0`,
+      sortOrder,
+      sortTarget: SortTarget.CREATE,
+      limit: 1,
+    };
+  }
+}
+
+function rangeOp(request: Partial<RangeRequest>): RequestOp {
+  return { requestRange: { ...RANGE_REQUEST.empty(), ...request } };
+}
+
+function putOp(key: string, value: string, lease: string | null, ignoreLease = false): RequestOp {
+  return { requestPut: { ...PUT_REQUEST.empty(), key, value, lease, ignoreLease } };
+}
+
+function createdAt(key: string, createRevision: number): Compare {
+  return { ...COMPARE.empty(), key, target: CompareTarget.CREATE, createRevision };
+}
