@@ -9,6 +9,8 @@ export const WATCHER_BYTES = 800;
 export interface MemoryHolder {
   /** The cost of staying open, even if the client keeps up. It decides whether the request is admitted. */
   readonly reservedBytes?: number;
+  /** The number of watches that the reservation is for. Default: 1. */
+  readonly watchCount?: number;
   /** Data that is alive because the client has not read it yet, such as queued events. */
   readonly retainedBytes?: number;
   /** Overwritten files that `retainedBytes` omits. The readers of one version share its cost. */

@@ -30,27 +30,49 @@ export interface Subscriber {
   rewind(): void;
 }
 
-/** The matching events of one filter. */
-export class Feed {
-  readonly filter: WatchFilter;
+/** Where the matching events of a feed are. */
+export class FeedPosition {
   readonly subscribers: Set<Subscriber> = new Set();
   /** No event after this index matches. */
   lastMatch: number;
-  readonly #store: LocalState["store"];
-  readonly #watchers = new Set<Watcher>();
   #quiet: QuietPeriod = { through: Number.POSITIVE_INFINITY };
 
-  constructor(store: LocalState["store"], filter: WatchFilter) {
-    this.#store = store;
-    this.filter = filter;
-    this.lastMatch = store.index;
-    for (const path of filter.paths) this.#watch(path);
+  constructor(index: number) {
+    this.lastMatch = index;
   }
 
   /** Returns the quiet period that follows `lastMatch`. Its end wakes all subscribers. */
   quietPeriod(): QuietPeriod {
     if (this.#quiet.through !== Number.POSITIVE_INFINITY) this.#quiet = { through: Number.POSITIVE_INFINITY };
     return this.#quiet;
+  }
+
+  /** Notes that events in a range of indexes may match. After a snapshot, the ranges may arrive out of order. */
+  matched(from: number, through: number): void {
+    const wasQuiet = this.#quiet.through === Number.POSITIVE_INFINITY;
+    this.#quiet.through = Math.min(this.#quiet.through, from - 1);
+    this.lastMatch = Math.max(this.lastMatch, through);
+    if (wasQuiet) for (const subscriber of this.subscribers) subscriber.wake();
+  }
+
+  /** Notes that the store has gone back to `index`. */
+  rewound(index: number): void {
+    this.lastMatch = index;
+    for (const subscriber of this.subscribers) subscriber.rewind();
+  }
+}
+
+/** The matching events of one filter. */
+export class Feed extends FeedPosition {
+  readonly filter: WatchFilter;
+  readonly #store: LocalState["store"];
+  readonly #watchers = new Set<Watcher>();
+
+  constructor(store: LocalState["store"], filter: WatchFilter) {
+    super(store.index);
+    this.#store = store;
+    this.filter = filter;
+    for (const path of filter.paths) this.#watch(path);
   }
 
   matches(event: StoreEvent): boolean {
@@ -69,23 +91,13 @@ export class Feed {
     this.#watchers.add(watcher);
     watcher.onReady = (): void => {
       for (let event = watcher.take(); event !== null; event = watcher.take())
-        if (this.filter.accepts?.(event) !== false) this.#matched(event.groupFrom, event.groupThrough);
+        if (this.filter.accepts?.(event) !== false) this.matched(event.groupFrom, event.groupThrough);
       if (!watcher.ended) return;
       // A snapshot has replaced the store, and any event since the previous state may have matched.
       this.#watchers.delete(watcher);
       this.#watch(path);
-      this.#matched(1, this.#store.index);
-      if (watcher.error?.errorCode !== ErrorCode.WatcherCleared) return;
-      this.lastMatch = this.#store.index;
-      for (const subscriber of this.subscribers) subscriber.rewind();
+      this.matched(1, this.#store.index);
+      if (watcher.error?.errorCode === ErrorCode.WatcherCleared) this.rewound(this.#store.index);
     };
-  }
-
-  /** After a snapshot, the watchers fire one after the other, so the indexes may arrive out of order. */
-  #matched(from: number, through: number): void {
-    const wasQuiet = this.#quiet.through === Number.POSITIVE_INFINITY;
-    this.#quiet.through = Math.min(this.#quiet.through, from - 1);
-    this.lastMatch = Math.max(this.lastMatch, through);
-    if (wasQuiet) for (const subscriber of this.subscribers) subscriber.wake();
   }
 }

@@ -2,7 +2,7 @@
 
 /** The state of the watch streams and listings of one handler. */
 export class StreamMetrics {
-  /** Open watch streams. */
+  /** Open streams of /kv/watch, and open v3 watches. */
   streams: number = 0;
   /** Times that a stream lost events, and sent a gap or a reset. */
   gaps: number = 0;

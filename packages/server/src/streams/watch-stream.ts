@@ -10,10 +10,12 @@ import type { Feed, QuietPeriod, Subscriber } from "./feed.ts";
 import { FRAME_END, WAITING, type CloseReason, type Frames } from "./frames.ts";
 import { InitialState } from "./initial-state.ts";
 import type { ListingSlots, SlotHolder } from "./listing-slots.ts";
-import type { LocalState } from "../api/local-state.ts";
+import type { LocalState, Outage } from "../api/local-state.ts";
 import type { StreamMetrics } from "./metrics.ts";
+import type { ScheduledStream, StreamScheduler } from "./stream-scheduler.ts";
 
-const PROGRESS_INTERVAL_MS = 5_000;
+/** How often a stream without events reports its position. */
+export const PROGRESS_INTERVAL_MS = 5_000;
 
 /** One chunk of a transfer, in the units of `BatchReader.work`. It takes up to a millisecond. */
 const TRANSFER_WORK = 16_384;
@@ -44,17 +46,14 @@ export interface StreamContext {
   readonly metrics: StreamMetrics;
   readonly frames: Frames;
   readonly batches: BatchReader;
-  /** Calls the stream's `step` in a later event-loop iteration. */
-  schedule(stream: WatchStream): void;
-  /** Runs the scheduled steps in this iteration already, as far as its share of work allows. */
-  hurry(): void;
+  readonly scheduler: StreamScheduler;
   /** Unregisters a closed stream. */
   remove(stream: WatchStream, feed: Feed): void;
 }
 
 /** The body of a watch response. Calls of `next` must not overlap. */
 export class WatchStream
-  implements AsyncIterableIterator<Chunk, undefined>, Subscriber, SlotHolder, MemoryHolder
+  implements AsyncIterableIterator<Chunk, undefined>, Subscriber, ScheduledStream, SlotHolder, MemoryHolder
 {
   readonly #feed: Feed;
   readonly #options: StreamOptions;
@@ -123,7 +122,7 @@ export class WatchStream
       this.#resolve = resolve;
       if (!this.#hasWork()) return;
       this.wake();
-      this.#context.hurry();
+      this.#context.scheduler.hurry();
     });
   }
 
@@ -147,13 +146,17 @@ export class WatchStream
   wake(): void {
     if (this.#isScheduled || this.#resolve === null) return;
     this.#isScheduled = true;
-    this.#context.schedule(this);
+    this.#context.scheduler.schedule(this);
   }
 
   rewind(): void {
     if (this.#position === "known") this.#position = "unknown";
     this.#context.batches.reset();
     this.wake();
+  }
+
+  onOutage(outage: Outage): void {
+    this.close(outage);
   }
 
   granted(): void {

@@ -150,6 +150,19 @@ class GroupHistory {
   }
 }
 
+/** Returns the ranges in which an event may change keys. */
+export function boundsTouchedBy(event: StoreEvent): Bounds[] {
+  const { node, prevNode } = event;
+  const key = keyOfStorePath(node.key);
+  if (key === null) return [];
+  const own = { from: key, to: `${key}\0` };
+  if (!event.isDirectoryRemoval()) return (prevNode ?? node).dir || (event.refresh && !node.dir) ? [] : [own];
+  if (prevNode?.version === 0) return [];
+  const prefix = keyPrefixOf(node.key);
+  if (prefix !== "") return [own, { from: prefix, to: `${prefix.slice(0, -1)}0` }];
+  return [own, { from: "", to: "/" }, { from: "0", to: null }];
+}
+
 /** Returns the text with which all keys below a visible directory start. */
 export function keyPrefixOf(storePath: string): string {
   return storePath === RELATIVE_ROOT ? "" : (keyOfStorePath(`${storePath}/x`) ?? "").slice(0, -1);

@@ -37,6 +37,12 @@ const TIMESTAMPS_MIN = 2 * HISTORY_CAPACITY + 2;
 
 /** The changes that a store remembers, in index order. */
 export class ChangeLog {
+  /**
+   * Called during each write with its event, refreshes included, and with null after a snapshot has replaced the store.
+   *
+   * @internal
+   */
+  readonly listeners: Set<(event: StoreEvent | null) => void> = new Set();
   #recent: EventHistory;
   #older = new PackedEvents();
   #timestamps = new Timestamps();
@@ -197,6 +203,7 @@ export class ChangeLog {
     if (removed === null) this.#maybeAddValues(event);
     else this.#addDirectory(event, removed);
     this.trim();
+    if (this.listeners.size > 0) for (const listener of this.listeners) listener(event);
   }
 
   /**
@@ -240,6 +247,7 @@ export class ChangeLog {
     this.#recentPayloads.clear();
     this.#recentDirectoryBytes = 0;
     for (const event of recent.from(0)) this.#maybeAddValues(event);
+    for (const listener of this.listeners) listener(null);
   }
 
   /**

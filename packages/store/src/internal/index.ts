@@ -7,7 +7,7 @@
  */
 
 export type { FlatKeys } from "../flat/flat-keys.ts";
-export { keyPrefixOf, type KeyChange, type RevisionGroup } from "../flat/key-changes.ts";
+export { boundsTouchedBy, keyPrefixOf, type KeyChange, type RevisionGroup } from "../flat/key-changes.ts";
 export { homeOf, keyOfPath, keyOfStorePath, pathOfKey } from "../flat/key-mapping.ts";
 export { boundsOf, includes, type Bounds } from "../flat/key-walk.ts";
 export { visitedKeys } from "../flat/range-reader.ts";

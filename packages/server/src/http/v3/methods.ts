@@ -7,6 +7,7 @@ import { lockMethods } from "./lock-methods.ts";
 import type { Method, V3Deps } from "./method.ts";
 import { statusMethods } from "./status-methods.ts";
 import { unimplementedMethods } from "./unimplemented-methods.ts";
+import { watchMethods } from "./watch-methods.ts";
 
 /** Each entry creates the methods of one service. */
 const SERVICES: readonly ((deps: V3Deps) => readonly Method[])[] = [
@@ -15,6 +16,7 @@ const SERVICES: readonly ((deps: V3Deps) => readonly Method[])[] = [
   leaseMethods,
   lockMethods,
   electionMethods,
+  watchMethods,
   statusMethods,
   unimplementedMethods,
 ];

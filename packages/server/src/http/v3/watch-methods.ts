@@ -1,0 +1,47 @@
+// The Watch service. It authorizes the watches; the responses come from ../../streams/v3.
+
+import { ErrorCode, EtcdError } from "@kv/store";
+import { mayReadRange } from "../../auth/key-ranges.ts";
+import { WATCH_REQUEST, WATCH_RESPONSE } from "../../entries/v3/watch-messages.ts";
+import { StreamMetrics } from "../../streams/metrics.ts";
+import { GRPC_WATCH_CODEC, JSON_WATCH_CODEC } from "../../streams/v3/watch-codec.ts";
+import { WatchHub } from "../../streams/v3/watch-hub.ts";
+import type { Permissions } from "../../streams/v3/watch-session.ts";
+import type { V3Call } from "./call.ts";
+import { GRPC_FORMAT } from "./grpc-format.ts";
+import { streaming, type Method, type V3Deps } from "./method.ts";
+
+const DENIED = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
+
+export function watchMethods({ local, v3, readers, shutdown, streamMetrics }: V3Deps): Method[] {
+  const hub = new WatchHub(local, v3.keys, streamMetrics ?? new StreamMetrics());
+  shutdown?.addEventListener("abort", () => hub.stop(), { once: true });
+  return [
+    streaming({
+      name: "/etcdserverpb.Watch/Watch",
+      paths: ["/watch"],
+      access: "caller",
+      request: WATCH_REQUEST,
+      response: WATCH_RESPONSE,
+      open: (call, requests) =>
+        hub.open({
+          requests,
+          codec: call.format === GRPC_FORMAT ? GRPC_WATCH_CODEC : JSON_WATCH_CODEC,
+          requiresLeader: call.requiresLeader,
+          header: (revision) => call.header(revision),
+          authorize: () => permissionsOf(call),
+          mayReserve: (sizeBytes) => readers.mayReserve(call.request, sizeBytes),
+        }),
+    }),
+  ];
+}
+
+async function permissionsOf(call: V3Call): Promise<Permissions> {
+  try {
+    const { identity } = await call.authenticate();
+    return (range) => (mayReadRange(identity, range) ? null : DENIED);
+  } catch (error) {
+    if (error instanceof EtcdError && error.errorCode === ErrorCode.Unauthorized) return () => DENIED;
+    throw error;
+  }
+}

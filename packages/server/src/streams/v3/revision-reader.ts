@@ -1,0 +1,141 @@
+// Reads the changes of a key range from the change log, and encodes them. Within a round, all watches share the changes
+// of a revision and their bytes. Hot path.
+
+import { compareText, type ChangeLog } from "@kv/store";
+import { includes, pathOfKey, type Bounds, type KeyChange, type RevisionGroup } from "@kv/store/internal";
+import type { V3Service } from "../../api/v3-api.ts";
+import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
+import { BLOCK_EVENTS, SkipIndex } from "../skip-index.ts";
+import type { WatchCodec } from "./watch-codec.ts";
+
+const ALL_KEYS: Bounds = { from: "", to: null };
+
+/** Work in the units of `BatchReader.work`. An item is a change, a request or a response. */
+export const ITEM_WORK = 128;
+const SCAN_WORK = 4;
+const INDEX_WORK = 16;
+
+/** A batch ends with the revision that reaches this work or this size. */
+const BATCH_WORK = 32_768;
+const BATCH_UNITS = 65_536;
+
+/** A revision with more changes, or with a larger size, is not cached. Each watch reads it in slices. */
+const SHARED_CHANGES_MAX = 256;
+const SHARED_UNITS_MAX = 4 * 1024 * 1024;
+
+/** A change without its key and values. */
+const CHANGE_UNITS = 160;
+
+/** The caches are cleared at this size. */
+const CACHE_MAX_UNITS = 16 * 1024 * 1024;
+
+/** The changes of a range, through the revision `through`. */
+export interface Batch {
+  readonly through: number;
+  readonly changes: readonly KeyChange[];
+  /** If set, the batch is this one revision, which is large or has lost a change, and `changes` is empty. */
+  readonly group: RevisionGroup | null;
+}
+
+/** Builds batches for the watches of one hub. */
+export class RevisionReader {
+  work: number = 0;
+  readonly #keys: Pick<V3Service["keys"], "groupsFrom">;
+  readonly #skipIndex: SkipIndex;
+  /** The first revision from each index on, with the changes of all keys. */
+  readonly #revisions = new Map<number, Batch>();
+  /** For each codec, the events without and with previous values. */
+  readonly #events = new Map<WatchCodec, readonly [Map<KeyChange, Uint8Array>, Map<KeyChange, Uint8Array>]>();
+  #cachedUnits = 0;
+
+  constructor(log: ChangeLog, keys: Pick<V3Service["keys"], "groupsFrom">) {
+    this.#keys = keys;
+    this.#skipIndex = new SkipIndex(log);
+  }
+
+  /** Returns a batch from the revision `from`, which must be in the log, through `last` at most. */
+  read(bounds: Bounds, from: number, last: number): Batch {
+    if (this.#cachedUnits > CACHE_MAX_UNITS) this.clear();
+    let [through, end] = [from - 1, last];
+    if (last - from >= BLOCK_EVENTS) {
+      this.work += INDEX_WORK * this.#skipIndex.extend(last) + ITEM_WORK;
+      const range = this.#skipIndex.nextRange([pathAround(bounds)], from);
+      [through, end] = [Math.min(range.from - 1, last), Math.min(range.through, last)];
+    }
+    const changes: KeyChange[] = [];
+    const workLimit = this.work + BATCH_WORK;
+    for (let units = 0; through < end && units < BATCH_UNITS && this.work < workLimit;) {
+      const next = this.#revisions.get(through + 1) ?? this.#load(through + 1);
+      if (next === null || next.through > last) return { through: last, changes, group: null };
+      if (next.group !== null) return changes.length === 0 ? next : { through, changes, group: null };
+      through = next.through;
+      this.work += SCAN_WORK * (1 + next.changes.length);
+      for (const change of next.changes) {
+        if (!includes(bounds, change.kv.key)) continue;
+        changes.push(change);
+        units += unitsOf(change);
+      }
+    }
+    return { through, changes, group: null };
+  }
+
+  /** Returns the bytes of an event. `isShared` is for the changes of a batch, which other watches get too. */
+  encode(change: KeyChange, codec: WatchCodec, hasPrevKv: boolean, isShared: boolean): Uint8Array {
+    if (!this.#events.has(codec)) this.#events.set(codec, [new Map(), new Map()]);
+    const cache = this.#events.get(codec)![hasPrevKv ? 1 : 0];
+    let bytes = cache.get(change);
+    if (bytes !== undefined) return bytes;
+    const prevKv = hasPrevKv ? (change.prevKv ?? undefined) : undefined;
+    bytes = codec.event({ type: Number(change.isDelete), kv: change.kv, prevKv });
+    this.work += ITEM_WORK + (bytes.length >> 3);
+    if (!isShared) return bytes;
+    cache.set(change, bytes);
+    this.#cachedUnits += bytes.length;
+    return bytes;
+  }
+
+  clear(): void {
+    this.#revisions.clear();
+    this.#events.clear();
+    this.#cachedUnits = 0;
+  }
+
+  /** Drops everything that was derived from the log, because its indexes may be reused. */
+  reset(): void {
+    this.clear();
+    this.#skipIndex.clear();
+  }
+
+  #load(index: number): Batch | null {
+    const [group] = this.#keys.groupsFrom(index);
+    if (group === undefined) return null;
+    const changes: KeyChange[] = [];
+    const items = group.changes(ALL_KEYS);
+    let [step, units] = [items.next(), CHANGE_UNITS];
+    for (; step.done !== true && step.value !== null; step = items.next())
+      if (changes.push(step.value) > SHARED_CHANGES_MAX || (units += unitsOf(step.value)) > SHARED_UNITS_MAX)
+        break;
+    const through = group.revision;
+    const batch = step.value === true ? { through, changes, group: null } : { through, changes: [], group };
+    this.#revisions.set(index, batch);
+    this.#cachedUnits += units;
+    this.work += ITEM_WORK * (1 + changes.length);
+    return batch;
+  }
+}
+
+function unitsOf({ kv, prevKv }: KeyChange): number {
+  return CHANGE_UNITS + kv.key.length + kv.value.length + (prevKv?.value.length ?? 0);
+}
+
+/** Returns the deepest store path at or below which all keys of a range are. */
+function pathAround({ from, to }: Bounds): string {
+  if (to === `${from}\0`) return KEYS_NAMESPACE + pathOfKey(from);
+  if (to === null) return KEYS_NAMESPACE;
+  let shared = 0;
+  while (shared < from.length && from[shared] === to[shared]) shared++;
+  // The keys that start with `a/` end before `a0`.
+  const isPrefix = from[shared] === "/" && compareText(to, `${from.slice(0, shared)}0`) <= 0;
+  const prefix = from.slice(0, isPrefix ? shared + 1 : from.slice(0, shared).lastIndexOf("/") + 1);
+  return prefix === "" ? KEYS_NAMESPACE : KEYS_NAMESPACE + pathOfKey(`${prefix}x`).slice(0, -2);
+}

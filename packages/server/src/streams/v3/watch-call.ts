@@ -1,0 +1,139 @@
+// The response body of one Watch call. It runs its session in scheduled steps, and only while the transport waits for a
+// chunk, so a client that does not read causes no work and no queue. Hot path.
+
+import type { Outage } from "../../api/local-state.ts";
+import { etcdV3Error } from "../../errors/v3-error.ts";
+import type { MemoryHolder } from "../../memory/memory-holder.ts";
+import type { ScheduledStream, StreamScheduler } from "../stream-scheduler.ts";
+import { WatchSession, type SessionContext, type WatchOptions } from "./watch-session.ts";
+
+/** A step ends at this work or output. */
+const STEP_WORK = 65_536;
+const CHUNK_BYTES = 65_536;
+
+type Next = IteratorResult<Uint8Array, undefined>;
+
+const END: Next = { done: true, value: undefined };
+
+/** What the calls of one hub share. */
+export interface CallContext extends SessionContext {
+  readonly scheduler: StreamScheduler;
+  /** Unregisters a call that has released its watches. */
+  remove(call: WatchCall): void;
+}
+
+/** Calls of `next` must not overlap. */
+export class WatchCall
+  implements AsyncIterableIterator<Uint8Array, undefined>, ScheduledStream, MemoryHolder
+{
+  readonly #context: CallContext;
+  readonly #requiresLeader: boolean;
+  readonly #session: WatchSession;
+  #outputs: ReturnType<WatchSession["run"]>;
+  /** What did not fit into the previous chunk. */
+  #rest: Uint8Array | null = null;
+  #pending: { resolve(next: Next): void; reject(error: unknown): void } | null = null;
+  #closed: { readonly error: unknown } | null = null;
+  #isScheduled = false;
+  #isRemoved = false;
+
+  constructor(options: WatchOptions, context: CallContext) {
+    this.#context = context;
+    this.#requiresLeader = options.requiresLeader;
+    this.#session = new WatchSession(options, context, {
+      wake: () => this.#wake(),
+      fail: (error) => this.#close(error),
+    });
+    this.#outputs = this.#session.run();
+  }
+
+  get watchCount(): number {
+    return this.#closed === null ? this.#session.watchCount : 0;
+  }
+
+  get reservedBytes(): number {
+    return this.#closed === null ? this.#session.reservedBytes : 0;
+  }
+
+  /** Streams that keep up share what they send, so it counts only while the client is not reading. */
+  get retainedBytes(): number {
+    return this.#closed === null && this.#pending === null ? this.#session.sendingBytes : 0;
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  next(): Promise<Next> {
+    if (this.#closed !== null)
+      return this.#closed.error === null ? Promise.resolve(END) : Promise.reject(this.#closed.error);
+    return new Promise((resolve, reject) => {
+      this.#pending = { resolve, reject };
+      if (!this.#session.hasWork && this.#rest === null) return;
+      this.#wake();
+      this.#context.scheduler.hurry();
+    });
+  }
+
+  return(): Promise<Next> {
+    this.#close(null);
+    return Promise.resolve(END);
+  }
+
+  /** Makes the call check its permissions before it reads another revision. */
+  reauthorize(): void {
+    this.#session.reauthorize();
+  }
+
+  onOutage(outage: Outage): void {
+    if (outage !== "no-leader") this.#close(etcdV3Error("stopped"));
+    else if (this.#requiresLeader) this.#close(etcdV3Error("no-leader"));
+  }
+
+  step(): number {
+    this.#isScheduled = false;
+    const { reader } = this.#context;
+    const workLimit = reader.work + STEP_WORK;
+    const parts: Uint8Array[] = [];
+    let sizeBytes = 0;
+    while (sizeBytes < CHUNK_BYTES && reader.work < workLimit) {
+      const output = this.#rest ?? this.#outputs.next().value;
+      this.#rest = null;
+      if (output === "idle") break;
+      if (output === undefined) return this.#remove();
+      if (output === null) continue;
+      const roomBytes = CHUNK_BYTES - sizeBytes;
+      if (output.length > roomBytes) this.#rest = output.subarray(roomBytes);
+      parts.push(output.length > roomBytes ? output.subarray(0, roomBytes) : output);
+      sizeBytes += Math.min(output.length, roomBytes);
+    }
+    if (sizeBytes > 0) {
+      this.#pending?.resolve({ done: false, value: parts.length === 1 ? parts[0]! : Buffer.concat(parts) });
+      this.#pending = null;
+    } else if (reader.work >= workLimit) this.#wake();
+    return sizeBytes;
+  }
+
+  #wake(): void {
+    if (this.#isScheduled || this.#isRemoved || (this.#pending === null && this.#closed === null)) return;
+    this.#isScheduled = true;
+    this.#context.scheduler.schedule(this);
+  }
+
+  /** Ends the call, with an error unless that is null. The following steps release the watches. */
+  #close(error: unknown): void {
+    if (this.#closed !== null) return;
+    this.#closed = { error };
+    this.#outputs = this.#session.release();
+    if (error === null) this.#pending?.resolve(END);
+    else this.#pending?.reject(error);
+    this.#pending = this.#rest = null;
+    this.#wake();
+  }
+
+  #remove(): number {
+    this.#isRemoved = true;
+    this.#context.remove(this);
+    return 0;
+  }
+}

@@ -1,0 +1,61 @@
+// Opens the streams of etcd's v3 Watch method, and passes the store's changes on to them. Hot path: `#onChange`.
+
+import type { StoreEvent } from "@kv/store";
+import type { LocalState } from "../../api/local-state.ts";
+import type { V3Service } from "../../api/v3-api.ts";
+import type { StreamMetrics } from "../metrics.ts";
+import { StreamScheduler } from "../stream-scheduler.ts";
+import { RangeFeeds } from "./range-feeds.ts";
+import { RevisionReader } from "./revision-reader.ts";
+import { WatchCall, type CallContext } from "./watch-call.ts";
+import type { WatchOptions } from "./watch-session.ts";
+
+/** The store directory of users, roles and the switch that enables auth. */
+const AUTH_PREFIX = "/2/";
+
+/** The v3 watches of one member. It does not depend on HTTP, so that the simulator can use it. */
+export class WatchHub {
+  readonly #context: CallContext;
+  readonly #calls = new Set<WatchCall>();
+  #seenIndex = 0;
+
+  constructor(local: LocalState, keys: Pick<V3Service["keys"], "groupsFrom">, metrics: StreamMetrics) {
+    const reader = new RevisionReader(local.store.changes, keys);
+    const scheduler = new StreamScheduler(local, reader);
+    const remove = (call: WatchCall): void => {
+      scheduler.delete(call);
+      this.#calls.delete(call);
+      if (this.#calls.size > 0) return;
+      local.store.changes.listeners.delete(this.#onChange);
+      reader.reset();
+    };
+    this.#context = { local, metrics, reader, scheduler, feeds: new RangeFeeds(), remove };
+  }
+
+  /** Opens a stream of encoded responses. The caller must iterate until it throws, or call `return`. */
+  open(options: WatchOptions): WatchCall {
+    const { local, scheduler } = this.#context;
+    const call = new WatchCall(options, this.#context);
+    this.#seenIndex = local.store.index;
+    local.store.changes.listeners.add(this.#onChange);
+    this.#calls.add(call);
+    scheduler.add(call);
+    return call;
+  }
+
+  /** Fails all open and future streams, so that their clients fail over. */
+  stop(): void {
+    this.#context.scheduler.stop();
+  }
+
+  readonly #onChange = (event: StoreEvent | null): void => {
+    const { local, feeds, reader } = this.#context;
+    if (event === null) {
+      reader.reset();
+      feeds.replaced(this.#seenIndex, local.store.index);
+    } else feeds.written(event);
+    this.#seenIndex = local.store.index;
+    if (event === null || event.node.key.startsWith(AUTH_PREFIX))
+      for (const call of this.#calls) call.reauthorize();
+  };
+}

@@ -1,0 +1,349 @@
+// The protocol of one Watch call: it handles the client's requests in order, and sends the events of its watches.
+// Responses follow etcd 3.5.16. Hot path.
+
+import { compareText } from "@kv/store";
+import type { KeyChange, KeyRange } from "@kv/store/internal";
+import type { LocalState } from "../../api/local-state.ts";
+import type { ResponseHeader } from "../../entries/v3/key-messages.ts";
+import { MESSAGE_MAX_BYTES } from "../../entries/v3/v3-limits.ts";
+import type { WatchCreateRequest, WatchRequest, WatchResponse } from "../../entries/v3/watch-messages.ts";
+import { assert } from "../../errors/assert.ts";
+import { WATCHER_BYTES } from "../../memory/memory-holder.ts";
+import type { StreamMetrics } from "../metrics.ts";
+import { PROGRESS_INTERVAL_MS } from "../watch-stream.ts";
+import type { RangeFeeds } from "./range-feeds.ts";
+import { ITEM_WORK, type RevisionReader } from "./revision-reader.ts";
+import { Watch } from "./watch.ts";
+import type { WatchCodec } from "./watch-codec.ts";
+
+/** The ID of a response that is for no watch, or for all. */
+const NO_WATCH = -1n;
+
+/** The work of a pause in `RevisionGroup.changes`, and of verifying credentials. */
+const PAUSE_WORK = 65_536;
+const AUTH_WORK = 1_024;
+
+/** The size limit of a protobuf message. */
+const RESPONSE_MAX_BYTES = 2 ** 31 - 1_024;
+
+const EMPTY_RANGE = "mvcc: watcher range is empty";
+const DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream";
+const BUDGET_FULL = "kv: the memory budget for watches is full: cancel unused watches, or use another member";
+const TOO_LARGE = "kv: the events of one revision are larger than 2 GiB: set fragment";
+
+/** Returns the reason why the caller may not watch a range, or null. */
+export type Permissions = (range: KeyRange) => string | null;
+
+/** The client's side of a call. */
+export interface WatchOptions {
+  /** The call continues after the last request, and fails if the iterator throws. */
+  readonly requests: AsyncIterable<readonly WatchRequest[]>;
+  readonly codec: WatchCodec;
+  /** Whether the call fails while the member has no leader. */
+  readonly requiresLeader: boolean;
+  header(revision: number): ResponseHeader;
+  /** Called at the start, and after users or roles may have changed. The call fails if it rejects. */
+  authorize(): Promise<Permissions>;
+  /** Whether the call may reserve the memory of another watch. */
+  mayReserve(sizeBytes: number): boolean;
+}
+
+/** What the sessions of one hub share. */
+export interface SessionContext {
+  readonly local: LocalState;
+  readonly metrics: StreamMetrics;
+  readonly feeds: RangeFeeds;
+  readonly reader: RevisionReader;
+}
+
+interface Owner {
+  wake(): void;
+  fail(error: unknown): void;
+}
+
+/** Yields bytes to send, null where it may pause, and "idle" to wait for `Owner.wake`. The store changes in between. */
+type Outputs = Generator<Uint8Array | null | "idle", void, void>;
+
+/** Yields encoded events and pauses. Returns false if the change log has lost an event. */
+type Events = Generator<Uint8Array | null, boolean, void>;
+
+export class WatchSession {
+  reservedBytes = 0;
+  /** The memory that the response in progress keeps alive. */
+  sendingBytes = 0;
+  /** False while `run` is idle. */
+  hasWork = true;
+  readonly #options: WatchOptions;
+  readonly #context: SessionContext;
+  readonly #owner: Owner;
+  readonly #input: AsyncIterator<readonly WatchRequest[]>;
+  readonly #watches = new Map<bigint, Watch>();
+  /** The watches that may have events to send, in the order of their turns. */
+  readonly #lagging = new Set<Watch>();
+  /** The rest of the latest batch, last request first. The next batch is read only after it. */
+  #requests: WatchRequest[] = [];
+  #isReading = false;
+  #nextId = 0n;
+  #isAuthorized = false;
+  #isNotifyDue = false;
+  #cancelTimer: (() => void) | null = null;
+
+  constructor(options: WatchOptions, context: SessionContext, owner: Owner) {
+    this.#options = options;
+    this.#context = context;
+    this.#owner = owner;
+    this.#input = options.requests[Symbol.asyncIterator]();
+  }
+
+  get watchCount(): number {
+    return this.#watches.size;
+  }
+
+  reauthorize(): void {
+    this.#isAuthorized = false;
+    this.#wake();
+  }
+
+  /** Never returns. Each turn reads only revisions that the store had when the permissions were current. */
+  *run(): Outputs {
+    let permissions = yield* this.#authorize();
+    for (; ; yield null) {
+      if (this.#requests.length === 0) this.#maybeRead();
+      if (!this.#isAuthorized) permissions = yield* this.#authorize();
+      else if (this.#isNotifyDue) yield* this.#notify();
+      else if (this.#requests.length > 0) yield* this.#handle(this.#requests.pop()!, permissions);
+      else if (this.#lagging.size === 0) yield this.#idle();
+      // Requests and watches alternate, so that neither starves the other.
+      if (this.#isAuthorized && this.#lagging.size > 0)
+        yield* this.#serve(this.#lagging.values().next().value!, this.#index);
+    }
+  }
+
+  /** Replaces `run` after the call has ended. */
+  *release(): Outputs {
+    this.#cancelTimer?.();
+    for (const watch of this.#watches.values()) {
+      this.#remove(watch);
+      yield null;
+    }
+  }
+
+  get #index(): number {
+    return this.#context.local.store.index;
+  }
+
+  #idle(): "idle" {
+    this.hasWork = false;
+    return "idle";
+  }
+
+  #wake(): void {
+    this.hasWork = true;
+    this.#owner.wake();
+  }
+
+  readonly #onWake = (watch: Watch): void => {
+    this.#lagging.add(watch);
+    this.#wake();
+  };
+
+  #maybeRead(): void {
+    if (this.#isReading) return;
+    this.#isReading = true;
+    const onBatch = (batch: IteratorResult<readonly WatchRequest[]>): void => {
+      if (batch.done === true) return;
+      this.#requests = batch.value.toReversed();
+      this.#isReading = false;
+      this.#wake();
+    };
+    this.#input.next().then(onBatch, (error: unknown) => this.#owner.fail(error));
+  }
+
+  /** Cancels the watches that the caller may no longer have. */
+  *#authorize(): Generator<Uint8Array | null | "idle", Permissions, void> {
+    const results: Permissions[] = [];
+    const onResult = (result: Permissions): void => {
+      results.push(result);
+      this.#wake();
+    };
+    this.#isAuthorized = true;
+    this.#context.reader.work += AUTH_WORK;
+    this.#options.authorize().then(onResult, (error: unknown) => this.#owner.fail(error));
+    while (results[0] === undefined) yield this.#idle();
+    const [permissions] = results;
+    for (const watch of this.#watches.values()) {
+      const cancelReason = permissions(watch.request);
+      this.#context.reader.work += ITEM_WORK;
+      yield cancelReason === null ? null : this.#cancel(watch, this.#index, { cancelReason });
+    }
+    return permissions;
+  }
+
+  *#handle(
+    { createRequest, cancelRequest, progressRequest }: WatchRequest,
+    permissions: Permissions,
+  ): Outputs {
+    this.#context.reader.work += ITEM_WORK;
+    const canceled = cancelRequest && this.#watches.get(cancelRequest.watchId);
+    if (createRequest) yield this.#create({ ...createRequest, key: createRequest.key || "\0" }, permissions);
+    else if (canceled) yield this.#cancel(canceled, this.#index, {});
+    else if (progressRequest) yield* this.#progress();
+  }
+
+  #create(request: WatchCreateRequest, permissions: Permissions): Uint8Array {
+    const { local, feeds, metrics, reader } = this.#context;
+    const { key, rangeEnd, watchId } = request;
+    const reject = (cancelReason: string): Uint8Array =>
+      this.#head(this.#index, { watchId: NO_WATCH, created: true, canceled: true, cancelReason });
+    const denial = permissions(request);
+    if (denial !== null) return reject(denial);
+    if (rangeEnd !== "" && rangeEnd !== "\0" && compareText(key, rangeEnd) >= 0) return reject(EMPTY_RANGE);
+    if (watchId !== 0n && this.#watches.has(watchId)) return reject(DUPLICATE_ID);
+    if (!this.#options.mayReserve(costOf(request))) return reject(BUDGET_FULL);
+    if (watchId === 0n) while (this.#watches.has(this.#nextId)) this.#nextId++;
+    const watch = new Watch(watchId || this.#nextId++, request, feeds, this.#index, this.#onWake);
+    this.#watches.set(watch.id, watch);
+    this.reservedBytes += costOf(request);
+    metrics.streams++;
+    reader.work += 4 * ITEM_WORK;
+    if (!watch.maybeRest(this.#index)) this.#lagging.add(watch);
+    if (request.progressNotify) this.#cancelTimer ??= local.clock.after(PROGRESS_INTERVAL_MS, this.#tick);
+    return this.#head(this.#index, { watchId: watch.id, created: true });
+  }
+
+  #cancel(watch: Watch, revision: number, fields: Partial<WatchResponse>): Uint8Array {
+    this.#remove(watch);
+    return this.#head(revision, { ...fields, watchId: watch.id, canceled: true });
+  }
+
+  /** As in etcd, the header of this response has no revision. */
+  #compact(watch: Watch, compactRevision: number): Uint8Array {
+    this.#context.metrics.gaps++;
+    return this.#cancel(watch, 0, { compactRevision });
+  }
+
+  #remove(watch: Watch): void {
+    const { feeds, metrics, reader } = this.#context;
+    feeds.unsubscribe(watch.feed, watch);
+    this.#watches.delete(watch.id);
+    this.#lagging.delete(watch);
+    this.reservedBytes -= costOf(watch.request);
+    metrics.streams--;
+    reader.work += 2 * ITEM_WORK;
+  }
+
+  /** Sends all events through the current revision and no later ones, and then that revision. */
+  *#progress(): Outputs {
+    const revision = this.#index;
+    for (const watch of Array.from(this.#lagging))
+      while (this.#lagging.has(watch) && (watch.cursor < revision || watch.isRewound)) {
+        yield* this.#serve(watch, revision);
+        yield null;
+      }
+    if (this.#watches.size > 0 && revision <= this.#index) yield this.#head(revision, { watchId: NO_WATCH });
+  }
+
+  readonly #tick = (): void => {
+    this.#cancelTimer = this.#context.local.clock.after(PROGRESS_INTERVAL_MS, this.#tick);
+    this.#isNotifyDue = true;
+    this.#wake();
+  };
+
+  /** Sends the periodic progress notifications. One before a watch's start would make a client resume too early. */
+  *#notify(): Outputs {
+    this.#isNotifyDue = false;
+    for (const watch of this.#watches.values()) {
+      const isDue = watch.request.progressNotify && watch.isIdle && !this.#lagging.has(watch);
+      watch.isIdle = true;
+      this.#context.reader.work += ITEM_WORK >> 4;
+      yield isDue && watch.cursor <= this.#index ? this.#head(this.#index, { watchId: watch.id }) : null;
+    }
+  }
+
+  /** Sends the next batch of a lagging watch, through the revision `last` at most. */
+  *#serve(watch: Watch, last: number): Outputs {
+    const { startIndex } = this.#context.local.store.changes;
+    this.#context.reader.work += ITEM_WORK;
+    if (watch.isRewound) yield this.#compact(watch, this.#index + 1);
+    else if (watch.maybeRest(this.#index) || watch.cursor >= last) yield null;
+    else if (watch.cursor + 1 < startIndex) yield this.#compact(watch, startIndex);
+    else yield* this.#sendBatch(watch, last);
+    if (this.#lagging.delete(watch) && !watch.maybeRest(this.#index)) this.#lagging.add(watch);
+  }
+
+  #sendBatch(watch: Watch, last: number): Outputs {
+    const { bounds, lastMatch } = watch.feed;
+    const { through, changes, group } = this.#context.reader.read(
+      bounds,
+      watch.cursor + 1,
+      Math.min(last, lastMatch),
+    );
+    // Some clients resume after the header's revision, so it is the current one only if no event is left.
+    const lastChange = changes.findLast((change) => watch.accepts(change));
+    const revision =
+      watch.isReplaying && through >= lastMatch ? last : (lastChange?.kv.modRevision ?? through);
+    watch.cursor = through;
+    watch.maybeRest(this.#index);
+    return this.#send(watch, revision, () =>
+      this.#events(watch, group?.changes(bounds) ?? changes.values(), group === null),
+    );
+  }
+
+  *#events(
+    watch: Watch,
+    changes: Iterator<KeyChange | null, boolean | undefined>,
+    isShared: boolean,
+  ): Events {
+    const { reader } = this.#context;
+    for (let step = changes.next(); ; step = changes.next()) {
+      if (step.done === true) return step.value !== false;
+      reader.work += step.value === null ? PAUSE_WORK : ITEM_WORK >> 3;
+      yield step.value !== null && watch.accepts(step.value)
+        ? reader.encode(step.value, this.#options.codec, watch.request.prevKv, isShared)
+        : null;
+    }
+  }
+
+  /** Sends one response, or its fragments. A first pass measures them, so a large one is never in memory. */
+  *#send(watch: Watch, revision: number, eventsOf: () => Events): Outputs {
+    const { separatorBytes, tail } = this.#options.codec;
+    const limitBytes = watch.request.fragment ? MESSAGE_MAX_BYTES - 64 : Number.POSITIVE_INFINITY;
+    const sizes: number[] = [];
+    let events = eventsOf();
+    let step = events.next();
+    for (; step.done !== true; yield null, step = events.next()) {
+      if (step.value === null) continue;
+      if (sizes.length === 0 || sizes.at(-1)! + step.value.length >= limitBytes) sizes.push(0);
+      sizes[sizes.length - 1]! += step.value.length;
+      this.sendingBytes += step.value.length;
+    }
+    if (!step.value) yield this.#compact(watch, watch.cursor + 1);
+    else if (sizes[0]! > RESPONSE_MAX_BYTES)
+      yield this.#cancel(watch, this.#index, { cancelReason: TOO_LARGE });
+    else {
+      events = eventsOf();
+      for (const [at, sizeBytes] of sizes.entries()) {
+        watch.isIdle = false;
+        yield this.#head(revision, { watchId: watch.id, fragment: at < sizes.length - 1 }, sizeBytes);
+        for (let leftBytes = sizeBytes; leftBytes > 0;) {
+          const { value } = events.next();
+          assert(typeof value !== "boolean", "both passes yield the same events");
+          yield leftBytes === sizeBytes ? (value?.subarray(separatorBytes) ?? null) : value;
+          leftBytes -= value?.length ?? 0;
+        }
+        yield tail;
+      }
+    }
+    this.sendingBytes = 0;
+  }
+
+  #head(revision: number, fields: Partial<WatchResponse>, eventBytes: number = 0): Uint8Array {
+    this.#context.reader.work += ITEM_WORK;
+    return this.#options.codec.head({ header: this.#options.header(revision), ...fields }, eventBytes);
+  }
+}
+
+/** The request and the feed may each have a copy of the range, at two bytes per character. */
+function costOf({ key, rangeEnd }: KeyRange): number {
+  return WATCHER_BYTES + 4 * (key.length + (rangeEnd || key).length);
+}
