@@ -23,10 +23,13 @@ export type GrpcStatus = (typeof GrpcStatus)[keyof typeof GrpcStatus];
 export class V3Error extends Error {
   override readonly name = "V3Error";
   readonly status: GrpcStatus;
+  /** Which of etcd's errors this is, or null for one of kv's own. */
+  readonly code: string | null;
 
-  constructor(status: GrpcStatus, message: string) {
+  constructor(status: GrpcStatus, message: string, code: string | null = null) {
     super(message);
     this.status = status;
+    this.code = code;
   }
 }
 
@@ -53,5 +56,9 @@ const ETCD_ERRORS = {
 /** Returns one of etcd's errors. */
 export function etcdV3Error(name: keyof typeof ETCD_ERRORS): V3Error {
   const [status, text] = ETCD_ERRORS[name];
-  return new V3Error(GrpcStatus[status], `etcdserver: ${text}`);
+  return new V3Error(GrpcStatus[status], `etcdserver: ${text}`, name);
+}
+
+export function isEtcdV3Error(error: unknown, name: keyof typeof ETCD_ERRORS): boolean {
+  return error instanceof V3Error && error.code === name;
 }

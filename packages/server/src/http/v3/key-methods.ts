@@ -13,7 +13,8 @@ import {
   TXN_RESPONSE,
 } from "../../entries/v3/key-messages.ts";
 import { message } from "../../entries/v3/schema.ts";
-import { etcdV3Error } from "../../errors/v3-error.ts";
+import { etcdV3Error, isEtcdV3Error } from "../../errors/v3-error.ts";
+import { leaseUserOf } from "../kv/leases.ts";
 import type { V3Call } from "./call.ts";
 import { unary, type Method, type V3Deps } from "./method.ts";
 import { transact } from "./transact.ts";
@@ -47,8 +48,16 @@ export function keyMethods(deps: V3Deps): Method[] {
       request: PUT_REQUEST,
       response: PUT_RESPONSE,
       async handle(call, requestPut) {
-        const { header, responsePut } = await execute(call, { requestPut });
-        return { ...responsePut, header };
+        try {
+          const { header, responsePut } = await execute(call, { requestPut });
+          return { ...responsePut, header };
+        } catch (error) {
+          // etcd reports a missing lease before a missing key here, but after it in a transaction.
+          const { lease } = requestPut;
+          if (lease === null || !isEtcdV3Error(error, "key-not-found")) throw error;
+          const hasLease = deps.leases.local.get(lease, leaseUserOf(call.caller.identity)) !== null;
+          throw hasLease ? error : etcdV3Error("lease-not-found");
+        }
       },
       keysIn: ({ prevKv }) => (prevKv === undefined ? [] : [prevKv]),
     }),
