@@ -8,6 +8,7 @@ import { FRAME_HEADER_BYTES, frameLength, FrameReader, WireError } from "../../e
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import { nextIteration } from "../../scheduling/time-slicing.ts";
 import { GRPC_TYPE, grpcFailure, statusFields } from "../engine/http2/grpc-status.ts";
+import { isGrpcCall } from "../engine/http2/stream-request.ts";
 import type { Format } from "./format.ts";
 
 const HEADERS: HttpHeaders = [["content-type", GRPC_TYPE]];
@@ -22,10 +23,11 @@ export const GRPC_FORMAT: Format = {
     try {
       body = await request.body(FRAME_HEADER_BYTES + MESSAGE_MAX_BYTES);
     } catch (error) {
-      throw error instanceof HttpBodyError && error.code === "too_large" ? tooLarge() : error;
+      const isTooLarge = error instanceof HttpBodyError && error.code === "too_large";
+      throw isTooLarge && isGrpcCall(request) ? tooLarge(request.output.input.declaredBytes) : error;
     }
     const frame = Buffer.from(body.buffer, body.byteOffset, body.length);
-    if (frameLength(frame) > FRAME_HEADER_BYTES + MESSAGE_MAX_BYTES) throw tooLarge();
+    checkFrameLength(frameLength(frame));
     if (frameLength(frame) !== frame.length) throw new WireError("expected exactly one message");
     return decodeMessage(schema, frame.subarray(FRAME_HEADER_BYTES), REQUEST_LIMITS);
   },
@@ -51,7 +53,7 @@ async function* batchesOf<T extends object>(
   const frames = new FrameReader();
   for await (const chunk of request.chunks) {
     const messages = frames.push(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length));
-    if (frames.wantedBytes > FRAME_HEADER_BYTES + MESSAGE_MAX_BYTES) throw tooLarge();
+    checkFrameLength(frames.wantedBytes);
     for (let at = 0; at < messages.length; at += BATCH_MESSAGES) {
       if (at > 0) await nextIteration();
       yield messages
@@ -61,9 +63,13 @@ async function* batchesOf<T extends object>(
   }
 }
 
-function tooLarge(): V3Error {
+function checkFrameLength(frameBytes: number): void {
+  if (frameBytes > FRAME_HEADER_BYTES + MESSAGE_MAX_BYTES) throw tooLarge(frameBytes - FRAME_HEADER_BYTES);
+}
+
+function tooLarge(sizeBytes: number): V3Error {
   return new V3Error(
     GrpcStatus.ResourceExhausted,
-    `grpc: received message larger than max (${MESSAGE_MAX_BYTES})`,
+    `grpc: received message larger than max (${sizeBytes} vs. ${MESSAGE_MAX_BYTES})`,
   );
 }

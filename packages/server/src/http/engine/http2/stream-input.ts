@@ -62,6 +62,11 @@ export class StreamInput implements Expiring {
     stream.once("end", () => this.#end());
   }
 
+  /** The length that the message of a unary call declares, once its prefix has been read. */
+  get declaredBytes(): number {
+    return this.#missingBytes;
+  }
+
   /**
    * Yields the input as it arrives. If `isUnary`, the client must not pause before the end, and the caller accounts
    * for the bytes that it has received.
@@ -76,8 +81,10 @@ export class StreamInput implements Expiring {
         const readBytes = this.#unreadBytes;
         this.#unreadBytes = 0;
         this.#stepBytes += chunk.length;
-        if (isUnary) this.#hold(this.#heldBytes - chunk.length);
-        else if (this.#endsMessage(chunk)) this.#hold(this.#prefixBytes === 0 ? 0 : readBytes);
+        if (isUnary) {
+          this.#readPrefix(chunk, 0);
+          this.#hold(this.#heldBytes - chunk.length);
+        } else if (this.#endsMessage(chunk)) this.#hold(this.#prefixBytes === 0 ? 0 : readBytes);
         yield chunk;
       } else if (this.#isEnded) {
         this.#deadlines.clear(this);
@@ -146,10 +153,8 @@ export class StreamInput implements Expiring {
   #endsMessage(chunk: Buffer): boolean {
     let hasEnded = false;
     for (let at = 0; at < chunk.length;) {
-      if (this.#prefixBytes < PREFIX_BYTES) {
-        if (this.#prefixBytes++ > 0) this.#missingBytes = this.#missingBytes * 256 + chunk.readUInt8(at);
-        at++;
-      } else {
+      if (this.#prefixBytes < PREFIX_BYTES) at = this.#readPrefix(chunk, at);
+      else {
         const count = Math.min(this.#missingBytes, chunk.length - at);
         this.#missingBytes -= count;
         at += count;
@@ -160,5 +165,13 @@ export class StreamInput implements Expiring {
     }
     if (hasEnded) this.#deadlines.clear(this);
     return hasEnded;
+  }
+
+  /** Reads what is missing of the current prefix, and returns the position after it. */
+  #readPrefix(chunk: Buffer, start: number): number {
+    let at = start;
+    for (; at < chunk.length && this.#prefixBytes < PREFIX_BYTES; at++)
+      if (this.#prefixBytes++ > 0) this.#missingBytes = this.#missingBytes * 256 + chunk.readUInt8(at);
+    return at;
   }
 }

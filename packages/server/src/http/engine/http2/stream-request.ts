@@ -83,6 +83,6 @@ export class StreamRequest implements HttpRequest {
 }
 
 /** Reports whether a request came over HTTP/2, which carries only gRPC. */
-export function isGrpcCall(request: HttpRequest): boolean {
+export function isGrpcCall(request: HttpRequest): request is StreamRequest {
   return request instanceof StreamRequest;
 }

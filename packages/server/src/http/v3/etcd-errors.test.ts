@@ -1,0 +1,41 @@
+// Errors in which the differential test has found a difference from etcd 3.5.
+
+import { expect, onTestFinished, test } from "vitest";
+import { clientHandler } from "../client-handler.ts";
+import { listen, message, unary } from "../engine/http2/grpc-listener.test.support.ts";
+import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
+import { silentLogger } from "../testing/silent-logger.ts";
+import { startedServer } from "../testing/started-server.ts";
+
+async function newHandler() {
+  const server = await startedServer(2);
+  onTestFinished(() => server.close());
+  return clientHandler(server, { logger: silentLogger });
+}
+
+test("reports a missing lease before a missing key in Put, but after it in Txn", async () => {
+  const handler = await newHandler();
+  const errorOf = async (path: string, body: object) =>
+    JSON.parse(await bodyOf(await handler(fakeRequest("POST", path, { body: JSON.stringify(body) }))))
+      .message;
+  const put = { key: "YQ==", lease: 7, ignore_value: true };
+
+  expect(await errorOf("/v3/kv/put", put)).toBe("etcdserver: requested lease not found");
+  expect(await errorOf("/v3/kv/txn", { success: [{ request_put: put }] })).toBe("etcdserver: key not found");
+  await errorOf("/v3/lease/grant", { ID: 7, TTL: 600 });
+  expect(await errorOf("/v3/kv/put", put)).toBe("etcdserver: key not found");
+});
+
+test.each(["KV/Put", "Lease/LeaseKeepAlive"])(
+  "reports the size of an oversized message to %s",
+  async (method) => {
+    const { dial } = await listen(await newHandler());
+
+    const { status, fields } = await unary(dial(), `/etcdserverpb.${method}`, message(2_200_000));
+
+    expect(status).toBe("8");
+    expect(decodeURIComponent(String(fields["grpc-message"]))).toBe(
+      "grpc: received message larger than max (2200000 vs. 2097152)",
+    );
+  },
+);
