@@ -100,9 +100,12 @@ test("shows an observer every value of each leader, and rejects the values of a 
   await until("job/2");
   for (const value of ["a2", "a3"]) await post("/election/proclaim", { leader, value: base64(value) });
   expect([await next(), await next()]).toEqual(["a2", "a3"]);
-  await post("/election/resign", { leader });
+  const { header } = await post("/election/resign", { leader });
 
-  expect(await next()).toBe("b1");
+  expect(JSON.parse((await lines.next()).value).result).toMatchObject({
+    header,
+    kv: { value: base64("b1") },
+  });
   expect(await second).toMatchObject({ leader: { name: NAME, key: base64("job/2"), lease: "2" } });
   expect(await post("/election/proclaim", { leader })).toMatchObject({ message: "election: not leader" });
 });

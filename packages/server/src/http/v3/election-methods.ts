@@ -130,9 +130,10 @@ async function* observe(
   for (let isFirst = true; !signal.aborted; isFirst = false) {
     const { kv, revision } = await contenders.leader(!isFirst);
     if (kv !== undefined && (kv.key !== sent?.key || kv.modRevision !== sent.modRevision)) {
+      const isNewLeader = kv.createRevision !== sent?.createRevision;
       for (const value of await valuesAfter(sent, kv, contenders))
         yield call.format.encode(LEADER_RESPONSE, {
-          header: call.header(isFirst ? revision : value.modRevision),
+          header: call.header(isNewLeader ? revision : value.modRevision),
           kv: value,
         });
       sent = kv;
