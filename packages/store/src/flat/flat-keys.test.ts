@@ -15,6 +15,7 @@ import {
   run,
   txn,
 } from "./flat.test.support.ts";
+import { boundsTouchedBy } from "./key-changes.ts";
 import { SortOrder, SortTarget } from "./requests.ts";
 
 const LEASE = "0000000000000001";
@@ -166,8 +167,9 @@ test("counts a refresh that detaches a lease as a write, so that past reads stil
   store.leases.grantFlat(LEASE, 10, null, 0);
   apply(store, put("/a", "v", { lease: LEASE }));
 
-  for (let i = 0; i < 2; i++) store.update("/1/a", { value: "", expiration: 2n ** 61n, refresh: true });
+  const events = [1, 2].map(() => store.update("/1/a", { value: "", expiration: 2n ** 61n, refresh: true }));
 
+  expect(events.map((event) => boundsTouchedBy(event).length)).toEqual([1, 0]);
   expect(changesSince(store, 1)).toMatchObject([
     { kv: { value: "v", modRevision: 2, version: 2, lease: null }, prevKv: { lease: LEASE } },
   ]);

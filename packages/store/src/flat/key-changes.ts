@@ -156,7 +156,8 @@ export function boundsTouchedBy(event: StoreEvent): Bounds[] {
   const key = keyOfStorePath(node.key);
   if (key === null) return [];
   const own = { from: key, to: `${key}\0` };
-  if (!event.isDirectoryRemoval()) return (prevNode ?? node).dir || (event.refresh && !node.dir) ? [] : [own];
+  const keepsRevision = event.refresh && !node.dir && node.modRevision !== event.groupThrough;
+  if (!event.isDirectoryRemoval()) return (prevNode ?? node).dir || keepsRevision ? [] : [own];
   if (prevNode?.version === 0) return [];
   const prefix = keyPrefixOf(node.key);
   if (prefix !== "") return [own, { from: prefix, to: `${prefix.slice(0, -1)}0` }];
