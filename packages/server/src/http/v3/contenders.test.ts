@@ -121,3 +121,12 @@ test("replaces the value when a lease campaigns again, and keeps its place", asy
     kv: { value: base64("b"), lease: "1" },
   });
 });
+
+test.each([
+  ["/lock/lock", { name: NAME, lease: 404 }, "etcdserver: requested lease not found"],
+  ["/lock/unlock", {}, "etcdserver: key is not provided"],
+])("reports an invalid request to %s as UNKNOWN, as etcd does", async (path, request, message) => {
+  const { post } = await member();
+
+  expect(await post(path, request)).toMatchObject({ code: 2, message });
+});

@@ -17,7 +17,7 @@ import { storePath } from "../../entries/v2/request.ts";
 import { COMPARE, PUT_REQUEST, RANGE_REQUEST } from "../../entries/v3/key-messages.ts";
 import { leaseNumberOf } from "../../entries/v3/schema.ts";
 import { assert } from "../../errors/assert.ts";
-import { etcdV3Error } from "../../errors/v3-error.ts";
+import { etcdV3Error, GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import { reasonOf } from "../../errors/fatal-errors.ts";
 import type { V3Call } from "./call.ts";
 import { untilChange, WAITER_BYTES } from "./key-waiter.ts";
@@ -157,7 +157,9 @@ export class Contenders {
 
   /** A long queue needs a listing slot, which the call must not keep while it waits. */
   #transact(txn: FlatTxn): Promise<FlatTxnResponse> {
-    return transact(this.#call, txn, this.#deps).finally(() => this.#call.release());
+    return transact(this.#call, txn, this.#deps)
+      .catch(rethrowAsUnknown)
+      .finally(() => this.#call.release());
   }
 
   #firstOf(sortOrder: number): Partial<RangeRequest> {
@@ -169,6 +171,14 @@ export class Contenders {
       limit: 1,
     };
   }
+}
+
+/** etcd's Lock and Election services report an invalid request or a missing lease with its text, but as UNKNOWN. */
+export function rethrowAsUnknown(error: unknown): never {
+  const isInvalid =
+    error instanceof V3Error &&
+    (error.status === GrpcStatus.InvalidArgument || error.status === GrpcStatus.NotFound);
+  throw isInvalid ? new V3Error(GrpcStatus.Unknown, error.message) : error;
 }
 
 function rangeOp(request: Partial<RangeRequest>): RequestOp {

@@ -3,7 +3,7 @@
 import { HEADER, HEADER_ONLY, type WithHeader } from "../../entries/v3/key-messages.ts";
 import { message } from "../../entries/v3/schema.ts";
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
-import { Contenders } from "./contenders.ts";
+import { Contenders, rethrowAsUnknown } from "./contenders.ts";
 import { unary, type Method, type V3Deps } from "./method.ts";
 import { transact } from "./transact.ts";
 
@@ -29,7 +29,8 @@ export function lockMethods(deps: V3Deps): Method[] {
       response: HEADER_ONLY,
       async handle(call, { key }) {
         const success = [{ requestDeleteRange: { key, rangeEnd: "", prevKv: false } }];
-        const { header } = await transact(call, { compare: [], success, failure: [] }, deps);
+        const txn = { compare: [], success, failure: [] };
+        const { header } = await transact(call, txn, deps).catch(rethrowAsUnknown);
         return { header: call.header(header.revision) };
       },
     }),
