@@ -28,6 +28,8 @@ import type { Journal } from "./journal.ts";
 /** `set` and `create` treat expirations before this time (2000-01-01T00:00:00Z) as no TTL. */
 const EARLIEST_EXPIRATION = 946_684_800_000_000_000n;
 
+type Replaced = Revisions & { readonly isMove: boolean };
+
 /** Implements the write methods of `Store`, which documents them. */
 export class TreeWriter {
   readonly #rules: Rules;
@@ -109,7 +111,7 @@ export class TreeWriter {
       const node = this.#rules.tree.look(path);
       return node === null ? null : externOf(node, path, this.#now);
     });
-    const plan = planTransaction(this.#rules, txn);
+    const plan = planTransaction(this.#rules, txn, this.#hasRevisions());
     if (!Array.isArray(plan)) return { index: this.#rules.index, reads, writes: [], failure: plan };
     const steps = plan.filter(({ modifiedIndex }) => modifiedIndex !== null);
     const replaced = this.#replacedKeys(steps);
@@ -152,19 +154,21 @@ export class TreeWriter {
 
   /**
    * Returns the revisions of each key that a transaction writes again after deleting it with its directory. The write
-   * continues them, so a v3 client sees a rollback as an update.
+   * continues them, so a v3 client sees a rollback as an update. If only the path changes, it sees nothing.
    */
-  #replacedKeys(steps: readonly Step[]): Map<Step, Revisions> | null {
+  #replacedKeys(steps: readonly Step[]): Map<Step, Replaced> | null {
     if (!this.#hasRevisions() || !steps.some(({ write }) => write.op === "delete")) return null;
-    const replaced = new Map<Step, Revisions>();
+    const replaced = new Map<Step, Replaced>();
     for (const step of steps) {
       const file = step.write.op === "set" ? fileOf(this.#rules, keyOfStorePath(step.path) ?? "") : null;
-      if (file !== null) replaced.set(step, revisionsOf(file));
+      if (file === null) continue;
+      const isSame = file.value === step.write.value && (file.lease ?? null) === step.write.lease;
+      replaced.set(step, { ...revisionsOf(file), isMove: isSame && pathOf(file) !== step.path });
     }
     return replaced;
   }
 
-  #applyStep({ path, node: old, write }: Step, time: UnixNanos, replaced: Revisions | null): void {
+  #applyStep({ path, node: old, write }: Step, time: UnixNanos, replaced: Replaced | null): void {
     const { op, value, ttl, lease } = write;
     const { tree, stats } = this.#rules;
     if (op === "delete") {
@@ -180,7 +184,7 @@ export class TreeWriter {
     const node = old ?? tree.add(tree.locate(path, index), path, { dir: false, value, expiration }, index);
     if (lease !== null) tree.leases.attach(node, lease);
     stats[op === "set" ? "setsSuccess" : "createSuccess"]++;
-    const shown = this.#written(node, path, prevNode ?? replaced, false);
+    const shown = this.#written(node, path, prevNode ?? replaced, replaced?.isMove === true);
     this.#journal.record(op === "set" ? "set" : "create", shown, prevNode, false);
   }
 

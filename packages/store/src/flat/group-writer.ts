@@ -14,6 +14,7 @@ import type { Tree } from "../tree.ts";
 import { KEYS_ROOT, pathOfKey, VALUE_NAME } from "./key-mapping.ts";
 import type { PutRequest } from "./requests.ts";
 import { keepRevisions, revisionsOf, stampWrite } from "./revisions.ts";
+import { childCountOf } from "./slots.ts";
 
 /** An event that has not been recorded yet. */
 interface Pending {
@@ -110,7 +111,7 @@ export class GroupWriter {
       let depth = -1;
       for (
         let at = node.parent;
-        at?.parent && at.children?.size === (emptiedChildren.get(at) ?? 0);
+        at?.parent && childCountOf(at) === (emptiedChildren.get(at) ?? 0);
         at = at.parent
       ) {
         depth = depth < 0 ? depthOf(at) : depth - 1;

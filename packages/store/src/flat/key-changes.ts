@@ -127,7 +127,7 @@ class GroupHistory {
     if (events.length === 1) return;
     this.#before = new Map();
     for (const { action, node, prevNode } of events)
-      if (action === "set" && prevNode === null && !node.dir && (node.version ?? 0) > 1)
+      if (action === "set" && prevNode === null && !node.dir && (node.createRevision ?? revision) < revision)
         (this.#rewritten ??= new Set()).add(keyOfStorePath(node.key));
   }
 
@@ -186,6 +186,6 @@ function keyValueOfExtern(key: string, node: NodeExtern): KeyValue {
 }
 
 /** Reports whether the next event of a group completes a move. Any other `create` in a group has an in-order name. */
-function isMove(next: StoreEvent | undefined): boolean {
+export function isMove(next: StoreEvent | undefined): boolean {
   return next?.action === "create" && next.node.key.endsWith(`/${VALUE_NAME}`);
 }

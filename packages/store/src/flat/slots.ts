@@ -39,6 +39,20 @@ export function valueFileOf(node: StoreNode | null): StoreNode | null {
   return at;
 }
 
+/** Returns the number of a directory's children. kvctl's version key describes the others, so it does not count. */
+export function childCountOf({ children }: StoreNode): number {
+  if (children === null) return 0;
+  const hasVersionKey = children.size <= 2 && children.get("_apply")?.children === null;
+  return children.size - Number(hasVersionKey);
+}
+
+/** Like `valueFileOf`, but returns a directory that holds anything else as it is. */
+export function soleFileOf(node: StoreNode | null): StoreNode | null {
+  let at = node;
+  while (at?.children && childCountOf(at) === 1) at = at.children.get(VALUE_NAME) ?? null;
+  return at?.children === null ? at : node;
+}
+
 /** Returns the number of keys below a node, without its own. */
 export function keysBelow(node: StoreNode | undefined): number {
   if (!node?.children) return 0;

@@ -7,8 +7,14 @@
  */
 
 export type { FlatKeys } from "../flat/flat-keys.ts";
-export { boundsTouchedBy, keyPrefixOf, type KeyChange, type RevisionGroup } from "../flat/key-changes.ts";
-export { homeOf, keyOfPath, keyOfStorePath, pathOfKey } from "../flat/key-mapping.ts";
+export {
+  boundsTouchedBy,
+  isMove,
+  keyPrefixOf,
+  type KeyChange,
+  type RevisionGroup,
+} from "../flat/key-changes.ts";
+export { homeOf, keyOfPath, keyOfStorePath, pathOfKey, VALUE_NAME } from "../flat/key-mapping.ts";
 export { boundsOf, includes, type Bounds } from "../flat/key-walk.ts";
 export { visitedKeys } from "../flat/range-reader.ts";
 export * from "../flat/requests.ts";

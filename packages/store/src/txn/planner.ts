@@ -4,6 +4,7 @@
 // recursive delete at or above its path. It meets an empty subtree, where it cannot fail. Hot path.
 
 import { ErrorCode, EtcdError } from "../errors.ts";
+import { soleFileOf } from "../flat/slots.ts";
 import type { NodeView, StoreNode } from "../node.ts";
 import { canonicalPath, inOrderName, isBelow } from "../path.ts";
 import type { Rules } from "../preconditions.ts";
@@ -23,10 +24,16 @@ export interface Step {
 }
 
 /** Returns one step per write, with in-order names resolved, or the first failure. */
-export function planTransaction(rules: Rules, { checks, writes }: Transaction): Step[] | TxnFailure {
+export function planTransaction(
+  rules: Rules,
+  { checks, writes }: Transaction,
+  hasMoves = false,
+): Step[] | TxnFailure {
   for (const [position, check] of checks.entries()) {
     const path = canonicalPath(check.path);
-    if (holds(check, rules.tree.look(path))) continue;
+    const node = rules.tree.look(path);
+    // A directory that holds only `~value` has that value. This makes it safe to move the file back.
+    if (holds(check, hasMoves && check.value !== null ? soleFileOf(node) : node)) continue;
     const reason = new EtcdError(ErrorCode.CompareFailed, path, rules.index);
     return { part: "check", position, reason };
   }
@@ -112,6 +119,7 @@ function findLeaseOverflow({ tree }: Rules, steps: readonly Step[]): TxnFailure 
   let freed: ReadonlySet<StoreNode | null> | null = null;
   for (const [position, { write }] of steps.entries()) {
     if (write.op === "delete" || write.lease === null) continue;
+    if (tree.leases.leases.get(write.lease)?.floor !== undefined) continue; // a v3 lease has no limit
     let count = counts.get(write.lease);
     if (count === undefined) {
       const files = tree.leases.filesOf(write.lease);
