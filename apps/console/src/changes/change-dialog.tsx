@@ -20,6 +20,7 @@ import { Patch } from "./patch.tsx";
 import {
   isNeeded,
   obstacleTo,
+  obstacleToMove,
   restore,
   stepsOf,
   versionOf,
@@ -133,7 +134,10 @@ function offerOf(loaded: Loaded, isAlone: boolean, chosenSide: Side | null): Off
   const defaultSide = events.every(({ prevNode }) => prevNode === undefined) ? "after" : "before";
   const side = hasChanged ? (chosenSide ?? defaultSide) : "before";
   const steps = stepsOf(events, loaded.nodes, side);
-  const obstacle = (isAlone ? null : obstacleToWhole(loaded)) ?? obstacleTo(steps, Date.now());
+  const obstacle =
+    (loaded.size === 1 ? null : obstacleToMove(loaded.event)) ??
+    (isAlone ? null : obstacleToWhole(loaded)) ??
+    obstacleTo(steps, Date.now());
   return { steps, side, hasChanged, obstacle };
 }
 

@@ -43,6 +43,13 @@ export function isNeeded({ current, target }: Step): boolean {
   return !isSameState(current, target);
 }
 
+/** Returns why an event of a transaction cannot be reverted if it only moved a v3 key, and otherwise null. */
+export function obstacleToMove({ action, node }: KeyEvent): string | null {
+  return action === "create" && node.key?.endsWith("/~value") === true
+    ? "The key only moved here, because its path became a directory."
+    : null;
+}
+
 /** Returns why the steps cannot be applied, or null if they can. */
 export function obstacleTo(steps: readonly Step[], nowMs: number): string | null {
   const obstacle = steps.map((step) => obstacleToStep(step, nowMs)).find((text) => text !== null);

@@ -23,6 +23,8 @@ interface Group {
   readonly from: number;
   readonly through: number;
   readonly size: number;
+  /** The indexes that removed emptied directories, which restoring their keys creates again. */
+  readonly emptied?: readonly number[];
 }
 
 /** @throws {ApiError} also if the values of the change are lost. */
@@ -61,11 +63,14 @@ export function obstacleToWhole({ events, size }: Transaction): string | null {
 async function readGroup(
   keys: readonly string[],
   recursive: boolean,
-  { from, through }: Omit<Group, "size">,
+  { from, through, emptied = [] }: Omit<Group, "size">,
   signal: AbortSignal,
 ): Promise<readonly KeyEvent[]> {
   for await (const message of watch(keys, { from, recursive, signal })) {
-    if (message.type === "changes") return message.events.filter(({ node }) => node.modifiedIndex <= through);
+    if (message.type === "changes")
+      return message.events.filter(
+        ({ node }) => node.modifiedIndex <= through && !emptied.includes(node.modifiedIndex),
+      );
     if (message.type === "gap" || message.index >= through) break;
   }
   return [];

@@ -18,6 +18,9 @@ import { visible, visibleKey } from "../parts/whitespace.ts";
 
 const PAGE_ROWS = 50;
 
+/** A v3 lease can have any number of keys. */
+const LISTED_KEYS_MAX = 1_000;
+
 interface Lease {
   readonly id: string;
   readonly ttl: number;
@@ -135,12 +138,15 @@ function LeaseDialog(props: {
         </p>
       )}
       <ul class="preview key-list">
-        {keys?.map((key) => (
+        {keys?.slice(0, LISTED_KEYS_MAX).map((key) => (
           <li key={key}>
             <a href={linkTo("keys", key)}>{visibleKey(key)}</a>
           </li>
         ))}
       </ul>
+      {keys !== null && keys.length > LISTED_KEYS_MAX && (
+        <p class="note">The list omits {count(keys.length - LISTED_KEYS_MAX, "more key")}.</p>
+      )}
     </FormDialog>
   );
 }

@@ -97,6 +97,11 @@ export class Leases {
     return this.#sortedFiles(id).map(({ path }) => path);
   }
 
+  /** Like `keysOf`, but unsorted and lazy, because a v3 lease has no limit on its files. @internal */
+  *eachKeyOf(id: string): Generator<string, void, void> {
+    for (const node of this.#tree().leases.filesOf(id)) yield pathOf(node);
+  }
+
   /** Returns the number of a lease's files. */
   keyCountOf(id: string): number {
     return this.#tree().leases.filesOf(id).size;

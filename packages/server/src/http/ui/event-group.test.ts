@@ -22,3 +22,13 @@ test.each([
 
   expect(groupAt(store.changes, 2)).toEqual({ from: 1, through: 3, size });
 });
+
+test("does not count the directory that a v3 delete empties", () => {
+  const store = new Store({ namespaces: ["/1"], now: () => 0n });
+  store.featureLevel = 2;
+  store.set("/1/d/a", { dir: false, value: "v", expiration: null, refresh: false });
+  const success = [{ requestDeleteRange: { key: "/d/a", rangeEnd: "", prevKv: false } }];
+  store.flat.apply({ compare: [], success, failure: [] }, { mayAttach: () => true, wantsResults: false });
+
+  expect(groupAt(store.changes, 2)).toEqual({ from: 2, through: 3, size: 1, emptied: [3] });
+});

@@ -12,6 +12,8 @@ interface GroupExtent {
   readonly from: number;
   readonly through: number;
   readonly size: number;
+  /** The indexes at which a v3 delete removed a directory that it had emptied. `size` omits them. */
+  readonly emptied?: readonly number[];
 }
 
 /** Returns the group that contains `index`, or null if the change log no longer has it. */
@@ -20,10 +22,15 @@ export function groupAt(changes: ChangeLog, index: number): GroupExtent | null {
   if (found === undefined || found.groupFrom > index || found.groupFrom < changes.startIndex) return null;
   const { groupFrom: from, groupThrough: through } = found;
   let size = 0;
+  let previousKey = "";
+  const emptied: number[] = [];
   for (const event of changes.from(from)) {
     if (event.groupThrough !== through || size === COUNTED_EVENTS_MAX) break;
+    const isEmptied = event.prevNode?.version === 0 && previousKey.startsWith(`${event.node.key}/`);
+    previousKey = event.node.key;
+    if (isEmptied) emptied.push(event.etcdIndex);
     // An `apply` of one step also swaps its version key, which needs no revert.
-    if (!event.node.key.endsWith(VERSION_KEY) || runMarkOf(event.node.value) !== null) size++;
+    else if (!event.node.key.endsWith(VERSION_KEY) || runMarkOf(event.node.value) !== null) size++;
   }
-  return { from, through, size };
+  return emptied.length === 0 ? { from, through, size } : { from, through, size, emptied };
 }

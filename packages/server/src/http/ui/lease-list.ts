@@ -1,5 +1,6 @@
 // Lists leases for the console. Unlike `GET /kv/leases`, it filters and pages, so that polling stays cheap.
 
+import { LEASE_LIMITS } from "@kv/store";
 import type { LeaseService } from "../../api/txn-api.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
 import { clientKey } from "../../streams/node-json.ts";
@@ -10,14 +11,15 @@ import { searchPattern } from "./search.ts";
 const SLICE_ITEMS = 2_048;
 
 /** Returns a page of the leases whose ID, owner or keys contain the query's text. */
-export function listLeases({ local }: LeaseService, query: Omit<PageQuery, "key">): Promise<object> {
-  return runSliced(collect(local, query));
+export function listLeases(service: LeaseService, query: Omit<PageQuery, "key">): Promise<object> {
+  return runSliced(collect(service, query));
 }
 
 function* collect(
-  local: LeaseService["local"],
+  service: LeaseService,
   { text, start, limit }: Omit<PageQuery, "key">,
 ): Generator<void, object, void> {
+  const { local } = service;
   const pattern = searchPattern(text);
   const leases: object[] = [];
   let total = 0;
@@ -30,16 +32,28 @@ function* collect(
     const lease = local.get(id, null);
     if (lease === null) continue; // it ended during an earlier slice
     const isOnPage = total >= start && leases.length < limit;
-    const paths = isOnPage || text !== "" ? local.keysOf(id) : [];
-    const keys = paths.filter(({ length }) => length <= KEY_UNITS_MAX).map(clientKey);
-    work += paths.length;
+    const keyCount = local.keyCountOf(id);
+    let firstKey: string | undefined;
+    let matchingKey: string | undefined;
+    if (isOnPage || text !== "") {
+      // Sorting the keys of a large v3 lease would block the member.
+      const isSorted = keyCount <= LEASE_LIMITS.keys;
+      if (isSorted) work += keyCount;
+      for (const path of (isSorted ? null : service.eachKeyOf?.(id)) ?? local.keysOf(id)) {
+        if (!isSorted && ++work % SLICE_ITEMS === 0) yield;
+        if (path.length > KEY_UNITS_MAX) continue;
+        firstKey ??= clientKey(path);
+        if (!pattern.test(clientKey(path))) continue;
+        matchingKey = clientKey(path);
+        break;
+      }
+    }
     const { ttl, owner } = lease;
-    const matchingKey = keys.find((key) => pattern.test(key));
     if (matchingKey === undefined && !pattern.test(id) && !pattern.test(owner ?? "")) continue;
     total++;
     if (!isOnPage) continue;
     const remaining = local.remainingSeconds(lease);
-    leases.push({ id, owner, ttl, remaining, keyCount: paths.length, firstKey: matchingKey ?? keys[0] });
+    leases.push({ id, owner, ttl, remaining, keyCount, firstKey: matchingKey ?? firstKey });
   }
   return { total, leases };
 }
