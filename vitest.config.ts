@@ -19,6 +19,7 @@ const SLOW = [
   "apps/kvctl/src/history/history.test.ts",
   "apps/kvctl/src/history/member-files.test.ts",
   "apps/kvctl/src/history/undo.test.ts",
+  "apps/kvctl/src/history/v3-keys.test.ts",
   "apps/kvd/src/proxy/proxy-handler.test.ts",
   "apps/kvd/src/proxy/upstream.test.ts",
   "packages/client/src/recipes/lock-line.test.ts",

@@ -5,6 +5,7 @@ import { runMarkOf } from "@kv/server/internal/history";
 import type { Call } from "../cli/command.ts";
 import type { Entry } from "../dump/format.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
+import { onOneLine } from "../io/escape.ts";
 import { readFiles } from "./layers.ts";
 import { planChanges } from "./plan.ts";
 import { reconcile } from "./reconcile.ts";
@@ -31,7 +32,7 @@ export async function applyFile(call: Call, directory: string): Promise<void> {
   const hidden = [...entries.keys()].filter(isHidden);
   if (hidden.length > 0)
     printer.warn(
-      `${nameSome(hidden)}: a name that starts with _ is hidden from ls and export; rename it, or read it with get`,
+      `${nameSome(hidden.map(onOneLine))}: a name that starts with _ is hidden from ls and export; rename it, or read it with get`,
     );
   // A list is one setting, so it replaces all of its previous items.
   const replaces = (key: string): boolean => tree.isInList(key);

@@ -4,6 +4,7 @@
 import { lineError } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
+import { onOneLine } from "../io/escape.ts";
 import { shellWord } from "../io/shell-quote.ts";
 import type { ParseOptions } from "./file-flags.ts";
 import { expandReferences } from "./references.ts";
@@ -104,11 +105,11 @@ export function formatEnv(
     const { key, name } = variable;
     const remedy = `if that is intended, pass --allow-env ${name}`;
     if (name === "ENV" ? loadsCode(variable) : SHELL_VARIABLE.test(name))
-      throw argumentError(`${key} would set ${name}, which controls the shell; ${remedy}`);
-    if (loadsCode(variable)) warn(`${key} sets ${name}, which can load code; ${remedy}`);
+      throw argumentError(`${onOneLine(key)} would set ${name}, which controls the shell; ${remedy}`);
+    if (loadsCode(variable)) warn(`${onOneLine(key)} sets ${name}, which can load code; ${remedy}`);
   }
   const report = (affected: readonly Pick<Entry, "key">[], problem: string): void => {
-    if (affected.length > 0) warn(`${nameSome(affected.map(({ key }) => key))}: ${problem}`);
+    if (affected.length > 0) warn(`${nameSome(affected.map(({ key }) => onOneLine(key)))}: ${problem}`);
   };
   const filled = new Set(entries.flatMap(({ key }) => parentsOf(key)));
   report(

@@ -7,6 +7,7 @@ import { lineError } from "../dump/format.ts";
 import type { Entry, FileFormat } from "../dump/format.ts";
 import { checkJson, locatedEntries } from "../dump/read.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
+import { onOneLine } from "../io/escape.ts";
 import { formatEnv, parseEnv } from "./env.ts";
 import type { DocumentOptions, ParseOptions } from "./file-flags.ts";
 import { DEPTH_MAX, Tree } from "./tree.ts";
@@ -94,7 +95,8 @@ export async function formatFile(
   const expiring = new Set(entries.filter(({ ttl }) => ttl !== null).map(({ key }) => key));
   const kept = entries.filter(({ key }) => {
     const parents = parentsOf(key);
-    if (parents.length >= DEPTH_MAX) throw argumentError(`${key} is more than ${DEPTH_MAX} levels deep`);
+    if (parents.length >= DEPTH_MAX)
+      throw argumentError(`${onOneLine(key)} is more than ${DEPTH_MAX} levels deep`);
     return ![...parents, key].some((path) => expiring.has(path));
   });
   if (kept.length < entries.length)
@@ -107,6 +109,6 @@ export async function formatFile(
 function asText({ key, value, ttl }: Entry, warn: (text: string) => void): Entry {
   const text = { key: key.toWellFormed(), value: value?.toWellFormed() ?? null, ttl };
   if (text.key !== key || text.value !== value)
-    warn(`${text.key}: non-UTF-8 bytes are exported as U+FFFD; --format jsonl keeps them`);
+    warn(`${onOneLine(text.key)}: non-UTF-8 bytes are exported as U+FFFD; --format jsonl keeps them`);
   return text;
 }

@@ -5,6 +5,7 @@ import { fileFormatOf } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
 import { parseEntries } from "../dump/read.ts";
 import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
+import { onOneLine } from "../io/escape.ts";
 import { FILE_FLAGS, parseOptionsOf } from "./file-flags.ts";
 import { detectFormat, guessFormat, parseFile } from "./formats.ts";
 import { Tree } from "./tree.ts";
@@ -88,7 +89,7 @@ async function mergeLayers(layers: readonly Layer[], { flags, printer }: Call): 
   if (options.lists === "keys") for (const key of empty) tree.entries.set(key, { key, value: "", ttl: null });
   else if (empty.length > 0) {
     printer.warn(
-      `${nameSome(empty)}: an empty mapping becomes an empty directory, which Traefik and other Consul clients do not see; for them, pass --lists keys`,
+      `${nameSome(empty.map(onOneLine))}: an empty mapping becomes an empty directory, which Traefik and other Consul clients do not see; for them, pass --lists keys`,
     );
   }
   return tree;

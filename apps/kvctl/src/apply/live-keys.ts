@@ -7,6 +7,7 @@ import type { Session } from "../connection/session.ts";
 import { entryOf } from "../dump/export-subtree.ts";
 import type { Entry } from "../dump/format.ts";
 import { failure } from "../errors/kvctl-error.ts";
+import { onOneLine } from "../io/escape.ts";
 import { TXN_LIMITS } from "../tree/batches.ts";
 import { isHidden, rootOf } from "../tree/key-path.ts";
 import { hasListings, readTree } from "../tree/read-tree.ts";
@@ -64,7 +65,7 @@ export async function readDirectory(
   try {
     // With the trailing slash, a permission for DIR/* is sufficient on /v2.
     for (const node of (await readTree(client, `${root}/`, { stale: false, signal })).nodes) {
-      if (node.key.length <= root.length) throw failure(`${root} is not a directory`);
+      if (node.key.length <= root.length) throw failure(`${onOneLine(root)} is not a directory`);
       live.set(node.key.slice(root.length), node);
     }
   } catch (error) {

@@ -3,6 +3,7 @@
 import type { Node } from "@kv/client";
 import type { Entry } from "../dump/format.ts";
 import { failure } from "../errors/kvctl-error.ts";
+import { onOneLine } from "../io/escape.ts";
 import { isHidden, parentsOf } from "../tree/key-path.ts";
 
 /** One write. It creates, replaces or deletes a file, or creates or deletes an empty directory. */
@@ -15,6 +16,8 @@ export interface Change {
   readonly after: Entry | null;
   /** Whether the write deletes a node to make way for one of the other kind, file or directory. */
   readonly isReplaced?: boolean;
+  /** Set if the file `before` moves to `key` and keeps its lease: down to a `~value`, or up to replace its directory. */
+  readonly move?: "down" | "up";
 }
 
 export interface PlanOptions {
@@ -30,8 +33,8 @@ export interface PlanOptions {
 }
 
 /** Reports whether a change creates or deletes a directory. */
-export function isDirectory({ before, after }: Change): boolean {
-  return before?.dir === true || after?.value === null;
+export function isDirectory({ before, after, move }: Change): boolean {
+  return before?.dir === true || after?.value === null || move === "up";
 }
 
 /** Reports whether a node has a TTL or a lease. */
@@ -67,7 +70,7 @@ export function planChanges(
     let before = live.get(key) ?? null;
     const isReplaced = before !== null && before.dir !== (after.value === null);
     if (before !== null && isReplaced) {
-      const problem = `${before.key} is ${before.dir ? "a directory" : "a key"}, but not in the file`;
+      const problem = `${onOneLine(before.key)} is ${before.dir ? "a directory" : "a key"}, but not in the file`;
       if (!isPruned(key)) throw failure(`${problem}; pass --prune to replace it`);
       if (occupied.has(key)) throw failure(`${problem}, and --prune keeps hidden and expiring keys`);
       if (before.dir) replacedDirectories.add(key);
@@ -77,7 +80,7 @@ export function planChanges(
     if (before === null ? filled.has(key) : matches(before, after)) continue;
     if (before !== null && replaces?.(key) === true && isExpiring(key))
       throw failure(
-        `${before.key} has a TTL or lease, and a list item would overwrite it; remove it, or register it under a name that the list does not use`,
+        `${onOneLine(before.key)} has a TTL or lease, and a list item would overwrite it; remove it, or register it under a name that the list does not use`,
       );
     (after.value === null || isReplaced ? last : sets).push({ key, before, after });
   }

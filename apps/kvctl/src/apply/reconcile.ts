@@ -8,6 +8,7 @@ import { withDeniedDirectory } from "../errors/format-error.ts";
 import type { Call } from "../cli/command.ts";
 import { printDifference } from "../dump/difference.ts";
 import type { Session } from "../connection/session.ts";
+import { onOneLine } from "../io/escape.ts";
 import { pluralize } from "../io/pluralize.ts";
 import { TXN_LIMITS, splitIntoBatches } from "../tree/batches.ts";
 import type { Batch, TxnCost } from "../tree/batches.ts";
@@ -130,19 +131,25 @@ export async function reconcile(
   try {
     for (let attempts = 0; attempts < ATTEMPTS_MAX; attempts++) if (await attempt()) return;
     throw failure(
-      `other clients changed ${root + (goal.only ?? "") || "/"} during each of ${ATTEMPTS_MAX} attempts`,
+      `other clients changed ${onOneLine(root + (goal.only ?? "") || "/")} during each of ${ATTEMPTS_MAX} attempts`,
     );
   } catch (error) {
     if (count > 0)
       printer.note(`applied only ${pluralize(count, "change")}${goal.remedy ?? "; run the command again"}`);
     if (goal.only !== undefined) throw error;
-    throw withDeniedDirectory(error, `${root}/`, flags.has("dry-run") ? "read" : "read and write");
+    throw withDeniedDirectory(error, `${onOneLine(root)}/`, flags.has("dry-run") ? "read" : "read and write");
   }
 }
 
-export function printChange({ key, before, after }: Change, call: Call): void {
+export function printChange({ key, before, after, move }: Change, call: Call): void {
   const value = before?.dir === false ? (before.value ?? "") : null;
   const removed = before === null ? undefined : { key, value, ttl: expires(before) ? 1 : null };
+  if (move !== undefined) {
+    call.printer.note(
+      `${onOneLine(before?.key ?? "")} ${move === "up" ? "replaces its directory" : "moves to ~value"}`,
+    );
+    if (value === after?.value) return;
+  }
   printDifference(removed, after ?? undefined, call, { marksTtls: true });
 }
 
@@ -154,15 +161,18 @@ function costOf(change: Change, root: string): TxnCost | null {
   // A transaction can neither create an empty directory nor delete a directory only if it is empty.
   if (isDirectory(change)) return null;
   const path = root + change.key;
-  const bytes = Buffer.byteLength(JSON.stringify([path, path, change.after?.value])) + CHANGE_OVERHEAD_BYTES;
-  return { writes: 1, bytes, recursiveDeletes: Number(change.isReplaced === true) };
+  const bytes =
+    Buffer.byteLength(JSON.stringify([path, path + (change.move ? path : ""), change.after?.value])) +
+    CHANGE_OVERHEAD_BYTES;
+  const writes = change.move === undefined ? 1 : 2;
+  return { writes, bytes, recursiveDeletes: Number(change.isReplaced === true) };
 }
 
 /** Returns why the values cannot be written in one transaction, or null if they can. */
 function obstacleToTxn(batches: readonly Batch<Change>[]): string | null {
   const replaced = batches.flatMap(({ items }) => items).findLast(({ isReplaced }) => isReplaced);
   if (replaced?.before?.dir === true)
-    return `a transaction cannot replace the directory ${replaced.before.key} with a key`;
+    return `a transaction cannot replace the directory ${onOneLine(replaced.before.key)} with a key`;
   const [first, second] = batches.filter(({ items }) => !items.every(isDirectory));
   if (second === undefined && first?.isTxn !== false) return null;
   return `the change exceeds one transaction (${LIMITS.writes} keys, 1 MiB, ${LIMITS.recursiveDeletes} keys that become directories)`;

@@ -11,6 +11,7 @@ import { isCode } from "@kv/client/internal";
 import { runMarkOf } from "@kv/server/internal/history";
 import type { RunMark } from "@kv/server/internal/history";
 import { failure } from "../errors/kvctl-error.ts";
+import { onOneLine } from "../io/escape.ts";
 import { TXN_LIMITS } from "../tree/batches.ts";
 import type { Batch } from "../tree/batches.ts";
 import { isHidden } from "../tree/key-path.ts";
@@ -182,18 +183,37 @@ function pathOf(root: string, key: string, before: Node | null): string {
   return before?.key ?? root + key;
 }
 
-function addTo(txn: Txn, root: string, { key, before, after, isReplaced }: Change): void {
+function addTo(txn: Txn, root: string, { key, before, after, isReplaced, move }: Change): void {
   const path = pathOf(root, key, before);
   txn.check(before ?? { key: path, exists: false });
   // Only a recursive delete may precede a write below the same key. The check ensures that it is a file.
-  if (after === null) txn.delete(path, { recursive: isReplaced });
-  else txn.set(path, after.value ?? "", { ttl: after.ttl ?? undefined });
+  if (after === null || move === "down") txn.delete(path, { recursive: isReplaced });
+  const expiry = move === "down" ? { lease: before?.lease } : { ttl: after?.ttl ?? undefined };
+  if (after !== null) txn.set(move === "down" ? root + key : path, after.value ?? "", expiry);
+}
+
+/** Replaces a directory with its `~value` file. Returns false if the file stays, where it is still the same v3 key. */
+async function moveUp({ client, signal }: Target, from: string, key: string): Promise<boolean> {
+  const [file] = await client.keys.getMany([from], { stale: false, signal });
+  if (typeof file?.value !== "string") return false;
+  const { value, lease, ttl } = file;
+  // The directory has the value only if it holds nothing else.
+  const txn = client.txn().check(file).check({ key, value }).delete(key, { recursive: true });
+  txn.set(key, value, lease === undefined ? { ttl: ttl === null ? undefined : Math.max(1, ttl) } : { lease });
+  try {
+    return (await txn.commit({ signal })).ok;
+  } catch (error) {
+    if (isCode(error, EtcdErrorCode.LeaseNotFound, EtcdErrorCode.LimitExceeded)) return false;
+    throw error;
+  }
 }
 
 /** Writes through /v2. Returns false if a directory was kept because it has hidden or new keys. */
-async function writeOne(target: Target, { key, before, after, isReplaced }: Change): Promise<boolean> {
+async function writeOne(target: Target, { key, before, after, isReplaced, move }: Change): Promise<boolean> {
   const { client, signal, root } = target;
   const path = pathOf(root, key, before);
+  if (move === "up") return moveUp(target, path, root + key);
+  if (move === "down") throw failure(`${onOneLine(path)} is too large to move to ${onOneLine(root + key)}`);
   if (after !== null) {
     const condition = before === null ? { prevExist: false } : { prevIndex: before.modifiedIndex };
     const options = {
@@ -211,7 +231,8 @@ async function writeOne(target: Target, { key, before, after, isReplaced }: Chan
     return true;
   } catch (error) {
     if (!isCode(error, EtcdErrorCode.DirectoryNotEmpty)) throw error;
-    if (isReplaced === true) throw failure(`cannot replace ${path}, which has hidden or new keys`, error);
+    if (isReplaced === true)
+      throw failure(`cannot replace ${onOneLine(path)}, which has hidden or new keys`, error);
     return false;
   }
 }

@@ -2,6 +2,7 @@
 
 import { lineError } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
+import { onOneLine } from "../io/escape.ts";
 import { parentOf, parentsOf } from "../tree/key-path.ts";
 
 /** The most levels of nesting, which bounds the recursion over a file and stops circular YAML aliases. */
@@ -55,7 +56,8 @@ export class Tree {
       if (replaced.has(parent)) replaced.add(key);
       else if (layer.entries.has(key) && !(this.#isMapping(key) && layer.#isMapping(key))) {
         // This happens by accident if all of a section's lines are commented out.
-        if (this.#isMapping(key)) warn(`${key}: a value replaces the earlier mapping; to keep it, write {}`);
+        if (this.#isMapping(key))
+          warn(`${onOneLine(key)}: a value replaces the earlier mapping; to keep it, write {}`);
         replaced.add(key);
       }
     }

@@ -2,6 +2,7 @@
 
 import type { Entry } from "../dump/format.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
+import { onOneLine } from "../io/escape.ts";
 
 /** A key as an environment variable. */
 export interface Variable {
@@ -41,8 +42,10 @@ export function toVariables(entries: Iterable<Pick<Entry, "key" | "value">>): Va
     if (value === null) continue;
     const name = key.slice(1).replaceAll(/\W|^(?=\d)/gu, "_");
     const other = variables.get(name);
-    if (other !== undefined) throw argumentError(`${other.key} and ${key} both map to the variable ${name}`);
-    if (value.includes("\0")) throw argumentError(`${key} has a NUL byte, which a variable cannot hold`);
+    if (other !== undefined)
+      throw argumentError(`${onOneLine(other.key)} and ${onOneLine(key)} both map to the variable ${name}`);
+    if (value.includes("\0"))
+      throw argumentError(`${onOneLine(key)} has a NUL byte, which a variable cannot hold`);
     variables.set(name, { name, key, value });
   }
   return [...variables.values()];

@@ -5,6 +5,7 @@ import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments
 import type { Document, YAMLMap } from "yaml";
 import { lineError } from "../dump/format.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
+import { onOneLine } from "../io/escape.ts";
 import type { ParseOptions } from "./file-flags.ts";
 import { expandReferences } from "./references.ts";
 import { DEPTH_MAX, Tree, itemName } from "./tree.ts";
@@ -177,7 +178,7 @@ function treeOf(document: Document, { lineCounter, warn, size, lists, variables 
   addAll(contents, "", 1);
   if (paths.length > 0)
     warn(
-      `${nameSome(paths)}: a name with / is stored and exported as nested keys; to keep it, quote its mapping as one value`,
+      `${nameSome(paths.map(onOneLine))}: a name with / is stored and exported as nested keys; to keep it, quote its mapping as one value`,
     );
   return tree;
 }

@@ -5,6 +5,7 @@ import type { Client, ReadOptions } from "@kv/client";
 import { isCode } from "@kv/client/internal";
 import { KvctlError, argumentError, failure } from "../errors/kvctl-error.ts";
 import { REPLACEMENT_CHARACTER } from "../tree/read-tree.ts";
+import { explainMissing, findV3Path } from "../tree/v3-path.ts";
 import { keyArgument } from "../cli/arguments.ts";
 import type { Command } from "../cli/command.ts";
 
@@ -27,13 +28,22 @@ export const get: Command = {
       throw argumentError("--raw cannot be combined with --output");
     if (isRaw) call.printer.keepPromptsOffStdout();
     await using session = await call.connect();
-    const result = await session.client.keys.get(key, {
-      recursive: false,
-      sorted: call.flags.has("sort"),
-      quorum: call.flags.has("quorum"),
-      signal: session.signal,
-    });
-    if (result.node.dir) throw new KvctlError("E_ARGUMENT", `${result.node.key}: is a directory`);
+    const result = await session.client.keys
+      .get(key, {
+        recursive: false,
+        sorted: call.flags.has("sort"),
+        quorum: call.flags.has("quorum"),
+        signal: session.signal,
+      })
+      .catch((error: unknown) => explainMissing(session, key, error));
+    if (result.node.dir) {
+      const hasValue = result.node.nodes?.some((child) => child.key.endsWith("/~value")) === true;
+      const note = hasValue ? await findV3Path(session, result.node.key, "/~value") : null;
+      throw new KvctlError(
+        "E_ARGUMENT",
+        `${result.node.key}: is a directory${note === null ? "" : `\n${note}`}`,
+      );
+    }
     const value = result.node.value ?? "";
     // The v2 API, which every server has, alters only bytes that are not UTF-8.
     const isExact = !value.includes(REPLACEMENT_CHARACTER);

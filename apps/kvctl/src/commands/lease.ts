@@ -55,7 +55,8 @@ const renew: Command = {
     print(call, lease, `lease ${id} renewed for ${cell(lease, "ttl")} s`);
     if (!isForever) return;
     const { setTimeout: delay } = await import("node:timers/promises");
-    const ttlMs = Number(cell(lease, "ttl")) * 1_000;
+    // A v3 lease can last longer than the longest timer.
+    const ttlMs = Math.min(Number(cell(lease, "ttl")) * 1_000, 2 ** 31 - 1);
     const msUntil = (fraction: number): number =>
       Math.max(0, sentAtMs + ttlMs * fraction - performance.now());
     for (;;) {

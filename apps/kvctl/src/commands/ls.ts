@@ -4,6 +4,7 @@ import type { Node } from "@kv/client";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { shellWord } from "../io/shell-quote.ts";
 import type { Call, Command } from "../cli/command.ts";
+import { explainMissing } from "../tree/v3-path.ts";
 import { walk } from "../tree/walk.ts";
 
 export const ls: Command = {
@@ -25,12 +26,14 @@ export const ls: Command = {
     const { words, flags, globals, printer, connect } = call;
     if (flags.integer("limit") !== undefined || flags.text("after") !== undefined) return listPage(call);
     await using session = await connect();
-    const { node } = await session.client.keys.get(words[0] ?? "/", {
-      recursive: flags.has("recursive"),
-      sorted: flags.has("sort"),
-      quorum: flags.has("quorum"),
-      signal: session.signal,
-    });
+    const { node } = await session.client.keys
+      .get(words[0] ?? "/", {
+        recursive: flags.has("recursive"),
+        sorted: flags.has("sort"),
+        quorum: flags.has("quorum"),
+        signal: session.signal,
+      })
+      .catch((error: unknown) => explainMissing(session, words[0] ?? "/", error));
     const nodes = [...walk(node)].slice(node.dir ? 1 : 0);
     if (globals.output === "json") return printer.json({ nodes: nodes.map(jsonOf), more: false });
     if (globals.table) {

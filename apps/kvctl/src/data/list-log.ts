@@ -21,7 +21,7 @@ interface ListedEntry extends Partial<TxnSummary> {
   /** Whether the entry follows a corrupt record, so that no server would read it. */
   readonly isLost: boolean;
   readonly kind: "empty" | "request" | "membership" | "v3";
-  /** For requests: `PUT`, `POST`, `DELETE`, `QGET`, `SYNC`, or `TXN`, which has `operations` instead of a path. */
+  /** For requests: `PUT`, `POST`, `DELETE`, `QGET`, `SYNC`, or `TXN` and `V3`, which have `operations` instead. */
   readonly method?: string;
   readonly path?: string;
   readonly valueBytes?: number;

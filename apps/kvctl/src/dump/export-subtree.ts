@@ -3,6 +3,7 @@
 import type { Client, Node } from "@kv/client";
 import { mayBeInexact, readTree, repeatRead } from "../tree/read-tree.ts";
 import type { ReadTreeOptions } from "../tree/read-tree.ts";
+import { KEY_TTL_MAX } from "@kv/server/internal/txn";
 import type { Entry } from "./format.ts";
 
 export interface ExportOptions extends Omit<ReadTreeOptions, "withRoot"> {
@@ -31,7 +32,9 @@ export async function exportSubtree(client: Client, key: string, options: Export
     if (lease !== undefined && !leaseTtls.has(lease))
       leaseTtls.set(lease, await repeatRead(() => leaseTtl(client, lease, signal)));
     if (lease !== undefined && leaseTtls.get(lease) === null) onUnknownLease?.(node.key);
-    entries.push(lease === undefined ? entry : { ...entry, ttl: leaseTtls.get(lease) ?? 1 });
+    entries.push(
+      lease === undefined ? entry : { ...entry, ttl: Math.min(leaseTtls.get(lease) ?? 1, KEY_TTL_MAX) },
+    );
   }
   return entries;
 }

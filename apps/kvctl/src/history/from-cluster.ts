@@ -41,6 +41,8 @@ export class ClusterSources implements AsyncDisposable {
   readonly session: Session;
   readonly root: Root;
   readonly offersFiles: boolean;
+  /** Whether the feature level is 2 or higher, where a key can move to `~value`. */
+  readonly hasMoves: boolean;
   /** Whether a change log names hidden keys, as it does on request for root. */
   namesHidden = false;
   /** How far the cluster's clock is ahead of this machine's, once a change log has been opened. */
@@ -60,13 +62,14 @@ export class ClusterSources implements AsyncDisposable {
     session: Session,
     subtree: Subtree,
     root: Root,
-    features: readonly string[],
+    { features, level }: { readonly features: readonly string[]; readonly level: number },
   ) {
     this.#call = call;
     this.session = session;
     this.#subtree = subtree;
     this.root = root;
     this.#isMember = features.includes("level");
+    this.hasMoves = level >= 2;
     this.offersFiles = features.includes("files");
   }
 
@@ -74,13 +77,13 @@ export class ClusterSources implements AsyncDisposable {
   static async open(call: Call, subtree: Subtree): Promise<ClusterSources> {
     const session = await call.connect({ lists: true });
     try {
-      const { features } = await session.client.features({ signal: session.signal });
+      const { features, level } = await session.client.features({ signal: session.signal });
       if (!features.includes("watch") || !features.includes("list"))
         throw failure(
           "this server does not offer its history; on a member, run kvctl history or kvctl rollback with --data-dir",
         );
       const root = await readRoot(session, subtree.root);
-      return new ClusterSources(call, session, subtree, root, features);
+      return new ClusterSources(call, session, subtree, root, { features, level });
     } catch (error) {
       await session[Symbol.asyncDispose]();
       throw error;

@@ -8,7 +8,9 @@ import type { StoredState } from "@kv/server/stored";
 import { concerns, recordsOf, timeOf } from "@kv/server/internal/history";
 import type { HistoryRecord } from "@kv/server/internal/history";
 import type { Store } from "@kv/store";
+import { homeOf } from "@kv/store/internal";
 import type { LogScan } from "@kv/wal";
+import { parentOf } from "../tree/key-path.ts";
 import { VERSION_KEY } from "../tree/version-key.ts";
 import { failure } from "../errors/kvctl-error.ts";
 import type { Timestamp } from "./clock.ts";
@@ -233,7 +235,12 @@ function pastStateOf(
   { root, includesHidden }: Subtree,
   clusterId: string | null,
 ): PastState {
-  const top = NAMESPACE + root;
+  let top = NAMESPACE + root;
+  // The key of a `~value` file may not have moved there yet.
+  for (let path = top; store.featureLevel >= 2 && path !== homeOf(path);) {
+    path = parentOf(path);
+    if (store.peekNode(path)?.children === null) top = path;
+  }
   const nodes = new Map<string, Version>();
   let hiddenCount = 0;
   for (const { path, value, expiration, isHidden } of store.peekNode(top) === null ? [] : store.walk(top)) {

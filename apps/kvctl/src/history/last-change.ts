@@ -1,11 +1,14 @@
 // Finds the revision that `undo` reverts: the last one that changed a key which a rollback would not leave alone,
 // or the one that `--change` names.
 
+import type { Node } from "@kv/client";
+import { homeOf } from "@kv/store/internal";
 import { onOneLine } from "../io/escape.ts";
 import { isHidden, parentsOf } from "../tree/key-path.ts";
 import type { Collector } from "./from-cluster.ts";
 import { isRestorable, netChanges } from "./left-alone.ts";
 import type { NetChange } from "./left-alone.ts";
+import { homeWithin, joinMoves } from "./moves.ts";
 import type { Revision } from "./past.ts";
 import { isSingleStep } from "./revisions.ts";
 
@@ -27,17 +30,23 @@ export class LastChange implements Collector {
   readonly laterWrites: Map<string, { readonly index: number; readonly isOfRun: boolean }> = new Map();
   readonly #index: number | undefined;
   readonly #root: string;
+  readonly #hasMoves: boolean;
   readonly #expiringNow: ReadonlySet<string>;
   #start = 0;
   #candidates: Candidate[] = [];
   /** The index of the last revision that removed an expiring directory, or made an expiring key permanent. */
   readonly #expiredAt = new Map<string, number>();
 
-  /** `expiringNow` has the absolute keys that now have a TTL or lease. `index` names a change by any of its writes. */
-  constructor(root: string, expiringNow: ReadonlySet<string>, index: number | undefined) {
+  /** `expiring` has the nodes that now have a TTL or lease. `index` names a change by any of its writes. */
+  constructor(root: string, expiring: readonly Node[], index: number | undefined, hasMoves: boolean) {
+    this.#hasMoves = hasMoves;
     this.#index = index;
     this.#root = root;
-    this.#expiringNow = expiringNow;
+    this.#expiringNow = new Set(
+      expiring.map(({ key, dir, lease }) =>
+        this.#markOf(key, !dir && (lease !== undefined || key !== homeOf(key))),
+      ),
+    );
   }
 
   /** The last change, even if the source lacks a part of it. */
@@ -52,10 +61,11 @@ export class LastChange implements Collector {
   };
 
   readonly onRevision = (revision: Revision, unixMs: number | null): void => {
-    const changes = netChanges(revision, this.#root);
+    const net = netChanges(revision, this.#root);
+    const changes = this.#hasMoves ? joinMoves(net, this.#root) : net;
     for (const [key, { before, after }] of this.#candidates.length === 0 ? [] : changes)
       if (before?.expires === true && (before.value === null || after?.expires === false))
-        this.#expiredAt.set(key, revision.index);
+        this.#expiredAt.set(this.#markOf(key, before.value !== null), revision.index);
     // A removed directory may be above the root.
     for (const { key, before, removal } of revision.changes)
       if (removal !== undefined && before?.expires === true) this.#expiredAt.set(key, revision.index);
@@ -95,9 +105,19 @@ export class LastChange implements Collector {
     const { before, after } = change;
     if (!isRestorable(key, change)) return false;
     if (before !== null && after !== null && before.value === after.value && !after.expires) return false;
-    return [...parentsOf(key), key].every(
+    return [...parentsOf(key), key, `${key}/`].every(
       (path) => !this.#expiringNow.has(path) && (this.#expiredAt.get(path) ?? 0) <= revision.index,
     );
+  }
+
+  /** Reports whether a key now has a TTL or lease. */
+  isExpiring(key: string): boolean {
+    return this.#expiringNow.has(key) || this.#expiringNow.has(`${key}/`);
+  }
+
+  /** A file that can move does not expire the keys below its path. A trailing slash keeps it from matching a parent. */
+  #markOf(key: string, canMove: boolean): string {
+    return this.#hasMoves && canMove ? `${homeWithin(key, this.#root)}/` : key;
   }
 
   #counts(candidate: Candidate): boolean {

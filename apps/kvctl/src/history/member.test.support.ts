@@ -29,6 +29,7 @@ export class TestMember {
   readonly #directory = temporaryDirectory();
   readonly dataDir: string = join(this.#directory.path, "data");
   client!: Client;
+  server!: Awaited<ReturnType<typeof createServer>>;
   /** Whether a purge has finished and removed a file since the last start. */
   hasPurged = false;
   /** The routes under /kv/ that the member pretends not to have, such as `history` and `files`. */
@@ -53,6 +54,7 @@ export class TestMember {
     };
     const now = (): bigint => systemClock.unixNanos() + BigInt(this.clockOffsetMs) * 1_000_000n;
     const server = await createServer(config, { logger: observer, clock: { ...clock, unixNanos: now } });
+    this.server = server;
     const address = { host: "127.0.0.1", port: 0, tls: null, logger };
     const handler = clientHandler(server, { logger, now });
     const listener = await kvEngine((request) => {
@@ -69,7 +71,7 @@ export class TestMember {
     do await this.index();
     while (
       server.clusterVersion === null ||
-      (config.featureLevel === 1 && (await this.client.features()).level < 1)
+      (config.featureLevel > 0 && (await this.client.features()).level < config.featureLevel)
     );
     return this;
   }

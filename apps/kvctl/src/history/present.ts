@@ -4,6 +4,7 @@ import { EtcdErrorCode } from "@kv/client";
 import type { Node } from "@kv/client";
 import { isCode } from "@kv/client/internal";
 import type { Session } from "../connection/session.ts";
+import { parentsOf } from "../tree/key-path.ts";
 import { readTree } from "../tree/read-tree.ts";
 
 /** The top of a subtree, as of a linearizable read. */
@@ -17,6 +18,19 @@ export interface Root {
 export async function readRoot({ client, signal }: Session, key: string): Promise<Root> {
   const { index, reads } = await client.txn().get(key).commit({ stale: false, signal });
   return { key, index, node: reads[0] ?? null };
+}
+
+/** Returns the path of the file that is in the place of a missing key's parent, if there is one. */
+export async function fileAbove({ client, signal }: Session, key: string): Promise<string | undefined> {
+  const error = await client.keys.get(key, { signal }).then(
+    () => null,
+    (reason: unknown) => reason,
+  );
+  // The cause is the file's path, but without the bytes that are not UTF-8.
+  if (isCode(error, EtcdErrorCode.NotDirectory)) return parentsOf(key)[parentsOf(error.etcdCause).length];
+  if (error === null || isCode(error, EtcdErrorCode.KeyNotFound, EtcdErrorCode.Unauthorized))
+    return undefined;
+  throw error;
 }
 
 /**

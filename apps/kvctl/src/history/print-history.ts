@@ -7,6 +7,7 @@ import type { Entry } from "../dump/format.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { shellWord } from "../io/shell-quote.ts";
+import { v3PathNote } from "../tree/v3-path.ts";
 import { ClusterSources } from "./from-cluster.ts";
 import { isRestorable, netChanges } from "./left-alone.ts";
 import { formatTime } from "./moment.ts";
@@ -55,6 +56,9 @@ async function printFromCluster(call: Call, limit: number | undefined): Promise<
   const best = suffices
     ? last
     : all.reduce((a, b) => (b.count > a.count || (b.count === a.count && b.reach < a.reach) ? b : a));
+  const isUnknown = sources.hasMoves && best.count === 0 && sources.root.node === null;
+  const note = isUnknown ? await v3PathNote(call.words[0] ?? "") : null;
+  if (note !== null) call.printer.note(note);
   const more = limit === undefined ? `pass --limit ${2 * best.count}` : "raise --limit";
   best.replay(
     printerOf(call, best.reach, best.isCut || (suffices && sources.offersFiles) ? more : sources.advice),

@@ -18,9 +18,9 @@ import { nameSome, pluralize } from "../io/pluralize.ts";
 import { shellWord } from "../io/shell-quote.ts";
 import { trapTermination } from "../process/signals.ts";
 import { isHidden, isWithin, parentOf, parentsOf } from "../tree/key-path.ts";
-import { hasListings } from "../tree/read-tree.ts";
 import { VERSION_KEY } from "../tree/version-key.ts";
-import { readRoot } from "./present.ts";
+import { planWithMoves } from "./moves.ts";
+import { fileAbove, readRoot } from "./present.ts";
 
 const IN_ORDER_KEY = /\/\d{20}$/;
 
@@ -30,7 +30,9 @@ export interface Restoration {
   /** The value of each key that existed, or null for a directory. Parents come first. */
   readonly values: ReadonlyMap<string, string | null>;
   /** Selects the live keys that stay although `values` lacks them. */
-  readonly keeps: (key: string, node: Node) => boolean;
+  readonly keeps: (key: string, node: Node, hasMoves: boolean) => boolean;
+  /** The keys that were files, including those that `values` lacks. */
+  readonly files: ReadonlySet<string>;
   /** The hidden keys to delete. */
   readonly hiddenDeletions: readonly string[];
   /** The command that also restores the items of queues. */
@@ -43,26 +45,39 @@ export interface Restoration {
 export interface Probe {
   readonly index: number;
   readonly kind: "file" | "directory" | "missing";
+  /** Whether the feature level is 2 or higher, where a key can move to `~value`. */
+  readonly hasMoves?: boolean;
+  /** The file above a missing root, which has to move to `~value` first. */
+  readonly obstacle?: string | undefined;
 }
 
 /** Returns the goal of a restoration. Its plan prints each warning once. */
 export function goalOf(
   call: Call,
   restoration: Restoration,
-  current: Probe["kind"],
+  { kind: current, hasMoves = false, obstacle }: Omit<Probe, "index">,
   removesRoot = false,
 ): Goal {
-  const { root, values, keeps, hiddenDeletions } = restoration;
+  const { root, values, files, hiddenDeletions } = restoration;
+  const keeps = (node: Node): boolean =>
+    !isWithin(node.key, root) || restoration.keeps(node.key, node, hasMoves);
   const past = values.get(root);
   // A file, or a directory without keys, is restored within its parent, whose other keys are kept.
   const isSingle =
     removesRoot ||
+    obstacle !== undefined ||
     current === "file" ||
     typeof past === "string" ||
+    (hasMoves && files.has(root)) ||
     (current === "missing" && values.size === 1 && past === null);
-  const directory = isSingle ? parentOf(root) : root;
+  const directory = isSingle ? parentOf(obstacle ?? root) : root;
   const relative = (key: string): string => key.slice(directory.length);
-  const isOneFile = isSingle && current !== "directory" && past !== null && values.size <= 1;
+  const isOneFile =
+    isSingle &&
+    obstacle === undefined &&
+    current !== "directory" &&
+    past !== null &&
+    values.size === Number(values.has(root));
   const includesQueues = call.flags.has("queues");
   const warned = new Set<string>();
   const warn = (text: string): void => {
@@ -70,11 +85,11 @@ export function goalOf(
     warned.add(text);
   };
 
-  const plan = (live: ReadonlyMap<string, Node>): Change[] => {
+  const plan = (live: ReadonlyMap<string, Node>, placed: Restoration["values"]): Change[] => {
     const wanted = new Map<string, Entry>();
     const items: string[] = [];
-    for (const [absolute, value] of values) {
-      const key = relative(absolute);
+    for (const [key, value] of placed) {
+      const absolute = directory + key;
       if (key === "" || key === VERSION_KEY) continue;
       if (expires(live.get(key)))
         warn(`${onOneLine(absolute)} is not restored, because it now has a TTL or lease`);
@@ -84,7 +99,7 @@ export function goalOf(
     }
     const kept = new Set<string>();
     for (const [key, node] of live) {
-      if (!isWithin(node.key, root) || keeps(node.key, node)) kept.add(key);
+      if (keeps(node)) kept.add(key);
       else if (!includesQueues && isQueueItem(node.key) && !expires(node)) {
         kept.add(key);
         if (!values.has(node.key)) items.push(node.key);
@@ -111,13 +126,15 @@ export function goalOf(
       );
     return changes;
   };
+  const placed = new Map(Array.from(values, ([key, value]) => [relative(key), value]));
   return {
     directory,
     only: isOneFile ? relative(root) : undefined,
     hiddenKeys: [...values.keys(), ...hiddenDeletions]
       .map(relative)
       .filter((key) => isHidden(key) && key !== VERSION_KEY),
-    plan,
+    plan: (live) =>
+      hasMoves ? planWithMoves(live, placed, { directory, keeps, files }, plan) : plan(live, placed),
   };
 }
 
@@ -174,11 +191,19 @@ export async function probe(session: Session, root: string): Promise<Probe> {
     if (node?.dir === true && expires(node))
       throw failure(`${onOneLine(root)} now has a TTL; remove it with updatedir, and run the command again`);
   };
-  if (await hasListings(client, signal)) {
+  const { features, level } = await client.features({ signal });
+  if (features.includes("list")) {
     const { index, node } = await readRoot(session, root);
     checkPermanent(node);
-    if (node === null) return { index, kind: "missing" };
-    return { index, kind: node.dir ? "directory" : "file" };
+    const hasMoves = level >= 2;
+    if (node === null)
+      return {
+        index,
+        kind: "missing",
+        hasMoves,
+        obstacle: hasMoves ? await fileAbove(session, root) : undefined,
+      };
+    return { index, kind: node.dir ? "directory" : "file", hasMoves };
   }
   const found = await probeBelow(session, root);
   if (found.kind === "directory")

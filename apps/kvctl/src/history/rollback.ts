@@ -1,6 +1,7 @@
 // `rollback` returns a key or directory to its state at an index or a time.
 
 import type { Node } from "@kv/client";
+import { homeOf } from "@kv/store/internal";
 import { expires } from "../apply/plan.ts";
 import type { Change } from "../apply/plan.ts";
 import { previewChanges } from "../apply/reconcile.ts";
@@ -28,10 +29,16 @@ export async function rollBack(call: Call): Promise<void> {
   const queues = flags.has("queues") ? ["--queues"] : [];
   const command = (index: number, ...more: string[]): string =>
     commandLine("rollback", root, ["--to", String(index), "--batches", ...hidden, ...more]);
+  const pastFiles = [...past.nodes].filter(([, { value }]) => value !== null);
+  const leased = new Set(pastFiles.flatMap(([key, version]) => (version.expires ? homeOf(root + key) : [])));
+  const directories = new Map([...past.nodes].filter(([, { value }]) => value === null));
   const restoration: Restoration = {
     root,
     values: new Map(past.entries.map(({ key, value }) => [root + key, value])),
-    keeps: (key) => wasExpiring(past.nodes, key.slice(root.length)),
+    keeps: (key, { dir }, hasMoves) =>
+      wasExpiring(hasMoves ? directories : past.nodes, key.slice(root.length)) ||
+      (hasMoves && !dir && leased.has(homeOf(key))),
+    files: new Set(pastFiles.map(([key]) => root + key)),
     hiddenDeletions: [],
     queuesCommand: command(past.index, ...files, "--queues"),
     adviceAfter: (undoIndex) => [
@@ -57,8 +64,7 @@ async function prepare(
 ): Promise<{ readonly goal: Goal; readonly questions: readonly string[] }> {
   const { root, values } = restoration;
   await using session = await call.connect({ lists: true });
-  const { kind } = await probe(session, root);
-  const whole = goalOf(call, restoration, kind);
+  const whole = goalOf(call, restoration, await probe(session, root));
   let confirmed: ReadonlySet<string> | undefined;
   const goal: Goal = {
     ...whole,

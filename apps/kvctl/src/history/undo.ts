@@ -12,22 +12,24 @@ import { failure, KvctlError } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { pluralize } from "../io/pluralize.ts";
 import { isHidden, isWithin, parentsOf, rootOf } from "../tree/key-path.ts";
+import { v3PathNote } from "../tree/v3-path.ts";
 import { VERSION_KEY } from "../tree/version-key.ts";
 import { ClusterSources } from "./from-cluster.ts";
 import { LastChange } from "./last-change.ts";
 import type { Candidate } from "./last-change.ts";
 import type { NetChange } from "./left-alone.ts";
 import { formatAge, formatTime } from "./moment.ts";
+import { homeWithin } from "./moves.ts";
 import { inExportOrder } from "./past.ts";
-import { readPresent } from "./present.ts";
+import { fileAbove, readPresent } from "./present.ts";
 import { commandLine, goalOf, restore } from "./restore.ts";
 import type { Probe, Restoration } from "./restore.ts";
 
 const NOT_COUNTED = "keys with a TTL or lease, hidden keys and queue items do not count";
 
 /** The last change, with only the keys that `undo` reverts or that the plan reports as queue items. */
-interface Found extends Candidate {
-  readonly kind: Probe["kind"];
+interface Found extends Candidate, Omit<Probe, "index"> {
+  readonly files: Restoration["files"];
   readonly expiringCount: number;
   /** The cluster's clock. */
   readonly nowMs: number;
@@ -46,7 +48,9 @@ export async function undo(call: Call): Promise<void> {
   const name = onOneLine(root || "/");
   const which = flags.has("change") ? "change" : "last change";
   printer.note(`the ${which} of ${name} was ${time}, at index ${revision.index}`);
-  const paths = [revision.runDirectory ?? root, ...revision.changes.map(({ key }) => key)];
+  // If a parent's removal follows another change, `isShared` shows whether the parent was empty by then.
+  const written = revision.changes.filter(({ removal }, at) => at === 0 || removal === undefined);
+  const paths = [revision.runDirectory ?? root, ...written.map(({ key }) => key)];
   if (revision.isShared === true || paths.some((path) => !isWithin(path, root)))
     printer.warn(`the change covers more than ${name}; its other keys are left alone`);
   if (expiringCount > 0) printer.warn(`${pluralize(expiringCount, "key")} with a TTL or lease left alone`);
@@ -66,10 +70,15 @@ export async function undo(call: Call): Promise<void> {
 async function findLastChange(call: Call, root: string): Promise<Found> {
   await using sources = await ClusterSources.open(call, { root, includesHidden: true });
   const { nodes, index } = await readPresent(sources.session, sources.root);
-  const expiringNow = new Set([...nodes.values()].filter(expires).map(({ key }) => key));
+  const { hasMoves } = sources;
+  const expiring = [...nodes.values()].filter(expires);
+  if (hasMoves) for (const node of nodes.values()) if (!node.dir) nodes.set(homeWithin(node.key, root), node);
   const [named, redoAfter] = [call.flags.integer("change"), call.flags.integer("redo")];
-  const last = (await sources.collect(() => new LastChange(root, expiringNow, named), false)).at(-1)!;
+  const last = (await sources.collect(() => new LastChange(root, expiring, named, hasMoves), false)).at(-1)!;
   const [found, shortfall] = [last.found, last.shortfall()];
+  const note =
+    hasMoves && found === undefined && nodes.size === 0 ? await v3PathNote(call.words[0] ?? "") : null;
+  if (note !== null) call.printer.note(note);
   if (shortfall !== null)
     throw sources.failure(
       shortfall,
@@ -94,7 +103,7 @@ async function findLastChange(call: Call, root: string): Promise<Found> {
     const change = redoAfter === undefined ? original : reversed(original, filled.has(key));
     const isItem = isQueueItem(key) && change.before?.expires !== true;
     if (!isItem && !last.isUndone(found, key, original)) {
-      if (change.before?.expires === true || expiringNow.has(key)) expiringCount++;
+      if (change.before?.expires === true || last.isExpiring(key)) expiringCount++;
       continue;
     }
     const isReverted = nodes.get(key)?.value === change.before?.value && !isHidden(key.slice(root.length));
@@ -108,6 +117,11 @@ async function findLastChange(call: Call, root: string): Promise<Found> {
   return {
     ...found,
     changes,
+    hasMoves,
+    obstacle: hasMoves && node === null ? await fileAbove(sources.session, root) : undefined,
+    files: new Set(
+      [...found.changes].flatMap(([key, { before }]) => (typeof before?.value === "string" ? key : [])),
+    ),
     expiringCount,
     nowMs: Date.now() + sources.clockOffsetMs,
     kind: node === null ? "missing" : kind,
@@ -145,7 +159,10 @@ function restorationOf(call: Call, root: string, found: Found): Restoration {
     root,
     values,
     // The creation of a parent directory has no event.
-    keeps: (key, node) => !changes.has(key) && !(parents.has(key) && node.createdIndex > undoIndex),
+    keeps: (key, node) =>
+      changeAt(found, root, key, node.dir) === undefined &&
+      !((node.dir || found.hasMoves !== true) && parents.has(key) && node.createdIndex > undoIndex),
+    files: found.files,
     hiddenDeletions: [...changes.keys()].filter((key) => isHidden(key) && !values.has(key)),
     queuesCommand: command("--queues"),
     adviceAfter: (index) => [
@@ -155,12 +172,29 @@ function restorationOf(call: Call, root: string, found: Found): Restoration {
   };
 }
 
+/** Returns the change of the node at a path. The change of a file's key is listed under the path from before any move. */
+function changeAt(
+  { changes, hasMoves = false }: Found,
+  root: string,
+  path: string,
+  dir: boolean,
+): NetChange | undefined {
+  if (!hasMoves || dir || !isWithin(path, root)) return changes.get(path);
+  const home = homeWithin(path, root);
+  const change = changes.get(home);
+  return home === path || typeof (change?.before?.value ?? change?.after?.value) === "string"
+    ? change
+    : undefined;
+}
+
 /** Returns a goal that overwrites nothing that has changed since. */
-function guardedGoal(call: Call, restoration: Restoration, { changes, kind }: Found): Goal {
+function guardedGoal(call: Call, restoration: Restoration, found: Found): Goal {
   const { root } = restoration;
-  const goal = goalOf(call, restoration, kind, changes.size === 1 && changes.get(root)?.before === null);
-  const isCurrent = ({ key, before, after }: Change): boolean => {
-    const expected = changes.get(goal.directory + key)?.after ?? null;
+  const { changes } = found;
+  const goal = goalOf(call, restoration, found, changes.size === 1 && changes.get(root)?.before === null);
+  const isCurrent = ({ key, before, after, move }: Change): boolean => {
+    if (move !== undefined && before?.value === after?.value) return true;
+    const expected = changeAt(found, root, goal.directory + key, after?.value === null)?.after ?? null;
     if (before !== null) return before.dir || before.value === expected?.value;
     // A key that changes between file and directory is deleted by an earlier step.
     return expected === null || expected.expires || (expected.value === null) !== (after?.value === null);

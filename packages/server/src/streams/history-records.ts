@@ -2,6 +2,7 @@
 // records, and kvctl derives the same ones when it replays a WAL.
 
 import type { Action, ChangeLog, NodeExtern, NodeView, StoreEvent } from "@kv/store";
+import { homeOf, isMove, VALUE_NAME } from "@kv/store/internal";
 import { runMarkOf, VERSION_KEY, type RunMark } from "../api/apply-runs.ts";
 
 /** The keys whose history is read. */
@@ -44,9 +45,10 @@ export function concerns({ node: { key } }: StoreEvent, { path }: HistoryScope):
 
 /** Returns an event's records. They stay valid if the log evicts the event while they are iterated. */
 export function recordsOf(log: ChangeLog, event: StoreEvent, scope: HistoryScope): Iterable<HistoryRecord> {
-  const { action, node, prevNode, etcdIndex: index, groupThrough: through } = event;
-  const { key } = node;
+  const { action, etcdIndex: index, groupThrough: through } = event;
   const { path, recursive, includesHidden } = scope;
+  const { node, prevNode } = isBeforeMove(event, path) ? renamed(event, path) : event;
+  const { key } = node;
   // Skip heartbeats, but not the refresh that gives a permanent key a TTL.
   if (event.refresh && expires(prevNode) && expires(node)) return [];
   const isDescendant = recursive && isBelow(key, path);
@@ -70,17 +72,32 @@ export function recordsOf(log: ChangeLog, event: StoreEvent, scope: HistoryScope
   return records;
 }
 
+/** Reports whether an event of feature level 2 is about the key that has since moved to the `~value` file `path`. */
+function isBeforeMove({ node, prevNode }: StoreEvent, path: string): boolean {
+  const { dir, version } = prevNode ?? node;
+  return (
+    version !== undefined && !dir && !node.dir && isBelow(path, node.key) && homeOf(path) === homeOf(node.key)
+  );
+}
+
+function renamed({ node, prevNode }: StoreEvent, key: string): Pick<StoreEvent, "node" | "prevNode"> {
+  return { node: { ...node, key }, prevNode: prevNode && { ...prevNode, key } };
+}
+
 /** The last result of `writesOutside` for each reader, so that a group is scanned only once. */
 const scannedGroups = new WeakMap<HistoryScope, { readonly through: number; readonly result: boolean }>();
 
-/** Reports whether an event's group wrote a key outside the scope, other than a version key. */
+/** Reports whether an event's group wrote a key outside the scope, apart from version keys, moves and emptied parents. */
 function writesOutside(log: ChangeLog, event: StoreEvent, scope: HistoryScope): boolean {
   const known = scannedGroups.get(scope);
   if (known?.through === event.groupThrough) return known.result;
   let result = false;
-  for (const { node, groupThrough } of log.from(event.groupFrom)) {
-    if (result || groupThrough > event.groupThrough) break;
-    result = node.key !== scope.path && !isBelow(node.key, scope.path) && !node.key.endsWith(VERSION_KEY);
+  for (const other of log.from(event.groupFrom)) {
+    const { node, prevNode, groupThrough } = other;
+    if (groupThrough > event.groupThrough || (result && !isMove(other))) break;
+    const isEmptied = prevNode?.dir === true && prevNode.version === 0 && isBelow(scope.path, node.key);
+    const isWithin = node.key === scope.path || isBelow(node.key, scope.path);
+    result = !isWithin && !isEmptied && !isMove(other) && !node.key.endsWith(VERSION_KEY);
   }
   scannedGroups.set(scope, { through: event.groupThrough, result });
   return result;
@@ -101,7 +118,9 @@ function* removalRecords(
   const isAncestor = node.key.length < path.length;
   let top: NodeView | undefined = directory;
   if (isAncestor)
-    for (const name of path.slice(node.key.length + 1).split("/")) top = top?.children?.get(name);
+    for (const name of path.slice(node.key.length + 1).split("/"))
+      if (top?.children !== null || name !== VALUE_NAME || change.prevNode?.version === undefined)
+        top = top?.children?.get(name);
   if (top === undefined) return;
   yield change;
   const topPath = isAncestor ? path : node.key;

@@ -1,0 +1,46 @@
+// Names the file of a v3 key in the errors of commands that took the key for a path.
+
+import { EtcdErrorCode } from "@kv/client";
+import { isCode } from "@kv/client/internal";
+import type { Session } from "../connection/session.ts";
+import { bareMessage, isDeadline, nullOnFailure } from "../errors/format-error.ts";
+import { failure } from "../errors/kvctl-error.ts";
+import { onOneLine } from "../io/escape.ts";
+import { shellWord } from "../io/shell-quote.ts";
+import { rootOf } from "./key-path.ts";
+
+/** Returns a sentence that names the path of a v3 key, or null if the key is its own path. */
+export async function v3PathNote(key: string, suffix = ""): Promise<string | null> {
+  const path = await v3PathOf(key, suffix);
+  return path && `The v3 key ${onOneLine(shellWord(key))} has the path ${onOneLine(shellWord(path))}`;
+}
+
+/** Like `v3PathNote`, but only if the cluster serves the v3 API and the path exists. */
+export async function findV3Path(
+  { client, signal }: Session,
+  key: string,
+  suffix = "",
+): Promise<string | null> {
+  const path = await v3PathOf(key, suffix);
+  try {
+    if (path === null || (await client.features({ signal })).level < 2) return null;
+    const { reads } = await client.txn().get(path).commit({ stale: true, signal });
+    return reads[0] ? await v3PathNote(key, suffix) : null;
+  } catch (error) {
+    return isDeadline(error) ? null : nullOnFailure(error);
+  }
+}
+
+/** Rethrows the error of a read. If the key is missing but exists as a v3 key, the error says where. */
+export async function explainMissing(session: Session, key: string, error: unknown): Promise<never> {
+  const isMissing = isCode(error, EtcdErrorCode.KeyNotFound, EtcdErrorCode.NotDirectory);
+  const note = isMissing ? await findV3Path(session, key) : null;
+  throw note === null ? error : failure(`${bareMessage(error)}\n${note}`, error);
+}
+
+async function v3PathOf(key: string, suffix: string): Promise<string | null> {
+  if (rootOf(key) === "") return null;
+  // Loaded lazily, because only a failed command needs it.
+  const path = (await import("@kv/store/internal")).pathOfKey(key) + suffix;
+  return path === rootOf(key) ? null : path;
+}
