@@ -63,7 +63,7 @@ describe("a file that gets children", () => {
       reads: [],
       writes: [
         { ...write, op: "delete" },
-        { ...write, op: "set" },
+        { ...write, op: "set", value: "2" },
       ],
       time: 0n,
     });
@@ -76,6 +76,26 @@ describe("a file that gets children", () => {
         prevKv: { version: 1 },
       },
     ]);
+  });
+
+  test("has no event if only its path changes, and a check shows that it is alone", () => {
+    const store = newStore();
+    apply(store, put("/a", "1"));
+    apply(store, put("/a/b"));
+    const check = { path: "/1/a", exists: null, value: "1", modifiedIndex: null, createdIndex: null };
+    const write = { path: "/1/a", value: "1", ttl: 0, lease: null, owner: null, recursive: true };
+    const writes = [
+      { ...write, op: "delete" },
+      { ...write, op: "set" },
+    ] as const;
+    const moveBack = () => store.transact({ checks: [check], reads: [], writes, time: 0n }).failure;
+
+    expect(moveBack()).toMatchObject({ part: "check" });
+    const { revision } = apply(store, del("/a/b")).header;
+    expect(moveBack()).toBeNull();
+
+    expect([pathsOf(store), changesSince(store, revision)]).toEqual([["/a"], []]);
+    expect(store.flat.get("/a")).toMatchObject({ createRevision: 1, modRevision: 1, version: 1 });
   });
 
   test("stays if it is within the floor of the put", () => {
@@ -105,7 +125,7 @@ describe("a delete", () => {
   });
 
   test.each([
-    ["a hidden file", "/1/a/_apply"],
+    ["a hidden file", "/1/a/_hidden"],
     ["the directory's own value", "/1/a/~value"],
   ])("of a large directory keeps %s", (_, path) => {
     const store = newStore();
