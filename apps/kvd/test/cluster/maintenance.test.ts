@@ -27,6 +27,43 @@ function mismatchIs(value: number, members: readonly Member[]): Promise<unknown>
   });
 }
 
+test("a snapshot from the leader keeps the revisions of v3 keys, and verify notices another version", async () => {
+  await using cluster = await startCluster(3, { flagsOf: () => ["--snapshot-count=5", "--feature-level=2"] });
+  const leader = await cluster.leader();
+  const [lagging] = cluster.others(leader) as [Member];
+  const v3 = async ({ clientUrl }: Member, method: string, body: object): Promise<Record<string, unknown>> =>
+    (await fetch(`${clientUrl}/v3/${method}`, { method: "POST", body: JSON.stringify(body) })).json();
+  const rangeOf = async (member: Member) =>
+    (await v3(member, "kv/range", { key: "AA==", range_end: "AA==" }))["kvs"];
+  const lease = await until(
+    "level 2",
+    async () => (await v3(leader, "lease/grant", { TTL: 9e9 }))["ID"] ?? null,
+  );
+  await lagging.process.kill("SIGTERM");
+  for (const key of ["app", "app", "app/db", "/a/", "/a/_x", "/a/../b", "\xff\0", "\xff\0", "\xff\0"])
+    await v3(leader, "kv/put", { key: btoa(key), value: btoa("\xfe"), lease });
+  // The leader keeps 5,000 entries for its followers.
+  for (let round = 0; round < 52; round++)
+    await Promise.all(Array.from({ length: 100 }, () => put(leader.clientUrl, "/_filler", "x")));
+  const expected = (await rangeOf(leader)) as Record<string, string>[];
+  expect(expected).toHaveLength(6);
+
+  await lagging.start();
+  await lagging.process.logged(/(received|applying|applied|restored) .*snapshot/);
+  expect(await until("the keys", async () => (await rangeOf(lagging)) ?? null)).toEqual(expected);
+  await kvctl([leader], "cluster", "verify");
+
+  await lagging.process.kill("SIGTERM");
+  const { create_revision: created, mod_revision: modified } = expected.at(-1)!;
+  await corruptSnapshot(
+    lagging,
+    `"Revisions":[${created},${modified},3]`,
+    `"Revisions":[${created},${modified},4]`,
+  );
+  await lagging.start();
+  expect(await runKvctl([leader], "cluster", "verify")).toMatchObject({ code: 6 });
+});
+
 test("the periodic comparison finds a member with a different value, until that member is removed", async () => {
   await using cluster = await startCluster(3, {
     flagsOf: () => ["--snapshot-count=5", "--verify-interval=2s"],
