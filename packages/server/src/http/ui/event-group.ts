@@ -22,12 +22,13 @@ export function groupAt(changes: ChangeLog, index: number): GroupExtent | null {
   if (found === undefined || found.groupFrom > index || found.groupFrom < changes.startIndex) return null;
   const { groupFrom: from, groupThrough: through } = found;
   let size = 0;
-  let previousKey = "";
+  const keys: string[] = [];
   const emptied: number[] = [];
   for (const event of changes.from(from)) {
     if (event.groupThrough !== through || size === COUNTED_EVENTS_MAX) break;
-    const isEmptied = event.prevNode?.version === 0 && previousKey.startsWith(`${event.node.key}/`);
-    previousKey = event.node.key;
+    const isEmptied =
+      event.prevNode?.version === 0 && keys.some((key) => key.startsWith(`${event.node.key}/`));
+    keys.push(event.node.key);
     if (isEmptied) emptied.push(event.etcdIndex);
     // An `apply` of one step also swaps its version key, which needs no revert.
     else if (!event.node.key.endsWith(VERSION_KEY) || runMarkOf(event.node.value) !== null) size++;
