@@ -92,7 +92,7 @@ export function planWithMoves(
       if (stays(node) || (!node.dir && homeOf(key) === homeOf(parent))) occupied.add(parent);
   for (const [key, value] of values) {
     let path = key;
-    for (; value !== null && occupied.has(path); path += SUFFIX) wanted.set(path, null);
+    if (value !== null) for (; occupied.has(path); path += SUFFIX) wanted.set(path, null);
     wanted.set(path, value);
   }
 

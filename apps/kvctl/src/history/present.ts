@@ -22,15 +22,14 @@ export async function readRoot({ client, signal }: Session, key: string): Promis
 
 /** Returns the path of the file that is in the place of a missing key's parent, if there is one. */
 export async function fileAbove({ client, signal }: Session, key: string): Promise<string | undefined> {
-  const error = await client.keys.get(key, { signal }).then(
-    () => null,
-    (reason: unknown) => reason,
-  );
-  // The cause is the file's path, but without the bytes that are not UTF-8.
-  if (isCode(error, EtcdErrorCode.NotDirectory)) return parentsOf(key)[parentsOf(error.etcdCause).length];
-  if (error === null || isCode(error, EtcdErrorCode.KeyNotFound, EtcdErrorCode.Unauthorized))
-    return undefined;
-  throw error;
+  try {
+    await client.keys.get(key, { signal });
+  } catch (error) {
+    // The cause is the file's path, but without the bytes that are not UTF-8.
+    if (isCode(error, EtcdErrorCode.NotDirectory)) return parentsOf(key)[parentsOf(error.etcdCause).length];
+    if (!isCode(error, EtcdErrorCode.KeyNotFound, EtcdErrorCode.Unauthorized)) throw error;
+  }
+  return undefined;
 }
 
 /**

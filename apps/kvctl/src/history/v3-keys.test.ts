@@ -108,7 +108,7 @@ test.each([false, true])("undo moves a value back, and down again (leased: %s)",
   await using member = await new V3Member().start();
   const lease = isLeased ? await member.grant() : null;
   // A lease of the /kv/ API could not hold this many keys.
-  for (let batch = 0; isLeased && batch < 5; batch++)
+  for (let batch = 0; batch < (isLeased ? 5 : 0); batch++)
     await member.commit(...Array.from({ length: 128 }, (_, n) => put(`/other/${batch}/${n}`, "", lease)));
   await member.commit(put("/app", "one", lease));
   const index = await member.index();

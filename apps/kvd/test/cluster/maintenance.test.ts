@@ -20,6 +20,15 @@ async function corruptSnapshot(member: Member, from: string, to: string): Promis
   await snapshotter.save(snapshot.meta, Buffer.from(text.replace(from, to)));
 }
 
+async function v3({ clientUrl }: Member, method: string, body: object): Promise<Record<string, unknown>> {
+  const response = await fetch(`${clientUrl}/v3/${method}`, { method: "POST", body: JSON.stringify(body) });
+  return (await response.json()) as Record<string, unknown>;
+}
+
+async function rangeOf(member: Member): Promise<unknown> {
+  return (await v3(member, "kv/range", { key: "AA==", range_end: "AA==" }))["kvs"];
+}
+
 function mismatchIs(value: number, members: readonly Member[]): Promise<unknown> {
   return until(`kv_state_mismatch ${value}`, async () => {
     const pages = await Promise.all(members.map(({ clientUrl }) => scrape(clientUrl)));
@@ -31,10 +40,6 @@ test("a snapshot from the leader keeps the revisions of v3 keys, and verify noti
   await using cluster = await startCluster(3, { flagsOf: () => ["--snapshot-count=5", "--feature-level=2"] });
   const leader = await cluster.leader();
   const [lagging] = cluster.others(leader) as [Member];
-  const v3 = async ({ clientUrl }: Member, method: string, body: object): Promise<Record<string, unknown>> =>
-    (await fetch(`${clientUrl}/v3/${method}`, { method: "POST", body: JSON.stringify(body) })).json();
-  const rangeOf = async (member: Member) =>
-    (await v3(member, "kv/range", { key: "AA==", range_end: "AA==" }))["kvs"];
   const lease = await until(
     "level 2",
     async () => (await v3(leader, "lease/grant", { TTL: 9e9 }))["ID"] ?? null,

@@ -42,7 +42,7 @@ export function valueFileOf(node: StoreNode | null): StoreNode | null {
 /** Returns the number of a directory's children. kvctl's version key describes the others, so it does not count. */
 export function childCountOf({ children }: StoreNode): number {
   if (children === null) return 0;
-  const hasVersionKey = children.size <= 2 && children.get("_apply")?.children === null;
+  const hasVersionKey = children.get("_apply")?.children === null;
   return children.size - Number(hasVersionKey);
 }
 
