@@ -28,7 +28,7 @@ import type { Journal } from "./journal.ts";
 /** `set` and `create` treat expirations before this time (2000-01-01T00:00:00Z) as no TTL. */
 const EARLIEST_EXPIRATION = 946_684_800_000_000_000n;
 
-type Replaced = Revisions & { readonly isMove: boolean };
+type Replaced = Revisions & { readonly lease: string | undefined; readonly isMove: boolean };
 
 /** Implements the write methods of `Store`, which documents them. */
 export class TreeWriter {
@@ -163,7 +163,11 @@ export class TreeWriter {
       const file = step.write.op === "set" ? fileOf(this.#rules, keyOfStorePath(step.path) ?? "") : null;
       if (file === null) continue;
       const isSame = file.value === step.write.value && (file.lease ?? null) === step.write.lease;
-      replaced.set(step, { ...revisionsOf(file), isMove: isSame && pathOf(file) !== step.path });
+      replaced.set(step, {
+        ...revisionsOf(file),
+        lease: file.lease,
+        isMove: isSame && pathOf(file) !== step.path,
+      });
     }
     return replaced;
   }
