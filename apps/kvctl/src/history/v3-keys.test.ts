@@ -26,7 +26,7 @@ const YEARS = 9_000_000_000;
 
 class V3Member extends TestMember {
   override start(options: Parameters<TestMember["start"]>[0] = {}): Promise<this> {
-    return super.start({ featureLevel: 2, ...options });
+    return super.start({ featureLevel: 2 as never, ...options });
   }
 
   async commit(...success: RequestOp[]): Promise<number> {
