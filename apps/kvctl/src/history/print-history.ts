@@ -57,7 +57,7 @@ async function printFromCluster(call: Call, limit: number | undefined): Promise<
     ? last
     : all.reduce((a, b) => (b.count > a.count || (b.count === a.count && b.reach < a.reach) ? b : a));
   const isUnknown = sources.hasMoves && best.count === 0 && sources.root.node === null;
-  const note = isUnknown ? await v3PathNote(call.words[0] ?? "") : null;
+  const note = isUnknown ? v3PathNote(call.words[0] ?? "") : null;
   if (note !== null) call.printer.note(note);
   const more = limit === undefined ? `pass --limit ${2 * best.count}` : "raise --limit";
   best.replay(

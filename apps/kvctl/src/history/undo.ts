@@ -76,8 +76,7 @@ async function findLastChange(call: Call, root: string): Promise<Found> {
   const [named, redoAfter] = [call.flags.integer("change"), call.flags.integer("redo")];
   const last = (await sources.collect(() => new LastChange(root, expiring, named, hasMoves), false)).at(-1)!;
   const [found, shortfall] = [last.found, last.shortfall()];
-  const note =
-    hasMoves && found === undefined && nodes.size === 0 ? await v3PathNote(call.words[0] ?? "") : null;
+  const note = hasMoves && found === undefined && nodes.size === 0 ? v3PathNote(call.words[0] ?? "") : null;
   if (note !== null) call.printer.note(note);
   if (shortfall !== null)
     throw sources.failure(

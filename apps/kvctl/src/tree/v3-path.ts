@@ -2,6 +2,7 @@
 
 import { EtcdErrorCode } from "@kv/client";
 import { isCode } from "@kv/client/internal";
+import { pathOfKey } from "@kv/store/internal";
 import type { Session } from "../connection/session.ts";
 import { bareMessage, isDeadline, nullOnFailure } from "../errors/format-error.ts";
 import { failure } from "../errors/kvctl-error.ts";
@@ -10,8 +11,8 @@ import { shellWord } from "../io/shell-quote.ts";
 import { rootOf } from "./key-path.ts";
 
 /** Returns a sentence that names the path of a v3 key, or null if the key is its own path. */
-export async function v3PathNote(key: string, suffix = ""): Promise<string | null> {
-  const path = await v3PathOf(key, suffix);
+export function v3PathNote(key: string, suffix = ""): string | null {
+  const path = v3PathOf(key, suffix);
   return path && `The v3 key ${onOneLine(shellWord(key))} has the path ${onOneLine(shellWord(path))}`;
 }
 
@@ -21,11 +22,11 @@ export async function findV3Path(
   key: string,
   suffix = "",
 ): Promise<string | null> {
-  const path = await v3PathOf(key, suffix);
+  const path = v3PathOf(key, suffix);
   try {
     if (path === null || (await client.features({ signal })).level < 2) return null;
     const { reads } = await client.txn().get(path).commit({ stale: true, signal });
-    return reads[0] ? await v3PathNote(key, suffix) : null;
+    return reads[0] ? v3PathNote(key, suffix) : null;
   } catch (error) {
     return isDeadline(error) ? null : nullOnFailure(error);
   }
@@ -38,9 +39,7 @@ export async function explainMissing(session: Session, key: string, error: unkno
   throw note === null ? error : failure(`${bareMessage(error)}\n${note}`, error);
 }
 
-async function v3PathOf(key: string, suffix: string): Promise<string | null> {
-  if (rootOf(key) === "") return null;
-  // Loaded lazily, because only a failed command needs it.
-  const path = (await import("@kv/store/internal")).pathOfKey(key) + suffix;
-  return path === rootOf(key) ? null : path;
+function v3PathOf(key: string, suffix: string): string | null {
+  const path = pathOfKey(key) + suffix;
+  return rootOf(key) === "" || path === rootOf(key) ? null : path;
 }
