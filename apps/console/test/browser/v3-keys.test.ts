@@ -33,14 +33,14 @@ test.skipIf(path === null)(
 
     await put("emptied/_x", "\xff");
     await v3("kv/deleterange", { key: btoa("emptied/_x") });
-    await open("~_x", "deleted");
+    await open("~relative/emptied/~_x", "deleted");
     await button("Revert").click();
     await dialog.waitFor({ state: "detached" });
     expect(await read("emptied/_x")).toMatchObject([{ value: btoa("\xff") }]);
 
     await v3("kv/put", { key: btoa("app"), value: btoa("needle"), lease });
     await put("app/\xff", "needle");
-    await open("~value", "created");
+    await open("~relative/app/~value", "created");
     await dialog.getByText("The key only moved here").waitFor();
     await button("Close").click();
 

@@ -54,7 +54,7 @@ test("a snapshot from the leader keeps the revisions of v3 keys, and verify noti
   expect(expected).toHaveLength(6);
 
   await lagging.start();
-  await lagging.process.logged(/(received|applying|applied|restored) .*snapshot/);
+  await lagging.process.logged(/from a snapshot of the leader/);
   expect(await until("the keys", async () => (await rangeOf(lagging)) ?? null)).toEqual(expected);
   await kvctl([leader], "cluster", "verify");
 
