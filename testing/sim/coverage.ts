@@ -90,6 +90,25 @@ export const COVERED = [
   "streamGap",
   "statesCompared",
   "tokenAfterRecovery",
+  // Feature level 2
+  "upgradedFrom0",
+  "upgradedFrom1",
+  "endedAtLevel2",
+  "v3CompareSucceeded",
+  "v3CompareFailed",
+  "v3Transferred",
+  "v3ReadOfPast",
+  "v3ReadCompacted",
+  "v3LeaseGranted",
+  "v3WatchResumed",
+  "v3WatchGroup",
+  "v3WatchProgress",
+  "v3WatchCompacted",
+  "keyMoved",
+  "keyMovedBack",
+  "leasedKeyMoved",
+  "keyMovedDuringSnapshot",
+  "movedKeyInSentSnapshot",
 ] as const;
 
 /** The additional counters of a simulation with applications. */

@@ -91,7 +91,7 @@ export class Faults {
           if (fault.crashAt > 0 && !this.#isHealed) this.#crashAt(added, fault.crashAt);
         });
       case "raiseLevel":
-        return cluster.operator.raiseFeatureLevel(machine);
+        return cluster.operator.raiseFeatureLevel(machine, fault.level ?? 1);
       case "removeMember":
         return cluster.operator.remove(fault.target);
       case "updateMember":

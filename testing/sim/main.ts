@@ -8,6 +8,7 @@
 //   --keep N,N     run only these actions of the plan
 //   --client       add applications that use @kv/client, and run at feature level 1
 //   --lifecycle    skip the seeds without lost disks, growth or recoveries
+//   --v3           skip the seeds that stay below feature level 2
 //   --failures N   stop after this many failures (default 5)
 //   --no-shrink    do not shrink failing plans
 
@@ -19,6 +20,7 @@ import { CLIENT_COVERED, COVERED, type Covered } from "./coverage.ts";
 import { isLifecycleSeed } from "./lifecycle-plan.ts";
 import { shrink, simulate, type SimulationResult } from "./simulation.ts";
 import type { SeedResult } from "./seed-worker.ts";
+import { isV3Seed } from "./v3-plan.ts";
 import { runSeeds } from "../support/seed-pool.mjs";
 import { remainingMs, reportCoverage } from "../support/time-budget.mjs";
 
@@ -39,6 +41,7 @@ const argumentsSchema = z.object({
   failures: count.default(5),
   client: z.boolean().default(false),
   lifecycle: z.boolean().default(false),
+  v3: z.boolean().default(false),
   shrink: z.boolean().default(true),
 });
 
@@ -56,11 +59,14 @@ const { values } = parseArgs({
     failures: text,
     client: flag,
     lifecycle: flag,
+    v3: flag,
     shrink: flag,
   },
   allowNegative: true,
 });
-const parsed = argumentsSchema.safeParse(values);
+const parsed = argumentsSchema
+  .refine(({ client, v3 }) => !(client && v3), "--client runs at feature level 1, so it excludes --v3")
+  .safeParse(values);
 if (!parsed.success) {
   process.stderr.write(`${z.prettifyError(parsed.error)}\n`);
   process.exit(2);
@@ -118,7 +124,8 @@ async function runMany(): Promise<boolean> {
 function* tasks(): Generator<{ seed: number; client: boolean }> {
   const end = options.from + options.seeds;
   for (let seed = options.from; seed < end && process.uptime() < options.minutes * 60; seed++)
-    if (!options.lifecycle || isLifecycleSeed(seed)) yield { seed, client };
+    if ((!options.lifecycle || isLifecycleSeed(seed)) && (!options.v3 || isV3Seed(seed)))
+      yield { seed, client };
 }
 
 async function report(seed: number, result: SimulationResult): Promise<void> {

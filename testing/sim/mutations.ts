@@ -1,9 +1,9 @@
-// Bugs from this repository's history, as edits that put them back. `run-mutations.ts` checks that the
-// simulator finds them.
+// Bugs from this repository's history, and plausible ones in the v3 API, as edits that put them in.
+// `run-mutations.ts` checks that the simulator finds them.
 
-/** A past bug. */
+/** A bug. */
 export interface Mutation {
-  /** The commit that fixed it. */
+  /** The commit that fixed it, or that added the correct code. */
   readonly commit: string;
   readonly name: string;
   /** Each edit is a path relative to `packages`, a text that occurs once in it, and the replacement. */
@@ -129,6 +129,36 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "a leader without the floor's snapshot waits for followers that have it",
     edits: [["server/src/replication/floor-agreement.ts", "else if (!this.#maybeCommit()) ", "else "]],
     seed: 143,
+  },
+  {
+    commit: "a02eeb05",
+    name: "a key loses its revisions when it moves to ~value",
+    edits: [["store/src/flat/group-writer.ts", "keepRevisions(node, revisionsOf(file));", ""]],
+    seed: 3,
+  },
+  {
+    commit: "a02eeb05",
+    name: "a v2 write resets a key's version",
+    edits: [["store/src/tree-writer.ts", "stampWrite(node, previous,", "stampWrite(node, null,"]],
+    seed: 3,
+  },
+  {
+    commit: "a02eeb05",
+    name: "a read at a past revision shows later writes",
+    edits: [["store/src/flat/range-reader.ts", "modRevisionOf(node) <= revision", "true"]],
+    seed: 3,
+  },
+  {
+    commit: "a2488a72",
+    name: "a progress notification overtakes the events of a lagging watch",
+    edits: [["server/src/streams/v3/watch-session.ts", "watch.cursor < revision", "false"]],
+    seed: 3,
+  },
+  {
+    commit: "577af3f5",
+    name: "a refresh detaches a lease without a revision",
+    edits: [["store/src/tree-writer.ts", " && previous.lease === node.lease", ""]],
+    seed: 124,
   },
   {
     commit: "21cf9dec",

@@ -25,7 +25,7 @@ export class Operator {
   #changes = Promise.resolve();
   #queuedCount = 0;
   #replacementCount = 0;
-  #isLevelRaised = false;
+  #raisedLevel = 0;
   /** Member lists from before this raft index are outdated. */
   #changedAtIndex: number;
 
@@ -124,11 +124,14 @@ export class Operator {
   }
 
   /** Asks a member once to raise the feature level. */
-  raiseFeatureLevel({ running }: Machine): void {
+  raiseFeatureLevel({ running }: Machine, level: 1 | 2): void {
     const raise = async ({ server, machine }: Incarnation): Promise<void> => {
       try {
-        await server.raiseFeatureLevel(1);
-        this.#isLevelRaised = true;
+        const previous = server.featureLevel;
+        await server.raiseFeatureLevel(level);
+        this.#raisedLevel = Math.max(this.#raisedLevel, level);
+        if (level === 2 && previous < 2)
+          this.#world.count(previous === 0 ? "upgradedFrom0" : "upgradedFrom1");
       } catch (error) {
         if (!(error instanceof KvError || error instanceof EtcdError)) throw error;
         this.#world.count("levelNotRaised");
@@ -140,9 +143,10 @@ export class Operator {
 
   /** Checks that no member has lost an acknowledged feature level. All members must have converged. */
   checkFeatureLevel(): void {
-    const stale = this.#cluster.members.find(({ running }) => running?.server.featureLevel !== 1);
-    if (this.#isLevelRaised && stale !== undefined)
-      this.#world.violate("lost-write", `${stale.name} is not at feature level 1`);
+    const level = this.#raisedLevel;
+    const stale = this.#cluster.members.find(({ running }) => (running?.server.featureLevel ?? 0) < level);
+    if (stale !== undefined)
+      this.#world.violate("lost-write", `${stale.name} is not at feature level ${level}`);
   }
 
   async #addAgain(machine: Machine): Promise<void> {

@@ -4,6 +4,7 @@
 import type { ServerOptions } from "../../packages/server/src/config/config.ts";
 import type { AgreementStep } from "./agreement-steps.ts";
 import { drawSwarm, type RandomStream } from "./shared.ts";
+import type { V3Kind } from "./v3-plan.ts";
 
 const PLAN_END_MS = 10_000;
 
@@ -20,6 +21,8 @@ export interface Shape {
   readonly startSpreadMs: number;
   /** The founders' --initial-cluster-state. With `existing`, each has `new` until it has run. */
   readonly state: "new" | "existing" | "auto";
+  /** Whether the plan takes the cluster to feature level 2 and has v3 clients. */
+  readonly hasV3?: boolean;
   readonly options: Partial<ServerOptions> & { readonly electionMs: number };
 }
 
@@ -79,7 +82,8 @@ type SimpleFault =
     }
   /** All disks are lost except that of the target. */
   | { readonly kind: "forceNewCluster"; readonly target: Target; readonly crashAt: number }
-  | { readonly kind: "raiseLevel" | "backup"; readonly target: Target }
+  | { readonly kind: "raiseLevel"; readonly target: Target; readonly level?: 2 }
+  | { readonly kind: "backup"; readonly target: Target }
   | { readonly kind: "removeMember" | "updateMember"; readonly target: Target };
 
 /**
@@ -109,7 +113,7 @@ const OPERATION_KINDS = [
 ] as const;
 
 /** At feature level 1, these take the place of about half of the v2 operations. */
-const TXN_KINDS = [
+export const TXN_KINDS = [
   "transfer",
   "transfer",
   "transfer",
@@ -127,6 +131,7 @@ const TXN_KINDS = [
 export interface Operation {
   readonly kind:
     | (typeof OPERATION_KINDS | typeof TXN_KINDS)[number]
+    | V3Kind
     | "watch"
     | "poll"
     | "burst"
@@ -139,7 +144,7 @@ export interface Operation {
 
 /** A scheduled action. `number` identifies it within the plan. */
 export type Action = { readonly number: number; readonly atMs: number } & Step;
-type Step = { readonly fault: Fault } | { readonly operation: Operation };
+export type Step = { readonly fault: Fault } | { readonly operation: Operation };
 
 export function drawShape(random: RandomStream, seed: number): Shape {
   return {

@@ -15,6 +15,7 @@ import type { Machine } from "./machine.ts";
 import { drawPlan, drawShape, withLevelActions, type Shape } from "./plan.ts";
 import { Recoveries } from "./recoveries.ts";
 import { minimize } from "./shared.ts";
+import { isV3Seed, withV3 } from "./v3-plan.ts";
 import { Generations } from "./workloads/generations.ts";
 import type { Workload } from "./workloads/workload.ts";
 
@@ -23,6 +24,8 @@ const WRITABLE_WITHIN_MS = 30_000;
 /** Every member must then catch up within this time. Only TCP keepalive (30 s) ends a snapshot transfer to a rebooted machine. */
 const CONVERGED_WITHIN_MS = 60_000;
 const PROBE_TIMEOUT_MS = 1_000;
+/** The pause between two slices of a v3 read. It is long, so that the member often applies a write meanwhile. */
+const SLICE_PAUSE_MS = 5;
 const POLL_MS = 100;
 const SHRINK_RUN_LIMIT = 300;
 
@@ -51,7 +54,8 @@ export interface SimulationResult {
 /** Runs a simulation until it completes or violates an invariant. */
 export async function simulate(options: SimulationOptions): Promise<SimulationResult> {
   const world = new World(options.seed, options.print ?? null);
-  const restoreGlobals = options.client === true ? virtualizeGlobals(world) : null;
+  const hasHandlers = options.client === true || isV3Seed(options.seed);
+  const restoreGlobals = hasHandlers ? virtualizeGlobals(world, options.client ? 0 : SLICE_PAUSE_MS) : null;
   return run(world, options).finally(restoreGlobals);
 }
 
@@ -65,7 +69,8 @@ function draw(
     ? drawLifecycle(world.random("lifecycle"), usual, seed)
     : { shape: usual, plan: drawPlan(world.random("plan"), usual) };
   const plan = [0, 2, 5].includes(seed % 7) ? withLevelActions(base, world.random("level")) : base;
-  return client ? withClientFaults(world.random("client"), shape, plan) : { shape, plan };
+  if (client) return withClientFaults(world.random("client"), shape, plan);
+  return isV3Seed(seed) ? withV3(world.random("v3 plan"), shape, plan) : { shape, plan };
 }
 
 async function run(world: World, options: SimulationOptions): Promise<SimulationResult> {

@@ -9,6 +9,7 @@ test.each([
   { seed: 20, bug: "a slow probe extended TTLs" },
   { seed: 178, bug: "a member that had not published ignored peers that were added while it was down" },
   { seed: 18_393, bug: "a member could not join if the first peer had an outdated member list" },
+  { seed: 124, bug: "a refresh detached a lease without a v3 revision" },
   {
     seed: 41,
     client: true,
@@ -40,7 +41,7 @@ test.each([
 
 test("a seed always has the same digest, and different seeds have different ones", async () => {
   const digests: string[] = [];
-  for (const seed of [1, 2, 7, 39, 39, 7, 2, 1]) digests.push((await simulate({ seed })).digest);
+  for (const seed of [1, 3, 7, 39, 39, 7, 3, 1]) digests.push((await simulate({ seed })).digest);
 
   expect(digests).toStrictEqual(digests.toReversed());
   expect(new Set(digests).size).toBe(4);

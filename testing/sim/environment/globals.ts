@@ -3,15 +3,15 @@
 import { scheduler } from "../../../packages/server/src/scheduling/scheduler.ts";
 import type { World } from "./world.ts";
 
-/** Binds the globals to a world, and returns a function that restores them. */
-export function virtualizeGlobals(world: World): () => void {
+/** Binds the globals to a world, and returns a function that restores them. Sliced work pauses for `sliceMs`. */
+export function virtualizeGlobals(world: World, sliceMs = 0): () => void {
   const random = world.random("globals");
   const restores = [
     override(performance, "now", () => world.nowMs),
     override(globalThis, "setImmediate", (callback: (value: unknown) => void, value: unknown) =>
       world.after(0, () => callback(value)),
     ),
-    override(scheduler, "defer", (task: () => void) => world.after(0, task)),
+    override(scheduler, "defer", (task: () => void) => world.after(sliceMs, task)),
     override(AbortSignal, "timeout", (delayMs: number) => {
       const controller = new AbortController();
       world.after(delayMs, () => controller.abort(new DOMException("timed out", "TimeoutError")));

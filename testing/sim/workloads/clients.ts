@@ -5,6 +5,7 @@ import { NONE } from "@kv/raft";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { requestTimeoutMs } from "../../../packages/server/src/config/config.ts";
 import { KvError } from "../../../packages/server/src/errors/kv-error.ts";
+import { GrpcStatus } from "../../../packages/server/src/errors/v3-error.ts";
 import type { RequestContext } from "../../../packages/server/src/api/server-api.ts";
 import type { EtcdServer } from "../../../packages/server/src/server.ts";
 import type { SimCluster } from "../cluster.ts";
@@ -22,8 +23,18 @@ const DETECTED_PAUSE_MS = 600;
  */
 export type Outcome<T> =
   | { readonly kind: "ok"; readonly value: T; readonly from: Incarnation }
-  | { readonly kind: "rejected"; readonly error: EtcdError | KvError; readonly from: Incarnation }
+  | { readonly kind: "rejected"; readonly error: EtcdError | KvError | CallError; readonly from: Incarnation }
   | { readonly kind: "unknown" | "dropped" };
+
+/** The error of a v3 call. `errorCode` is its gRPC status. */
+export class CallError extends Error {
+  readonly errorCode: number;
+
+  constructor(errorCode: number, message: string) {
+    super(message);
+    this.errorCode = errorCode;
+  }
+}
 
 export interface CallOptions {
   readonly timeoutMs: number;
@@ -116,8 +127,9 @@ async function outcomeOf<T>(from: Incarnation, request: () => T | Promise<T>): P
   try {
     return { kind: "ok", value: await request(), from };
   } catch (error) {
-    if (!(error instanceof EtcdError || error instanceof KvError)) throw error;
-    return error.errorCode === ErrorCode.RaftInternal
+    if (!(error instanceof EtcdError || error instanceof KvError || error instanceof CallError)) throw error;
+    return error.errorCode ===
+      (error instanceof CallError ? GrpcStatus.DeadlineExceeded : ErrorCode.RaftInternal)
       ? { kind: "unknown" }
       : { kind: "rejected", error, from };
   }

@@ -1,6 +1,7 @@
 // What all workloads share.
 
 import type { NodeExtern, StoreEvent } from "@kv/store";
+import { keyOfStorePath, type KeyValue } from "@kv/store/internal";
 import { newRequest, type Request } from "../../../packages/server/src/entries/v2/request.ts";
 import type { Result } from "../../../packages/server/src/entries/v2/result.ts";
 import type { SimCluster } from "../cluster.ts";
@@ -30,6 +31,11 @@ export function read({ server }: Incarnation, path: string): NodeExtern {
   const result = server.do(requestOf("GET", path, { recursive: true, sorted: true }));
   if (result instanceof Promise) throw new Error("a member that is ready delayed a local read");
   return eventOf(result).node;
+}
+
+/** Returns the v3 key of each file of a member that is ready. */
+export function keysOf(member: Incarnation): KeyValue[] {
+  return filesOf(read(member, "/1")).map(({ key }) => member.server.v3.keys.get(keyOfStorePath(key)!)!);
 }
 
 /** Returns the files at and below a node. */

@@ -2,6 +2,7 @@
 // index are a violation. Every write has a unique value, which identifies it in the history.
 
 import type { StoreEvent } from "@kv/store";
+import type { KeyValue } from "@kv/store/internal";
 import type { World } from "../environment/world.ts";
 
 /** The namespace of the real client. Its values are not unique, because recipes write a value more than once. */
@@ -11,11 +12,12 @@ export const APPLICATION_PREFIX = "/app";
 export interface Baseline {
   readonly index: number;
   readonly files: ReadonlyMap<string, string>;
+  readonly keys: readonly KeyValue[];
   /** The number of values that earlier histories have used. */
   readonly valueCount: number;
 }
 
-/** The events by index. Refreshes are missing unless a client saw the response, because watches skip them. */
+/** The events by index. Watches skip refreshes, so below level 2 the log has only those whose response a client saw. */
 export class EventLog {
   /** False if some events may have left every member's history before a watch saw them. */
   isComplete = true;
@@ -24,7 +26,7 @@ export class EventLog {
   lastIndex = 0;
   /** The index of the first event after the baseline. */
   readonly firstIndex: number;
-  readonly #baseline: Baseline;
+  readonly baseline: Baseline;
   readonly #world: World;
   readonly #events: (StoreEvent | undefined)[] = [];
   readonly #indexByValue = new Map<string, number>();
@@ -35,7 +37,7 @@ export class EventLog {
 
   constructor(world: World, baseline: Baseline) {
     this.firstIndex = baseline.index + 1;
-    this.#baseline = baseline;
+    this.baseline = baseline;
     this.#valueCount = baseline.valueCount;
     this.#world = world;
   }
@@ -69,7 +71,7 @@ export class EventLog {
     this.lastIndex = Math.max(this.lastIndex, modifiedIndex);
     this.#world.record(describe(event));
     const isUnique = key.startsWith("/1/") && !key.startsWith(`/1${APPLICATION_PREFIX}/`);
-    if (value !== null && isUnique && !event.refresh) {
+    if (value !== null && isUnique && !event.refresh && !isMove(event)) {
       if (this.#indexByValue.has(value)) this.#world.violate("applied-twice", describe(event));
       if (this.#dropped.has(value)) this.#appliedAfterDrop(value);
       this.#indexByValue.set(value, modifiedIndex);
@@ -101,15 +103,19 @@ export class EventLog {
 
   /** Returns the events that a recursive watch on `directory` receives between two indexes. */
   between(directory: string, from: number, through: number): StoreEvent[] {
+    return this.all(from, through).filter(({ refresh, node }) => !refresh && node.key.startsWith(directory));
+  }
+
+  /** Returns the events between two indexes, including the known refreshes. */
+  all(from: number, through: number): StoreEvent[] {
     return this.#events
       .slice(Math.max(0, from - this.firstIndex), Math.max(0, through + 1 - this.firstIndex))
-      .filter((event) => event !== undefined)
-      .filter(({ refresh, node }) => !refresh && node.key.startsWith(directory));
+      .filter((event) => event !== undefined);
   }
 
   /** Returns the values of the files below `directory` as of an index. */
   filesAt(directory: string, index: number): Map<string, string> {
-    const files = new Map([...this.#baseline.files].filter(([key]) => key.startsWith(directory)));
+    const files = new Map([...this.baseline.files].filter(([key]) => key.startsWith(directory)));
     for (const { node } of this.between(directory, 1, index)) {
       if (node.dir) for (const key of files.keys()) if (key.startsWith(`${node.key}/`)) files.delete(key);
       if (node.value === null) files.delete(node.key);
@@ -126,6 +132,11 @@ export class EventLog {
   }
 }
 
+/** Whether an event completes the move of a file that has become a directory. */
+export function isMove({ action, node }: StoreEvent): boolean {
+  return action === "create" && node.key.endsWith("/~value");
+}
+
 function isSame({ action, node, groupFrom, groupThrough }: StoreEvent, other: StoreEvent): boolean {
   const { key, value, expiration, createdIndex } = other.node;
   return (
@@ -133,6 +144,9 @@ function isSame({ action, node, groupFrom, groupThrough }: StoreEvent, other: St
     groupFrom === other.groupFrom &&
     groupThrough === other.groupThrough &&
     node.lease === other.node.lease &&
+    node.version === other.node.version &&
+    node.createRevision === other.node.createRevision &&
+    node.modRevision === other.node.modRevision &&
     node.key === key &&
     node.value === value &&
     node.expiration === expiration &&

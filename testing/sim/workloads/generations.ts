@@ -4,7 +4,7 @@
 import { StartReadiness } from "../../../packages/server/src/start/readiness.ts";
 import type { Incarnation } from "../machine.ts";
 import type { Recoveries } from "../recoveries.ts";
-import { filesOf, read } from "./context.ts";
+import { filesOf, keysOf, read } from "./context.ts";
 import { Tokens } from "./tokens.ts";
 import { Workload } from "./workload.ts";
 
@@ -26,7 +26,7 @@ export class Generations {
 
   constructor(recoveries: Recoveries, hasTokens: boolean) {
     this.#recoveries = recoveries;
-    this.workload = new Workload(recoveries.cluster, { index: 0, files: new Map(), valueCount: 0 });
+    this.workload = new Workload(recoveries.cluster, { index: 0, files: new Map(), keys: [], valueCount: 0 });
     this.#tokens = hasTokens ? new Tokens(recoveries.cluster) : null;
     recoveries.onRecovery = (cluster, source) => {
       if (this.workload !== null) this.#previous.push(this.workload);
@@ -65,6 +65,7 @@ export class Generations {
     this.workload ??= new Workload(cluster, {
       index: etcdIndex,
       files: new Map(filesOf(read(member, "/1")).map(({ key, value }) => [key, value ?? ""])),
+      keys: keysOf(member),
       valueCount: cluster.generation * VALUES_PER_GENERATION,
     });
     if (machine.hasData || server.learners().includes(id)) return;

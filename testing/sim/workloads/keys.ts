@@ -8,7 +8,7 @@ import type { Incarnation, Machine } from "../machine.ts";
 import type { Outcome } from "./clients.ts";
 import { eventOf, requestOf, type WorkloadContext } from "./context.ts";
 
-const REGISTER_COUNT = 3;
+export const REGISTER_COUNT = 3;
 /** More than the 1,000 events that a member keeps, so that watches have gaps. */
 const BURST_WRITES = 1_100;
 
@@ -113,6 +113,27 @@ export class Keys {
       this.#history.push({ ...operation, return: world.nextMoment(), out: f === "read" ? null : false });
     } else this.#history.push({ ...operation, return: null, out: "unknown" });
     return outcome;
+  }
+
+  /**
+   * Starts a register operation of another API, and returns the function that records its end. `outOf` returns the value
+   * that was read, or whether the write took effect. A rejected operation has no effect.
+   */
+  begin(
+    f: RegisterOperation["f"],
+    { variant }: Attempt,
+    value: number,
+    expected: number,
+  ): <T>(outcome: Outcome<T>, outOf: (result: T) => number | boolean | null) => void {
+    const { world } = this.#context;
+    const call = world.nextMoment();
+    const arg = { read: null, write: value, cas: [expected, value] as const }[f];
+    const operation = { client: call, key: variant % REGISTER_COUNT, f, call, arg };
+    return (outcome, outOf) => {
+      if (outcome.kind === "unknown") this.#history.push({ ...operation, return: null, out: "unknown" });
+      else if (outcome.kind === "ok")
+        this.#history.push({ ...operation, return: world.nextMoment(), out: outOf(outcome.value) });
+    };
   }
 
   async append(attempt: Attempt): Promise<Outcome<unknown>> {

@@ -4,6 +4,8 @@
 import { LEASE_LIMITS, type Lease, type StoreEvent } from "@kv/store";
 import { SYNC_INTERVAL_MS } from "../../../packages/server/src/config/config.ts";
 import { KvErrorCode } from "../../../packages/server/src/errors/kv-error.ts";
+import type { RequestContext } from "../../../packages/server/src/api/server-api.ts";
+import type { EtcdServer } from "../../../packages/server/src/server.ts";
 import type { Outcome } from "./clients.ts";
 import { requestOf, type WorkloadContext } from "./context.ts";
 import type { Attempt } from "./keys.ts";
@@ -43,22 +45,34 @@ export class Leases {
 
   /** Grants a lease and attaches two keys, which may be taken from another lease. */
   async grant(attempt: Attempt): Promise<Outcome<unknown>> {
-    const { world, clients, log } = this.#context;
-    const { machine, variant, timeoutMs } = attempt;
-    const callMs = world.nowMs;
-    const outcome = await clients.call(machine, { timeoutMs, isWrite: true }, (server, context) =>
+    const { log } = this.#context;
+    const { variant } = attempt;
+    const outcome = await this.acquire(attempt, (server, context) =>
       server.leases.grant(1 + (variant % 3), null, context),
     );
     if (outcome.kind !== "ok") return outcome;
     const { id } = outcome.value;
-    const known = { id, promisedUntilMs: 0, goneAtMs: Number.POSITIVE_INFINITY, isRevoked: false };
-    this.#known.push(known);
-    this.#promised(known, outcome.value, callMs);
     const paths = [`/1/l/${id}`, `/1/l/${variant % 5}`];
     return this.#transfers.commit(
       attempt,
       paths.map((path) => writeOf(path, `${log.nextValue()}`, id)),
     );
+  }
+
+  /** Sends a grant of any API, and tracks its lease. */
+  async acquire(
+    { machine, timeoutMs }: Attempt,
+    grant: (server: EtcdServer, context: RequestContext) => Promise<Lease>,
+  ): Promise<Outcome<Lease>> {
+    const { world, clients } = this.#context;
+    const callMs = world.nowMs;
+    const outcome = await clients.call(machine, { timeoutMs, isWrite: true }, grant);
+    if (outcome.kind !== "ok") return outcome;
+    const { id } = outcome.value;
+    const known = { id, promisedUntilMs: 0, goneAtMs: Number.POSITIVE_INFINITY, isRevoked: false };
+    this.#known.push(known);
+    this.#promised(known, outcome.value, callMs);
+    return outcome;
   }
 
   async renew(attempt: Attempt): Promise<Outcome<unknown>> {

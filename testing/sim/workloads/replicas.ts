@@ -4,7 +4,8 @@
 import { NONE } from "@kv/raft";
 import type { NodeExtern } from "@kv/store";
 import type { Incarnation } from "../machine.ts";
-import { filesOf, read, type WorkloadContext } from "./context.ts";
+import { filesOf, keysOf, read, type WorkloadContext } from "./context.ts";
+import { describe } from "./v3/key-model.ts";
 
 const SAMPLE_INTERVAL_MS = 250;
 
@@ -52,6 +53,7 @@ export class Replicas {
     for (const { running } of cluster.members) {
       if (running === null) continue;
       this.#compare(running);
+      if (running.server.featureLevel >= 2) this.#addRefreshes(running, 0);
       const { etcdIndex } = running.server;
       const files = filesOf(read(running, "/1"));
       const expected = log.filesAt("/1/", etcdIndex);
@@ -77,7 +79,15 @@ export class Replicas {
       this.#samples.set(member, { etcdIndex, leaderTerm, leaderSinceMs });
       if (etcdIndex !== previous?.etcdIndex) this.#compare(member);
       this.#compareLeases(member);
+      if (member.server.featureLevel >= 2) this.#addRefreshes(member, previous?.etcdIndex ?? 0);
     }
+  }
+
+  /** A refresh that detaches a lease is a v3 event, although no v2 watch reports it. */
+  #addRefreshes({ server, machine }: Incarnation, afterIndex: number): void {
+    const { log } = this.#context;
+    for (const event of server.localState.store.changes.from(Math.max(log.firstIndex, afterIndex + 1)))
+      if (event.refresh) log.add(event, machine.name);
   }
 
   /** Leases change without a store index. The remaining time of each also reveals the lease clock. */
@@ -98,7 +108,14 @@ export class Replicas {
   #compare(member: Incarnation): void {
     const { world } = this.#context;
     const { raftIndex, etcdIndex } = member.server;
-    const state = stateOf(read(member, "/"));
+    const keys = member.server.featureLevel < 2 ? [] : keysOf(member);
+    const orphan = keys.find(
+      ({ lease }) => lease !== null && member.server.leases.local.get(lease, null) === null,
+    );
+    if (orphan !== undefined) world.violate("lease-late", `${orphan.key} has outlived its lease`);
+    const state = stateOf(read(member, "/")) + keys.map(describe).join();
+    const isRestored = world.nowMs - member.machine.restoredAtMs < SAMPLE_INTERVAL_MS;
+    if (isRestored && state.includes("/~value ")) world.count("movedKeyInSentSnapshot");
     const known = this.#stateByEtcdIndex.get(etcdIndex);
     if (known !== undefined) world.count("statesCompared");
     if ((this.#etcdIndexByRaftIndex.get(raftIndex) ?? etcdIndex) !== etcdIndex || (known ?? state) !== state)

@@ -36,7 +36,7 @@ export class Transfers {
     if (read.value.index < indexBefore)
       world.violate("linearizability", `${machine.name} read index ${read.value.index} after ${indexBefore}`);
     const { reads } = read.value;
-    this.#checkSum(
+    this.checkSum(
       reads.map((node) => node?.value),
       `a read on ${machine.name}`,
     );
@@ -72,7 +72,7 @@ export class Transfers {
     checks: readonly TxnCheck[] = [],
   ): Promise<Outcome<TxnResult>> {
     const { world, clients, log } = this.#context;
-    const values = writes.map(({ value }) => value);
+    const values = writes.filter(({ op }) => op !== "delete").map(({ value }) => value);
     this.#sent.push(values);
     const outcome = await clients.call(machine, { timeoutMs, isWrite: true }, (server, context) =>
       server.txn.commit({ checks, reads: [], writes }, context),
@@ -94,17 +94,17 @@ export class Transfers {
     const values = new Map<string, StoreEvent["node"]["value"]>(log.filesAt("/1/a/", 0));
     for (const { node, groupThrough } of log.between("/1/a/", 1, log.lastIndex)) {
       values.set(node.key, node.value);
-      if (node.modifiedIndex === groupThrough) this.#checkSum([...values.values()], `index ${groupThrough}`);
+      if (node.modifiedIndex === groupThrough) this.checkSum([...values.values()], `index ${groupThrough}`);
     }
   }
 
-  #checkSum(values: readonly (string | null | undefined)[], source: string): void {
+  checkSum(values: readonly (string | null | undefined)[], source: string): void {
     const sum = values.reduce((total, value) => total + balanceOf(value), 0);
     if (sum !== 0) this.#context.world.violate("atomicity", `the balances of ${source} add up to ${sum}`);
   }
 }
 
-function balanceOf(value: string | null | undefined): number {
+export function balanceOf(value: string | null | undefined): number {
   return Number.parseInt(value ?? "0", 10);
 }
 

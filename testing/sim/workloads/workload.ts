@@ -12,6 +12,7 @@ import { Replicas } from "./replicas.ts";
 import { Streams } from "./streams.ts";
 import { Transfers } from "./transfers.ts";
 import { Ttls } from "./ttls.ts";
+import { MixedClients } from "./v3/mixed-clients.ts";
 import { Watches } from "./watches.ts";
 
 /** All clients of one cluster. */
@@ -24,6 +25,7 @@ export class Workload {
   readonly #leases: Leases;
   readonly #watches: Watches;
   readonly #streams: Streams;
+  readonly #mixed: MixedClients | null;
   #pendingCount = 0;
 
   constructor(cluster: SimCluster, baseline: Baseline) {
@@ -42,6 +44,8 @@ export class Workload {
     this.#leases = new Leases(context, this.#transfers, this.#replicas);
     this.#watches = new Watches(context);
     this.#streams = new Streams(context);
+    const shared = { keys: this.#keys, transfers: this.#transfers, leases: this.#leases };
+    this.#mixed = cluster.shape.hasV3 === true ? new MixedClients(context, shared) : null;
   }
 
   /** Whether every operation has returned. Watches do not count. */
@@ -85,6 +89,7 @@ export class Workload {
     this.#watches.check();
     this.#streams.check();
     this.#replicas.check();
+    this.#mixed?.check();
   }
 
   #attempt(kind: Exclude<Operation["kind"], "watch" | "poll">, attempt: Attempt): Promise<Outcome<unknown>> {
@@ -110,6 +115,14 @@ export class Workload {
       case "renew":
       case "revoke":
         return this.#leases[kind](attempt);
+      case "v3Register":
+      case "kvRegister":
+      case "v3Transfer":
+      case "v3Read":
+      case "v3Grant":
+      case "v3Tree":
+      case "v2Tree":
+        return this.#mixed![kind](attempt);
       case "checkExpiry":
         break;
     }

@@ -1,0 +1,35 @@
+// Calls a member's v3 methods as JSON, through its real client handler.
+
+import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
+import type { EtcdServer } from "../../../../packages/server/src/server.ts";
+import { jsonOf, parseMessages } from "../../../../packages/server/src/entries/v3/json-codec.ts";
+import type { Schema } from "../../../../packages/server/src/entries/v3/schema.ts";
+import { clientHandler } from "../../../../packages/server/src/http/client-handler.ts";
+import { bodyOf, fakeRequest } from "../../../../packages/server/src/http/testing/fake-request.ts";
+import { silentLogger } from "../../../../packages/server/src/http/testing/silent-logger.ts";
+import { CallError } from "../clients.ts";
+
+const LIMITS = { depth: 64, items: Number.POSITIVE_INFINITY };
+
+const handlers = new WeakMap<EtcdServer, HttpHandler>();
+
+/** Sends the messages of one call. Throws a `CallError` if the call fails before its response starts. */
+export async function post<T extends object>(
+  server: EtcdServer,
+  signal: AbortSignal,
+  path: string,
+  schema: Schema<T>,
+  messages: readonly Partial<T>[],
+): Promise<HttpResponse> {
+  const handler = handlers.get(server) ?? clientHandler(server, { logger: silentLogger });
+  handlers.set(server, handler);
+  const body = messages.map((one) => jsonOf(schema, one)).join("\n");
+  const response = await handler(fakeRequest("POST", `/v3${path}`, { body, signal }));
+  if (response.status === 200) return response;
+  const { code, message } = JSON.parse(await bodyOf(response));
+  throw new CallError(code, message);
+}
+
+export function parse<T extends object>(schema: Schema<T>, text: string): T {
+  return parseMessages(schema, text, LIMITS)[0]!;
+}

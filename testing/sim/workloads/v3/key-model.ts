@@ -1,0 +1,116 @@
+// What v3 clients must see at each revision. It is derived from the v2 events in the event log, and counts versions and
+// revisions itself, so it does not share the store's mistakes. Values are unique, so a key whose value and lease are
+// the same after an event group has only been moved or refreshed.
+
+import { HISTORY_CAPACITY, type NodeExtern } from "@kv/store";
+import { keyOfStorePath, type KeyRange, type KeyValue } from "@kv/store/internal";
+import type { EventLog } from "../event-log.ts";
+
+/** The ranges that v3 clients use. They omit /t, whose refreshes before level 2 are missing from the event log. */
+export const RANGES: readonly [KeyRange, ...KeyRange[]] = [
+  { key: "/a", rangeEnd: "/s" },
+  { key: "/m", rangeEnd: "/n" },
+  { key: "/m/a", rangeEnd: "" },
+  { key: "/m/a/", rangeEnd: "/m/a0" },
+  { key: "/r/", rangeEnd: "/r0" },
+  { key: "m", rangeEnd: "\0" },
+];
+
+/** `kv` is null for a delete. */
+export interface Change {
+  readonly revision: number;
+  readonly key: string;
+  readonly kv: KeyValue | null;
+  readonly prevKv: KeyValue | null;
+}
+
+export function includes({ key: from, rangeEnd }: KeyRange, key: string): boolean {
+  return rangeEnd === "" ? key === from : key >= from && (rangeEnd === "\0" || key < rangeEnd);
+}
+
+/** Returns the keys of a state that are in a range, in order. */
+export function select(state: ReadonlyMap<string, KeyValue>, range: KeyRange): KeyValue[] {
+  return [...state.values()].filter(({ key }) => includes(range, key)).toSorted(byKey);
+}
+
+export function byKey(a: { readonly key: string }, b: { readonly key: string }): number {
+  return a.key < b.key ? -1 : 1;
+}
+
+export function describe(kv: KeyValue | null | undefined): string {
+  if (!kv) return "none";
+  return `${kv.key}=${kv.value} (${kv.createRevision} ${kv.modRevision} v${kv.version} ${kv.lease})`;
+}
+
+/** The history of all keys. The event log must be complete. */
+export class KeyModel {
+  /** In the order of revisions, and then of keys. */
+  readonly changes: Change[] = [];
+  readonly #log: EventLog;
+  /** The revisions that a member may be unable to replay: those before level 2, and recursive deletes. */
+  readonly #fragile: number[] = [];
+
+  constructor(log: EventLog) {
+    this.#log = log;
+    const state = this.at(0);
+    const paths = new Set(log.baseline.files.keys());
+    const written = new Map<string, NodeExtern | null>();
+    for (const { node, prevNode, groupThrough } of log.all(1, log.lastIndex)) {
+      if (!node.key.startsWith("/1/")) continue;
+      const removed = prevNode?.dir ? [...paths].filter((path) => path.startsWith(`${node.key}/`)) : [];
+      if (removed.length > 0 || (prevNode ?? node).version === undefined) this.#fragile.push(groupThrough);
+      for (const path of prevNode?.dir ? removed : [node.key]) {
+        if (node.value === null) paths.delete(path);
+        else paths.add(path);
+        written.set(keyOfStorePath(path)!, node.value === null ? null : node);
+      }
+      if (node.modifiedIndex < groupThrough) continue;
+      for (const key of [...written.keys()].toSorted())
+        this.#write(state, key, written.get(key), groupThrough);
+      written.clear();
+    }
+  }
+
+  at(revision: number): Map<string, KeyValue> {
+    const state = new Map(this.#log.baseline.keys.map((kv) => [kv.key, kv]));
+    for (const { key, kv } of this.changes.filter((change) => change.revision <= revision)) {
+      if (kv === null) state.delete(key);
+      else state.set(key, kv);
+    }
+    return state;
+  }
+
+  /** Whether a member at `memberIndex` may report the changes from a revision on as compacted. */
+  mayBeCompacted(from: number, memberIndex: number): boolean {
+    const oldest = Math.max(this.#log.firstIndex, memberIndex - HISTORY_CAPACITY + 1);
+    const [first] = this.#log.all(from, from);
+    if ((first?.groupFrom ?? from) < oldest) return true;
+    return this.#fragile.some((revision) => revision >= from && revision <= memberIndex);
+  }
+
+  #write(
+    state: Map<string, KeyValue>,
+    key: string,
+    node: NodeExtern | null | undefined,
+    revision: number,
+  ): void {
+    const prevKv = state.get(key) ?? null;
+    if (node?.value === prevKv?.value && node?.lease === (prevKv?.lease ?? undefined)) return;
+    if (!node) {
+      state.delete(key);
+      this.changes.push({ revision, key, kv: null, prevKv });
+      return;
+    }
+    const isBeforeUpgrade = node.version === undefined;
+    const kv = {
+      key,
+      value: node.value ?? "",
+      lease: node.lease ?? null,
+      createRevision: isBeforeUpgrade ? node.createdIndex : (prevKv?.createRevision ?? revision),
+      modRevision: isBeforeUpgrade ? node.modifiedIndex : revision,
+      version: isBeforeUpgrade ? 1 : (prevKv?.version ?? 0) + 1,
+    };
+    state.set(key, kv);
+    this.changes.push({ revision, key, kv, prevKv });
+  }
+}
