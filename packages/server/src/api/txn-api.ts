@@ -24,7 +24,8 @@ export interface TxnService {
  */
 export interface LeaseService {
   /** The local store's leases. Await `Server.readBarrier` first for a linearizable result. */
-  readonly local: Pick<Leases, "get" | "all" | "keysOf" | "keyCountOf" | "remainingSeconds">;
+  readonly local: Pick<Leases, "get" | "all" | "keysOf" | "keyCountOf" | "remainingSeconds"> &
+    Partial<Pick<Leases, "pathsOf">>;
   /** Yields the store paths of a lease's files in no order. @internal */
   eachKeyOf?(id: string): Iterable<string>;
   /** Creates a lease of `ttl` seconds with a random ID. If `owner` is null, every caller may use it. */

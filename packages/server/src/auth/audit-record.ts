@@ -16,6 +16,8 @@ export class AuditRecord {
   isDenied = false;
   /** Whether a change may still commit although the status does not say so. */
   isUnknown = false;
+  /** Whether the request has changed nothing although its status is 200. */
+  isFailed = false;
   /** The keys that the request writes or was denied. Null if it does not concern keys, so no prefix filters it. */
   keys: readonly string[] | null = null;
   /** Those of `keys` that the request deletes. Null means all for a DELETE, and otherwise none. */
@@ -24,6 +26,8 @@ export class AuditRecord {
   index: number | null = null;
   /** The arguments of an administrative action. They must not contain a secret. */
   details: object | null = null;
+  /** Writes a denial that occurs after the response has started, and clears it for the next one. */
+  reportDenial: (() => void) | null = null;
 
   /** Attaches the record to `request`. */
   constructor(request: object, isRecorded: boolean) {

@@ -4,6 +4,7 @@
 // An update starts with a quorum read and is a compare-and-swap. Otherwise a lagging member or a concurrent
 // change could restore what was just revoked.
 
+import { randomBytes } from "node:crypto";
 import { compareText, ErrorCode, EtcdError } from "@kv/store";
 import { newRequest, type Request } from "../entries/v2/request.ts";
 import type { Server } from "../api/server-api.ts";
@@ -22,6 +23,7 @@ import {
   roleSchema,
   type Role,
 } from "./role.ts";
+import { isTokenValid, signToken, type Token } from "./tokens.ts";
 import {
   changedUser,
   ROOT_USER_NAME,
@@ -37,11 +39,18 @@ const ROOT = "/2";
 export const USERS = "/2/users";
 const ROLES = "/2/roles";
 
+/** The key that signs tokens. It is outside /2, which a migration copies to other clusters. */
+const TOKEN_KEY_PATH = "/0/token_key";
+
 /** The directories as etcd requests them. The trailing slashes appear in the raft log. */
 const DIRECTORIES = [ROOT, "/2/users/", "/2/roles/"];
 
 /** The part of a server that the auth store needs. */
-export type AuthServer = Pick<Server, "peek" | "names" | "do" | "etcdIndex" | "reloadCount">;
+export type AuthServer = Pick<
+  Server,
+  "peek" | "names" | "do" | "etcdIndex" | "reloadCount" | "featureLevel"
+> &
+  Partial<Pick<Server, "clusterId">>;
 
 /**
  * One member's view of the cluster's users, roles and enabled flag.
@@ -76,6 +85,32 @@ export class AuthStore {
       this.#isSwitchedOn = this.#server.peek(AUTH_ENABLED_PATH) === "true";
     }
     return this.#isSwitchedOn;
+  }
+
+  /** Whether a file moves to `~value` if its key gets children. */
+  get hasValueFiles(): boolean {
+    return (this.#server.featureLevel ?? 0) >= 2;
+  }
+
+  /** Returns a token for a user whose password has been verified. The cluster's first login creates the key. */
+  async tokenFor(user: User): Promise<string> {
+    let key: string | null;
+    while ((key = this.#tokenKey()) === null) {
+      const create = { val: randomBytes(32).toString("base64url"), prevExist: false };
+      await this.#succeeds("PUT", TOKEN_KEY_PATH, create, ErrorCode.KeyExists);
+    }
+    return signToken(key, user, this.#server.etcdIndex);
+  }
+
+  /** Returns the user of a token, or null if the token is forged or revoked. */
+  userOf(token: Token): User | null {
+    const [key, user] = [this.#tokenKey(), this.user(token.name)];
+    return key !== null && user !== null && isTokenValid(key, user, token) ? user : null;
+  }
+
+  #tokenKey(): string | null {
+    const secret = this.#server.peek(TOKEN_KEY_PATH);
+    return secret === null ? null : `${this.#server.clusterId}/${secret}`;
   }
 
   /** Returns a user, or null if it is missing or unparsable. */

@@ -2,17 +2,19 @@
 // enabled it is synchronous for cached passwords.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
+import { homeOf } from "@kv/store/internal";
 import { cancelledError, isCancelled } from "../propose/cancellation.ts";
 import type { RequestContext } from "../api/server-api.ts";
 import { auditOf } from "./audit-record.ts";
 import { clientIdentity, resetConnectionUser, setVerifiedUser } from "../runtime/client-identity.ts";
 import type { AuthStore } from "./auth-store.ts";
 import { whyNotCertificateUser } from "./certificate-user.ts";
-import { parseCredentials } from "./credentials.ts";
+import { parseCredentials, type Credentials } from "./credentials.ts";
 import type { AuthFailureLog } from "./failure-log.ts";
 import type { Passwords } from "./passwords.ts";
 import { coversPath } from "./permissions.ts";
-import { allows, GUEST_ROLE_NAME, ROOT_ROLE, ROOT_ROLE_NAME, type KeyAccess } from "./role.ts";
+import { allows, GUEST_ROLE_NAME, ROOT_ROLE, ROOT_ROLE_NAME, type KeyAccess, type Role } from "./role.ts";
+import type { Token } from "./tokens.ts";
 import type { User } from "./user.ts";
 
 /** The caller of a request and its permissions. */
@@ -24,6 +26,8 @@ export interface Identity {
   /** Key patterns. */
   readonly read: readonly string[];
   readonly write: readonly string[];
+  /** Set from feature level 2 on, where `/a/~value` also has the permissions of `/a`. */
+  readonly hasValueFiles?: true;
 }
 
 /** The parts of a request that authorization needs besides the credentials. */
@@ -90,11 +94,11 @@ export class Authorizer {
     if (credentials === null) {
       const guest = this.#store.role(GUEST_ROLE_NAME);
       // As in etcd 2.3.8, guests need no prefix pattern for a recursive request.
-      if (guest !== null && allows(guest, { ...access, recursive: false })) return true;
-      return this.#deny(null, access, from);
+      if (guest !== null && this.#allows(guest, { ...access, recursive: false })) return true;
+      return this.deny(null, access, from);
     }
     const isAllowed = (user: User): boolean =>
-      this.#mayAccess(user, access) || this.#deny(user.name, access, from);
+      this.#mayAccess(user, access) || this.deny(user.name, access, from);
     return this.#authenticated(credentials, from, isAllowed);
   }
 
@@ -121,13 +125,26 @@ export class Authorizer {
       auditOf(from)?.deny();
       return DENIED;
     }
-    const roles = user.roles ?? [];
-    return {
-      kind: "user",
-      name: user.name,
-      isRoot: hasRootRole(user),
-      ...this.#patternsOf(roles),
-    };
+    return this.#identityOf(user);
+  }
+
+  /** Verifies a password and returns a token of the v3 API, or null if the login has failed. */
+  async issueToken(credentials: Credentials, from: Sender): Promise<string | null> {
+    resetConnectionUser(from, true);
+    const users: User[] = [];
+    await this.#login(credentials, from, (user) => users.push(user) > 0);
+    return users[0] === undefined ? null : this.#store.tokenFor(users[0]);
+  }
+
+  /** Like `identify`, for a token of the v3 API. Null stands for text that is not a token. */
+  identifyToken(token: Token | null, from: Sender): Identity {
+    if (!this.isEnabled) return OPEN;
+    resetConnectionUser(from, true);
+    const user = token && this.#store.userOf(token);
+    if (user !== null) return this.#identityOf(this.#verified(user, from));
+    this.#failLogin(token?.name ?? "", "invalid token", from);
+    auditOf(from)?.deny();
+    return DENIED;
   }
 
   /**
@@ -135,10 +152,11 @@ export class Authorizer {
    * recursive request. `/dir/*` covers `/dir` itself, as it does in v2 for a key sent as `/dir/`.
    */
   permits(identity: Identity, access: KeyAccess, from: Sender | null = null): boolean {
-    return isPermitted(identity, access) || this.#deny(identity.name, access, from);
+    return isPermitted(identity, access) || this.deny(identity.name, access, from);
   }
 
-  #deny(name: string | null, access: KeyAccess, from: Sender | null): false {
+  /** Logs a denial. `name` is null for a guest. */
+  deny(name: string | null, access: KeyAccess, from: Sender | null): false {
     this.#failures?.permissionDenied(name, access, from);
     auditOf(from)?.deny(access);
     return false;
@@ -163,11 +181,21 @@ export class Authorizer {
     return null;
   }
 
-  #patternsOf(roleNames: readonly string[]): Pick<Identity, "read" | "write"> {
+  #identityOf(user: User): Identity {
+    return {
+      kind: "user",
+      name: user.name,
+      isRoot: hasRootRole(user),
+      ...this.#patternsOf(user.roles ?? []),
+    };
+  }
+
+  #patternsOf(roleNames: readonly string[]): Pick<Identity, "read" | "write" | "hasValueFiles"> {
     const roles = roleNames.map((name) => this.#store.role(name)).filter((role) => role !== null);
     return {
       read: [...new Set(roles.flatMap(({ permissions }) => permissions.read ?? []))],
       write: [...new Set(roles.flatMap(({ permissions }) => permissions.write ?? []))],
+      ...(this.#store.hasValueFiles && { hasValueFiles: true }),
     };
   }
 
@@ -178,7 +206,14 @@ export class Authorizer {
   ): boolean | Promise<boolean> {
     if (typeof authorization !== "string") return isAllowed(this.#verified(authorization, from));
     const credentials = parseCredentials(authorization);
-    if (credentials === null) return false;
+    return credentials !== null && this.#login(credentials, from, isAllowed);
+  }
+
+  #login(
+    credentials: Credentials,
+    from: Sender | null,
+    isAllowed: (user: User) => boolean,
+  ): boolean | Promise<boolean> {
     const user = this.#store.user(credentials.name);
     if (user === null) return this.#failLogin(credentials.name, "no such user", from);
     const login = { client: clientIdentity(from), isRoot: hasRootRole(user) };
@@ -189,14 +224,17 @@ export class Authorizer {
       if (wasValid && from !== null && isAbandoned(from, startMs)) throw cancelledError();
       const now = this.#store.user(user.name);
       // The password was set again during the check, so verify against the new hash.
-      if (now !== null && now.password !== user.password)
-        return this.#authenticated(authorization, from, isAllowed);
+      if (now !== null && now.password !== user.password) return this.#login(credentials, from, isAllowed);
       if (!wasValid) return this.#failLogin(user.name, "wrong password", from);
       return now !== null && isAllowed(this.#verified(now, from));
     });
   }
 
-  #failLogin(name: string, reason: "no such user" | "wrong password", from: Sender | null): false {
+  #failLogin(
+    name: string,
+    reason: "no such user" | "wrong password" | "invalid token",
+    from: Sender | null,
+  ): false {
     this.#failures?.failedLogin(name, reason, from);
     if (from !== null) failedLogins.add(from);
     return false;
@@ -211,15 +249,29 @@ export class Authorizer {
   #mayAccess(user: User, access: KeyAccess): boolean {
     for (const name of user.roles ?? []) {
       const role = this.#store.role(name);
-      if (role !== null && allows(role, access)) return true;
+      if (role !== null && this.#allows(role, access)) return true;
     }
     return false;
+  }
+
+  #allows(role: Role, access: KeyAccess): boolean {
+    return allows(role, access) || (this.#store.hasValueFiles && allows(role, atHome(access)));
   }
 }
 
 /** Like `Authorizer.permits`, but does not log a denial. Use it to filter keys that the caller did not name. */
 export function isPermitted(identity: Identity, access: KeyAccess): boolean {
-  return identity.isRoot || coversPath(access.isWrite ? identity.write : identity.read, access);
+  if (identity.isRoot) return true;
+  const patterns = access.isWrite ? identity.write : identity.read;
+  return (
+    coversPath(patterns, access) || (identity.hasValueFiles === true && coversPath(patterns, atHome(access)))
+  );
+}
+
+/** Returns the access to `/a` for one to `/a/~value`. A trailing slash is kept. */
+function atHome(access: KeyAccess): KeyAccess {
+  const { key } = access;
+  return { ...access, key: key.endsWith("/") ? `${homeOf(key.slice(0, -1))}/` : homeOf(key) };
 }
 
 function hasRootRole({ roles }: User): boolean {

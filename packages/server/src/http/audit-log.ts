@@ -12,6 +12,7 @@ import type { Logger } from "../runtime/logger.ts";
 import { REJECTION_HEADER } from "../errors/rejection-header.ts";
 import { systemClock } from "../runtime/clock.ts";
 import { auditLine, AuditRepeats } from "./audit-repeats.ts";
+import { flatCopy } from "./v2/keys/flat-string.ts";
 
 /** The destination and scope of an audit log. */
 export interface AuditLogOptions {
@@ -39,6 +40,9 @@ type Outcome = "ok" | "denied" | "failed" | "unknown";
 /** Longer keys and paths are cut, so that one client cannot fill the destination's queue with a few requests. */
 const TEXT_MAX_UNITS = 1_024;
 const DETAILS_MAX_UNITS = 16_384;
+/** A lease of the v3 API can have any number of keys. */
+const KEYS_MAX = 4_096;
+const STREAM_RESPONSE: HttpResponse = { status: 200, headers: [], body: null };
 /** Matched here, so that heartbeats are also exempt while the member is not ready to route them. */
 const LEASE_RENEWAL = /^\/kv\/leases\/[^/]+\/renew$/;
 const NEEDS_ESCAPE = /[^ !#-[\]-~]/;
@@ -66,6 +70,11 @@ export function withAuditLog(handler: HttpHandler, input: AuditLogOptions): Http
       if (outcome === "denied" && denials !== undefined) denials.add(timestamp(), fields);
       else write(auditLine(timestamp(), fields));
       return response;
+    };
+    record.reportDenial = () => {
+      if (record.isDenied) respond(STREAM_RESPONSE);
+      record.isDenied = false;
+      record.keys = null;
     };
     const fail = (error: unknown): never => {
       const outcome = error instanceof HttpBodyError ? "failed" : "unknown";
@@ -101,13 +110,18 @@ export function logAction(action: AuditAction, request: HttpRequest, logger: Log
   });
 }
 
+/** Copies more of a key than a record shows, so that the record does not retain a long one. */
+export function auditedText(text: string): string {
+  return flatCopy(text.slice(0, 2 * TEXT_MAX_UNITS));
+}
+
 /** A timeout, a lost leader and a shutdown all return 500, and the proposal may still commit. */
-function outcomeOf({ isDenied, isUnknown }: AuditRecord, response: HttpResponse): Outcome {
+function outcomeOf({ isDenied, isUnknown, isFailed }: AuditRecord, response: HttpResponse): Outcome {
   const { status } = response;
   if (isDenied || status === 401) return "denied";
   if (status >= 500 && headerOf(response, REJECTION_HEADER) !== null) return "failed";
   if (isUnknown || status === 500) return "unknown";
-  return status < 300 ? "ok" : "failed";
+  return status < 300 && !isFailed ? "ok" : "failed";
 }
 
 function fieldsOf(
@@ -125,6 +139,7 @@ function fieldsOf(
   if (forwardedFor !== undefined) line += `,"forwardedFor":${quote(forwardedFor.slice(-TEXT_MAX_UNITS))}`;
   line += `,"operation":${quote(`${request.method} ${request.path}`)},"keys":${listOf(keys)}`;
   line += `,"deletes":${listOf(deletes ?? (request.method === "DELETE" ? keys : null))}`;
+  if (keys !== null && keys.length > KEYS_MAX) line += `,"keyCount":${keys.length}`;
   if (details !== null) {
     const json = JSON.stringify(details);
     line += `,"details":${json.length > DETAILS_MAX_UNITS ? '{"truncated":true}' : json}`;
@@ -143,7 +158,7 @@ function headerOf({ headers }: HttpResponse, wanted: string): string | null {
 
 function listOf(texts: readonly string[] | null): string {
   if (texts === null) return "[]";
-  return texts.length === 1 ? `[${quote(texts[0]!)}]` : `[${texts.map(quote).join(",")}]`;
+  return texts.length === 1 ? `[${quote(texts[0]!)}]` : `[${texts.slice(0, KEYS_MAX).map(quote).join(",")}]`;
 }
 
 /** Returns a JSON string. Invalid UTF-8 becomes U+FFFD, because many parsers reject lone surrogates. */

@@ -13,6 +13,9 @@ import type { Lease } from "./lease-table.ts";
 /** A path up to this length is built only once. */
 const KEPT_PATH_UNITS = 1_024;
 
+/** The files that `pathsOf` skips or returns in about a millisecond. */
+const SLICE = { nodes: 32_768, paths: 1_024 } as const;
+
 /** The limits of leases. They affect the result of applying an entry, so changing one needs a new feature level. */
 export const LEASE_LIMITS = {
   /** The most leases in a store. */
@@ -100,6 +103,21 @@ export class Leases {
   /** Like `keysOf`, but unsorted and lazy, because a v3 lease has no limit on its files. @internal */
   *eachKeyOf(id: string): Generator<string, void, void> {
     for (const node of this.#tree().leases.filesOf(id)) yield pathOf(node);
+  }
+
+  /**
+   * Yields the full paths of a lease's files that were written after an index, in no particular order. Null marks the
+   * end of a slice of work, after which the store may have changed.
+   *
+   * @internal
+   */
+  *pathsOf(id: string, afterIndex: number): Generator<string | null, void, void> {
+    let [nodeCount, pathCount] = [0, 0];
+    for (const node of this.#tree().leases.filesOf(id)) {
+      const isNew = node.modifiedIndex > afterIndex;
+      if (isNew) yield pathOf(node);
+      if (++nodeCount % SLICE.nodes === 0 || (isNew && ++pathCount % SLICE.paths === 0)) yield null;
+    }
   }
 
   /** Returns the number of a lease's files. */

@@ -3,7 +3,7 @@
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import type { EtcdError } from "@kv/store";
 import { assert } from "../../errors/assert.ts";
-import { OPEN } from "../../auth/authorizer.ts";
+import { OPEN, type Identity } from "../../auth/authorizer.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import type { LocalState } from "../../api/local-state.ts";
@@ -56,14 +56,17 @@ export class KvCall {
    * @throws {EtcdError} 110 if the credentials are invalid.
    */
   async authenticate(): Promise<Caller> {
-    const { authorizer } = this.#deps;
+    this.#caller = new Caller(await this.identify(), this.#deps.authorizer, this.request);
+    return this.#caller;
+  }
+
+  /** Verifies the request's credentials. */
+  protected identify(): Promise<Identity> {
     const { request } = this;
     const authorization = this.#dialect
       ? this.#dialect.authorization(request)
       : request.header("authorization");
-    const identity = await authorizer.identify(authorization, request);
-    this.#caller = new Caller(identity, authorizer, request);
-    return this.#caller;
+    return this.#deps.authorizer.identify(authorization, request);
   }
 
   /**

@@ -30,6 +30,16 @@ export class Caller {
     if (!this.#authorizer.permits(this.identity, access, this.#request)) throw unauthorized();
   }
 
+  /**
+   * Logs that the caller lacks a permission.
+   *
+   * @throws {EtcdError} 110
+   */
+  deny(access: KeyAccess): never {
+    this.#authorizer.deny(this.identity.name, access, this.#request);
+    throw unauthorized();
+  }
+
   /** @throws {EtcdError} 110 unless the caller has one of these permissions for some key. */
   requireAny(...kinds: readonly ("read" | "write")[]): void {
     if (kinds.every((kind) => this.identity[kind].length === 0)) this.requireRoot();

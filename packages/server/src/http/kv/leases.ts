@@ -1,31 +1,22 @@
 // Serves /kv/leases. Hot path: `renew`.
 
 import type { HttpResponse } from "@kv/rafthttp/http";
-import type { Lease } from "@kv/store";
 import { z } from "zod";
-import { audit, auditOf } from "../../auth/audit-record.ts";
-import { isPermitted, type Identity } from "../../auth/authorizer.ts";
+import { audit } from "../../auth/audit-record.ts";
 import { requireFeatureLevel } from "../../config/feature-level.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
 import type { LeaseService, LeaseStatus } from "../../api/txn-api.ts";
 import type { UsageService } from "../../api/usage-api.ts";
 import { nextIteration } from "../../scheduling/time-slicing.ts";
 import type { KvCall } from "./call.ts";
-import type { Caller } from "./caller.ts";
-import { flatCopy } from "../v2/keys/flat-string.ts";
+import { authorizeRenewal, leaseUserOf, mayReadLeased, revokeLease, usableLease } from "./lease-access.ts";
 import { jsonBody, staleFlag } from "./params.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
-import { leaseBody, leasedKey } from "./lease-body.ts";
+import { leaseBody } from "./lease-body.ts";
 import { requireUser } from "./usage.ts";
 
 /** The number of leases that a listing serializes per event-loop iteration, in about 2 ms. */
 const SLICE_LEASES = 2_048;
-
-/** More than an audit line shows of a key. */
-const AUDITED_KEY_UNITS = 2_048;
-
-/** The last component of a key that `append` created. */
-const IN_ORDER_NAME = /\/\d{20}$/;
 
 const grantBody = z.strictObject({ ttl: z.int().positive().describe("In seconds, at most 24 hours.") });
 const readQuery = z.strictObject({ stale: staleFlag });
@@ -115,30 +106,6 @@ export function leaseRoutes(deps: KvDeps): Route[] {
   ];
 }
 
-/** Returns the name to compare with a lease's owner: null for root, who may use every lease, and "" for a guest. */
-export function leaseUserOf({ isRoot, name }: Identity): string | null {
-  return isRoot ? null : (name ?? "");
-}
-
-/**
- * Checks that the caller may attach keys to these leases. A key that the holder of an ownerless lease may not write
- * stops its renewals, so attaching one needs permission for the keys that would then expire.
- */
-export async function authorizeAttach(
-  call: KvCall,
-  { local }: LeaseService,
-  ids: ReadonlySet<string>,
-): Promise<void> {
-  // A lagging member may not know a lease yet.
-  const shared = [...ids].filter((id) => (local.get(id, null)?.owner ?? null) === null);
-  if (shared.length === 0) return;
-  const caller = await call.prepareRead(false, () => undefined);
-  for (const id of shared) {
-    const lease = local.get(id, null);
-    if (lease?.owner === null) requireWrite(caller, lease, local.keysOf(id));
-  }
-}
-
 async function grant(call: KvCall, leases: LeaseService, ttl: number): Promise<HttpResponse> {
   call.caller.requireAny("write");
   audit(call.request, { keys: [] });
@@ -149,30 +116,14 @@ async function grant(call: KvCall, leases: LeaseService, ttl: number): Promise<H
 
 async function renew(call: KvCall, leases: LeaseService): Promise<HttpResponse> {
   const user = leaseUserOf(call.caller.identity);
-  // No read barrier is needed: a lagging member catches up by applying this renewal, and denies the next one.
-  const lease = user === null ? null : findLease(call, leases.local);
-  if (lease !== null) {
-    requireWrite(call.caller, lease, leases.local.keysOf(call.param));
-    call.caller.requireAny("write");
-  }
+  if (user !== null) await authorizeRenewal(call, leases, call.param);
   const { id, ttl } = await leases.renew(call.param, user);
   return call.jsonText(`{"id":"${id}","ttl":${ttl}}`);
 }
 
-async function revoke(call: KvCall, leases: LeaseService, deps: KvDeps): Promise<HttpResponse> {
-  const caller = call.caller.identity.isRoot ? call.caller : await call.prepareRead(false, () => undefined);
-  const user = leaseUserOf(caller.identity);
-  const held = user === null ? null : usableLease(call, leases.local, deps);
-  const authorize =
-    held === null ? undefined : (paths: readonly string[]) => requireWrite(caller, held, paths);
-  // Check before proposing too, so that a caller without permission cannot fence the lease.
-  authorize?.(leases.local.keysOf(call.param));
-  const record = auditOf(call.request);
-  // If the outcome is unknown, the keys that this member knows of are the best estimate.
-  if (record !== undefined) record.keys = leases.local.keysOf(call.param).map(auditedKey);
-  const { lease, index, paths } = await leases.revoke(call.param, user, call.request, authorize);
-  if (record !== undefined) Object.assign(record, { index, keys: paths?.map(auditedKey) ?? record.keys });
-  call.isAudited = lease.owner !== null && lease.owner !== caller.identity.name;
+async function revoke(call: KvCall, leases: LeaseService, { server }: KvDeps): Promise<HttpResponse> {
+  const { lease, index } = await revokeLease(call, { leases, server }, call.param);
+  call.isAudited = lease.owner !== null && lease.owner !== call.caller.identity.name;
   return call.json({ id: lease.id, index });
 }
 
@@ -186,52 +137,19 @@ async function revokeAll(call: KvCall, usage: UsageService, user: string): Promi
   return call.json({ revoked });
 }
 
-function auditedKey(path: string): string {
-  return flatCopy(leasedKey(path).slice(0, AUDITED_KEY_UNITS));
-}
-
-/** Requires write permission for a lease's keys, because a renewal refreshes them and a revocation deletes them. */
-function requireWrite(caller: Caller, { owner }: Lease, paths: readonly string[]): void {
-  for (const path of paths) {
-    const access = { key: leasedKey(path), isWrite: true, recursive: false };
-    if (isPermitted(caller.identity, access)) continue;
-    // Permission for a directory is enough to append a key, so it also lets the lease's owner keep that key.
-    if (owner !== null) access.key = access.key.replace(IN_ORDER_NAME, "") || "/";
-    if (!isPermitted(caller.identity, access)) caller.require(access);
-  }
-}
-
-/** Returns the lease if the caller may use it. Only the audit log tells another user's lease from a missing one. */
-function findLease(call: KvCall, local: LeaseService["local"]): Lease | null {
-  const lease = local.get(call.param, leaseUserOf(call.caller.identity));
-  if (lease === null && local.get(call.param, null) !== null) auditOf(call.request)?.deny();
-  return lease;
-}
-
-/** @throws {KvError} 600 at feature level 0, or 601 unless the lease exists and the caller may use it. */
-function usableLease(call: KvCall, local: LeaseService["local"], { server }: KvDeps): Lease {
-  requireFeatureLevel(server, 1);
-  const lease = findLease(call, local);
-  if (lease === null) throw leaseError("lease-not-found", call.param.slice(0, 32), server.etcdIndex);
-  return lease;
-}
-
 async function show(call: KvCall, deps: KvDeps, stale: boolean): Promise<HttpResponse> {
   const { identity } = await call.prepareRead(stale, () => undefined);
   const { leases } = deps.server;
   const { ttl, remaining, paths } = leases
     ? localStatus(call, leases, deps)
     : await externalStatus(call, deps);
-  const readable = paths.filter(
-    (path) =>
-      identity.isRoot || isPermitted(identity, { key: leasedKey(path), isWrite: false, recursive: false }),
-  );
+  const readable = paths.filter((path) => mayReadLeased(identity, path));
   const fields = { id: call.param, ttl, remaining };
   return { ...call.json(fields), body: leaseBody(fields, readable) };
 }
 
 function localStatus(call: KvCall, { local }: LeaseService, deps: KvDeps): LeaseStatus {
-  const lease = usableLease(call, local, deps);
+  const lease = usableLease(call, local, call.param, deps.server);
   return { ttl: lease.ttl, remaining: local.remainingSeconds(lease), paths: local.keysOf(lease.id) };
 }
 

@@ -21,7 +21,7 @@ import { flatCopy } from "../v2/keys/flat-string.ts";
 import type { KvCall } from "./call.ts";
 import { cleanKey, storePath } from "./coding.ts";
 import { compareFailed, CONDITION_HEADERS, conditionsOf, etagOf, writeIf } from "./conditions.ts";
-import { authorizeAttach, leaseUserOf } from "./leases.ts";
+import { authorizeAttach, leaseUserOf } from "./lease-access.ts";
 import { integer, invalidField, NON_ASCII, staleFlag, type BodyFormat } from "./params.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
 

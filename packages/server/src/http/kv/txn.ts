@@ -16,7 +16,7 @@ import { markRead } from "../request-meter.ts";
 import type { KvCall } from "./call.ts";
 import type { Caller } from "./caller.ts";
 import { clientKey, nodeJson, textJson } from "../../streams/node-json.ts";
-import { authorizeAttach, leaseUserOf } from "./leases.ts";
+import { authorizeAttach, leaseUserOf } from "./lease-access.ts";
 import { invalidField, jsonBody, staleFlag } from "./params.ts";
 import { route, type KvDeps, type Route } from "./route.ts";
 import { txnBody } from "./txn-body.ts";

@@ -51,6 +51,7 @@ export function consoleRoutes(deps: ConsoleApiDeps, isReadOnly: boolean): Route[
       handle: async (call) =>
         call.json({
           ...(await authorizer.identify(call.request.header("authorization"), call.request)),
+          hasValueFiles: undefined,
           isReadOnly,
           isGateway: server.maintenance === undefined,
           index: server.etcdIndex,

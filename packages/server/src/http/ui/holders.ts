@@ -6,7 +6,7 @@ import { byLockOrder, isLockKey } from "../../api/recipe-keys.ts";
 import type { Server } from "../../api/server-api.ts";
 import { clientKey } from "../../streams/node-json.ts";
 import type { KvCall } from "../kv/call.ts";
-import { leaseUserOf } from "../kv/leases.ts";
+import { leaseUserOf } from "../kv/lease-access.ts";
 import { PREVIEW_UNITS, type KeyReader } from "./key-reader.ts";
 import { searchPattern } from "./search.ts";
 

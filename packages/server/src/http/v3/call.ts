@@ -2,6 +2,8 @@
 
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { auditOf } from "../../auth/audit-record.ts";
+import type { Identity } from "../../auth/authorizer.ts";
+import { parseToken } from "../../auth/tokens.ts";
 import type { ResponseHeader } from "../../entries/v3/key-messages.ts";
 import { etcdV3Error } from "../../errors/v3-error.ts";
 import { cancelledError, isCancelled } from "../../propose/cancellation.ts";
@@ -19,6 +21,10 @@ export class V3Call extends KvCall {
   isWrite = false;
   /** Whether a write is retried after a leader change even if the client has gone. */
   isDetached = false;
+  /** Whether the metrics count the call as a write. */
+  wantsWrite = false;
+  /** Whether the call had no credentials while authentication was enabled. */
+  isGuest = false;
   /** Called if the client has stopped reading a response that holds a listing slot. */
   onStalled: (() => void) | null = null;
   readonly #deps: V3Deps;
@@ -41,9 +47,31 @@ export class V3Call extends KvCall {
     return { clusterId: BigInt(`0x${clusterId}`), memberId: BigInt(`0x${id}`), revision, raftTerm };
   }
 
-  /** Marks the call as a write for the audit log, the metrics and its errors. Call it just before proposing. */
+  /** Accepts a token, Basic credentials or a certificate. @throws {V3Error} If the credentials are invalid. */
+  protected override async identify(): Promise<Identity> {
+    const { request } = this;
+    const { authorizer, server } = this.#deps;
+    const text = this.format.metadata(request, "token") || request.header("authorization") || "";
+    const isToken = text !== "" && !/^basic /i.test(text) && authorizer.isEnabled;
+    const token = isToken ? parseToken(text) : null;
+    if (token !== null && token.index > server.etcdIndex) await this.readBarrier();
+    const identity = isToken
+      ? authorizer.identifyToken(token, request)
+      : await authorizer.identify(text, request);
+    if (identity.kind === "refused") throw etcdV3Error(isToken ? "invalid-token" : "auth-failed");
+    this.isGuest = identity.kind === "guest";
+    return identity;
+  }
+
+  /** Call it just before proposing. It includes `markWrite`. */
   beginWrite(): void {
     this.isWrite = true;
+    this.markWrite();
+  }
+
+  /** Marks the call as a write for the audit log and the metrics, even if it is then rejected. */
+  markWrite(): void {
+    this.wantsWrite = true;
     const record = auditOf(this.request);
     if (record !== undefined) record.isRecorded = true;
   }

@@ -6,8 +6,8 @@ import type { V3Error } from "../../errors/v3-error.ts";
 
 /** Decoding throws a `V3Error` or a `WireError` for a bad message. */
 export interface Format {
-  /** Reads the only message of a request. */
-  readOne<T extends object>(request: HttpRequest, schema: Schema<T>): Promise<T>;
+  /** Reads the only message of a request. `limitBytes` lowers the limit of its size. */
+  readOne<T extends object>(request: HttpRequest, schema: Schema<T>, limitBytes?: number): Promise<T>;
   /** Reads a stream of messages. Await it before the response starts. */
   readAll<T extends object>(request: HttpRequest, schema: Schema<T>): Promise<AsyncIterable<readonly T[]>>;
   /** Returns the value of a gRPC metadata key. */

@@ -18,13 +18,15 @@ const OK: HttpHeaders = [["grpc-status", "0"]];
 const BATCH_MESSAGES = 512;
 
 export const GRPC_FORMAT: Format = {
-  async readOne(request, schema) {
+  async readOne(request, schema, limitBytes = MESSAGE_MAX_BYTES) {
     let body: Uint8Array;
     try {
-      body = await request.body(FRAME_HEADER_BYTES + MESSAGE_MAX_BYTES);
+      body = await request.body(FRAME_HEADER_BYTES + limitBytes);
     } catch (error) {
       const isTooLarge = error instanceof HttpBodyError && error.code === "too_large";
-      throw isTooLarge && isGrpcCall(request) ? tooLarge(request.output.input.declaredBytes) : error;
+      throw isTooLarge && isGrpcCall(request)
+        ? tooLarge(request.output.input.declaredBytes, limitBytes)
+        : error;
     }
     const frame = Buffer.from(body.buffer, body.byteOffset, body.length);
     checkFrameLength(frameLength(frame));
@@ -67,9 +69,9 @@ function checkFrameLength(frameBytes: number): void {
   if (frameBytes > FRAME_HEADER_BYTES + MESSAGE_MAX_BYTES) throw tooLarge(frameBytes - FRAME_HEADER_BYTES);
 }
 
-function tooLarge(sizeBytes: number): V3Error {
+function tooLarge(sizeBytes: number, limitBytes: number = MESSAGE_MAX_BYTES): V3Error {
   return new V3Error(
     GrpcStatus.ResourceExhausted,
-    `grpc: received message larger than max (${sizeBytes} vs. ${MESSAGE_MAX_BYTES})`,
+    `grpc: received message larger than max (${sizeBytes} vs. ${limitBytes})`,
   );
 }

@@ -19,7 +19,8 @@ export const STREAM_JSON_FORMAT: Format = jsonFormat('{"result":', "}\n");
 
 function jsonFormat(before: string, after: string): Format {
   return {
-    readOne: async (request, schema) => (await readMessages(request, schema))[0] ?? schema.empty(),
+    readOne: async (request, schema, limitBytes) =>
+      (await readMessages(request, schema, limitBytes))[0] ?? schema.empty(),
     readAll: async (request, schema) => oneBatch(await readMessages(request, schema)),
     metadata: (request, name) => request.header(`grpc-metadata-${name}`),
     encode: (schema, message) => before + jsonOf(schema, message) + after,
@@ -36,10 +37,14 @@ function errorJson({ status, message }: V3Error): string {
   return JSON.stringify({ error: text, code: status, message: text });
 }
 
-async function readMessages<T extends object>(request: HttpRequest, schema: Schema<T>): Promise<T[]> {
-  const upload = isBudgeted(request) ? new Upload(request, BODY_MAX_BYTES) : null;
+async function readMessages<T extends object>(
+  request: HttpRequest,
+  schema: Schema<T>,
+  limitBytes: number = BODY_MAX_BYTES,
+): Promise<T[]> {
+  const upload = isBudgeted(request) ? new Upload(request, limitBytes) : null;
   try {
-    const body = await (upload?.bytes() ?? request.body(BODY_MAX_BYTES));
+    const body = await (upload?.bytes() ?? request.body(limitBytes));
     const text = Buffer.from(body.buffer, body.byteOffset, body.length).toString();
     return parseMessages(schema, text, REQUEST_LIMITS);
   } catch (error) {

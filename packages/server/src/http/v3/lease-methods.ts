@@ -1,12 +1,18 @@
 // The Lease service. Its leases are those of /kv/leases.
 
+import { NONE } from "@kv/raft";
 import { keyOfStorePath } from "@kv/store/internal";
+import { audit, auditOf } from "../../auth/audit-record.ts";
+import { leaseFloorOf } from "../../auth/key-ranges.ts";
 import { HEADER, HEADER_ONLY, type WithHeader } from "../../entries/v3/key-messages.ts";
 import { message, REPEATED } from "../../entries/v3/schema.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
-import { leaseUserOf } from "../kv/leases.ts";
+import { etcdV3Error } from "../../errors/v3-error.ts";
+import { runSliced } from "../../scheduling/time-slicing.ts";
+import { authorizeRenewal, findLease, leaseUserOf, mayReadLeased, revokeLease } from "../kv/lease-access.ts";
 import type { V3Call } from "./call.ts";
 import { streaming, unary, type Method, type V3Deps } from "./method.ts";
+import { UNSLOTTED_KEYS_MAX } from "./transact.ts";
 
 interface WithId {
   readonly id: string | null;
@@ -34,7 +40,7 @@ export function leaseMethods(deps: V3Deps): Method[] {
     unary({
       name: "/etcdserverpb.Lease/LeaseGrant",
       paths: ["/lease/grant"],
-      access: "root",
+      access: "caller",
       request: message<WithId & { ttl: number }>({ ttl: [1, "int", TTL], id: [2, "lease", ID] }),
       response: LEASE_RESPONSE,
       async handle(call, { id, ttl }) {
@@ -45,36 +51,43 @@ export function leaseMethods(deps: V3Deps): Method[] {
     unary({
       name: "/etcdserverpb.Lease/LeaseRevoke",
       paths: ["/lease/revoke", "/kv/lease/revoke"],
-      access: "root",
+      access: "caller",
       request: ID_ONLY,
       response: HEADER_ONLY,
       async handle(call, { id }) {
-        call.beginWrite();
-        const { index } = await leases.revoke(id ?? "", leaseUserOf(call.caller.identity), call.request);
+        call.markWrite();
+        audit(call.request, { details: { lease: id } });
+        const { index } = await revokeLease(call, deps, id ?? "", () => call.beginWrite());
         return { header: call.header(index) };
       },
     }),
     streaming({
       name: "/etcdserverpb.Lease/LeaseKeepAlive",
       paths: ["/lease/keepalive"],
-      access: "root",
+      access: "caller",
       request: ID_ONLY,
       response: LEASE_RESPONSE,
       async *open(call, batches) {
         // A client renews all its leases on one stream, so the renewals of a batch share a raft entry.
         for await (const batch of batches) {
-          const responses = await Promise.all(batch.map(({ id }) => renew(call, id, deps)));
+          if (call.requiresLeader && deps.server.leader === NONE) throw etcdV3Error("no-leader");
+          const denials = await denialsOf(call, batch, deps);
+          // A denial ends the stream, but must not make the client's other leases expire.
+          const permitted = batch.filter(({ id }) => !denials.has(id));
+          const responses = await Promise.all(permitted.map(({ id }) => renew(call, id, deps)));
           const encoded = responses.map((response) =>
             Buffer.from(call.format.encode(LEASE_RESPONSE, response)),
           );
-          yield Buffer.concat(encoded);
+          if (encoded.length > 0) yield Buffer.concat(encoded);
+          for (const error of denials.values()) throw error;
+          auditOf(call.request)?.reportDenial?.();
         }
       },
     }),
     unary({
       name: "/etcdserverpb.Lease/LeaseTimeToLive",
       paths: ["/lease/timetolive", "/kv/lease/timetolive"],
-      access: "root",
+      access: "caller",
       request: message<WithId & { keys: boolean }>({ id: [1, "lease", ID], keys: [2, "bool"] }),
       response: message<TimeToLiveResponse>({
         ...LEASE_FIELDS,
@@ -82,15 +95,19 @@ export function leaseMethods(deps: V3Deps): Method[] {
         keys: [5, "bytes", REPEATED],
       }),
       async handle(call, { id, keys }) {
-        const { identity } = await call.prepareRead(false, () => undefined);
-        const lease = leases.local.get(id ?? "", leaseUserOf(identity));
+        await call.prepareRead(false, () => undefined);
+        const isLarge =
+          keys &&
+          leases.local.keyCountOf(findLease(call, leases.local, id ?? "")?.id ?? "") > UNSLOTTED_KEYS_MAX;
+        if (isLarge) await call.takeSlot().then(() => call.authenticate());
+        const lease = findLease(call, leases.local, id ?? "");
         if (lease === null) return { header: call.header(), id, ttl: -1 };
         return {
           header: call.header(),
           id,
           ttl: leases.local.remainingSeconds(lease),
           grantedTtl: lease.ttl,
-          keys: keys ? leases.local.keysOf(lease.id).flatMap((path) => keyOfStorePath(path) ?? []) : [],
+          keys: keys ? await runSliced(readableKeys(call, lease.id, deps)) : [],
         };
       },
     }),
@@ -112,18 +129,52 @@ export function leaseMethods(deps: V3Deps): Method[] {
 }
 
 /** Grants a lease to the caller. */
-export function grantLease(
+export async function grantLease(
   call: V3Call,
   { id, ttl }: WithId & { ttl: number },
   { v3 }: V3Deps,
 ): ReturnType<V3Deps["v3"]["grant"]> {
-  call.caller.requireRoot();
+  const { caller, request } = call;
+  call.markWrite();
+  audit(request, { keys: [] });
+  caller.requireAny("write");
   call.beginWrite();
-  return v3.grant({ id, ttl, floor: 0 }, call.caller.identity.name, call.request);
+  const granted = await v3.grant(
+    { id, ttl, floor: leaseFloorOf(caller.identity) },
+    caller.identity.name,
+    request,
+  );
+  audit(request, { details: { lease: granted.lease.id, ttl: granted.lease.ttl }, index: granted.revision });
+  return granted;
 }
 
-/** A lease that does not exist has the TTL 0. */
-async function renew(call: V3Call, id: string | null, { leases }: V3Deps): Promise<LeaseResponse> {
+/** Lists the keys in no particular order, as etcd does. */
+function* readableKeys({ caller }: V3Call, id: string, { leases }: V3Deps): Generator<void, string[], void> {
+  const keys = new Set<string>(); // a key that is written between two slices appears again
+  for (const path of leases.local.pathsOf?.(id, 0) ?? leases.local.keysOf(id)) {
+    if (path === null) yield;
+    const key = path !== null && mayReadLeased(caller.identity, path) ? keyOfStorePath(path) : null;
+    if (key !== null) keys.add(key);
+  }
+  return [...keys];
+}
+
+/** Authenticates the caller again, and returns the error for each lease that it may not renew. */
+async function denialsOf(
+  call: V3Call,
+  batch: readonly WithId[],
+  { leases }: V3Deps,
+): Promise<Map<string | null, unknown>> {
+  const denials = new Map<string | null, unknown>();
+  const { identity } = call.isAuthenticated ? await call.authenticate() : call.caller;
+  for (const id of identity.isRoot ? [] : new Set(batch.map((request) => request.id)))
+    await authorizeRenewal(call, leases, id ?? "").catch((error: unknown) => denials.set(id, error));
+  return denials;
+}
+
+/** A lease that does not exist has the TTL 0. Each renewal counts as a write, as it does in /kv/. */
+async function renew(call: V3Call, id: string | null, { leases, server }: V3Deps): Promise<LeaseResponse> {
+  server.usage?.clients.counterOf(call.request, call.caller.identity.name).count(true, false);
   try {
     const { ttl } = await leases.renew(id ?? "", leaseUserOf(call.caller.identity));
     return { header: call.header(), id, ttl };

@@ -1,6 +1,7 @@
 // The method table of etcd's v3 API.
 
 import { electionMethods } from "./election-methods.ts";
+import { authMethods } from "./auth-methods.ts";
 import { keyMethods } from "./key-methods.ts";
 import { leaseMethods } from "./lease-methods.ts";
 import { lockMethods } from "./lock-methods.ts";
@@ -12,6 +13,7 @@ import { watchMethods } from "./watch-methods.ts";
 /** Each entry creates the methods of one service. */
 const SERVICES: readonly ((deps: V3Deps) => readonly Method[])[] = [
   // One service per line.
+  authMethods,
   keyMethods,
   leaseMethods,
   lockMethods,

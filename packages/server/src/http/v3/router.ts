@@ -3,15 +3,17 @@
 
 import { NONE } from "@kv/raft";
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
-import { audit } from "../../auth/audit-record.ts";
+import { audit, auditOf } from "../../auth/audit-record.ts";
 import { isLarge } from "../../entries/v3/schema.ts";
 import { WireError } from "../../entries/v3/wire.ts";
 import { REJECTION_HEADER } from "../../errors/rejection-header.ts";
 import { withRejection } from "../../errors/rejection.ts";
 import { etcdV3Error, GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
+import { verifiedUser } from "../../runtime/client-identity.ts";
 import { isGrpcCall } from "../engine/http2/stream-request.ts";
 import { markRead, markRoute } from "../request-meter.ts";
+import { mayBeLarge } from "../upload.ts";
 import { V3Call } from "./call.ts";
 import { httpStatusOf, v3ErrorOf } from "./errors.ts";
 import type { Format } from "./format.ts";
@@ -25,6 +27,8 @@ const JSON_PREFIX = /^\/v3(?:beta)?(?=\/)/;
 const NEEDS_UPGRADE =
   "kv: the v3 API requires feature level 2: run kvctl cluster upgrade --level 2, or set ETCDCTL_API=2 for etcdctl";
 const NOT_A_MEMBER = "kv: a gateway serves only etcd's v2 API: for etcdctl set ETCDCTL_API=2";
+
+const UNPRIVILEGED_MAX_BYTES = 8_000;
 
 type Body = AsyncIterable<Uint8Array | string> & MemoryHolder;
 
@@ -75,7 +79,7 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
     if (deps.authorizer.isEnabled) await admit(method, call);
     if ("open" in method)
       return streamed(method.open(call, await format.readAll(request, method.request)), call, deps);
-    const input = await format.readOne(request, method.request);
+    const input = await readRequest(method, call);
     if (deps.authorizer.isEnabled) await admit(method, call); // permissions may have been revoked during the upload
     const response = await method.handle(call, input);
     if (isLarge(method.response, response)) {
@@ -92,7 +96,7 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
     const response = format.fail(error, httpStatusOf(error));
     return { ...response, headers: withRejection(response.headers, cause) };
   } finally {
-    if (!call.isWrite) markRead(request);
+    if (!call.wantsWrite) markRead(request);
   }
 }
 
@@ -100,6 +104,18 @@ async function admit({ access }: UnaryMethod | StreamMethod, call: V3Call): Prom
   if (access === "public") return;
   const caller = await call.authenticate();
   if (access === "root") caller.requireRoot();
+  else if (mayBeLarge(call.request)) caller.requireAny("read", "write");
+}
+
+/** A caller without any permission may send only a small message, which is enough to log the denied key. */
+async function readRequest({ access, request: schema }: UnaryMethod, call: V3Call): Promise<object> {
+  const identity = access === "public" ? null : call.caller.identity;
+  if (identity !== null && (identity.isRoot || identity.read.length + identity.write.length > 0))
+    return call.format.readOne(call.request, schema);
+  return call.format.readOne(call.request, schema, UNPRIVILEGED_MAX_BYTES).catch((error: unknown) => {
+    if (identity !== null && error instanceof V3Error) call.caller.requireRoot();
+    throw error;
+  });
 }
 
 /** Responds with a streamed body, and reports an error of its source in the way of the call's format. */
@@ -114,6 +130,8 @@ function streamed(body: Body, call: V3Call, deps: V3Deps): HttpResponse {
         call.release();
         if (cause instanceof HttpBodyError) throw cause;
         error = errorOf(cause, call, deps);
+        auditOf(call.request)?.reportDenial?.();
+        deps.server.usage?.clients.counterOf(call.request, verifiedUser(call.request)).count(false, true);
         const value = call.format.lastChunk(error);
         return value === null ? { done: true, value: undefined } : { done: false, value };
       }
@@ -133,6 +151,10 @@ function errorOf(cause: unknown, call: V3Call, { logger }: V3Deps): V3Error {
     return new V3Error(status, `cannot decode the request: ${cause.message}`);
   }
   const error = v3ErrorOf(cause, call.isWrite);
+  if (error?.status === GrpcStatus.PermissionDenied) {
+    auditOf(call.request)?.deny();
+    if (call.isGuest) return etcdV3Error("user-empty"); // etcd's clients then log in
+  }
   if (error !== null) return error;
   logger.error("request failed unexpectedly", { code: "request-failed", error: String(cause) });
   return new V3Error(GrpcStatus.Unknown, "kv: internal error");

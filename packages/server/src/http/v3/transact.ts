@@ -1,28 +1,45 @@
 // Executes a transaction for a caller. Every method that reads or writes keys uses it. Hot path.
 
 import { mayWrite, operationsOf, visitedKeys, type FlatTxn, type FlatTxnResponse } from "@kv/store/internal";
+import { auditOf } from "../../auth/audit-record.ts";
 import { checkTxn } from "../../entries/v3/v3-limits.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
-import { leaseUserOf } from "../kv/leases.ts";
+import { authorizeAttach, leaseUserOf } from "../kv/lease-access.ts";
 import type { V3Call } from "./call.ts";
+import { auditTxn, authorizeTxn } from "./key-access.ts";
 import type { V3Deps } from "./method.ts";
 
 /** A transaction whose reads may collect more keys than this needs a listing slot. */
-const UNSLOTTED_KEYS_MAX = 256;
+export const UNSLOTTED_KEYS_MAX = 256;
 
 /** As in etcd, a transaction without writes is linearizable unless all its reads are serializable. */
 export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promise<FlatTxnResponse> {
   checkTxn(txn);
-  call.caller.requireRoot();
   const operations = operationsOf(txn);
+  const isWrite = mayWrite(txn);
+  if (isWrite) call.markWrite();
+  const record = isWrite ? auditOf(call.request) : undefined;
+  const auditResult = record && auditTxn(record, txn);
+  let confined = authorizeTxn(call.caller, txn);
   const isRanged = operations.some((op) => (op.requestRange ?? op.requestDeleteRange)?.rangeEnd);
   if (isRanged && (await runSliced(resultKeys(txn, deps))) > UNSLOTTED_KEYS_MAX) await call.takeSlot();
-  if (mayWrite(txn)) {
+  const leases = call.caller.identity.isRoot ? [] : operations.flatMap((op) => op.requestPut?.lease ?? []);
+  if (leases.length > 0) await authorizeAttach(call, deps.leases, new Set(leases));
+  // Permissions may have been revoked during those waits, or since a long call such as Observe last read its range.
+  if ((isRanged || leases.length > 0) && call.isAuthenticated)
+    confined = authorizeTxn(await call.authenticate(), txn);
+  if (isWrite) {
     call.beginWrite();
-    return deps.v3.commit(txn, leaseUserOf(call.caller.identity), call.isDetached ? undefined : call.request);
+    const response = await deps.v3.commit(
+      confined,
+      leaseUserOf(call.caller.identity),
+      call.isDetached ? undefined : call.request,
+    );
+    auditResult?.(response);
+    return response;
   }
   const isStale = operations.length > 0 && operations.every(({ requestRange }) => requestRange?.serializable);
-  await call.prepareRead(isStale, (caller) => caller.requireRoot());
+  await call.prepareRead(isStale, (caller) => authorizeTxn(caller, txn));
   return deps.v3.read(txn, call.request, () => deps.pacer.wait());
 }
 

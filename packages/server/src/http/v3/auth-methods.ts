@@ -1,0 +1,38 @@
+// The methods of the Auth service that clients need to log in. kvctl manages users and roles.
+
+import { auditOf } from "../../auth/audit-record.ts";
+import { HEADER, type WithHeader } from "../../entries/v3/key-messages.ts";
+import { message } from "../../entries/v3/schema.ts";
+import { etcdV3Error } from "../../errors/v3-error.ts";
+import { unary, type Method, type V3Deps } from "./method.ts";
+
+export function authMethods({ authorizer }: V3Deps): Method[] {
+  return [
+    unary({
+      name: "/etcdserverpb.Auth/Authenticate",
+      paths: ["/auth/authenticate"],
+      access: "public", // clients send their previous token along
+      request: message<{ name: string; password: string }>({ name: [1, "string"], password: [2, "string"] }),
+      response: message<WithHeader & { token: string }>({ ...HEADER, token: [2, "string"] }),
+      async handle(call, credentials) {
+        await call.readBarrier();
+        if (!authorizer.isEnabled) throw etcdV3Error("auth-not-enabled");
+        const token = await authorizer.issueToken(credentials, call.request);
+        if (token !== null) return { header: call.header(), token };
+        auditOf(call.request)?.deny();
+        throw etcdV3Error("auth-failed");
+      },
+    }),
+    unary({
+      name: "/etcdserverpb.Auth/AuthStatus",
+      paths: ["/auth/status"],
+      access: "root",
+      request: message<object>({}),
+      response: message<WithHeader & { enabled: boolean }>({ ...HEADER, enabled: [2, "bool"] }),
+      async handle(call) {
+        await call.prepareRead(false, (caller) => caller.requireRoot());
+        return { header: call.header(), enabled: authorizer.isEnabled };
+      },
+    }),
+  ];
+}
