@@ -55,8 +55,12 @@ function flatChangesOf(txn: FlatTxn, { flat }: Store): Change[] {
   const changes = new Map<string, Change>();
   const add = (path: string, value: string | null): void => {
     const known = changes.get(path);
-    if (known === undefined || contentBytes(known.value) < contentBytes(value))
-      changes.set(path, { op: "may-set", path, value, escapeBytes: value === null ? 0 : escapeBytes(value) });
+    changes.set(path, {
+      op: "may-set",
+      path,
+      value: known !== undefined && contentBytes(known.value) >= contentBytes(value) ? known.value : value,
+      escapeBytes: Math.max(known?.escapeBytes ?? 0, escapeBytes(value ?? "")),
+    });
   };
   const puts = operationsOf(txn).flatMap(({ requestPut }) =>
     requestPut?.ignoreValue === false ? requestPut : [],

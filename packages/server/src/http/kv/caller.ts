@@ -30,13 +30,14 @@ export class Caller {
     if (!this.#authorizer.permits(this.identity, access, this.#request)) throw unauthorized();
   }
 
-  /**
-   * Logs that the caller lacks a permission.
-   *
-   * @throws {EtcdError} 110
-   */
-  deny(access: KeyAccess): never {
+  /** Logs that the caller lacks a permission. */
+  logDenial(access: KeyAccess): void {
     this.#authorizer.deny(this.identity.name, access, this.#request);
+  }
+
+  /** @throws {EtcdError} 110, after `logDenial`. */
+  deny(access: KeyAccess): never {
+    this.logDenial(access);
     throw unauthorized();
   }
 

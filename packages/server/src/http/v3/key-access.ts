@@ -36,7 +36,7 @@ export function authorizeTxn(caller: Caller, txn: FlatTxn): FlatTxn {
 }
 
 /** @throws {EtcdError} 110 unless the caller may read every key that could be in a range. */
-export function requireRead(caller: Caller, range: KeyRange): void {
+function requireRead(caller: Caller, range: KeyRange): void {
   if (!mayReadRange(caller.identity, range)) caller.deny(accessOf(range, false));
 }
 
@@ -54,7 +54,8 @@ function rangeOf({ key, rangeEnd = "" }: Write): KeyRange {
   return { key, rangeEnd };
 }
 
-function accessOf(range: KeyRange, isWrite: boolean): KeyAccess {
+/** Describes an access for the logs. */
+export function accessOf(range: KeyRange, isWrite: boolean): KeyAccess {
   return { key: loggedPathOf(range), isWrite, recursive: range.rangeEnd !== "" };
 }
 
@@ -66,7 +67,9 @@ function loggedPathOf({ key, rangeEnd = "" }: Write): string {
   while (shared < from.length && from[shared] === rangeEnd[shared]) shared++;
   // The range of the prefix `/a/` ends at `/a0`.
   if (from[shared] === "/" && rangeEnd.slice(shared) === "0") shared++;
-  return shared === 0 ? "/" : pathOfKey(`${from.slice(0, shared)}x`).replace(/\/[^/]*$/, "") || "/";
+  return shared === 0 || rangeEnd === "\0"
+    ? "/"
+    : pathOfKey(`${from.slice(0, shared)}x`).replace(/\/[^/]*$/, "") || "/";
 }
 
 /**

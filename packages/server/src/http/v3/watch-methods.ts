@@ -1,6 +1,6 @@
 // The Watch service. It authorizes the watches; the responses come from ../../streams/v3.
 
-import { ErrorCode, EtcdError } from "@kv/store";
+import { auditOf } from "../../auth/audit-record.ts";
 import { mayReadRange } from "../../auth/key-ranges.ts";
 import { WATCH_REQUEST, WATCH_RESPONSE } from "../../entries/v3/watch-messages.ts";
 import { StreamMetrics } from "../../streams/metrics.ts";
@@ -9,9 +9,11 @@ import { WatchHub } from "../../streams/v3/watch-hub.ts";
 import type { Permissions } from "../../streams/v3/watch-session.ts";
 import type { V3Call } from "./call.ts";
 import { GRPC_FORMAT } from "./grpc-format.ts";
+import { accessOf } from "./key-access.ts";
 import { streaming, type Method, type V3Deps } from "./method.ts";
 
 const DENIED = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
+const NO_USER = "rpc error: code = InvalidArgument desc = etcdserver: user name is empty";
 
 export function watchMethods({ local, v3, readers, shutdown, streamMetrics }: V3Deps): Method[] {
   const hub = new WatchHub(local, v3.keys, streamMetrics ?? new StreamMetrics());
@@ -37,11 +39,11 @@ export function watchMethods({ local, v3, readers, shutdown, streamMetrics }: V3
 }
 
 async function permissionsOf(call: V3Call): Promise<Permissions> {
-  try {
-    const { identity } = await call.authenticate();
-    return (range) => (mayReadRange(identity, range) ? null : DENIED);
-  } catch (error) {
-    if (error instanceof EtcdError && error.errorCode === ErrorCode.Unauthorized) return () => DENIED;
-    throw error;
-  }
+  const caller = await call.authenticate();
+  return (range) => {
+    if (mayReadRange(caller.identity, range)) return null;
+    caller.logDenial(accessOf(range, false));
+    auditOf(call.request)?.reportDenial?.();
+    return call.isGuest ? NO_USER : DENIED;
+  };
 }

@@ -1,0 +1,32 @@
+import { once } from "node:events";
+import { NONE } from "@kv/raft";
+import { expect, test, vi } from "vitest";
+import { call, listen } from "../engine/http2/grpc-listener.test.support.ts";
+import { V3Client } from "./client.test.support.ts";
+
+/** A LeaseKeepAliveRequest for the ID 1. */
+const RENEWAL = Buffer.of(0, 0, 0, 0, 2, 8, 1);
+
+test.each<[string, (v3: V3Client) => unknown, string]>([
+  ["its user loses the permission", (v3) => v3.setRole("alice", ["/public/*"]), "7"],
+  ["its token is revoked", (v3) => v3.admin("DELETE /v2/auth/users/alice"), "16"],
+  ["the leader is lost", (v3) => vi.spyOn(v3.api.server, "leader", "get").mockReturnValue(NONE), "14"],
+])("an open keep-alive stream ends if %s", async (_name, change, status) => {
+  const { v3, alice } = await V3Client.withUsers();
+  await v3.post("/lease/grant", { ID: 1, TTL: 60 }, alice);
+  await v3.post("/kv/put", { key: "/alice/a", lease: 1 }, alice);
+  const { dial } = await listen(v3.handler);
+  const headers = { token: alice, hasleader: "true" };
+  const { stream, result } = call(dial(), "/etcdserverpb.Lease/LeaseKeepAlive", headers);
+  const ended = result();
+  stream.write(RENEWAL);
+  await once(stream, "data");
+
+  await change(v3);
+  v3.records.length = 0;
+  stream.end(RENEWAL);
+
+  expect((await ended).status).toBe(status);
+  expect(v3.api.server.metrics().txns?.renewed).toBe(1);
+  expect(v3.records.map(({ outcome }) => outcome)).toEqual(status === "14" ? [] : ["denied"]);
+});
