@@ -9,6 +9,7 @@ test.each([
   { seed: 20, bug: "a slow probe extended TTLs" },
   { seed: 178, bug: "a member that had not published ignored peers that were added while it was down" },
   { seed: 18_393, bug: "a member could not join if the first peer had an outdated member list" },
+  { seed: 597, bug: "a member exited if its delayed snapshot met the restore of the leader's" },
   { seed: 124, bug: "a refresh detached a lease without a v3 revision" },
   {
     seed: 41,

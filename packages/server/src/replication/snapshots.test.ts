@@ -1,4 +1,4 @@
-import { EntryType } from "@kv/raft";
+import { EntryType, RaftError } from "@kv/raft";
 import { Store, type FrozenStore } from "@kv/store";
 import { expect, test } from "vitest";
 import { Snapshots } from "./snapshots.ts";
@@ -67,6 +67,32 @@ test("does not delay the snapshot of a large store if the entries are large", as
 
 test("a snapshot is taken when the raft log reaches half of its memory limit", async () => {
   expect(await intervals(1_000, 10_000, 25, new Uint8Array(100_000), 2_000_000)).toEqual([10, 10]);
+});
+
+test("waits instead of failing while the node restores a snapshot from the leader", async () => {
+  const codes = ["E_BUSY", "E_BUSY", "E_SNAP_OUT_OF_DATE"] as const;
+  const failures: unknown[] = [];
+  let saveCount = 0;
+  const snapshots = new Snapshots(
+    {
+      snapshotCount: 1,
+      logLimitBytes: () => Number.POSITIVE_INFINITY,
+      logger: { info: () => {} } as never,
+      freeze: () => new Store({ now: () => 0n }).freeze(),
+      confState: () => CONF_STATE,
+      save: () => Promise.reject(new RaftError(codes[saveCount++]!, "rejected")),
+      now: () => 0,
+      yieldLoop: () => Promise.resolve(),
+      onFatal: (error) => failures.push(error),
+    },
+    0,
+    0,
+  );
+
+  snapshots.applied(100);
+  await snapshots.settle();
+
+  expect({ saveCount, failures }).toEqual({ saveCount: 3, failures: [] });
 });
 
 test("large entries wait while a snapshot is in progress and the raft log is at its memory limit", async () => {

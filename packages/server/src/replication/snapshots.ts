@@ -205,7 +205,10 @@ export class Snapshots {
       while (this.#isThrottled && this.#deps.now() < dueMs) await this.#deps.sleep?.(STAGGER.pollMs);
       const keepBytes = Math.min(CATCH_UP.keepBytes, this.#deps.logLimitBytes() * KEPT_RATIO);
       const keepEntries = this.#deps.catchUpEntries ?? CATCH_UP.keepEntries;
-      await this.#deps.save(index, confState, encode.call(this), { keepEntries, keepBytes });
+      const save = (): Promise<void> =>
+        this.#deps.save(index, confState, encode.call(this), { keepEntries, keepBytes });
+      // Meanwhile the node may have started to restore a snapshot from the leader.
+      while (await isBusy(save())) await (this.#deps.sleep?.(STAGGER.pollMs) ?? this.#deps.yieldLoop());
     } catch (error) {
       if (!isSuperfluous(error)) throw error;
       this.#deps.logger.info("dropped a snapshot", { raftIndex: index, reason: error.code });
@@ -216,6 +219,17 @@ export class Snapshots {
     this.#stateBytes = sizeBytes;
     this.saveDurations.observe((this.#deps.now() - startMs) / 1_000);
     this.#deps.logger.info("saved snapshot", { raftIndex: index, sizeBytes });
+  }
+}
+
+/** Awaits a save, and reports whether the node has rejected it as busy, which it does before it reads the state. */
+async function isBusy(saving: Promise<void>): Promise<boolean> {
+  try {
+    await saving;
+    return false;
+  } catch (error) {
+    if (error instanceof RaftError && error.code === "E_BUSY") return true;
+    throw error;
   }
 }
 
