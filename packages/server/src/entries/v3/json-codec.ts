@@ -3,7 +3,7 @@
 
 import { textToBytes } from "@kv/store";
 import { textOfBytes, type DecodeLimits } from "./protobuf.ts";
-import { isLarge, itemsOf, leaseIdOf, leaseNumberOf, type Field, type Schema } from "./schema.ts";
+import { isLarge, isObject, itemsOf, leaseIdOf, leaseNumberOf, type Field, type Schema } from "./schema.ts";
 import { WireError } from "./wire.ts";
 
 const CHUNK_UNITS = 65_536;
@@ -51,7 +51,7 @@ function* partsOf(schema: Schema, message: object): Generator<string, void, void
     const items = itemsOf(message, field);
     for (const [at, item] of items.entries()) {
       yield at > 0 ? "," : `${separator}"${field.json}":${field.isRepeated ? "[" : ""}`;
-      if (field.type === "message" && item instanceof Object) yield* partsOf(field.schema(), item);
+      if (field.type === "message" && isObject(item)) yield* partsOf(field.schema(), item);
       else yield itemJson(field, item);
       separator = ",";
     }
@@ -61,7 +61,7 @@ function* partsOf(schema: Schema, message: object): Generator<string, void, void
 }
 
 function itemJson(field: Field, item: unknown): string {
-  if (field.type === "message" && item instanceof Object) return jsonOf(field.schema(), item);
+  if (field.type === "message" && isObject(item)) return jsonOf(field.schema(), item);
   if (field.type === "enum") return JSON.stringify(field.names[Number(item)] ?? item);
   if (field.type === "bool") return String(item);
   if (typeof item !== "string") return `"${String(item)}"`;
@@ -96,7 +96,7 @@ export function parseMessages<T extends object>(schema: Schema<T>, text: string,
 }
 
 function messageOf<T extends object>(schema: Schema<T>, json: unknown, left: { items: number }): T {
-  if (!(json instanceof Object) || Array.isArray(json)) throw new WireError("expected a JSON object");
+  if (!isObject(json) || Array.isArray(json)) throw new WireError("expected a JSON object");
   if (--left.items < 0) throw new WireError("the message has too many parts");
   const message = schema.empty();
   for (const field of schema.fields) {

@@ -4,7 +4,7 @@ import { isUtf8 } from "node:buffer";
 import { textToBytes } from "@kv/store";
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import { decodeInvalidUtf8 } from "../../runtime/invalid-utf8.ts";
-import { isLarge, itemsOf, leaseIdOf, leaseNumberOf, type Field, type Schema } from "./schema.ts";
+import { isLarge, isObject, itemsOf, leaseIdOf, leaseNumberOf, type Field, type Schema } from "./schema.ts";
 import { FRAME_HEADER_BYTES, Reader, WireError, Writer } from "./wire.ts";
 
 const CHUNK_BYTES = 65_536;
@@ -56,7 +56,7 @@ function* fieldChunks(
   };
   for (const field of fields) {
     for (const item of itemsOf(value, field)) {
-      if (field.type === "message" && item instanceof Object && isLarge(field.schema(), item)) {
+      if (field.type === "message" && isObject(item) && isLarge(field.schema(), item)) {
         writer.lengthPrefix(field.number, sizes.get(item) ?? 0);
         yield take();
         yield* fieldChunks(field.schema(), item, sizes);
@@ -86,8 +86,7 @@ function writeField(writer: Writer, field: Field, value: unknown): void {
   } else if (typeof value === "number") writer.oneofNumber(number, value < 0 ? BigInt(value) : value);
   else if (typeof value === "bigint") writer.oneofNumber(number, value);
   else if (field.type !== "message") writer.flag(number, value === true);
-  else if (typeof value === "object" && value !== null)
-    writer.message(number, () => writeFields(writer, field.schema(), value));
+  else if (isObject(value)) writer.message(number, () => writeFields(writer, field.schema(), value));
 }
 
 /**

@@ -103,7 +103,7 @@ function weightLeft({ fields }: Schema, value: object, weight: number): number {
   for (const field of fields) {
     for (const item of itemsOf(value, field)) {
       left -= FIELD_WEIGHT + (typeof item === "string" ? item.length : 0);
-      if (field.type === "message" && item instanceof Object) left = weightLeft(field.schema(), item, left);
+      if (field.type === "message" && isObject(item)) left = weightLeft(field.schema(), item, left);
       if (left < 0) return left;
     }
   }
@@ -118,4 +118,8 @@ export function leaseIdOf(value: bigint): string | null {
 /** Converts a lease ID to a signed int64. */
 export function leaseNumberOf(id: string | null): bigint {
   return id === null ? 0n : BigInt.asIntN(64, BigInt(`0x${id}`));
+}
+
+export function isObject(value: unknown): value is object {
+  return typeof value === "object" && value !== null;
 }
