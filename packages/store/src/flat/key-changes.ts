@@ -3,6 +3,7 @@
 // Directories, hidden files, TTL refreshes and moves to `~value` have no events. A removed directory has one for each of
 // its keys. If a transaction removes a directory and writes one of its keys again, that key has one update.
 
+import { compareText } from "../byte-strings.ts";
 import type { StoreEvent } from "../event.ts";
 import type { ChangeLog } from "../history/change-log.ts";
 import { StoreNode } from "../node.ts";
@@ -26,12 +27,27 @@ export interface KeyChange {
   readonly prevKv: KeyValue | null;
 }
 
-/** The events of one revision. It stays valid while the store changes. */
+/** An event that may change keys. */
+interface Entry {
+  readonly event: StoreEvent;
+  readonly key: string;
+  /** The content of a removed directory, if the log has it. */
+  readonly directory: StoreNode | null;
+}
+
+/**
+ * The events of one revision. It stays valid while the store changes. A large one is read from the log on demand, in
+ * slices that are sorted by key, so that each of many readers visits only its own range.
+ */
 export class RevisionGroup {
   readonly revision: number;
-  readonly events: StoreEvent[] = [];
   readonly #log: ChangeLog;
-  #directories: Map<StoreEvent, StoreNode> | null = null;
+  readonly #slices: { readonly files: readonly Entry[]; readonly directories: readonly Entry[] }[] = [];
+  /** The entries after the last slice, in the order of their events. */
+  readonly #entries: Entry[] = [];
+  /** The keys that are deleted only to be written again. */
+  #rewritten: Set<string | null> | null = null;
+  #readThrough = 0;
 
   constructor(log: ChangeLog, revision: number) {
     this.#log = log;
@@ -40,17 +56,19 @@ export class RevisionGroup {
 
   /** Yields the groups from a revision on, which must be at least `log.startIndex`. Do not write during iteration. */
   static *from(log: ChangeLog, revision: number): Generator<RevisionGroup, void, void> {
-    const [first] = log.from(revision);
-    if (first === undefined) return;
-    let group: RevisionGroup | null = null;
-    for (const event of log.from(first.groupFrom)) {
-      group ??= new RevisionGroup(log, event.groupThrough);
-      group.events.push(event);
-      const removed = event.isDirectoryRemoval() ? log.removedBy(event) : null;
-      if (removed instanceof StoreNode) (group.#directories ??= new Map()).set(event, removed);
-      if (event.etcdIndex < event.groupThrough) continue;
+    for (let [first] = log.from(revision); first !== undefined;) {
+      let group: RevisionGroup | null = null;
+      for (const event of log.from(first.groupFrom)) {
+        group ??= new RevisionGroup(log, event.groupThrough);
+        group.#add(event);
+        if (event.groupThrough - event.groupFrom >= SLICE_EVENTS) break;
+        if (event.etcdIndex < event.groupThrough) continue;
+        yield group;
+        group = null;
+      }
+      if (group === null) return;
       yield group;
-      group = null;
+      [first] = log.from(group.revision + 1);
     }
   }
 
@@ -59,43 +77,85 @@ export class RevisionGroup {
    * has one of them, or if it is from before feature level 2.
    */
   *changes(bounds: Bounds): Generator<KeyChange | null, boolean, void> {
-    const { events, revision } = this;
-    const history = new GroupHistory(events, revision);
-    for (let at = 0; at < events.length; at++) {
-      if (at % SLICE_EVENTS === SLICE_EVENTS - 1) yield null;
-      const event = events[at]!;
+    const { revision } = this;
+    if (this.#readThrough < revision) yield null;
+    for (; this.#readThrough < revision; yield null) if (!this.#readSlice()) return false;
+    const history = new GroupHistory(revision, this.#rewritten);
+    let count = 0;
+    for (const entry of this.#slices.length === 0 ? this.#entries : this.#entriesNear(bounds)) {
+      if (++count % SLICE_EVENTS === 0) yield null;
+      const { event, key } = entry;
       const { node, prevNode } = event;
-      const key = keyOfStorePath(node.key);
-      if (key === null) continue;
       if (event.isDirectoryRemoval()) {
-        if (!(yield* this.#removedKeys(event, key, bounds, history))) return false;
-      } else if (isMove(events[at + 1])) at++;
-      else if (!(prevNode ?? node).dir && includes(bounds, key)) {
-        if ((prevNode ?? node).version === undefined) return false;
-        const isDelete = node.dir || node.version === undefined;
-        if (!isDelete && node.modRevision !== revision) continue; // a TTL refresh
-        if (this.#log.isLost(event)) return false;
+        if (!(yield* this.#removedKeys(entry, bounds, history))) return false;
+      } else if (includes(bounds, key)) {
+        if ((prevNode ?? node).version === undefined || this.#log.isLost(event)) return false;
         const previous = prevNode === null ? null : keyValueOfExtern(key, prevNode);
-        const change = isDelete
-          ? history.deleted(previous!)
-          : history.put(keyValueOfExtern(key, node), previous);
+        const change =
+          node.dir || node.version === undefined
+            ? history.deleted(previous!)
+            : history.put(keyValueOfExtern(key, node), previous);
         if (change !== null) yield change;
       }
     }
     return true;
   }
 
+  #add(event: StoreEvent): void {
+    const { action, node, prevNode } = event;
+    this.#readThrough = event.etcdIndex;
+    if (event.etcdIndex > event.groupFrom && isMove(event)) {
+      if (this.#entries.at(-1)?.event.etcdIndex === event.etcdIndex - 1) this.#entries.pop();
+      return;
+    }
+    if (
+      action === "set" &&
+      prevNode === null &&
+      !node.dir &&
+      (node.createRevision ?? this.revision) < this.revision
+    )
+      (this.#rewritten ??= new Set()).add(keyOfStorePath(node.key));
+    const key = changedKeyOf(event);
+    if (key === null) return;
+    const removed = event.isDirectoryRemoval() ? this.#log.removedBy(event) : null;
+    this.#entries.push({ event, key, directory: removed instanceof StoreNode ? removed : null });
+  }
+
+  /** Returns false if the log has lost the events. */
+  #readSlice(): boolean {
+    const through = Math.min(this.#readThrough + SLICE_EVENTS, this.revision);
+    for (const event of this.#log.from(this.#readThrough + 1)) {
+      if (event.etcdIndex > through || event.etcdIndex !== this.#readThrough + 1) break;
+      this.#add(event);
+    }
+    if (this.#readThrough < through) return false;
+    const entries = this.#entries.splice(0, this.#entries.length - 1); // the last one may be the start of a move
+    const files = entries.filter(({ event }) => !event.isDirectoryRemoval());
+    const directories = entries.filter(({ event }) => event.isDirectoryRemoval());
+    this.#slices.push({ files: files.toSorted((a, b) => compareText(a.key, b.key)), directories });
+    return true;
+  }
+
+  /** Yields the entries that may be within `bounds`, in the order of their events. */
+  *#entriesNear({ from, to }: Bounds): Generator<Entry, void, void> {
+    for (const { files, directories } of this.#slices) {
+      const entries = files.slice(
+        positionOf(files, from),
+        to === null ? files.length : positionOf(files, to),
+      );
+      yield* entries.concat(directories).toSorted((a, b) => a.event.etcdIndex - b.event.etcdIndex);
+    }
+    yield* this.#entries;
+  }
+
   *#removedKeys(
-    event: StoreEvent,
-    ownKey: string,
+    { event, key: ownKey, directory }: Entry,
     bounds: Bounds,
     history: GroupHistory,
   ): Generator<KeyChange | null, boolean, void> {
-    const keyCount = event.prevNode?.version;
     const prefix = keyPrefixOf(event.node.key);
-    if (keyCount === 0 || (!includes(bounds, ownKey) && clip(bounds, prefix) === null)) return true;
-    const directory = this.#directories?.get(event);
-    if (directory === undefined || keyCount === undefined) return false;
+    if (!includes(bounds, ownKey) && clip(bounds, prefix) === null) return true;
+    if (directory === null || event.prevNode?.version === undefined) return false;
     const changes: KeyChange[] = [];
     const file = (key: string, removed: StoreNode): true => {
       const change = history.deleted(keyValueOf(key, removed));
@@ -119,32 +179,28 @@ export class RevisionGroup {
 class GroupHistory {
   readonly #revision: number;
   /** The state before the revision of each key that has been written, or that is deleted only to be written again. */
-  #before: Map<string, KeyValue | null> | null = null;
-  #rewritten: Set<string | null> | null = null;
+  readonly #before = new Map<string, KeyValue | null>();
+  readonly #rewritten: ReadonlySet<string | null> | null;
 
-  constructor(events: readonly StoreEvent[], revision: number) {
+  constructor(revision: number, rewritten: ReadonlySet<string | null> | null) {
     this.#revision = revision;
-    if (events.length === 1) return;
-    this.#before = new Map();
-    for (const { action, node, prevNode } of events)
-      if (action === "set" && prevNode === null && !node.dir && (node.createRevision ?? revision) < revision)
-        (this.#rewritten ??= new Set()).add(keyOfStorePath(node.key));
+    this.#rewritten = rewritten;
   }
 
   put(kv: KeyValue, previous: KeyValue | null): KeyChange {
-    const prevKv = previous ?? (kv.version > 1 ? (this.#before?.get(kv.key) ?? null) : null);
-    this.#before?.set(kv.key, prevKv);
+    const prevKv = previous ?? (kv.version > 1 ? (this.#before.get(kv.key) ?? null) : null);
+    this.#before.set(kv.key, prevKv);
     return { isDelete: false, kv, prevKv };
   }
 
   deleted(previous: KeyValue): KeyChange | null {
     const { key } = previous;
     if (this.#rewritten?.has(key) === true) {
-      this.#before?.set(key, previous);
+      this.#before.set(key, previous);
       return null;
     }
     const modRevision = this.#revision;
-    const prevKv = previous.modRevision === modRevision ? (this.#before?.get(key) ?? null) : previous;
+    const prevKv = previous.modRevision === modRevision ? (this.#before.get(key) ?? null) : previous;
     const kv = { key, value: "", createRevision: 0, modRevision, version: 0, lease: null };
     return { isDelete: true, kv, prevKv };
   }
@@ -152,14 +208,11 @@ class GroupHistory {
 
 /** Returns the ranges in which an event may change keys. */
 export function boundsTouchedBy(event: StoreEvent): Bounds[] {
-  const { node, prevNode } = event;
-  const key = keyOfStorePath(node.key);
+  const key = changedKeyOf(event);
   if (key === null) return [];
   const own = { from: key, to: `${key}\0` };
-  const keepsRevision = event.refresh && !node.dir && node.modRevision !== event.groupThrough;
-  if (!event.isDirectoryRemoval()) return (prevNode ?? node).dir || keepsRevision ? [] : [own];
-  if (prevNode?.version === 0) return [];
-  const prefix = keyPrefixOf(node.key);
+  if (!event.isDirectoryRemoval()) return [own];
+  const prefix = keyPrefixOf(event.node.key);
   if (prefix !== "") return [own, { from: prefix, to: `${prefix.slice(0, -1)}0` }];
   return [own, { from: "", to: "/" }, { from: "0", to: null }];
 }
@@ -183,6 +236,27 @@ export function keyValueOf(key: string, file: StoreNode): KeyValue {
 function keyValueOfExtern(key: string, node: NodeExtern): KeyValue {
   const { value, createRevision = 0, modRevision = 0, version = 0, lease = null } = node;
   return { key, value: value ?? "", createRevision, modRevision, version, lease };
+}
+
+/** Returns the key of an event's file or removed directory, or null if the event changes no key. */
+function changedKeyOf(event: StoreEvent): string | null {
+  const { node, prevNode, groupThrough } = event;
+  const isRefresh = !node.dir && node.version !== undefined && node.modRevision !== groupThrough;
+  const hasNoKeys = event.isDirectoryRemoval()
+    ? prevNode?.version === 0
+    : (prevNode ?? node).dir || isRefresh;
+  return hasNoKeys ? null : keyOfStorePath(node.key);
+}
+
+/** Returns the position of the first entry whose key is at least `key`. */
+function positionOf(entries: readonly Entry[], key: string): number {
+  let start = 0;
+  for (let end = entries.length; start < end;) {
+    const middle = (start + end) >>> 1;
+    if (compareText(entries[middle]!.key, key) < 0) start = middle + 1;
+    else end = middle;
+  }
+  return start;
 }
 
 /** Reports whether the next event of a group completes a move. Any other `create` in a group has an in-order name. */
