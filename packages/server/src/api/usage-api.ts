@@ -49,6 +49,8 @@ export interface ClientCounter {
   count(isWrite: boolean, isError: boolean): void;
   /** The body of the last response if it is a watch, or the reservation of a blocking query. */
   watch: object | null;
+  /** Adds the watches of a gRPC call, which shares its connection, until `output` is destroyed. */
+  addCall(body: object, output: { readonly destroyed: boolean }): void;
 }
 
 /** Attributes requests and connections to clients. */

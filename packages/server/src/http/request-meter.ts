@@ -16,7 +16,7 @@ interface Routed {
   isRead: boolean;
 }
 
-type MeteredRequest = HttpRequest & { [ROUTED]?: Routed };
+type MeteredRequest = HttpRequest & { [ROUTED]?: Routed; readonly output?: { readonly destroyed: boolean } };
 type FastPath = NonNullable<HttpResponse["again"]>;
 
 /** Names the route that serves a request, and starts timing it. */
@@ -62,7 +62,9 @@ export class RequestMeter {
     const client = this.#clients?.counterOf(request, verifiedUser(request));
     if (client !== undefined) {
       client.count(isWrite(request.method) && routed?.isRead !== true, isError(status));
-      client.watch = typeof body === "object" && body !== null && "reservedBytes" in body ? body : null;
+      const watch = typeof body === "object" && body !== null && "reservedBytes" in body ? body : null;
+      if (request.output === undefined) client.watch = watch;
+      else if (watch !== null) client.addCall(watch, request.output);
     }
     if (again === undefined) return response;
     return { status, headers, body, again: counting(again, counts, client, routed !== undefined) };

@@ -2,8 +2,10 @@
 
 /** The state of the watch streams and listings of one handler. */
 export class StreamMetrics {
-  /** Open streams of /kv/watch, and open v3 watches. */
+  /** Open watch streams. */
   streams: number = 0;
+  /** @internal Open watches of the v3 API. */
+  v3Watches: number = 0;
   /** Times that a stream lost events, and sent a gap or a reset. */
   gaps: number = 0;
   /** Large listings and initial states that are being sent. */

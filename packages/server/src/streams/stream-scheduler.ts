@@ -20,10 +20,11 @@ export interface ScheduledStream {
   onOutage(outage: Outage): void;
 }
 
-/** What the streams read through. It counts their work, and has caches that last for one round. */
+/** What the streams read through. It counts their work. */
 interface SharedReader {
   work: number;
-  clear(): void;
+  /** Called at the end of each round. */
+  clear?(): void;
 }
 
 /** The open streams of one hub. */
@@ -113,6 +114,6 @@ export class StreamScheduler {
       const sentBytes = this.#round.pop()?.step() ?? 0;
       if (sentBytes > 0) reader.work += WRITE_WORK + (sentBytes >> 6);
     }
-    if (this.#round.length === 0) reader.clear();
+    if (this.#round.length === 0) reader.clear?.();
   }
 }

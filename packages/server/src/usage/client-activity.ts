@@ -26,6 +26,9 @@ const GUESTS_MAX = 4_096;
 /** The connections that are sampled without yielding, in about a millisecond. */
 const SLICE_CONNECTIONS = 2_000;
 
+/** A connection forgets its closed gRPC calls after this many new ones, and at each sample. */
+const PRUNE_CALLS = 64;
+
 /** The clients of one member. */
 export class ClientActivity implements ClientTracker {
   openByAddress: ClientTracker["openByAddress"] = () => [];
@@ -69,8 +72,7 @@ export class ClientActivity implements ClientTracker {
       connection.sample(current);
       const row = connection.rowIn(rows);
       row.connections++;
-      // Only an open watch has a reservation.
-      if ((connection.watch?.reservedBytes ?? 0) > 0) row.watches++;
+      row.watches += connection.watchCount();
       unassigned.set(connection.address, (unassigned.get(connection.address) ?? 0) - 1);
     }
     for (const [address, count] of unassigned) if (count > 0) rows.row("guest", address).connections += count;
@@ -118,6 +120,8 @@ class Connection implements ClientCounter {
   watch: MemoryHolder | null = null;
   readonly #activity: ClientActivity;
   readonly #socket: Socket | null;
+  /** The streaming gRPC calls. */
+  #calls: { readonly body: MemoryHolder; readonly output: { readonly destroyed: boolean } }[] = [];
   #user: string | null = null;
   /** The socket's counters, as far as they have been added to a row. */
   #receivedBytes = 0;
@@ -144,8 +148,19 @@ class Connection implements ClientCounter {
     row.receivedBytes += this.#takeReceived();
   }
 
+  addCall(body: MemoryHolder, output: { readonly destroyed: boolean }): void {
+    if (this.#calls.push({ body, output }) % PRUNE_CALLS === 0) this.#pruneCalls();
+  }
+
+  /** Only an open watch has a reservation. */
+  watchCount(): number {
+    const bodies = [this.watch, ...this.#calls.map(({ body }) => body)];
+    return bodies.reduce((sum, body) => sum + (body?.reservedBytes ? (body.watchCount ?? 1) : 0), 0);
+  }
+
   /** Adds the bytes since the last sample to `rows`. An idle connection creates no row. */
   sample(rows: ClientRows): void {
+    if (this.#calls.length > 0) this.#pruneCalls();
     const receivedBytes = this.#takeReceived();
     if (receivedBytes > 0) this.rowIn(rows).receivedBytes += receivedBytes;
     this.#sampleSent(rows);
@@ -153,6 +168,10 @@ class Connection implements ClientCounter {
 
   rowIn(rows: ClientRows): ClientRow {
     return this.#user === null ? rows.row("guest", this.address) : rows.row("user", this.#user);
+  }
+
+  #pruneCalls(): void {
+    this.#calls = this.#calls.filter(({ output }) => !output.destroyed);
   }
 
   #takeReceived(): number {

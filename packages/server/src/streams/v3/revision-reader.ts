@@ -1,8 +1,9 @@
-// Reads the changes of a key range from the change log, and encodes them. Within a round, all watches share the changes
-// of a revision and their bytes. Hot path.
+// Reads the changes of a key range from the change log, and encodes them. All watches share the recently read
+// revisions and the bytes of their events. Hot path.
 
-import { compareText, type ChangeLog } from "@kv/store";
+import { compareText } from "@kv/store";
 import { includes, pathOfKey, type Bounds, type KeyChange, type RevisionGroup } from "@kv/store/internal";
+import type { LocalState } from "../../api/local-state.ts";
 import type { V3Service } from "../../api/v3-api.ts";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { BLOCK_EVENTS, SkipIndex } from "../skip-index.ts";
@@ -26,8 +27,9 @@ const SHARED_UNITS_MAX = 4 * 1024 * 1024;
 /** A change without its key and values. */
 const CHANGE_UNITS = 160;
 
-/** The caches are cleared at this size. */
-const CACHE_MAX_UNITS = 16 * 1024 * 1024;
+/** The caches are cleared at this size or age. */
+const CACHE_MAX_UNITS = 8 * 1024 * 1024;
+const CACHE_MAX_MS = 1_000;
 
 /** The changes of a range, through the revision `through`. */
 export interface Batch {
@@ -41,21 +43,24 @@ export interface Batch {
 export class RevisionReader {
   work: number = 0;
   readonly #keys: Pick<V3Service["keys"], "groupsFrom">;
+  readonly #clock: LocalState["clock"];
   readonly #skipIndex: SkipIndex;
   /** The first revision from each index on, with the changes of all keys. */
   readonly #revisions = new Map<number, Batch>();
   /** For each codec, the events without and with previous values. */
   readonly #events = new Map<WatchCodec, readonly [Map<KeyChange, Uint8Array>, Map<KeyChange, Uint8Array>]>();
   #cachedUnits = 0;
+  #cancelTimer: (() => void) | null = null;
 
-  constructor(log: ChangeLog, keys: Pick<V3Service["keys"], "groupsFrom">) {
+  constructor({ store, clock }: LocalState, keys: Pick<V3Service["keys"], "groupsFrom">) {
     this.#keys = keys;
-    this.#skipIndex = new SkipIndex(log);
+    this.#clock = clock;
+    this.#skipIndex = new SkipIndex(store.changes);
   }
 
   /** Returns a batch from the revision `from`, which must be in the log, through `last` at most. */
   read(bounds: Bounds, from: number, last: number): Batch {
-    if (this.#cachedUnits > CACHE_MAX_UNITS) this.clear();
+    if (this.#cachedUnits > CACHE_MAX_UNITS) this.#clear();
     let [through, end] = [from - 1, last];
     if (last - from >= BLOCK_EVENTS) {
       this.work += INDEX_WORK * this.#skipIndex.extend(last) + ITEM_WORK;
@@ -67,7 +72,7 @@ export class RevisionReader {
     for (let units = 0; through < end && units < BATCH_UNITS && this.work < workLimit;) {
       const next = this.#revisions.get(through + 1) ?? this.#load(through + 1);
       if (next === null || next.through > last) return { through: last, changes, group: null };
-      if (next.group !== null) return changes.length === 0 ? next : { through, changes, group: null };
+      if (next.group !== null) return through < from ? next : { through, changes, group: null };
       through = next.through;
       this.work += SCAN_WORK * (1 + next.changes.length);
       for (const change of next.changes) {
@@ -94,16 +99,24 @@ export class RevisionReader {
     return bytes;
   }
 
-  clear(): void {
-    this.#revisions.clear();
-    this.#events.clear();
-    this.#cachedUnits = 0;
+  /** Caches a revision. A watch calls it after a large one, which may take longer to read than the cache lasts. */
+  keep(from: number, batch: Batch): void {
+    this.#revisions.set(from, batch);
+    this.#cancelTimer ??= this.#clock.after(CACHE_MAX_MS, () => this.#clear());
   }
 
   /** Drops everything that was derived from the log, because its indexes may be reused. */
   reset(): void {
-    this.clear();
+    this.#clear();
     this.#skipIndex.clear();
+  }
+
+  #clear(): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = null;
+    this.#revisions.clear();
+    this.#events.clear();
+    this.#cachedUnits = 0;
   }
 
   #load(index: number): Batch | null {
@@ -117,7 +130,7 @@ export class RevisionReader {
         break;
     const through = group.revision;
     const batch = step.value === true ? { through, changes, group: null } : { through, changes: [], group };
-    this.#revisions.set(index, batch);
+    this.keep(index, batch);
     this.#cachedUnits += units;
     this.work += ITEM_WORK * (1 + changes.length);
     return batch;

@@ -20,7 +20,7 @@ export class WatchHub {
   #seenIndex = 0;
 
   constructor(local: LocalState, keys: Pick<V3Service["keys"], "groupsFrom">, metrics: StreamMetrics) {
-    const reader = new RevisionReader(local.store.changes, keys);
+    const reader = new RevisionReader(local, keys);
     const scheduler = new StreamScheduler(local, reader);
     const remove = (call: WatchCall): void => {
       scheduler.delete(call);

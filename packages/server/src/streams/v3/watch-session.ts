@@ -8,7 +8,6 @@ import type { ResponseHeader } from "../../entries/v3/key-messages.ts";
 import { MESSAGE_MAX_BYTES } from "../../entries/v3/v3-limits.ts";
 import type { WatchCreateRequest, WatchRequest, WatchResponse } from "../../entries/v3/watch-messages.ts";
 import { assert } from "../../errors/assert.ts";
-import { WATCHER_BYTES } from "../../memory/memory-holder.ts";
 import type { StreamMetrics } from "../metrics.ts";
 import { PROGRESS_INTERVAL_MS } from "../watch-stream.ts";
 import type { RangeFeeds } from "./range-feeds.ts";
@@ -19,9 +18,13 @@ import type { WatchCodec } from "./watch-codec.ts";
 /** The ID of a response that is for no watch, or for all. */
 const NO_WATCH = -1n;
 
-/** The work of a pause in `RevisionGroup.changes`, and of verifying credentials. */
-const PAUSE_WORK = 65_536;
+/** The work of a pause in `RevisionGroup.changes`, of finding a range in a group, and of verifying credentials. */
+const PAUSE_WORK = 131_072;
+const SEARCH_WORK = 8_192;
 const AUTH_WORK = 1_024;
+
+/** A watch with a feed of its own takes 940 bytes of heap on Node.js 26. */
+const WATCH_BYTES = 1_024;
 
 /** The size limit of a protobuf message. */
 const RESPONSE_MAX_BYTES = 2 ** 31 - 1_024;
@@ -107,6 +110,8 @@ export class WatchSession {
   /** Never returns. Each turn reads only revisions that the store had when the permissions were current. */
   *run(): Outputs {
     let permissions = yield* this.#authorize();
+    // A new iterator for each turn would have to skip the deleted entries.
+    let turns: Iterator<Watch, undefined> | null = null;
     for (; ; yield null) {
       if (this.#requests.length === 0) this.#maybeRead();
       if (!this.#isAuthorized) permissions = yield* this.#authorize();
@@ -114,14 +119,19 @@ export class WatchSession {
       else if (this.#requests.length > 0) yield* this.#handle(this.#requests.pop()!, permissions);
       else if (this.#lagging.size === 0) yield this.#idle();
       // Requests and watches alternate, so that neither starves the other.
-      if (this.#isAuthorized && this.#lagging.size > 0)
-        yield* this.#serve(this.#lagging.values().next().value!, this.#index);
+      if (!this.#isAuthorized || this.#lagging.size === 0) turns = null;
+      else
+        yield* this.#serve(
+          turns?.next().value ?? (turns = this.#lagging.values()).next().value!,
+          this.#index,
+        );
     }
   }
 
   /** Replaces `run` after the call has ended. */
   *release(): Outputs {
     this.#cancelTimer?.();
+    this.#requests = [];
     for (const watch of this.#watches.values()) {
       this.#remove(watch);
       yield null;
@@ -204,7 +214,7 @@ export class WatchSession {
     const watch = new Watch(watchId || this.#nextId++, request, feeds, this.#index, this.#onWake);
     this.#watches.set(watch.id, watch);
     this.reservedBytes += costOf(request);
-    metrics.streams++;
+    metrics.v3Watches++;
     reader.work += 4 * ITEM_WORK;
     if (!watch.maybeRest(this.#index)) this.#lagging.add(watch);
     if (request.progressNotify) this.#cancelTimer ??= local.clock.after(PROGRESS_INTERVAL_MS, this.#tick);
@@ -228,7 +238,7 @@ export class WatchSession {
     this.#watches.delete(watch.id);
     this.#lagging.delete(watch);
     this.reservedBytes -= costOf(watch.request);
-    metrics.streams--;
+    metrics.v3Watches--;
     reader.work += 2 * ITEM_WORK;
   }
 
@@ -271,22 +281,23 @@ export class WatchSession {
     if (this.#lagging.delete(watch) && !watch.maybeRest(this.#index)) this.#lagging.add(watch);
   }
 
-  #sendBatch(watch: Watch, last: number): Outputs {
+  *#sendBatch(watch: Watch, last: number): Outputs {
+    const { reader } = this.#context;
     const { bounds, lastMatch } = watch.feed;
-    const { through, changes, group } = this.#context.reader.read(
-      bounds,
-      watch.cursor + 1,
-      Math.min(last, lastMatch),
-    );
+    const from = watch.cursor + 1;
+    const batch = reader.read(bounds, from, Math.min(last, lastMatch));
+    const { through, changes, group } = batch;
     // Some clients resume after the header's revision, so it is the current one only if no event is left.
-    const lastChange = changes.findLast((change) => watch.accepts(change));
-    const revision =
-      watch.isReplaying && through >= lastMatch ? last : (lastChange?.kv.modRevision ?? through);
+    const ownRevision = changes.findLast((change) => watch.accepts(change))?.kv.modRevision ?? through;
+    const revision = watch.isReplaying && through >= lastMatch ? last : ownRevision;
     watch.cursor = through;
     watch.maybeRest(this.#index);
-    return this.#send(watch, revision, () =>
-      this.#events(watch, group?.changes(bounds) ?? changes.values(), group === null),
-    );
+    const events = (): Events =>
+      this.#events(watch, group?.changes(bounds) ?? changes.values(), group === null);
+    yield* this.#send(watch, revision, events);
+    if (group === null || watch.isRewound || !this.#watches.has(watch.id)) return;
+    reader.work += SEARCH_WORK;
+    reader.keep(from, batch);
   }
 
   *#events(
@@ -338,12 +349,12 @@ export class WatchSession {
   }
 
   #head(revision: number, fields: Partial<WatchResponse>, eventBytes: number = 0): Uint8Array {
-    this.#context.reader.work += ITEM_WORK;
+    this.#context.reader.work += 3 * ITEM_WORK;
     return this.#options.codec.head({ header: this.#options.header(revision), ...fields }, eventBytes);
   }
 }
 
 /** The request and the feed may each have a copy of the range, at two bytes per character. */
 function costOf({ key, rangeEnd }: KeyRange): number {
-  return WATCHER_BYTES + 4 * (key.length + (rangeEnd || key).length);
+  return WATCH_BYTES + 4 * (key.length + (rangeEnd || key).length);
 }

@@ -1,0 +1,359 @@
+import { boundsOf, includes } from "@kv/store/internal";
+import * as fc from "fast-check";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { GrpcStatus } from "../../errors/v3-error.ts";
+import { RangeFeed } from "./range-feeds.ts";
+import { brief, create, iterations, prefix, PROGRESS, V3Member } from "./watch.test.support.ts";
+import { GRPC_WATCH_CODEC } from "./watch-codec.ts";
+
+const FILE = { dir: false, value: "v", expiration: null, refresh: false };
+
+const times = <T>(count: number, itemOf: (at: number) => T): T[] =>
+  Array.from({ length: count }, (_, at) => itemOf(at));
+
+/** Returns distinct keys that are not in order. */
+const nameOf = (at: number): string => `/d/${(at * 7_919) % 100_003}.`;
+
+/** Counts the event-loop iterations until a promise settles. */
+async function iterationsOf(work: Promise<unknown>): Promise<number> {
+  const state = { count: 0, isDone: false };
+  void work.finally(() => (state.isDone = true));
+  for (; !state.isDone; state.count++) await iterations(1);
+  return state.count;
+}
+
+describe("requests", () => {
+  test("assigns free IDs, and rejects duplicates and empty ranges", async () => {
+    const client = new V3Member().open();
+    expect(
+      await client.request(
+        create("a", { watchId: 1n }),
+        create("a"),
+        create("a"),
+        create("a", { watchId: 2n }),
+        create({ key: "b", rangeEnd: "b" }),
+        { cancelRequest: { watchId: 0n } },
+        create("a", { watchId: 2n ** 62n + 1n }),
+      ),
+    ).toEqual([
+      "1@0 created",
+      "0@0 created",
+      "2@0 created",
+      "-1@0 created canceled mvcc: duplicate watch ID provided on the WatchStream",
+      "-1@0 created canceled mvcc: watcher range is empty",
+      "0@0 canceled",
+      "4611686018427387905@0 created",
+    ]);
+  });
+
+  test("ignores an empty request, an unknown ID, and a progress request without watches", async () => {
+    const client = new V3Member().open();
+    client.send({}, { cancelRequest: { watchId: 7n } }, PROGRESS, create("a"));
+    expect(await client.next()).toBe("0@0 created");
+  });
+
+  test("applies filters, previous values and start revisions, and reads an empty key as the smallest", async () => {
+    const member = new V3Member();
+    const first = member.put("/a", "1");
+    member.put("/other");
+    const client = member.open();
+    client.send(create("/a", { startRevision: first }));
+    expect((await client.sync()).map(brief)).toEqual(["0@2 created", "0@2 +/a"]);
+    await client.request(
+      { cancelRequest: { watchId: 0n } },
+      create("/a", { filters: [0], prevKv: true }),
+      create("/a", { filters: [1], prevKv: true }),
+      create({ key: "", rangeEnd: "\0" }, { startRevision: 4 }),
+    );
+    member.put("/a", "2");
+    member.del("/a");
+    expect((await client.sync()).map(brief).toSorted()).toEqual(["1@4 -/a(2)", "2@3 +/a(1)", "3@4 -/a"]);
+  });
+
+  test("continues after the client has half-closed", async () => {
+    const member = new V3Member();
+    const client = member.open();
+    await client.request(create("/a"));
+    client.halfClose();
+    const next = client.next();
+    await iterations(3);
+    member.put("/a");
+    expect(await next).toBe("0@1 +/a");
+  });
+
+  test("takes no further requests from a client that does not read", async () => {
+    const client = new V3Member().open();
+    for (let i = 0; i < 100; i++) client.send(...times(500, () => (i === 0 ? create("a") : PROGRESS)));
+    await client.next();
+    await iterations(20);
+    expect(client.takenBatches).toBe(1);
+  });
+
+  test("sends a revision in one response, or in fragments on request", async () => {
+    const member = new V3Member();
+    const client = member.open();
+    await client.request(create(prefix("/")), create(prefix("/"), { fragment: true }));
+    member.put(
+      times(7, (at) => `/${at}`),
+      "x".repeat(650_000),
+    );
+    const responses = await client.sync();
+    expect(responses.map(({ watchId, fragment, events }) => [watchId, fragment, events.length])).toEqual([
+      [0n, false, 7],
+      [1n, true, 3],
+      [1n, true, 3],
+      [1n, false, 1],
+    ]);
+  });
+});
+
+describe("events", () => {
+  const key = fc.string({
+    unit: fc.constantFrom("/", "a", "b", "0", "_", "~value"),
+    minLength: 1,
+    maxLength: 4,
+  });
+  const range = fc.oneof(
+    key.map((text) => ({ key: text, rangeEnd: "" })),
+    key.map(prefix),
+    fc
+      .record({ key, rangeEnd: fc.oneof(key, fc.constant("\0")) })
+      .filter((r) => r.rangeEnd === "\0" || r.key < r.rangeEnd),
+  );
+  const step = fc.oneof(
+    { weight: 6, arbitrary: fc.record({ put: fc.uniqueArray(key, { minLength: 1, maxLength: 20 }) }) },
+    { weight: 2, arbitrary: fc.record({ del: range }) },
+    { weight: 3, arbitrary: fc.record({ watch: range, isPast: fc.boolean() }) },
+    { weight: 1, arbitrary: fc.constantFrom("read", "noise") },
+  );
+
+  test("gives each watch exactly the changes of its range, however late the client reads", async () => {
+    const property = fc.asyncProperty(fc.array(step, { minLength: 30, maxLength: 50 }), async (steps) => {
+      const member = new V3Member();
+      const client = member.open();
+      const keys = new Set<string>();
+      const history: { revision: number; key: string; type: number }[] = [];
+      const watches = [{ range: { key: "none", rangeEnd: "" }, startRevision: 0 }];
+      const received: string[][] = [[]];
+      await client.request(create("none"));
+      for (const action of [...steps, "read"]) {
+        if (action === "noise") for (let i = 0; i < 300; i++) member.set("/_hidden");
+        else if (typeof action === "string") {
+          for (const { watchId, events } of await client.sync())
+            received[Number(watchId)]!.push(
+              ...events.map(({ type, kv }) => `${kv.modRevision} ${type} ${kv.key}`),
+            );
+        } else if ("put" in action) {
+          const revision = member.put(action.put);
+          for (const name of action.put) history.push({ revision, key: name, type: Number(!keys.add(name)) });
+        } else if ("del" in action) {
+          const revision = member.del(action.del.key, action.del.rangeEnd);
+          for (const name of [...keys].toSorted())
+            if (includes(boundsOf(action.del), name) && keys.delete(name))
+              history.push({ revision, key: name, type: 1 });
+        } else {
+          const startRevision = action.isPast ? 1 : member.store.index + 1;
+          client.send(create(action.watch, { startRevision }));
+          watches.push({ range: action.watch, startRevision });
+          received.push([]);
+        }
+      }
+      const expected = watches.map((watch) =>
+        history
+          .filter(
+            (change) => change.revision >= watch.startRevision && includes(boundsOf(watch.range), change.key),
+          )
+          .map((change) => `${change.revision} ${change.type} ${change.key}`),
+      );
+      expect(received).toEqual(expected);
+    });
+    await fc.assert(property, { seed: 1, numRuns: 20 });
+  });
+
+  test("reports a key that a refresh replaces with a directory, but not a refresh of its TTL", async () => {
+    const member = new V3Member();
+    member.put("/a");
+    const client = member.open();
+    await client.request(create("/a"));
+    member.store.set("/1/a", { ...FILE, refresh: true, expiration: 10n ** 12n });
+    member.store.set("/1/a", { ...FILE, refresh: true, dir: true });
+    expect(await client.next()).toBe("0@3 -/a");
+  });
+});
+
+describe("progress", () => {
+  test("follows every earlier event and precedes every later one, while writes continue", async () => {
+    const member = new V3Member();
+    const client = member.open();
+    await client.request(create("/a"), create("/a"));
+    for (let i = 0; i < 300; i++) member.put("/a", "x".repeat(2_000));
+    client.send(PROGRESS);
+    const cursors = [0, 0];
+    for (;;) {
+      const [response] = await client.take(1);
+      if (response!.watchId === -1n)
+        return expect(cursors).toEqual(times(2, () => response!.header.revision));
+      cursors[Number(response!.watchId)] = response!.events.at(-1)!.kv.modRevision;
+      member.put("/a");
+    }
+  });
+
+  test("notifies the watches that want it, unless they had events or start in the future", async () => {
+    const member = new V3Member();
+    const client = member.open();
+    const notified = { progressNotify: true };
+    await client.request(
+      create("/a", notified),
+      create("/b", notified),
+      create("/b"),
+      create("/b", { ...notified, startRevision: 9 }),
+    );
+    member.put("/a");
+    expect(await client.next()).toBe("0@1 +/a");
+    member.clock.advance(5_000);
+    expect((await client.sync()).map(brief)).toEqual(["1@1"]);
+    member.clock.advance(5_000);
+    expect((await client.sync()).map(brief)).toEqual(["0@1", "1@1"]);
+  });
+});
+
+describe("lost history", () => {
+  test("compacts a stalled watch whose event is evicted, but not one on quiet keys", async () => {
+    const member = new V3Member(0);
+    member.store.limitHistory(100_000);
+    const client = member.open();
+    await client.request(create("/d/busy"), create(prefix("/d/quiet")));
+    member.put("/d/busy");
+    member.fill("/d", 3_000);
+    const revision = member.put("/d/quiet");
+    const { startIndex } = member.store.changes;
+    expect(client.call.retainedBytes).toBe(0);
+    expect((await client.sync()).map(brief)).toEqual([
+      `0@0 canceled compacted=${startIndex}`,
+      `1@${revision} +/d/quiet`,
+    ]);
+    client.send(create("/x", { startRevision: startIndex - 1 }), create("/x", { startRevision: startIndex }));
+    expect((await client.sync()).filter(({ canceled }) => canceled).map(brief)).toEqual([
+      `2@0 canceled compacted=${startIndex}`,
+    ]);
+  });
+
+  test("compacts only the watch whose large value the log has dropped", async () => {
+    const member = new V3Member(1_000_000);
+    const client = member.open();
+    await client.request(create("/large"), create("/small"));
+    const revision = member.put("/large", "x".repeat(3_000_000));
+    member.put("/small");
+    member.fill("/d", 1_100);
+    expect((await client.sync()).map(brief)).toEqual([
+      `0@0 canceled compacted=${revision + 1}`,
+      "1@2 +/small",
+    ]);
+  });
+
+  test.each([
+    [10, 20, "0@11 +/a"],
+    [10, 2_000, "0@0 canceled compacted=1012"],
+    [0, 0, "0@0 canceled compacted=2"],
+  ])("delivers or compacts after a snapshot with %i + 1 + %i changes", async (before, after, expected) => {
+    const [member, leader] = [new V3Member(), new V3Member()];
+    member.fill("/d", 10);
+    leader.fill("/d", before);
+    leader.put("/a");
+    leader.fill("/e", after);
+    const client = member.open();
+    await client.request(create("/a"));
+    const next = client.next();
+    member.restore(leader);
+    expect(await next).toBe(expected);
+  });
+});
+
+describe("permissions", () => {
+  test("sends no event from after a revocation, even while the check is pending", async () => {
+    const member = new V3Member();
+    const authorize = async () => {
+      const isRevoked = member.store.peekNode("/2/roles/app") !== null;
+      await iterations(5);
+      return ({ key }: { key: string }) => (isRevoked && key === "/secret" ? "denied" : null);
+    };
+    const client = member.open({ authorize });
+    await client.request(create("/secret"), create("/open"));
+    const next = client.next();
+    member.store.set("/2/users/other", FILE);
+    await iterations(2);
+    member.store.set("/2/roles/app", FILE);
+    member.put(["/secret", "/open"]);
+    expect([await next, await client.next()]).toEqual(["0@4 canceled denied", "1@4 +/open"]);
+  });
+});
+
+describe("outages", () => {
+  test("fails only the calls that require a leader, and all of them at shutdown", async () => {
+    const member = new V3Member();
+    const [strict, lenient] = [member.open({ requiresLeader: true }), member.open()];
+    for (const client of [strict, lenient]) await client.request(create("/a", { progressNotify: true }));
+    member.currentOutage = "no-leader";
+    member.clock.advance(250);
+    await expect(strict.next()).rejects.toMatchObject({
+      status: GrpcStatus.Unavailable,
+      message: "etcdserver: no leader",
+    });
+    expect(await lenient.request(PROGRESS)).toEqual(["-1@0"]);
+
+    const next = lenient.next();
+    member.watches.stop();
+    for (const failed of [next, member.open().next()])
+      await expect(failed).rejects.toMatchObject({ status: GrpcStatus.Unavailable });
+    await iterations(3);
+    expect([member.metrics.v3Watches, member.clock.timerCount, member.store.changes.listeners.size]).toEqual([
+      0, 0, 0,
+    ]);
+  });
+});
+
+describe("cost", () => {
+  const COUNT = 3_000;
+
+  test("a write notifies only the ranges that it touches, and each once per revision", async () => {
+    const member = new V3Member();
+    await member.open().request(...times(COUNT, (at) => create(prefix(nameOf(at)))), create(prefix("/e/")));
+    const matched = vi.spyOn(RangeFeed.prototype, "matched");
+    onTestFinished(() => matched.mockRestore());
+    member.put(`${nameOf(5)}x`);
+    member.put(times(100, (at) => `/e/${at}`));
+    expect(matched).toHaveBeenCalledTimes(2);
+  });
+
+  test("encodes a change once for watches of different ranges, and sends it over several iterations", async () => {
+    const member = new V3Member();
+    const event = vi.fn<typeof GRPC_WATCH_CODEC.event>((value) => GRPC_WATCH_CODEC.event(value));
+    const client = member.open({ codec: { ...GRPC_WATCH_CODEC, event } });
+    await client.request(...times(COUNT, (at) => create({ key: nameOf(at), rangeEnd: "\0" })));
+    member.put("z");
+    expect(await iterationsOf(client.take(COUNT))).toBeGreaterThan(3);
+    expect(event).toHaveBeenCalledOnce();
+  });
+
+  test.each(["recursive delete", "transaction"])(
+    "sends a large %s in slices, and each watch its own part",
+    async (kind) => {
+      const member = new V3Member();
+      const names = times(3 * COUNT, nameOf);
+      if (kind !== "transaction") member.put(names);
+      const [all, single] = [member.open(), member.open()];
+      await all.request(create(prefix("/d/")));
+      await single.request(...names.slice(-200).map((name) => create(name)));
+      if (kind === "transaction") member.put(names);
+      else member.delete("/d");
+
+      const responses = all.take(1);
+      expect(await iterationsOf(responses)).toBeGreaterThan(10);
+      expect((await responses)[0]!.events.map(({ kv }) => kv.key)).toEqual(
+        kind === "transaction" ? names : names.toSorted(),
+      );
+      const own = (await single.sync()).toSorted((a, b) => Number(a.watchId - b.watchId));
+      expect(own.map(({ events }) => events.map(({ kv }) => kv.key).join())).toEqual(names.slice(-200));
+    },
+  );
+});
