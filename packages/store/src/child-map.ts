@@ -100,7 +100,7 @@ export class ChildMap implements ReadonlyMap<string, StoreNode> {
     this.extend((this.#index ??= new NameIndex()), count);
   }
 
-  /** Adds up to `count` more children to one of this map's indexes, and reports whether it is complete. */
+  /** Adds up to `count` more children to one of this map's indexes, and reports whether it is complete. @internal */
   extend(index: ChildIndex, count: number): boolean {
     const end = Math.min(index.covered + count, this.#nodes.length);
     while (index.covered < end) {

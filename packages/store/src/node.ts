@@ -37,7 +37,9 @@ export class StoreNode {
   /** The ID of the file's lease, if it has one. */
   lease: string | undefined;
   // The file's revisions and version. Use the functions in flat/revisions.ts.
+  /** @internal */
   firstRevision: number;
+  /** @internal */
   stamp: Stamp;
 
   constructor(

@@ -21,6 +21,7 @@ import { SortOrder, SortTarget } from "./requests.ts";
 const LEASE = "0000000000000001";
 const OPEN = { mayAttach: () => true, wantsResults: true };
 
+const at = (revision: number) => range({ ...ALL, revision });
 const numbered = (count: number, prefix: string) =>
   Array.from({ length: count }, (_, i) => prefix + String(i).padStart(6, "0"));
 const actionsSince = (store: Store, index: number) =>
@@ -295,7 +296,6 @@ describe("a read", () => {
     const store = newStore();
     apply(store, put("/a"));
     apply(store, put("/a"));
-    const at = (revision: number) => range({ ...ALL, revision });
 
     expect(store.flat.apply(txn(at(1), put("/b")), OPEN)).toBe("compacted");
     expect(store.flat.apply(txn(put("/b"), at(2)), OPEN)).toBe("compacted");

@@ -1,6 +1,6 @@
 // Compares the flat key space with a sorted map, under v2, /kv/ and v3 writes to the same keys.
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { textToBytes } from "../byte-strings.ts";
 import { EtcdError } from "../errors.ts";

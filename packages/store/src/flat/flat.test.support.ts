@@ -1,3 +1,4 @@
+import { Buffer } from "node:buffer";
 import { Store } from "../store.ts";
 import type { KeyChange } from "./key-changes.ts";
 import { boundsOf } from "./key-walk.ts";

@@ -58,7 +58,7 @@ export function hasDefaultRevisions(node: Stamped): boolean {
 }
 
 /** Sets a file's numbers. Call it after each change of its `modifiedIndex`. */
-export function setRevisions(
+function setRevisions(
   node: StoreNode,
   createRevision: number,
   modRevision: number,

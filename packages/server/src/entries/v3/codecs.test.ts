@@ -1,6 +1,6 @@
 import { bytesToText } from "@kv/store";
 import type { FlatTxn, FlatTxnResponse } from "@kv/store/internal";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { decodeEntry, kindOfEntry } from "../kinds.ts";
 import { jsonChunks, jsonOf, parseMessages } from "./json-codec.ts";
