@@ -12,6 +12,7 @@ import {
   put,
   range,
   read,
+  textOf,
   run,
   txn,
 } from "./flat.test.support.ts";
@@ -226,11 +227,11 @@ describe("before feature level 2", () => {
   test("a snapshot has no revisions", () => {
     const store = newStore();
     apply(store, put("/a"), put("/b"));
-    expect(bytesOf(store.freeze(10)).toString()).toContain('"Revisions":[2,2,1]');
+    expect(textOf(store.freeze(10))).toContain('"Revisions":[2,2,1]');
 
     store.featureLevel = 1;
 
-    expect(bytesOf(store.freeze(10)).toString()).not.toMatch(/revisions/i);
+    expect(textOf(store.freeze(10))).not.toMatch(/revisions/i);
   });
 });
 

@@ -16,6 +16,7 @@ import {
   put,
   range,
   read,
+  textOf,
 } from "./flat.test.support.ts";
 import { keyOfStorePath, pathOfKey } from "./key-mapping.ts";
 import type { KeyRange, KeyValue } from "./requests.ts";
@@ -100,7 +101,7 @@ test("answers ranges, past reads and watches as a sorted map does", () => {
         const { revision: previous, model: before } = states.at(-1)!;
         const value = `v${number}`;
         const frozen = store.freeze();
-        const bytesBefore = bytesOf(store.freeze());
+        const textBefore = textOf(store.freeze());
         let values = new Map([...before].map(([name, kv]) => [name, kv.value]));
         let inside: readonly KeyValue[] | undefined;
         if (action.kind === "put" || action.kind === "fill") {
@@ -126,7 +127,7 @@ test("answers ranges, past reads and watches as a sorted map does", () => {
         const model = advance(before, values, revision);
         states.push({ revision, model });
 
-        expect(bytesOf(frozen).equals(bytesBefore)).toBe(true);
+        expect(textOf(frozen) === textBefore).toBe(true);
         expect(valuesIn(store)).toEqual(values);
         expect(read(store, ALL).kvs).toEqual(select(model, ALL));
         expect(inside ?? select(model, query)).toEqual(select(model, query));
@@ -158,7 +159,7 @@ test("answers ranges, past reads and watches as a sorted map does", () => {
       copy.recover(bytesOf(store.freeze()));
       copy.checkInvariants();
       expect(read(copy, ALL)).toEqual(read(store, ALL));
-      expect(bytesOf(copy.freeze()).equals(bytesOf(store.freeze()))).toBe(true);
+      expect(textOf(copy.freeze()) === textOf(store.freeze())).toBe(true);
     },
   );
   fc.assert(property, { numRuns: 25 });

@@ -1,4 +1,4 @@
-import { Buffer } from "node:buffer";
+import { bytesToText, textToBytes } from "../byte-strings.ts";
 import { Store } from "../store.ts";
 import type { KeyChange } from "./key-changes.ts";
 import { boundsOf } from "./key-walk.ts";
@@ -85,6 +85,10 @@ export function pathsOf(store: Store): string[] {
   return [...store.walk("/1")].slice(1).map(({ path, value }) => path.slice(2) + (value === null ? "/" : ""));
 }
 
-export function bytesOf(frozen: ReturnType<Store["freeze"]>): Buffer {
-  return Buffer.concat([...frozen.slices()].filter((chunk) => chunk !== null));
+export function bytesOf(frozen: ReturnType<Store["freeze"]>): Uint8Array {
+  return textToBytes(textOf(frozen));
+}
+
+export function textOf(frozen: ReturnType<Store["freeze"]>): string {
+  return [...frozen.slices()].map((chunk) => (chunk === null ? "" : bytesToText(chunk))).join("");
 }

@@ -58,12 +58,7 @@ export function hasDefaultRevisions(node: Stamped): boolean {
 }
 
 /** Sets a file's numbers. Call it after each change of its `modifiedIndex`. */
-function setRevisions(
-  node: StoreNode,
-  createRevision: number,
-  modRevision: number,
-  version: number,
-): void {
+function setRevisions(node: StoreNode, createRevision: number, modRevision: number, version: number): void {
   const lag = modRevision - node.modifiedIndex;
   node.firstRevision = createRevision;
   node.stamp = lag >= 0 && lag < LAG_LIMIT ? version * LAG_LIMIT + lag : { modRevision, version };
