@@ -27,6 +27,7 @@ const SLOW = [
   "packages/server/src/http/kv/access.test.ts",
   "packages/server/src/http/slow-readers.test.ts",
   "packages/server/src/http/v2/keys/listings.test.ts",
+  "packages/server/src/http/v3/access.test.ts",
   "packages/server/src/replication/disk-stall.test.ts",
   "packages/server/src/start/recorded-directories.test.ts",
 ];

@@ -26,8 +26,6 @@ export interface LeaseService {
   /** The local store's leases. Await `Server.readBarrier` first for a linearizable result. */
   readonly local: Pick<Leases, "get" | "all" | "keysOf" | "keyCountOf" | "remainingSeconds"> &
     Partial<Pick<Leases, "pathsOf">>;
-  /** Yields the store paths of a lease's files in no order. @internal */
-  eachKeyOf?(id: string): Iterable<string>;
   /** Creates a lease of `ttl` seconds with a random ID. If `owner` is null, every caller may use it. */
   grant(ttl: number, owner: string | null, context?: RequestContext): Promise<Lease>;
   /** Restarts a lease's TTL. The renewal may wait a few milliseconds to share a raft entry with others. */

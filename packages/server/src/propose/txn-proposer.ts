@@ -57,10 +57,6 @@ export class TxnProposer implements TxnService, LeaseService {
     this.local = deps.store.leases;
   }
 
-  eachKeyOf(id: string): Iterable<string> {
-    return this.#deps.store.leases.eachKeyOf(id);
-  }
-
   read({ checks, reads }: Pick<Transaction, "checks" | "reads">): TxnResult {
     return this.#deps.store.transact({ checks, reads, writes: [], time: 0n });
   }

@@ -100,11 +100,6 @@ export class Leases {
     return this.#sortedFiles(id).map(({ path }) => path);
   }
 
-  /** Like `keysOf`, but unsorted and lazy, because a v3 lease has no limit on its files. @internal */
-  *eachKeyOf(id: string): Generator<string, void, void> {
-    for (const node of this.#tree().leases.filesOf(id)) yield pathOf(node);
-  }
-
   /**
    * Yields the full paths of a lease's files that were written after an index, in no particular order. Null marks the
    * end of a slice of work, after which the store may have changed.

@@ -39,9 +39,9 @@ function* collect(
       // Sorting the keys of a large v3 lease would block the member.
       const isSorted = keyCount <= LEASE_LIMITS.keys;
       if (isSorted) work += keyCount;
-      for (const path of (isSorted ? null : service.eachKeyOf?.(id)) ?? local.keysOf(id)) {
+      for (const path of (isSorted ? null : local.pathsOf?.(id, 0)) ?? local.keysOf(id)) {
         if (!isSorted && ++work % SLICE_ITEMS === 0) yield;
-        if (path.length > KEY_UNITS_MAX) continue;
+        if (path === null || path.length > KEY_UNITS_MAX) continue;
         firstKey ??= clientKey(path);
         if (!pattern.test(clientKey(path))) continue;
         matchingKey = clientKey(path);
