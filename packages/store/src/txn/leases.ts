@@ -95,8 +95,11 @@ export class Leases {
     return [...this.#tree().leases.leases.values()];
   }
 
-  /** Returns the full paths of a lease's files in byte order. */
+  /** Returns the full paths of a lease's files in byte order. A lease above `LEASE_LIMITS.keys` is not sorted. */
   keysOf(id: string): readonly string[] {
+    const files = this.#tree().leases.filesOf(id);
+    // Only the v3 API can attach that many, and sorting them would block the event loop.
+    if (files.size > LEASE_LIMITS.keys) return Array.from(files, (node) => pathOf(node));
     return this.#sortedFiles(id).map(({ path }) => path);
   }
 

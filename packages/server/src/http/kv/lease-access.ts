@@ -3,7 +3,7 @@
 
 import type { Lease } from "@kv/store";
 import type { LeaseService } from "../../api/txn-api.ts";
-import { auditOf } from "../../auth/audit-record.ts";
+import { auditOf, type AuditRecord } from "../../auth/audit-record.ts";
 import { isPermitted, type Identity } from "../../auth/authorizer.ts";
 import { segmentsOf } from "../../auth/key-ranges.ts";
 import { requireFeatureLevel } from "../../config/feature-level.ts";
@@ -23,6 +23,9 @@ const IN_ORDER_NAME = /\/\d{20}$/;
 /** The check of a lease with more keys is remembered, so that the next one covers only the keys written since. */
 const RECHECKED_KEYS_MAX = 512;
 const REMEMBERED_LEASES_MAX = 4_096;
+
+/** The keys that are copied for the audit log in about a millisecond. */
+const SLICE_KEYS = 1_024;
 
 /** For each member, lease and set of write patterns, the store index up to which the lease's keys are permitted. */
 const checkedIndexes = new WeakMap<LocalLeases, Map<string, WeakMap<object, number>>>();
@@ -76,17 +79,19 @@ export async function revokeLease(
   if (held !== null) await runSliced(requireKeys(call, leases.local, held));
   const authorize = held === null ? undefined : () => void [...requireKeys(call, leases.local, held)];
   const record = auditOf(call.request);
-  const list = (paths: readonly string[]): void => {
-    if (record !== undefined)
-      record.keys = record.deletes = paths.map((path) => auditedText(leasedKey(path)));
-  };
   // If the outcome is unknown, the keys that this member knows of are the best estimate.
-  if (record !== undefined) list(leases.local.keysOf(id));
+  if (record !== undefined) await runSliced(auditDeletes(record, leases.local.keysOf(id)));
   onPropose?.();
   const revoked = await leases.revoke(id, user, call.request, authorize);
   if (record !== undefined) record.index = revoked.index;
-  if (revoked.paths !== undefined) list(revoked.paths);
+  if (record !== undefined && revoked.paths) await runSliced(auditDeletes(record, revoked.paths));
   return revoked;
+}
+
+function* auditDeletes(record: AuditRecord, paths: readonly string[]): Generator<void, void, void> {
+  const keys: string[] = [];
+  for (const path of paths) if (keys.push(auditedText(leasedKey(path))) % SLICE_KEYS === 0) yield;
+  record.keys = record.deletes = keys;
 }
 
 /** Reports whether a listing of a lease shows the file at a store path. */

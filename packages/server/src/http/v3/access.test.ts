@@ -78,7 +78,10 @@ test("every other method rejects a bad token, and a large body without permissio
   const { v3 } = await V3Client.withUsers();
   await v3.setRole("guest", []);
   for (const [name, { paths }] of METHODS.filter(([, { access }]) => access !== "public")) {
-    for (const [authorization, status] of [["bad.1", 401], ["", 400]] as const) {
+    for (const [authorization, status] of [
+      ["bad.1", 401],
+      ["", 400],
+    ] as const) {
       const request = v3.requestOf(paths[0] ?? "", "{}", { authorization, "content-length": "100000" });
       const reads = [vi.spyOn(request, "body"), vi.spyOn(request.chunks, Symbol.asyncIterator)];
       expect((await v3.handler(request)).status, name).toBe(status);
@@ -102,14 +105,19 @@ test.each(METHODS.filter(([, { paths }]) => paths.length > 0))(
       const before = server.etcdIndex + 1;
       const success = keys.map((key) => put(key, { value: secretOf(key), lease: Number(key === leased) }));
       expect(await v3.post("/kv/txn", { success }, root)).toMatchObject({ status: 200 });
-      return (text: string) => text.replaceAll(BEFORE, String(before)).replaceAll(CREATED, String(server.etcdIndex));
+      return (text: string) =>
+        text.replaceAll(BEFORE, String(before)).replaceAll(CREATED, String(server.etcdIndex));
     };
 
     const check = async (given: Case): Promise<void> => {
       const { role, kv, owner, leased, request } = given;
       const [user, token] = role === "guest" ? [undefined, ""] : [role, alice];
-      await server.do({ ...newRequest("PUT", `/2/roles/${role}`), val: JSON.stringify({ role, permissions: { kv } }) });
-      const send = (fill: (text: string) => string) => exchange(v3, method.paths[0] ?? "", fill(JSON.stringify(request)), token);
+      await server.do({
+        ...newRequest("PUT", `/2/roles/${role}`),
+        val: JSON.stringify({ role, permissions: { kv } }),
+      });
+      const send = (fill: (text: string) => string) =>
+        exchange(v3, method.paths[0] ?? "", fill(JSON.stringify(request)), token);
       const fill = await reset(given, KEYS);
       const unreadable = await deniedByV2(v3, "GET", FILES, user);
       const unwritable = await deniedByV2(v3, "PUT", [...FILES, ...DIRECTORIES], user);
@@ -156,7 +164,9 @@ function secretOf(key: string): string {
 
 /** Removes the numbers that differ between two runs, and the keys that end in a random lease ID. */
 function masked(text: string): string {
-  return text.replaceAll(/"(\w*rev(?:ision)?|ID|TTL|lease)":"\d+"/g, "$1").replaceAll(/"key":"[^"]{20,}"/g, "key");
+  return text
+    .replaceAll(/"(\w*rev(?:ision)?|ID|TTL|lease)":"\d+"/g, "$1")
+    .replaceAll(/"key":"[^"]{20,}"/g, "key");
 }
 
 function filesBelow(v3: V3Client, path: string): string[] {
@@ -166,10 +176,17 @@ function filesBelow(v3: V3Client, path: string): string[] {
 }
 
 /** Returns the existing paths for which /v2 denies a method in both spellings. The PUT changes nothing. */
-async function deniedByV2(v3: V3Client, method: string, paths: readonly string[], user?: string): Promise<string[]> {
+async function deniedByV2(
+  v3: V3Client,
+  method: string,
+  paths: readonly string[],
+  user?: string,
+): Promise<string[]> {
   const isDenied = async (path: string): Promise<boolean> =>
     (await v3.api.send(`${method} /v2/keys${encodeURI(path)}?prevExist=false`, undefined, user))[0] === 401;
-  const denials = await Promise.all(paths.map(async (path) => (await isDenied(path)) && isDenied(`${path}/`)));
+  const denials = await Promise.all(
+    paths.map(async (path) => (await isDenied(path)) && isDenied(`${path}/`)),
+  );
   return paths.filter((_, at) => denials[at]);
 }
 
@@ -177,7 +194,9 @@ async function deniedByV2(v3: V3Client, method: string, paths: readonly string[]
 async function exchange(v3: V3Client, path: string, json: string, authorization: string): Promise<string> {
   const controller = new AbortController();
   v3.api.clock.advance(10); // a renewal then needs no timer
-  const pending = Promise.resolve(v3.handler({ ...v3.requestOf(path, json, { authorization }), signal: controller.signal }));
+  const pending = Promise.resolve(
+    v3.handler({ ...v3.requestOf(path, json, { authorization }), signal: controller.signal }),
+  );
   if ((await Promise.race([pending, idle()])) === null) controller.abort();
   const response = await pending;
   const { body } = response;
