@@ -30,7 +30,7 @@ export const MUTATIONS: readonly Mutation[] = [
     commit: "e77de7d5",
     name: "a restarted member serves reads before it has caught up",
     edits: [["server/src/start/readiness.ts", 'return this.#isMet("state");', "return true;"]],
-    seed: 10,
+    seed: 25,
   },
   {
     commit: "31f4479b",
@@ -134,7 +134,7 @@ export const MUTATIONS: readonly Mutation[] = [
     commit: "a02eeb05",
     name: "a key loses its revisions when it moves to ~value",
     edits: [["store/src/flat/group-writer.ts", "keepRevisions(node, revisionsOf(file));", ""]],
-    seed: 3,
+    seed: 8,
   },
   {
     commit: "a02eeb05",
@@ -146,13 +146,13 @@ export const MUTATIONS: readonly Mutation[] = [
     commit: "a02eeb05",
     name: "a read at a past revision shows later writes",
     edits: [["store/src/flat/range-reader.ts", "modRevisionOf(node) <= revision", "true"]],
-    seed: 3,
+    seed: 8,
   },
   {
     commit: "a2488a72",
     name: "a progress notification overtakes the events of a lagging watch",
     edits: [["server/src/streams/v3/watch-session.ts", "watch.cursor < revision", "false"]],
-    seed: 3,
+    seed: 8,
   },
   {
     commit: "577af3f5",
