@@ -371,3 +371,20 @@ test("the node engine logs that it cannot serve v3", async () => {
 
   expect(warn).toHaveBeenCalledWith("the v3 API needs --http-engine=kv", expect.anything());
 });
+
+test("keeps its flow control while a handler reads more slowly than the client sends", async () => {
+  const sizes: number[] = [];
+  const { dial } = await listen(async (request) => {
+    for await (const chunk of request.chunks) {
+      sizes.push(chunk.length);
+      for (let i = 0; i < 10; i++) await roundTrip(session);
+    }
+    return ok(null);
+  });
+  const session = dial();
+
+  const body = Buffer.concat(Array.from({ length: 2_000 }, () => message(1_000)));
+  expect((await unary(session, "/stream", body)).status).toBe("0");
+
+  expect(Math.max(...sizes)).toBeLessThanOrEqual(4 * 65_536);
+});

@@ -125,9 +125,15 @@ export class StreamInput implements Expiring {
     this.#deadlines.set(this, BODY_STEP_MS);
   }
 
+  /** `read(size)` would raise the high-water mark to that size, and the buffer could then double with each call. */
   #takeBuffered(): Buffer | null {
-    const chunk: unknown = this.#stream.read(this.#stream.readableLength);
-    return Buffer.isBuffer(chunk) ? chunk : null;
+    const chunks: Buffer[] = [];
+    do {
+      const chunk: unknown = this.#stream.read();
+      if (!Buffer.isBuffer(chunk)) break;
+      chunks.push(chunk);
+    } while (this.#stream.readableLength > 0);
+    return chunks.length > 1 ? Buffer.concat(chunks) : (chunks[0] ?? null);
   }
 
   /** Counts the whole buffer that a chunk is a view of. */
