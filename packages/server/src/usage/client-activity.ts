@@ -72,7 +72,9 @@ export class ClientActivity implements ClientTracker {
       connection.sample(current);
       const row = connection.rowIn(rows);
       row.connections++;
-      row.watches += connection.watchCount();
+      row.watches += watchCountOf(connection.watch);
+      for (const { body, user } of connection.calls)
+        connection.rowIn(rows, user).watches += watchCountOf(body);
       unassigned.set(connection.address, (unassigned.get(connection.address) ?? 0) - 1);
     }
     for (const [address, count] of unassigned) if (count > 0) rows.row("guest", address).connections += count;
@@ -118,10 +120,10 @@ export class ClientActivity implements ClientTracker {
 class Connection implements ClientCounter {
   readonly address: string;
   watch: MemoryHolder | null = null;
+  /** The streaming gRPC calls. Each keeps its user, although later calls may have another. */
+  calls: { body: MemoryHolder; output: { readonly destroyed: boolean }; user: string | null }[] = [];
   readonly #activity: ClientActivity;
   readonly #socket: Socket | null;
-  /** The streaming gRPC calls. */
-  #calls: { readonly body: MemoryHolder; readonly output: { readonly destroyed: boolean } }[] = [];
   #user: string | null = null;
   /** The socket's counters, as far as they have been added to a row. */
   #receivedBytes = 0;
@@ -149,29 +151,23 @@ class Connection implements ClientCounter {
   }
 
   addCall(body: MemoryHolder, output: { readonly destroyed: boolean }): void {
-    if (this.#calls.push({ body, output }) % PRUNE_CALLS === 0) this.#pruneCalls();
-  }
-
-  /** Only an open watch has a reservation. */
-  watchCount(): number {
-    const bodies = [this.watch, ...this.#calls.map(({ body }) => body)];
-    return bodies.reduce((sum, body) => sum + (body?.reservedBytes ? (body.watchCount ?? 1) : 0), 0);
+    if (this.calls.push({ body, output, user: this.#user }) % PRUNE_CALLS === 0) this.#pruneCalls();
   }
 
   /** Adds the bytes since the last sample to `rows`. An idle connection creates no row. */
   sample(rows: ClientRows): void {
-    if (this.#calls.length > 0) this.#pruneCalls();
+    if (this.calls.length > 0) this.#pruneCalls();
     const receivedBytes = this.#takeReceived();
     if (receivedBytes > 0) this.rowIn(rows).receivedBytes += receivedBytes;
     this.#sampleSent(rows);
   }
 
-  rowIn(rows: ClientRows): ClientRow {
-    return this.#user === null ? rows.row("guest", this.address) : rows.row("user", this.#user);
+  rowIn(rows: ClientRows, user: string | null = this.#user): ClientRow {
+    return user === null ? rows.row("guest", this.address) : rows.row("user", user);
   }
 
   #pruneCalls(): void {
-    this.#calls = this.#calls.filter(({ output }) => !output.destroyed);
+    this.calls = this.calls.filter(({ output }) => !output.destroyed);
   }
 
   #takeReceived(): number {
@@ -186,4 +182,9 @@ class Connection implements ClientCounter {
     this.rowIn(rows).sentBytes += sentBytes - this.#sentBytes;
     this.#sentBytes = sentBytes;
   }
+}
+
+/** Only an open watch has a reservation. */
+function watchCountOf(body: MemoryHolder | null): number {
+  return (body?.reservedBytes ?? 0) > 0 ? (body?.watchCount ?? 1) : 0;
 }
