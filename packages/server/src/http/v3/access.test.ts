@@ -29,7 +29,7 @@ const [BEFORE, CREATED] = ["BEFORE", "CREATED"];
 /** These methods must succeed without credentials, and may reveal nothing about keys. */
 const PUBLIC = ["Alarm", "Authenticate", "Check", "MemberList", "Status"];
 
-const anyKey = fc.constantFrom(...KEYS, "/a/b", "/f/x", "/a/new", "r", "/", "\0");
+const anyKey = fc.constantFrom(...KEYS, "/a/b", "/f/x", "/f/x", "/a/new", "r", "/", "\0");
 const ranges = anyKey.chain((key) =>
   fc
     .constantFrom("", "", key.replace(/\/$/, "0"), `${key}0`, "/b", "\0")
@@ -144,19 +144,28 @@ test.each(METHODS.filter(([, { paths }]) => paths.length > 0))(
       if (method.access === "caller") expect(masked(await send(await reset(given, kept)))).toBe(masked(text));
     };
 
-    const cases = fc.record({
-      role: fc.constantFrom("alice", "guest"),
-      kv: grants,
-      owner: fc.constantFrom(null, "alice", "root"),
-      leased: fc.constantFrom(...KEYS),
-      request: messagesOf(method.request, 0),
-    });
+    const cases = messagesOf(method.request, 0).chain((request) =>
+      fc.record({
+        role: fc.constantFrom("alice", "guest"),
+        kv: fc.oneof(grants, grants, fc.constant(exactGrantFor(request))),
+        owner: fc.constantFrom(null, "alice", "root"),
+        leased: fc.constantFrom(...KEYS),
+        request: fc.constant(request),
+      }),
+    );
     const numRuns = method.access !== "caller" ? 5 : name.endsWith("Txn") ? 250 : 70;
     await fc.assert(fc.asyncProperty(cases, check), { seed: 1, numRuns });
     // A method whose generated requests all fail would pass without being tested.
     expect(successCount > 0).toBe(method.access !== "root" && !name.endsWith("Authenticate"));
   },
 );
+
+/** Random grants rarely match a request. This one covers exactly its keys, and none of their ancestors. */
+function exactGrantFor(request: object): object {
+  const keys = JSON.stringify(request).match(/(?<="key":")[^"]+/g) ?? [];
+  const paths = keys.map((key) => pathOfKey(atob(key)));
+  return { read: paths, write: paths };
+}
 
 function secretOf(key: string): string {
   return `secret-${KEYS.indexOf(key)}`;
