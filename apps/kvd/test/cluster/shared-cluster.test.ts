@@ -5,6 +5,7 @@
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import type { IncomingMessage } from "node:http";
+import { connect as connectHttp2, type ClientHttp2Stream } from "node:http2";
 import { Agent, request } from "node:https";
 import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
@@ -13,6 +14,7 @@ import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
 import { connect, createSecureContext } from "node:tls";
 import { Client, lock, Queue } from "@kv/client";
+import { Writer } from "@kv/server/internal/v3";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import { makeCa, makeCertificate } from "../../../../testing/harness/certificates.ts";
 import { kvctl, runKvctl } from "../../../../testing/harness/kvctl.ts";
@@ -28,6 +30,7 @@ const LEAKED_CONNECTIONS = 300;
 const LEAKING_HOSTS = process.platform === "linux" ? 50 : 1;
 const PEER_BYTES_PER_SECOND = 2_000_000;
 const LEASE_QUOTA = 200;
+const LEAKED_V3_WATCHES = 10_000;
 const VALUE = "x".repeat(8_000);
 const WAIT = { timeout: 30_000, interval: 200 };
 
@@ -118,6 +121,29 @@ async function leak(user: string, { clientUrl }: Member, count: number, path: st
       );
   }
   return { sockets, [Symbol.dispose]: () => sockets.forEach((socket) => socket.destroy()) };
+}
+
+const base64 = (value: string): string => Buffer.from(value).toString("base64");
+
+/** Opens ten gRPC streams on one connection, and spreads `count` watches of a prefix over them. */
+function watchV3(user: string, { clientUrl }: Member, prefix: string, count: number) {
+  const session = connectHttp2(clientUrl, { ca }).on("error", () => session.destroy());
+  const headers = {
+    ":method": "POST",
+    ":path": "/etcdserverpb.Watch/Watch",
+    "content-type": "application/grpc",
+    authorization: `Basic ${btoa(`${user}:secret`)}`,
+  };
+  const frame = new Writer()
+    .message(1, (create) => create.text(1, `${prefix}/`).text(2, `${prefix}0`))
+    .frame();
+  const streams: ClientHttp2Stream[] = [];
+  while (streams.length < 10) {
+    const stream = session.request(headers).on("error", () => undefined);
+    stream.write(Buffer.concat(Array.from({ length: count / 10 }, () => frame)));
+    streams.push(stream);
+  }
+  return { streams, [Symbol.dispose]: () => session.destroy() };
 }
 
 /** Runs `web`'s requests until disposal. `check` awaits a whole round, and fails if any request has. */
@@ -244,6 +270,39 @@ test(
     await Promise.all(loops);
     expect(held.signal.aborted).toBe(false);
     expect((await root.txn().check(held.check).commit()).ok).toBe(true);
+
+    // A v3 client leaks keys, leases and watches that it does not read.
+    await admin("cluster upgrade --level 2 --yes");
+    for (const member of members)
+      await expect.poll(() => send("web", member, "GET", "/kv/features"), WAIT).toContain('"level":2');
+    await admin("rm --recursive /batch/_tmp");
+    const putV3 = (user: "web" | "batch", key: string, value: string) =>
+      send(user, leader, "POST", "/v3/kv/put", JSON.stringify({ key: base64(key), value: base64(value) }));
+    const expectV3Event = async (key: string) => {
+      using watch = watchV3("web", leader, "/web/v3", 10);
+      let received = "";
+      watch.streams[0]!.on("data", (chunk: Buffer) => (received += chunk.toString()));
+      await expect.poll(() => received, WAIT).not.toBe("");
+      expect(await putV3("web", key, "")).toMatch(/^200/);
+      await expect.poll(() => received, WAIT).toContain(key);
+    };
+    {
+      using _ = watchV3("batch", leader, "/batch/v3", LEAKED_V3_WATCHES);
+      await expect
+        .poll(() => topBy("watches"), WAIT)
+        .toMatchObject({ name: "batch", watches: atLeast(LEAKED_V3_WATCHES / 2) });
+      await expectV3Event("/web/v3/before");
+      let result = "2";
+      for (let n = 0; result.startsWith("2"); n++)
+        result = await putV3("batch", `/batch/v3/${n}`, VALUE.repeat(20));
+      expect(result).toMatch(/^429 .*exceeds the quota of \/batch/);
+      await fillQuota("/v3/lease/grant", '{"TTL":3600}');
+      await bystander.check();
+      await expectV3Event("/web/v3/after");
+    }
+    await fillQuota("/kv/txn", JSON.stringify({ writes: writes.slice(0, 1) }));
+    expect(watches.sockets.filter(({ destroyed }) => destroyed)).toHaveLength(0);
+    expect(held.signal.aborted).toBe(false);
 
     // The quota survives a restore, which starts from a snapshot.
     const [restored, flags] = await newTlsMember("restored");
