@@ -4,8 +4,6 @@ import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { defineConfig } from "vitest/config";
 
-process.env["KV_TEST_LEVELS"] = "1";
-
 // Packages resolve each other's src/ through this condition, so unit tests need no build.
 const conditions = ["@kv/source"];
 

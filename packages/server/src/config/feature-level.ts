@@ -16,9 +16,7 @@ const LEVELS = [
 export type FeatureLevel = (typeof LEVELS)[number]["level"];
 
 /** The feature levels that this release supports, in ascending order. */
-export const FEATURE_LEVELS: readonly FeatureLevel[] = Object.freeze(
-  LEVELS.map(({ level }) => level).filter((level) => level < 2 || process.env["KV_TEST_LEVELS"] === "1"),
-);
+export const FEATURE_LEVELS: readonly FeatureLevel[] = Object.freeze(LEVELS.map(({ level }) => level));
 
 /** The highest feature level that this release supports. */
 export const MAX_FEATURE_LEVEL: number = FEATURE_LEVELS.length - 1;
