@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import process from "node:process";
 import { describe, expect, test } from "vitest";
+import { FEATURE_LEVELS } from "../../packages/server/src/config/feature-level.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
 const AS_NODE_20 =
@@ -121,8 +122,8 @@ function commitAll(cwd) {
 }
 
 describe.runIf(process.platform === "linux")("npm start", () => {
-  test("creates a first member at feature level 1", () => {
-    expect(serve({}).flags).toStrictEqual(["--feature-level=1"]);
+  test("creates a first member at the newest feature level", () => {
+    expect(serve({}).flags).toStrictEqual([`--feature-level=${FEATURE_LEVELS.at(-1)}`]);
   });
 
   test.each([

@@ -21,6 +21,7 @@ const init = (line: string) => kvctl(["cluster", "init", "--dir", dir, ...line.s
 const issue = (line: string) => kvctl(["tls", "issue", "--dir", dir, ...line.split(" ")]);
 const read = (file: string): string => fs.readFileSync(join(dir, file), "utf8");
 const certificate = (file: string) => new X509Certificate(read(file));
+const levels = (name: string) => read(`${name}/kvd.yaml`).match(/^[\w-]*feature-level: .*/gm);
 const isSignedBy = (file: string, ca: string) => certificate(file).verify(certificate(ca).publicKey);
 const issuers = (file: string) => ["a/ca.crt", "a/client-ca.crt"].filter((ca) => isSignedBy(file, ca));
 
@@ -40,6 +41,22 @@ function changedSince(before: ReturnType<typeof contents>): string[] {
 }
 
 describe("cluster init", () => {
+  test.each([
+    ["a=10.0.0.1", ["feature-level: 1", "initial-feature-level: 2"]],
+    ["--level=1 a=10.0.0.1", ["feature-level: 1"]],
+  ])("%s gives initial and later members the settings %j", async (line, expected) => {
+    await init(line);
+    expect(await issue("b=10.0.0.2")).toMatchObject({ exitCode: 0, stderr: "" });
+    expect([levels("a"), levels("b")]).toEqual([expected, expected]);
+  });
+
+  test("a directory from an earlier release stays at level 1", async () => {
+    await init("--level=1 a=10.0.0.1");
+    fs.writeFileSync(join(dir, "cluster.json"), read("cluster.json").replace(/,\s*"level": 1/, ""));
+    await issue("b=10.0.0.2");
+    expect([read("cluster.json").includes("level"), levels("b")]).toEqual([false, ["feature-level: 1"]]);
+  });
+
   test("signs members and clients with separate CAs, whose keys stay out of the members' folders", async () => {
     expect(await init("a=10.0.0.1 b=B.example.com,[FD00:0::2]")).toMatchObject({ exitCode: 0, stderr: "" });
 

@@ -22,6 +22,7 @@ import type { OutputFile } from "./write-files.ts";
 
 const SETTINGS_FILE = "cluster.json";
 const DEFAULT_DAYS = 365;
+const NEWEST_LEVEL = 2;
 const PORT_MAX = 65_535;
 
 /** Runs `cluster init`. */
@@ -33,8 +34,9 @@ export async function initCluster(call: Call): Promise<void> {
   if (clientPort === peerPort) throw argumentError("--client-port and --peer-port must differ");
   const dataDir = call.flags.text("data-dir") ?? "data";
   if (dataDir === "") throw argumentError("--data-dir must not be empty");
+  const level = positiveFlag(call, "level", NEWEST_LEVEL) ?? NEWEST_LEVEL;
   const initialCluster = members.map((member) => `${member.name}=${urlOf(member, peerPort)}`);
-  const settings = { token: randomUUID(), initialCluster, clientPort, peerPort, dataDir };
+  const settings = { token: randomUUID(), initialCluster, clientPort, peerPort, dataDir, level };
   const endpoints = members.map((member) => urlOf(member, clientPort));
 
   const [ca, clientCa] = [await createCa("member"), await createCa("client")];

@@ -19,6 +19,8 @@ export interface ClusterSettings {
   readonly clientPort: number;
   readonly peerPort: number;
   readonly dataDir: string;
+  /** The feature level that the cluster is created with. Files from kvctl 1.0 and 1.1 lack it, and mean 1. */
+  readonly level: number;
 }
 
 /** A name is also a file name and a CN, which is limited to 64 characters. */
@@ -70,13 +72,21 @@ function firstDuplicate(items: readonly string[]): string | undefined {
  * for every other command to load.
  */
 export function parseSettings(text: string): ClusterSettings {
-  const { token, initialCluster, clientPort, peerPort, dataDir }: Record<string, unknown> = JSON.parse(text);
+  const {
+    token,
+    initialCluster,
+    clientPort,
+    peerPort,
+    dataDir,
+    level = 1,
+  }: Record<string, unknown> = JSON.parse(text);
   if (typeof token !== "string" || typeof dataDir !== "string")
     throw new Error("token and dataDir must be strings");
   if (typeof clientPort !== "number" || typeof peerPort !== "number")
     throw new Error("clientPort and peerPort must be numbers");
+  if (level !== 1 && level !== 2) throw new Error("level must be 1 or 2");
   if (!Array.isArray(initialCluster)) throw new Error("initialCluster must be a list");
-  return { token, initialCluster: initialCluster.map(String), clientPort, peerPort, dataDir };
+  return { token, initialCluster: initialCluster.map(String), clientPort, peerPort, dataDir, level };
 }
 
 /** Returns the URL that a member advertises for a port. */
@@ -86,7 +96,7 @@ export function urlOf({ hosts: [host = ""] }: Pick<Member, "hosts">, port: numbe
 
 /** Renders kvd.yaml. A JSON string is also a valid YAML string. */
 export function memberConfig(member: Member, settings: ClusterSettings): string {
-  const { token, initialCluster, clientPort, peerPort, dataDir } = settings;
+  const { token, initialCluster, clientPort, peerPort, dataDir, level } = settings;
   const [host = "", ...others] = member.hosts;
   // A DNS name may resolve to a loopback address on its own machine, as it does on Debian.
   const isBindable = others.length === 0 && (isIP(host) !== 0 || host === "localhost");
@@ -97,7 +107,7 @@ base-dir: .
 name: ${JSON.stringify(member.name)}
 data-dir: ${JSON.stringify(dataDir)}
 feature-level: 1
-
+${level > 1 ? `# A new cluster starts at this level. Existing data is not raised to it.\ninitial-feature-level: ${level}\n` : ""}
 listen-client-urls: ${urlOf(listener, clientPort)}
 advertise-client-urls: ${urlOf(member, clientPort)}
 listen-peer-urls: ${urlOf(listener, peerPort)}
