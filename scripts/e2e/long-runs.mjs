@@ -10,8 +10,7 @@ import { runSuites } from "./budgeted-suites.mjs";
 
 const SEED = Number(process.env.KV_SEED ?? 0);
 const seeds = (count) => `--from ${1 + count * SEED} --seeds ${count}`;
-const vitest = (file) =>
-  `pnpm exec vitest run --maxWorkers=2 --reporter=verbose apps/kvd/test/process/${file}`;
+const vitest = (file) => `pnpm exec vitest run --maxWorkers=2 --reporter=verbose apps/kvd/test/${file}`;
 const raft = (script) => `pnpm --filter @kv/raft run ${script}`;
 const members = (script) => `pnpm --filter kv-testing run ${script}`;
 
@@ -22,11 +21,21 @@ const LANES = [
     // These suites have real timeouts.
     niceness: 0,
     suites: [
-      { name: "soak", weight: 19, command: vitest("soak.test.ts") },
+      { name: "soak", weight: 16, command: vitest("process/soak.test.ts") },
       { name: "mutations", weight: 7, command: raft("test:mutations") },
       // The grace period exceeds the timeout of one case.
-      { name: "sweeps", weight: 13, command: `KV_CASES=long ${vitest("memory")}`, graceMs: 11 * 60_000 },
-      { name: "crash", weight: 6, command: `KV_CRASH_CYCLES=5000 ${vitest("crash.test.ts")}` },
+      {
+        name: "sweeps",
+        weight: 11,
+        command: `KV_CASES=long ${vitest("process/memory")}`,
+        graceMs: 11 * 60_000,
+      },
+      { name: "crash", weight: 6, command: `KV_CRASH_CYCLES=5000 ${vitest("process/crash.test.ts")}` },
+      {
+        name: "v3-differential",
+        weight: 5,
+        command: `KV_SEED=${1 + 10_000 * SEED} KV_V3_REQUESTS=10000000 ${vitest("etcd/v3/")}`,
+      },
     ],
   },
   {
