@@ -118,7 +118,8 @@ test("cancels the watches that a guest may not have when auth is enabled", async
 test("rejects a user's leaked watches but not another user's, and counts each watch", async () => {
   const { v3, root, alice } = await V3Client.withUsers();
   const { dial, metrics } = await serve(v3);
-  const top = () => v3.api.server.usage.clients.report().find(({ name }) => name === "alice")?.watches;
+  const top = async () =>
+    (await v3.api.server.usage.top()).clients.find(({ name }) => name === "alice")?.watches;
   const session = dial();
   const [first, leaking] = [watch(session, { token: alice }), watch(session, { token: alice })];
   await first.exchange([create("/alice/a"), create("/alice/b")]);
@@ -132,9 +133,9 @@ test("rejects a user's leaked watches but not another user's, and counts each wa
   );
   expect(others.at(-1)).toBe("19 created");
   await unary(session, "/etcdserverpb.Maintenance/Status", Buffer.alloc(5), { token: alice });
-  expect([top(), metrics.v3Watches]).toEqual([openCount + 2, openCount + 22]);
+  expect([await top(), metrics.v3Watches]).toEqual([openCount + 2, openCount + 22]);
 
   leaking.stream.destroy();
-  await until(() => expect([top(), metrics.v3Watches]).toEqual([2, 22]));
+  await until(async () => expect([await top(), metrics.v3Watches]).toEqual([2, 22]));
   expect(await first.exchange(Array.from({ length: 20 }, () => create("/alice/a")))).toContain("21 created");
 });
