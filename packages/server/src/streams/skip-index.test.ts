@@ -1,4 +1,5 @@
 import { expect, test, vi } from "vitest";
+import { SkipIndex } from "./skip-index.ts";
 import { brief, TestMember } from "./streams.test.support.ts";
 
 const HISTORY_BYTES = 32 * 1024 * 1024;
@@ -52,3 +53,12 @@ test.each([true, false])(
     expect(brief(await member.watch(["/b"], { from: 1 }).next())).toBe("changes c1-1 /b");
   },
 );
+
+test("does not read a very large group, and lets no watch skip it", () => {
+  const member = new TestMember(HISTORY_BYTES);
+  member.set("/a");
+  member.setAll(Array.from({ length: 5_000 }, (_, at) => `/large/${at}`));
+  const index = new SkipIndex(member.store.changes);
+  expect(index.extend(5_001) + index.extend(5_001)).toBe(1);
+  expect(index.nextRange(["/1/large/7"], 2)).toEqual({ from: 2, through: 5_001 });
+});

@@ -63,6 +63,11 @@ export class SkipIndex {
     };
     let [count, sealedCount, through] = [0, 0, 0];
     for (const event of this.#log.from(from)) {
+      // A group cannot span blocks, so a very large one is not read, and may concern every watch.
+      if (event.groupThrough - event.groupFrom >= BUILD_BLOCKS * BLOCK_EVENTS) {
+        this.#blocks.push({ from, through: event.groupThrough, filter: filter.fill(0xff) });
+        break;
+      }
       if (count - sealedCount >= BLOCK_EVENTS && event.groupThrough !== through) {
         this.#blocks.push({ from, through, filter });
         if (count >= BUILD_BLOCKS * BLOCK_EVENTS) break;
