@@ -1,4 +1,5 @@
 import { expect, onTestFinished, test, vi } from "vitest";
+import { newRequest } from "../../entries/v2/request.ts";
 import { clientHandler } from "../client-handler.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
@@ -40,6 +41,18 @@ test("grants a lock in the order of arrival, and skips a contender whose lease h
 
   expect(await third).toMatchObject({ key: base64("job/1") });
   expect(order).toEqual(["lease 3", "lease 2", "unlock", "lease 1"]);
+});
+
+test("passes a lock on after a write that wakes no v2 watcher has deleted its key", async () => {
+  const { server, post, until } = await member();
+  await post("/lock/lock", { name: NAME, lease: 1 });
+  const waiting = post("/lock/lock", { name: NAME, lease: 2 });
+  await until("job/2");
+  await post("/kv/range", { key: NAME });
+
+  await server.do({ ...newRequest("PUT", "/1/~relative/job/1"), dir: true, refresh: true });
+
+  expect(await waiting).toMatchObject({ key: base64("job/2") });
 });
 
 test("removes the key of a client that stops waiting", async () => {

@@ -148,8 +148,12 @@ export class Contenders {
       });
       if (kv === undefined) break;
       const paths = [kv.key, own.key].map((key) => storePath(pathOfKey(key)));
-      if (exists(kv.key, kv.createRevision) && exists(own.key, own.rev))
-        await untilChange(call, paths, call.request.signal, deps);
+      await untilChange(
+        call,
+        paths,
+        () => exists(kv.key, kv.createRevision) && exists(own.key, own.rev),
+        deps,
+      );
     }
     const { kv, revision } = await this.read({ key: own.key });
     return kv?.createRevision === own.rev ? revision : null;

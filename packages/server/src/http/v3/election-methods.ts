@@ -138,17 +138,11 @@ async function* observe(
         });
       sent = kv;
     }
-    const isCurrent =
-      kv === undefined
-        ? deps.local.store.index === revision
-        : deps.v3.keys.get(kv.key)?.modRevision === kv.modRevision;
-    if (isCurrent)
-      await untilChange(
-        call,
-        [kv === undefined ? contenders.directory : storePath(pathOfKey(kv.key))],
-        signal,
-        deps,
-      );
+    if (kv !== undefined) {
+      const isCurrent = (): boolean => deps.v3.keys.get(kv.key)?.modRevision === kv.modRevision;
+      await untilChange(call, [storePath(pathOfKey(kv.key))], isCurrent, deps);
+    } else if (deps.local.store.index === revision)
+      await untilChange(call, [contenders.directory], () => true, deps);
   }
   throw etcdV3Error("stopped");
 }

@@ -13,17 +13,21 @@ const OUTAGE_CHECK_MS = 500;
 export const WAITER_BYTES: number = 8_192 + 2 * WATCHER_BYTES;
 
 /**
- * Resolves at the next change at or below one of the store paths, or when `signal` aborts.
+ * Resolves at the next change at or below one of the store paths, or when the call is aborted.
+ *
+ * @param isCurrent Whether what the caller has read still holds. It is checked at the start and then periodically,
+ * because store watchers miss a refresh that replaces a file with a directory.
  *
  * @throws {V3Error} If the client should fail over.
  */
 export async function untilChange(
   call: V3Call,
   paths: readonly string[],
-  signal: AbortSignal,
+  isCurrent: () => boolean,
   deps: V3Deps,
 ): Promise<void> {
-  if (signal.aborted) return;
+  const { signal } = call.request;
+  if (signal.aborted || !isCurrent()) return;
   const { local, shutdown } = deps;
   const { promise, resolve, reject } = withResolvers<void>();
   const wake = (): void => resolve();
@@ -32,6 +36,7 @@ export async function untilChange(
     cancelTimer = local.clock.after(OUTAGE_CHECK_MS, checkOutage);
     if (outage === "stopping") reject(etcdV3Error("stopped"));
     else if (outage !== null && call.requiresLeader) reject(etcdV3Error("no-leader"));
+    else if (!isCurrent()) wake();
   };
   let cancelTimer = local.clock.after(OUTAGE_CHECK_MS, checkOutage);
   const feed = new Feed(local.store, { paths, recursive: true });
