@@ -21,7 +21,7 @@ export const FLUSH_MS = 2_000;
 
 const V3_NOT_SERVED = grpcFailure(
   GrpcCode.Unimplemented,
-  "a kvd proxy or gateway does not serve the v3 API: connect to a member, or for etcdctl set ETCDCTL_API=2",
+  "a kvd proxy or gateway does not serve the v3 API over gRPC: connect to a member, or for etcdctl set ETCDCTL_API=2",
 );
 
 interface ServeOptions {

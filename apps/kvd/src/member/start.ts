@@ -6,6 +6,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { clientHandler, createServer, KeyMetrics, probeResponse, systemClock } from "@kv/server";
 import type { EtcdServer, ProbeChecks } from "@kv/server";
+import { isGrpcCall, isV3Request, v3Unavailable } from "@kv/server/internal/grpc";
 import { isLocalAddress, isLoopback, isWildcardAddress } from "../config/listen-url.ts";
 import { Certificates } from "../tls/reloader.ts";
 import { checkInitialCluster } from "../config/config.ts";
@@ -49,13 +50,18 @@ const STARTING: HttpResponse = {
   body: '{"health": "false"}\n',
 };
 
+/** Longer than the time that a client of the v3 JSON API gives one endpoint. */
+const V3_HOLD_MS = 10_000;
+
+const WAITING_REASON = "etcdserver: this member is waiting to bootstrap or join a cluster";
+
 const WAITING: HttpResponse = {
   status: 503,
   headers: [
     ["Content-Type", "application/json"],
     ["Retry-After", "1"],
   ],
-  body: '{"message":"etcdserver: this member is waiting to bootstrap or join a cluster"}',
+  body: JSON.stringify({ message: WAITING_REASON }),
 };
 
 const starting = (): string => "member is starting";
@@ -70,6 +76,19 @@ const STARTING_CHECKS: ProbeChecks = {
  */
 function respondWhileStarting(request: HttpRequest): HttpResponse | Promise<HttpResponse> | null {
   return request.path === "/health" ? STARTING : probeResponse(request, STARTING_CHECKS);
+}
+
+/** Delays the error for the v3 JSON API, whose clients, such as Patroni, fail over only after a timeout. */
+async function respondWhileWaiting(request: HttpRequest): Promise<HttpResponse> {
+  if (!isV3Request(request)) return WAITING;
+  const { signal } = request;
+  if (!isGrpcCall(request) && !signal.aborted) {
+    const { promise, resolve } = Promise.withResolvers<unknown>();
+    const timer = setTimeout(resolve, V3_HOLD_MS);
+    signal.addEventListener("abort", resolve);
+    await promise.finally(() => clearTimeout(timer));
+  }
+  return v3Unavailable(request, WAITING_REASON);
 }
 
 /**
@@ -131,7 +150,7 @@ export async function startMember(
         auditLog: audit,
         onWaiting(peerHandler) {
           forPeers.serve(peerHandler);
-          forClients.serve((request) => respondWhileStarting(request) ?? WAITING);
+          forClients.serve((request) => respondWhileStarting(request) ?? respondWhileWaiting(request));
           onWaiting?.();
         },
         checks: [...processChecks(), ...peerUrlChecks(config.listenPeerUrls, (url) => peerTls.isFor(url))],

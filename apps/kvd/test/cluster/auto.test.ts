@@ -129,6 +129,12 @@ test("a waiting member is live, rejects clients and stops on SIGTERM", async () 
   expect(await statusOf(`${member.clientUrl}/livez`)).toBe(200);
   expect(await statusOf(`${member.clientUrl}/readyz`)).toBe(503);
   expect(await statusOf(`${member.clientUrl}/v2/keys/a`)).toBe(503);
+  // A client of the v3 JSON API fails over after a timeout, but not after an error.
+  const range = fetch(`${member.clientUrl}/v3/kv/range`, {
+    method: "POST",
+    signal: AbortSignal.timeout(500),
+  });
+  await expect(range).rejects.toMatchObject({ name: "TimeoutError" });
   expect(await member.process.kill("SIGTERM")).toMatchObject({ signal: "SIGTERM" });
 });
 
