@@ -86,6 +86,12 @@ test("lets clients finish reading buffered bodies, up to twice the budget", () =
   expect(droppedAfter(5_000, sockets)).toEqual([true, false, false, false, false]);
 });
 
+test("lets a client finish reading one result of any size, but drops those beyond twice the budget", () => {
+  const sockets = [1, 2, 3].map(() => send(stream({ resultBytes: 1_000 * MB }), "reading"));
+
+  expect(droppedAfter(5_000, sockets).filter(Boolean)).toHaveLength(1);
+});
+
 test("shortens the grace period of stalled readers above twice the budget", () => {
   const clients = ["reading", "stalled", "stalled", "stalled"] as const;
   const sockets = clients.map((client) => send(stream({ retainedBytes: 8 * MB }), client));

@@ -192,8 +192,7 @@ export class ReaderBudget {
     const { socket, holder } = reader;
     socket.onChange = () => {
       if (socket.destroyed) this.#remove(reader);
-      else if (!this.#maybeHold(reader, socket.writableLength, holder.retainedBytes))
-        this.#drop(reader, "dropped");
+      else if (!this.#maybeHold(reader, socket.writableLength, holder)) this.#drop(reader, "dropped");
     };
     if (this.#maybeHold(reader, sizeBytes)) return true;
     if (isMarkedRead(request)) this.#reject(reader);
@@ -201,8 +200,14 @@ export class ReaderBudget {
     return false;
   }
 
-  #maybeHold(reader: Reader, outputBytes: number, retainedBytes: number = 0): boolean {
-    const heldBytes = Math.ceil(retainedBytes + Math.min(outputBytes, this.#unreservedBytes * BUFFER_RATIO));
+  #maybeHold(
+    reader: Reader,
+    outputBytes: number,
+    { retainedBytes = 0, resultBytes = 0 }: MemoryHolder = {},
+  ): boolean {
+    const heldBytes = Math.ceil(
+      retainedBytes + Math.min(outputBytes + resultBytes, this.#unreservedBytes * BUFFER_RATIO),
+    );
     if (outputBytes > 0 && !this.#held.allows(reader.caller, heldBytes - reader.heldBytes)) return false;
     this.#charge(reader, reader.reservedBytes, heldBytes);
     return true;
@@ -291,8 +296,11 @@ export class ReaderBudget {
     const pendingBytes = socket.writableLength;
     if (socket.destroyed || (reader.isWhole && pendingBytes === 0)) return this.#remove(reader);
     const retainedBytes = (holder.retainedBytes ?? 0) + this.#shareOf(holder.retainedFiles ?? []);
-    const cappedBytes =
-      socket instanceof Socket ? pendingBytes : Math.min(pendingBytes, this.#unreservedBytes * BUFFER_RATIO);
+    const finiteBytes = Math.min(
+      pendingBytes + (holder.resultBytes ?? 0),
+      this.#unreservedBytes * BUFFER_RATIO,
+    );
+    const cappedBytes = socket instanceof Socket ? Math.max(pendingBytes, finiteBytes) : finiteBytes;
     const outputBytes = Math.max(cappedBytes, this.#bufferBytes(holder.buffer ?? null));
     this.#charge(reader, reservationOf(reader), Math.ceil(retainedBytes + outputBytes));
     // Engines write only after the socket has drained, so more written bytes mean that the client has read.
@@ -354,7 +362,8 @@ export class ReaderBudget {
     slow.sort((a, b) => byCaller.get(b.caller)! - byCaller.get(a.caller)! || rank(b) - rank(a));
     for (const reader of slow) {
       if (this.#heldBytes <= limitBytes) return;
-      const isDraining = reader.isWhole && reader.unreadSinceMs > graceStartMs;
+      const isFinite = reader.isWhole || reader.holder.resultBytes !== undefined;
+      const isDraining = isFinite && reader.unreadSinceMs > graceStartMs;
       if (isDraining && this.#heldBytes <= this.#unreservedBytes * DRAINING_RATIO)
         limitBytes += reader.heldBytes;
       else this.#drop(reader, "dropped");

@@ -13,6 +13,8 @@ export interface MemoryHolder {
   readonly watchCount?: number;
   /** Data that is alive because the client has not read it yet, such as queued events. */
   readonly retainedBytes?: number;
+  /** A complete result that is being sent. It cannot grow, so it counts like `buffer`, and one of any size fits. */
+  readonly resultBytes?: number;
   /** Overwritten files that `retainedBytes` omits. The readers of one version share its cost. */
   readonly retainedFiles?: readonly NodeExtern[] | undefined;
   /** Serialized output. If several readers share its chunks, it counts once. */

@@ -15,6 +15,8 @@ const UNREAD_MAX_MS = 60_000;
 export interface SlotHolder {
   /** Holders with the same caller share a queue. */
   readonly caller: string;
+  /** The number of slots that it takes. It needs only one to be free, so that it cannot starve. Default: 1. */
+  readonly weight?: number;
   /** Called when a slot that `acquire` could not grant is granted. */
   granted(): void;
   /** Called if the reader has stalled. The holder must close its listing and `release` the slot. */
@@ -63,8 +65,8 @@ export class ListingSlots {
     this.#dequeue(holder);
     this.#active.get(holder)?.();
     if (this.#active.delete(holder)) {
-      this.#taken.add(holder.caller, -1);
-      this.#grantNext();
+      this.#taken.add(holder.caller, -(holder.weight ?? 1));
+      for (let freed = holder.weight ?? 1; freed > 0; freed--) this.#grantNext();
     }
     this.#count();
   }
@@ -88,7 +90,7 @@ export class ListingSlots {
   }
 
   #activate(holder: SlotHolder): void {
-    if (!this.#active.has(holder)) this.#taken.add(holder.caller, 1);
+    if (!this.#active.has(holder)) this.#taken.add(holder.caller, holder.weight ?? 1);
     this.#active.get(holder)?.();
     this.#active.set(
       holder,

@@ -14,6 +14,10 @@ import { KvCall } from "../kv/call.ts";
 import type { Format } from "./format.ts";
 import type { V3Deps } from "./method.ts";
 
+/** The keys of a result that count as one listing slot, about 2 MB. The largest results still leave slots for others. */
+const SLOT_KEYS = 16_384;
+const WEIGHT_MAX = 32;
+
 /** The first argument of a method's handler. */
 export class V3Call extends KvCall {
   readonly format: Format;
@@ -77,11 +81,17 @@ export class V3Call extends KvCall {
   }
 
   /** Waits for a listing slot, which limits the large results that are in memory at a time. Idempotent. */
-  async takeSlot(): Promise<void> {
+  async takeSlot(keyCount: number = 1): Promise<void> {
     if (this.#slot !== null) return;
     const { request } = this;
     const { promise, resolve, reject } = withResolvers<void>();
-    this.#slot = { caller: clientIdentity(request), granted: resolve, timedOut: () => this.onStalled?.() };
+    const weight = Math.min(Math.ceil(keyCount / SLOT_KEYS), WEIGHT_MAX);
+    this.#slot = {
+      caller: clientIdentity(request),
+      weight,
+      granted: resolve,
+      timedOut: () => this.onStalled?.(),
+    };
     if (this.#deps.slots.acquire(this.#slot)) return;
     const abort = (): void => reject(isCancelled(request) ? cancelledError() : etcdV3Error("stopped"));
     if (request.signal.aborted) abort();

@@ -14,6 +14,9 @@ const KEY_VALUE_BYTES = 120;
 const SAMPLE_MIN_BYTES = 65_536;
 const SAMPLES_MAX = 64;
 
+/** For this long, the previous values of a write fit into the budget whatever their size. Nothing else has them. */
+const WRITE_GRACE_MS = 10_000;
+
 type Chunk = Uint8Array | string;
 
 /** A response body. Its values cost memory only once the store has replaced them, which a sample of them shows. */
@@ -27,6 +30,7 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
     readonly samples: readonly KeyValue[];
   } | null;
   #isStalled = false;
+  #cancelGrace: (() => void) | null = null;
 
   constructor(call: V3Call, chunks: Iterator<Chunk | null, void>, kvs: readonly KeyValue[], deps: V3Deps) {
     this.#call = call;
@@ -40,16 +44,25 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
     for (const kv of kvs)
       for (offset += kv.value.length; offset >= sampleBytes; offset -= sampleBytes) samples.push(kv);
     this.#held = { chunks, fixedBytes: keyUnits + kvs.length * KEY_VALUE_BYTES, sampleBytes, samples };
+    if (call.isWrite)
+      this.#cancelGrace = deps.local.clock.after(WRITE_GRACE_MS, () => (this.#cancelGrace = null));
     call.onStalled = () => {
       this.#isStalled = true;
       void this.return();
     };
   }
 
+  get resultBytes(): number {
+    return (this.#held?.fixedBytes ?? 0) + (this.#cancelGrace === null ? 0 : this.#replacedBytes);
+  }
+
   get retainedBytes(): number {
-    if (this.#held === null) return 0;
-    const { fixedBytes, sampleBytes, samples } = this.#held;
-    let sizeBytes = fixedBytes;
+    return this.#cancelGrace === null ? this.#replacedBytes : 0;
+  }
+
+  get #replacedBytes(): number {
+    const { sampleBytes = 0, samples = [] } = this.#held ?? {};
+    let sizeBytes = 0;
     for (const { key, value, modRevision } of samples)
       if (this.#deps.v3.keys.get(key)?.modRevision !== modRevision)
         sizeBytes += (sampleBytes * stringBytes(value)) / value.length;
@@ -71,6 +84,7 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
 
   return(): Promise<IteratorResult<Chunk, undefined>> {
     this.#held = null;
+    this.#cancelGrace?.();
     this.#call.release();
     return Promise.resolve({ done: true, value: undefined });
   }

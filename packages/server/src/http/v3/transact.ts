@@ -22,7 +22,8 @@ export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promis
   const auditResult = record && auditTxn(record, txn);
   let confined = authorizeTxn(call.caller, txn);
   const isRanged = operations.some((op) => (op.requestRange ?? op.requestDeleteRange)?.rangeEnd);
-  if (isRanged && (await runSliced(resultKeys(txn, deps))) > UNSLOTTED_KEYS_MAX) await call.takeSlot();
+  const keyCount = isRanged ? await runSliced(resultKeys(txn, deps)) : 0;
+  if (keyCount > UNSLOTTED_KEYS_MAX) await call.takeSlot(keyCount);
   const leases = call.caller.identity.isRoot ? [] : operations.flatMap((op) => op.requestPut?.lease ?? []);
   if (leases.length > 0) await authorizeAttach(call, deps.leases, new Set(leases));
   // Permissions may have been revoked during those waits, or since a long call such as Observe last read its range.
