@@ -3,7 +3,8 @@
 import { auditOf } from "../../auth/audit-record.ts";
 import { HEADER, type WithHeader } from "../../entries/v3/key-messages.ts";
 import { message } from "../../entries/v3/schema.ts";
-import { etcdV3Error } from "../../errors/v3-error.ts";
+import { etcdV3Error, V3Error } from "../../errors/v3-error.ts";
+import { v3ErrorOf } from "./errors.ts";
 import { unary, type Method, type V3Deps } from "./method.ts";
 
 export function authMethods({ authorizer }: V3Deps): Method[] {
@@ -15,7 +16,11 @@ export function authMethods({ authorizer }: V3Deps): Method[] {
       request: message<{ name: string; password: string }>({ name: [1, "string"], password: [2, "string"] }),
       response: message<WithHeader & { token: string }>({ ...HEADER, token: [2, "string"] }),
       async handle(call, credentials) {
-        await call.readBarrier();
+        // A Go client that logs in to resume a watch gives up after any of etcd's own texts.
+        await call.readBarrier().catch((cause: unknown) => {
+          const error = v3ErrorOf(cause, false);
+          throw error === null ? cause : new V3Error(error.status, `kv: cannot log in now: ${error.message}`);
+        });
         if (!authorizer.isEnabled) throw etcdV3Error("auth-not-enabled");
         const token = await authorizer.issueToken(credentials, call.request);
         if (token !== null) return { header: call.header(), token };

@@ -6,6 +6,7 @@ import { listen, message, unary } from "../engine/http2/grpc-listener.test.suppo
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { startedServer } from "../testing/started-server.ts";
+import { GRPC_FORMAT } from "./grpc-format.ts";
 
 async function newHandler() {
   const server = await startedServer(2);
@@ -39,3 +40,9 @@ test.each(["KV/Put", "Lease/LeaseKeepAlive"])(
     );
   },
 );
+
+test("takes the first of two metadata fields with the same name", () => {
+  const request = fakeRequest("POST", "/", { headers: { token: "a.1.b, a.1.b" } });
+
+  expect(GRPC_FORMAT.metadata(request, "token")).toBe("a.1.b");
+});

@@ -34,7 +34,8 @@ export const GRPC_FORMAT: Format = {
     return decodeMessage(schema, frame.subarray(FRAME_HEADER_BYTES), REQUEST_LIMITS);
   },
   readAll: (request, schema) => Promise.resolve(batchesOf(request, schema)),
-  metadata: (request, name) => request.header(name),
+  // Node joins repeated fields. python3-etcd3 sends its token twice, and etcd takes the first.
+  metadata: (request, name) => request.header(name)?.split(",", 1)[0],
   encode: encodeFrame,
   chunks: frameChunks,
   lastChunk: () => null,

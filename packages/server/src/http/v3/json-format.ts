@@ -7,6 +7,7 @@ import { MESSAGE_MAX_BYTES, REQUEST_LIMITS } from "../../entries/v3/v3-limits.ts
 import { etcdV3Error, type V3Error } from "../../errors/v3-error.ts";
 import { JSON_TYPE } from "../responses.ts";
 import { isBudgeted, Upload } from "../upload.ts";
+import { httpStatusOf } from "./errors.ts";
 import type { Format } from "./format.ts";
 
 /** Base64 takes four bytes for three. */
@@ -25,7 +26,7 @@ function jsonFormat(before: string, after: string): Format {
     metadata: (request, name) => request.header(`grpc-metadata-${name}`),
     encode: (schema, message) => before + jsonOf(schema, message) + after,
     chunks: (schema, message) => jsonChunks(schema, message, before, after),
-    lastChunk: (error) => `{"error":${errorJson(error)}}\n`,
+    lastChunk: (error) => streamErrorJson(error),
     respond: (body) => ({ status: 200, headers: HEADERS, body }),
     fail: (error, status) => ({ status, headers: HEADERS, body: errorJson(error) }),
   };
@@ -35,6 +36,13 @@ function jsonFormat(before: string, after: string): Format {
 function errorJson({ status, message }: V3Error): string {
   const text = message.toWellFormed();
   return JSON.stringify({ error: text, code: status, message: text });
+}
+
+/** Builds of etcd 3.5 also differ in the name of the code. Patroni reads `grpc_code`. */
+function streamErrorJson(error: V3Error): string {
+  const { status: code, message } = error;
+  const fields = { code, grpc_code: code, http_code: httpStatusOf(error), message: message.toWellFormed() };
+  return `${JSON.stringify({ error: fields })}\n`;
 }
 
 async function readMessages<T extends object>(

@@ -67,6 +67,7 @@ export function leaseMethods(deps: V3Deps): Method[] {
       access: "caller",
       request: ID_ONLY,
       response: LEASE_RESPONSE,
+      respondsToEach: true,
       async *open(call, batches) {
         // A client renews all its leases on one stream, so the renewals of a batch share a raft entry.
         for await (const batch of batches) {

@@ -43,6 +43,8 @@ export interface StreamMethod<
   Request extends object = object,
   Response extends object = object,
 > extends Declaration<Request, Response> {
+  /** Whether every request has a prompt response. As JSON, a failure of the first then has its HTTP status. */
+  readonly respondsToEach?: boolean;
   /**
    * Returns the responses, encoded with `call.format`. The iterator throws to end the call with an error.
    *

@@ -127,8 +127,8 @@ test("the renewal of a large lease checks only its new keys, until the permissio
     for (const path of pathsOf(id, afterIndex)) yield (paths[paths.length] = path);
   });
   const renew = async () => {
-    const { error } = await v3.post("/lease/keepalive", { ID: 1 }, alice);
-    return error?.code ?? paths.splice(0).filter((path) => path !== null).length;
+    const { code } = await v3.post("/lease/keepalive", { ID: 1 }, alice);
+    return code ?? paths.splice(0).filter((path) => path !== null).length;
   };
   expect([await renew(), await renew()]).toEqual([1_280, 0]);
   await v3.post("/kv/put", { key: "/alice/new", lease: 1 }, alice);

@@ -67,6 +67,23 @@ describe("a failed call", () => {
     expect(await post("/kv/range", { ...ALL, serializable: true })).toHaveProperty("header");
   });
 
+  test("has its HTTP status if it is the first keep-alive of a JSON stream", async () => {
+    const { server, send } = await member();
+    vi.spyOn(server.leases, "renew").mockRejectedValue(timeout);
+
+    expect(await send("/lease/keepalive", { ID: 1 })).toMatchObject({ status: 503 });
+  });
+
+  test("has none of etcd's texts if it is a login, because Go clients would cancel their watches", async () => {
+    const { server, post } = await member();
+    vi.spyOn(server, "readBarrier").mockRejectedValue(timeout);
+
+    expect(await post("/auth/authenticate", {})).toMatchObject({
+      code: 14,
+      message: expect.stringMatching(/^kv: /),
+    });
+  });
+
   test("reports a missing leader if the client requires one", async () => {
     const { server, post } = await member();
     vi.spyOn(server, "leader", "get").mockReturnValue("0" as typeof server.leader);
@@ -165,6 +182,36 @@ describe("a large response", () => {
     expect(holder.retainedBytes).toBeGreaterThan(2_800_000);
     expect(JSON.parse(await bodyOf(response)).kvs).toHaveLength(300);
     expect(holder.retainedBytes).toBe(0);
+  });
+
+  test("of a write counts as a result, which the budget does not drop for its size", async () => {
+    const { send, fill } = await member();
+    await fill(300, "v".repeat(10_000));
+
+    const { body } = await send("/kv/deleterange", { ...ALL, prev_kv: true });
+
+    expect([(body as MemoryHolder).retainedBytes, (body as MemoryHolder).resultBytes! > 2_800_000]).toEqual([
+      0,
+      true,
+    ]);
+  });
+
+  test("takes listing slots in proportion to its keys", async () => {
+    const { server, send, fill } = await member();
+    await fill(300, "v".repeat(1_000));
+    // oxlint-disable-next-line require-yield -- the count needs no pause
+    vi.spyOn(server.v3.keys, "count").mockImplementation(function* () {
+      return 300_000;
+    });
+    const first = await send("/kv/range", ALL);
+    const onResponse = vi.fn<() => void>();
+    const second = send("/kv/range", ALL).then(onResponse);
+
+    for (let i = 0; i < 5; i++) await send("/kv/range", { ...ALL, limit: 10 });
+    expect(onResponse).not.toHaveBeenCalled();
+    await bodyOf(first);
+
+    await second;
   });
 
   test("waits for a listing slot while others are unread, and a small one does not", async () => {

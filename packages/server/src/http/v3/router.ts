@@ -77,8 +77,14 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
   try {
     if (call.requiresLeader && deps.server.leader === NONE) throw etcdV3Error("no-leader");
     if (deps.authorizer.isEnabled) await admit(method, call);
-    if ("open" in method)
-      return streamed(method.open(call, await format.readAll(request, method.request)), call, deps);
+    if ("open" in method) {
+      const body = method.open(call, await format.readAll(request, method.request));
+      return streamed(
+        method.respondsToEach === true && format !== GRPC_FORMAT ? await started(body) : body,
+        call,
+        deps,
+      );
+    }
     const input = await readRequest(method, call);
     if (deps.authorizer.isEnabled) await admit(method, call); // permissions may have been revoked during the upload
     const response = await method.handle(call, input);
@@ -116,6 +122,17 @@ async function readRequest({ access, request: schema }: UnaryMethod, call: V3Cal
     if (identity !== null && error instanceof V3Error) call.caller.requireRoot();
     throw error;
   });
+}
+
+/** Waits for the first chunk of a body, and throws if that fails. */
+async function started(body: Body): Promise<Body> {
+  const source = body[Symbol.asyncIterator]();
+  const first = await source.next();
+  return (async function* () {
+    if (first.done === true) return;
+    yield first.value;
+    yield* { [Symbol.asyncIterator]: () => source };
+  })();
 }
 
 /** Responds with a streamed body, and reports an error of its source in the way of the call's format. */
