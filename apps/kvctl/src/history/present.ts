@@ -20,7 +20,7 @@ export async function readRoot({ client, signal }: Session, key: string): Promis
   return { key, index, node: reads[0] ?? null };
 }
 
-/** Returns the path of the file that is in the place of a missing key's parent, if there is one. */
+/** Returns the path of a missing key's ancestor that is a file instead of a directory, if there is one. */
 export async function fileAbove({ client, signal }: Session, key: string): Promise<string | undefined> {
   try {
     await client.keys.get(key, { signal });

@@ -153,7 +153,7 @@ function restorationOf(call: Call, root: string, found: Found): Restoration {
   }
   const command = (...more: string[]): string => undoCommand(call, root, found, ...more);
   // One key is written in one step and without a mark, so `--redo` would not recognize the write.
-  const hasWayBack = !call.flags.has("redo") && !(changes.size === 1 && changes.has(root));
+  const canRedo = !call.flags.has("redo") && !(changes.size === 1 && changes.has(root));
   return {
     root,
     values,
@@ -166,7 +166,7 @@ function restorationOf(call: Call, root: string, found: Found): Restoration {
     queuesCommand: command("--queues"),
     adviceAfter: (index) => [
       `to continue, run: ${command("--yes")}`,
-      ...(hasWayBack ? [`to go back, run: ${command(`--redo=${index}`, "--yes")}`] : []),
+      ...(canRedo ? [`to go back, run: ${command(`--redo=${index}`, "--yes")}`] : []),
     ],
   };
 }
