@@ -215,6 +215,16 @@ describe("progress", () => {
     member.clock.advance(5_000);
     expect((await client.sync()).map(brief)).toEqual(["0@1", "1@1"]);
   });
+
+  test("does not notify a watch of a revision whose event it has not sent yet", async () => {
+    const member = new V3Member();
+    const client = member.open();
+    // The call serves one watch per turn, so the second still lags when the notifications are due.
+    await client.request(...times(2, () => create("/a", { progressNotify: true })));
+    member.put("/a");
+    member.clock.advance(5_000);
+    expect((await client.sync()).map(brief)).toEqual(["0@1 +/a", "1@1 +/a"]);
+  });
 });
 
 describe("lost history", () => {
