@@ -51,9 +51,6 @@ export function decodeMetadata(data: Uint8Array): WalMetadata | null {
 /** The newest data format that this release reads. Format 1 is etcd's, and has no format record. */
 export const MAX_FORMAT = 3;
 
-/** The data formats that have a format record: 2 through `MAX_FORMAT`. */
-export type MarkedFormat = 2 | 3;
-
 /** Encodes the data of a format record. */
 export function encodeFormat(format: number): Uint8Array {
   const writer = new Writer();

@@ -22,7 +22,7 @@ import { OperationQueue } from "./operation-queue.ts";
 import { SEGMENT_SIZE_BYTES } from "./options.ts";
 import type { SaveOptions, WalOptions } from "./options.ts";
 import { purgeOldest } from "./purge.ts";
-import { BEGINNING, encodeMetadata, type MarkedFormat } from "./record.ts";
+import { BEGINNING, encodeMetadata } from "./record.ts";
 import type { SnapshotPosition, WalMetadata } from "./record.ts";
 import type { LogContent } from "./replay.ts";
 import { segmentAt, segmentsFrom, UNFINISHED_SUFFIX } from "./segment.ts";
@@ -220,7 +220,7 @@ export class Wal implements AsyncDisposable {
    * Durably and permanently marks the WAL with a data format, which etcd and releases that predate the format
    * reject. Call it before saving entries that those programs would misread. Idempotent.
    */
-  raiseFormat(format: MarkedFormat): Promise<void> {
+  raiseFormat(format: 2 | 3): Promise<void> {
     return this.#operations.run(async () => {
       const writer = this.#writerOrThrow();
       if (writer.format >= format) return;

@@ -16,12 +16,6 @@ export interface TxnService {
   commit?(txn: Omit<Transaction, "time">, context?: RequestContext): Promise<TxnResult>;
 }
 
-/** The leases of a local store. */
-interface LocalLeases extends Pick<Leases, "get" | "all" | "keysOf" | "keyCountOf" | "remainingSeconds"> {
-  /** @internal */
-  readonly pathsOf?: Leases["pathsOf"];
-}
-
 /**
  * Manages leases. `user` is compared with the lease's owner, and null may use every lease.
  *
@@ -30,7 +24,10 @@ interface LocalLeases extends Pick<Leases, "get" | "all" | "keysOf" | "keyCountO
  */
 export interface LeaseService {
   /** The local store's leases. Await `Server.readBarrier` first for a linearizable result. */
-  readonly local: LocalLeases;
+  readonly local: Pick<Leases, "get" | "all" | "keysOf" | "keyCountOf" | "remainingSeconds"> & {
+    /** @internal */
+    readonly pathsOf?: Leases["pathsOf"];
+  };
   /** Creates a lease of `ttl` seconds with a random ID. If `owner` is null, every caller may use it. */
   grant(ttl: number, owner: string | null, context?: RequestContext): Promise<Lease>;
   /** Restarts a lease's TTL. The renewal may wait a few milliseconds to share a raft entry with others. */

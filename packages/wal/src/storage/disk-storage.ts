@@ -9,7 +9,7 @@ import type { WalLogger, SaveOptions } from "../options.ts";
 import type { SnapshotChunks, Snapshotter } from "../snap/snapshotter.ts";
 import { replayInChunks, type StoredFile } from "../stored-file.ts";
 import type { Wal } from "../wal.ts";
-import type { MarkedFormat, SnapshotPosition } from "../record.ts";
+import type { SnapshotPosition } from "../record.ts";
 
 /**
  * A `SaveBatch` in which the deprecated `isLone` is optional.
@@ -84,7 +84,7 @@ export class DiskStorage implements StableStorage {
   }
 
   /** See {@link Wal.raiseFormat}. */
-  raiseFormat(format: MarkedFormat): Promise<void> {
+  raiseFormat(format: 2 | 3): Promise<void> {
     return this.#parts.wal.raiseFormat(format);
   }
 
