@@ -17,7 +17,7 @@ const ROOT = resolve(import.meta.dirname, "../..");
 /** Source maps are omitted because the sources are. */
 const MAPS = /\.map$/;
 /** Matches an `@kv/` import specifier in code or declarations. */
-const SIBLING = /(["'])@kv\/(?=[a-z]+(?:\/[a-z]+)*\1)/g;
+const SIBLING = /(["'])@kv\/(?=[a-z]+(?:\/[a-z\d-]+)*\1)/g;
 
 const [target] = process.argv.slice(2);
 if (target === undefined) {
