@@ -1,8 +1,10 @@
 // Sends kill -9 at random moments under a write load, and checks that no acknowledged write is lost and no index
-// decreases. KV_CRASH_CYCLES sets the number of kills, and KV_SEED selects other moments and victims.
+// decreases. It runs at feature level 0, and with additional v3 writes at the highest level. KV_CRASH_CYCLES sets the
+// number of kills, and KV_SEED selects other moments and victims.
 
 import process from "node:process";
-import { expect, test } from "vitest";
+import { MAX_FEATURE_LEVEL } from "@kv/server/internal";
+import { describe, expect, test } from "vitest";
 import { startCluster } from "../../../../testing/harness/cluster.ts";
 import { keys, put } from "../../../../testing/harness/keys.ts";
 import { initialCluster, startSingle } from "../../../../testing/harness/member.ts";
@@ -10,74 +12,102 @@ import type { Member } from "../../../../testing/harness/member.ts";
 import { until } from "../../../../testing/harness/until.ts";
 import { WriteLoad } from "../../../../testing/harness/write-load.ts";
 import { remainingMs, reportCoverage } from "../../../../testing/support/time-budget.mjs";
+import { V3Load } from "../v3-load.ts";
 
-const CYCLES = Number(process.env["KV_CRASH_CYCLES"] ?? 30);
 const SEED = Number(process.env["KV_SEED"] ?? 0);
 const CYCLE_TIMEOUT_MS = 30_000;
 const WRITERS = 8;
+const V3_WRITERS = 3;
 
 /** The maximum number of writes between two crashes. */
 const WRITES_MAX = 300;
-const SNAPSHOT_COUNT = ["--snapshot-count", "200"];
 
-test(
-  "a single member killed repeatedly under load loses no acknowledged write",
-  { timeout: CYCLES * CYCLE_TIMEOUT_MS },
-  async () => {
-    const random = randomFrom(SEED);
-    const endMs = Date.now() + remainingMs() / 2; // the next test gets the other half
-    await using server = await startSingle(SNAPSHOT_COUNT);
-    let highest = 0;
-    let cycle = 0;
+const LEVELS = [
+  { level: 0, defaultCycles: 30 },
+  { level: MAX_FEATURE_LEVEL, defaultCycles: 10 },
+];
+/** Each test gets an equal share of the long tier's time. */
+const SHARE_MS = remainingMs() / (2 * LEVELS.length);
 
-    for (; cycle < CYCLES && Date.now() < endMs; cycle++) {
-      const load = new WriteLoad([server.clientUrl], WRITERS);
-      await load.more(1 + Math.floor(random() * WRITES_MAX));
-      await server.crash();
-      await load.stop();
-      await server.start([...initialCluster([server]), ...SNAPSHOT_COUNT]);
+describe.for(LEVELS)("at feature level $level", ({ level, defaultCycles }) => {
+  const cycles = Number(process.env["KV_CRASH_CYCLES"] ?? defaultCycles);
+  const flags = ["--snapshot-count=200", `--feature-level=${level}`];
+  const startV3Load = (urls: readonly string[]) => (level === 0 ? null : V3Load.start(urls, V3_WRITERS));
 
-      expect(await load.differences(server.clientUrl)).toStrictEqual([]);
-      highest = await expectIndexBeyond(server, load, highest);
-      await keys("DELETE", server.clientUrl, "/load?recursive=true");
-    }
-    reportCoverage(cycle, "cycles of one member", CYCLES);
-  },
-);
+  test(
+    "a single member killed repeatedly under load loses no acknowledged write",
+    { timeout: cycles * CYCLE_TIMEOUT_MS },
+    async () => {
+      const random = randomFrom(SEED);
+      const endMs = Date.now() + SHARE_MS;
+      await using server = await startSingle(flags);
+      let highest = 0;
+      let cycle = 0;
 
-test(
-  "three members killed repeatedly, one at a time, lose no acknowledged write",
-  { timeout: CYCLES * CYCLE_TIMEOUT_MS },
-  async () => {
-    const random = randomFrom(SEED);
-    await using cluster = await startCluster(3, { flagsOf: () => SNAPSHOT_COUNT });
-    const urls = cluster.members.map((member) => member.clientUrl);
-    let highest = 0;
-    let cycle = 0;
+      for (; cycle < cycles && Date.now() < endMs; cycle++) {
+        await using v3Load = await startV3Load([server.clientUrl]);
+        const load = new WriteLoad([server.clientUrl], WRITERS);
+        await Promise.all([load.more(1 + Math.floor(random() * WRITES_MAX)), v3Load?.more(1)]);
+        await server.crash();
+        await load.stop();
+        await server.start([...initialCluster([server]), ...flags]);
+        await v3Load?.stop();
 
-    for (; cycle < CYCLES && remainingMs() > 0; cycle++) {
-      const load = new WriteLoad(urls, WRITERS);
-      await load.more(1 + Math.floor(random() * WRITES_MAX));
-      const victim = cluster.members[Math.floor(random() * cluster.members.length)];
-      if (victim === undefined) throw new Error("no such member");
-      await victim.crash();
-      await load.more(20);
-      await victim.start(SNAPSHOT_COUNT);
-      await load.stop();
-
-      for (const member of cluster.members) {
-        expect(await load.differences(member.clientUrl), `seen by ${member.name}`).toStrictEqual([]);
+        expect(await load.differences(server.clientUrl)).toStrictEqual([]);
+        await v3Load?.verify(server.clientUrl);
+        highest = await expectIndexBeyond(server, load, v3Load, highest);
+        await keys("DELETE", server.clientUrl, "/load?recursive=true");
+        await v3Load?.deleteKeys(server.clientUrl);
       }
-      highest = await expectIndexBeyond(victim, load, highest);
-      await keys("DELETE", victim.clientUrl, "/load?recursive=true");
-    }
-    reportCoverage(cycle, "cycles of three members", CYCLES);
-  },
-);
+      reportCoverage(cycle, `cycles of one member at level ${level}`, cycles);
+    },
+  );
+
+  test(
+    "three members killed repeatedly, one at a time, lose no acknowledged write",
+    { timeout: cycles * CYCLE_TIMEOUT_MS },
+    async () => {
+      const random = randomFrom(SEED);
+      const endMs = Date.now() + SHARE_MS;
+      await using cluster = await startCluster(3, { flagsOf: () => flags });
+      const urls = cluster.members.map((member) => member.clientUrl);
+      let highest = 0;
+      let cycle = 0;
+
+      for (; cycle < cycles && Date.now() < endMs; cycle++) {
+        await using v3Load = await startV3Load(urls);
+        const load = new WriteLoad(urls, WRITERS);
+        await Promise.all([load.more(1 + Math.floor(random() * WRITES_MAX)), v3Load?.more(1)]);
+        const victim = cluster.members[Math.floor(random() * cluster.members.length)];
+        if (victim === undefined) throw new Error("no such member");
+        await victim.crash();
+        await Promise.all([load.more(20), v3Load?.more(V3_WRITERS)]);
+        await victim.start(flags);
+        await Promise.all([load.stop(), v3Load?.stop()]);
+
+        for (const member of cluster.members) {
+          expect(await load.differences(member.clientUrl), `seen by ${member.name}`).toStrictEqual([]);
+          await v3Load?.verify(member.clientUrl);
+        }
+        highest = await expectIndexBeyond(victim, load, v3Load, highest);
+        await keys("DELETE", victim.clientUrl, "/load?recursive=true");
+        await v3Load?.deleteKeys(victim.clientUrl);
+      }
+      reportCoverage(cycle, `cycles of three members at level ${level}`, cycles);
+    },
+  );
+});
 
 /** Checks that a new write gets a higher index than all earlier ones, and returns that index. */
-async function expectIndexBeyond(member: Member, load: WriteLoad, highest: number): Promise<number> {
-  const given = [...load.acknowledged.values()].map((node) => node.modifiedIndex);
+async function expectIndexBeyond(
+  member: Member,
+  load: WriteLoad,
+  v3Load: V3Load | null,
+  highest: number,
+): Promise<number> {
+  const given = [...load.acknowledged.values()]
+    .map((node) => node.modifiedIndex)
+    .concat(v3Load?.revisions ?? []);
   const { modifiedIndex } = await until("a write", () => put(member.clientUrl, "/next", "x"));
   expect(modifiedIndex).toBeGreaterThan(Math.max(highest, ...given));
   expect(new Set(given).size).toBe(given.length);
