@@ -1,10 +1,11 @@
 // Records a small data directory written by a release of kvd, with the responses that the release served from it.
 // packages/server/src/start/released-directories.test.ts opens each recording.
 //
-//   record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [0|1|restored]
+//   record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [0|1|restored|2|restored-2]
 //
 // Level 1 adds transactions, leases and quotas, and a backup file of the final state. `restored` starts from that
 // backup, with the kvctl of the same build, and adds leases that users own and keys that are not UTF-8.
+// Level 2 adds v3 keys, leases and tokens to level 1, and `restored-2` starts from its backup.
 
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -16,7 +17,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { freePort } from "../../testing/support/free-port.mjs";
 import { memberFlags } from "../../testing/support/member-flags.mjs";
 
-const SNAPSHOT_COUNT = 40;
+const SNAPSHOT_COUNT = 100;
 const CENTURY_SECONDS = 100 * 365 * 86_400;
 const ROOT_LOGIN = `Basic ${btoa("root:rootpw")}`;
 const READS = [
@@ -29,21 +30,34 @@ const READS = [
   "/v2/members",
 ];
 
-const FOLDERS = { 0: "", 1: "level-1", restored: "restored" };
+const KINDS = {
+  0: { folder: "", level: 0 },
+  1: { folder: "level-1", level: 1 },
+  2: { folder: "level-2", level: 2 },
+  restored: { folder: "restored", level: 1, isRestored: true },
+  "restored-2": { folder: "restored-2", level: 2, isRestored: true },
+};
 
 const [release, kvd, kind = "0"] = process.argv.slice(2);
-if (kvd === undefined || !Object.hasOwn(FOLDERS, kind))
-  throw new Error("usage: record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [0|1|restored]");
-const target = join(import.meta.dirname, "../../packages/server/fixtures", release, FOLDERS[kind]);
+if (kvd === undefined || !Object.hasOwn(KINDS, kind))
+  throw new Error("usage: record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [0|1|restored|2|restored-2]");
+const { folder, level, isRestored = false } = KINDS[kind];
+const isRaised = level > 0 && !isRestored;
+const target = join(import.meta.dirname, "../../packages/server/fixtures", release, folder);
 mkdirSync(target, { recursive: true });
 const dataDir = mkdtempSync(join(tmpdir(), "kv-release-"));
 const clientUrl = `http://127.0.0.1:${await freePort()}`;
 const peerUrl = `http://127.0.0.1:${await freePort()}`;
 const flags = memberFlags({ name: "lone", dataDir, clientUrl, peerUrl });
 flags.push(`--snapshot-count=${SNAPSHOT_COUNT}`);
-if (kind === "1") flags.push("--feature-level=1");
-if (kind === "restored") {
-  const restore = ["restore", join(target, "../level-1/kv.backup"), `--data-dir=${dataDir}`, "--name=lone"];
+if (isRaised) flags.push(`--feature-level=${level}`);
+if (isRestored) {
+  const restore = [
+    "restore",
+    join(target, `../level-${level}/kv.backup`),
+    `--data-dir=${dataDir}`,
+    "--name=lone",
+  ];
   const kvctl = join(kvd, "../../../kvctl/dist/main.js");
   execFileSync(process.execPath, [kvctl, ...restore, `--initial-cluster=lone=${peerUrl}`]);
 }
@@ -52,24 +66,31 @@ const exited = once(child, "exit");
 let output = "";
 child.stderr.on("data", (chunk) => (output += chunk));
 const responses = {};
-const level1Reads = kind === "0" ? [] : ["/kv/leases", "/kv/quotas"];
+const v3 = { tokens: {}, calls: [] };
+const level1Reads = level === 0 ? [] : ["/kv/leases", "/kv/quotas"];
 try {
   await logged("published");
-  if (kind === "1") {
+  if (isRaised) {
     // Raising the level takes a snapshot, which has no data yet.
     await logged("saved snapshot");
     output = "";
   }
-  if (kind !== "restored") await put("/v2/auth/users/root", { user: "root", password: "rootpw" });
-  const write = kind === "restored" ? writeAsUser : writeData;
+  if (!isRestored) await put("/v2/auth/users/root", { user: "root", password: "rootpw" });
   await write("snapshot");
+  // A snapshot that has started already may lack some of those writes.
+  output = "";
   for (let i = 0; !output.includes("start to snapshot"); i++) await put("/v2/keys/counter", `value=${i}`);
+  output = output.slice(output.indexOf("start to snapshot"));
   await logged("saved snapshot");
+  output = "";
   await write("tail");
-  if (kind !== "restored") await put("/v2/auth/enable", "");
+  if (!isRestored && level < 2) await put("/v2/auth/enable", "");
+  if (level === 2) await readV3();
   for (const path of [...READS, ...level1Reads]) responses[path] = await (await send("GET", path)).json();
-  if (kind === "1")
+  if (isRaised)
     writeFileSync(join(target, "kv.backup"), await (await send("GET", "/kv/backup?record=false")).bytes());
+  if (output.includes("start to snapshot"))
+    throw new Error("the tail is not only in the WAL; raise SNAPSHOT_COUNT");
 } finally {
   // SIGKILL leaves the entries after the snapshot in the WAL only.
   child.kill("SIGKILL");
@@ -77,7 +98,13 @@ try {
 }
 execFileSync("tar", ["-czf", join(target, "data.tar.gz"), "-C", dataDir, "member"]);
 writeFileSync(join(target, "responses.json"), `${JSON.stringify(responses, null, 2)}\n`);
+if (level === 2) writeFileSync(join(target, "v3.json"), `${JSON.stringify(v3, null, 2)}\n`);
 rmSync(dataDir, { recursive: true });
+
+async function write(name) {
+  await (isRestored ? writeAsUser(name) : writeData(name));
+  if (level === 2) await writeV3(name);
+}
 
 // Writes one of each kind of key under /NAME, and a user NAME who may read them.
 async function writeData(name) {
@@ -95,7 +122,7 @@ async function writeData(name) {
     permissions: { kv: { read: [`/${name}/*`], write: [] } },
   });
   await put(`/v2/auth/users/${name}`, { user: name, password: `${name}pw`, roles: [name] });
-  if (kind === "0") return;
+  if (level === 0) return;
   await writeTransactions(name);
   await writeQuotas(name);
 }
@@ -134,6 +161,48 @@ async function writeAsUser(name) {
   const lease = await grantLease(`Basic ${btoa(`${name}:${name}pw`)}`);
   await put(`/kv/raw/${name}/binary/%FF?lease=${lease}`, Buffer.from([0xff, 0x00, 0xc3]));
   level1Reads.push(`/kv/leases/${lease}`);
+}
+
+// Writes v3 keys of each kind as root, with a lease that is kept and one that is revoked. The first login creates the
+// key that signs tokens, so that key is in the snapshot.
+async function writeV3(name) {
+  if (!isRestored && name === "snapshot") await put("/v2/auth/enable", "");
+  v3.tokens[name] = (await callV3("auth/authenticate", { name, password: `${name}pw` }, "")).token;
+  v3.tokens.root ??= (await callV3("auth/authenticate", { name: "root", password: "rootpw" }, "")).token;
+  const prefix = `${name}/${isRestored ? "v3-restored" : "v3"}`;
+  const kept = (await callV3("lease/grant", { TTL: 86_400 })).ID;
+  const revoked = (await callV3("lease/grant", { TTL: 86_400 })).ID;
+  await callV3("kv/put", putOf(`/${prefix}/parent`, kept));
+  await callV3("kv/put", putOf(`/${prefix}/rewritten`));
+  await callV3("kv/put", putOf(`/${prefix}/deleted/key`));
+  await callV3("kv/put", putOf(`/${prefix}/revoked/key`, revoked));
+  const keys = ["parent/child", "rewritten", "\xff\x00", "_escaped", "slash/"].map(
+    (key) => `/${prefix}/${key}`,
+  );
+  const puts = [...keys, `${prefix}/relative`].map((key) => ({ request_put: putOf(key) }));
+  const deleted = { key: btoa(`/${prefix}/deleted/`), range_end: btoa(`/${prefix}/deleted0`) };
+  const compare = [{ key: btoa(`/${prefix}/rewritten`), target: "VERSION", version: 1 }];
+  const txn = { compare, success: [{ request_txn: { success: puts } }, { request_delete_range: deleted }] };
+  await callV3("kv/txn", txn);
+  await callV3("kv/txn", { ...txn, failure: [{ request_put: putOf(`${prefix}/failure`) }] });
+  await put(`/v2/keys/${prefix}/rewritten`, "value=v2");
+  await callV3("lease/revoke", { ID: revoked });
+  v3.calls.push({ path: "lease/timetolive", request: { ID: kept, keys: true } });
+}
+
+function putOf(key, lease) {
+  return { key: btoa(key), value: btoa(`\xff\x00${key}`), lease };
+}
+
+// Records all v3 keys and the leases, without the header and the TTL, which change.
+async function readV3() {
+  v3.calls.push({ path: "kv/range", request: { key: btoa("\0"), range_end: btoa("\0") } });
+  for (const call of v3.calls)
+    call.response = { ...(await callV3(call.path, call.request)), header: undefined, TTL: undefined };
+}
+
+async function callV3(path, request, login = v3.tokens.root) {
+  return (await send("POST", `/v3/${path}`, request, { login })).json();
 }
 
 async function grantLease(login) {

@@ -19,7 +19,12 @@ const LEVEL_1 = RELEASES.filter((name) => !BEFORE_LEVEL_1.has(name)).map((name) 
 const WITHOUT_RESTORE = new Set([...BEFORE_LEVEL_1, "4eaf3b2b", "1.0.0"]);
 const RESTORED = RELEASES.filter((name) => !WITHOUT_RESTORE.has(name)).map((name) => `${name}/restored`);
 
-test.for([...RELEASES, ...LEVEL_1, ...RESTORED])(
+const BEFORE_LEVEL_2 = new Set([...WITHOUT_RESTORE, "1.1.0"]);
+const SINCE_LEVEL_2 = RELEASES.filter((name) => !BEFORE_LEVEL_2.has(name));
+const LEVEL_2 = SINCE_LEVEL_2.map((name) => `${name}/level-2`);
+const RESTORED_2 = SINCE_LEVEL_2.map((name) => `${name}/restored-2`);
+
+test.for([...RELEASES, ...LEVEL_1, ...RESTORED, ...LEVEL_2, ...RESTORED_2])(
   "opens a data directory of release %s with all keys, users and roles",
   async (release) => {
     await using directory = await temporaryDirectory();
@@ -40,7 +45,16 @@ test.for([...RELEASES, ...LEVEL_1, ...RESTORED])(
       expect(parse(await bodyOf(await get(path, "root:rootpw"))), path).toStrictEqual(body);
     expect((await get("/v2/keys/snapshot/nested", "snapshot:snapshotpw")).status).toBe(200);
     expect((await get("/v2/keys/tail/nested", "tail:tailpw")).status).toBe(200);
-    if (!RESTORED.includes(release)) return;
+    if ([...LEVEL_2, ...RESTORED_2].includes(release)) {
+      const { tokens, calls } = recordedV3(release);
+      for (const { path, request, response } of calls)
+        expect(await callV3(handler, path, request, tokens.root), path).toStrictEqual(response);
+      for (const name of ["snapshot", "tail"] as const)
+        expect(
+          await callV3(handler, "kv/range", { key: btoa(`/${name}/v3/parent`) }, tokens[name]),
+        ).toMatchObject({ count: "1" });
+    }
+    if (![...RESTORED, ...RESTORED_2].includes(release)) return;
     // The v2 responses replace bytes that are not UTF-8.
     for (const name of ["snapshot", "tail"])
       expect(await bodyOf(await get(`/kv/list/${name}/binary`, "root:rootpw"))).toContain(
@@ -50,25 +64,58 @@ test.for([...RELEASES, ...LEVEL_1, ...RESTORED])(
   },
 );
 
-test.for(LEVEL_1)("restores a backup of release %s with all keys, users and roles", async (release) => {
-  await using directory = await temporaryDirectory();
-  await restoreBackup(createReadStream(join(FIXTURES, release, "kv.backup")), { dataDir: directory.path });
-  await using server = (await startSingle(memberConfig(directory.path))).server;
-  const handler = clientHandler(server, { logger: silentLogger });
-  const headers = { authorization: `Basic ${btoa("root:rootpw")}` };
+test.for([...LEVEL_1, ...LEVEL_2])(
+  "restores a backup of release %s with all keys, users and roles",
+  async (release) => {
+    await using directory = await temporaryDirectory();
+    await restoreBackup(createReadStream(join(FIXTURES, release, "kv.backup")), { dataDir: directory.path });
+    await using server = (await startSingle(memberConfig(directory.path))).server;
+    const handler = clientHandler(server, { logger: silentLogger });
+    const headers = { authorization: `Basic ${btoa("root:rootpw")}` };
 
-  // A restore replaces the members, and turns each lease into an expiration of its keys.
-  const recorded = parse(readFileSync(join(FIXTURES, release, "responses.json"), "utf8")) as Record<
-    string,
-    object
-  >;
-  for (const [path, body] of Object.entries(recorded).filter(([one]) =>
-    /^\/(v2\/keys|v2\/auth|kv\/quotas)/.test(one),
-  ))
-    expect(parse(await bodyOf(await handler(fakeRequest("GET", path, { headers })))), path).toMatchObject(
-      body,
-    );
-});
+    // A restore replaces the members, and turns each lease into an expiration of its keys.
+    const recorded = parse(readFileSync(join(FIXTURES, release, "responses.json"), "utf8")) as Record<
+      string,
+      object
+    >;
+    for (const [path, body] of Object.entries(recorded).filter(([one]) =>
+      /^\/(v2\/keys|v2\/auth|kv\/quotas)/.test(one),
+    ))
+      expect(parse(await bodyOf(await handler(fakeRequest("GET", path, { headers })))), path).toMatchObject(
+        body,
+      );
+    if (!LEVEL_2.includes(release)) return;
+
+    // The restored cluster has a new ID, so it needs a new token.
+    const { token } = await callV3(handler, "auth/authenticate", { name: "root", password: "rootpw" }, "");
+    const { path, request, response } = recordedV3(release).calls.at(-1)!;
+    for (const kv of response.kvs) delete kv.lease;
+    expect(await callV3(handler, path, request, token as string)).toStrictEqual(response);
+  },
+);
+
+/** Returns the tokens that a release issued, and its v3 responses. The last call reads all keys. */
+function recordedV3(release: string) {
+  return JSON.parse(readFileSync(join(FIXTURES, release, "v3.json"), "utf8")) as {
+    tokens: Record<"root" | "snapshot" | "tail", string>;
+    calls: { path: string; request: object; response: { kvs: { lease?: string }[] } }[];
+  };
+}
+
+/** Returns a v3 response without its header and a lease's remaining TTL. */
+async function callV3(
+  handler: ReturnType<typeof clientHandler>,
+  path: string,
+  request: object,
+  token: string,
+) {
+  const headers = { authorization: token, "content-type": "application/json" };
+  const response = await handler(
+    fakeRequest("POST", `/v3/${path}`, { headers, body: JSON.stringify(request) }),
+  );
+  const { header: _, TTL: __, ...fields } = JSON.parse(await bodyOf(response)) as Record<string, unknown>;
+  return fields;
+}
 
 /**
  * Parses JSON without `ttl` and `remaining`, which count down, and the `used` of a quota in bytes, which each
