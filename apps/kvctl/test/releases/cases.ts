@@ -270,6 +270,34 @@ const KEYS: Script[] = [
     { name: "rollback/future index", script: "kvctl rollback $P --to {{B+100}}", keys: SMALL },
     { name: "export/at an index", script: "kvctl export $P --at {{B-1}}", keys: SMALL },
   ]),
+  ...since("1.2.0", [
+    { name: "history/limit", script: "kvctl history $P --limit 1 | grep '^[+-]'", keys: SMALL },
+    { name: "undo/dry run", script: "kvctl undo $P --dry-run\nkvctl export $P", keys: SMALL },
+    {
+      name: "undo/deleted directory",
+      script: "kvctl rm --recursive $P/d\nkvctl undo $P --yes\nkvctl export $P",
+      keys: SMALL,
+    },
+    { name: "undo/-o json", script: "kvctl -o json undo $P --yes", keys: SMALL },
+    { name: "undo/unconfirmed", script: `kvctl undo $P >out ${STATUS}\nkvctl export $P`, keys: SMALL },
+    {
+      name: "undo/earlier change",
+      script: "kvctl undo $P --change {{B-1}} --queues --yes\nkvctl export $P",
+      keys: SMALL,
+    },
+    {
+      name: "undo/redo",
+      script: `kvctl undo $P --change {{B}} --yes >out
+        kvctl undo $P --change {{B}} --redo {{B}} --yes
+        kvctl export $P`,
+      keys: SMALL,
+    },
+    {
+      name: "rollback/to an empty directory",
+      script: "kvctl rollback $P --to {{B-3}} --queues --yes",
+      keys: SMALL,
+    },
+  ]),
 ];
 
 /** A job that reports its start on the FIFO `started`, and cleans up on SIGTERM once its current step has exited. */
@@ -373,6 +401,19 @@ for (const line of (await dns.resolveSrv("web.kv.internal")).map((r) => r.name +
       },
     },
   ]),
+  ...since("1.2.0", [
+    {
+      name: "exec/hidden key",
+      script: "kvctl exec $P --hidden _token -- printenv _token",
+      keys: values({ a: "1", _token: "007" }),
+    },
+    { name: "exec/wait", script: "kvctl exec $P --wait 30s -- printenv a", keys: SMALL },
+    {
+      name: "pull/owner",
+      script: 'kvctl pull $P --to out --owner "$(id -u):$(id -g)"\ntest -O out/a\ncat out/a',
+      keys: SMALL,
+    },
+  ]),
 ];
 
 const OPERATIONS: Script[] = [
@@ -472,6 +513,19 @@ const OPERATIONS: Script[] = [
       varying: { INT: /(?<=[bB]ytes":)\d+/g },
     },
     { name: "top/columns", script: "kvctl top --once | head -n 1 | tr -s ' '" },
+  ]),
+  ...since("1.2.0", [
+    {
+      name: "cluster/upgrade to level 2",
+      script: "kvctl cluster upgrade --level 2 --yes\nkvctl cluster upgrade --level 2 --yes",
+      cluster: LEVEL_1,
+    },
+    {
+      name: "cluster/init at each level",
+      script: `kvctl cluster init --dir one --level 1 a=10.0.0.1 >out
+        kvctl cluster init --dir two a=10.0.0.1 >out
+        grep -rh 'feature-level:' one two`,
+    },
   ]),
 ];
 
