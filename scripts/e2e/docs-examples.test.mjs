@@ -21,7 +21,8 @@ const SERVER = `s$ kvd --listen-client-urls http://localhost:2379 --advertise-cl
 const NEEDS_LEVEL_1 =
   /^docs\/\w+\/(configuration-files|transactions|leases|locks|retries|integrations|share-a-cluster)\.md$/;
 
-const NEEDS_LEVEL_2 = "docs/develop/etcd3-programs.md";
+/** Pages whose server needs level 2. The README gets it from a first `npm start`. */
+const NEEDS_LEVEL_2 = new Set(["README.md", "docs/develop/etcd3-programs.md"]);
 
 /** Pages that continue from the state that another page's examples leave. */
 const PREREQUISITES = new Map([
@@ -99,7 +100,7 @@ async function tryExamples({ path: page, blocks }) {
   await using terminal = new Terminal(page === TUTORIAL ? { node: node20 } : {});
   if (NEEDS_CLUSTER.test(page)) await terminal.run(CLUSTER);
   if (!blocks.some(({ content }) => /^\w*\$ kvd( |$)/m.test(content))) {
-    const level = page === NEEDS_LEVEL_2 ? 2 : Number(NEEDS_LEVEL_1.test(page));
+    const level = NEEDS_LEVEL_2.has(page) ? 2 : Number(NEEDS_LEVEL_1.test(page));
     await terminal.run(level > 0 ? `${SERVER} --feature-level=${level}` : SERVER);
   }
   const firstProgram = blocks.find(({ language }) => language !== "console");
