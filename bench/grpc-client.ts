@@ -4,12 +4,16 @@
 // limited the result. h2load sends one fixed body, so it would reach only one key.
 
 import { connect, type Socket } from "node:net";
+import process from "node:process";
 import { connect as connectTls } from "node:tls";
 import { Writer } from "../packages/server/src/entries/v3/wire.ts";
 import { encodeFrame, encodeHeaders, FLAG, frameDecoder, PREFACE, TYPE, type Frame } from "./http2-frames.ts";
 
 /** Raises the receive window by about 2 GB, which is more than a connection receives in a sample. */
 const WINDOW_INCREMENT = Buffer.from([0x7f, 0, 0, 0]);
+
+/** Sets the receive window of each stream to 16 MiB. */
+const SETTINGS = Buffer.from([0, 4, 1, 0, 0, 0]);
 
 interface Pending {
   readonly resolve: (sizeBytes: number) => void;
@@ -35,6 +39,23 @@ export function rangeCall(key: string, isSerializable: boolean): Call {
   return { path: "/etcdserverpb.KV/Range", frame };
 }
 
+/** Encodes a linearizable RangeRequest for the first `limit` keys from `key` up to `end`. */
+export function pageCall(key: string, end: string, limit: number): Call {
+  return { path: "/etcdserverpb.KV/Range", frame: new Writer().text(1, key).text(2, end).number(3, limit).frame() };
+}
+
+/** Encodes a TxnRequest that puts one value into each key. */
+export function putsCall(keys: readonly string[], value: Uint8Array): Call {
+  const txn = new Writer();
+  for (const key of keys) txn.message(2, () => txn.message(2, () => txn.text(1, key).bytes(2, value)));
+  return { path: "/etcdserverpb.KV/Txn", frame: txn.frame() };
+}
+
+/** Encodes a CompactionRequest that waits until the old revisions are deleted. */
+export function compactCall(revision: number): Call {
+  return { path: "/etcdserverpb.KV/Compact", frame: new Writer().number(1, revision).flag(2, true).frame() };
+}
+
 /**
  * One HTTP/2 connection. Like wrk, it does not verify the server's certificate. It ignores the server's
  * flow-control window, so it suits only small requests.
@@ -58,7 +79,7 @@ export class GrpcClient implements AsyncDisposable {
     this.#socket.on("error", (error) => this.#rejectAll(error));
     this.#socket.on("close", () => this.#rejectAll(new Error("the gRPC connection closed")));
     this.#socket.write(PREFACE);
-    this.#socket.write(encodeFrame(TYPE.settings, FLAG.none, 0));
+    this.#socket.write(encodeFrame(TYPE.settings, FLAG.none, 0, SETTINGS));
     this.#socket.write(encodeFrame(TYPE.windowUpdate, FLAG.none, 0, WINDOW_INCREMENT));
   }
 
@@ -68,6 +89,11 @@ export class GrpcClient implements AsyncDisposable {
     const streamId = this.#nextStreamId;
     this.#nextStreamId += 2;
     const headers = encodeFrame(TYPE.headers, FLAG.endHeaders, streamId, this.#headersOf(path));
+    // Concurrent calls share a write, as they do in gRPC's own clients.
+    if (this.#pending.size > 0 && this.#socket.writableCorked === 0) {
+      this.#socket.cork();
+      process.nextTick(() => this.#socket.uncork());
+    }
     this.#socket.write(Buffer.concat([headers, encodeFrame(TYPE.data, FLAG.endStream, streamId, frame)]));
     return new Promise((resolve, reject) => this.#pending.set(streamId, { resolve, reject, sizeBytes: 0 }));
   }

@@ -99,12 +99,14 @@ async function isV3Leader(url: string): Promise<boolean> {
   return /^etcd_server_is_leader 1$/m.test(await (await request("GET", `${url}/metrics`)).text());
 }
 
-async function startFloor(stack: AsyncDisposableStack, { cpus, hasTls }: ServerOptions): Promise<Cluster> {
+async function startFloor(stack: AsyncDisposableStack, options: ServerOptions): Promise<Cluster> {
+  const { cpus, hasTls, isGrpc } = options;
   const host = nextHost();
   const [port] = await freePorts(host, 1);
   const tls = hasTls ? await newTlsListener(stack) : null;
   const tlsWords = tls === null ? [] : [tls.url.port, tls.url.hostname, tls.cert, tls.key];
-  const command = pinned(cpus, [process.execPath, join(import.meta.dirname, "floor.ts")]);
+  const script = join(import.meta.dirname, isGrpc ? "floor-http2.ts" : "floor.ts");
+  const command = pinned(cpus, [process.execPath, script]);
   const floor = stack.use(new ServerProcess([`${port}`, host, ...tlsWords], { command }));
   await floor.logged(/floor is ready/);
   const url = `http://${host}:${port}`;
