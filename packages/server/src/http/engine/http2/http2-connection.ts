@@ -17,6 +17,7 @@ import { HEAD_TIME_MAX_MS, LINGER_MS } from "../limits.ts";
 import { parseTarget } from "../target.ts";
 import { GRPC_TYPE, GrpcCode, grpcFailure } from "./grpc-status.ts";
 import * as limits from "./limits.ts";
+import { SessionOutput } from "./session-output.ts";
 import { respondOnly, StreamExchange, type StreamOwner } from "./stream-exchange.ts";
 
 const SESSION_OPTIONS = {
@@ -51,6 +52,7 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
   readonly socket: Socket;
   readonly context: ConnectionContext;
   isNew = true;
+  readonly #output: SessionOutput;
   readonly #pipe: Duplex;
   readonly #session: ServerHttp2Session;
   readonly #exchanges = new Set<StreamExchange>();
@@ -67,18 +69,14 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
   constructor(socket: Socket, context: ConnectionContext) {
     this.socket = socket;
     this.context = context;
+    this.#output = new SessionOutput(socket);
     this.#pipe = new Duplex({
       readableHighWaterMark: limits.INPUT_SLICE_BYTES,
       read: () => {
         this.#isPipeFull = false;
         this.#enqueue();
       },
-      writev: (chunks, done) => {
-        socket.cork();
-        for (const { chunk } of chunks.slice(0, -1)) socket.write(chunk);
-        socket.write(chunks.at(-1)?.chunk, () => done()); // after an error, the socket closes the session
-        socket.uncork();
-      },
+      writev: (chunks, done) => this.#output.write(chunks, done),
     });
     this.#session = performServerHandshake(this.#pipe, SESSION_OPTIONS);
     this.#session.setLocalWindowSize(limits.CONNECTION_WINDOW_BYTES);
@@ -130,7 +128,12 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
     this.#ping(limits.FLUSH_MAX_MS);
   }
 
+  onTrailers(): void {
+    this.#output.expectTrailers();
+  }
+
   onFinished(exchange: StreamExchange): void {
+    this.#output.cancelWait();
     this.#exchanges.delete(exchange);
   }
 
@@ -204,6 +207,7 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
   #end(): void {
     if (this.socket.destroyed || this.socket.writableEnded) return;
     this.#input = NO_BYTES;
+    this.#output.cancelWait();
     this.socket.resume().end();
     this.#isOverdue = true;
     this.context.deadlines.set(this, this.socket.writableLength === 0 ? LINGER_MS : limits.FLUSH_MAX_MS);

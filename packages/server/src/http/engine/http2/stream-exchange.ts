@@ -2,7 +2,7 @@
 
 import { constants, type IncomingHttpHeaders, type ServerHttp2Stream } from "node:http2";
 import type { Socket } from "node:net";
-import { HttpBodyError, ListenerClosingError, type HttpResponse } from "@kv/rafthttp/http";
+import { HttpBodyError, ListenerClosingError, type HttpHeaders, type HttpResponse } from "@kv/rafthttp/http";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
 import { INTERNAL_ERROR } from "../error-pages.ts";
 import type { Expiring } from "../kv/deadlines.ts";
@@ -17,6 +17,9 @@ import { StreamRequest } from "./stream-request.ts";
 
 const STOPPING = statusFields(GrpcCode.Unavailable, "etcdserver: server stopped");
 
+/** etcd sends no date either. */
+const RESPONSE_OPTIONS = { waitForTrailers: true, sendDate: false };
+
 /** The connection of a stream. */
 export interface StreamOwner {
   readonly socket: Socket;
@@ -25,6 +28,8 @@ export interface StreamOwner {
   admit(task: () => void): void;
   /** Called if a stream is dropped because the client does not read it. */
   onDropped(): void;
+  /** Called when trailers have been submitted. Node writes them in a later event-loop iteration. */
+  onTrailers(): void;
   /** Called once, when the stream has closed and the handler has returned. */
   onFinished(exchange: StreamExchange): void;
 }
@@ -66,8 +71,8 @@ export class StreamExchange implements Expiring {
       this.#reset(constants.NGHTTP2_ENHANCE_YOUR_CALM),
     );
     // Node treats a reset without an error code like the end of the request.
-    stream.once("aborted", () => process.nextTick(() => stream.destroy()));
-    stream.once("close", () => {
+    stream.on("aborted", () => process.nextTick(() => stream.destroy()));
+    stream.on("close", () => {
       this.#stop();
       this.#release();
     });
@@ -159,8 +164,8 @@ export class StreamExchange implements Expiring {
     }
     if (isStream(body)) this.#source = body[Symbol.asyncIterator]();
     this.#trailers = trailers;
-    stream.respond(Object.fromEntries(headers), { waitForTrailers: true });
-    stream.once("wantTrailers", () => this.#sendTrailers());
+    stream.respond(fieldsOf(headers), RESPONSE_OPTIONS);
+    stream.on("wantTrailers", () => this.#sendTrailers());
     if (isStream(body)) {
       if (isClosing) this.close();
       while (this.#source !== null) {
@@ -200,11 +205,12 @@ export class StreamExchange implements Expiring {
   #sendTrailers(): void {
     if (this.destroyed) return;
     try {
-      this.#stream.sendTrailers(Object.fromEntries(this.#trailers?.() ?? []));
+      this.#stream.sendTrailers(fieldsOf(this.#trailers?.() ?? []));
     } catch (error) {
       this.#fail(error);
       return;
     }
+    this.#owner.onTrailers();
     this.#complete();
     closeAfterResponse(this.#stream);
   }
@@ -258,12 +264,19 @@ export class StreamExchange implements Expiring {
 
 /** Sends a response that has only headers, and closes the stream. */
 export function respondOnly(stream: ServerHttp2Stream, { status, headers }: HttpResponse): void {
-  stream.respond({ ...Object.fromEntries(headers), ":status": status }, { endStream: true });
+  stream.respond({ ...fieldsOf(headers), ":status": status }, { endStream: true });
   closeAfterResponse(stream);
 }
 
 /** Frees a stream whose client may never end its request. Node submits trailers in an earlier immediate. */
 function closeAfterResponse(stream: ServerHttp2Stream): void {
+  if (stream.readableEnded) return;
   stream.resume();
-  if (!stream.readableEnded) setImmediate(() => stream.close());
+  setImmediate(() => stream.close());
+}
+
+function fieldsOf(headers: HttpHeaders): Record<string, string> {
+  const fields: Record<string, string> = {};
+  for (const [name, value] of headers) fields[name] = value;
+  return fields;
 }

@@ -30,6 +30,8 @@ export class StreamInput implements Expiring {
   readonly #reject: () => void;
   #wake: (() => void) | null = null;
   #isEnded = false;
+  /** The unread input of a request that had ended before its stream was announced, as most unary calls have. */
+  #whole: Buffer | null = null;
   #isClosed = false;
   #stepBytes = 0;
   /** The position in the current message: the bytes of its prefix so far, and the payload that is still missing. */
@@ -50,8 +52,13 @@ export class StreamInput implements Expiring {
     this.#reject = reject;
     // Joins the frames that arrived together with the headers.
     const early = this.#takeBuffered();
-    if (early !== null) stream.unshift(early);
     if (early !== null) this.#count(early);
+    this.#isEnded = stream.state.remoteClose === 1;
+    if (this.#isEnded) {
+      this.#whole = early;
+      return;
+    }
+    if (early !== null) stream.unshift(early);
     // No event reports a chunk that is only buffered.
     const push = stream.push.bind(stream);
     stream.push = (chunk: Buffer | null): boolean => {
@@ -65,6 +72,13 @@ export class StreamInput implements Expiring {
   /** The length that the message of a unary call declares, once its prefix has been read. */
   get declaredBytes(): number {
     return this.#missingBytes;
+  }
+
+  /** Returns the whole input if it has arrived with the headers and is shorter than `limitBytes`, or else null. */
+  takeWhole(limitBytes: number): Buffer | null {
+    if (this.#whole === null || this.#whole.length >= limitBytes) return null;
+    this.#hold(this.#heldBytes - this.#whole.length);
+    return this.#takeBuffered();
   }
 
   /**
@@ -102,6 +116,7 @@ export class StreamInput implements Expiring {
   /** Fails a pending read and releases the input. It is idempotent. */
   close(): void {
     this.#isClosed = true;
+    this.#whole = null;
     this.#hold(0);
     this.#deadlines.clear(this);
     this.#wake?.();
@@ -127,6 +142,11 @@ export class StreamInput implements Expiring {
 
   /** `read(size)` would raise the high-water mark to that size, and the buffer could then double with each call. */
   #takeBuffered(): Buffer | null {
+    if (this.#whole !== null) {
+      const whole = this.#whole;
+      this.#whole = null;
+      return whole;
+    }
     const chunks: Buffer[] = [];
     do {
       const chunk: unknown = this.#stream.read();

@@ -6,6 +6,7 @@ import { TLSSocket } from "node:tls";
 import type { HttpHeaders, HttpRequest } from "@kv/rafthttp/http";
 import type { ReaderOutput } from "../../reader-budget.ts";
 import { Upload } from "../../upload.ts";
+import { BUDGETED_BODY_BYTES } from "../limits.ts";
 import { remoteOf } from "../remote.ts";
 import type { Target } from "../target.ts";
 import type { StreamInput } from "./stream-input.ts";
@@ -52,6 +53,8 @@ export class StreamRequest implements HttpRequest {
 
   /** Reads the body within the upload budget. gRPC declares no length, so a handler cannot tell that it is large. */
   body(limit: number): Promise<Uint8Array> {
+    const whole = this.output.input.takeWhole(Math.min(limit, BUDGETED_BODY_BYTES));
+    if (whole !== null) return Promise.resolve(whole);
     const upload = new Upload(this, limit);
     const body = upload.bytesOf(this.output.input.chunks(true));
     const release = (): void => upload.release();
