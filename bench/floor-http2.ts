@@ -9,7 +9,13 @@ import process from "node:process";
 import { Writer } from "../packages/server/src/entries/v3/wire.ts";
 
 const RESPONSE = new Writer()
-  .message(1, (header) => header.number(1, 2n ** 63n).number(2, 2n ** 63n).number(3, 1_003).number(4, 2))
+  .message(1, (header) =>
+    header
+      .number(1, 2n ** 63n)
+      .number(2, 2n ** 63n)
+      .number(3, 1_003)
+      .number(4, 2),
+  )
   .message(2, (kv) => kv.text(1, "/bench/0").number(2, 4).number(3, 4).number(4, 1).text(5, "v".repeat(64)))
   .number(4, 1)
   .frame();

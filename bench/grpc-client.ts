@@ -41,7 +41,10 @@ export function rangeCall(key: string, isSerializable: boolean): Call {
 
 /** Encodes a linearizable RangeRequest for the first `limit` keys from `key` up to `end`. */
 export function pageCall(key: string, end: string, limit: number): Call {
-  return { path: "/etcdserverpb.KV/Range", frame: new Writer().text(1, key).text(2, end).number(3, limit).frame() };
+  return {
+    path: "/etcdserverpb.KV/Range",
+    frame: new Writer().text(1, key).text(2, end).number(3, limit).frame(),
+  };
 }
 
 /** Encodes a TxnRequest that puts one value into each key. */

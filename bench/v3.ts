@@ -47,7 +47,9 @@ for (const scenario of scenarios.filter(({ name }) => chosen.has(name))) {
     const medianOf = (program: Program): number => median(samples.get(program)?.map((one) => one[at]!) ?? []);
     const cells = [...columns.keys()].map((program) => {
       if (!samples.has(program)) return "";
-      return program === "kvd" ? formatValue(medianOf("kvd")) : comparedCell(medianOf("kvd"), medianOf(program));
+      return program === "kvd"
+        ? formatValue(medianOf("kvd"))
+        : comparedCell(medianOf("kvd"), medianOf(program));
     });
     console.log(`| ${[scenario.title, unit, ...cells].join(" | ")} |`);
   }
@@ -61,7 +63,13 @@ async function measure(scenario: Scenario): Promise<Map<Program, (readonly numbe
     if (program === "floor" && scenario.hasFloor !== true) continue;
     const own: Partial<ServerOptions> = program === "etcd3" ? { flags: ETCD_FLAGS } : { featureLevel: 2 };
     const server = stack.use(
-      await startServer(program, { members: scenario.members ?? 1, cpus: null, commands, isGrpc: true, ...own }),
+      await startServer(program, {
+        members: scenario.members ?? 1,
+        cpus: null,
+        commands,
+        isGrpc: true,
+        ...own,
+      }),
     );
     const sample = await scenario.prepare(stack, server);
     // The only sample follows immediately, before an idle server can return memory.

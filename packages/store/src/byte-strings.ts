@@ -6,6 +6,9 @@ const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 const STRAY_BYTE_BASE = 0xdc00;
 
+/** The bits above the lowest seven, which all stray bytes share. */
+const STRAY_BLOCK = (STRAY_BYTE_BASE + 0x80) >> 7;
+
 /**
  * Decodes bytes losslessly: `textToBytes` restores them exactly.
  *
@@ -133,13 +136,19 @@ function codePointIn(bytes: Uint8Array, i: number, length: number): number {
 
 function encodeWithStrayBytes(text: string): Uint8Array {
   const out = new Uint8Array(text.length * 3);
-  let end = 0;
-  for (let i = 0; i < text.length; i++) {
+  return out.slice(0, writeByteString(out, 0, text));
+}
+
+/** Writes `textToBytes(text)`, which has at most three bytes per code unit, and returns the end offset. Hot path. */
+export function writeByteString(out: Uint8Array, start: number, text: string): number {
+  const { length } = text;
+  let end = start;
+  for (let i = 0; i < length; i++) {
     const unit = text.charCodeAt(i);
-    if (unit < 0x80) {
-      out[end++] = unit;
-    } else if (isStrayByte(unit)) {
-      out[end++] = unit - STRAY_BYTE_BASE;
+    const block = unit >> 7;
+    // One branch covers ASCII and stray bytes, because binary data alternates between them unpredictably.
+    if (block * (block - STRAY_BLOCK) === 0) {
+      out[end++] = unit & 0xff;
     } else if (unit < 0x800) {
       out[end++] = 0xc0 | (unit >> 6);
       out[end++] = 0x80 | (unit & 0x3f);
@@ -156,7 +165,7 @@ function encodeWithStrayBytes(text: string): Uint8Array {
       out[end++] = 0x80 | (code & 0x3f);
     }
   }
-  return out.slice(0, end);
+  return end;
 }
 
 /** Returns the code point of a surrogate pair, or U+FFFD for a lone surrogate. */

@@ -62,12 +62,10 @@ function flatChangesOf(txn: FlatTxn, { flat }: Store): Change[] {
       escapeBytes: Math.max(known?.escapeBytes ?? 0, escapeBytes(value ?? "")),
     });
   };
-  const puts = operationsOf(txn).flatMap(({ requestPut }) =>
-    requestPut?.ignoreValue === false ? requestPut : [],
-  );
-  for (const { key, value } of puts) {
-    const { path, movedPath } = flat.locate(key);
-    add(path, value);
+  for (const { requestPut: put } of operationsOf(txn)) {
+    if (put === undefined || put.ignoreValue) continue;
+    const { path, movedPath } = flat.locate(put.key);
+    add(path, put.value);
     // A move adds about as much as a directory with the new name of the file.
     if (movedPath !== null) add(`${movedPath}/~value`, null);
   }

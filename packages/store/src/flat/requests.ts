@@ -130,12 +130,14 @@ export type FlatFailure =
 /** Calls `visit` for a transaction and for each one that is nested in either branch. */
 export function forEachTxn(txn: FlatTxn, visit: (txn: FlatTxn) => void): void {
   visit(txn);
-  for (const branch of [txn.success, txn.failure])
-    for (const { requestTxn } of branch) if (requestTxn !== undefined) forEachTxn(requestTxn, visit);
+  for (const { requestTxn } of txn.success) if (requestTxn !== undefined) forEachTxn(requestTxn, visit);
+  for (const { requestTxn } of txn.failure) if (requestTxn !== undefined) forEachTxn(requestTxn, visit);
 }
 
 /** Returns the operations of both branches, including those of nested transactions. */
-export function operationsOf(txn: FlatTxn): RequestOp[] {
+export function operationsOf(txn: FlatTxn): readonly RequestOp[] {
+  if (txn.failure.length === 0 && txn.success.every(({ requestTxn }) => requestTxn === undefined))
+    return txn.success;
   const operations: RequestOp[] = [];
   forEachTxn(txn, ({ success, failure }) => operations.push(...success, ...failure));
   return operations;

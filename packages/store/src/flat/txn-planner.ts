@@ -33,8 +33,11 @@ export function chooseBranch(rules: Rules, txn: FlatTxn): Branch {
 }
 
 /** Returns the operations of a branch in the order of their execution. */
-export function operationsIn({ steps }: Branch): RequestOp[] {
-  return steps.flatMap((step) => ("steps" in step ? operationsIn(step) : step));
+export function operationsIn({ steps }: Branch, operations: RequestOp[] = []): RequestOp[] {
+  for (const step of steps)
+    if ("steps" in step) operationsIn(step, operations);
+    else operations.push(step);
+  return operations;
 }
 
 /**

@@ -6,6 +6,7 @@
  * @module
  */
 
+export { writeByteString } from "../byte-strings.ts";
 export type { FlatKeys } from "../flat/flat-keys.ts";
 export {
   boundsTouchedBy,

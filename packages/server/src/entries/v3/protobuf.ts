@@ -1,13 +1,23 @@
 // Encodes and decodes the messages that schema.ts describes. Hot path.
 
 import { isUtf8 } from "node:buffer";
-import { textToBytes } from "@kv/store";
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import { decodeInvalidUtf8 } from "../../runtime/invalid-utf8.ts";
-import { isLarge, isObject, itemsOf, leaseIdOf, leaseNumberOf, type Field, type Schema } from "./schema.ts";
+import {
+  isLarge,
+  isObject,
+  itemsOf,
+  leaseIdOf,
+  leaseNumberOf,
+  propertiesOf,
+  type Field,
+  type Schema,
+} from "./schema.ts";
 import { FRAME_HEADER_BYTES, Reader, WireError, Writer } from "./wire.ts";
 
 const CHUNK_BYTES = 65_536;
+/** Leaves space for the item that completes a chunk. */
+const CHUNK_CAPACITY_BYTES = 1.25 * CHUNK_BYTES;
 const FRAME_MAX_BYTES = 2 ** 31 - 1;
 
 /** What decoding may spend on a message. A message that exceeds a limit is malformed. */
@@ -50,7 +60,7 @@ function* fieldChunks(
   let sizeBytes = 0;
   const take = (): Buffer => {
     const chunk = writer.frame().subarray(FRAME_HEADER_BYTES);
-    writer = new Writer();
+    writer = new Writer(chunk.length < CHUNK_BYTES ? undefined : CHUNK_CAPACITY_BYTES);
     sizeBytes += chunk.length;
     return chunk;
   };
@@ -71,7 +81,7 @@ function* fieldChunks(
 
 function writeFields(writer: Writer, { fields }: Schema, value: object): void {
   for (const field of fields) {
-    const item: unknown = Reflect.get(value, field.name);
+    const item = propertiesOf(value)[field.name];
     if (Array.isArray(item)) for (const element of item) writeField(writer, field, element);
     else if (item) writeField(writer, field, item); // every default is falsy
   }
@@ -81,12 +91,15 @@ function writeField(writer: Writer, field: Field, value: unknown): void {
   const { number } = field;
   if (typeof value === "string") {
     if (field.type === "lease") writer.oneofNumber(number, leaseNumberOf(value));
-    else if (value.isWellFormed()) writer.text(number, value);
-    else writer.bytes(number, textToBytes(value));
+    else writer.byteString(number, value);
   } else if (typeof value === "number") writer.oneofNumber(number, value < 0 ? BigInt(value) : value);
   else if (typeof value === "bigint") writer.oneofNumber(number, value);
   else if (field.type !== "message") writer.flag(number, value === true);
-  else if (isObject(value)) writer.message(number, () => writeFields(writer, field.schema(), value));
+  else if (isObject(value)) {
+    const start = writer.startMessage(number);
+    writeFields(writer, field.schema(), value);
+    writer.endMessage(start);
+  }
 }
 
 /**
@@ -112,7 +125,7 @@ function readMessage<T extends object>(
       reader.skip();
       continue;
     }
-    const list: unknown = field.isRepeated ? Reflect.get(value, field.name) : null;
+    const list = field.isRepeated ? propertiesOf(value)[field.name] : null;
     // A list of numbers may be packed into one field.
     const packed = Array.isArray(list) && isVarint(field) && !reader.isVarint ? reader.message() : null;
     if (packed === null) reader.expect(isVarint(field));
@@ -124,7 +137,7 @@ function readMessage<T extends object>(
           ? readMessage(field.schema(), reader.message(), depth - 1, left)
           : readScalar(field, packed ?? reader);
       if (Array.isArray(list)) list.push(item);
-      else Reflect.set(value, field.name, item);
+      else propertiesOf(value)[field.name] = item;
     }
   }
   return value;

@@ -88,7 +88,7 @@ function fieldOf(name: string, [number, type, options]: Declaration): Field {
 
 /** Returns the items of a list, or the value of any other field unless it is the default. */
 export function itemsOf(value: object, { name }: Field): readonly unknown[] {
-  const item: unknown = Reflect.get(value, name);
+  const item = propertiesOf(value)[name];
   if (Array.isArray(item)) return item;
   return item ? [item] : []; // every default is falsy
 }
@@ -101,13 +101,24 @@ export function isLarge(schema: Schema, value: object): boolean {
 function weightLeft({ fields }: Schema, value: object, weight: number): number {
   let left = weight;
   for (const field of fields) {
-    for (const item of itemsOf(value, field)) {
-      left -= FIELD_WEIGHT + (typeof item === "string" ? item.length : 0);
-      if (field.type === "message" && isObject(item)) left = weightLeft(field.schema(), item, left);
-      if (left < 0) return left;
-    }
+    const item = propertiesOf(value)[field.name];
+    if (Array.isArray(item))
+      for (let at = 0; at < item.length && left >= 0; at++) left = itemWeightLeft(field, item[at], left);
+    else if (item) left = itemWeightLeft(field, item, left);
+    if (left < 0) break;
   }
   return left;
+}
+
+function itemWeightLeft(field: Field, item: unknown, weight: number): number {
+  const left = weight - FIELD_WEIGHT - (typeof item === "string" ? item.length : 0);
+  return field.type === "message" && isObject(item) ? weightLeft(field.schema(), item, left) : left;
+}
+
+/** Allows access to a message by the names of its fields. `Reflect.get` and `Reflect.set` have no inline caches. */
+export function propertiesOf(value: object): Record<string, unknown> {
+  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- any property of an object is `unknown`
+  return value as Record<string, unknown>;
 }
 
 /** Converts an int64 to a lease ID. */

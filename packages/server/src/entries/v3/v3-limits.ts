@@ -89,7 +89,7 @@ function checkOperations(
   total.left -= compare.length + success.length + failure.length;
   if (count > limit || total.left < 0) throw etcdV3Error("too-many-operations");
   if (compare.some(({ key }) => key === "")) throw etcdV3Error("empty-key");
-  for (const operation of [...success, ...failure]) {
+  for (const operation of failure.length === 0 ? success : [...success, ...failure]) {
     checkOperation(operation);
     if (operation.requestTxn !== undefined) checkOperations(operation.requestTxn, limit - count, total);
   }
@@ -101,8 +101,8 @@ function checkOperation({
   requestDeleteRange,
   requestTxn,
 }: RequestOp): void {
-  const set = [range, put, requestDeleteRange, requestTxn].filter((request) => request !== undefined);
-  if (set.length !== 1) throw etcdV3Error("key-not-found");
+  if (Number(!!range) + Number(!!put) + Number(!!requestDeleteRange) + Number(!!requestTxn) !== 1)
+    throw etcdV3Error("key-not-found");
   if ((range ?? put ?? requestDeleteRange)?.key === "") throw etcdV3Error("empty-key");
   if (put?.ignoreValue === true && put.value !== "") throw etcdV3Error("value-provided");
   if (put?.ignoreLease === true && put.lease !== null) throw etcdV3Error("lease-provided");

@@ -1,3 +1,5 @@
+import { bytesToText } from "@kv/store";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { FrameReader, Reader, WireError, Writer } from "./wire.ts";
 
@@ -58,4 +60,39 @@ test("reassembles frames from chunks of any size", () => {
     }
     expect(found).toStrictEqual(texts);
   }
+});
+
+test("writes a byte string as its bytes, around each size of the length prefix", () => {
+  const units = fc.uint8Array({ minLength: 1, maxLength: 5 });
+  const length = fc.tuple(fc.constantFrom(0, 30, 125, 16_380), fc.nat(8)).map(([base, more]) => base + more);
+  const property = fc.property(
+    fc.oneof(units, fc.constant(Buffer.from("é€\u{1F600}"))),
+    length,
+    (unit, size) => {
+      const bytes = Buffer.alloc(size, unit);
+      const frame = new Writer().byteString(1, bytesToText(bytes)).number(2, 7).frame();
+
+      expect(frame.equals(new Writer().bytes(1, bytes).number(2, 7).frame())).toBe(true);
+    },
+  );
+  fc.assert(property, { numRuns: 500 });
+});
+
+test("writes and reads every 64-bit integer as a varint", () => {
+  const property = fc.property(
+    fc.bigInt({ min: -(2n ** 63n), max: 2n ** 64n - 1n }),
+    fc.nat(63),
+    (long, shift) => {
+      const value = long >> BigInt(shift);
+      const expected = [8];
+      let rest = BigInt.asUintN(64, value);
+      for (; rest > 127n; rest >>= 7n) expected.push(Number(rest & 127n) + 128);
+      const message = new Writer().oneofNumber(1, value).frame().subarray(5);
+      const reader = new Reader(message);
+
+      expect([...message]).toEqual([...expected, Number(rest)]);
+      expect(reader.next() && reader.long()).toBe(BigInt.asUintN(64, value));
+    },
+  );
+  fc.assert(property, { numRuns: 500 });
 });

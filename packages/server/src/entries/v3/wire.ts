@@ -1,6 +1,8 @@
 // The subset of protobuf and gRPC framing that etcd's v3 API needs: varints, bytes and nested messages. Hot
 // path.
 
+import { writeByteString } from "@kv/store/internal";
+
 const VARINT = 0;
 const FIXED_64 = 1;
 const BYTES = 2;
@@ -15,10 +17,21 @@ const NESTED_LENGTH_BYTES = 4;
 const INITIAL_BYTES = 256;
 const VARINT_MAX_BYTES = 10;
 
+/** Up to this length, a loop encodes text faster than a native call. The byte length also fits a one-byte varint. */
+const SHORT_TEXT_UNITS = 32;
+
+/** Splits a 64-bit integer without allocating a bigint for each step. */
+const LONG = new DataView(new ArrayBuffer(8));
+
 /** Encodes one message in a gRPC frame. */
 export class Writer {
-  #buffer = Buffer.allocUnsafe(INITIAL_BYTES);
+  #buffer: Buffer;
   #end = FRAME_HEADER_BYTES;
+
+  /** The buffer grows if the frame exceeds `capacityBytes`. */
+  constructor(capacityBytes: number = INITIAL_BYTES) {
+    this.#buffer = Buffer.allocUnsafe(capacityBytes);
+  }
 
   /** The length of the message so far. */
   get sizeBytes(): number {
@@ -35,7 +48,7 @@ export class Writer {
     this.#reserve(2 * VARINT_MAX_BYTES);
     this.#varint((field << 3) | VARINT);
     if (typeof value === "number") this.#varint(value);
-    else this.#longVarint(BigInt.asUintN(64, value));
+    else this.#longVarint(value);
     return this;
   }
 
@@ -62,13 +75,36 @@ export class Writer {
     return this;
   }
 
+  /** Writes a byte string as the store keeps it. */
+  byteString(field: number, value: string): this {
+    if (value.length > SHORT_TEXT_UNITS && value.isWellFormed()) return this.text(field, value);
+    this.#reserve(2 * VARINT_MAX_BYTES + 3 * value.length);
+    this.#varint((field << 3) | BYTES);
+    // The bytes move only if their number needs a longer varint than the number of code units.
+    const start = this.#end + varintBytes(value.length);
+    const length = writeByteString(this.#buffer, start, value) - start;
+    const finalStart = this.#end + varintBytes(length);
+    if (finalStart > start) this.#buffer.copyWithin(finalStart, start, start + length);
+    this.#varint(length);
+    this.#end += length;
+    return this;
+  }
+
   /** Writes a nested message, even an empty one. `write` adds its fields. */
   message(field: number, write: (writer: this) => void): this {
+    const start = this.startMessage(field);
+    write(this);
+    return this.endMessage(start);
+  }
+
+  /** Starts a nested message. Pass the result to `endMessage` after its fields. */
+  startMessage(field: number): number {
     this.#reserve(VARINT_MAX_BYTES + NESTED_LENGTH_BYTES);
     this.#varint((field << 3) | BYTES);
-    const start = this.#end + NESTED_LENGTH_BYTES;
-    this.#end = start;
-    write(this);
+    return (this.#end += NESTED_LENGTH_BYTES);
+  }
+
+  endMessage(start: number): this {
     let length = this.#end - start;
     for (let at = start - NESTED_LENGTH_BYTES; at < start; at++) {
       this.#buffer[at] = (length & 0x7f) | (at < start - 1 ? 0x80 : 0);
@@ -110,13 +146,16 @@ export class Writer {
   }
 
   #longVarint(value: bigint): void {
-    let rest = value;
-    while (rest >= 0x80n) {
-      this.#buffer[this.#end++] = Number(rest & 0x7fn) | 0x80;
-      rest >>= 7n;
-    }
-    this.#buffer[this.#end++] = Number(rest);
+    LONG.setBigUint64(0, value);
+    const [high, low] = [LONG.getUint32(0), LONG.getUint32(4)];
+    if (high === 0) return this.#varint(low);
+    for (let shift = 0; shift < 28; shift += 7) this.#buffer[this.#end++] = (low >>> shift) | 0x80;
+    this.#varint(high * 16 + (low >>> 28));
   }
+}
+
+function varintBytes(length: number): number {
+  return Math.ceil((32 - Math.clz32(length | 1)) / 7);
 }
 
 /** A malformed message. */
@@ -194,11 +233,16 @@ export class Reader {
 
   /** Reads a 64-bit varint. */
   long(): bigint {
-    let value = 0n;
-    for (let shift = 0n; shift < 70n; shift += 7n) {
+    let [high, low] = [0, 0];
+    for (let shift = 0; shift < 70; shift += 7) {
       const byte = this.#byte();
-      value |= BigInt(byte & 0x7f) << shift;
-      if (byte < 0x80) return BigInt.asUintN(64, value);
+      const bits = byte & 0x7f;
+      if (shift < 32) low |= bits << shift;
+      if (shift >= 28) high |= shift < 32 ? bits >> 4 : bits << (shift - 32);
+      if (byte >= 0x80) continue;
+      LONG.setInt32(0, high);
+      LONG.setInt32(4, low);
+      return LONG.getBigUint64(0);
     }
     throw new WireError("a varint is not terminated");
   }

@@ -18,6 +18,9 @@ import type { V3Deps } from "./method.ts";
 const SLOT_KEYS = 16_384;
 const WEIGHT_MAX = 32;
 
+/** The IDs of the latest header, as text and as numbers. */
+let lastIds = { clusterId: "", id: "", cluster: 0n, member: 0n };
+
 /** The first argument of a method's handler. */
 export class V3Call extends KvCall {
   readonly format: Format;
@@ -48,7 +51,9 @@ export class V3Call extends KvCall {
   /** Returns the header of a response. */
   header(revision: number = this.#deps.server.etcdIndex): Required<ResponseHeader> {
     const { clusterId, id, raftTerm } = this.#deps.server;
-    return { clusterId: BigInt(`0x${clusterId}`), memberId: BigInt(`0x${id}`), revision, raftTerm };
+    if (lastIds.clusterId !== clusterId || lastIds.id !== id)
+      lastIds = { clusterId, id, cluster: BigInt(`0x${clusterId}`), member: BigInt(`0x${id}`) };
+    return { clusterId: lastIds.cluster, memberId: lastIds.member, revision, raftTerm };
   }
 
   /** Accepts a token, Basic credentials or a certificate. @throws {V3Error} If the credentials are invalid. */

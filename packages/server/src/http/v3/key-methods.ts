@@ -20,14 +20,8 @@ import { unary, type Method, type V3Deps } from "./method.ts";
 import { transact } from "./transact.ts";
 
 export function keyMethods(deps: V3Deps): Method[] {
-  const execute = async (call: V3Call, operation: RequestOp) => {
-    const { header, responses } = await transact(
-      call,
-      { compare: [], success: [operation], failure: [] },
-      deps,
-    );
-    return { ...responses[0], header: call.header(header.revision) };
-  };
+  const execute = (call: V3Call, operation: RequestOp): Promise<FlatTxnResponse> =>
+    transact(call, { compare: [], success: [operation], failure: [] }, deps);
   return [
     unary({
       name: "/etcdserverpb.KV/Range",
@@ -36,8 +30,8 @@ export function keyMethods(deps: V3Deps): Method[] {
       request: RANGE_REQUEST,
       response: RANGE_RESPONSE,
       async handle(call, requestRange) {
-        const { header, responseRange } = await execute(call, { requestRange });
-        return { ...responseRange, header };
+        const { header, responses } = await execute(call, { requestRange });
+        return { ...responses[0]?.responseRange, header: call.header(header.revision) };
       },
       keysIn: ({ kvs }) => kvs,
     }),
@@ -49,8 +43,8 @@ export function keyMethods(deps: V3Deps): Method[] {
       response: PUT_RESPONSE,
       async handle(call, requestPut) {
         try {
-          const { header, responsePut } = await execute(call, { requestPut });
-          return { ...responsePut, header };
+          const { header, responses } = await execute(call, { requestPut });
+          return { ...responses[0]?.responsePut, header: call.header(header.revision) };
         } catch (error) {
           // etcd reports a missing lease before a missing key here, but after it in a transaction.
           const { lease } = requestPut;
@@ -68,8 +62,8 @@ export function keyMethods(deps: V3Deps): Method[] {
       request: DELETE_RANGE_REQUEST,
       response: DELETE_RANGE_RESPONSE,
       async handle(call, requestDeleteRange) {
-        const { header, responseDeleteRange } = await execute(call, { requestDeleteRange });
-        return { ...responseDeleteRange, header };
+        const { header, responses } = await execute(call, { requestDeleteRange });
+        return { ...responses[0]?.responseDeleteRange, header: call.header(header.revision) };
       },
       keysIn: ({ prevKvs }) => prevKvs,
     }),
