@@ -64,13 +64,13 @@ function range(keys: number, connections: number): Scenario {
 }
 
 function put(keys: number, connections: number, members: number): Scenario {
+  const callOf = (n: number): Call => putCall(keyOf(n % keys), SMALL_VALUE.toString());
   return {
     name: members === 1 ? "put" : "replicated-put",
     title: `Put, ${formatCount(members, "member")}, ${formatCount(connections, "connection")}`,
     units: ["req/s", "CPU µs"],
     members,
     async prepare(_, server) {
-      const callOf = (n: number): Call => putCall(keyOf(n % keys), SMALL_VALUE.toString());
       return (seconds) => saturate(server, { connections, seconds, callOf, minBytes: 1 });
     },
   };
@@ -143,8 +143,8 @@ async function fill(server: Server, keys: number, value: Buffer): Promise<number
   let next = 0;
   const write = async (): Promise<void> => {
     await using client = new GrpcClient(url);
-    while (next < keys) {
-      const names = Array.from({ length: Math.min(batch, keys - next) }, () => keyOf(next++));
+    for (let first = batch * next++; first < keys; first = batch * next++) {
+      const names = Array.from({ length: Math.min(batch, keys - first) }, (_, at) => keyOf(first + at));
       await client.send(putsCall(names, value));
     }
   };

@@ -31,7 +31,8 @@ const [rounds, seconds] = [numberOf("rounds"), numberOf("seconds")];
 const scenarios = v3Scenarios(numberOf("scale"));
 const names = new Set(scenarios.map(({ name }) => name));
 const chosen = new Set(options.only?.split(",") ?? names);
-if (!chosen.isSubsetOf(names)) throw new Error(`--only: expected ${[...names].join(", ")}`);
+if ([...chosen].some((name) => !names.has(name)))
+  throw new Error(`--only: expected ${[...names].join(", ")}`);
 
 const commands = { etcd: options.other ?? "", etcd3: options.etcd3, consul: "" };
 const detected = await detectPrograms(["etcd3"], { ...commands, floor: false });

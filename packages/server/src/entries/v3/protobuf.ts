@@ -148,7 +148,7 @@ function isVarint({ type }: Field): boolean {
 }
 
 function readScalar({ type }: Field, reader: Reader): unknown {
-  if (type === "bytes" || type === "string") return textOfBytes(reader.bytes());
+  if (type === "bytes" || type === "string") return reader.byteString(textOfBytes);
   if (type === "bool") return reader.number() !== 0;
   if (type === "lease") return leaseIdOf(reader.long());
   if (type === "long") return BigInt.asIntN(64, reader.long());

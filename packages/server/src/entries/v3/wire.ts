@@ -20,6 +20,9 @@ const VARINT_MAX_BYTES = 10;
 /** Up to this length, a loop encodes text faster than a native call. The byte length also fits a one-byte varint. */
 const SHORT_TEXT_UNITS = 32;
 
+/** Up to this length, a loop recognizes ASCII faster than a native call. */
+const SHORT_ASCII_BYTES = 128;
+
 /** Splits a 64-bit integer without allocating a bigint for each step. */
 const LONG = new DataView(new ArrayBuffer(8));
 
@@ -256,6 +259,16 @@ export class Reader {
   text(): string {
     const start = this.#skipBytes();
     return this.#buffer.toString("utf8", start, this.#at);
+  }
+
+  /** Reads a byte string as the store keeps it. `decode` gets those that are long or not ASCII. */
+  byteString(decode: (bytes: Buffer) => string): string {
+    const start = this.#skipBytes();
+    let bits = this.#at - start > SHORT_ASCII_BYTES ? 0x80 : 0;
+    for (let at = start; at < this.#at && bits < 0x80; at++) bits |= this.#buffer[at]!;
+    return bits < 0x80
+      ? this.#buffer.toString("latin1", start, this.#at)
+      : decode(this.#buffer.subarray(start, this.#at));
   }
 
   message(): Reader {

@@ -294,10 +294,24 @@ export class WatchSession {
     watch.maybeRest(this.#index);
     const events = (): Events =>
       this.#events(watch, group?.changes(bounds) ?? changes.values(), group === null);
-    yield* this.#send(watch, revision, events);
+    if (changes.length === 1 && !watch.request.fragment) yield* this.#sendOne(watch, revision, changes[0]!);
+    else yield* this.#send(watch, revision, events);
     if (group === null || watch.isRewound || !this.#watches.has(watch.id)) return;
     reader.work += SEARCH_WORK;
     reader.keep(from, batch);
+  }
+
+  /** Sends a response with one event, as a write to many watches causes. It needs no measuring pass. */
+  *#sendOne(watch: Watch, revision: number, change: KeyChange): Outputs {
+    if (!watch.accepts(change)) return;
+    const { codec } = this.#options;
+    const event = this.#context.reader.encode(change, codec, watch.request.prevKv, true);
+    watch.isIdle = false;
+    this.sendingBytes = event.length;
+    yield this.#head(revision, { watchId: watch.id }, event.length);
+    yield codec.separatorBytes === 0 ? event : event.subarray(codec.separatorBytes);
+    if (codec.tail.length > 0) yield codec.tail;
+    this.sendingBytes = 0;
   }
 
   *#events(

@@ -5,11 +5,11 @@ import { SessionOutput } from "./session-output.ts";
 /** `writes` has one text per system call. The socket completes a write only when the test calls `drain`. */
 function setUp() {
   const writes: string[] = [];
-  let drain = () => {};
+  const callbacks: (() => void)[] = [];
   const socket = new Writable({
     writev(chunks, done) {
       writes.push(chunks.map(({ chunk }) => String(chunk)).join(""));
-      drain = done;
+      callbacks.push(done);
     },
   });
   const output = new SessionOutput(socket);
@@ -21,7 +21,7 @@ function setUp() {
     );
     return done;
   };
-  return { output, write, writes, drain: () => drain() };
+  return { output, write, writes, drain: () => callbacks.shift()!() };
 }
 
 test("writes a small message together with its trailers, and then applies backpressure", () => {

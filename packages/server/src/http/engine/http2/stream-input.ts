@@ -30,8 +30,8 @@ export class StreamInput implements Expiring {
   readonly #reject: () => void;
   #wake: (() => void) | null = null;
   #isEnded = false;
-  /** The unread input of a request that had ended before its stream was announced, as most unary calls have. */
-  #whole: Buffer | null = null;
+  /** The unread input that arrived together with the headers. For most unary calls, that is all of it. */
+  #early: Buffer | null = null;
   #isClosed = false;
   #stepBytes = 0;
   /** The position in the current message: the bytes of its prefix so far, and the payload that is still missing. */
@@ -50,15 +50,8 @@ export class StreamInput implements Expiring {
     this.#owner = owner;
     this.#deadlines = owner.context.deadlines;
     this.#reject = reject;
-    // Joins the frames that arrived together with the headers.
-    const early = this.#takeBuffered();
-    if (early !== null) this.#count(early);
-    this.#isEnded = stream.state.remoteClose === 1;
-    if (this.#isEnded) {
-      this.#whole = early;
-      return;
-    }
-    if (early !== null) stream.unshift(early);
+    this.#early = this.#takeBuffered();
+    if (this.#early !== null) this.#count(this.#early);
     // No event reports a chunk that is only buffered.
     const push = stream.push.bind(stream);
     stream.push = (chunk: Buffer | null): boolean => {
@@ -66,7 +59,7 @@ export class StreamInput implements Expiring {
       else if (!this.#isClosed) this.#count(chunk);
       return push(chunk);
     };
-    stream.once("end", () => this.#end());
+    stream.on("end", () => this.#end());
   }
 
   /** The length that the message of a unary call declares, once its prefix has been read. */
@@ -74,10 +67,11 @@ export class StreamInput implements Expiring {
     return this.#missingBytes;
   }
 
-  /** Returns the whole input if it has arrived with the headers and is shorter than `limitBytes`, or else null. */
+  /** Returns the whole input if it has arrived and is shorter than `limitBytes`, or else null. */
   takeWhole(limitBytes: number): Buffer | null {
-    if (this.#whole === null || this.#whole.length >= limitBytes) return null;
-    this.#hold(this.#heldBytes - this.#whole.length);
+    const sizeBytes = (this.#early?.length ?? 0) + this.#stream.readableLength;
+    if (!this.#isEnded || this.#isClosed || sizeBytes >= limitBytes) return null;
+    this.#hold(this.#heldBytes - sizeBytes);
     return this.#takeBuffered();
   }
 
@@ -116,7 +110,7 @@ export class StreamInput implements Expiring {
   /** Fails a pending read and releases the input. It is idempotent. */
   close(): void {
     this.#isClosed = true;
-    this.#whole = null;
+    this.#early = null;
     this.#hold(0);
     this.#deadlines.clear(this);
     this.#wake?.();
@@ -142,12 +136,8 @@ export class StreamInput implements Expiring {
 
   /** `read(size)` would raise the high-water mark to that size, and the buffer could then double with each call. */
   #takeBuffered(): Buffer | null {
-    if (this.#whole !== null) {
-      const whole = this.#whole;
-      this.#whole = null;
-      return whole;
-    }
-    const chunks: Buffer[] = [];
+    const chunks: Buffer[] = this.#early === null ? [] : [this.#early];
+    this.#early = null;
     do {
       const chunk: unknown = this.#stream.read();
       if (!Buffer.isBuffer(chunk)) break;
