@@ -7,13 +7,13 @@ import { join } from "node:path";
 import { freePorts, nextHost } from "./addresses.ts";
 import type { CertificateFiles } from "./certificates.ts";
 import { kvctl } from "./kvctl.ts";
-import { Member } from "./member.ts";
+import { IS_PUBLISHED, Member } from "./member.ts";
 import { until } from "./until.ts";
 
 const NAMES = ["a", "b", "c"];
 
 /** Allows for several elections on a loaded machine. */
-const RECOVERY = { timeoutMs: 60_000 };
+const RECOVERY = { timeoutMs: 120_000 };
 
 /** The paths of a client's certificate and key, and of the CA certificate that verifies the members. */
 export interface ClientFiles extends CertificateFiles {
@@ -143,7 +143,8 @@ export class SecureCluster implements AsyncDisposable {
   }
 
   async #startMembers(members: readonly Member[]): Promise<void> {
-    await Promise.all(members.map((member) => member.start(["--config-file", configOf(member)])));
+    const started = members.map((member) => member.spawn(["--config-file", configOf(member)]));
+    await Promise.all(started.map((child) => child.logged(IS_PUBLISHED, RECOVERY)));
     await this.healthy();
   }
 
