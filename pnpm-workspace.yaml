@@ -8,7 +8,8 @@ packages:
 pmOnFail: ignore
 
 # No dependency may run install scripts.
-allowBuilds: {}
+allowBuilds:
+  protobufjs: false
 
 # Versions of the dependencies that several packages share.
 catalog:

@@ -119,11 +119,12 @@ export class SecureCluster implements AsyncDisposable {
     await this.#startMembers([leader]);
   }
 
-  /** Restarts one member at a time with SIGTERM, and waits until the cluster is healthy after each. */
-  async rollingRestart(): Promise<void> {
+  /** Restarts one member at a time with SIGTERM. After each, waits for a healthy cluster and runs `afterEach`. */
+  async rollingRestart(afterEach?: () => Promise<unknown>): Promise<void> {
     for (const member of this.members) {
       await member.process.kill("SIGTERM");
       await this.#startMembers([member]);
+      await afterEach?.();
     }
   }
 

@@ -13,6 +13,7 @@ const ALLOWED_SKIPS = [
   {
     applies: !process.env.KV_NEWER_ETCD,
     files: [
+      "apps/kvd/test/etcd/programs/etcdctl.test.ts",
       "apps/kvd/test/etcd/v3/differential.test.ts",
       "apps/kvd/test/gateway-faults/etcd-upgrade.test.ts",
       "apps/kvd/test/gateway-faults/failover.test.ts",
