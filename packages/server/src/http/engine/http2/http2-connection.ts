@@ -128,12 +128,12 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
     this.#ping(limits.FLUSH_MAX_MS);
   }
 
-  onTrailers(): void {
-    this.#output.expectTrailers();
+  /** Many concurrent calls share their writes anyway, and waiting would delay the trailers of earlier ones. */
+  onSmallResponse(): void {
+    if (this.#exchanges.size <= limits.FREE_STREAMS) this.#output.expectTrailers();
   }
 
   onFinished(exchange: StreamExchange): void {
-    this.#output.cancelWait();
     this.#exchanges.delete(exchange);
   }
 
@@ -207,7 +207,7 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
   #end(): void {
     if (this.socket.destroyed || this.socket.writableEnded) return;
     this.#input = NO_BYTES;
-    this.#output.cancelWait();
+    this.#output.flush();
     this.socket.resume().end();
     this.#isOverdue = true;
     this.context.deadlines.set(this, this.socket.writableLength === 0 ? LINGER_MS : limits.FLUSH_MAX_MS);

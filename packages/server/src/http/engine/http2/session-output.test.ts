@@ -37,16 +37,15 @@ test("writes a small message together with its trailers, and then applies backpr
   expect(done).toHaveBeenCalledOnce();
 });
 
-test("never delays the trailers of an earlier call", () => {
-  const { output, write, writes, drain } = setUp();
+test("does not wait twice in a row", () => {
+  const { output, write, writes } = setUp();
 
-  for (const text of ["a,", "end of a,b,", "end of b,c,"]) {
+  for (const text of ["a,", "end of a,b"]) {
     output.expectTrailers();
     write(text);
-    if (writes.length > 0) drain();
   }
 
-  expect(writes).toEqual(["a,end of a,b,", "end of b,c,"]);
+  expect(writes).toEqual(["a,end of a,b"]);
 });
 
 test("does not delay a stream's message or a large one", () => {
@@ -61,18 +60,12 @@ test("does not delay a stream's message or a large one", () => {
   expect(done).not.toHaveBeenCalled();
 });
 
-test("stops waiting for the trailers of a call that was reset", () => {
-  const { output, write, writes, drain } = setUp();
+test("stops waiting for trailers that do not come", async () => {
+  const { output, write, writes } = setUp();
 
   output.expectTrailers();
   write("message");
-  output.cancelWait();
-  drain();
-  write("ping");
-  drain();
-  output.expectTrailers();
-  output.cancelWait();
-  write("event");
 
-  expect(writes).toEqual(["message", "ping", "event"]);
+  expect(writes).toEqual([]);
+  await vi.waitFor(() => expect(writes).toEqual(["message"]), 10_000);
 });

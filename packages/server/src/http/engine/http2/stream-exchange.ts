@@ -28,8 +28,8 @@ export interface StreamOwner {
   admit(task: () => void): void;
   /** Called if a stream is dropped because the client does not read it. */
   onDropped(): void;
-  /** Called when trailers have been submitted. Node writes them in a later event-loop iteration. */
-  onTrailers(): void;
+  /** Called when a small message has been submitted that only its trailers follow. */
+  onSmallResponse(): void;
   /** Called once, when the stream has closed and the handler has returned. */
   onFinished(exchange: StreamExchange): void;
 }
@@ -176,7 +176,10 @@ export class StreamExchange implements Expiring {
     } else if (body !== null) {
       const parts = typeof body === "string" || body instanceof Uint8Array ? [body] : body;
       if (sizeOf(parts) > FREE_RESPONSE_BYTES) for (const part of parts) await this.#write(part);
-      else for (const part of parts) stream.write(part);
+      else {
+        for (const part of parts) stream.write(part);
+        this.#owner.onSmallResponse();
+      }
     }
     if (this.destroyed) return;
     deadlines.set(this, BODY_STEP_MS);
@@ -210,7 +213,6 @@ export class StreamExchange implements Expiring {
       this.#fail(error);
       return;
     }
-    this.#owner.onTrailers();
     this.#complete();
     closeAfterResponse(this.#stream);
   }
