@@ -194,6 +194,19 @@ test("a cancelled import stops writing", async () => {
   expect(writes).toBeLessThan(20);
 });
 
+test("an import lists conflicts in the order of the file, whichever response arrives first", async () => {
+  const entries = ["/a", "/b"].map((key) => ({ key, value: "mine", ttl: null }));
+  vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
+  vi.stubGlobal("fetch", async (url: string, { method }: { method: string }) => {
+    if (method === "POST") return Response.json({ index: 9, reads: [] });
+    if (url.endsWith("/a")) await new Promise((resolve) => setTimeout(resolve, 20));
+    return Response.json({ errorCode: 105, message: "Key already exists" }, { status: 412 });
+  });
+
+  const { steps } = planImport(entries, "", []);
+  expect(await executeImport(steps, () => undefined, new AbortController().signal)).toEqual(steps);
+});
+
 test("a failed import stops and resumes on retry", async () => {
   const entries = Array.from({ length: 50 }, (_, at) => ({ key: `/${at}`, value: `v${at}`, ttl: null }));
   const { steps } = planImport(entries, "", []);

@@ -83,7 +83,7 @@ async function readRemaining(ids: IterableIterator<string>): Promise<ReadonlyMap
  * Applies an import, creating directories first and in order. Calls `onDone` for each completed step, and
  * starts no write after `gone` is aborted.
  *
- * @returns the steps skipped because of a concurrent write or an existing hidden key.
+ * @returns the steps skipped because of a concurrent write or an existing hidden key, in the order of `steps`.
  * @throws {ApiError} on any other failure, leaving the import partially applied.
  */
 export async function executeImport(
@@ -91,7 +91,7 @@ export async function executeImport(
   onDone: (step: Step) => void,
   gone: AbortSignal,
 ): Promise<readonly Step[]> {
-  const conflicts: Step[] = [];
+  const conflicts = new Set<Step>();
   let isStopped = false;
   const write = async (step: Step): Promise<void> => {
     const { key, entry, now } = step;
@@ -111,7 +111,7 @@ export async function executeImport(
       // An identical value counts as success. It may be this import's own write, whose response was lost.
       const isThere = entry.value === null ? error.code === Code.Exists : await holds(key, entry.value);
       if (!isThere) {
-        conflicts.push(step);
+        conflicts.add(step);
         return;
       }
     }
@@ -126,7 +126,7 @@ export async function executeImport(
     }
   };
   await Promise.all(Array.from({ length: CONCURRENCY }, work));
-  return conflicts;
+  return steps.filter((step) => conflicts.has(step));
 }
 
 async function holds(key: string, value: string | Uint8Array): Promise<boolean> {
