@@ -112,7 +112,10 @@ function watch(name: string, load: WatchLoad): Scenario {
   };
 }
 
-/** Compacting after each pass lets etcd reuse its pages. kvd ignores it. */
+/**
+ * Compacting after each pass lets etcd reuse its pages. kvd ignores it. Each key has its own Put, because etcd keeps a
+ * fixed number of raft entries in memory, so transactions would multiply their size.
+ */
 function memory(keys: number, isCompacted: boolean): Scenario {
   return {
     name: "memory",
@@ -120,11 +123,15 @@ function memory(keys: number, isCompacted: boolean): Scenario {
     units: ["resident MB"],
     isSingle: true,
     prepare: async (_, server) => async () => {
-      let revision = 1;
-      for (let pass = 0; pass <= 10; pass++) {
-        revision += await fill(server, keys, Buffer.alloc(1_024, 97 + pass));
-        await using client = new GrpcClient(await server.url());
-        if (isCompacted) await client.send(compactCall(revision));
+      await using client = new GrpcClient(await server.url());
+      for (let pass = 1; pass <= 11; pass++) {
+        const value = String(pass % 10).repeat(1_024);
+        let next = 0;
+        const write = async (): Promise<void> => {
+          while (next < keys) await client.send(putCall(keyOf(next++), value));
+        };
+        await Promise.all(Array.from({ length: CALLS_IN_FLIGHT }, write));
+        if (isCompacted) await client.send(compactCall(1 + pass * keys));
       }
       await delay(1_000);
       return [residentBytes(server.pids) / 1e6];
@@ -136,8 +143,8 @@ function keyOf(n: number): string {
   return `/bench/${String(n).padStart(8, "0")}`;
 }
 
-/** Writes the first `keys` keys, and returns the number of transactions. */
-async function fill(server: Server, keys: number, value: Buffer): Promise<number> {
+/** Writes the first `keys` keys in transactions. */
+async function fill(server: Server, keys: number, value: Buffer): Promise<void> {
   const url = await server.url();
   const batch = Math.min(128, Math.floor(TXN_MAX_BYTES / (value.length + 40)));
   let next = 0;
@@ -149,7 +156,6 @@ async function fill(server: Server, keys: number, value: Buffer): Promise<number
     }
   };
   await Promise.all(Array.from({ length: 16 }, write));
-  return Math.ceil(keys / batch);
 }
 
 interface Load {
