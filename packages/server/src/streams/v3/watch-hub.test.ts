@@ -70,6 +70,27 @@ describe("requests", () => {
     expect((await client.sync()).map(brief).toSorted()).toEqual(["1@4 -/a(2)", "2@3 +/a(1)", "3@4 -/a"]);
   });
 
+  test("applies a filter to an event that is alone in its batch", async () => {
+    const member = new V3Member();
+    const client = member.open();
+    await client.request(create("/a", { filters: [0] }));
+    member.put("/a");
+    expect(await client.sync()).toEqual([]);
+    member.del("/a");
+    expect((await client.sync()).map(brief)).toEqual(["0@2 -/a"]);
+  });
+
+  test("reports a single large event as retained until the client has read it", async () => {
+    const member = new V3Member();
+    const client = member.open();
+    await client.request(create("/a"));
+    member.put("/a", "x".repeat(100_000));
+    await client.call.next();
+    expect(client.call.retainedBytes).toBeGreaterThan(100_000);
+    await client.call.next();
+    expect(client.call.retainedBytes).toBe(0);
+  });
+
   test("continues after the client has half-closed", async () => {
     const member = new V3Member();
     const client = member.open();

@@ -1,5 +1,6 @@
 import { once } from "node:events";
 import { connect, constants, type ClientHttp2Session } from "node:http2";
+import { setImmediate } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import type { HttpHandler, HttpRequest } from "@kv/rafthttp/http";
 import { expect, test, vi } from "vitest";
@@ -20,12 +21,13 @@ import { BODY_STEP_MS, HEAD_TIME_MAX_MS } from "../limits.ts";
 import { listenNode } from "../node/node.ts";
 import { grpcTransport } from "./http2-connection.ts";
 import { call, echo, listen, message, ok, roundTrip, unary, until } from "./grpc-listener.test.support.ts";
-import { FLUSH_MAX_MS, FREE_STREAMS, SESSION_BYTES, streamBudget } from "./limits.ts";
+import { FLUSH_MAX_MS, FREE_RESPONSE_BYTES, FREE_STREAMS, SESSION_BYTES, streamBudget } from "./limits.ts";
+import { isGrpcCall } from "./stream-request.ts";
 
 const CALMED = `reset ${constants.NGHTTP2_ENHANCE_YOUR_CALM}`;
 const DROPPED = `reset ${constants.NGHTTP2_INTERNAL_ERROR}`;
 const [DATA, HEADERS, RST_STREAM, SETTINGS, PING, WINDOW_UPDATE] = [0, 1, 3, 4, 6, 8];
-const END_HEADERS = 4;
+const [END_STREAM, END_HEADERS] = [1, 4];
 
 function frame(type: number, flags: number, stream: number, payload = ""): string {
   const head = Buffer.from([0, 0, 0, type, flags, 0, 0, 0, 0]);
@@ -200,6 +202,57 @@ test("counts the overhead of tiny frames that the handler has not read", async (
   expect(await connection.until(reset)).toContain(reset);
 });
 
+test("counts the input that arrives together with the headers", async () => {
+  const finished = withResolvers<void>();
+  const { listener } = await listen(() => finished.promise.then(() => ok(null)));
+  await using connection = await RawConnection.open(listener.url);
+  const data = frame(DATA, 0, 1, "x".repeat(7_000)); // one is free, but two are not
+  await sendAll(connection, START + frame(HEADERS, END_HEADERS, 1, CALL) + data);
+  const firstBytes = uploadBacklog.total;
+
+  await sendAll(connection, data);
+  const secondBytes = uploadBacklog.total;
+  finished.resolve();
+
+  expect(firstBytes).toBe(0);
+  expect(secondBytes).toBeGreaterThan(0);
+});
+
+test("applies the body limit to a message that arrives together with the headers", async () => {
+  const body = withResolvers<Uint8Array>();
+  const { listener } = await listen(async (request) => {
+    await setImmediate(); // the stream reports its end first
+    await Promise.resolve(request.body(10)).then(body.resolve, body.reject);
+    return ok(null);
+  });
+  await using connection = await RawConnection.open(listener.url);
+
+  const data = frame(DATA, END_STREAM, 1, message(100).toString("latin1"));
+  connection.send(START + frame(HEADERS, END_HEADERS, 1, CALL) + data);
+
+  await expect(body.promise).rejects.toMatchObject({ code: "too_large" });
+});
+
+test("sends the output that waits for trailers before it closes the connection", async () => {
+  const { listener } = await listen((request) => {
+    // DATA on stream 0 is a protocol error. It arrives after the response is submitted, and before it is written.
+    const invalid = Buffer.from(frame(DATA, 0, 0, "x"), "latin1");
+    if (isGrpcCall(request))
+      queueMicrotask(() => process.nextTick(() => request.socket.emit("data", invalid)));
+    return ok(message(1));
+  });
+  await using connection = await RawConnection.open(listener.url);
+  await sendAll(connection, START);
+  using _ = vi.spyOn(scheduler, "mayRun").mockReturnValue(true);
+  // The frame's type, flags and stream, then the last stream and the error code.
+  const goaway = "\x07\0\0\0\0\0\0\0\0\x01\0\0\0\x01";
+
+  connection.send(frame(HEADERS, END_HEADERS | END_STREAM, 1, CALL));
+
+  await connection.until(goaway);
+  expect(connection.received).toContain(goaway);
+});
+
 test("times out a stalled message, but not an idle stream", async () => {
   const { dial, clock } = await listen((request) => (request.path === "/unary" ? echo : consume)(request));
   const session = dial();
@@ -226,6 +279,16 @@ test("disconnects a client that stalls inside a request's headers", async () => 
   for (let i = 0; i < 2; i++) clock.advance(HEAD_TIME_MAX_MS + 1_000);
 
   expect(await connection.untilClosed()).not.toContain("grpc");
+});
+
+test("reports the progress of a response that is too large to be free", async () => {
+  const body = message(FREE_RESPONSE_BYTES);
+  const handler = vi.fn<HttpHandler>(() => ok(body));
+  const session = (await listen(handler)).dial();
+
+  await unary(session, "/unary");
+
+  expect(handler.mock.lastCall?.[0]).toHaveProperty("output.bytesWritten", body.length);
 });
 
 test("times out a small response that the client gives no window for", async () => {

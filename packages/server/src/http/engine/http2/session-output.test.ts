@@ -60,6 +60,18 @@ test("does not delay a stream's message or a large one", () => {
   expect(done).not.toHaveBeenCalled();
 });
 
+test("waits for trailers again after a large write", () => {
+  const { output, write, writes, drain } = setUp();
+  write("x".repeat(20_000));
+  drain();
+
+  output.expectTrailers();
+  write("message,");
+  write("trailers");
+
+  expect(writes.slice(1)).toEqual(["message,trailers"]);
+});
+
 test("stops waiting for trailers that do not come", async () => {
   const { output, write, writes } = setUp();
 
