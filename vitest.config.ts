@@ -18,16 +18,22 @@ const SLOW = [
   "apps/kvctl/src/history/member-files.test.ts",
   "apps/kvctl/src/history/undo.test.ts",
   "apps/kvctl/src/history/v3-keys.test.ts",
+  "apps/kvctl/src/linearizable-reads.test.ts",
+  "apps/kvctl/src/power-loss.test.ts",
   "apps/kvd/src/proxy/proxy-handler.test.ts",
   "apps/kvd/src/proxy/upstream.test.ts",
   "packages/client/src/recipes/lock-line.test.ts",
   "packages/raft/src/sim/unequal-timeouts.test.ts",
   "packages/server/src/http/kv/access.test.ts",
   "packages/server/src/http/slow-readers.test.ts",
+  "packages/server/src/http/v2/keys/large-values.test.ts",
   "packages/server/src/http/v2/keys/listings.test.ts",
   "packages/server/src/http/v3/access.test.ts",
   "packages/server/src/replication/disk-stall.test.ts",
+  "packages/server/src/replication/floor-agreement.test.ts",
   "packages/server/src/start/recorded-directories.test.ts",
+  "packages/server/src/start/released-directories.test.ts",
+  "packages/wal/src/backup.test.ts",
 ];
 
 // Unit test files share worker processes, because importing the sources again for each file takes as long as the
