@@ -42,7 +42,7 @@ export class SimulatedTime implements Clock {
 }
 
 /** Returns a seeded generator of numbers in [0, 1), using mulberry32. */
-function seededRandom(seed: number): () => number {
+export function seededRandom(seed: number): () => number {
   let state = seed;
   return () => {
     state = (state + 0x6d2b79f5) | 0;

@@ -16,7 +16,7 @@ import type { Node } from "../schemas.ts";
 import { markHedged } from "../transport/failover.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { backoffMs, isRetryable } from "../transport/retry.ts";
-import { keyRefresher, removeOwn } from "./own-key.ts";
+import { REFRESH_EVERY, keyRefresher, removeOwn } from "./own-key.ts";
 import type { OwnKey } from "./own-key.ts";
 import { InvalidKeyError } from "./owned-key.ts";
 import type { Holder, KeepAlive, Keeper } from "./owned-key.ts";
@@ -31,7 +31,6 @@ export type Verify = (node: Node, etcdIndex: number, limits: RequestOptions) => 
 // The local lease as a fraction of the TTL. The margin allows for clock skew between members, which expire
 // keys every 500 ms.
 const LEASE_FRACTION = 0.8;
-const REFRESH_EVERY = 1 / 3;
 // The delay and the timeout of a hedged request, as fractions of the TTL. They leave time to try several
 // endpoints before the local lease expires.
 const HEDGE_AFTER = 1 / 12;
@@ -160,7 +159,11 @@ export class Heartbeat implements Keeper {
         this.#deadlineMs = deadlineMs;
         this.#lastError = undefined;
         for (const done of this.#rounds.splice(0, this.#rounds.indexOf(round) + 1)) done.abort();
-        return this.#holder.onConfirmed(deadlineMs);
+        this.#holder.onConfirmed(deadlineMs);
+        // A round that started before this response has compared an outdated index, so repeat its request.
+        const next = this.#rounds.at(-1);
+        if (next !== undefined) void this.#refresh(next, 0);
+        return;
       } catch (error) {
         cancelLease();
         if (signal.aborted) return;

@@ -5,6 +5,7 @@
 // modifiedIndex, which every refresh changes.
 
 import type { ClientCore } from "../client-core.ts";
+import { monotonicMs, pause } from "../clock.ts";
 import { EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
 import { fitsUrl } from "../keys.ts";
@@ -28,9 +29,16 @@ export interface OwnKey {
 /** The cause of error 101 if the value matches and the index does not: `[sent != current]`. */
 const INDEX_MISMATCH = /^\[(\d+) != (\d+)\]$/;
 
+/** The interval between refreshes, as a fraction of the TTL. */
+export const REFRESH_EVERY: number = 1 / 3;
+
 /**
  * Returns a function that refreshes the key if it has `value`. If only the index differs, as after a lost response,
- * it retries with the index from the error, which needs no read permission. Calls may overlap.
+ * it retries with the index from the error, which needs no read permission.
+ *
+ * Calls may overlap. If an earlier request with the same index is still in flight, it has probably caused the mismatch,
+ * so the retry waits until the next refresh is due. The earlier response would cancel a retry in flight, which could
+ * change the index unnoticed. On a slow link, the next refresh has no time for two requests.
  */
 export function keyRefresher(
   client: ClientCore,
@@ -38,9 +46,13 @@ export function keyRefresher(
 ): (limits: RequestOptions) => Promise<Node> {
   const { key, value, ttl } = own;
   let index = own.modifiedIndex ?? 1; // 0 would disable the comparison.
+  /** The first request with `index`, while it is in flight. */
+  let first: { readonly prevIndex: number; readonly sentMs: number } | null = null;
   return async (limits) => {
     for (;;) {
       const prevIndex = index;
+      const request = { prevIndex, sentMs: monotonicMs(client.clock) };
+      if (first?.prevIndex !== prevIndex) first = request;
       // A refresh is idempotent, so it can fail over immediately after an unknown outcome.
       const options = { refresh: true, ttl, prevValue: value, prevIndex, idempotent: true, ...limits };
       try {
@@ -53,7 +65,12 @@ export function keyRefresher(
         const [, sent, current] = INDEX_MISMATCH.exec(error.etcdCause) ?? [];
         if (Number(sent) !== prevIndex) throw error;
         if (index === prevIndex) index = Number(current);
+      } finally {
+        if (first === request) first = null;
       }
+      if (first?.prevIndex !== prevIndex) continue;
+      const waitMs = first.sentMs + ttl * 1_000 * REFRESH_EVERY - monotonicMs(client.clock);
+      if (waitMs > 0) await pause(client.clock, waitMs, limits.signal ?? client.closed);
     }
   };
 }

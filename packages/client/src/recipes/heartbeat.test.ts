@@ -1,0 +1,69 @@
+// Checks that overlapping refreshes, which compare the key's index, do not defeat each other.
+
+import { expect, test } from "vitest";
+import { Client } from "../client.ts";
+import { pause } from "../clock.ts";
+import type { Transport } from "../index.ts";
+import { SimulatedTime, seededRandom } from "../simulation.test.support.ts";
+import { keyHeartbeat } from "./heartbeat.ts";
+
+const TTL_MS = 3_000;
+
+/**
+ * Keeps a key alive for ten TTLs, and returns the time of its loss, or null. The members apply each request
+ * immediately. `delayOf` gets the number of a refresh, or 0 for a probe, and returns the delay of its response.
+ */
+async function lossTime(delayOf: (refresh: number) => number, random = () => 0.5): Promise<number | null> {
+  const time = new SimulatedTime();
+  let [index, refreshes] = [1, 0];
+  const apply = (path: string): Response => {
+    const prevIndex = Number(new URLSearchParams(path).get("prevIndex"));
+    const mismatch = {
+      errorCode: 101,
+      message: "Compare failed",
+      cause: `[${prevIndex} != ${index}]`,
+      index,
+    };
+    if (prevIndex !== index) return Response.json(mismatch, { status: 412 });
+    const node = { key: "/a", value: "mine", createdIndex: 1, modifiedIndex: ++index };
+    return Response.json({ action: "compareAndSwap", node });
+  };
+  const send: Transport["send"] = async ({ method, path, signal }) => {
+    const response = method === "PUT" ? apply(path.slice(path.indexOf("?"))) : Response.json({});
+    await pause(time, delayOf(method === "PUT" ? ++refreshes : 0), signal);
+    return { status: response.status, header: (name) => response.headers.get(name), body: response.body! };
+  };
+  await using client = new Client({
+    endpoints: ["http://a", "http://b", "http://c"],
+    transport: { send, close: () => Promise.resolve() },
+    clock: { after: time.after.bind(time), monotonicMs: () => time.nowMs },
+    random,
+  });
+  const lost = Promise.withResolvers<number>();
+  const own = { key: "/a", value: "mine", modifiedIndex: 1, ttl: TTL_MS / 1_000 };
+  const keeper = keyHeartbeat(client, own).start({
+    onConfirmed: () => undefined,
+    onLost: () => lost.resolve(time.nowMs),
+  });
+  try {
+    return await time.run(Promise.race([lost.promise, time.delay(10 * TTL_MS).then(() => null)]));
+  } finally {
+    keeper.stop();
+  }
+}
+
+test("keeps a key if every response arrives within a third of the TTL", async () => {
+  for (let seed = 1; seed <= 30; seed++) {
+    const random = seededRandom(seed);
+    const delayOf = (): number => (random() < 0.3 ? 1 : TTL_MS * (0.15 + 0.18 * random()));
+    expect({ seed, lostAtMs: await lossTime(delayOf, random) }).toEqual({ seed, lostAtMs: null });
+  }
+});
+
+test("keeps a key on a slow link if a response arrives after the next round has started", async () => {
+  expect(await lossTime((refresh) => (refresh === 1 ? TTL_MS / 3 + 80 : TTL_MS / 4))).toBeNull();
+});
+
+test.for([1, 2, 3])("keeps a key if the response to refresh %i is lost", async (lost) => {
+  expect(await lossTime((refresh) => (refresh === lost ? 100 * TTL_MS : 20))).toBeNull();
+});
