@@ -68,7 +68,7 @@ export const MUTATIONS: readonly Mutation[] = [
       ],
       ["server/src/start/checks/log-divergence.ts", "log.initialState().hardState.commit", "commit"],
     ],
-    seed: 176,
+    seed: 694,
   },
   {
     commit: "3e9d138b",
@@ -202,21 +202,21 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "the outage of a TLS proxy is blamed on a certificate",
     edits: [["client/src/transport/requester.ts", " || this.#contacts.isRotation(failure)", ""]],
     client: true,
-    seed: 5,
+    seed: 14,
   },
   {
     commit: "9ec80813",
     name: "a member with a hung disk keeps its streams open",
     edits: [["server/src/member/etcd-server.ts", " || isStalled()", ""]],
     client: true,
-    seed: 53,
+    seed: 174,
   },
   {
     commit: "0cff997c",
     name: "a holder with a lease does not notice that its key is gone",
     edits: [["client/src/recipes/leased-key.ts", "this.#checkAll(limits)", "Promise.resolve()"]],
     client: true,
-    seed: 31,
+    seed: 44,
   },
   {
     commit: "0cff997c",
