@@ -243,7 +243,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "606d19f5",
     name: "a failover search on a slow link holds up a heartbeat",
-    edits: [["client/src/recipes/heartbeat.ts", "if (!isFirst) markHedged(round.signal);", ""]],
+    edits: [["client/src/recipes/heartbeat.ts", "if (!this.#isStarting) markHedged(round.signal);", ""]],
     client: true,
     seed: 2_282,
   },

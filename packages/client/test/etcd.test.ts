@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { freePort } from "../../../testing/support/free-port.mjs";
 import { Client } from "../src/client.ts";
-import { keyRefresher } from "../src/recipes/own-key.ts";
+import { OutdatedIndexError, keyRefresher } from "../src/recipes/own-key.ts";
 import { isInstalled } from "../../../testing/support/prerequisites.mjs";
 
 const START_TIMEOUT_MS = 20_000;
@@ -57,6 +57,7 @@ describe.runIf(isPresent)("against a real etcd", () => {
     await keys.set("/heartbeat", "1", { ttl: 100 });
     await keys.refresh("/heartbeat", 100);
     const refresh = keyRefresher(client, { key: "/heartbeat", value: "1", ttl: 50 });
+    await expect(refresh({})).rejects.toBeInstanceOf(OutdatedIndexError);
     const { modifiedIndex: prevIndex } = await refresh({});
     expect(await refresh({})).toMatchObject({ value: "1", ttl: 50 });
 

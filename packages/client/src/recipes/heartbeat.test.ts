@@ -1,4 +1,4 @@
-// Checks that overlapping refreshes, which compare the key's index, do not defeat each other.
+// Checks that overlapping refreshes, which compare the key's index, do not conflict.
 
 import { expect, test } from "vitest";
 import { Client } from "../client.ts";
@@ -10,10 +10,10 @@ import { keyHeartbeat } from "./heartbeat.ts";
 const TTL_MS = 3_000;
 
 /**
- * Keeps a key alive for ten TTLs, and returns the time of its loss, or null. The members apply each request
- * immediately. `delayOf` gets the number of a refresh, or 0 for a probe, and returns the delay of its response.
+ * Keeps a key alive for ten TTLs, or until its loss. The members apply each request immediately.
+ * `delayOf` gets the number of a refresh, or 0 for a probe, and returns the delay of its response.
  */
-async function lossTime(delayOf: (refresh: number) => number, random = () => 0.5): Promise<number | null> {
+async function keepAlive(delayOf: (refresh: number) => number, random = () => 0.5) {
   const time = new SimulatedTime();
   let [index, refreshes] = [1, 0];
   const apply = (path: string): Response => {
@@ -40,13 +40,15 @@ async function lossTime(delayOf: (refresh: number) => number, random = () => 0.5
     random,
   });
   const lost = Promise.withResolvers<number>();
+  const confirmedAtMs: number[] = [];
   const own = { key: "/a", value: "mine", modifiedIndex: 1, ttl: TTL_MS / 1_000 };
   const keeper = keyHeartbeat(client, own).start({
-    onConfirmed: () => undefined,
+    onConfirmed: () => void confirmedAtMs.push(time.nowMs),
     onLost: () => lost.resolve(time.nowMs),
   });
   try {
-    return await time.run(Promise.race([lost.promise, time.delay(10 * TTL_MS).then(() => null)]));
+    const lostAtMs = await time.run(Promise.race([lost.promise, time.delay(10 * TTL_MS).then(() => null)]));
+    return { lostAtMs, confirmedAtMs, refreshes };
   } finally {
     keeper.stop();
   }
@@ -56,14 +58,26 @@ test("keeps a key if every response arrives within a third of the TTL", async ()
   for (let seed = 1; seed <= 30; seed++) {
     const random = seededRandom(seed);
     const delayOf = (): number => (random() < 0.3 ? 1 : TTL_MS * (0.15 + 0.18 * random()));
-    expect({ seed, lostAtMs: await lossTime(delayOf, random) }).toEqual({ seed, lostAtMs: null });
+    expect({ seed, ...(await keepAlive(delayOf, random)) }).toMatchObject({ seed, lostAtMs: null });
   }
 });
 
 test("keeps a key on a slow link if a response arrives after the next round has started", async () => {
-  expect(await lossTime((refresh) => (refresh === 1 ? TTL_MS / 3 + 80 : TTL_MS / 4))).toBeNull();
+  const { lostAtMs } = await keepAlive((refresh) => (refresh === 1 ? TTL_MS / 3 + 80 : TTL_MS / 4));
+  expect(lostAtMs).toBeNull();
 });
 
-test.for([1, 2, 3])("keeps a key if the response to refresh %i is lost", async (lost) => {
-  expect(await lossTime((refresh) => (refresh === lost ? 100 * TTL_MS : 20))).toBeNull();
+test.for([1, 2, 3])(
+  "confirms a key through the hedge if the response to refresh %i is lost",
+  async (lost) => {
+    const { lostAtMs, confirmedAtMs } = await keepAlive((refresh) => (refresh === lost ? 100 * TTL_MS : 20));
+    expect(lostAtMs).toBeNull();
+    // The hedge finds the index, and a second request refreshes the key.
+    expect(confirmedAtMs[lost - 1]).toBe(((lost - 1) * TTL_MS) / 3 + TTL_MS / 12 + 2 * 20);
+  },
+);
+
+test("returns to one request per round after a late response", async () => {
+  const { refreshes } = await keepAlive((refresh) => (refresh === 2 ? TTL_MS / 3 + 80 : 200));
+  expect(refreshes).toBeLessThanOrEqual(31 + 4);
 });

@@ -2,6 +2,7 @@
 //
 //   refresh ─┬─ success ──► restart the local lease from the send time
 //            ├─ slow ──► keep waiting, and send a hedged request that can fail over
+//            ├─ outdated index ──► start another round with the current index
 //            ├─ transient failure ──► retry with backoff; lost when the local lease expires
 //            └─ rejected (key missing or value changed) ──► lost
 //
@@ -16,7 +17,7 @@ import type { Node } from "../schemas.ts";
 import { markHedged } from "../transport/failover.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { backoffMs, isRetryable } from "../transport/retry.ts";
-import { REFRESH_EVERY, keyRefresher, removeOwn } from "./own-key.ts";
+import { OutdatedIndexError, keyRefresher, removeOwn } from "./own-key.ts";
 import type { OwnKey } from "./own-key.ts";
 import { InvalidKeyError } from "./owned-key.ts";
 import type { Holder, KeepAlive, Keeper } from "./owned-key.ts";
@@ -31,6 +32,7 @@ export type Verify = (node: Node, etcdIndex: number, limits: RequestOptions) => 
 // The local lease as a fraction of the TTL. The margin allows for clock skew between members, which expire
 // keys every 500 ms.
 const LEASE_FRACTION = 0.8;
+const REFRESH_EVERY = 1 / 3;
 // The delay and the timeout of a hedged request, as fractions of the TTL. They leave time to try several
 // endpoints before the local lease expires.
 const HEDGE_AFTER = 1 / 12;
@@ -94,8 +96,10 @@ export class Heartbeat implements Keeper {
   readonly #send: Refresh;
   readonly #holder: Holder;
   readonly #suspended = new AbortController();
-  /** The refresh rounds that have not succeeded yet, oldest first. The local lease spans at most three. */
+  /** The refresh rounds that have not succeeded yet, oldest first. */
   readonly #rounds: AbortController[] = [];
+  /** True until the second refresh is due. */
+  #isStarting = true;
   #cancelLease: () => void;
   #deadlineMs = Infinity;
   /** The latest error since the last success. */
@@ -128,20 +132,25 @@ export class Heartbeat implements Keeper {
 
   /** Starts rounds at a fixed rate, so that a slow response does not delay the next refresh. */
   async #run(): Promise<void> {
-    const { clock } = this.#client;
-    const ttlMs = this.#ttlMs;
-    for (let isFirst = true; !this.#suspended.signal.aborted; isFirst = false) {
-      const round = new AbortController();
-      removeListenerLimit(round.signal);
-      // The caller waits for the first round, which must fail over sooner than the hedge of a long TTL would.
-      if (!isFirst) markHedged(round.signal);
-      this.#rounds.push(round);
-      const hedge = (): void => void this.#refresh(round, ttlMs * HEDGE_TIMEOUT);
-      round.signal.addEventListener("abort", clock.after(ttlMs * HEDGE_AFTER, hedge));
-      void this.#refresh(round, 0);
+    const { signal } = this.#suspended;
+    while (!signal.aborted) {
+      this.#startRound();
       // The pause rejects when the heartbeat stops, and the loop then exits.
-      await pause(clock, ttlMs * REFRESH_EVERY, this.#suspended.signal).catch(() => undefined);
+      await pause(this.#client.clock, this.#ttlMs * REFRESH_EVERY, signal).catch(() => undefined);
+      this.#isStarting = false;
     }
+  }
+
+  #startRound(): void {
+    const ttlMs = this.#ttlMs;
+    const round = new AbortController();
+    removeListenerLimit(round.signal);
+    // The caller waits for the first success, so the request must fail over sooner than the hedge of a long TTL would.
+    if (!this.#isStarting) markHedged(round.signal);
+    this.#rounds.push(round);
+    const hedge = (): void => void this.#refresh(round, ttlMs * HEDGE_TIMEOUT);
+    round.signal.addEventListener("abort", this.#client.clock.after(ttlMs * HEDGE_AFTER, hedge));
+    void this.#refresh(round, 0);
   }
 
   /** Sends a refresh, and retries it until the round succeeds or the next one starts. Never rejects. */
@@ -167,6 +176,12 @@ export class Heartbeat implements Keeper {
       } catch (error) {
         cancelLease();
         if (signal.aborted) return;
+        if (error instanceof OutdatedIndexError) {
+          // In this round, a late response or the hedge's timeout could cancel the retry after it has changed the index.
+          // The next refresh would then need two requests, for which a slow link leaves no time.
+          if (error.hasUpdatedIndex) this.#startRound();
+          continue;
+        }
         if (!isRetryable(error) && this.#holder.isCompleting?.() !== true) return this.#holder.onLost(error);
         this.#lastError = error;
       }

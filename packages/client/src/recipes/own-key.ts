@@ -5,7 +5,6 @@
 // modifiedIndex, which every refresh changes.
 
 import type { ClientCore } from "../client-core.ts";
-import { monotonicMs, pause } from "../clock.ts";
 import { EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
 import { readState } from "../follow.ts";
 import { fitsUrl } from "../keys.ts";
@@ -29,16 +28,20 @@ export interface OwnKey {
 /** The cause of error 101 if the value matches and the index does not: `[sent != current]`. */
 const INDEX_MISMATCH = /^\[(\d+) != (\d+)\]$/;
 
-/** The interval between refreshes, as a fraction of the TTL. */
-export const REFRESH_EVERY: number = 1 / 3;
+/** A refresh found the right value with another index, as after a lost response. The next refresh uses that index. */
+export class OutdatedIndexError extends Error {
+  /** False if an overlapping refresh has already updated the index. */
+  readonly hasUpdatedIndex: boolean;
+
+  constructor(hasUpdatedIndex: boolean) {
+    super("the refresh compared an outdated index");
+    this.hasUpdatedIndex = hasUpdatedIndex;
+  }
+}
 
 /**
- * Returns a function that refreshes the key if it has `value`. If only the index differs, as after a lost response,
- * it retries with the index from the error, which needs no read permission.
- *
- * Calls may overlap. If an earlier request with the same index is still in flight, it has probably caused the mismatch,
- * so the retry waits until the next refresh is due. The earlier response would cancel a retry in flight, which could
- * change the index unnoticed. On a slow link, the next refresh has no time for two requests.
+ * Returns a function that refreshes the key if it has `value`. Calls may overlap. If only the index differs, the
+ * function takes the index from the error, which needs no read permission, and throws {@link OutdatedIndexError}.
  */
 export function keyRefresher(
   client: ClientCore,
@@ -46,33 +49,40 @@ export function keyRefresher(
 ): (limits: RequestOptions) => Promise<Node> {
   const { key, value, ttl } = own;
   let index = own.modifiedIndex ?? 1; // 0 would disable the comparison.
-  /** The first request with `index`, while it is in flight. */
-  let first: { readonly prevIndex: number; readonly sentMs: number } | null = null;
   return async (limits) => {
-    for (;;) {
-      const prevIndex = index;
-      const request = { prevIndex, sentMs: monotonicMs(client.clock) };
-      if (first?.prevIndex !== prevIndex) first = request;
-      // A refresh is idempotent, so it can fail over immediately after an unknown outcome.
-      const options = { refresh: true, ttl, prevValue: value, prevIndex, idempotent: true, ...limits };
-      try {
-        const { node } = await client.keys.set(key, "", options);
-        // Keep an index that an overlapping call has found since. The higher one may be from before a restore.
-        if (index === prevIndex) index = node.modifiedIndex;
-        return node;
-      } catch (error) {
-        if (!(error instanceof EtcdError) || error.errorCode !== EtcdErrorCode.CompareFailed) throw error;
-        const [, sent, current] = INDEX_MISMATCH.exec(error.etcdCause) ?? [];
-        if (Number(sent) !== prevIndex) throw error;
-        if (index === prevIndex) index = Number(current);
-      } finally {
-        if (first === request) first = null;
-      }
-      if (first?.prevIndex !== prevIndex) continue;
-      const waitMs = first.sentMs + ttl * 1_000 * REFRESH_EVERY - monotonicMs(client.clock);
-      if (waitMs > 0) await pause(client.clock, waitMs, limits.signal ?? client.closed);
+    const prevIndex = index;
+    // A refresh is idempotent, so it can fail over immediately after an unknown outcome.
+    const options = { refresh: true, ttl, prevValue: value, prevIndex, idempotent: true, ...limits };
+    try {
+      const { node } = await client.keys.set(key, "", options);
+      // Keep an index that an overlapping call has found since. The higher one may be from before a restore.
+      if (index === prevIndex) index = node.modifiedIndex;
+      return node;
+    } catch (error) {
+      if (!(error instanceof EtcdError) || error.errorCode !== EtcdErrorCode.CompareFailed) throw error;
+      const [, sent, current] = INDEX_MISMATCH.exec(error.etcdCause) ?? [];
+      if (Number(sent) !== prevIndex) throw error;
+      const hasUpdatedIndex = index === prevIndex;
+      if (hasUpdatedIndex) index = Number(current);
+      throw new OutdatedIndexError(hasUpdatedIndex);
     }
   };
+}
+
+/** Refreshes the key once if it has `value`, whatever its index is. */
+export async function refreshOwn(
+  client: ClientCore,
+  own: OwnKey & { readonly ttl: number },
+  limits: RequestOptions,
+): Promise<Node> {
+  const refresh = keyRefresher(client, own);
+  for (;;) {
+    try {
+      return await refresh(limits);
+    } catch (error) {
+      if (!(error instanceof OutdatedIndexError)) throw error;
+    }
+  }
 }
 
 /** Deletes the key if this client still owns it. Succeeds if the key is missing or has another owner. */

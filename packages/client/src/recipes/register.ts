@@ -17,7 +17,7 @@ import { removeListenerLimit } from "../listener-limit.ts";
 import { lazyAbortController } from "./lazy-abort.ts";
 import { linkSignals } from "../link-signals.ts";
 import { cleanKey } from "../percent-encoding.ts";
-import { isGone, keyRefresher, removeOwn } from "./own-key.ts";
+import { isGone, refreshOwn, removeOwn } from "./own-key.ts";
 import type { OwnKey } from "./own-key.ts";
 import { OwnedKey, isLost } from "./owned-key.ts";
 import { registerWithLease } from "./leased-registration.ts";
@@ -342,7 +342,7 @@ class Writer {
       if (!isCode(error, EtcdErrorCode.Unauthorized)) throw error;
     }
     try {
-      return await keyRefresher(this.#client, this.#own)(options);
+      return await refreshOwn(this.#client, this.#own, options);
     } catch (error) {
       if (isCode(error, EtcdErrorCode.KeyNotFound)) return null;
       throw isCode(error, EtcdErrorCode.CompareFailed) ? this.#taken(error) : error;
