@@ -19,7 +19,13 @@ const CASES: readonly (readonly [Shape, number])[] = IS_LONG
   ? (Object.keys(SHAPES) as Shape[]).flatMap((shape) =>
       [15_000, 150_000, 900_000].map((units) => [shape, units] as const),
     )
-  : [["names", 150_000]];
+  : [
+      ["names", 150_000],
+      ["names", 900_000],
+    ];
+
+/** As many readers as can list a directory at a time. Reading to the end takes too long for that. */
+const READER_COUNT = IS_LONG ? 4 : 16;
 
 const READS = [
   "/v2/keys/d?recursive=true&sorted=true",
@@ -72,7 +78,8 @@ test.each(CASES)(
 
     for (const path of [`/kv/leases/${lease}`, ...READS]) {
       // The member may reject or drop these readers.
-      const outcomes = await Promise.allSettled([0, 1, 2, 3].map(() => read(member.clientUrl + path)));
+      const readers = Array.from({ length: READER_COUNT }, () => read(member.clientUrl + path));
+      const outcomes = await Promise.allSettled(readers);
       for (const value of [400, 404])
         expect(outcomes, `GET ${path}`).not.toContainEqual({ status: "fulfilled", value });
       const status = await read(`${member.clientUrl}/livez`).catch(String);

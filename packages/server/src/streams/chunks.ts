@@ -1,40 +1,53 @@
-// Serializes nodes into chunks of bounded size, so that neither a large directory nor a large value blocks the event
+// Serializes nodes into chunks of bounded size, so that neither a large directory nor a long key or value blocks the event
 // loop or is held in memory twice.
 
-import { textToBytes, type NodeExtern } from "@kv/store";
+import { textToBytes } from "@kv/store";
+import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
 import { sliceEnd } from "../scheduling/time-slicing.ts";
-import { nodeJson } from "./node-json.ts";
+import { keyPieces, type WalkedNode } from "./key-pieces.ts";
+import { clientKey, nodeJson, nodeJsonEnd, textJson } from "./node-json.ts";
 
 /** A chunk is sent once it has this many UTF-16 units. */
 export const CHUNK_UNITS = 65_536;
 
-/** Longer values are split, because each of thousands of paused readers may keep its latest part alive. */
-const PART_UNITS = 4_096;
+/** Longer keys and values are split, because each of thousands of paused readers may keep its latest part alive. */
+export const PART_UNITS = 4_096;
 
 /** Yields `nodeJson(node)` in parts. */
-export function* nodeParts(node: NodeExtern): Generator<string, void, void> {
-  const { value } = node;
-  if (value === null || value.length <= PART_UNITS) {
+export function* nodeParts(node: WalkedNode): Generator<string, void, void> {
+  const { key, value } = node;
+  if (key.length <= PART_UNITS && (value === null || value.length <= PART_UNITS)) {
     yield nodeJson(node);
     return;
   }
-  // Quotes inside the key are escaped, so the separator occurs once.
-  const [head, tail] = nodeJson({ ...node, value: "" }).split(',"value":""');
-  const isText = value.isWellFormed();
-  yield `${head},"${isText ? "value" : "valueBase64"}":"`;
-  yield* isText ? escapedParts(value) : base64Parts(value);
-  yield `"${tail}`;
+  if (key.length > PART_UNITS) yield* fieldParts('{"key', keyPieces(node, KEYS_NAMESPACE.length));
+  else yield `{${textJson("key", clientKey(key))}`;
+  if (value !== null) yield* fieldParts(',"value', [value]);
+  yield nodeJsonEnd(node);
+}
+
+/** Yields a field as `textJson` would. `start` ends with the field's name. */
+function* fieldParts(start: string, pieces: readonly string[]): Generator<string, void, void> {
+  const isText = pieces.every((piece) => piece.isWellFormed());
+  yield isText ? `${start}":"` : `${start}Base64":"`;
+  yield* isText ? escapedParts(pieces) : base64Parts(pieces);
+  yield '"';
 }
 
 /** Yields a JSON string in parts, without its quotes. */
-export function* escapedParts(text: string): Generator<string, void, void> {
-  for (const slice of slicesOf(text, PART_UNITS)) yield JSON.stringify(slice).slice(1, -1);
+export function* escapedParts(pieces: readonly string[]): Generator<string, void, void> {
+  for (const slice of slicesOf(pieces, PART_UNITS)) yield JSON.stringify(slice).slice(1, -1);
+}
+
+/** Like `escapedParts`, for formats that have no place for bytes. Replaces invalid UTF-8 with U+FFFD. */
+export function* wellFormedParts(pieces: readonly string[]): Generator<string, void, void> {
+  for (const slice of slicesOf(pieces, PART_UNITS)) yield JSON.stringify(slice.toWellFormed()).slice(1, -1);
 }
 
 /** Yields the base64 of a byte string in parts. */
-export function* base64Parts(value: string): Generator<string, void, void> {
+export function* base64Parts(pieces: readonly string[]): Generator<string, void, void> {
   let carry: Buffer = Buffer.alloc(0);
-  for (const slice of slicesOf(value, PART_UNITS)) {
+  for (const slice of slicesOf(pieces, PART_UNITS)) {
     // Base64 can be split only after a multiple of three bytes.
     const bytes = Buffer.concat([carry, textToBytes(slice)]);
     carry = bytes.subarray(bytes.length - (bytes.length % 3));
@@ -45,11 +58,12 @@ export function* base64Parts(value: string): Generator<string, void, void> {
 
 /** Yields the bytes of a byte string in chunks. */
 export function* byteChunks(value: string): Generator<Uint8Array, void, void> {
-  for (const slice of slicesOf(value, CHUNK_UNITS)) yield textToBytes(slice);
+  for (const slice of slicesOf([value], CHUNK_UNITS)) yield textToBytes(slice);
 }
 
-function* slicesOf(text: string, units: number): Generator<string, void, void> {
-  for (let start = 0; start < text.length;) yield text.slice(start, (start = sliceEnd(text, start, units)));
+function* slicesOf(pieces: readonly string[], units: number): Generator<string, void, void> {
+  for (const text of pieces)
+    for (let start = 0; start < text.length;) yield text.slice(start, (start = sliceEnd(text, start, units)));
 }
 
 /**

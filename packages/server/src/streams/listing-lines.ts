@@ -1,9 +1,10 @@
 // Serializes a listing as JSON lines: its index, the selected nodes and an end line. Hot path.
 
-import { compareText, type Listing, type NodeExtern, type StoreEvent } from "@kv/store";
+import { compareText, type Listing, type StoreEvent } from "@kv/store";
 import { nextIteration } from "../scheduling/time-slicing.ts";
 import { nodeParts } from "./chunks.ts";
 import type { LocalState } from "../api/local-state.ts";
+import { keyNames, type WalkedNode } from "./key-pieces.ts";
 import { nodeJson } from "./node-json.ts";
 import { flatten, walkNodes } from "./node-walk.ts";
 
@@ -81,8 +82,8 @@ const firstLine = (index: number): string => `{"index":${index}}\n`;
 const lastLine = (more: boolean): string => `{"end":true,"more":${more}}\n`;
 
 /** Reports whether the page may start with this node. The listed directory itself is omitted. */
-function mayStart({ key, dir }: NodeExtern, { path, after }: ListOptions): boolean {
-  return !(dir && key === path) && (after === null || isAfter(key.split("/"), after.split("/")));
+function mayStart(node: WalkedNode, { path, after }: ListOptions): boolean {
+  return !(node.dir && node.key === path) && (after === null || isAfter(keyNames(node), after.split("/")));
 }
 
 /** Compares component by component, which is the order of a depth-first walk: `/a/b` comes before `/a-b`. */

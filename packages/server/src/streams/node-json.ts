@@ -11,7 +11,12 @@ const NOT_PLAIN = /[^ !#-[\]-~]/;
 export function nodeJson(node: NodeExtern): string {
   let json = `{${textJson("key", clientKey(node.key))}`;
   if (node.value !== null) json += `,${textJson("value", node.value)}`;
-  if (node.dir) json += `,"dir":true`;
+  return json + nodeJsonEnd(node);
+}
+
+/** Returns the part of `nodeJson(node)` that follows the key and the value. */
+export function nodeJsonEnd(node: NodeExtern): string {
+  let json = node.dir ? `,"dir":true` : "";
   if (node.expiration !== null) json += `,"expiration":"${formatTimestamp(node.expiration)}"`;
   if (node.ttl !== 0) json += `,"ttl":${node.ttl}`;
   if (node.lease !== undefined) json += `,"lease":"${node.lease}"`;

@@ -1,12 +1,14 @@
 // Flattens the result of `Store.read` into nodes, for listings and for the initial state of a watch stream.
 
 import { Listing, type NodeExtern, type NodeFields, type StoreEvent } from "@kv/store";
+import { PART_UNITS } from "./chunks.ts";
+import { withKeyPieces, type WalkedNode } from "./key-pieces.ts";
 
 /**
  * Yields the node that was read and then its listed descendants, depth first. Null marks the end of a slice of work.
  * The `nodes` field of the results must be ignored.
  */
-export function walkNodes(read: StoreEvent | Listing): Iterable<NodeExtern | null> {
+export function walkNodes(read: StoreEvent | Listing): Iterable<WalkedNode | null> {
   return read instanceof Listing ? walkListing(read) : flatten(read.node);
 }
 
@@ -26,14 +28,19 @@ export function flatten(top: NodeExtern): NodeExtern[] {
   return nodes;
 }
 
-function* walkListing(listing: Listing): Generator<NodeExtern | null, void, void> {
+function* walkListing(listing: Listing): Generator<WalkedNode | null, void, void> {
   const directories: string[] = [];
-  const nodes: NodeExtern[] = [];
+  const directoryNames: string[] = [];
+  const nodes: WalkedNode[] = [];
+  const piecesOf = (name: string): string[] => [
+    listing.path,
+    ...[...directoryNames, name].slice(1).flatMap((each) => ["/", each]),
+  ];
   // The fields may belong to a live node, so they are copied before the next write.
   const add = (name: string, fields: NodeFields, ttl: number, dir: boolean): string => {
     const key = directories.length === 0 ? listing.path : `${directories.at(-1)}/${name}`;
     const { expiration, modifiedIndex, createdIndex, lease } = fields;
-    const node = {
+    let node: NodeExtern = {
       key,
       value: dir ? null : fields.value,
       dir,
@@ -43,13 +50,20 @@ function* walkListing(listing: Listing): Generator<NodeExtern | null, void, void
       modifiedIndex,
       createdIndex,
     };
-    nodes.push(lease === undefined ? node : { ...node, lease });
+    if (lease !== undefined) node = { ...node, lease };
+    nodes.push(key.length > PART_UNITS ? withKeyPieces(node, piecesOf(name)) : node);
     return key;
   };
   const slices = listing.slices({
     file: (name, fields, ttl) => void add(name, fields, ttl, false),
-    enter: (name, fields, ttl) => void directories.push(add(name, fields, ttl, true)),
-    leave: () => void directories.pop(),
+    enter: (name, fields, ttl) => {
+      directories.push(add(name, fields, ttl, true));
+      directoryNames.push(name);
+    },
+    leave: () => {
+      directories.pop();
+      directoryNames.pop();
+    },
   });
   while (slices.next().done !== true) {
     yield* nodes.splice(0);

@@ -5,10 +5,10 @@
 import type { Listing, NodeExtern, StoreEvent } from "@kv/store";
 import { isPermitted, type Identity } from "../../auth/authorizer.ts";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
-import { base64Parts } from "../../streams/chunks.ts";
+import { base64Parts, wellFormedParts } from "../../streams/chunks.ts";
 import type { WatchFilter } from "../../streams/feed.ts";
 import type { LocalState } from "../../api/local-state.ts";
-import { clientKey } from "../../streams/node-json.ts";
+import { concatenate, keyPieces, type WalkedNode } from "../../streams/key-pieces.ts";
 import { walkNodes } from "../../streams/node-walk.ts";
 import { readFile } from "../kv/raw.ts";
 import type { ConsulQuery } from "./query.ts";
@@ -58,30 +58,38 @@ export class Selection {
 
   /** Yields a JSON array of entries or keys, or no text if no file is selected. Null marks the end of a slice of work. */
   *parts(read: StoreEvent | Listing, { keys, separator }: ConsulQuery): Generator<string | null, void, void> {
-    let previous: string | null = null;
+    let previous: string[] | null = null;
     for (const node of walkNodes(read)) {
       if (node === null) yield null;
       if (node === null || !this.#includes(node)) continue;
-      const end = keys && separator !== "" ? node.key.indexOf(separator, this.#prefix.length) : -1;
-      const path = end < 0 ? node.key : node.key.slice(0, end + separator.length);
-      if (path === previous) continue;
-      const key = JSON.stringify(clientKey(path).slice(1).toWellFormed());
-      yield previous === null ? "[" : ",";
-      previous = path;
-      yield* keys ? [key] : entryParts(key, node);
+      const end = keys && separator !== "" ? this.#groupEnd(node, separator) : Infinity;
+      const key = keyPieces(node, KEYS_NAMESPACE.length + 1, end);
+      if (end < Infinity && previous !== null && concatenate(key) === concatenate(previous)) continue;
+      yield `${previous === null ? "[" : ","}${keys ? '"' : '{"LockIndex":0,"Key":"'}`;
+      previous = key;
+      yield* wellFormedParts(key);
+      yield* keys ? ['"'] : entryEndParts(node);
     }
     if (previous !== null) yield "]";
   }
 
-  #includes({ key, dir }: NodeExtern): boolean {
-    if (dir || !key.startsWith(this.#prefix)) return false;
-    return isPermitted(this.#identity, { key: clientKey(key), isWrite: false, recursive: false });
+  /** Returns the position after the first separator that follows the prefix, or Infinity. */
+  #groupEnd(node: WalkedNode, separator: string): number {
+    const at = node.key.indexOf(separator, this.#prefix.length);
+    return at < 0 ? Infinity : at + separator.length;
+  }
+
+  #includes(node: WalkedNode): boolean {
+    if (node.dir || concatenate(keyPieces(node, 0, this.#prefix.length)) !== this.#prefix) return false;
+    const key = concatenate(keyPieces(node, KEYS_NAMESPACE.length));
+    return isPermitted(this.#identity, { key, isWrite: false, recursive: false });
   }
 }
 
-function* entryParts(quotedKey: string, node: NodeExtern): Generator<string, void, void> {
+/** Yields the part of an entry that follows its key. */
+function* entryEndParts(node: NodeExtern): Generator<string, void, void> {
   const quote = node.value ? '"' : "";
-  yield `{"LockIndex":0,"Key":${quotedKey},"Flags":0,"Value":${quote}`;
-  yield* node.value ? base64Parts(node.value) : ["null"];
+  yield `","Flags":0,"Value":${quote}`;
+  yield* node.value ? base64Parts([node.value]) : ["null"];
   yield `${quote},"CreateIndex":${node.createdIndex},"ModifyIndex":${node.modifiedIndex}}`;
 }

@@ -1,8 +1,10 @@
 // Serializes a lease with its keys. Long keys are streamed, because their JSON can be larger than the heap.
 
+import { StringDecoder } from "node:string_decoder";
+import { textToBytes } from "@kv/store";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import { nextIteration } from "../../scheduling/time-slicing.ts";
-import { base64Parts, CHUNK_UNITS, chunksOf, escapedParts } from "../../streams/chunks.ts";
+import { CHUNK_UNITS, chunksOf, escapedParts, PART_UNITS } from "../../streams/chunks.ts";
 import { clientKey } from "../../streams/node-json.ts";
 
 /**
@@ -39,20 +41,45 @@ function* leaseParts(fields: object, paths: readonly string[]): Generator<string
   let separator = "";
   yield `${JSON.stringify(fields).slice(0, -1)},"keys":[`;
   for (const path of paths) {
-    const key = leasedKey(path);
-    if (!key.isWellFormed()) {
+    const parts = textParts(path);
+    if (parts === null) {
       binary.push(path);
       continue;
     }
     yield `${separator}"`;
-    yield* escapedParts(key);
+    yield* parts;
     yield '"';
     separator = ",";
   }
   for (const [position, path] of binary.entries()) {
     yield position === 0 ? '],"keysBase64":["' : ',"';
-    yield* base64Parts(leasedKey(path));
+    yield* base64Slices(keyBytes(path));
     yield '"';
   }
   yield "]}\n";
+}
+
+/**
+ * Returns a key's JSON string in parts, without its quotes, or null if it is not valid UTF-8. A long key waits outside
+ * the heap, because each paused reader needs its own copy.
+ */
+function textParts(path: string): Iterable<string> | null {
+  const key = leasedKey(path);
+  if (!key.isWellFormed()) return null;
+  return key.length <= PART_UNITS ? escapedParts([key]) : escapedSlices(Buffer.from(key));
+}
+
+function keyBytes(path: string): Buffer {
+  return Buffer.from(textToBytes(leasedKey(path)));
+}
+
+function* escapedSlices(bytes: Buffer): Generator<string, void, void> {
+  const decoder = new StringDecoder();
+  for (let at = 0; at < bytes.length; at += PART_UNITS)
+    yield* escapedParts([decoder.write(bytes.subarray(at, at + PART_UNITS))]);
+}
+
+function* base64Slices(bytes: Buffer): Generator<string, void, void> {
+  const step = 3 * PART_UNITS; // Base64 can be split only after a multiple of three bytes.
+  for (let at = 0; at < bytes.length; at += step) yield bytes.toString("base64", at, at + step);
 }

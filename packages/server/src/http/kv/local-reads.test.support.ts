@@ -38,6 +38,7 @@ export class Fixture {
       logger: silentLogger,
       metrics: this.metrics,
       consulApi: true,
+      console: { isReadOnly: false, load: async () => ({ build: "1", files: new Map() }) },
       shutdown: this.shutdown.signal,
       now: () => this.clock.unixNanos(),
     };

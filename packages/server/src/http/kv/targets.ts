@@ -5,7 +5,9 @@ import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError, type Listing, type StoreEvent } from "@kv/store";
 import { z } from "zod";
 import { checkReadable } from "../../api/local-state.ts";
-import { clientKey } from "../../streams/node-json.ts";
+import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
+import { wellFormedParts } from "../../streams/chunks.ts";
+import { keyNames, keyPieces } from "../../streams/key-pieces.ts";
 import { closeRead, walkNodes } from "../../streams/node-walk.ts";
 import { textBody, type LocalReads } from "../../streams/read-body.ts";
 import { addressOf } from "./address.ts";
@@ -78,9 +80,11 @@ function* groupParts(read: StoreEvent | Listing): Generator<string | null, void,
     if (node === null) yield null;
     const address = addressOf(node?.value ?? "");
     if (node === null || address === null) continue;
-    const key = clientKey(node.key).toWellFormed();
-    const labels = { __meta_kv_key: key, __meta_kv_parent: key.split("/").at(-2) };
-    yield separator + JSON.stringify({ targets: [address], labels });
+    yield `${separator}{"targets":[${JSON.stringify(address)}],"labels":{"__meta_kv_key":"`;
+    yield* wellFormedParts(keyPieces(node, KEYS_NAMESPACE.length));
+    yield '","__meta_kv_parent":"';
+    yield* wellFormedParts(keyNames(node).slice(2, -1).slice(-1)); // the root has no name
+    yield '"}}';
     separator = ",";
   }
   yield "]\n";

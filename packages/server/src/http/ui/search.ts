@@ -1,6 +1,7 @@
 // Recursive text search in key paths and values.
 
-import type { NodeExtern } from "@kv/store";
+import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
+import { concatenate, keyPieces, type WalkedNode } from "../../streams/key-pieces.ts";
 import { clientKey } from "../../streams/node-json.ts";
 import type { NodeVisitor } from "./key-reader.ts";
 
@@ -38,16 +39,23 @@ export class Search implements NodeVisitor {
     return this.#hasMore;
   }
 
-  node({ key: path, dir, value }: NodeExtern, isRequested: boolean): void {
+  node(node: WalkedNode, isRequested: boolean): void {
     if (this.#hasMore) return;
-    const key = clientKey(path);
+    const { dir, value } = node;
+    const key = clientKey(node.key);
     // A match must reach the last component, or the contents of one matching directory would fill the results.
     const start = isRequested ? 0 : Math.max(0, key.lastIndexOf("/") + 1 - this.#textUnits);
     const isInPath = key !== "/" && this.#pattern.test(key.slice(start));
     const found = isInPath || value === null ? null : this.#pattern.exec(value);
     if (!isInPath && found === null) return;
     if (this.hits.length === HIT_LIMIT || this.#keyUnits > KEYS_LIMIT_UNITS) this.#hasMore = true;
-    else this.hits.push({ key, dir, around: found && around(found) });
+    // Reading `key` has copied it, and the search may still take a while.
+    else
+      this.hits.push({
+        key: concatenate(keyPieces(node, KEYS_NAMESPACE.length)) || "/",
+        dir,
+        around: found && around(found),
+      });
     this.#keyUnits += key.length;
   }
 }
