@@ -4,7 +4,7 @@
 import { textToBytes } from "@kv/store";
 import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
 import { sliceEnd } from "../scheduling/time-slicing.ts";
-import { keyPieces, type WalkedNode } from "./key-pieces.ts";
+import { concatenate, keyPieces, type WalkedNode } from "./key-pieces.ts";
 import { clientKey, nodeJson, nodeJsonEnd, textJson } from "./node-json.ts";
 
 /** A chunk is sent once it has this many UTF-16 units. */
@@ -39,9 +39,20 @@ export function* escapedParts(pieces: readonly string[]): Generator<string, void
   for (const slice of slicesOf(pieces, PART_UNITS)) yield JSON.stringify(slice).slice(1, -1);
 }
 
-/** Like `escapedParts`, for formats that have no place for bytes. Replaces invalid UTF-8 with U+FFFD. */
-export function* wellFormedParts(pieces: readonly string[]): Generator<string, void, void> {
-  for (const slice of slicesOf(pieces, PART_UNITS)) yield JSON.stringify(slice.toWellFormed()).slice(1, -1);
+/**
+ * Returns `before` and a JSON string in parts, for formats that have no place for bytes. Invalid UTF-8 becomes U+FFFD.
+ * Short text takes one part, because a listing calls this for each key.
+ */
+export function quotedParts(before: string, pieces: readonly string[]): Iterable<string> {
+  const text = concatenate(pieces);
+  if (text.length <= PART_UNITS) return [before + JSON.stringify(text.toWellFormed())];
+  return longQuotedParts(before, pieces);
+}
+
+function* longQuotedParts(before: string, pieces: readonly string[]): Generator<string, void, void> {
+  yield `${before}"`;
+  for (const slice of slicesOf(pieces, PART_UNITS)) yield* escapedParts([slice.toWellFormed()]);
+  yield '"';
 }
 
 /** Yields the base64 of a byte string in parts. */

@@ -24,9 +24,10 @@ export function withKeyPieces(node: NodeExtern, pieces: readonly string[]): Walk
 
 /** Returns `node.key.slice(start, end)` in pieces, without copying it. */
 export function keyPieces(node: WalkedNode, start = 0, end: number = Infinity): string[] {
+  if (node.keyPieces === undefined) return [node.key.slice(start, end)];
   const pieces: string[] = [];
   let offset = 0;
-  for (const piece of node.keyPieces ?? [node.key]) {
+  for (const piece of node.keyPieces) {
     const slice = piece.slice(Math.max(start - offset, 0), Math.max(end - offset, 0));
     if (slice !== "") pieces.push(slice);
     offset += piece.length;
@@ -41,5 +42,7 @@ export function keyNames(node: WalkedNode): string[] {
 
 /** Unlike `join`, this copies nothing until the result is read. */
 export function concatenate(pieces: readonly string[]): string {
-  return pieces.reduce((text, piece) => text + piece, "");
+  let text = "";
+  for (const piece of pieces) text += piece;
+  return text;
 }

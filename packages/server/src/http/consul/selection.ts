@@ -5,7 +5,7 @@
 import type { Listing, NodeExtern, StoreEvent } from "@kv/store";
 import { isPermitted, type Identity } from "../../auth/authorizer.ts";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
-import { base64Parts, wellFormedParts } from "../../streams/chunks.ts";
+import { base64Parts, quotedParts } from "../../streams/chunks.ts";
 import type { WatchFilter } from "../../streams/feed.ts";
 import type { LocalState } from "../../api/local-state.ts";
 import { concatenate, keyPieces, type WalkedNode } from "../../streams/key-pieces.ts";
@@ -65,10 +65,10 @@ export class Selection {
       const end = keys && separator !== "" ? this.#groupEnd(node, separator) : Infinity;
       const key = keyPieces(node, KEYS_NAMESPACE.length + 1, end);
       if (end < Infinity && previous !== null && concatenate(key) === concatenate(previous)) continue;
-      yield `${previous === null ? "[" : ","}${keys ? '"' : '{"LockIndex":0,"Key":"'}`;
+      const comma = previous === null ? "[" : ",";
       previous = key;
-      yield* wellFormedParts(key);
-      yield* keys ? ['"'] : entryEndParts(node);
+      yield* quotedParts(keys ? comma : `${comma}{"LockIndex":0,"Key":`, key);
+      if (!keys) yield* entryEndParts(node);
     }
     if (previous !== null) yield "]";
   }
@@ -89,7 +89,7 @@ export class Selection {
 /** Yields the part of an entry that follows its key. */
 function* entryEndParts(node: NodeExtern): Generator<string, void, void> {
   const quote = node.value ? '"' : "";
-  yield `","Flags":0,"Value":${quote}`;
+  yield `,"Flags":0,"Value":${quote}`;
   yield* node.value ? base64Parts([node.value]) : ["null"];
   yield `${quote},"CreateIndex":${node.createdIndex},"ModifyIndex":${node.modifiedIndex}}`;
 }

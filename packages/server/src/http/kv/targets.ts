@@ -6,7 +6,7 @@ import { EtcdError, type Listing, type StoreEvent } from "@kv/store";
 import { z } from "zod";
 import { checkReadable } from "../../api/local-state.ts";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
-import { wellFormedParts } from "../../streams/chunks.ts";
+import { quotedParts } from "../../streams/chunks.ts";
 import { keyNames, keyPieces } from "../../streams/key-pieces.ts";
 import { closeRead, walkNodes } from "../../streams/node-walk.ts";
 import { textBody, type LocalReads } from "../../streams/read-body.ts";
@@ -80,11 +80,11 @@ function* groupParts(read: StoreEvent | Listing): Generator<string | null, void,
     if (node === null) yield null;
     const address = addressOf(node?.value ?? "");
     if (node === null || address === null) continue;
-    yield `${separator}{"targets":[${JSON.stringify(address)}],"labels":{"__meta_kv_key":"`;
-    yield* wellFormedParts(keyPieces(node, KEYS_NAMESPACE.length));
-    yield '","__meta_kv_parent":"';
-    yield* wellFormedParts(keyNames(node).slice(2, -1).slice(-1)); // the root has no name
-    yield '"}}';
+    const start = `${separator}{"targets":[${JSON.stringify(address)}],"labels":{"__meta_kv_key":`;
+    yield* quotedParts(start, keyPieces(node, KEYS_NAMESPACE.length));
+    const names = keyNames(node);
+    yield* quotedParts(',"__meta_kv_parent":', names.length > 3 ? names.slice(-2, -1) : []); // the root has no name
+    yield "}}";
     separator = ",";
   }
   yield "]\n";

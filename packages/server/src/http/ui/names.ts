@@ -7,7 +7,6 @@ import { clientIdentity } from "../../runtime/client-identity.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { assert } from "../../errors/assert.ts";
 import { escapedParts } from "../../streams/chunks.ts";
-import { keyNames } from "../../streams/key-pieces.ts";
 import { closeRead, walkNodes } from "../../streams/node-walk.ts";
 import { textBody, type LocalReads } from "../../streams/read-body.ts";
 import type { KvCall } from "../kv/call.ts";
@@ -62,7 +61,8 @@ function* nameParts(read: StoreEvent | Listing): Generator<string | null, void, 
     if (node === null) yield null;
     if (node === null || ++count === 0) continue;
     yield count === 1 ? '"' : ',"';
-    yield* escapedParts(keyNames(node).slice(-1));
+    const path = node.keyPieces?.at(-1) ?? node.key;
+    yield* escapedParts([path.slice(path.lastIndexOf("/") + 1)]);
     yield node.dir ? '/"' : '"';
     if (count <= PREVIEWS_MAX) previews.push(JSON.stringify(node.value?.slice(0, PREVIEW_UNITS) ?? null));
   }
