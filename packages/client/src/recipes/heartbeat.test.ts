@@ -77,7 +77,8 @@ test.for([1, 2, 3])(
   },
 );
 
-test("returns to one request per round after a late response", async () => {
-  const { refreshes } = await keepAlive((refresh) => (refresh === 2 ? TTL_MS / 3 + 80 : 200));
-  expect(refreshes).toBeLessThanOrEqual(31 + 4);
+test("returns to the usual number of requests after a late response", async () => {
+  const usual = await keepAlive(() => TTL_MS / 5);
+  const late = await keepAlive((refresh) => (refresh === 1 ? TTL_MS / 3 + 80 : TTL_MS / 5));
+  expect(late.refreshes).toBeLessThanOrEqual(usual.refreshes + 4);
 });

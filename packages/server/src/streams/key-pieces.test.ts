@@ -98,6 +98,13 @@ test("applies a guest's permissions and Consul's prefix to a long key", async ()
   expect(keys).toEqual([`a/${long}`, `a2/${long}2`]);
 });
 
+test("prints a long prefix that ends at Consul's separator once", async () => {
+  const long = "k".repeat(2 * PART_UNITS);
+  const fixture = new Fixture([`/${long}/a`, `/${long}/b`, `/${long}2/a`]);
+  const keys = JSON.parse(await bodyOf(await fixture.get("/v1/kv/?keys&separator=/")));
+  expect(keys).toEqual([`${long}/`, `${long}2/`]);
+});
+
 test("prints the long keys of a lease", async () => {
   const property = fc.asyncProperty(paths, async (keys) => {
     let text = "";
