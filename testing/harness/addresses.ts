@@ -2,7 +2,7 @@
 // (Linux routes all of 127.0.0.0/8 to loopback), and the kernel picks the ports.
 
 import { once } from "node:events";
-import { createServer } from "node:net";
+import { createServer, type Server } from "node:net";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { onTestFinished } from "vitest";
@@ -17,16 +17,25 @@ export function nextHost(): string {
   return `127.${1 + Math.floor(own / 256)}.${own % 256}.${1 + (hostCount % 254)}`;
 }
 
-/** Returns distinct ports that are currently free on `host`. */
-export async function freePorts(host: string, count: number): Promise<readonly number[]> {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, host));
-  const ports: number[] = [];
-  for (const server of servers) {
-    if (!server.listening) await once(server, "listening");
+/** The results of `freePorts`, as `host:port`. The kernel considers them free while their program is not running. */
+const reserved = new Set<string>();
+
+/** Listens on a port that `freePorts` has not returned for `host`, and returns it. */
+export async function listenOnUnreservedPort(server: Server, host: string): Promise<number> {
+  for (;;) {
+    await once(server.listen(0, host), "listening");
     const address = server.address();
     if (address === null || typeof address === "string") throw new Error("the server has no port");
-    ports.push(address.port);
+    if (!reserved.has(`${host}:${address.port}`)) return address.port;
+    await once(server.close(), "close");
   }
+}
+
+/** Returns distinct ports that are currently free on `host`, and reserves them within this process. */
+export async function freePorts(host: string, count: number): Promise<readonly number[]> {
+  const servers = Array.from({ length: count }, () => createServer());
+  const ports = await Promise.all(servers.map((server) => listenOnUnreservedPort(server, host)));
+  for (const port of ports) reserved.add(`${host}:${port}`);
   for (const server of servers) {
     server.close();
     await once(server, "close");

@@ -2,6 +2,7 @@
 
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
+import { listenOnUnreservedPort } from "./addresses.ts";
 
 /** Timers are too coarse for a shorter pause. */
 const MIN_PAUSE_MS = 10;
@@ -34,11 +35,9 @@ export class Relay implements AsyncDisposable {
   /** Starts a relay on the host of `target`. */
   static async to(target: string, options: RelayOptions = {}): Promise<Relay> {
     const { hostname, port } = new URL(target);
-    const server = createServer().listen(0, hostname);
-    await once(server, "listening");
-    const address = server.address();
-    if (address === null || typeof address === "string") throw new Error("the server has no port");
-    const relay = new Relay(server, `http://${hostname}:${address.port}`, options);
+    const server = createServer();
+    const ownPort = await listenOnUnreservedPort(server, hostname);
+    const relay = new Relay(server, `http://${hostname}:${ownPort}`, options);
     server.on("connection", (socket) => {
       if (relay.#isCut) socket.destroy();
       else relay.#pass(socket, connect(Number(port), hostname));
