@@ -49,6 +49,14 @@ test("serializes a walked node in parts as it does whole", () => {
   fc.assert(property, { seed: 1, numRuns: 40 });
 });
 
+test("does not split a deep key into a part for each name", () => {
+  const key = "/directory".repeat(900);
+  const read = new Fixture([key]).server.store.read("/1", { recursive: true, sorted: true }, ALL);
+  const parts = [...nodeParts([...walkNodes(read)].findLast((node) => node !== null)!)];
+  expect(JSON.parse(parts.join("")).key).toBe(key);
+  expect(parts.length).toBeLessThan(20);
+});
+
 test("prints long keys in listings, targets, Consul's keys and the console's results", async () => {
   const property = fc.asyncProperty(paths, async (keys) => {
     const fixture = new Fixture();

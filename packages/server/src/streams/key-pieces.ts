@@ -7,7 +7,7 @@ import type { NodeExtern } from "@kv/store";
 
 /** A node that a walk has produced. */
 export interface WalkedNode extends NodeExtern {
-  /** A long key as the listing's path, followed by slashes and names. The store already holds these strings. */
+  /** A long key, split at some of its slashes, each of which is a piece too. The store already holds the long pieces. */
   readonly keyPieces?: readonly string[];
 }
 

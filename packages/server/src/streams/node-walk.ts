@@ -29,16 +29,12 @@ export function flatten(top: NodeExtern): NodeExtern[] {
 }
 
 function* walkListing(listing: Listing): Generator<WalkedNode | null, void, void> {
-  const directories: string[] = [];
-  const directoryNames: string[] = [];
+  const directories: WalkedNode[] = [];
   const nodes: WalkedNode[] = [];
-  const piecesOf = (name: string): string[] => [
-    listing.path,
-    ...[...directoryNames, name].slice(1).flatMap((each) => ["/", each]),
-  ];
   // The fields may belong to a live node, so they are copied before the next write.
-  const add = (name: string, fields: NodeFields, ttl: number, dir: boolean): string => {
-    const key = directories.length === 0 ? listing.path : `${directories.at(-1)}/${name}`;
+  const add = (name: string, fields: NodeFields, ttl: number, dir: boolean): WalkedNode => {
+    const parent = directories.at(-1);
+    const key = parent === undefined ? listing.path : `${parent.key}/${name}`;
     const { expiration, modifiedIndex, createdIndex, lease } = fields;
     let node: NodeExtern = {
       key,
@@ -51,23 +47,26 @@ function* walkListing(listing: Listing): Generator<WalkedNode | null, void, void
       createdIndex,
     };
     if (lease !== undefined) node = { ...node, lease };
-    nodes.push(key.length > PART_UNITS ? withKeyPieces(node, piecesOf(name)) : node);
-    return key;
+    if (parent !== undefined && key.length > PART_UNITS)
+      node = withKeyPieces(node, childPieces(parent, name));
+    nodes.push(node);
+    return node;
   };
   const slices = listing.slices({
     file: (name, fields, ttl) => void add(name, fields, ttl, false),
-    enter: (name, fields, ttl) => {
-      directories.push(add(name, fields, ttl, true));
-      directoryNames.push(name);
-    },
-    leave: () => {
-      directories.pop();
-      directoryNames.pop();
-    },
+    enter: (name, fields, ttl) => void directories.push(add(name, fields, ttl, true)),
+    leave: () => void directories.pop(),
   });
   while (slices.next().done !== true) {
     yield* nodes.splice(0);
     yield null;
   }
   yield* nodes;
+}
+
+/** Returns the pieces of a child's key. Short names share a piece, because each piece is serialized separately. */
+function childPieces(parent: WalkedNode, name: string): string[] {
+  const pieces = parent.keyPieces ?? [parent.key];
+  const last = pieces.at(-1) ?? "";
+  return last.length + name.length < PART_UNITS ? pieces.with(-1, `${last}/${name}`) : [...pieces, "/", name];
 }
