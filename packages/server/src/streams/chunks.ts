@@ -1,5 +1,5 @@
-// Serializes nodes into chunks of bounded size, so that neither a large directory nor a long key or value blocks the event
-// loop or is held in memory twice.
+// Serializes nodes into chunks of bounded size, so that neither a large directory nor a long key or value blocks the
+// event loop or is held in memory twice.
 
 import { textToBytes } from "@kv/store";
 import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
@@ -40,7 +40,7 @@ export function* escapedParts(pieces: readonly string[]): Generator<string, void
 }
 
 /**
- * Returns `before` and a JSON string in parts, for formats that have no place for bytes. Invalid UTF-8 becomes U+FFFD.
+ * Returns `before` and a JSON string in parts, for formats without base64 keys. Invalid UTF-8 becomes U+FFFD.
  * Short text takes one part, because a listing calls this for each key.
  */
 export function quotedParts(before: string, pieces: readonly string[]): Iterable<string> {

@@ -60,8 +60,8 @@ function* leaseParts(fields: object, paths: readonly string[]): Generator<string
 }
 
 /**
- * Returns a key's JSON string in parts, without its quotes, or null if it is not valid UTF-8. A long key waits outside
- * the heap, because each paused reader needs its own copy.
+ * Returns a key's JSON string in parts, without its quotes, or null if it is not valid UTF-8. A long key is copied to
+ * an off-heap buffer, because each paused reader needs its own copy.
  */
 function textParts(path: string): Iterable<string> | null {
   const key = leasedKey(path);

@@ -49,7 +49,7 @@ export class Search implements NodeVisitor {
     const found = isInPath || value === null ? null : this.#pattern.exec(value);
     if (!isInPath && found === null) return;
     if (this.hits.length === HIT_LIMIT || this.#keyUnits > KEYS_LIMIT_UNITS) this.#hasMore = true;
-    // Reading `key` has copied it, and the search may still take a while.
+    // `key` is a flattened copy, which the hit would keep alive until the search ends.
     else
       this.hits.push({
         key: concatenate(keyPieces(node, KEYS_NAMESPACE.length)) || "/",
