@@ -68,5 +68,6 @@ function* walkListing(listing: Listing): Generator<WalkedNode | null, void, void
 function childPieces(parent: WalkedNode, name: string): string[] {
   const pieces = parent.keyPieces ?? [parent.key];
   const last = pieces.at(-1) ?? "";
-  return last.length + name.length < PART_UNITS ? pieces.with(-1, `${last}/${name}`) : [...pieces, "/", name];
+  if (last.length + name.length >= PART_UNITS) return [...pieces, "/", name];
+  return [...pieces.slice(0, -1), `${last}/${name}`];
 }
