@@ -7,7 +7,7 @@ import { quoteStored } from "./quote-json.ts";
 import { STAT_NAMES, type StoreStats } from "./stats.ts";
 import { formatTimestamp } from "./timestamp.ts";
 
-/** JSON text, or a value that the caller has to quote. Values stay separate because they can be megabytes long. */
+/** JSON text, or a key or value that the caller has to quote. These stay separate because they can be megabytes long. */
 export type JsonPart = string | { readonly value: string };
 
 /** Returns an event with full store paths, in the form that it has in the history of a snapshot. */
@@ -26,7 +26,6 @@ export function statsToJson(stats: StoreStats): string {
 }
 
 function nodeToJsonParts(node: NodeExtern): readonly JsonPart[] {
-  const key = `{"key":${quoteStored(node.key)}`;
   let out = node.dir ? ',"dir":true' : "";
   if (node.expiration !== null) out += `,"expiration":"${formatTimestamp(node.expiration)}"`;
   if (node.ttl !== 0) out += `,"ttl":${node.ttl}`;
@@ -35,5 +34,6 @@ function nodeToJsonParts(node: NodeExtern): readonly JsonPart[] {
   if (node.createdIndex !== 0) out += `,"createdIndex":${node.createdIndex}`;
   if (node.version !== undefined)
     out += `,"revisions":[${node.createRevision},${node.modRevision},${node.version}]`;
-  return node.value === null ? [`${key}${out}}`] : [`${key},"value":`, { value: node.value }, `${out}}`];
+  const key = ['{"key":', { value: node.key }];
+  return node.value === null ? [...key, `${out}}`] : [...key, ',"value":', { value: node.value }, `${out}}`];
 }

@@ -212,6 +212,42 @@ describe("a frozen store", () => {
     expect(slices).toBeGreaterThanOrEqual(chunks.length + Math.floor(keyCount / 4_096));
   });
 
+  test("encodes long keys in pieces, in the tree and in the history", () => {
+    const store = newStore();
+    const key = `/1/${'"😀\udcff'.repeat(100_000)}`;
+    store.set(key, PLAIN);
+    store.delete(key, { dir: false, recursive: false });
+    store.set(key, PLAIN);
+    const chunks = [...store.freeze().slices()].filter((chunk) => chunk !== null);
+    const other = newStore();
+    other.recover(Buffer.concat(chunks));
+
+    expect(encode(other).equals(Buffer.concat(chunks))).toBe(true);
+    expect(other.get(key, { recursive: false, sorted: false }).node.value).toBe("v");
+    // Only the node's path, which is never a string, is written at once.
+    expect(chunks.filter((chunk) => chunk.length > 1_000_000).map(nodesIn)).toEqual([1]);
+    expect(Math.max(...chunks.map((chunk) => chunk.length))).toBeLessThan(2_000_000);
+  });
+
+  test("counts the keys of its events once the history has evicted them", () => {
+    const MB = 1_000_000;
+    const store = newStore();
+    store.limitHistory(3.5 * MB);
+    const create = (n: number) => store.set(`/1/${n}`.padEnd(MB, "k"), PLAIN);
+    for (let n = 0; n < 5; n++) create(n);
+    const frozen = store.freeze();
+
+    const counts = [Math.round(frozen.retainedBytes / MB)];
+    for (let n = 5; n < 9; n++) {
+      create(n);
+      counts.push(Math.round(frozen.retainedBytes / MB));
+    }
+    frozen.close();
+
+    expect(counts).toEqual([0, 1, 2, 3, 3]);
+    expect(frozen.retainedBytes).toBe(0);
+  });
+
   test("calls pause between slices", async () => {
     const store = newStore();
     store.set("/1/a", { ...PLAIN, value: "x".repeat(600_000) });

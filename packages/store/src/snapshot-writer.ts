@@ -12,6 +12,7 @@ import {
 } from "./flat/revisions.ts";
 import { eventToJsonParts, statsToJson } from "./json.ts";
 import type { HistoryState } from "./event-history.ts";
+import { EvictedKeys } from "./evicted-keys.ts";
 import { ascii, JsonWriter } from "./json-writer.ts";
 import type { StoreNode } from "./node.ts";
 import { CowView, type NodeFields } from "./cow-view.ts";
@@ -31,7 +32,7 @@ const SPARE_BYTES = 16 * 1024;
 const SLICE_ITEMS = 4_096;
 const SHORT_SLICE_ITEMS = 32;
 
-/** Longer values are quoted in pieces of this many UTF-16 units, because quoting can multiply their size by six. */
+/** Longer names, keys and values are quoted in pieces of this many UTF-16 units, because quoting can multiply their size by six. */
 const VALUE_CHUNK_UNITS = 64 * 1024;
 
 const SLASH = 0x2f;
@@ -60,6 +61,8 @@ export interface FrozenParts {
   /** Replaces `version` if it is above 0. */
   readonly featureLevel?: number;
   readonly history: HistoryState;
+  /** Returns the index from which the store's history is complete now. */
+  readonly liveStartIndex?: () => number;
   readonly stats: StoreStats;
 }
 
@@ -90,6 +93,7 @@ export class FrozenStore {
   readonly #root: StoreNode;
   readonly #view: CowView;
   readonly #parts: FrozenParts;
+  #evicted: EvictedKeys | null;
   readonly #leases: readonly Lease[];
   readonly #leaseClockMs: number;
   readonly #out = new JsonWriter(SLICE_BYTES + SPARE_BYTES);
@@ -108,13 +112,15 @@ export class FrozenStore {
     this.#root = tree.root;
     this.#view = new CowView(tree, parts.index);
     this.#parts = parts;
+    this.#evicted = new EvictedKeys(parts.history);
     this.#leases = [...tree.leases.leases.values()];
     this.#leaseClockMs = tree.leases.clockMs;
   }
 
-  /** Estimated memory of the overwritten and removed data that the view keeps alive. */
+  /** Estimated memory of the overwritten and removed data that the view keeps alive, and of the keys of evicted events. */
   get retainedBytes(): number {
-    return this.#view.retainedBytes();
+    const evictedBytes = this.#evicted?.bytesBefore(this.#parts.liveStartIndex?.() ?? 0) ?? 0;
+    return this.#view.retainedBytes() + evictedBytes;
   }
 
   /**
@@ -167,6 +173,7 @@ export class FrozenStore {
   /** Releases the view without encoding it. It is safe to call this twice. */
   close(): void {
     this.#view.close();
+    this.#evicted = null;
   }
 
   *#encodeTree(): Generator<Uint8Array | null, void, void> {
@@ -185,7 +192,8 @@ export class FrozenStore {
       } else {
         if (!frame.isEmpty) out.raw(COMMA);
         frame.isEmpty = false;
-        out.string(node.name);
+        if (node.name.length <= VALUE_CHUNK_UNITS) out.string(node.name);
+        else yield* this.#encodeLongValue(node.name);
         out.raw(PATH);
         const pathStart = out.length;
         out.raw(frame.prefix);

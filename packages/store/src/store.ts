@@ -285,6 +285,7 @@ export class Store {
       version: this.#version,
       featureLevel: this.featureLevel,
       history: (skipTo === undefined ? this.#journal.history : EventHistory.after(skipTo)).state(),
+      liveStartIndex: () => this.#journal.history.startIndex,
       stats: { ...this.rules.stats },
     });
   }

@@ -1,10 +1,14 @@
-// Tunes V8 for a server process. The settings affect only speed and are process-wide, so the libraries do not apply
-// them. docs/internals/decisions.md has the measurements.
+// Tunes V8 for a server process. The settings are process-wide, so the libraries do not apply them.
+// docs/internals/decisions.md has the measurements.
 
 import { executionAsyncResource } from "node:async_hooks";
 import process from "node:process";
 import { setFlagsFromString } from "node:v8";
+import { heapLimitBytes } from "@kv/server";
 import { limitYoungGeneration } from "./young-generation.ts";
+
+/** The largest heap that V8 collects in one pause, which takes about 1 ms per MiB. */
+const ATOMIC_GC_MAX_BYTES = 128 * 1024 * 1024;
 
 const retainedTicks: object[] = [];
 
@@ -13,6 +17,10 @@ export function tuneV8(): void {
   // Allocate every object in the young generation. If V8 has seen long-lived connections, it otherwise allocates parts
   // of all later ones in the old generation, where they keep closed sockets alive until the next full GC.
   setFlagsFromString("--no-allocation-site-pretenuring");
+
+  // Collect a small heap in one pause. Garbage that arises during incremental marking can survive that GC, and V8 aborts
+  // without trying again if this garbage fills the few megabytes that a full store leaves free.
+  if (heapLimitBytes() <= ATOMIC_GC_MAX_BYTES) setFlagsFromString("--no-incremental-marking");
 
   limitYoungGeneration();
 

@@ -35,6 +35,12 @@ const RATIOS: Readonly<Record<BudgetMode, { readonly heap: number; readonly resi
   clustered: { heap: 0.42, resident: 1 / 4 },
 };
 
+/**
+ * The fraction of the remaining heap for the store plus the stale data that a snapshot keeps alive. Only a nearly full
+ * single member reaches it before the raft log reaches its own limit.
+ */
+const SNAPSHOT_HEAP_RATIO = 0.75;
+
 const KEYS_RATIO = 0.8;
 const HISTORY_RATIO = 0.2;
 const READERS_RATIO = 0.3;
@@ -69,6 +75,13 @@ export function allocate(sizeBytes: number): MemoryAreas {
     historyBytes: Math.floor(sizeBytes * HISTORY_RATIO),
     raftLogBytes: sizeBytes,
   };
+}
+
+/** Returns how much stale data a snapshot may keep alive while the keys and the history take `usedBytes`. */
+export function retainedLimitBytes(limits: ProcessLimits, usedBytes: number): number {
+  const heapBytes = Math.max(MIN_BUDGET_BYTES, limits.heapBytes - BASE_HEAP_BYTES);
+  // A store above its budget still gets the headroom of a full one, so that it can accept deletes.
+  return heapBytes * SNAPSHOT_HEAP_RATIO - Math.min(usedBytes, heapBytes * RATIOS.single.heap);
 }
 
 /** Returns the limit of `ReaderBudget`. Readers are local, so the budgets of peers do not affect it. */

@@ -74,6 +74,23 @@ test("the container limit bounds the budget if the heap limit does not", () => {
   expect(keysBytes + historyBytes + raftLogBytes).toBeLessThan(SMALL_CONTAINER.residentBytes / 3);
 });
 
+test("a snapshot may retain less than the raft log allows only on a nearly full single member", () => {
+  const share = (member: TestMember): number =>
+    member.budget.retainedLimitBytes / member.budget.limit.raftLogBytes;
+  const value = "x".repeat(200_000);
+  const [single, clustered] = [new TestMember(SMALL_HEAP), new TestMember(SMALL_HEAP, [null])];
+  expect(share(single)).toBeGreaterThan(1);
+
+  for (const member of [single, clustered]) member.fill(value);
+  expect(share(clustered)).toBeGreaterThan(0.75);
+  expect(share(single)).toBeLessThan(0.15);
+
+  // Committed entries can take a store beyond its budget.
+  for (let n = 0; n < 100; n++)
+    single.store.set(`/1/more/${n}`, { dir: false, value, expiration: null, refresh: false });
+  expect(share(single)).toBeCloseTo(0.07, 2);
+});
+
 test("rewriting one large key never fills the budget", () => {
   const member = new TestMember(SMALL_HEAP);
   const value = "x".repeat(300_000);

@@ -5,7 +5,7 @@
 
 import type { Store } from "@kv/store";
 import type { Logger } from "../runtime/logger.ts";
-import { allocate, budgetBytes, MIN_LIMITS, type MemoryAreas } from "./allocation.ts";
+import { allocate, budgetBytes, MIN_LIMITS, retainedLimitBytes, type MemoryAreas } from "./allocation.ts";
 import type { ProcessLimits } from "./process-limits.ts";
 import type { Quota } from "./quota-table.ts";
 
@@ -80,6 +80,12 @@ export class MemoryBudget {
   /** The limits in force. */
   get limit(): MemoryAreas {
     return this.#limit;
+  }
+
+  /** The stale data that a snapshot in progress may keep alive, given the current size of the store. */
+  get retainedLimitBytes(): number {
+    const { limits, store } = this.#deps;
+    return retainedLimitBytes(limits, store.treeBytes + store.historyBytes);
   }
 
   /** Recomputes the limits from the budgets of all other members; null stands for a budget that is not known. */

@@ -195,6 +195,7 @@ export class RaftStack {
         save: (index, confState, state, keep) =>
           this.node.createSnapshot({ index, confState, data: state, ...keep }),
         logLimitBytes: () => this.memory.budget.limit.raftLogBytes,
+        retainedLimitBytes: () => this.memory.budget.retainedLimitBytes,
         now: () => clock.now(),
         yieldLoop: () => this.#yieldLoop(),
         position: () => this.cluster.members().findIndex(({ id }) => id === this.id),

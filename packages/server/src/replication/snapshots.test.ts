@@ -25,6 +25,7 @@ async function intervals(
     {
       snapshotCount,
       logLimitBytes: () => logLimitBytes,
+      retainedLimitBytes: () => Number.POSITIVE_INFINITY,
       logger: { info: () => {} } as never,
       freeze: () => frozen,
       confState: () => CONF_STATE,
@@ -77,6 +78,7 @@ test("waits instead of failing while the node restores a snapshot from the leade
     {
       snapshotCount: 1,
       logLimitBytes: () => Number.POSITIVE_INFINITY,
+      retainedLimitBytes: () => Number.POSITIVE_INFINITY,
       logger: { info: () => {} } as never,
       freeze: () => new Store({ now: () => 0n }).freeze(),
       confState: () => CONF_STATE,
@@ -102,6 +104,7 @@ test("large entries wait while a snapshot is in progress and the raft log is at 
     {
       snapshotCount: 10_000,
       logLimitBytes: () => 1_000_000,
+      retainedLimitBytes: () => Number.POSITIVE_INFINITY,
       logger: { info: () => {} } as never,
       freeze: () => ({ close: () => {} }) as FrozenStore,
       confState: () => CONF_STATE,
@@ -130,6 +133,36 @@ test("large entries wait while a snapshot is in progress and the raft log is at 
   expect(kept).toEqual([250_000]);
 });
 
+test("large entries wait while a snapshot keeps too much stale data alive", async () => {
+  const saved = Promise.withResolvers<void>();
+  const frozen = { close: () => {}, retainedBytes: 5_000 };
+  const snapshots = new Snapshots(
+    {
+      snapshotCount: 1,
+      logLimitBytes: () => Number.POSITIVE_INFINITY,
+      retainedLimitBytes: () => 5_000,
+      logger: { info: () => {} } as never,
+      freeze: () => frozen as FrozenStore,
+      confState: () => CONF_STATE,
+      save: () => saved.promise,
+      now: () => 0,
+      yieldLoop: () => Promise.resolve(),
+      onFatal: (error) => expect.fail(String(error)),
+    },
+    0,
+    0,
+  );
+  snapshots.applied(2);
+  expect(snapshots.mustDelay(2_000)).toBe(false);
+
+  frozen.retainedBytes++;
+  expect([snapshots.mustDelay(100), snapshots.mustDelay(2_000)]).toEqual([false, true]);
+
+  saved.resolve();
+  await snapshots.settle();
+  expect(snapshots.mustDelay(2_000)).toBe(false);
+});
+
 /** Snapshots 2,000 keys on a slow clock. `onSleep` runs during each sleep, and may return its duration. */
 async function countSleeps(onSleep: (snapshots: Snapshots) => unknown, position = 0): Promise<number> {
   const store = new Store({ now: () => 0n });
@@ -143,6 +176,7 @@ async function countSleeps(onSleep: (snapshots: Snapshots) => unknown, position 
     {
       snapshotCount: 1,
       logLimitBytes: () => 100_000_000,
+      retainedLimitBytes: () => Number.POSITIVE_INFINITY,
       logger: { info: () => {} } as never,
       freeze: () => store.freeze(),
       confState: () => CONF_STATE,

@@ -38,6 +38,8 @@ export interface SnapshotsDeps {
   readonly catchUpEntries?: number | undefined;
   /** The memory that the raft log may use. */
   readonly logLimitBytes: () => number;
+  /** The limit of `FrozenStore.retainedBytes`. */
+  readonly retainedLimitBytes: () => number;
   readonly logger: Logger;
   readonly freeze: () => FrozenStore;
   /** The applied feature level. Raising it triggers a snapshot, which older programs cannot load. */
@@ -78,6 +80,8 @@ export class Snapshots {
   /** The feature level of the last snapshot. */
   #featureLevel: number;
   #taking: Promise<void> | null = null;
+  /** The view of the snapshot in progress. */
+  #frozen: FrozenStore | null = null;
   #throttledUntilMs = Number.NEGATIVE_INFINITY;
 
   /**
@@ -99,11 +103,12 @@ export class Snapshots {
   }
 
   /**
-   * Whether a new entry of this size must wait for the snapshot in progress, because the raft log is at its memory
-   * limit. This backpressure also bounds the overwritten values that the snapshot keeps alive.
+   * Whether a new entry of this size must wait for the snapshot in progress, because the raft log or the stale data
+   * that the snapshot keeps alive is at its memory limit.
    */
   mustDelay(sizeBytes: number): boolean {
-    if (this.#taking === null || sizeBytes < DELAYED_BYTES) return false;
+    if (this.#frozen === null || sizeBytes < DELAYED_BYTES) return false;
+    if (this.#frozen.retainedBytes > this.#deps.retainedLimitBytes()) return true;
     return this.#coveredBytes + this.#logBytes > this.#deps.logLimitBytes() * (1 - KEPT_RATIO);
   }
 
@@ -125,10 +130,12 @@ export class Snapshots {
     this.#featureLevel = this.#appliedLevel;
     this.#logBytes = 0;
     const confState = this.#deps.confState();
-    this.#taking = this.#take(index, confState, this.#deps.freeze())
+    this.#frozen = this.#deps.freeze();
+    this.#taking = this.#take(index, confState, this.#frozen)
       .catch(this.#deps.onFatal)
       .finally(() => {
         this.#taking = null;
+        this.#frozen = null;
       });
   }
 
