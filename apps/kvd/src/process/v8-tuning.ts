@@ -7,8 +7,8 @@ import { setFlagsFromString } from "node:v8";
 import { heapLimitBytes } from "@kv/server";
 import { limitYoungGeneration } from "./young-generation.ts";
 
-/** The largest heap that V8 collects in one pause, which takes about 1 ms per MiB. */
-const ATOMIC_GC_MAX_BYTES = 128 * 1024 * 1024;
+/** The largest heap that V8 collects in one pause, which takes about 100 ms. */
+const ATOMIC_GC_MAX_BYTES = 192 * 1024 * 1024;
 
 const retainedTicks: object[] = [];
 
@@ -19,7 +19,7 @@ export function tuneV8(): void {
   setFlagsFromString("--no-allocation-site-pretenuring");
 
   // Collect a small heap in one pause. Garbage that arises during incremental marking can survive that GC, and V8 aborts
-  // without trying again if this garbage fills the few megabytes that a full store leaves free.
+  // without trying again if this garbage fills the headroom that a full store leaves.
   if (heapLimitBytes() <= ATOMIC_GC_MAX_BYTES) setFlagsFromString("--no-incremental-marking");
 
   limitYoungGeneration();

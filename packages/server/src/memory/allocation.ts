@@ -36,10 +36,10 @@ const RATIOS: Readonly<Record<BudgetMode, { readonly heap: number; readonly resi
 };
 
 /**
- * The fraction of the remaining heap for the store plus the stale data that a snapshot keeps alive. Only a nearly full
- * single member reaches it before the raft log reaches its own limit.
+ * What the store and the stale data of a snapshot leave free for garbage, within these fractions of the remaining heap.
+ * At `minRatio`, a full member may retain as much as the raft log lets it write during a snapshot.
  */
-const SNAPSHOT_HEAP_RATIO = 0.75;
+const SNAPSHOT_HEADROOM = { bytes: 48 * MIB, minRatio: 0.125, maxRatio: 0.25 };
 
 const KEYS_RATIO = 0.8;
 const HISTORY_RATIO = 0.2;
@@ -80,8 +80,10 @@ export function allocate(sizeBytes: number): MemoryAreas {
 /** Returns how much stale data a snapshot may keep alive while the keys and the history take `usedBytes`. */
 export function retainedLimitBytes(limits: ProcessLimits, usedBytes: number): number {
   const heapBytes = Math.max(MIN_BUDGET_BYTES, limits.heapBytes - BASE_HEAP_BYTES);
-  // A store above its budget still gets the headroom of a full one, so that it can accept deletes.
-  return heapBytes * SNAPSHOT_HEAP_RATIO - Math.min(usedBytes, heapBytes * RATIOS.single.heap);
+  const { bytes, minRatio, maxRatio } = SNAPSHOT_HEADROOM;
+  const headroomBytes = Math.min(Math.max(bytes, heapBytes * minRatio), heapBytes * maxRatio);
+  // A store above its budget counts as full, so that its writes do not wait for every snapshot.
+  return heapBytes - headroomBytes - Math.min(usedBytes, heapBytes * RATIOS.single.heap);
 }
 
 /** Returns the limit of `ReaderBudget`. Readers are local, so the budgets of peers do not affect it. */

@@ -4,6 +4,7 @@ import { newRequest, type Request } from "../entries/v2/request.ts";
 import { newTxnRequest } from "../entries/txn/txn-request.ts";
 import type { Proposal } from "../entries/kinds.ts";
 import { gateOf } from "./admission-gate.test.support.ts";
+import { budgetBytes, retainedLimitBytes } from "./allocation.ts";
 import type { ProcessLimits } from "./process-limits.ts";
 import { quotaWrites } from "./quota-table.ts";
 
@@ -74,7 +75,7 @@ test("the container limit bounds the budget if the heap limit does not", () => {
   expect(keysBytes + historyBytes + raftLogBytes).toBeLessThan(SMALL_CONTAINER.residentBytes / 3);
 });
 
-test("a snapshot may retain less than the raft log allows only on a nearly full single member", () => {
+test("a snapshot may retain less than the raft log allows only on a small, nearly full single member", () => {
   const share = (member: TestMember): number =>
     member.budget.retainedLimitBytes / member.budget.limit.raftLogBytes;
   const value = "x".repeat(200_000);
@@ -89,6 +90,15 @@ test("a snapshot may retain less than the raft log allows only on a nearly full 
   for (let n = 0; n < 100; n++)
     single.store.set(`/1/more/${n}`, { dir: false, value, expiration: null, refresh: false });
   expect(share(single)).toBeCloseTo(0.07, 2);
+});
+
+test.each([
+  [256, 0.14],
+  [4_096, 0.25],
+])("with a heap of %i MiB, a full member's snapshot may retain %f of the budget", (heapMib, share) => {
+  const limits = { ...LARGE_HEAP, heapBytes: heapMib * MIB };
+  const fullBytes = budgetBytes(limits, "single");
+  expect(retainedLimitBytes(limits, fullBytes) / fullBytes).toBeCloseTo(share, 2);
 });
 
 test("rewriting one large key never fills the budget", () => {
