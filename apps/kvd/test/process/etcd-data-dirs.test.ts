@@ -59,14 +59,13 @@ test.each(["v238-snapshots", "v200-basic"])("%s: serves all data of a single mem
     peerUrl: `http://${host}:${peer}`,
   });
 
-  // Every start publishes the client URLs, so they must match the recording.
-  await server.start(["--advertise-client-urls", self.clientURLs.join(",")]);
+  await server.start(advertising(self));
 
   await expectState(server, recorded);
   const index = Number(recorded.headers["X-Etcd-Index"]);
   expect((await put(server.clientUrl, "/written-after", "x")).modifiedIndex).toBe(index + 1);
   await server.crash();
-  await server.start(["--advertise-client-urls", self.clientURLs.join(",")]);
+  await server.start(advertising(self));
   expect((await get(server.clientUrl, "/written-after")).modifiedIndex).toBe(index + 1);
 });
 
@@ -83,7 +82,7 @@ test("v238-auth: keeps the users, passwords, roles and permissions", async () =>
     clientUrl: `http://${host}:${client}`,
     peerUrl: `http://${host}:${peer}`,
   });
-  await server.start(["--advertise-client-urls", self.clientURLs.join(",")]);
+  await server.start(advertising(self));
   const getAs = async (path: string, credentials: string | null) => {
     const headers = credentials === null ? {} : { authorization: `Basic ${btoa(credentials)}` };
     const response = await fetch(`${server.clientUrl}/v2${path}`, { headers });
@@ -129,6 +128,19 @@ test.each(["v238-three-members", "v238-joined-by-snapshot", "v238-members"])(
     if (fixture.expected.removedMember !== undefined) await expectRemovedStops(fixture.dir);
   },
 );
+
+/**
+ * Returns the flags that advertise a member's recorded URLs. Otherwise the start changes its client URLs, and a
+ * single member updates its peer URLs a second later, which takes an index.
+ */
+function advertising({ clientURLs, peerURLs }: RecordedMember): readonly string[] {
+  return [
+    "--advertise-client-urls",
+    clientURLs.join(","),
+    "--initial-advertise-peer-urls",
+    peerURLs.join(","),
+  ];
+}
 
 /** Checks that m1 of v238-members exits, because its data records its removal. */
 async function expectRemovedStops(dir: string): Promise<void> {
