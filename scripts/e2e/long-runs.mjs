@@ -1,4 +1,4 @@
-// Runs the long tier within a time budget, 45 minutes by default. CI runs a fixed sample of each suite.
+// Runs the long tier within a time budget, 55 minutes by default. CI runs a fixed sample of each suite.
 //
 //   pnpm test:long [--minutes N] [NAME...]
 //
@@ -11,16 +11,22 @@ import { runSuites } from "./budgeted-suites.mjs";
 const SEED = Number(process.env.KV_SEED ?? 0);
 const seeds = (count) => `--from ${1 + count * SEED} --seeds ${count}`;
 const vitest = (file) => `pnpm exec vitest run --maxWorkers=2 --reporter=verbose apps/kvd/test/${file}`;
+/** Runs test files to their end, and fails if they skip a test. */
+const whole = (...files) =>
+  `KV_REQUIRE_PEERS=1 pnpm --silent test:suite ${files.map((file) => `apps/kvd/test/${file}`).join(" ")}`;
 const raft = (script) => `pnpm --filter @kv/raft run ${script}`;
 const members = (script) => `pnpm --filter kv-testing run ${script}`;
 
-// The two lanes run concurrently, and a weight is a suite's minutes out of 45. The soak test is mostly idle, so it
+// The two lanes run concurrently, and a weight is a suite's minutes out of 55. The soak test is mostly idle, so it
 // runs alongside the simulator that needs the most CPU time.
 const LANES = [
   {
     // These suites have real timeouts.
     niceness: 0,
     suites: [
+      // CI runs these folders only on Node.js 20 and with etcd 3.5.
+      { name: "versions", weight: 8, command: whole("cluster/", "gateway/"), graceMs: 20 * 60_000 },
+      { name: "restarts", weight: 2, command: `KV_RESTARTS=10 ${whole("process/restarts.test.ts")}` },
       { name: "soak", weight: 16, command: vitest("process/soak.test.ts") },
       { name: "mutations", weight: 7, command: raft("test:mutations") },
       // The grace period exceeds the timeout of one case.
@@ -42,13 +48,13 @@ const LANES = [
     // A lack of CPU time only reduces what these suites cover.
     niceness: 10,
     suites: [
-      { name: "client-simulator", weight: 15, command: members(`sim --client ${seeds(5_000)}`) },
-      { name: "member-mutations", weight: 5, command: members("test:mutations") },
-      { name: "member-simulator", weight: 14, command: members(`sim ${seeds(20_000)}`) },
-      { name: "simulator", weight: 6, command: raft(`sim ${seeds(100_000)}`) },
+      { name: "client-simulator", weight: 18, command: members(`sim --client ${seeds(5_000)}`) },
+      { name: "member-mutations", weight: 7, command: members("test:mutations") },
+      { name: "member-simulator", weight: 17, command: members(`sim ${seeds(20_000)}`) },
+      { name: "simulator", weight: 7, command: raft(`sim ${seeds(100_000)}`) },
       {
         name: "http-fuzz",
-        weight: 5,
+        weight: 6,
         command: `KV_FUZZ_SEED=${2 + SEED} pnpm --filter @kv/server run fuzz:http`,
       },
     ],
@@ -78,7 +84,7 @@ process.exitCode = failed === 0 ? 0 : 1;
 
 function readArguments() {
   try {
-    const options = { minutes: { type: "string", default: "45" } };
+    const options = { minutes: { type: "string", default: "55" } };
     const { values, positionals } = parseArgs({ options, allowPositionals: true });
     const minutes = Number(values.minutes);
     if (!Number.isFinite(minutes) || minutes <= 0) throw new Error("--minutes must be a positive number");

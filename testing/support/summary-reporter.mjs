@@ -5,6 +5,7 @@ import { relative } from "node:path";
 import process from "node:process";
 import { maySkip } from "./allowed-skips.mjs";
 import { arePrerequisitesRequired } from "./prerequisites.mjs";
+import { reportCoverage } from "./time-budget.mjs";
 
 const SLOWEST_COUNT = process.env.CI ? 25 : 5;
 
@@ -42,6 +43,7 @@ export default class SummaryReporter {
       this.#print(`\nFAIL ${module.relativeModuleId} > ${fullName}: skipped, but not in allowed-skips.mjs`);
     for (const failure of modules.flatMap(failuresIn)) this.#printFailure(failure);
     if (unhandledErrors.length > 0) this.#vitest.logger.printUnhandledErrors(unhandledErrors);
+    reportCoverage(testsIn(modules, "passed").length, "tests");
     // An interrupted or empty run must not look like a success.
     const isIncomplete = reason === "interrupted" || modules.length === 0;
     this.#print(`\n${summarize(modules, unhandledErrors.length + skips.length + Number(isIncomplete))}`);
@@ -90,8 +92,12 @@ function secondsOf(module) {
   return (collectDuration + duration) / 1000;
 }
 
+function testsIn(modules, state) {
+  return modules.flatMap((module) => [...module.children.allTests(state)]);
+}
+
 function summarize(modules, otherFailures = 0) {
-  const count = (state) => modules.flatMap((module) => [...module.children.allTests(state)]).length;
+  const count = (state) => testsIn(modules, state).length;
   const failed = modules.flatMap(failuresIn).length + otherFailures;
   const skipped = count("skipped");
   return `${count("passed")} passed, ${failed} failed${skipped === 0 ? "" : `, ${skipped} skipped`}`;

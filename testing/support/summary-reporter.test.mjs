@@ -8,7 +8,7 @@ import { expect, test } from "vitest";
 const VITEST = join(import.meta.dirname, "../../node_modules/vitest/vitest.mjs");
 const REPORTER = join(import.meta.dirname, "summary-reporter.mjs");
 
-function run(files, KV_REQUIRE_PEERS = "0") {
+function run(files, env = {}) {
   using root = mkdtempDisposableSync(join(tmpdir(), "reporter-"));
   for (const [path, source] of Object.entries(files)) {
     mkdirSync(dirname(join(root.path, path)), { recursive: true });
@@ -17,7 +17,7 @@ function run(files, KV_REQUIRE_PEERS = "0") {
   const args = [VITEST, "run", "--globals", "--no-isolate", "--maxWorkers=1", `--reporter=${REPORTER}`];
   return spawnSync(process.execPath, args, {
     cwd: root.path,
-    env: { ...process.env, KV_REQUIRE_PEERS },
+    env: { ...process.env, KV_REQUIRE_PEERS: "0", ...env },
     encoding: "utf8",
   });
 }
@@ -45,10 +45,19 @@ test("prints a line per package, details for every kind of failure, and the tota
 test("fails on an unlisted skip if prerequisites are required", () => {
   const { stdout, status } = run(
     { "a.test.js": `test("passes", () => {}); test.runIf(false)("b", () => {});` },
-    "1",
+    { KV_REQUIRE_PEERS: "1" },
   );
 
   expect(stdout).toContain("FAIL a.test.js > b: skipped");
   expect(stdout).toMatch(/\n1 passed, 1 failed, 1 skipped\n$/);
   expect(status).toBe(1);
+});
+
+test("reports the passed tests as its coverage in the long tier", () => {
+  const { stdout } = run(
+    { "a.test.js": `test("passes", () => {}); test.skip("skipped", () => {});` },
+    { KV_DEADLINE: "0" },
+  );
+
+  expect(stdout).toMatch(/^covered: 1 tests$/m);
 });

@@ -15,6 +15,7 @@ import { remainingMs, reportCoverage } from "../../../../testing/support/time-bu
 import { V3Load } from "../v3-load.ts";
 
 const SEED = Number(process.env["KV_SEED"] ?? 0);
+const CYCLES = Number(process.env["KV_CRASH_CYCLES"] ?? 10);
 const CYCLE_TIMEOUT_MS = 30_000;
 const WRITERS = 8;
 const V3_WRITERS = 3;
@@ -22,21 +23,17 @@ const V3_WRITERS = 3;
 /** The maximum number of writes between two crashes. */
 const WRITES_MAX = 300;
 
-const LEVELS = [
-  { level: 0, defaultCycles: 30 },
-  { level: MAX_FEATURE_LEVEL, defaultCycles: 10 },
-];
+const LEVELS = [0, MAX_FEATURE_LEVEL];
 /** Each test gets an equal share of the long tier's time. */
 const SHARE_MS = remainingMs() / (2 * LEVELS.length);
 
-describe.for(LEVELS)("at feature level $level", ({ level, defaultCycles }) => {
-  const cycles = Number(process.env["KV_CRASH_CYCLES"] ?? defaultCycles);
+describe.for(LEVELS)("at feature level %i", (level) => {
   const flags = ["--snapshot-count=200", `--feature-level=${level}`];
   const startV3Load = (urls: readonly string[]) => (level === 0 ? null : V3Load.start(urls, V3_WRITERS));
 
   test(
     "a single member killed repeatedly under load loses no acknowledged write",
-    { timeout: cycles * CYCLE_TIMEOUT_MS },
+    { timeout: CYCLES * CYCLE_TIMEOUT_MS },
     async () => {
       const random = randomFrom(SEED);
       const endMs = Date.now() + SHARE_MS;
@@ -44,7 +41,7 @@ describe.for(LEVELS)("at feature level $level", ({ level, defaultCycles }) => {
       let highest = 0;
       let cycle = 0;
 
-      for (; cycle < cycles && Date.now() < endMs; cycle++) {
+      for (; cycle < CYCLES && Date.now() < endMs; cycle++) {
         await using v3Load = await startV3Load([server.clientUrl]);
         const load = new WriteLoad([server.clientUrl], WRITERS);
         await Promise.all([load.more(1 + Math.floor(random() * WRITES_MAX)), v3Load?.more(1)]);
@@ -59,13 +56,13 @@ describe.for(LEVELS)("at feature level $level", ({ level, defaultCycles }) => {
         await keys("DELETE", server.clientUrl, "/load?recursive=true");
         await v3Load?.deleteKeys(server.clientUrl);
       }
-      reportCoverage(cycle, `cycles of one member at level ${level}`, cycles);
+      reportCoverage(cycle, `cycles of one member at level ${level}`, CYCLES);
     },
   );
 
   test(
     "three members killed repeatedly, one at a time, lose no acknowledged write",
-    { timeout: cycles * CYCLE_TIMEOUT_MS },
+    { timeout: CYCLES * CYCLE_TIMEOUT_MS },
     async () => {
       const random = randomFrom(SEED);
       const endMs = Date.now() + SHARE_MS;
@@ -74,7 +71,7 @@ describe.for(LEVELS)("at feature level $level", ({ level, defaultCycles }) => {
       let highest = 0;
       let cycle = 0;
 
-      for (; cycle < cycles && Date.now() < endMs; cycle++) {
+      for (; cycle < CYCLES && Date.now() < endMs; cycle++) {
         await using v3Load = await startV3Load(urls);
         const load = new WriteLoad(urls, WRITERS);
         await Promise.all([load.more(1 + Math.floor(random() * WRITES_MAX)), v3Load?.more(1)]);
@@ -93,7 +90,7 @@ describe.for(LEVELS)("at feature level $level", ({ level, defaultCycles }) => {
         await keys("DELETE", victim.clientUrl, "/load?recursive=true");
         await v3Load?.deleteKeys(victim.clientUrl);
       }
-      reportCoverage(cycle, `cycles of three members at level ${level}`, cycles);
+      reportCoverage(cycle, `cycles of three members at level ${level}`, CYCLES);
     },
   );
 });

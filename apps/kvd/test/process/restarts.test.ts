@@ -10,7 +10,7 @@ import { kvctl } from "../../../../testing/harness/migration.ts";
 import { SteadyWriters, type WriteInOrder } from "../../../../testing/harness/steady-writers.ts";
 import { until } from "../../../../testing/harness/until.ts";
 
-const ROUNDS = Number(process.env["KV_RESTARTS"] ?? 10);
+const ROUNDS = Number(process.env["KV_RESTARTS"] ?? 3);
 const ROUND_TIMEOUT_MS = 120_000;
 const CLIENTS = 4;
 /** 20 writes a second. */
