@@ -43,6 +43,7 @@ export class FakePeer implements AsyncDisposable {
   readonly #server: Server;
   readonly #streams = new Map<StreamKind, ServerResponse>();
   readonly #dialled = new Set<IncomingMessage>();
+  readonly #dialling = Promise.withResolvers<void>();
   #heartbeat: Uint8Array | null = null;
   #isFollowing = false;
   #isClosed = false;
@@ -65,8 +66,9 @@ export class FakePeer implements AsyncDisposable {
     return standIn;
   }
 
-  /** Dials both streams, and redials whenever one closes. */
+  /** Dials both streams, and redials whenever one closes. Until then, kvd's streams get no response. */
   dial(): void {
+    this.#dialling.resolve();
     void this.#dial("msgapp");
     void this.#dial("message");
   }
@@ -147,6 +149,8 @@ export class FakePeer implements AsyncDisposable {
     response.setHeader("X-Server-Version", "2.3.8");
     const kind = /^\/raft\/stream\/(msgapp|message)\/([0-9a-f]+)$/.exec(path);
     if (kind !== null && kind[2] === peerId) {
+      await this.#dialling.promise;
+      if (response.destroyed) return;
       response.flushHeaders();
       const stream = kind[1] === "msgapp" ? "msgapp" : "message";
       this.#streams.set(stream, response);

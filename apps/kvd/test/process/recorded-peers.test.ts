@@ -120,11 +120,12 @@ test("kvd votes and follows as member C did, and campaigns when heartbeats stop"
   await using kvd = await memberAt("C", "http://127.0.0.1:22262");
   const urls = ["A=http://127.0.0.1:22242", "B=http://127.0.0.1:22252", "C=http://127.0.0.1:22262"];
   kvd.spawn([`--initial-cluster=${urls.join(",")}`, "--election-timeout=2000"]);
-  a.dial();
 
+  // A new member campaigns early. Until it knows that A is etcd, it sends pre-votes, which leave its vote unused.
   await until("the vote request to be accepted", async () =>
     (await a.post(vote.requestBytes)) === 204 ? true : null,
   );
+  a.dial();
   await a.waitForBytes("the vote", Buffer.from(granted.requestBytes).toString("hex"));
   await a.write("msgapp", appends.responseBytes);
   const responses = messagesOf(c).filter(({ type, index }) => type === WireType.AppResp && index > 4n);
