@@ -18,7 +18,7 @@ const raft = (script) => `pnpm --filter @kv/raft run ${script}`;
 const members = (script) => `pnpm --filter kv-testing run ${script}`;
 
 // The two lanes run concurrently, and a weight is a suite's minutes out of 55. The soak test is mostly idle, so it
-// runs alongside the simulator that needs the most CPU time.
+// overlaps with the simulator that needs the most CPU time.
 const LANES = [
   {
     // These suites have real timeouts.
