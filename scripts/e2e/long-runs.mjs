@@ -1,4 +1,4 @@
-// Runs the long tier within a time budget, 55 minutes by default. CI runs a fixed sample of each suite.
+// Runs the long tier within a time budget, 60 minutes by default. CI runs a fixed sample of each suite.
 //
 //   pnpm test:long [--minutes N] [NAME...]
 //
@@ -11,13 +11,21 @@ import { runSuites } from "./budgeted-suites.mjs";
 const SEED = Number(process.env.KV_SEED ?? 0);
 const seeds = (count) => `--from ${1 + count * SEED} --seeds ${count}`;
 const vitest = (file) => `pnpm exec vitest run --maxWorkers=2 --reporter=verbose apps/kvd/test/${file}`;
-/** Runs test files to their end, and fails if they skip a test. */
-const whole = (...files) =>
-  `KV_REQUIRE_PEERS=1 pnpm --silent test:suite ${files.map((file) => `apps/kvd/test/${file}`).join(" ")}`;
+/** Runs every case of some test files, and fails if they skip a test. */
+const whole = (...files) => `KV_CASES=long KV_REQUIRE_PEERS=1 pnpm --silent test:suite ${files.join(" ")}`;
 const raft = (script) => `pnpm --filter @kv/raft run ${script}`;
 const members = (script) => `pnpm --filter kv-testing run ${script}`;
 
-// The two lanes run concurrently, and a weight is a suite's minutes out of 55. The soak test is mostly idle, so it
+/** The process tests of which CI runs only some cases, seeds or rounds. */
+const SAMPLED = [
+  "apps/kvctl/test/process/replay.test.ts",
+  "apps/kvd/test/etcd/differential.test.ts",
+  "apps/kvd/test/process/conformance.test.ts",
+  "apps/kvd/test/process/recipes.test.ts",
+  "apps/kvd/test/process/restarts.test.ts",
+];
+
+// The two lanes run concurrently, and a weight is a suite's minutes out of 60. The soak test is mostly idle, so it
 // overlaps with the simulator that needs the most CPU time.
 const LANES = [
   {
@@ -25,8 +33,18 @@ const LANES = [
     niceness: 0,
     suites: [
       // CI runs these folders only on Node.js 20 and with etcd 3.5.
-      { name: "versions", weight: 8, command: whole("cluster/", "gateway/"), graceMs: 20 * 60_000 },
-      { name: "restarts", weight: 2, command: `KV_RESTARTS=10 ${whole("process/restarts.test.ts")}` },
+      {
+        name: "versions",
+        weight: 9,
+        command: whole("apps/kvd/test/cluster/", "apps/kvd/test/gateway/"),
+        graceMs: 20 * 60_000,
+      },
+      {
+        name: "cases",
+        weight: 6,
+        command: `KV_RESTARTS=10 KV_RECIPE_KILLS=10 ${whole(...SAMPLED)}`,
+        graceMs: 20 * 60_000,
+      },
       { name: "soak", weight: 16, command: vitest("process/soak.test.ts") },
       { name: "mutations", weight: 7, command: raft("test:mutations") },
       // The grace period exceeds the timeout of one case.
@@ -48,8 +66,8 @@ const LANES = [
     // A lack of CPU time only reduces what these suites cover.
     niceness: 10,
     suites: [
-      { name: "client-simulator", weight: 18, command: members(`sim --client ${seeds(5_000)}`) },
-      { name: "member-mutations", weight: 7, command: members("test:mutations") },
+      { name: "client-simulator", weight: 20, command: members(`sim --client ${seeds(5_000)}`) },
+      { name: "member-mutations", weight: 10, command: members("test:mutations") },
       { name: "member-simulator", weight: 17, command: members(`sim ${seeds(20_000)}`) },
       { name: "simulator", weight: 7, command: raft(`sim ${seeds(100_000)}`) },
       {
@@ -84,7 +102,7 @@ process.exitCode = failed === 0 ? 0 : 1;
 
 function readArguments() {
   try {
-    const options = { minutes: { type: "string", default: "55" } };
+    const options = { minutes: { type: "string", default: "60" } };
     const { values, positionals } = parseArgs({ options, allowPositionals: true });
     const minutes = Number(values.minutes);
     if (!Number.isFinite(minutes) || minutes <= 0) throw new Error("--minutes must be a positive number");

@@ -110,9 +110,11 @@ describe.each(servers.map((server) => ({ ...server, mine: casesFor(server) })))(
   );
 });
 
+/** Against etcd, CI runs every fourth quick case, and the long tier runs all of them. */
 function casesFor({ kind }: ServerUnderTest): Case[] {
-  if (kind === "etcd") return cases.filter((recorded) => isQuick(recorded) && !isOffline(recorded));
-  return cases;
+  if (kind !== "etcd") return cases;
+  const quick = cases.filter((recorded) => isQuick(recorded) && !isOffline(recorded));
+  return quick.filter((_, index) => process.env["KV_CASES"] === "long" || index % 4 === 0);
 }
 
 function isQuick({ name, cluster }: Case): boolean {

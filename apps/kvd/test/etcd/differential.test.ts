@@ -14,7 +14,7 @@ import type { Command } from "../../../../testing/harness/server-process.ts";
 const ETCD: Command = ["etcd", "--enable-v2=true"];
 const DIFF = join(import.meta.dirname, "../../../../conformance/diff.mjs");
 
-const SEEDS = [1, 2, 3, 4, 5];
+const SEEDS = process.env["KV_CASES"] === "long" ? [1, 2, 3, 4, 5] : [1];
 const REQUEST_COUNT = 5_000;
 const RUN_TIMEOUT_MS = 300_000;
 

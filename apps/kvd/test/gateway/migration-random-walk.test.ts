@@ -16,6 +16,7 @@ import {
 } from "../../../../testing/harness/migration.ts";
 
 const SEED = Number(process.env["KV_SEED"] ?? 1);
+const WALK_COUNT = process.env["KV_CASES"] === "long" ? 4 : 1;
 const STEP_COUNT = 30;
 const NAMES = ["/a", "/dir/b", "/dir/c", "/_hidden"];
 
@@ -36,7 +37,7 @@ const STEP = fc.record({
 
 const walks = fc.sample(fc.array(STEP, { minLength: STEP_COUNT, maxLength: STEP_COUNT }), {
   seed: SEED,
-  numRuns: 4,
+  numRuns: WALK_COUNT,
   unbiased: true,
 });
 

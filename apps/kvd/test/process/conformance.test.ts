@@ -2,6 +2,7 @@
 // follower of three, and the two survivors of a leader crash.
 
 import { join } from "node:path";
+import process from "node:process";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { replay } from "../../../../conformance/replay.mjs";
 import { startCluster } from "../../../../testing/harness/cluster.ts";
@@ -39,8 +40,11 @@ const KEY_THEMES = [
 /** Themes about the member itself: HTTP handling, membership and statistics. */
 const SERVER_THEMES = ["cors", "encoding", "http", "members", "misc", "stats"] as const;
 
-/** Themes in which every case needs a fresh server. The tests of @kv/server also run them in memory. */
-const FRESH_THEMES = ["auth"] as const;
+/**
+ * Themes in which every case needs a fresh server. They run only in the long tier, because CI already runs them in
+ * memory with the tests of @kv/server.
+ */
+const FRESH_THEMES = process.env["KV_CASES"] === "long" ? ["auth"] : [];
 
 /** Known failures by theme. They are required to fail, so that a fixed case gets removed from this list. */
 const GAPS: Readonly<Record<string, readonly string[]>> = {};

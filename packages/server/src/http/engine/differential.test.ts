@@ -2,8 +2,8 @@
 // a handler records the parsed requests. The results must match, except where the kv engine is deliberately
 // stricter. Each such rule is listed below, and input that matches it must be rejected.
 //
-// Runs 10,000 streams by default and 100,000 with KV_CASES=all. `pnpm --filter @kv/server run fuzz:http` runs
-// 5,000,000 (see KV_FUZZ_STREAMS and KV_FUZZ_SEED).
+// Runs 10,000 streams by default. `pnpm --filter @kv/server run fuzz:http` runs 5,000,000 (see KV_FUZZ_STREAMS and
+// KV_FUZZ_SEED).
 
 import process from "node:process";
 import { expect, test } from "vitest";
@@ -17,9 +17,7 @@ import { listenKv } from "./kv/kv.ts";
 import { listenNode } from "./node/node.ts";
 import { HAS_DEADLINE, remainingMs, reportCoverage } from "../../../../../testing/support/time-budget.mjs";
 
-const STREAM_COUNT = Number(
-  process.env["KV_FUZZ_STREAMS"] ?? (process.env["KV_CASES"] === "all" ? 100_000 : 10_000),
-);
+const STREAM_COUNT = Number(process.env["KV_FUZZ_STREAMS"] ?? 10_000);
 /** Fixed by default, and different for every run of `fuzz:http`. */
 const SEED = Number(
   process.env["KV_FUZZ_SEED"] ?? (process.env["KV_FUZZ_STREAMS"] === undefined ? 1 : Date.now()),
