@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { fakeRequest } from "../../packages/server/src/http/testing/fake-request.ts";
-import { listing, scenario } from "./empty-members.test.support.ts";
+import { listing, scenario } from "./scenario.test.support.ts";
 
 describe("new and existing", () => {
   test.each(["new", "existing"] as const)(

@@ -1,7 +1,7 @@
 // Self-healing under `auto` after an address change or a `member add`.
 
 import { expect, test } from "vitest";
-import { listing, scenario } from "./empty-members.test.support.ts";
+import { listing, scenario } from "./scenario.test.support.ts";
 
 test("a member that has moved replaces itself although the list has its old address", () =>
   scenario(async ({ a, b, c, d, run }) => {

@@ -28,8 +28,7 @@ import type { ServerMetrics } from "../stats/metrics.ts";
 import { memberStatus } from "../cluster/member-status.ts";
 import { statusPoller } from "../cluster/status-poller.ts";
 import { shownToClients } from "../cluster/placeholder-urls.ts";
-import { checkDivergence, digestLog } from "../start/checks/log-divergence.ts";
-import type { LogDigest } from "../cluster/peer-reports.ts";
+import { DivergenceCheck, digestLog } from "../start/checks/log-divergence.ts";
 import { pendingInitialLevel } from "../start/initial-level.ts";
 import { JoinCoordinator } from "../start/join-coordinator.ts";
 import { Reconfigurer } from "./reconfigurer.ts";
@@ -100,7 +99,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   readonly #readiness: StartReadiness;
   readonly programVersion: string | undefined;
   readonly #pollStatuses: ReturnType<typeof statusPoller>;
-  readonly #digest: () => LogDigest;
+  readonly #divergence: DivergenceCheck;
   readonly #probeContext: ProbeContext;
   readonly #dispatcher: Dispatcher;
   readonly #shutdown: Shutdown;
@@ -144,6 +143,20 @@ export class EtcdServer implements Server, AsyncDisposable {
     this.#lifecycle.started(started, this.version);
     const abort = (error: unknown): void => this.#shutdown.abort(error);
     const random = deps.random ?? ((n) => randomInt(n));
+    const isCancelled = (): boolean => this.#shutdown.isClosing;
+    this.#probeContext = { id: this.id, clusterId: this.clusterId, config, clock, isCancelled };
+    const digest = () => digestLog(started.memory);
+    this.#divergence = new DivergenceCheck({
+      ...this.#probeContext,
+      clock,
+      logger,
+      isRestart: started.isRestart,
+      digest,
+      leader: () => this.leader,
+      members: () => this.members().filter(({ id }) => !this.#stack.isRemoved(id)),
+      deliver: (vote) => this.#stack.node.step(vote),
+      onFatal: abort,
+    });
     this.#stack = new RaftStack(config, started, {
       logger,
       rootLogger: deps.logger,
@@ -153,6 +166,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       readCount: () => this.#counts.reads + this.#counts.recursiveReads,
       startFirstContact: (stack, deliver) =>
         startFirstContact(started, stack, { config, clock, logger, deliver, onFatal: abort }),
+      holdsVote: (message) => this.#divergence.holds(message),
       events: {
         onFatal: (error) => this.#shutdown.fatal(error),
         onHashRequest: () => this.#maintenance.verifier.hashRequested(),
@@ -227,7 +241,6 @@ export class EtcdServer implements Server, AsyncDisposable {
           : null;
       },
     };
-    this.#digest = () => digestLog(started.memory);
     const initialLevel = (): number => pendingInitialLevel(started.initialLevel ?? 0, this.#stack);
     this.peerHandler = peerHandler(this, this.#stack.raftHandler, {
       // The initial members of a new cluster query each other before there is a leader, and all have the same
@@ -239,7 +252,7 @@ export class EtcdServer implements Server, AsyncDisposable {
         enforcesQuotas: true,
       }),
       clients: () => ({ id: this.id, clients: usage.clients.report() }),
-      past: this.#digest,
+      past: digest,
       loggedMembers: () => this.#stack.loggedMembers(),
       joins: new JoinCoordinator({ server: this, config, clock, logger, stack: this.#stack, initialLevel }),
       auditLog: deps.auditLog,
@@ -266,11 +279,8 @@ export class EtcdServer implements Server, AsyncDisposable {
       initialLevel,
       onPublished: () => this.#readiness.becomeReady(),
     });
-    const isCancelled = (): boolean => this.#shutdown.isClosing;
-    this.#probeContext = { id: this.id, clusterId: this.clusterId, config, clock, isCancelled };
-    // Runs concurrently with raft, so a diverged member can vote or be elected before the check stops it.
-    // Awaiting it would not close that gap: peers that restart together do not respond until they have started.
-    if (started.isRestart) void this.#checkDivergence();
+    // Runs concurrently with raft, because peers that restart together do not respond until they have started.
+    if (started.isRestart) void this.#divergence.run();
     void detectSplitBrain(started.previousPeers ?? [], this.#probeContext, logger);
     if (knowsNoMembers(started)) void this.#discoverMembers();
   }
@@ -463,7 +473,7 @@ export class EtcdServer implements Server, AsyncDisposable {
     this.#lifecycle.leaderChanged(this.id, { previous: this.leader, leader, term });
     if (leader === NONE) return;
     this.#counts.leaderChanges++;
-    this.#clock.defer(() => void this.#checkDivergence());
+    this.#clock.defer(() => void this.#divergence.run());
     if (leader !== this.id) return;
     this.#stats.becameLeader();
     // This callback runs inside raft's loop, where nothing can be proposed.
@@ -474,15 +484,5 @@ export class EtcdServer implements Server, AsyncDisposable {
     const isCancelled = (): boolean => this.#shutdown.isClosing || this.members().length > 0;
     const members = await pollMembers({ ...this.#probeContext, isCancelled });
     if (members !== null && !isCancelled()) this.#stack.learnMembers(members);
-  }
-
-  async #checkDivergence(): Promise<void> {
-    const error = await checkDivergence({
-      ...this.#probeContext,
-      digest: this.#digest,
-      leader: () => this.leader,
-      members: () => this.members().filter(({ id }) => !this.#stack.isRemoved(id)),
-    });
-    if (error !== null) this.#shutdown.abort(error);
   }
 }

@@ -20,14 +20,16 @@ type Parts = Pick<
   | "snapshots"
 >;
 
+type Deps = Pick<RaftStackDeps, "clock" | "events" | "holdsVote">;
+
 /** The receiving side of one raft stack. */
 export class RaftInbox {
   readonly #stack: Parts;
   readonly #preVoteFallback: PreVoteFallback;
-  readonly #deps: Pick<RaftStackDeps, "clock" | "events">;
+  readonly #deps: Deps;
   #leaderCommit = 0;
 
-  constructor(stack: Parts, preVoteFallback: PreVoteFallback, deps: Pick<RaftStackDeps, "clock" | "events">) {
+  constructor(stack: Parts, preVoteFallback: PreVoteFallback, deps: Deps) {
     this.#stack = stack;
     this.#preVoteFallback = preVoteFallback;
     this.#deps = deps;
@@ -74,6 +76,6 @@ export class RaftInbox {
       this.#preVoteFallback.voteRequested(message.from);
     // Raft treats a dropped append as lost, and the leader sends the entries again.
     if (message.type === MessageType.App && stack.snapshots.mustDelayEntries(message.entries)) return;
-    stack.node.step(message);
+    if (!this.#deps.holdsVote(message)) stack.node.step(message);
   }
 }

@@ -49,5 +49,7 @@ export interface RaftStackDeps {
     stack: Pick<RaftStack, "cluster" | "loggedMembers">,
     deliver: (message: Message) => void,
   ) => SenderCheck | null;
+  /** Returns true for a vote that raft must not count yet, because the voter's raft log may differ. Hot path. */
+  readonly holdsVote: (message: Message) => boolean;
   readonly events: RaftStackEvents;
 }

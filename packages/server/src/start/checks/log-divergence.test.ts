@@ -3,8 +3,9 @@ import { createServer } from "node:http";
 import { EntryType, MemoryStorage, Message, MessageType, NONE, parseNodeId, RawNode } from "@kv/raft";
 import type { Entry } from "@kv/raft";
 import { expect, onTestFinished, test } from "vitest";
-import { memberConfig } from "../../server.test.support.ts";
-import { checkDivergence, firstDifference, digestLog, findConflict } from "./log-divergence.ts";
+import { systemClock } from "../../runtime/clock.ts";
+import { memberConfig, rememberingLogger } from "../../server.test.support.ts";
+import { DivergenceCheck, firstDifference, digestLog, findConflict } from "./log-divergence.ts";
 
 function logOf(length: number, commit: number, text: (index: number) => string): MemoryStorage {
   const log = new MemoryStorage();
@@ -103,23 +104,23 @@ test.each([
   expect(findConflict(compared, leader)?.id ?? null).toBe(expected);
 });
 
-test.each([
-  ["another cluster at the leader's old URL is ignored", "b2", undefined],
-  ["the leader of the same cluster is fatal", "a1", "log-divergence"],
-])("a different digest from %s", async (_name, clusterOfOther, code) => {
+/** Creates the check of member C, whose only peer B leads and responds with `hash` for entry 1. */
+async function checkAgainst(hash: string, clusterOfOther = "a1") {
   const other = createServer((_request, response) => {
     response.setHeader("X-Etcd-Cluster-ID", clusterOfOther);
-    response.end('{"1":"2:another"}');
+    response.end(JSON.stringify({ 1: hash }));
   }).listen(0, "127.0.0.1");
   onTestFinished(() => void other.close());
   await once(other, "listening");
   const address = other.address();
   if (address === null || typeof address === "string") throw new Error("no port was given");
-
-  const error = await checkDivergence({
+  const errors: unknown[] = [];
+  const delivered = Promise.withResolvers<Message>();
+  const check = new DivergenceCheck({
     id: C,
     clusterId: parseNodeId("a1"),
     clock: {
+      ...systemClock,
       after: (_delayMs, callback) => {
         queueMicrotask(callback);
         return () => {};
@@ -130,7 +131,32 @@ test.each([
     leader: () => B,
     members: () => [{ id: B, name: "b", peerUrls: [`http://127.0.0.1:${address.port}`], clientUrls: [] }],
     isCancelled: () => false,
+    logger: rememberingLogger([]),
+    isRestart: true,
+    deliver: delivered.resolve,
+    onFatal: (error) => void errors.push(error),
   });
+  return { check, errors, delivered: delivered.promise };
+}
 
-  expect(error?.fields.code).toBe(code);
+test.each([
+  ["another cluster at the leader's old URL is ignored", "b2", []],
+  ["the leader of the same cluster is fatal", "a1", ["log-divergence"]],
+])("a different digest from %s", async (_name, clusterOfOther, codes) => {
+  const { check, errors } = await checkAgainst("2:another", clusterOfOther);
+
+  await check.run();
+
+  expect(errors).toMatchObject(codes.map((code) => ({ fields: { code } })));
+});
+
+test.each(["PreVoteResp", "VoteResp"] as const)("a %s waits for the first comparison only", async (type) => {
+  const { check, delivered } = await checkAgainst("2:own");
+  const vote = new Message(MessageType[type], C, B, 3);
+
+  expect(check.holds(vote)).toBe(true);
+  expect(check.holds(new Message(MessageType.Heartbeat, C, B, 3))).toBe(false);
+
+  expect(await delivered).toBe(vote);
+  expect(check.holds(new Message(MessageType[type], C, B, 4))).toBe(false);
 });

@@ -1,5 +1,5 @@
 // Holds each peer's raft messages until that peer has passed a check. kvd and `@kv/replica` use it while a member
-// that started without data cannot yet tell whether it has run before.
+// that started without data cannot yet tell whether it has run before. kvd also holds votes until it has compared logs.
 
 import type { Message, NodeId } from "@kv/raft";
 

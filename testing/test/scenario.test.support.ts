@@ -108,10 +108,12 @@ class ScriptedHost implements Host {
   }
 }
 
-interface Scenario extends Record<"a" | "b" | "c" | "d", ScriptedHost> {
+export interface Scenario extends Record<"a" | "b" | "c" | "d", ScriptedHost> {
   readonly sleep: (delayMs: number) => Promise<void>;
   readonly until: (condition: () => boolean) => Promise<void>;
   readonly isolate: (host: ScriptedHost, peers: readonly ScriptedHost[]) => void;
+  /** Keeps `host` from connecting to `peer` for a while. Connections in the other direction still work. */
+  readonly blockDials: (host: ScriptedHost, peer: ScriptedHost, durationMs: number) => void;
   /** Starts the hosts that are down, and waits until all are healthy voters. */
   readonly run: (hosts: readonly ScriptedHost[], options: Partial<ServerConfig>) => Promise<void>;
 }
@@ -140,9 +142,11 @@ export async function scenario(script: (scenario: Scenario) => Promise<void>, se
   const isolate: Scenario["isolate"] = (to, peers) => {
     for (const from of peers) network.block({ kind: "packets", from, to }, DEADLINE_MS);
   };
+  const blockDials: Scenario["blockDials"] = (from, to, durationMs) =>
+    network.block({ kind: "dials", from, to }, durationMs);
   let result = Promise.resolve();
   await world.run(async () => {
-    result = script({ ...all, until, run, isolate, sleep: (delayMs) => world.sleep(delayMs) });
+    result = script({ ...all, until, run, isolate, blockDials, sleep: (delayMs) => world.sleep(delayMs) });
     await Promise.allSettled([result]);
   });
   if (world.violation !== null) throw new Error(world.violation.text);

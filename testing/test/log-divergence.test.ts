@@ -1,0 +1,90 @@
+// A member returns with the data of a previous cluster on the same addresses, while some of its peers are slow.
+
+import { expect, test } from "vitest";
+import { listing, scenario, type Scenario } from "./scenario.test.support.ts";
+
+const SEEDS = [1, 2, 3, 4, 5, 6];
+
+/** Leaves `a` stopped, with a longer raft log than that of the new cluster of `b` and `c`. */
+async function replaceCluster({ a, b, c, run, sleep }: Scenario) {
+  const options = listing("new", [a, b, c]);
+  await run([a, b, c], options);
+  for (let i = 0; i < 10; i++) await a.write("old");
+  a.kill();
+  b.wipe();
+  c.wipe();
+  await run([b, c], options);
+  await b.write("new");
+  await b.write("new"); // stores the commit index of the previous write
+  await sleep(1_000);
+  const [leader, follower] = b.server!.leader === b.server!.id ? [b, c] : [c, b];
+  return { options, leader, follower };
+}
+
+test.each(SEEDS)("the stale member exits, and its peers do not, if the leader stalls (seed %i)", (seed) =>
+  scenario(async (hosts) => {
+    const { a, b, c, sleep, until } = hosts;
+    const { options, leader } = await replaceCluster(hosts);
+
+    leader.listener!.process.pause(5_000);
+    a.start(options);
+    await sleep(15_000);
+
+    expect([b.error, c.error]).toStrictEqual([null, null]);
+    expect(a.error).not.toBeNull();
+    await b.write("later");
+    await until(() => c.read() === "later");
+  }, seed),
+);
+
+test("the stale member exits once it can query the leader, however late that is", () =>
+  scenario(async (hosts) => {
+    const { a, b, c, sleep, until, blockDials } = hosts;
+    const { options, leader } = await replaceCluster(hosts);
+
+    blockDials(a, leader, 40_000);
+    a.start(options);
+    await sleep(30_000);
+    expect(a.hasLogged("peer-log-differs")).toBe(true);
+
+    await until(() => a.error !== null);
+    expect(a.error).toMatchObject({ fields: { code: "log-divergence" } });
+    expect([b.error, c.error]).toStrictEqual([null, null]);
+  }));
+
+test.each(SEEDS)("two restarted members that differ wait for the third to decide (seed %i)", (seed) =>
+  scenario(async (hosts) => {
+    const { a, b, c, run, sleep, until } = hosts;
+    const { options } = await replaceCluster(hosts);
+    b.kill();
+    c.kill();
+
+    a.start(options);
+    await sleep(20_000); // until its first check has ended without a response
+    b.start(options);
+    await sleep(20_000);
+    expect([a.server?.leader, b.server?.leader]).toStrictEqual(["0", "0"]);
+    expect(b.hasLogged("peer-log-differs")).toBe(true);
+
+    await run([b, c], options);
+    await until(() => a.error !== null);
+    expect([b.read(), c.read()]).toStrictEqual(["new", "new"]);
+  }, seed),
+);
+
+test("a restarted member counts the vote of a peer that it cannot query", () =>
+  scenario(async ({ a, b, c, run, sleep, until, blockDials }) => {
+    const options = listing("new", [a, b, c]);
+    await run([a, b, c], options);
+    b.kill();
+    await sleep(5_000);
+    await a.write("kept"); // b lacks this entry, so only a can be elected
+    a.kill();
+    c.kill();
+
+    blockDials(a, b, 120_000);
+    a.start(options);
+    b.start(options);
+
+    await until(() => b.read() === "kept");
+  }));
