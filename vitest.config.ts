@@ -25,7 +25,7 @@ const SLOW = [
   "packages/client/src/recipes/lock-line.test.ts",
   "packages/raft/src/sim/unequal-timeouts.test.ts",
   "packages/server/src/http/kv/access.test.ts",
-  "packages/server/src/http/slow-readers.test.ts",
+  "packages/server/src/http/call/slow-readers.test.ts",
   "packages/server/src/http/v2/keys/large-values.test.ts",
   "packages/server/src/http/v2/keys/listings.test.ts",
   "packages/server/src/http/v3/access.test.ts",

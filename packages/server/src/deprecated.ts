@@ -1,6 +1,6 @@
 // Released names that have been renamed or superseded. Each stays so that existing programs keep working.
 
-import type { AdminHooks } from "./http/admin-hooks.ts";
+import type { AdminHooks } from "./http/admin/admin-hooks.ts";
 import { heapLimitBytes, heapUsageRatio } from "./memory/process-limits.ts";
 import { validateRequest } from "./entries/v2/validate-request.ts";
 import type { RequestContext, ReadinessLevel, MemberProbeResult } from "./api/server-api.ts";

@@ -51,14 +51,14 @@ export {
 
 // HTTP API
 export { clientHandler, type ClientHandlerDeps } from "./http/client-handler.ts";
-export { probeResponse, type ProbeChecks } from "./http/health.ts";
+export { probeResponse, type ProbeChecks } from "./http/admin/health.ts";
 export { requestListener, type RequestListener } from "./member/request-listener.ts";
 export { KeyMetrics, type CountedMethod, type KeyMethodMetrics } from "./http/v2/keys/key-metrics.ts";
 export type { Console, ConsoleFiles } from "./http/ui/console.ts";
-export type { AdminHooks } from "./http/admin-hooks.ts";
-export { withBrowserChecks, type BrowserChecks } from "./http/origin-checks.ts";
-export { withAuditLog, type AuditLogOptions } from "./http/audit-log.ts";
-export { withCors } from "./http/cors.ts";
+export type { AdminHooks } from "./http/admin/admin-hooks.ts";
+export { withBrowserChecks, type BrowserChecks } from "./http/middleware/origin-checks.ts";
+export { withAuditLog, type AuditLogOptions } from "./http/call/audit-log.ts";
+export { withCors } from "./http/middleware/cors.ts";
 export type { Bcrypt } from "./auth/passwords.ts";
 export { setRootPassword } from "./auth/root-password.ts";
 export { listenKv as kvEngine } from "./http/engine/kv/kv.ts";

@@ -13,34 +13,40 @@ import { systemClock } from "../runtime/clock.ts";
 import { warningsOnly, type Logger } from "../runtime/logger.ts";
 import { readerLimitBytes } from "../memory/allocation.ts";
 import { processLimits } from "../memory/process-limits.ts";
-import { ReaderBudget } from "./reader-budget.ts";
-import { RequestMeter } from "./request-meter.ts";
+import { ReaderBudget } from "./call/reader-budget.ts";
+import { RequestMeter } from "./call/request-meter.ts";
 import { RouteMetrics } from "../stats/route-metrics.ts";
 import { StreamMetrics } from "../streams/metrics.ts";
 import type { Server } from "../api/server-api.ts";
 import { AuthHandler } from "./v2/auth.ts";
-import { isCleanPath, redirectToCleanPath } from "./clean-path.ts";
+import { isCleanPath, redirectToCleanPath } from "./middleware/clean-path.ts";
 import { rejectConsulRequest } from "./consul/routes.ts";
-import { debugVarsHandler } from "./debug-vars.ts";
+import { debugVarsHandler } from "./admin/debug-vars.ts";
 import { discard } from "./engine/response-body.ts";
-import { clusterIdHeader, keyErrorResponse, messageResponse, notFound, textResponse } from "./responses.ts";
-import { healthHandler, isProbePath, probeResponse, serverChecks } from "./health.ts";
+import {
+  clusterIdHeader,
+  keyErrorResponse,
+  messageResponse,
+  notFound,
+  textResponse,
+} from "./encoding/responses.ts";
+import { healthHandler, isProbePath, probeResponse, serverChecks } from "./admin/health.ts";
 import type { KeyMetrics } from "./v2/keys/key-metrics.ts";
 import { KeysHandler } from "./v2/keys/keys.ts";
-import { kvRouter } from "./kv/router.ts";
+import { kvRouter } from "./routing/router.ts";
 import { localReads, routeTable } from "./kv/routes.ts";
-import { logLevelHandler } from "./log-level.ts";
+import { logLevelHandler } from "./admin/log-level.ts";
 import { machinesHandler } from "./v2/machines.ts";
-import { metricsHandler } from "./metrics.ts";
+import { metricsHandler } from "./admin/metrics.ts";
 import { MembersHandler } from "./v2/members.ts";
-import type { AdminHooks } from "./admin-hooks.ts";
+import type { AdminHooks } from "./admin/admin-hooks.ts";
 import { leaderStatsHandler, selfStatsHandler, storeStatsHandler } from "./v2/stats.ts";
 import type { Console } from "./ui/console.ts";
 import { isAlwaysServed, redirectBrowser, uiHandler } from "./ui/ui.ts";
-import { clientVersionHandler } from "./version.ts";
+import { clientVersionHandler } from "./admin/version.ts";
 import { methodTable } from "./v3/methods.ts";
 import { isV3Request, v3Router, v3Unavailable } from "./v3/router.ts";
-import { whenReady } from "./when-ready.ts";
+import { whenReady } from "./middleware/when-ready.ts";
 
 /** Dependencies of the client handlers. */
 export interface ClientHandlerDeps {

@@ -17,10 +17,10 @@ import type { MemberStatus } from "../api/status-api.ts";
 import type { HashReport } from "../maintenance/state-verifier.ts";
 import type { Member, Readiness, Server } from "../api/server-api.ts";
 import { CLIENTS_PATH } from "../usage/client-rows.ts";
-import { withAuditLog, type AuditLogOptions } from "./audit-log.ts";
-import { clusterIdHeader, JSON_TYPE, messageResponse, methodNotAllowed } from "./responses.ts";
-import { versionHandler } from "./version.ts";
-import { whenReady } from "./when-ready.ts";
+import { withAuditLog, type AuditLogOptions } from "./call/audit-log.ts";
+import { clusterIdHeader, JSON_TYPE, messageResponse, methodNotAllowed } from "./encoding/responses.ts";
+import { versionHandler } from "./admin/version.ts";
+import { whenReady } from "./middleware/when-ready.ts";
 
 /** Caps the connections that one join request causes. */
 const JOINER_URLS_MAX = 16;

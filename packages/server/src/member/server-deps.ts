@@ -4,7 +4,7 @@ import type { HttpHandler } from "@kv/rafthttp";
 import type { FileSystem } from "@kv/wal";
 import type { MemberState } from "../diagnostics/checks.ts";
 import type { Check } from "../diagnostics/runner.ts";
-import type { AuditLogOptions } from "../http/audit-log.ts";
+import type { AuditLogOptions } from "../http/call/audit-log.ts";
 import type { Clock } from "../runtime/clock.ts";
 import type { Logger } from "../runtime/logger.ts";
 

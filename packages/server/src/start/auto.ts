@@ -11,7 +11,7 @@ import { memberId } from "../cluster/member.ts";
 import { formatInitialCluster, isPeerUrl, otherInitialUrls, parsePeerUrls } from "../cluster/urls.ts";
 import { dialOptions, requestTimeoutMs, type ServerConfig, NO_PEER_URLS } from "../config/config.ts";
 import { reasonOf, StartError } from "../errors/fatal-errors.ts";
-import { messageResponse, methodNotAllowed } from "../http/responses.ts";
+import { messageResponse, methodNotAllowed } from "../http/encoding/responses.ts";
 import type { Member } from "../api/server-api.ts";
 import type { StartContext } from "./bootstrap.ts";
 import type { StartPlan } from "../replication/bootstrapped.ts";

@@ -3,7 +3,7 @@
 import type { HttpHandler } from "@kv/rafthttp";
 import type { Clock } from "../runtime/clock.ts";
 import type { DialConfig } from "../config/config.ts";
-import { JSON_TYPE, messageResponse } from "../http/responses.ts";
+import { JSON_TYPE, messageResponse } from "../http/encoding/responses.ts";
 import type { LogFields } from "../runtime/logger.ts";
 import type { StartContext } from "./bootstrap.ts";
 import { JOIN_PATH, type JoinReport } from "../cluster/peer-reports.ts";

@@ -4,7 +4,7 @@ import { textToBytes } from "@kv/store";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { leaseBody } from "../http/kv/lease-body.ts";
-import { Fixture } from "../http/kv/local-reads.test.support.ts";
+import { Fixture } from "../http/testing/local-reads.test.support.ts";
 import { bodyOf } from "../http/testing/fake-request.ts";
 import { CHUNK_UNITS, nodeParts, PART_UNITS } from "./chunks.ts";
 import { nodeJson } from "./node-json.ts";

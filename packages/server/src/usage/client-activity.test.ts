@@ -1,6 +1,6 @@
 import { Socket } from "node:net";
 import { expect, test } from "vitest";
-import { RequestMeter } from "../http/request-meter.ts";
+import { RequestMeter } from "../http/call/request-meter.ts";
 import { fakeRequest } from "../http/testing/fake-request.ts";
 import { ManualClock } from "../server.test.support.ts";
 import { RouteMetrics } from "../stats/route-metrics.ts";

@@ -3,7 +3,7 @@ import { text } from "node:stream/consumers";
 import { describe, expect, test } from "vitest";
 import { listenKv } from "../http/engine/kv/kv.ts";
 import { listenNode } from "../http/engine/node/node.ts";
-import { set, TestApi } from "../http/kv/txn.test.support.ts";
+import { set, TestApi } from "../http/testing/api.test.support.ts";
 import { silentLogger } from "../http/testing/silent-logger.ts";
 
 const VALUE = "x".repeat(200_000);

@@ -1,7 +1,7 @@
 // Parses the query parameters of Consul's GET /v1/kv/KEY.
 
 import { z } from "zod";
-import { integer } from "../kv/params.ts";
+import { integer } from "../routing/params.ts";
 
 /** As in Consul. */
 const WAIT_MS = { default: 300_000, max: 600_000 };

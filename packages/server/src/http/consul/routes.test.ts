@@ -6,8 +6,8 @@ import { compareText } from "@kv/store";
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { clientHandler } from "../client-handler.ts";
-import { Fixture } from "../kv/local-reads.test.support.ts";
-import { set, TestApi } from "../kv/txn.test.support.ts";
+import { Fixture } from "../testing/local-reads.test.support.ts";
+import { set, TestApi } from "../testing/api.test.support.ts";
 import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
 
 const indexOf = (response: HttpResponse): number => Number(headerOf(response, "X-Consul-Index"));

@@ -1,6 +1,6 @@
 // Parses the target of a request line. Hot path.
 
-import { decodePath, findBadEscape } from "../url-escapes.ts";
+import { decodePath, findBadEscape } from "./url-escapes.ts";
 
 /** A parsed request target. */
 export interface Target {

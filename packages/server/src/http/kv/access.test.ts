@@ -10,14 +10,14 @@ import { clientIdentity, hasUnverifiedLogin, setVerifiedUser } from "../../runti
 import { newRequest } from "../../entries/v2/request.ts";
 import { StreamMetrics } from "../../streams/metrics.ts";
 import { ManualClock } from "../../testing/manual-clock.ts";
-import { ReaderBudget } from "../reader-budget.ts";
+import { ReaderBudget } from "../call/reader-budget.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { consoleRoutes } from "../ui/api.ts";
-import type { KvDeps, Route } from "./route.ts";
-import { kvRouter } from "./router.ts";
+import type { KvDeps, Route } from "../routing/route.ts";
+import { kvRouter } from "../routing/router.ts";
 import { localReads, routeTable } from "./routes.ts";
-import { kvDepsOf, set, TestApi } from "./txn.test.support.ts";
+import { kvDepsOf, set, TestApi } from "../testing/api.test.support.ts";
 
 /** Has the name and the value of a lock's key, so that the console lists its directory as a lock. */
 const LOCK_FILE = "/a/b/1";

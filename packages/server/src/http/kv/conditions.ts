@@ -6,8 +6,8 @@ import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
 import type { Request } from "../../entries/v2/request.ts";
 import type { Server } from "../../api/server-api.ts";
-import type { KvCall } from "./call.ts";
-import { invalidField } from "./params.ts";
+import type { KvCall } from "../routing/route-call.ts";
+import { invalidField } from "../routing/params.ts";
 import { rejection } from "../../errors/rejection.ts";
 
 /** Describes the headers in OpenAPI. */

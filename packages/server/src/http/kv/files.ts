@@ -5,8 +5,8 @@ import type { HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
 import type { FileService } from "../../api/files-api.ts";
-import { streamHeaders, type KvCall } from "./call.ts";
-import { route, type KvDeps, type Route } from "./route.ts";
+import { streamHeaders, type KvCall } from "../routing/route-call.ts";
+import { route, type KvDeps, type Route } from "../routing/route.ts";
 
 const fileQuery = z.strictObject({
   member: z

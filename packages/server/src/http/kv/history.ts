@@ -4,10 +4,10 @@ import { z } from "zod";
 import { checkReadable } from "../../api/local-state.ts";
 import { HistoryBody } from "../../streams/history-body.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
-import { streamHeaders, type KvCall } from "./call.ts";
-import { cleanKey, storePath } from "./coding.ts";
-import { flag, integer, recursiveFlag } from "./params.ts";
-import { route, type KvDeps, type Route } from "./route.ts";
+import { streamHeaders, type KvCall } from "../routing/route-call.ts";
+import { cleanKey, storePath } from "../routing/coding.ts";
+import { flag, integer, recursiveFlag } from "../routing/params.ts";
+import { route, type KvDeps, type Route } from "../routing/route.ts";
 import type { HttpResponse } from "@kv/rafthttp/http";
 
 const JSON_LINES = streamHeaders("application/x-ndjson");

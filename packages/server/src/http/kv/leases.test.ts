@@ -4,7 +4,7 @@ import { newTxnRequest } from "../../entries/txn/txn-request.ts";
 import { TXN_KIND } from "../../entries/txn/txn-kind.ts";
 import { fenceWrite } from "../../propose/lease-fence.ts";
 import { txnBody } from "./txn-body.ts";
-import { set, TestApi } from "./txn.test.support.ts";
+import { set, TestApi } from "../testing/api.test.support.ts";
 
 const UNKNOWN = "0123456789abcdef";
 

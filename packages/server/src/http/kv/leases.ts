@@ -8,10 +8,16 @@ import { leaseError } from "../../propose/lease-errors.ts";
 import type { LeaseService, LeaseStatus } from "../../api/txn-api.ts";
 import type { UsageService } from "../../api/usage-api.ts";
 import { nextIteration } from "../../scheduling/time-slicing.ts";
-import type { KvCall } from "./call.ts";
-import { authorizeRenewal, leaseUserOf, mayReadLeased, revokeLease, usableLease } from "./lease-access.ts";
-import { jsonBody, staleFlag } from "./params.ts";
-import { route, type KvDeps, type Route } from "./route.ts";
+import type { KvCall } from "../routing/route-call.ts";
+import {
+  authorizeRenewal,
+  leaseUserOf,
+  mayReadLeased,
+  revokeLease,
+  usableLease,
+} from "../call/lease-access.ts";
+import { jsonBody, staleFlag } from "../routing/params.ts";
+import { route, type KvDeps, type Route } from "../routing/route.ts";
 import { leaseBody } from "./lease-body.ts";
 import { requireUser } from "./usage.ts";
 

@@ -2,9 +2,9 @@
 
 import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
-import type { KvCall } from "./call.ts";
-import { jsonBody } from "./params.ts";
-import { route, type KvDeps, type Route } from "./route.ts";
+import type { KvCall } from "../routing/route-call.ts";
+import { jsonBody } from "../routing/params.ts";
+import { route, type KvDeps, type Route } from "../routing/route.ts";
 
 const levelBody = z.strictObject({ level: z.int().nonnegative() });
 

@@ -14,10 +14,10 @@ import { checkReadable, type LocalState } from "../../api/local-state.ts";
 import { closeRead } from "../../streams/node-walk.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
 import { findChange } from "../../streams/unchanged.ts";
-import { streamHeaders, type KvCall } from "./call.ts";
-import { base64, cleanKey, storePath } from "./coding.ts";
-import { enabledFlag, integer, invalidField, recursiveFlag, staleFlag } from "./params.ts";
-import { route, type KvDeps, type Route } from "./route.ts";
+import { streamHeaders, type KvCall } from "../routing/route-call.ts";
+import { base64, cleanKey, storePath } from "../routing/coding.ts";
+import { enabledFlag, integer, invalidField, recursiveFlag, staleFlag } from "../routing/params.ts";
+import { route, type KvDeps, type Route } from "../routing/route.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 
 /** A page with a higher limit is always streamed. */

@@ -12,10 +12,10 @@ import { UrlError } from "../../cluster/urls.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import type { Maintenance } from "../../api/maintenance-api.ts";
 import { MemberError, type Member } from "../../api/server-api.ts";
-import { clusterIdHeader } from "../responses.ts";
-import type { KvCall } from "./call.ts";
-import { enabledFlag, invalidField, jsonBody, staleFlag } from "./params.ts";
-import { route, type KvDeps, type Route } from "./route.ts";
+import { clusterIdHeader } from "../encoding/responses.ts";
+import type { KvCall } from "../routing/route-call.ts";
+import { enabledFlag, invalidField, jsonBody, staleFlag } from "../routing/params.ts";
+import { route, type KvDeps, type Route } from "../routing/route.ts";
 
 const backupQuery = z.strictObject({
   stale: staleFlag,

@@ -1,14 +1,14 @@
 import * as fc from "fast-check";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { newRequest } from "../../entries/v2/request.ts";
-import { withAuditLog } from "../audit-log.ts";
+import { withAuditLog } from "../call/audit-log.ts";
 import { clientHandler } from "../client-handler.ts";
-import { withCors } from "../cors.ts";
+import { withCors } from "../middleware/cors.ts";
 import { listenKv } from "../engine/kv/kv.ts";
 import { fakeRequest, headerOf } from "../testing/fake-request.ts";
 import { silentLogger as logger } from "../testing/silent-logger.ts";
-import { Fixture } from "./local-reads.test.support.ts";
-import { TestApi } from "./txn.test.support.ts";
+import { Fixture } from "../testing/local-reads.test.support.ts";
+import { TestApi } from "../testing/api.test.support.ts";
 
 type Headers = Record<string, string>;
 

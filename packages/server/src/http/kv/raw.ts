@@ -15,15 +15,15 @@ import { nextIteration, runSliced, SLICE_UNITS } from "../../scheduling/time-sli
 import { checkReadable, type LocalState } from "../../api/local-state.ts";
 import { valueBody, type LocalReads } from "../../streams/read-body.ts";
 import { measureInSlices } from "../../entries/write-cost.ts";
-import { textInSlices } from "../percent.ts";
-import { clusterIdHeader } from "../responses.ts";
-import { flatCopy } from "../v2/keys/flat-string.ts";
-import type { KvCall } from "./call.ts";
-import { cleanKey, storePath } from "./coding.ts";
+import { textInSlices } from "../encoding/percent.ts";
+import { clusterIdHeader } from "../encoding/responses.ts";
+import { flatCopy } from "../encoding/flat-string.ts";
+import type { KvCall } from "../routing/route-call.ts";
+import { cleanKey, storePath } from "../routing/coding.ts";
 import { compareFailed, CONDITION_HEADERS, conditionsOf, etagOf, writeIf } from "./conditions.ts";
-import { authorizeAttach, leaseUserOf } from "./lease-access.ts";
-import { integer, invalidField, NON_ASCII, staleFlag, type BodyFormat } from "./params.ts";
-import { route, type KvDeps, type Route } from "./route.ts";
+import { authorizeAttach, leaseUserOf } from "../call/lease-access.ts";
+import { integer, invalidField, NON_ASCII, staleFlag, type BodyFormat } from "../routing/params.ts";
+import { route, type KvDeps, type Route } from "../routing/route.ts";
 
 const BINARY = "application/octet-stream";
 

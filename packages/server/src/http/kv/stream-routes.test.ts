@@ -3,13 +3,13 @@ import { describe, expect, it, onTestFinished } from "vitest";
 import { newRequest } from "../../entries/v2/request.ts";
 import { brief, StreamReader } from "../../streams/streams.test.support.ts";
 import { clientHandler } from "../client-handler.ts";
-import { withCors } from "../cors.ts";
+import { withCors } from "../middleware/cors.ts";
 import { listenKv } from "../engine/kv/kv.ts";
 import { listenNode } from "../engine/node/node.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { startedServer } from "../testing/started-server.ts";
-import { Fixture } from "./local-reads.test.support.ts";
+import { Fixture } from "../testing/local-reads.test.support.ts";
 
 const numbered = (count: number): string[] =>
   Array.from({ length: count }, (_, i) => `/d/${(i * 7_919) % count}`);

@@ -9,12 +9,12 @@ import type { LocalState } from "../../api/local-state.ts";
 import { StreamMetrics } from "../../streams/metrics.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
 import { StreamHub } from "../../streams/stream-hub.ts";
-import { streamHeaders, type KvCall } from "./call.ts";
-import type { Caller } from "./caller.ts";
-import { base64, cleanKey, storePath } from "./coding.ts";
+import { streamHeaders, type KvCall } from "../routing/route-call.ts";
+import type { Caller } from "../call/caller.ts";
+import { base64, cleanKey, storePath } from "../routing/coding.ts";
 import { listRoute } from "./list.ts";
-import { flag, integer, invalidField, recursiveFlag, repeated } from "./params.ts";
-import { route, type KvDeps, type Route } from "./route.ts";
+import { flag, integer, invalidField, recursiveFlag, repeated } from "../routing/params.ts";
+import { route, type KvDeps, type Route } from "../routing/route.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 
 const WATCH_KEYS_MAX = 64;

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { bodyOf, headerOf } from "../testing/fake-request.ts";
-import { Fixture } from "./local-reads.test.support.ts";
+import { Fixture } from "../testing/local-reads.test.support.ts";
 
 async function targets(
   fixture: Fixture,

@@ -11,10 +11,10 @@ import { keyNames, keyPieces } from "../../streams/key-pieces.ts";
 import { closeRead, walkNodes } from "../../streams/node-walk.ts";
 import { textBody, type LocalReads } from "../../streams/read-body.ts";
 import { addressOf } from "./address.ts";
-import { streamHeaders, type KvCall } from "./call.ts";
-import { cleanKey, storePath } from "./coding.ts";
-import { staleFlag } from "./params.ts";
-import { route, type KvDeps, type Route } from "./route.ts";
+import { streamHeaders, type KvCall } from "../routing/route-call.ts";
+import { cleanKey, storePath } from "../routing/coding.ts";
+import { staleFlag } from "../routing/params.ts";
+import { route, type KvDeps, type Route } from "../routing/route.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 
 const HEADERS: HttpHeaders = streamHeaders("application/json");

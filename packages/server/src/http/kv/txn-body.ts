@@ -4,8 +4,8 @@ import type { Transaction, TxnCheck, TxnWrite } from "@kv/store";
 import { z } from "zod";
 import { checkItemCount, LEASE_ID } from "../../entries/txn/txn-limits.ts";
 import { TXN_ITEMS_MAX } from "../../entries/txn/txn-size.ts";
-import { keyFields, keyOf, storePath, valueFields, valueOf } from "./coding.ts";
-import { invalidField } from "./params.ts";
+import { keyFields, keyOf, storePath, valueFields, valueOf } from "../routing/coding.ts";
+import { invalidField } from "../routing/params.ts";
 
 const index = z.int().nonnegative().optional();
 

@@ -5,7 +5,7 @@ import { fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { KeyMetrics } from "../v2/keys/key-metrics.ts";
 import { routeTable } from "./routes.ts";
-import { kvDepsOf, set, TestApi } from "./txn.test.support.ts";
+import { kvDepsOf, set, TestApi } from "../testing/api.test.support.ts";
 
 const rejectedBy = (name: string) => [403, { cause: expect.stringContaining(`quota of ${name}:`) }];
 

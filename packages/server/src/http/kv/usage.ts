@@ -8,10 +8,10 @@ import { USERS } from "../../auth/auth-store.ts";
 import { isPermitted, type Identity } from "../../auth/authorizer.ts";
 import type { KeyAccess } from "../../auth/role.ts";
 import { clientRowsSchema } from "../../usage/client-rows.ts";
-import type { KvCall } from "./call.ts";
-import { cleanKey } from "./coding.ts";
-import { invalidField, jsonBody, staleFlag } from "./params.ts";
-import { route, type KvDeps, type Route } from "./route.ts";
+import type { KvCall } from "../routing/route-call.ts";
+import { cleanKey } from "../routing/coding.ts";
+import { invalidField, jsonBody, staleFlag } from "../routing/params.ts";
+import { route, type KvDeps, type Route } from "../routing/route.ts";
 
 /** Bounds the memory of the quota table. */
 const NAME_MAX_UNITS = 512;

@@ -1,6 +1,6 @@
 // Fake admin hooks for handler tests.
 
-import type { AdminHooks } from "../admin-hooks.ts";
+import type { AdminHooks } from "../admin/admin-hooks.ts";
 
 /** Returns hooks that accept the levels INFO and DEBUG and record them in `levels`. */
 export function fakeProcess(levels: string[] = []): AdminHooks {

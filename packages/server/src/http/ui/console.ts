@@ -2,7 +2,7 @@
 
 import { gunzipSync } from "node:zlib";
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { methodNotAllowed, notFound } from "../responses.ts";
+import { methodNotAllowed, notFound } from "../encoding/responses.ts";
 
 /** Configuration of the web console. */
 export interface Console {

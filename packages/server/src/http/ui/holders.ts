@@ -5,8 +5,8 @@ import type { NodeExtern } from "@kv/store";
 import { byLockOrder, isLockKey } from "../../api/recipe-keys.ts";
 import type { Server } from "../../api/server-api.ts";
 import { clientKey } from "../../streams/node-json.ts";
-import type { KvCall } from "../kv/call.ts";
-import { leaseUserOf } from "../kv/lease-access.ts";
+import type { KvCall } from "../routing/route-call.ts";
+import { leaseUserOf } from "../call/lease-access.ts";
 import { PREVIEW_UNITS, type KeyReader } from "./key-reader.ts";
 import { searchPattern } from "./search.ts";
 

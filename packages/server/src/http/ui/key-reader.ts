@@ -6,9 +6,9 @@ import type { Server } from "../../api/server-api.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { closeRead, walkNodes } from "../../streams/node-walk.ts";
 import { Pacer } from "../../streams/pacer.ts";
-import type { KvCall } from "../kv/call.ts";
-import { cleanKey, storePath } from "../kv/coding.ts";
-import type { ReaderBudget } from "../reader-budget.ts";
+import type { KvCall } from "../routing/route-call.ts";
+import { cleanKey, storePath } from "../routing/coding.ts";
+import type { ReaderBudget } from "../call/reader-budget.ts";
 
 /** Values are cut to this length in tables. */
 export const PREVIEW_UNITS = 200;

@@ -9,8 +9,8 @@ import { assert } from "../../errors/assert.ts";
 import { escapedParts } from "../../streams/chunks.ts";
 import { closeRead, walkNodes } from "../../streams/node-walk.ts";
 import { textBody, type LocalReads } from "../../streams/read-body.ts";
-import type { KvCall } from "../kv/call.ts";
-import { cleanKey, storePath } from "../kv/coding.ts";
+import type { KvCall } from "../routing/route-call.ts";
+import { cleanKey, storePath } from "../routing/coding.ts";
 import { PREVIEW_UNITS } from "./key-reader.ts";
 
 /** Directories with more entries than this get no value previews. */

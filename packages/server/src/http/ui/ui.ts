@@ -1,8 +1,8 @@
 // HTTP handler for /ui: the web console and its API.
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { internalError, notFound } from "../responses.ts";
-import { kvRouter } from "../kv/router.ts";
+import { internalError, notFound } from "../encoding/responses.ts";
+import { kvRouter } from "../routing/router.ts";
 import { consoleRoutes, type ConsoleApiDeps } from "./api.ts";
 import { BUILD_HEADER, fileResponse, SECURITY_HEADERS, type Console, type ConsoleFiles } from "./console.ts";
 

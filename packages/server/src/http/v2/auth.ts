@@ -15,7 +15,7 @@ import { userChangeSchema, userJson, type User } from "../../auth/user.ts";
 import type { Logger } from "../../runtime/logger.ts";
 import type { Server } from "../../api/server-api.ts";
 import { isLowerRelease } from "../../cluster/versions.ts";
-import { logChange } from "../audit-log.ts";
+import { logChange } from "../call/audit-log.ts";
 import {
   clusterIdHeader,
   internalError,
@@ -24,10 +24,10 @@ import {
   methodNotAllowed,
   noRootResponse,
   notFound,
-} from "../responses.ts";
+} from "../encoding/responses.ts";
 import { KeyForm } from "./keys/key-form.ts";
-import { drainBody } from "../drain-body.ts";
-import { NotRootError, requireRoot } from "../require-root.ts";
+import { drainBody } from "../call/drain-body.ts";
+import { NotRootError, requireRoot } from "../call/require-root.ts";
 import { withRejection } from "../../errors/rejection.ts";
 
 /** The first cluster version in which all members support auth. */

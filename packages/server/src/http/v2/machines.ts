@@ -3,7 +3,7 @@
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { Server } from "../../api/server-api.ts";
 import { compareBytewise } from "../../cluster/urls.ts";
-import { methodNotAllowed, TEXT_TYPE } from "../responses.ts";
+import { methodNotAllowed, TEXT_TYPE } from "../encoding/responses.ts";
 
 /** Serves `/v2/machines`. */
 export function machinesHandler(server: Server): HttpHandler {

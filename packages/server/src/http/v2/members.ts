@@ -17,11 +17,11 @@ import {
   methodNotAllowed,
   methodNotAllowedHere,
   noRootResponse,
-} from "../responses.ts";
-import { logChange } from "../audit-log.ts";
-import { MemberRequestError, readPeerUrls } from "../member-request.ts";
-import { drainBody } from "../drain-body.ts";
-import { NotRootError, requireRoot } from "../require-root.ts";
+} from "../encoding/responses.ts";
+import { logChange } from "../call/audit-log.ts";
+import { MemberRequestError, readPeerUrls } from "./member-request.ts";
+import { drainBody } from "../call/drain-body.ts";
+import { NotRootError, requireRoot } from "../call/require-root.ts";
 
 /** The errors whose message is returned to the client. */
 const STATUS: Readonly<Partial<Record<MemberErrorCode, number>>> = {

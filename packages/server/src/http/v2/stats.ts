@@ -4,8 +4,8 @@ import { quoteJson, statsToJson } from "@kv/store";
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import type { FollowerStats, SelfStats, Server } from "../../api/server-api.ts";
 import { compareBytewise } from "../../cluster/urls.ts";
-import { JSON_TYPE, messageResponse, methodNotAllowed } from "../responses.ts";
-import { formatDuration, formatLocalTime } from "../go-format.ts";
+import { JSON_TYPE, messageResponse, methodNotAllowed } from "../encoding/responses.ts";
+import { formatDuration, formatLocalTime } from "./go-format.ts";
 
 /** Serves `/v2/stats/self`. */
 export function selfStatsHandler(server: Server, deps: { readonly now: () => bigint }): HttpHandler {

@@ -9,7 +9,7 @@ import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { newRequest } from "../../entries/v2/request.ts";
 import type { Field, Schema } from "../../entries/v3/schema.ts";
-import { TestApi } from "../kv/txn.test.support.ts";
+import { TestApi } from "../testing/api.test.support.ts";
 import { bodyOf } from "../testing/fake-request.ts";
 import { put, V3Client } from "./client.test.support.ts";
 import type { StreamMethod, UnaryMethod } from "./method.ts";

@@ -5,7 +5,7 @@ import { RANGE_REQUEST } from "../../entries/v3/key-messages.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 import { clientHandler } from "../client-handler.ts";
 import { listen, unary } from "../engine/http2/grpc-listener.test.support.ts";
-import { withBrowserChecks } from "../origin-checks.ts";
+import { withBrowserChecks } from "../middleware/origin-checks.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { V3Client } from "./client.test.support.ts";

@@ -10,7 +10,7 @@ import { cancelledError, isCancelled } from "../../propose/cancellation.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 import { withResolvers } from "../../runtime/with-resolvers.ts";
 import type { SlotHolder } from "../../streams/listing-slots.ts";
-import { KvCall } from "../kv/call.ts";
+import { KvCall } from "../routing/route-call.ts";
 import type { Format } from "./format.ts";
 import type { V3Deps } from "./method.ts";
 

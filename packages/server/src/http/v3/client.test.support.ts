@@ -3,8 +3,8 @@
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { onTestFinished } from "vitest";
 import { useCheapBcrypt } from "../../auth/cheap-bcrypt.test.support.ts";
-import { withAuditLog } from "../audit-log.ts";
-import { TestApi } from "../kv/txn.test.support.ts";
+import { withAuditLog } from "../call/audit-log.ts";
+import { TestApi } from "../testing/api.test.support.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 
 /** A parsed response, with its HTTP status. */

@@ -5,8 +5,8 @@ import { jsonChunks, jsonOf, parseMessages } from "../../entries/v3/json-codec.t
 import type { Schema } from "../../entries/v3/schema.ts";
 import { MESSAGE_MAX_BYTES, REQUEST_LIMITS } from "../../entries/v3/v3-limits.ts";
 import { etcdV3Error, type V3Error } from "../../errors/v3-error.ts";
-import { JSON_TYPE } from "../responses.ts";
-import { isBudgeted, Upload } from "../upload.ts";
+import { JSON_TYPE } from "../encoding/responses.ts";
+import { isBudgeted, Upload } from "../engine/upload.ts";
 import { httpStatusOf } from "./errors.ts";
 import type { Format } from "./format.ts";
 

@@ -11,8 +11,8 @@ import {
 import type { AuditRecord } from "../../auth/audit-record.ts";
 import { mayReadRange, writeFloorOf } from "../../auth/key-ranges.ts";
 import type { KeyAccess } from "../../auth/role.ts";
-import type { Caller } from "../kv/caller.ts";
-import { auditedText } from "../audit-log.ts";
+import type { Caller } from "../call/caller.ts";
+import { auditedText } from "../call/audit-log.ts";
 
 /**
  * Checks both branches of a transaction, and returns it with the floor of each write.

@@ -14,7 +14,7 @@ import {
 } from "../../entries/v3/key-messages.ts";
 import { message } from "../../entries/v3/schema.ts";
 import { etcdV3Error, isEtcdV3Error } from "../../errors/v3-error.ts";
-import { leaseUserOf } from "../kv/lease-access.ts";
+import { leaseUserOf } from "../call/lease-access.ts";
 import type { V3Call } from "./call.ts";
 import { unary, type Method, type V3Deps } from "./method.ts";
 import { transact } from "./transact.ts";

@@ -9,7 +9,13 @@ import { message, REPEATED } from "../../entries/v3/schema.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { etcdV3Error } from "../../errors/v3-error.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
-import { authorizeRenewal, findLease, leaseUserOf, mayReadLeased, revokeLease } from "../kv/lease-access.ts";
+import {
+  authorizeRenewal,
+  findLease,
+  leaseUserOf,
+  mayReadLeased,
+  revokeLease,
+} from "../call/lease-access.ts";
 import type { V3Call } from "./call.ts";
 import { streaming, unary, type Method, type V3Deps } from "./method.ts";
 import { UNSLOTTED_KEYS_MAX } from "./transact.ts";

@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { TestApi } from "../kv/txn.test.support.ts";
+import { TestApi } from "../testing/api.test.support.ts";
 import { put, V3Client } from "./client.test.support.ts";
 
 const DENIED = { code: 7, message: "etcdserver: permission denied" };

@@ -4,7 +4,7 @@ import { mayWrite, operationsOf, visitedKeys, type FlatTxn, type FlatTxnResponse
 import { auditOf } from "../../auth/audit-record.ts";
 import { checkTxn } from "../../entries/v3/v3-limits.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
-import { authorizeAttach, leaseUserOf } from "../kv/lease-access.ts";
+import { authorizeAttach, leaseUserOf } from "../call/lease-access.ts";
 import type { V3Call } from "./call.ts";
 import { auditTxn, authorizeTxn } from "./key-access.ts";
 import type { V3Deps } from "./method.ts";

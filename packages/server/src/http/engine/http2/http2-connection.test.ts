@@ -3,8 +3,8 @@ import { constants } from "node:http2";
 import { ListenerClosingError, type HttpRequest } from "@kv/rafthttp/http";
 import { expect, test } from "vitest";
 import { withResolvers } from "../../../runtime/with-resolvers.ts";
-import { withCors } from "../../cors.ts";
-import { withBrowserChecks } from "../../origin-checks.ts";
+import { withCors } from "../../middleware/cors.ts";
+import { withBrowserChecks } from "../../middleware/origin-checks.ts";
 import { call, echo, listen, message, ok, roundTrip, unary } from "./grpc-listener.test.support.ts";
 import { grpcTransport } from "./http2-connection.ts";
 

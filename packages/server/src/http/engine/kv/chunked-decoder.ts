@@ -4,7 +4,7 @@
 //
 //   size ─CR LF→ data ─CR LF→ size … 0 ─CR LF→ (trailer ─CR LF→)* ─CR LF→ done
 
-import { hexValue } from "../../url-escapes.ts";
+import { hexValue } from "../url-escapes.ts";
 import { CHUNK_EXTENSIONS_MAX_BYTES, TRAILERS_MAX_BYTES } from "../limits.ts";
 import { COLON, CR, isFieldValue, isToken, LF } from "./characters.ts";
 

@@ -6,7 +6,7 @@ import type { HttpHandler, HttpRequest } from "@kv/rafthttp/http";
 import { newRequest } from "../../../entries/v2/request.ts";
 import type { EtcdServer } from "../../../server.ts";
 import { clientHandler } from "../../client-handler.ts";
-import { withCors } from "../../cors.ts";
+import { withCors } from "../../middleware/cors.ts";
 import type { Listener } from "../../engine/engine.ts";
 import { listenKv } from "../../engine/kv/kv.ts";
 import { randomFrom } from "../../testing/http-stream.ts";

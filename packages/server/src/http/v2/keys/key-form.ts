@@ -7,10 +7,10 @@ import {
   decodeFormTextInSlices,
   describeBadEscape,
   findBadEscapeInSlices,
-} from "../../percent.ts";
-import { flatCopy } from "./flat-string.ts";
+} from "../../encoding/percent.ts";
+import { flatCopy } from "../../encoding/flat-string.ts";
 import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
-import { findBadEscape } from "../../url-escapes.ts";
+import { findBadEscape } from "../../engine/url-escapes.ts";
 
 /** Maximum parameters in query and body combined. Clients send at most a dozen; etcd has no limit. */
 const PARAMETERS_MAX = 10_000;

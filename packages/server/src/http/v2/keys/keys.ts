@@ -6,14 +6,19 @@ import { errorStatus } from "../../../errors/rejection.ts";
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { audit } from "../../../auth/audit-record.ts";
 import type { Authorizer } from "../../../auth/authorizer.ts";
-import type { ReaderBudget } from "../../reader-budget.ts";
+import type { ReaderBudget } from "../../call/reader-budget.ts";
 import type { Server } from "../../../api/server-api.ts";
 import type { Result } from "../../../entries/v2/result.ts";
 import { measureInSlices } from "../../../entries/write-cost.ts";
 import type { ClientHandlerDeps } from "../../client-handler.ts";
-import { clusterIdHeader, internalError, keyErrorResponse, methodNotAllowed } from "../../responses.ts";
-import { hasBody, drainBody } from "../../drain-body.ts";
-import { isBudgeted, Upload } from "../../upload.ts";
+import {
+  clusterIdHeader,
+  internalError,
+  keyErrorResponse,
+  methodNotAllowed,
+} from "../../encoding/responses.ts";
+import { hasBody, drainBody } from "../../call/drain-body.ts";
+import { isBudgeted, Upload } from "../../engine/upload.ts";
 import { auditKey, auditWrite } from "./key-audit.ts";
 import { invalidForm } from "./key-form.ts";
 import { KeyMetrics, type KeyMethodMetrics } from "./key-metrics.ts";

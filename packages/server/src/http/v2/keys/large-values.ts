@@ -6,7 +6,7 @@ import { quoteJson, type NodeExtern, type StoreEvent } from "@kv/store";
 import { sizeOf } from "../../engine/response-body.ts";
 import { EventLines } from "./event-lines.ts";
 import { ResponseCache } from "./response-cache.ts";
-import { quotedSlices, quotedText } from "./quoted-text.ts";
+import { quotedSlices, quotedText } from "../../encoding/quoted-text.ts";
 import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
 import { keyEventJson, keyEventChunks } from "./write-key-event.ts";
 

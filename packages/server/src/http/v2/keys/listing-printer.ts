@@ -2,7 +2,7 @@
 // produced node by node, and each directory's key prefix is built only once. Hot path.
 
 import { formatTimestamp, quoteJson, type ListingSink, type NodeFields } from "@kv/store";
-import { quotedSlices } from "./quoted-text.ts";
+import { quotedSlices } from "../../encoding/quoted-text.ts";
 import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
 import { KEYS_NAMESPACE } from "../../../entries/v2/request.ts";
 

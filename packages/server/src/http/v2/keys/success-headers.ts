@@ -3,7 +3,7 @@
 
 import type { HttpHeaders } from "@kv/rafthttp/http";
 import type { Server } from "../../../api/server-api.ts";
-import { clusterIdHeader, JSON_TYPE, withRecoveryEpoch } from "../../responses.ts";
+import { clusterIdHeader, JSON_TYPE, withRecoveryEpoch } from "../../encoding/responses.ts";
 
 /** Returns a function from the store index of a response to its headers. */
 export function successHeaders(server: Server): (etcdIndex: number) => HttpHeaders {

@@ -9,7 +9,7 @@
 import type { StoreEvent, Watcher } from "@kv/store";
 import { WATCHER_BYTES, type MemoryHolder } from "../../../memory/memory-holder.ts";
 import type { FanOut, Sleeper } from "./fan-out.ts";
-import { keyErrorJson } from "../../responses.ts";
+import { keyErrorJson } from "../../encoding/responses.ts";
 import { isVeryLong, type LargeValues } from "./large-values.ts";
 
 type Line = IteratorResult<string | Uint8Array, undefined>;

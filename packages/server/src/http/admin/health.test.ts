@@ -1,0 +1,74 @@
+import { expect, test } from "vitest";
+import { NONE } from "@kv/raft";
+import type { Server } from "../../api/server-api.ts";
+import { StartReadiness } from "../../start/readiness.ts";
+import { ManualClock } from "../../testing/manual-clock.ts";
+import { clientHandler } from "../client-handler.ts";
+import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
+import { MemoryServer } from "../testing/memory-server.ts";
+import { silentLogger } from "../testing/silent-logger.ts";
+
+const member = (): MemoryServer => new MemoryServer(() => 0n);
+
+async function probe(server: Server, url: string, method = "GET"): Promise<readonly [number, string]> {
+  const response = await clientHandler(server, { logger: silentLogger })(fakeRequest(method, url));
+  return [response.status, await bodyOf(response)];
+}
+
+// etcd 3.5.16 without --enable-v2 returns the same statuses and bodies.
+test.each([
+  ["GET", "/livez", 200, "ok\n"],
+  ["GET", "/readyz", 200, "ok\n"],
+  ["GET", "/livez?verbose", 200, "[+]serializable_read ok\nok\n"],
+  ["GET", "/livez?verbose=false", 200, "[+]serializable_read ok\nok\n"],
+  ["GET", "/livez?verbose&exclude=serializable_read&exclude=unknown", 200, "ok\n"],
+  [
+    "GET",
+    "/readyz/linearizable_read?verbose&exclude=linearizable_read",
+    200,
+    "[+]linearizable_read ok\nok\n",
+  ],
+  ["GET", "/readyz/", 404, "404 page not found\n"],
+  ["GET", "/readyz/constructor", 404, "404 page not found\n"],
+  ["GET", "/livez/linearizable_read", 404, "404 page not found\n"],
+  ["POST", "/readyz", 405, "Method Not Allowed\n"],
+])("%s %s on a healthy member returns %i", async (method, url, status, body) => {
+  expect(await probe(member(), url, method)).toStrictEqual([status, body]);
+});
+
+test("a member without a leader is live, and ready only for local reads", async () => {
+  const server = Object.assign(member(), { healthy: false, leader: NONE });
+
+  expect(await probe(server, "/livez")).toStrictEqual([200, "ok\n"]);
+  expect(await probe(server, "/readyz")).toStrictEqual([
+    503,
+    "[+]serializable_read ok\n[-]linearizable_read failed: etcdserver: no leader\n[+]non_learner ok\n\n",
+  ]);
+  expect(await probe(server, "/readyz?exclude=linearizable_read")).toStrictEqual([200, "ok\n"]);
+});
+
+test("a learner is not ready", async () => {
+  const { id } = member();
+  const server = Object.assign(member(), { learners: () => [id] });
+
+  expect(await probe(server, "/readyz")).toStrictEqual([503, expect.stringContaining("[-]non_learner")]);
+});
+
+test("probes do not wait for a member that is replaying its WAL", async () => {
+  const readiness = new StartReadiness({
+    clock: new ManualClock(),
+    timeoutMs: 1_000,
+    leaderlessTimeoutMs: 1_000,
+    hasLeader: () => false,
+    hasOwnState: () => false,
+  });
+  const server = Object.assign(member(), { readiness });
+
+  expect(await probe(server, "/livez")).toStrictEqual([200, "ok\n"]);
+  expect(await probe(server, "/readyz/serializable_read")).toStrictEqual([
+    503,
+    "[-]serializable_read failed: keys are not loaded\n\n",
+  ]);
+  readiness.becomeReady();
+  expect(await probe(server, "/readyz/serializable_read")).toStrictEqual([200, "ok\n"]);
+});

@@ -1,0 +1,78 @@
+// The health endpoints: etcd 2's /health, and etcd 3.5's /livez and /readyz. A member responds immediately
+// from local state, whereas etcd 2.3.8 takes 250 ms and etcd 3.5 waits for a read.
+
+import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
+import type { Server } from "../../api/server-api.ts";
+import { methodNotAllowed, notFound, TEXT_TYPE, textResponse } from "../encoding/responses.ts";
+
+/** The checks of `/livez` and `/readyz` by name. A check returns the reason for its failure, or null. */
+export type ProbeChecks = Readonly<
+  Record<"livez" | "readyz", Readonly<Record<string, () => string | null | Promise<string | null>>>>
+>;
+
+const PROBE_PATH = /^\/(livez|readyz)(?:\/(.*))?$/s;
+
+/** Serves `/health`, which reports whether this member has a leader and its raft log is advancing. */
+export function healthHandler(server: Server): HttpHandler {
+  return (request) => {
+    if (request.method !== "GET") return methodNotAllowed("GET");
+    if (!server.isHealthy()) return textResponse(503, '{"health": "false"}');
+    return { status: 200, headers: [TEXT_TYPE], body: '{"health": "true"}' };
+  };
+}
+
+/** Whether the path is `/livez`, `/readyz` or below one of them. */
+export function isProbePath(path: string): boolean {
+  return PROBE_PATH.test(path);
+}
+
+/**
+ * Serves `/livez`, `/readyz` and the sub-path of each check in etcd 3.5's format, including the `verbose` and
+ * `exclude` parameters. Returns null for any other path.
+ */
+export function probeResponse(
+  { method, path, query }: Pick<HttpRequest, "method" | "path" | "query">,
+  checks: ProbeChecks,
+): HttpResponse | Promise<HttpResponse> | null {
+  const [, probe, only] = PROBE_PATH.exec(path) ?? [];
+  if (probe !== "livez" && probe !== "readyz") return null;
+  if (only !== undefined && !Object.hasOwn(checks[probe], only)) return notFound();
+  if (method !== "GET") return methodNotAllowed("GET");
+  const parameters = new URLSearchParams(query);
+  const excluded = parameters.getAll("exclude");
+  const results = Object.entries(checks[probe])
+    .filter(([name]) => (only === undefined ? !excluded.includes(name) : name === only))
+    .map(async ([name, check]) => ({ name, reason: await check() }));
+  return Promise.all(results).then((all) => {
+    const report = all
+      .map(({ name, reason }) => (reason === null ? `[+]${name} ok\n` : `[-]${name} failed: ${reason}\n`))
+      .join("");
+    if (all.some(({ reason }) => reason !== null)) return textResponse(503, report);
+    return textResponse(200, parameters.has("verbose") ? `${report}ok` : "ok");
+  });
+}
+
+/** Returns the checks of a member or gateway. etcd's `data_corruption` is absent: a corrupt member exits. */
+export function serverChecks(server: Server): ProbeChecks {
+  return {
+    livez: {
+      // Passes even while the store is loading or has no leader, because a restart would not help.
+      serializable_read() {
+        server.peek("/0/version");
+        return null;
+      },
+    },
+    readyz: {
+      async serializable_read() {
+        // With an aborted signal, `wait` reports the current state without waiting.
+        const rejection = (await server.readiness?.wait("state", AbortSignal.abort())) ?? null;
+        return rejection === null ? null : "keys are not loaded";
+      },
+      linearizable_read() {
+        if (server.isHealthy()) return null;
+        return server.leader === "0" ? "etcdserver: no leader" : "raft log is not advancing";
+      },
+      non_learner: () => (server.learners?.().includes(server.id) === true ? "member is a learner" : null),
+    },
+  };
+}

@@ -1,0 +1,148 @@
+// Decides who may attach keys to a lease, renew it, revoke it and see its keys, for /kv/ and the v3 API. Hot path:
+// `authorizeRenewal`.
+
+import type { Lease } from "@kv/store";
+import type { LeaseService } from "../../api/txn-api.ts";
+import { auditOf, type AuditRecord } from "../../auth/audit-record.ts";
+import { isPermitted, type Identity } from "../../auth/authorizer.ts";
+import { segmentsOf } from "../../auth/key-ranges.ts";
+import { requireFeatureLevel } from "../../config/feature-level.ts";
+import { leaseError } from "../../propose/lease-errors.ts";
+import { runSliced } from "../../scheduling/time-slicing.ts";
+import { auditedText } from "./audit-log.ts";
+import type { KvCall } from "../routing/route-call.ts";
+import type { Caller } from "./caller.ts";
+import { leasedKey } from "../kv/lease-body.ts";
+import type { KvDeps } from "../routing/route.ts";
+
+type LocalLeases = LeaseService["local"];
+
+/** The last component of a key that `append` created. */
+const IN_ORDER_NAME = /\/\d{20}$/;
+
+/** The check of a lease with more keys is remembered, so that the next one covers only the keys written since. */
+const RECHECKED_KEYS_MAX = 512;
+const REMEMBERED_LEASES_MAX = 4_096;
+
+/** The keys that are copied for the audit log in about a millisecond. */
+const SLICE_KEYS = 1_024;
+
+/** For each member, lease and set of write patterns, the store index up to which the lease's keys are permitted. */
+const checkedIndexes = new WeakMap<LocalLeases, Map<string, WeakMap<object, number>>>();
+
+/** Returns the name to compare with a lease's owner: null for root, who may use every lease, and "" for a guest. */
+export function leaseUserOf({ isRoot, name }: Identity): string | null {
+  return isRoot ? null : (name ?? "");
+}
+
+/**
+ * Checks that the caller may attach keys to these leases. A key that the holder of an ownerless lease may not write
+ * stops its renewals, so attaching one needs permission for the keys that would then expire.
+ */
+export async function authorizeAttach(
+  call: KvCall,
+  { local }: LeaseService,
+  ids: ReadonlySet<string>,
+): Promise<void> {
+  // A lagging member may not know a lease yet.
+  const shared = [...ids].filter((id) => (local.get(id, null)?.owner ?? null) === null);
+  if (shared.length === 0) return;
+  await call.prepareRead(false, () => undefined);
+  for (const id of shared) {
+    const lease = local.get(id, null);
+    if (lease?.owner === null) await runSliced(requireKeys(call, local, lease));
+  }
+}
+
+/**
+ * Checks that the caller may renew a lease. No read barrier is needed: a lagging member catches up by applying this
+ * renewal, and denies the next one.
+ */
+export async function authorizeRenewal(call: KvCall, { local }: LeaseService, id: string): Promise<void> {
+  const lease = findLease(call, local, id);
+  if (lease === null) return;
+  await runSliced(requireKeys(call, local, lease));
+  call.caller.requireAny("write");
+}
+
+/** Revokes a lease if the caller may write its keys. `onPropose` is called before anything can change. */
+export async function revokeLease(
+  call: KvCall,
+  { leases, server }: { readonly leases: LeaseService } & Pick<KvDeps, "server">,
+  id: string,
+  onPropose?: () => void,
+): ReturnType<LeaseService["revoke"]> {
+  const caller = call.caller.identity.isRoot ? call.caller : await call.prepareRead(false, () => undefined);
+  const user = leaseUserOf(caller.identity);
+  const held = user === null ? null : usableLease(call, leases.local, id, server);
+  // Check before proposing too, so that a caller without permission cannot fence the lease.
+  if (held !== null) await runSliced(requireKeys(call, leases.local, held));
+  const authorize = held === null ? undefined : () => void [...requireKeys(call, leases.local, held)];
+  const record = auditOf(call.request);
+  // If the outcome is unknown, the keys that this member knows of are the best estimate.
+  if (record !== undefined) await runSliced(auditDeletes(record, leases.local.keysOf(id)));
+  onPropose?.();
+  const revoked = await leases.revoke(id, user, call.request, authorize);
+  if (record !== undefined) record.index = revoked.index;
+  if (record !== undefined && revoked.paths) await runSliced(auditDeletes(record, revoked.paths));
+  return revoked;
+}
+
+function* auditDeletes(record: AuditRecord, paths: readonly string[]): Generator<void, void, void> {
+  const keys: string[] = [];
+  for (const path of paths) if (keys.push(auditedText(leasedKey(path))) % SLICE_KEYS === 0) yield;
+  record.keys = record.deletes = keys;
+}
+
+/** Reports whether a listing of a lease shows the file at a store path. */
+export function mayReadLeased(identity: Identity, path: string): boolean {
+  return identity.isRoot || isPermitted(identity, { key: leasedKey(path), isWrite: false, recursive: false });
+}
+
+/** Returns the lease if the caller may use it. Only the audit log tells another user's lease from a missing one. */
+export function findLease(call: KvCall, local: LocalLeases, id: string): Lease | null {
+  const lease = local.get(id, leaseUserOf(call.caller.identity));
+  if (lease === null && local.get(id, null) !== null) auditOf(call.request)?.deny();
+  return lease;
+}
+
+/** @throws {KvError} 600 at feature level 0, or 601 unless the lease exists and the caller may use it. */
+export function usableLease(call: KvCall, local: LocalLeases, id: string, server: KvDeps["server"]): Lease {
+  requireFeatureLevel(server, 1);
+  const lease = findLease(call, local, id);
+  if (lease === null) throw leaseError("lease-not-found", id.slice(0, 32), server.etcdIndex);
+  return lease;
+}
+
+/** Requires write permission for a lease's keys, because a renewal refreshes them and a revocation deletes them. */
+function* requireKeys(
+  { caller, store }: KvCall,
+  local: LocalLeases,
+  lease: Lease,
+): Generator<void, void, void> {
+  if (isPermitted(caller.identity, { key: "/", isWrite: true, recursive: true })) return;
+  if (local.keyCountOf(lease.id) <= RECHECKED_KEYS_MAX || !local.pathsOf || !store) {
+    for (const path of local.keysOf(lease.id)) requireWrite(caller, lease, path);
+    return;
+  }
+  const byLease = checkedIndexes.get(local) ?? new Map<string, WeakMap<object, number>>();
+  if (byLease.size === REMEMBERED_LEASES_MAX) byLease.clear();
+  const indexes = byLease.get(lease.id) ?? new WeakMap<object, number>();
+  checkedIndexes.set(local, byLease.set(lease.id, indexes));
+  const patterns = segmentsOf(caller.identity.write);
+  const [checkedIndex, { index }] = [indexes.get(patterns) ?? 0, store];
+  if (checkedIndex === index) return;
+  for (const path of local.pathsOf(lease.id, checkedIndex)) {
+    if (path === null) yield;
+    else requireWrite(caller, lease, path);
+  }
+  indexes.set(patterns, index);
+}
+
+function requireWrite(caller: Caller, { owner }: Lease, path: string): void {
+  const access = { key: leasedKey(path), isWrite: true, recursive: false };
+  if (isPermitted(caller.identity, access)) return;
+  // Permission for a directory is enough to append a key, so it also lets the lease's owner keep that key.
+  if (owner !== null) access.key = access.key.replace(IN_ORDER_NAME, "") || "/";
+  if (!isPermitted(caller.identity, access)) caller.deny(access);
+}

@@ -1,0 +1,87 @@
+// The types through which a feature adds routes to the /kv/ API.
+
+import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
+import type { EtcdError } from "@kv/store";
+import type { z } from "zod";
+import type { Authorizer } from "../../auth/authorizer.ts";
+import type { KvError } from "../../errors/kv-error.ts";
+import type { Logger } from "../../runtime/logger.ts";
+import type { Server } from "../../api/server-api.ts";
+import type { StreamMetrics } from "../../streams/metrics.ts";
+import type { AuditAction } from "../call/audit-log.ts";
+import type { Responses, Schemas } from "./schemas.ts";
+import type { ReaderBudget } from "../call/reader-budget.ts";
+import type { KvCall } from "./route-call.ts";
+import type { BodyFormat } from "./params.ts";
+
+/** Dependencies of the /kv/ routes. */
+export interface KvDeps {
+  readonly server: Server;
+  readonly authorizer: Authorizer;
+  readonly logger: Logger;
+  /** Returns the wall clock in Unix nanoseconds. */
+  readonly now: () => bigint;
+  /** Aborted when the process begins a graceful shutdown. */
+  readonly shutdown?: AbortSignal | undefined;
+  readonly streamMetrics?: StreamMetrics | undefined;
+  /** See `ClientHandlerDeps`. */
+  readonly getFastPath?: boolean | undefined;
+  /** Enables Consul's read route. Its blocking queries are charged to this budget. */
+  readonly consul?: Pick<ReaderBudget, "reserve"> | undefined;
+}
+
+/** The validated input of a request. */
+interface Input<Query, Body> {
+  readonly query: Query;
+  readonly body: Body;
+}
+
+/** One method at one path. The router enforces the declaration, and the OpenAPI description derives from it. */
+export interface Route<Query = unknown, Body = unknown> {
+  readonly method: "GET" | "HEAD" | "PUT" | "POST" | "DELETE";
+  /** The full path. It may have one parameter: `:name` for one component, or a trailing `/*` for the rest. */
+  readonly path: string;
+  /** The function name in generated clients. */
+  readonly id: string;
+  readonly summary: string;
+  /** The name under which `GET /kv/features` lists the route. */
+  readonly feature?: string | undefined;
+  /**
+   * `public` ignores credentials, and `root` requires that role. `caller` admits users and guests, and the
+   * handler checks each key with `call.caller`.
+   */
+  readonly access: "public" | "caller" | "root";
+  /** Throws if the caller lacks a permission for the path. The router calls it before and after reading the body. */
+  readonly authorize?: (call: KvCall) => void;
+  /** The conventions of another product's API. Such a route is omitted from the OpenAPI description. */
+  readonly dialect?: Dialect;
+  /** The action that the router logs with the user's name if the handler returns, or null for none. */
+  readonly audit: AuditAction | null;
+  /** A strict object, so that unknown parameters are rejected. Default: no parameters. */
+  readonly query?: z.ZodType<Query> & { readonly shape: z.ZodRawShape };
+  /** The request headers that the handler reads. They are described but not validated. */
+  readonly headers?: z.ZodRawShape;
+  /** Default: an empty body or `{}`. */
+  readonly body?: BodyFormat<Body>;
+  /** Describes the responses. This is a function, so that the schemas cost nothing at startup. */
+  readonly responses: (schemas: Schemas) => Responses;
+  /** Serves the route, or throws `EtcdError` or `KvError`. Null if the server lacks the capability. */
+  readonly handle: Handler<Query, Body>["handle"] | null;
+}
+
+/** How the clients of a route send credentials and expect errors. */
+export interface Dialect {
+  /** Returns the credentials in the format of an `Authorization` header. */
+  authorization(request: HttpRequest): string | undefined;
+  error(error: EtcdError | KvError): HttpResponse;
+}
+
+/** Declared as a method, whose parameters are bivariant, so that one table can hold routes with different inputs. */
+interface Handler<Query, Body> {
+  handle(call: KvCall, input: Input<Query, Body>): HttpResponse | Promise<HttpResponse>;
+}
+
+/** Declares a route, and infers the type of its handler's input from `query` and `body`. */
+export function route<Query, Body>(declaration: Route<Query, Body>): Route {
+  return declaration;
+}

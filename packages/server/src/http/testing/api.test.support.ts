@@ -1,0 +1,102 @@
+// An in-memory member with a manual clock, and a JSON client for its handler.
+
+import type { HttpHandler } from "@kv/rafthttp/http";
+import { AuthStore } from "../../auth/auth-store.ts";
+import { Authorizer } from "../../auth/authorizer.ts";
+import { useCheapBcrypt } from "../../auth/cheap-bcrypt.test.support.ts";
+import { Passwords } from "../../auth/passwords.ts";
+import { createMemoryServer, type EtcdServer } from "../../server.ts";
+import { ManualClock, rememberingLogger } from "../../server.test.support.ts";
+import { clientHandler } from "../client-handler.ts";
+import { bodyOf, fakeRequest } from "./fake-request.ts";
+import { silentLogger } from "./silent-logger.ts";
+import type { KvDeps } from "../routing/route.ts";
+
+/** A status code and a parsed body. */
+export type Reply = readonly [status: number, body: Record<string, unknown>];
+
+export class TestApi implements AsyncDisposable {
+  readonly clock: ManualClock = new ManualClock();
+  readonly lines: string[] = [];
+  readonly server: EtcdServer;
+  readonly handler: HttpHandler;
+
+  private constructor(featureLevel: 0 | 1 | 2) {
+    const logger = rememberingLogger(this.lines);
+    const config = { name: "memory", advertiseClientUrls: ["http://127.0.0.1:2379"], featureLevel };
+    this.server = createMemoryServer(config, { logger, clock: this.clock });
+    this.handler = clientHandler(this.server, {
+      logger,
+      now: () => this.clock.unixNanos(),
+      consulApi: true,
+      console: { isReadOnly: false, load: async () => ({ build: "test", files: new Map() }) },
+    });
+  }
+
+  static async start(featureLevel: 0 | 1 | 2 = 1): Promise<TestApi> {
+    const api = new TestApi(featureLevel);
+    while (!api.server.readiness.isReady || api.server.clusterVersion === null) await api.advance(100);
+    return api;
+  }
+
+  /** Advances the clock in steps of a heartbeat, and lets the member apply what its timers propose. */
+  async advance(durationMs: number): Promise<void> {
+    for (let leftMs = durationMs; leftMs > 0; leftMs -= 100) {
+      this.clock.advance(Math.min(leftMs, 100));
+      for (let i = 0; i < 5; i++) await new Promise((resolve) => setImmediate(resolve));
+    }
+  }
+
+  /** Sends a request such as `POST /kv/txn`. A string body is sent as is. Each user's password is `secret`. */
+  async send(line: string, body?: object | string, user?: string): Promise<Reply> {
+    const [method = "", url = ""] = line.split(" ");
+    const text = typeof body === "object" ? JSON.stringify(body) : (body ?? "");
+    const headers = {
+      "content-length": String(Buffer.byteLength(text)),
+      ...(user === undefined ? {} : { authorization: `Basic ${btoa(`${user}:secret`)}` }),
+    };
+    const response = await this.handler(fakeRequest(method, url, { headers, body: text }));
+    return [response.status, JSON.parse((await bodyOf(response)) || "{}")];
+  }
+
+  txn(body: object | string, user?: string): Promise<Reply> {
+    return this.send("POST /kv/txn", body, user);
+  }
+
+  /** Grants a lease and returns its ID. */
+  async grant(ttl: number, user?: string): Promise<string> {
+    const [status, body] = await this.send("POST /kv/leases", { ttl }, user);
+    if (status !== 201) throw new Error(`the grant failed: ${JSON.stringify(body)}`);
+    return String(body["id"]);
+  }
+
+  /** Enables auth. The user alice may write `/alice/*`, and both she and guests may read `/public/*`. */
+  async enableAuth(): Promise<void> {
+    using _ = useCheapBcrypt();
+    const roles = {
+      alice: { read: ["/alice/*", "/public/*"], write: ["/alice/*", "/exact"] },
+      guest: { read: ["/public/*"], write: [] },
+    };
+    for (const [role, kv] of Object.entries(roles))
+      await this.send(`PUT /v2/auth/roles/${role}`, { role, permissions: { kv } });
+    for (const user of ["root", "alice"])
+      await this.send(`PUT /v2/auth/users/${user}`, { user, password: "secret", roles: [user] });
+    await this.send("PUT /v2/auth/enable");
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.server.close();
+  }
+}
+
+/** Returns a `set` write. */
+export function set(key: string, fields: object = {}): object {
+  return { op: "set", key, value: "v", ...fields };
+}
+
+/** Returns dependencies for a route table. They reject every password. */
+export function kvDepsOf(server: EtcdServer): KvDeps {
+  const passwords = new Passwords({ hash: async (text) => text, verify: async () => false });
+  const authorizer = new Authorizer(new AuthStore(server, passwords), passwords);
+  return { server, authorizer, logger: silentLogger, now: () => 0n, consul: { reserve: () => null } };
+}
