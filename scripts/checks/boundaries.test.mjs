@@ -117,9 +117,7 @@ describe.each(packages)("$manifest.name", ({ folder, manifest }) => {
   test("does not import a restricted folder from outside it", () => {
     for (const own of Object.keys(allowed.folders ?? {})) {
       const outside = sourceImports(folder).filter(({ file }) => !file.startsWith(own));
-      const reaching = outside.filter(({ file, specifier }) => {
-        return specifier.startsWith(".") && posix.join(posix.dirname(file), specifier).startsWith(own);
-      });
+      const reaching = outside.filter(({ target }) => target.startsWith(own));
 
       expect(reaching).toStrictEqual([]);
     }
@@ -144,40 +142,58 @@ describe.each(packages)("$manifest.name", ({ folder, manifest }) => {
 });
 
 describe.each([
-  ["Server layout", "packages/server", ["index.ts", "internal", "deprecated.ts", "server.ts"]],
+  ["Server layout", "packages/server", "src", ["index.ts", "internal", "deprecated.ts", "server.ts"]],
+  ["HTTP layout", "packages/server", "src/http", ["client-handler.ts", "peer-handler.ts"]],
   [
     "kvctl layout",
     "apps/kvctl",
+    "src",
     ["main.ts", "code-cache.ts", "run.ts", "program.ts", "version.ts", "commands.ts"],
   ],
-])("%s", (heading, source, entryPoints) => {
+])("%s", (heading, source, root, entryPoints) => {
   const folder = join(ROOT, source);
   const page = readFileSync(join(ROOT, "docs/internals/architecture.md"), "utf8");
-  const table = new RegExp(`^## ${heading}\\n[^#]*`, "m").exec(page)[0];
-  const order = [...entryPoints, ...Array.from(table.matchAll(/^\| `(\w+)`/gm), ([, name]) => name)];
-  const rank = (path) => order.indexOf(path.split("/")[1]);
+  const table = page.split(/^#+ /m).find((section) => section.startsWith(`${heading}\n`));
+  // Folders in the same row must not import each other.
+  const rows = [
+    ...entryPoints.map((name) => [name]),
+    ...table.match(/^\| `[^|]+/gm).map((cell) => cell.match(/\w+/g)),
+  ];
+  const partOf = (path) => posix.relative(root, path).split("/")[0];
+  const rank = (path) => rows.findIndex((row) => row.includes(partOf(path)));
 
   test("has only the entry points and the folders of the architecture page", () => {
-    const names = globSync("*", { cwd: join(folder, "src") }).filter(
+    const names = globSync("*", { cwd: join(folder, root) }).filter(
       (name) => !/\.test\.|^testing$/.test(name),
     );
 
-    expect(new Set(names)).toStrictEqual(new Set(order));
+    expect(new Set(names)).toStrictEqual(new Set(rows.flat()));
   });
 
   test("imports code and types only from folders further down that page's table", () => {
-    const upward = sourceImports(folder)
-      .filter(({ file, specifier }) => specifier.startsWith(".") && !file.includes("/testing/"))
-      .filter(({ file, specifier }) => rank(posix.join(posix.dirname(file), specifier)) < rank(file));
+    const wrong = relativeImports(folder)
+      .filter(
+        ({ file, target }) => partOf(file) !== ".." && partOf(target) !== ".." && !file.includes("/testing/"),
+      )
+      .filter(({ file, target }) => partOf(target) !== partOf(file) && rank(target) <= rank(file));
 
-    expect(upward).toStrictEqual([]);
+    expect(wrong).toStrictEqual([]);
   });
 });
 
+test("the HTTP engines import nothing that knows keys, users or members", () => {
+  const allowed =
+    /^(node:|@kv\/rafthttp|src\/(http\/engine|errors|runtime|scheduling)\/|src\/memory\/(allocation|fair-share|process-limits|upload-budget)\.ts)/;
+  const imports = sourceImports(join(ROOT, "packages/server")).filter(({ file }) =>
+    file.startsWith("src/http/engine/"),
+  );
+
+  expect(imports).not.toHaveLength(0);
+  expect(imports.filter(({ target }) => !allowed.test(target))).toStrictEqual([]);
+});
+
 test("no file that the client's client.ts imports leads back to it, even through types", () => {
-  const imports = sourceImports(join(ROOT, "packages/client"))
-    .filter(({ specifier }) => specifier.startsWith("."))
-    .map(({ file, specifier }) => ({ file, target: posix.join(posix.dirname(file), specifier) }));
+  const imports = relativeImports(join(ROOT, "packages/client"));
   const reached = new Set(["src/client.ts"]);
   for (const from of reached) for (const { file, target } of imports) if (file === from) reached.add(target);
 
@@ -197,11 +213,16 @@ function sourceImports(folder) {
       /(?:^|\n)\s*(?:import|export)\b[^;"]*?\bfrom\s+"([^"]+)"|\bimport\(\s*"([^"]+)"/g,
     );
     const bare = source.matchAll(/(?:^|\n)import\s+"([^"]+)"/g);
-    return [...found, ...bare].map(([, specifier, dynamic]) => ({
-      file,
-      specifier: specifier ?? dynamic,
-    }));
+    return [...found, ...bare].map(([, fixed, dynamic]) => {
+      const specifier = fixed ?? dynamic;
+      const target = specifier.startsWith(".") ? posix.join(posix.dirname(file), specifier) : specifier;
+      return { file, specifier, target };
+    });
   });
+}
+
+function relativeImports(folder) {
+  return sourceImports(folder).filter(({ specifier }) => specifier.startsWith("."));
 }
 
 /** Returns the package's row, extended with the extra imports allowed in the file's folder. */

@@ -17,10 +17,11 @@ import { ReaderBudget } from "./call/reader-budget.ts";
 import { RequestMeter } from "./call/request-meter.ts";
 import { RouteMetrics } from "../stats/route-metrics.ts";
 import { StreamMetrics } from "../streams/metrics.ts";
+import { localReads } from "../streams/read-body.ts";
 import type { Server } from "../api/server-api.ts";
 import { AuthHandler } from "./v2/auth.ts";
 import { isCleanPath, redirectToCleanPath } from "./middleware/clean-path.ts";
-import { rejectConsulRequest } from "./consul/routes.ts";
+import { consulRoutes, rejectConsulRequest } from "./consul/routes.ts";
 import { debugVarsHandler } from "./admin/debug-vars.ts";
 import { discard } from "./engine/response-body.ts";
 import {
@@ -33,8 +34,8 @@ import {
 import { healthHandler, isProbePath, probeResponse, serverChecks } from "./admin/health.ts";
 import type { KeyMetrics } from "./v2/keys/key-metrics.ts";
 import { KeysHandler } from "./v2/keys/keys.ts";
-import { kvRouter } from "./routing/router.ts";
-import { localReads, routeTable } from "./kv/routes.ts";
+import { tableRouter } from "./routing/router.ts";
+import { routeTable } from "./kv/routes.ts";
 import { logLevelHandler } from "./admin/log-level.ts";
 import { machinesHandler } from "./v2/machines.ts";
 import { metricsHandler } from "./admin/metrics.ts";
@@ -117,11 +118,12 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   );
   // Assign the connection to its user before the response, which a stalled upload or a queued listing delays.
   authorizer.onVerified = (request, user) => void server.usage?.clients.counterOf(request, user);
+  const streamMetrics = deps.metrics?.streams ?? new StreamMetrics();
   const readers = new ReaderBudget({
     limitBytes: readerLimitBytes(processLimits()),
     clock: server.localState?.clock ?? systemClock,
     logger,
-    metrics: deps.metrics?.streams ?? new StreamMetrics(),
+    metrics: streamMetrics,
   });
   const meter = new RequestMeter(
     deps.metrics?.routes ?? new RouteMetrics(),
@@ -138,20 +140,20 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   const keys = new KeysHandler(server, deps, authorizer, readers);
   const members = new MembersHandler(server, { logger, authorizer });
   const auth = new AuthHandler(server, { store: authStore, authorizer, logger });
-  const kvDeps = {
+  const routeDeps = {
     server,
     authorizer,
     logger,
     now: deps.now,
     shutdown: deps.shutdown,
-    streamMetrics: deps.metrics?.streams,
+    streamMetrics,
     getFastPath: deps.getFastPath,
     consul: deps.consulApi === true ? { reserve } : undefined,
   };
-  const reads = localReads(kvDeps);
-  const kv = kvRouter(routeTable(kvDeps, reads), kvDeps);
+  const reads = server.localState && localReads(server.localState, streamMetrics);
+  const kv = tableRouter(routeTable(routeDeps, reads, consulRoutes), routeDeps);
   const { v3, leases } = server;
-  const v3Deps = v3 && leases && reads ? { ...kvDeps, ...reads, v3, leases, readers } : null;
+  const v3Deps = v3 && leases && reads ? { ...routeDeps, ...reads, v3, leases, readers } : null;
   const serveV3 = v3Router(v3Deps === null ? [] : methodTable(v3Deps), v3Deps);
   const checks = serverChecks(server);
   const exact = new Map<string, HttpHandler>([
@@ -169,7 +171,8 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     exact.set("/config/local/log", logLevelHandler(deps.process, { logger, authorizer }));
   }
 
-  const ui = deps.console === undefined ? notFound : uiHandler(deps.console, { ...kvDeps, readers, reads });
+  const ui =
+    deps.console === undefined ? notFound : uiHandler(deps.console, { ...routeDeps, readers, reads });
 
   // A member added with its client URL seems to work until it needs a snapshot. Its peers log this response.
   const wrongPort = textResponse(

@@ -38,3 +38,11 @@ function toBase64(value: string): string {
 export function clientKey(path: string): string {
   return path.slice(KEYS_NAMESPACE.length) || "/";
 }
+
+/**
+ * Returns the key for a path from `keysOf`. Such a path is a rope of the tree's names, and reading it directly would
+ * leave a flat copy in it for as long as the list lives.
+ */
+export function leasedKey(path: string): string {
+  return clientKey(` ${path}`.slice(1));
+}

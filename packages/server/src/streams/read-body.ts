@@ -3,16 +3,22 @@
 import { textToBytes, type Listing, type StoreEvent } from "@kv/store";
 import { byteChunks, CHUNK_UNITS, chunksOf } from "./chunks.ts";
 import { ListingBody } from "./listing-body.ts";
-import type { ListingSlots } from "./listing-slots.ts";
+import { ListingSlots } from "./listing-slots.ts";
 import type { LocalState } from "../api/local-state.ts";
 import { closeRead } from "./node-walk.ts";
-import type { Pacer } from "./pacer.ts";
+import type { StreamMetrics } from "./metrics.ts";
+import { Pacer } from "./pacer.ts";
 
 /** The local store, and the limits that all its readers share. */
 export interface LocalReads {
   readonly local: LocalState;
   readonly slots: ListingSlots;
   readonly pacer: Pacer;
+}
+
+/** Creates the limits for the readers of one client handler. */
+export function localReads(local: LocalState, metrics: StreamMetrics): LocalReads {
+  return { local, slots: new ListingSlots(local.clock, metrics), pacer: new Pacer() };
 }
 
 /** A read and its serialization. Both functions may be called again for a later index. */

@@ -1,7 +1,7 @@
 // The audit log: a JSON line for each write, denial and administrative action. Hot path.
 //
 // It wraps the whole client handler and records every request that is not a read, so a new route is covered by
-// default. Handlers only add keys or exempt heartbeats (../auth/audit-record.ts). It reads no body, query or
+// default. Handlers only add keys or exempt heartbeats (../../auth/audit-record.ts). It reads no body, query or
 // Authorization header, so it cannot record a value or a password.
 
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";

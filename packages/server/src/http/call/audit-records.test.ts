@@ -3,8 +3,7 @@ import { ErrorCode, EtcdError } from "@kv/store";
 import { expect, test, vi } from "vitest";
 import { z } from "zod";
 import { withAuditLog } from "./audit-log.ts";
-import { routeTable } from "../kv/routes.ts";
-import { kvDepsOf, set, TestApi } from "../testing/api.test.support.ts";
+import { routesOf, set, TestApi } from "../testing/api.test.support.ts";
 import { withBrowserChecks } from "../middleware/origin-checks.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 
@@ -142,7 +141,7 @@ test("records the verified user, and every denial", async () => {
   for (const line of [`DELETE /kv/leases/${id}`, `POST /kv/leases/${id}/renew`])
     expect(await send(line, "", as("alice")), line).toMatchObject({ outcome: "denied", status: 404 });
   expect(await send("GET /v2/keys/_")).toBeNull(); // the client's liveness probe
-  for (const { method, path, access } of routeTable(kvDepsOf(api.server))) {
+  for (const { method, path, access } of routesOf(api.server)) {
     const record = await send(`${method} ${path}`, "", as("nobody"));
     expect(record?.["outcome"], path).toBe(access === "public" ? undefined : "denied");
   }

@@ -9,11 +9,10 @@ import { segmentsOf } from "../../auth/key-ranges.ts";
 import { requireFeatureLevel } from "../../config/feature-level.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
+import { leasedKey } from "../../streams/node-json.ts";
 import { auditedText } from "./audit-log.ts";
-import type { KvCall } from "../routing/route-call.ts";
+import type { Call, CallDeps } from "./call.ts";
 import type { Caller } from "./caller.ts";
-import { leasedKey } from "../kv/lease-body.ts";
-import type { KvDeps } from "../routing/route.ts";
 
 type LocalLeases = LeaseService["local"];
 
@@ -40,7 +39,7 @@ export function leaseUserOf({ isRoot, name }: Identity): string | null {
  * stops its renewals, so attaching one needs permission for the keys that would then expire.
  */
 export async function authorizeAttach(
-  call: KvCall,
+  call: Call,
   { local }: LeaseService,
   ids: ReadonlySet<string>,
 ): Promise<void> {
@@ -58,7 +57,7 @@ export async function authorizeAttach(
  * Checks that the caller may renew a lease. No read barrier is needed: a lagging member catches up by applying this
  * renewal, and denies the next one.
  */
-export async function authorizeRenewal(call: KvCall, { local }: LeaseService, id: string): Promise<void> {
+export async function authorizeRenewal(call: Call, { local }: LeaseService, id: string): Promise<void> {
   const lease = findLease(call, local, id);
   if (lease === null) return;
   await runSliced(requireKeys(call, local, lease));
@@ -67,8 +66,8 @@ export async function authorizeRenewal(call: KvCall, { local }: LeaseService, id
 
 /** Revokes a lease if the caller may write its keys. `onPropose` is called before anything can change. */
 export async function revokeLease(
-  call: KvCall,
-  { leases, server }: { readonly leases: LeaseService } & Pick<KvDeps, "server">,
+  call: Call,
+  { leases, server }: { readonly leases: LeaseService } & Pick<CallDeps, "server">,
   id: string,
   onPropose?: () => void,
 ): ReturnType<LeaseService["revoke"]> {
@@ -100,14 +99,14 @@ export function mayReadLeased(identity: Identity, path: string): boolean {
 }
 
 /** Returns the lease if the caller may use it. Only the audit log tells another user's lease from a missing one. */
-export function findLease(call: KvCall, local: LocalLeases, id: string): Lease | null {
+export function findLease(call: Call, local: LocalLeases, id: string): Lease | null {
   const lease = local.get(id, leaseUserOf(call.caller.identity));
   if (lease === null && local.get(id, null) !== null) auditOf(call.request)?.deny();
   return lease;
 }
 
 /** @throws {KvError} 600 at feature level 0, or 601 unless the lease exists and the caller may use it. */
-export function usableLease(call: KvCall, local: LocalLeases, id: string, server: KvDeps["server"]): Lease {
+export function usableLease(call: Call, local: LocalLeases, id: string, server: CallDeps["server"]): Lease {
   requireFeatureLevel(server, 1);
   const lease = findLease(call, local, id);
   if (lease === null) throw leaseError("lease-not-found", id.slice(0, 32), server.etcdIndex);
@@ -116,7 +115,7 @@ export function usableLease(call: KvCall, local: LocalLeases, id: string, server
 
 /** Requires write permission for a lease's keys, because a renewal refreshes them and a revocation deletes them. */
 function* requireKeys(
-  { caller, store }: KvCall,
+  { caller, store }: Call,
   local: LocalLeases,
   lease: Lease,
 ): Generator<void, void, void> {

@@ -11,7 +11,7 @@ import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { stringBytes, type NodeExtern } from "@kv/store";
 import type { Clock } from "../../runtime/clock.ts";
 import { FREE_RESPONSE_BYTES } from "../engine/http2/limits.ts";
-import { isStream, type WholeBody } from "../engine/response-body.ts";
+import { isStream, type ReaderOutput, type WholeBody } from "../engine/response-body.ts";
 import type { Logger } from "../../runtime/logger.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import type { StreamMetrics } from "../../streams/metrics.ts";
@@ -72,13 +72,6 @@ export interface ReaderBudgetDeps {
   readonly logger: Logger;
   readonly metrics: StreamMetrics;
 }
-
-/** Where a response is written: an HTTP/1.1 connection, or one stream of an HTTP/2 connection. */
-export type ReaderOutput = Pick<Socket, "writableLength" | "bytesWritten" | "destroyed" | "remoteAddress"> & {
-  destroy(): void;
-  /** A stream calls this when it closes, and before and after it writes a large chunk. */
-  onChange?: (() => void) | null;
-};
 
 /** The engines' requests expose their connection, and those of HTTP/2 also their stream. */
 type EngineRequest = HttpRequest & { readonly socket?: unknown; readonly output?: ReaderOutput };

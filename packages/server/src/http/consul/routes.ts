@@ -8,12 +8,12 @@ import { checkReadable } from "../../api/local-state.ts";
 import { WATCHER_BYTES } from "../../memory/memory-holder.ts";
 import { textBody, valueBody, type LocalReads } from "../../streams/read-body.ts";
 import { discard } from "../engine/response-body.ts";
-import type { KvCall } from "../routing/route-call.ts";
+import type { RouteCall } from "../routing/route-call.ts";
 import type { Caller } from "../call/caller.ts";
 import { cleanKey, storePath } from "../routing/coding.ts";
 import { invalidField } from "../routing/params.ts";
-import { readFile, VALUE_HEADERS } from "../kv/raw.ts";
-import { route, type Dialect, type KvDeps, type Route } from "../routing/route.ts";
+import { readFile, VALUE_HEADERS } from "../routing/raw-value.ts";
+import { route, type Dialect, type RouteDeps, type Route } from "../routing/route.ts";
 import { JSON_TYPE, textResponse } from "../encoding/responses.ts";
 import { BlockingQueries, type Tracker } from "./blocking-queries.ts";
 import { consulQuery, type ConsulQuery } from "./query.ts";
@@ -68,7 +68,7 @@ export function rejectConsulRequest({ method, path }: HttpRequest, isEnabled: bo
 }
 
 /** Creates the route, if it is enabled. */
-export function consulRoutes(deps: KvDeps, reads: LocalReads | undefined): Route[] {
+export function consulRoutes(deps: RouteDeps, reads: LocalReads | undefined): Route[] {
   if (deps.consul === undefined) return [];
   const reader = reads && new ConsulReader(deps, deps.consul, reads);
   return [
@@ -95,14 +95,14 @@ interface Result {
 }
 
 class ConsulReader {
-  readonly #deps: KvDeps;
-  readonly #budget: NonNullable<KvDeps["consul"]>;
+  readonly #deps: RouteDeps;
+  readonly #budget: NonNullable<RouteDeps["consul"]>;
   readonly #reads: LocalReads;
   readonly #queries: BlockingQueries;
   /** When a response last found this member following a leader, in Unix nanoseconds. */
   #contactTime: bigint;
 
-  constructor(deps: KvDeps, budget: NonNullable<KvDeps["consul"]>, reads: LocalReads) {
+  constructor(deps: RouteDeps, budget: NonNullable<RouteDeps["consul"]>, reads: LocalReads) {
     this.#deps = deps;
     this.#budget = budget;
     this.#reads = reads;
@@ -110,7 +110,7 @@ class ConsulReader {
     this.#contactTime = deps.now();
   }
 
-  async serve(call: KvCall, query: ConsulQuery): Promise<HttpResponse> {
+  async serve(call: RouteCall, query: ConsulQuery): Promise<HttpResponse> {
     const { stale, index: since, wait: waitMs } = query;
     const { store } = this.#reads.local;
     const param = call.param || "/";
@@ -146,7 +146,7 @@ class ConsulReader {
 
   /** Reads the keys and then checks the permissions again, so that the response respects every earlier revocation. */
   async #respond(
-    call: KvCall,
+    call: RouteCall,
     query: ConsulQuery,
     first: Selection,
     select: (caller: Caller) => Selection,
@@ -174,7 +174,7 @@ class ConsulReader {
     }
   }
 
-  async #read(call: KvCall, query: ConsulQuery, selection: Selection, isRaw: boolean): Promise<Result> {
+  async #read(call: RouteCall, query: ConsulQuery, selection: Selection, isRaw: boolean): Promise<Result> {
     const reads = this.#reads;
     const { store } = reads.local;
     checkReadable(reads.local);

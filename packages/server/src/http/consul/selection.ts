@@ -10,7 +10,7 @@ import type { WatchFilter } from "../../streams/feed.ts";
 import type { LocalState } from "../../api/local-state.ts";
 import { concatenate, keyPieces, type WalkedNode } from "../../streams/key-pieces.ts";
 import { walkNodes } from "../../streams/node-walk.ts";
-import { readFile } from "../kv/raw.ts";
+import { readFile } from "../routing/raw-value.ts";
 import type { ConsulQuery } from "./query.ts";
 
 /** The files that one request reads. */

@@ -14,6 +14,12 @@ export const JSON_TYPE: readonly [string, string] = ["Content-Type", "applicatio
 /** The plain text Content-Type header. */
 export const TEXT_TYPE: readonly [string, string] = ["Content-Type", "text/plain; charset=utf-8"];
 
+/**
+ * The Accept value with which kv's client opts in to reading the index headers from another origin. etcd does
+ * not expose them, and other requests get exactly etcd's response.
+ */
+export const ACCEPT_EXPOSED = "*/*; expose=etcd-headers";
+
 const NO_SNIFF: readonly [string, string] = ["X-Content-Type-Options", "nosniff"];
 
 /** Returns the cluster ID header. */

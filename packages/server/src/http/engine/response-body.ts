@@ -1,7 +1,15 @@
 // Response body types, and splitting of long bodies into chunks. Hot path.
 
+import type { Socket } from "node:net";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { CHUNK_SIZE_BYTES } from "./limits.ts";
+
+/** Where a response is written: an HTTP/1.1 connection, or one stream of an HTTP/2 connection. */
+export type ReaderOutput = Pick<Socket, "writableLength" | "bytesWritten" | "destroyed" | "remoteAddress"> & {
+  destroy(): void;
+  /** A stream calls this when it closes, and before and after it writes a large chunk. */
+  onChange?: (() => void) | null;
+};
 
 /** A streaming body. */
 export type StreamBody = AsyncIterable<Uint8Array | string>;

@@ -2,7 +2,6 @@
 // capacity, so TCP backpressure slows the client. If too many bodies are pending, the request is rejected.
 
 import { HttpBodyError, type HttpRequest } from "@kv/rafthttp/http";
-import type { EtcdError } from "@kv/store";
 import { uploadBacklog, uploadBudget, type Uploader } from "../../memory/upload-budget.ts";
 import { rejectIfDisconnected } from "./abort-check.ts";
 import { joinLatin1 } from "./kv/body-text.ts";
@@ -35,7 +34,7 @@ export class Upload implements Uploader {
   readonly #request: HttpRequest;
   readonly #limitBytes: number;
   readonly #chunks: Uint8Array[] = [];
-  #reject: ((error: EtcdError) => void) | null = null;
+  #reject: ((error: Error) => void) | null = null;
   #caller: string | undefined;
   #isReleased = false;
   #reservedBytes = 0;

@@ -8,16 +8,15 @@ import { expect, test, vi } from "vitest";
 import { z } from "zod";
 import { clientIdentity, hasUnverifiedLogin, setVerifiedUser } from "../../runtime/client-identity.ts";
 import { newRequest } from "../../entries/v2/request.ts";
-import { StreamMetrics } from "../../streams/metrics.ts";
+import { localReads } from "../../streams/read-body.ts";
 import { ManualClock } from "../../testing/manual-clock.ts";
 import { ReaderBudget } from "../call/reader-budget.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { consoleRoutes } from "../ui/api.ts";
-import type { KvDeps, Route } from "../routing/route.ts";
-import { kvRouter } from "../routing/router.ts";
-import { localReads, routeTable } from "./routes.ts";
-import { kvDepsOf, set, TestApi } from "../testing/api.test.support.ts";
+import type { Route } from "../routing/route.ts";
+import { tableRouter } from "../routing/router.ts";
+import { routeDepsOf, routesOf, set, TestApi } from "../testing/api.test.support.ts";
 
 /** Has the name and the value of a lock's key, so that the console lists its directory as a lock. */
 const LOCK_FILE = "/a/b/1";
@@ -46,15 +45,16 @@ const secretOf = (file: string): string =>
   `${file === LOCK_FILE ? "00000000-0000-0000-0000-000000000000/" : ""}secret-${FILES.indexOf(file)}:80`;
 const lineOf = ({ method, path }: Route): string => `${method} ${path}`;
 
-function allRoutes(deps: KvDeps): readonly Route[] {
+function allRoutes({ server }: TestApi): readonly Route[] {
+  const deps = routeDepsOf(server);
   const readers = new ReaderBudget({
     limitBytes: 1_000_000,
     clock: new ManualClock(),
     logger: silentLogger,
-    metrics: new StreamMetrics(),
+    metrics: deps.streamMetrics,
   });
-  const consoleDeps = { ...deps, readers, reads: localReads(deps) };
-  return [...routeTable(deps), ...consoleRoutes(consoleDeps, false)];
+  const consoleDeps = { ...deps, readers, reads: localReads(server.localState, deps.streamMetrics) };
+  return [...routesOf(server), ...consoleRoutes(consoleDeps, false)];
 }
 
 test("a password on a public route leaves a new connection unverified, and a user's connection its own", async () => {
@@ -76,7 +76,7 @@ test("every non-public route rejects a wrong password, and a large body without 
   await using api = await TestApi.start();
   await api.enableAuth();
   await api.send("DELETE /v2/auth/roles/guest", undefined, "root");
-  const routes = allRoutes(kvDepsOf(api.server));
+  const routes = allRoutes(api);
   for (const route of routes.filter(({ access }) => access !== "public")) {
     for (const credentials of [basic("root:wrong"), {}]) {
       const request = fakeRequest(route.method, route.path, {
@@ -92,12 +92,12 @@ test("every non-public route rejects a wrong password, and a large body without 
 test("every root route that changes state or exports data logs its user", async () => {
   await using api = await TestApi.start();
   const notice = vi.fn<typeof silentLogger.notice>();
-  const deps = { ...kvDepsOf(api.server), logger: { ...silentLogger, notice } };
+  const deps = { ...routeDepsOf(api.server), logger: { ...silentLogger, notice } };
   const unlogged: string[] = [];
-  for (const { body: _, query: _query, ...route } of allRoutes(deps).filter(
+  for (const { body: _, query: _query, ...route } of allRoutes(api).filter(
     ({ access }) => access === "root",
   )) {
-    const router = kvRouter([{ ...route, handle: (call) => call.json({}) }], deps);
+    const router = tableRouter([{ ...route, handle: (call) => call.json({}) }], deps);
     notice.mockClear();
     const request = fakeRequest(route.method, route.path);
     setVerifiedUser(request, "root");
@@ -116,7 +116,7 @@ test("every root route that changes state or exports data logs its user", async 
 /** The routes by request line. Each test sends requests to its own member. */
 async function declaredRoutes(): Promise<[string, Route][]> {
   await using api = await TestApi.start();
-  return allRoutes(kvDepsOf(api.server)).map((route) => [lineOf(route), route]);
+  return allRoutes(api).map((route) => [lineOf(route), route]);
 }
 
 test.each(await declaredRoutes())(

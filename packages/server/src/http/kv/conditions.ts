@@ -6,7 +6,7 @@ import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
 import type { Request } from "../../entries/v2/request.ts";
 import type { Server } from "../../api/server-api.ts";
-import type { KvCall } from "../routing/route-call.ts";
+import type { RouteCall } from "../routing/route-call.ts";
 import { invalidField } from "../routing/params.ts";
 import { rejection } from "../../errors/rejection.ts";
 
@@ -79,10 +79,10 @@ export function conditionsOf(request: HttpRequest, clusterId: string): Condition
  * @throws {EtcdError} 101 if a condition does not hold.
  */
 export function writeIf<T>(
-  call: KvCall,
+  call: RouteCall,
   request: Request,
   server: Pick<Server, "clusterId" | "etcdIndex">,
-  authorize: (call: KvCall) => void,
+  authorize: (call: RouteCall) => void,
   write: () => Promise<T>,
 ): Promise<T> {
   const conditions = conditionsOf(call.request, server.clusterId);

@@ -5,8 +5,8 @@ import type { HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
 import type { FileService } from "../../api/files-api.ts";
-import { streamHeaders, type KvCall } from "../routing/route-call.ts";
-import { route, type KvDeps, type Route } from "../routing/route.ts";
+import { streamHeaders, type RouteCall } from "../routing/route-call.ts";
+import { route, type RouteDeps, type Route } from "../routing/route.ts";
 
 const fileQuery = z.strictObject({
   member: z
@@ -16,7 +16,7 @@ const fileQuery = z.strictObject({
 });
 
 /** Creates the file routes. */
-export function fileRoutes(deps: KvDeps): Route[] {
+export function fileRoutes(deps: RouteDeps): Route[] {
   const { files, id } = deps.server;
   return [
     route({
@@ -57,10 +57,10 @@ export function fileRoutes(deps: KvDeps): Route[] {
 }
 
 async function sendFile(
-  call: KvCall,
+  call: RouteCall,
   member: string,
   files: FileService,
-  { server, shutdown }: KvDeps,
+  { server, shutdown }: RouteDeps,
 ): Promise<HttpResponse> {
   if (member !== server.id) {
     const error = call.error(new EtcdError(ErrorCode.CompareFailed, `[${member} != ${server.id}]`, 0));

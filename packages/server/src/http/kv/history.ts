@@ -4,10 +4,10 @@ import { z } from "zod";
 import { checkReadable } from "../../api/local-state.ts";
 import { HistoryBody } from "../../streams/history-body.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
-import { streamHeaders, type KvCall } from "../routing/route-call.ts";
+import { streamHeaders, type RouteCall } from "../routing/route-call.ts";
 import { cleanKey, storePath } from "../routing/coding.ts";
 import { flag, integer, recursiveFlag } from "../routing/params.ts";
-import { route, type KvDeps, type Route } from "../routing/route.ts";
+import { route, type RouteDeps, type Route } from "../routing/route.ts";
 import type { HttpResponse } from "@kv/rafthttp/http";
 
 const JSON_LINES = streamHeaders("application/x-ndjson");
@@ -20,7 +20,7 @@ const historyQuery = z.strictObject({
 });
 
 /** Creates the route. `reads` is undefined if the server has no local store. */
-export function historyRoutes(deps: KvDeps, reads: LocalReads | undefined): Route[] {
+export function historyRoutes(deps: RouteDeps, reads: LocalReads | undefined): Route[] {
   return [
     route({
       method: "GET",
@@ -43,9 +43,9 @@ export function historyRoutes(deps: KvDeps, reads: LocalReads | undefined): Rout
 }
 
 async function sendHistory(
-  call: KvCall,
+  call: RouteCall,
   { recursive, hidden, from }: z.infer<typeof historyQuery>,
-  { server, now }: KvDeps,
+  { server, now }: RouteDeps,
   reads: LocalReads,
 ): Promise<HttpResponse> {
   const key = cleanKey(call.param || "/");

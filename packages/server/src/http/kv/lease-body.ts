@@ -5,15 +5,7 @@ import { textToBytes } from "@kv/store";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import { nextIteration } from "../../scheduling/time-slicing.ts";
 import { CHUNK_UNITS, chunksOf, escapedParts, PART_UNITS } from "../../streams/chunks.ts";
-import { clientKey } from "../../streams/node-json.ts";
-
-/**
- * Returns the key for a path from `keysOf`. Such a path is a rope of the tree's names, and reading it directly would
- * leave a flat copy in it for as long as the list lives.
- */
-export function leasedKey(path: string): string {
-  return clientKey(` ${path}`.slice(1));
-}
+import { leasedKey } from "../../streams/node-json.ts";
 
 /** Returns the JSON of `fields`, followed by `keys` and, if some are not valid UTF-8, `keysBase64`. */
 export function leaseBody(

@@ -8,7 +8,7 @@ import { leaseError } from "../../propose/lease-errors.ts";
 import type { LeaseService, LeaseStatus } from "../../api/txn-api.ts";
 import type { UsageService } from "../../api/usage-api.ts";
 import { nextIteration } from "../../scheduling/time-slicing.ts";
-import type { KvCall } from "../routing/route-call.ts";
+import type { RouteCall } from "../routing/route-call.ts";
 import {
   authorizeRenewal,
   leaseUserOf,
@@ -17,7 +17,7 @@ import {
   usableLease,
 } from "../call/lease-access.ts";
 import { jsonBody, staleFlag } from "../routing/params.ts";
-import { route, type KvDeps, type Route } from "../routing/route.ts";
+import { route, type RouteDeps, type Route } from "../routing/route.ts";
 import { leaseBody } from "./lease-body.ts";
 import { requireUser } from "./usage.ts";
 
@@ -28,7 +28,7 @@ const grantBody = z.strictObject({ ttl: z.int().positive().describe("In seconds,
 const readQuery = z.strictObject({ stale: staleFlag });
 
 /** Returns the routes of leases. */
-export function leaseRoutes(deps: KvDeps): Route[] {
+export function leaseRoutes(deps: RouteDeps): Route[] {
   const { leases, usage } = deps.server;
   const isExternal = deps.server.externalLease !== undefined;
   return [
@@ -112,7 +112,7 @@ export function leaseRoutes(deps: KvDeps): Route[] {
   ];
 }
 
-async function grant(call: KvCall, leases: LeaseService, ttl: number): Promise<HttpResponse> {
+async function grant(call: RouteCall, leases: LeaseService, ttl: number): Promise<HttpResponse> {
   call.caller.requireAny("write");
   audit(call.request, { keys: [] });
   const { id } = await leases.grant(ttl, call.caller.identity.name, call.request);
@@ -120,20 +120,20 @@ async function grant(call: KvCall, leases: LeaseService, ttl: number): Promise<H
   return call.json({ id, ttl }, 201);
 }
 
-async function renew(call: KvCall, leases: LeaseService): Promise<HttpResponse> {
+async function renew(call: RouteCall, leases: LeaseService): Promise<HttpResponse> {
   const user = leaseUserOf(call.caller.identity);
   if (user !== null) await authorizeRenewal(call, leases, call.param);
   const { id, ttl } = await leases.renew(call.param, user);
   return call.jsonText(`{"id":"${id}","ttl":${ttl}}`);
 }
 
-async function revoke(call: KvCall, leases: LeaseService, { server }: KvDeps): Promise<HttpResponse> {
+async function revoke(call: RouteCall, leases: LeaseService, { server }: RouteDeps): Promise<HttpResponse> {
   const { lease, index } = await revokeLease(call, { leases, server }, call.param);
   call.isAudited = lease.owner !== null && lease.owner !== call.caller.identity.name;
   return call.json({ id: lease.id, index });
 }
 
-async function revokeAll(call: KvCall, usage: UsageService, user: string): Promise<HttpResponse> {
+async function revokeAll(call: RouteCall, usage: UsageService, user: string): Promise<HttpResponse> {
   audit(call.request, { details: { user } });
   await call.prepareRead(false, (caller) => caller.requireRoot());
   const revoked = await usage.revokeLeasesOf(user);
@@ -143,7 +143,7 @@ async function revokeAll(call: KvCall, usage: UsageService, user: string): Promi
   return call.json({ revoked });
 }
 
-async function show(call: KvCall, deps: KvDeps, stale: boolean): Promise<HttpResponse> {
+async function show(call: RouteCall, deps: RouteDeps, stale: boolean): Promise<HttpResponse> {
   const { identity } = await call.prepareRead(stale, () => undefined);
   const { leases } = deps.server;
   const { ttl, remaining, paths } = leases
@@ -154,21 +154,21 @@ async function show(call: KvCall, deps: KvDeps, stale: boolean): Promise<HttpRes
   return { ...call.json(fields), body: leaseBody(fields, readable) };
 }
 
-function localStatus(call: KvCall, { local }: LeaseService, deps: KvDeps): LeaseStatus {
+function localStatus(call: RouteCall, { local }: LeaseService, deps: RouteDeps): LeaseStatus {
   const lease = usableLease(call, local, call.param, deps.server);
   return { ttl: lease.ttl, remaining: local.remainingSeconds(lease), paths: local.keysOf(lease.id) };
 }
 
-async function externalStatus({ param: id }: KvCall, { server }: KvDeps): Promise<LeaseStatus> {
+async function externalStatus({ param: id }: RouteCall, { server }: RouteDeps): Promise<LeaseStatus> {
   const status = (await server.externalLease?.(id)) ?? null;
   if (status === null) throw leaseError("lease-not-found", id.slice(0, 32), server.etcdIndex);
   return status;
 }
 
 async function list(
-  call: KvCall,
+  call: RouteCall,
   { local }: LeaseService,
-  deps: KvDeps,
+  deps: RouteDeps,
   stale: boolean,
 ): Promise<HttpResponse> {
   await call.prepareRead(stale, (caller) => caller.requireRoot());

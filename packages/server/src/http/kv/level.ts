@@ -2,15 +2,15 @@
 
 import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
-import type { KvCall } from "../routing/route-call.ts";
+import type { RouteCall } from "../routing/route-call.ts";
 import { jsonBody } from "../routing/params.ts";
-import { route, type KvDeps, type Route } from "../routing/route.ts";
+import { route, type RouteDeps, type Route } from "../routing/route.ts";
 
 const levelBody = z.strictObject({ level: z.int().nonnegative() });
 
 /** Creates the route. It is idempotent. */
-export function levelRoutes({ server }: KvDeps): Route[] {
-  async function raise(call: KvCall, level: number) {
+export function levelRoutes({ server }: RouteDeps): Route[] {
+  async function raise(call: RouteCall, level: number) {
     if (level < (server.featureLevel ?? 0))
       throw new EtcdError(ErrorCode.InvalidField, "the feature level cannot be lowered", server.etcdIndex);
     await server.raiseFeatureLevel?.(level);

@@ -14,10 +14,10 @@ import { checkReadable, type LocalState } from "../../api/local-state.ts";
 import { closeRead } from "../../streams/node-walk.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
 import { findChange } from "../../streams/unchanged.ts";
-import { streamHeaders, type KvCall } from "../routing/route-call.ts";
+import { streamHeaders, type RouteCall } from "../routing/route-call.ts";
 import { base64, cleanKey, storePath } from "../routing/coding.ts";
 import { enabledFlag, integer, invalidField, recursiveFlag, staleFlag } from "../routing/params.ts";
-import { route, type KvDeps, type Route } from "../routing/route.ts";
+import { route, type RouteDeps, type Route } from "../routing/route.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 
 /** A page with a higher limit is always streamed. */
@@ -48,7 +48,7 @@ interface ListDeps extends LocalReads {
 }
 
 /** Creates the route. `shared` is undefined if the server has no local store. */
-export function listRoute(server: KvDeps["server"], shared: LocalReads | undefined): Route {
+export function listRoute(server: RouteDeps["server"], shared: LocalReads | undefined): Route {
   const deps = shared && {
     ...shared,
     cache: new ListingCache(() => `${server.reloadCount} ${shared.local.store.index}`),
@@ -70,7 +70,7 @@ export function listRoute(server: KvDeps["server"], shared: LocalReads | undefin
 }
 
 async function list(
-  call: KvCall,
+  call: RouteCall,
   query: z.infer<typeof listQuery>,
   { local, slots, cache }: ListDeps,
 ): Promise<HttpResponse> {

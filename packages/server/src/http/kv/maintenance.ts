@@ -13,9 +13,9 @@ import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import type { Maintenance } from "../../api/maintenance-api.ts";
 import { MemberError, type Member } from "../../api/server-api.ts";
 import { clusterIdHeader } from "../encoding/responses.ts";
-import type { KvCall } from "../routing/route-call.ts";
+import type { RouteCall } from "../routing/route-call.ts";
 import { enabledFlag, invalidField, jsonBody, staleFlag } from "../routing/params.ts";
-import { route, type KvDeps, type Route } from "../routing/route.ts";
+import { route, type RouteDeps, type Route } from "../routing/route.ts";
 
 const backupQuery = z.strictObject({
   stale: staleFlag,
@@ -33,7 +33,7 @@ const learnerBody = z.strictObject({
 });
 
 /** Creates the maintenance routes. */
-export function maintenanceRoutes(deps: KvDeps): Route[] {
+export function maintenanceRoutes(deps: RouteDeps): Route[] {
   const { maintenance } = deps.server;
   const promote = maintenance?.promoteLearner?.bind(maintenance);
   return [
@@ -136,10 +136,10 @@ export function maintenanceRoutes(deps: KvDeps): Route[] {
 }
 
 async function sendBackup(
-  call: KvCall,
+  call: RouteCall,
   { stale, record }: z.infer<typeof backupQuery>,
   maintenance: Maintenance,
-  { server }: KvDeps,
+  { server }: RouteDeps,
 ): Promise<HttpResponse> {
   await call.prepareRead(stale, (caller) => caller.requireRoot());
   // A stale backup may hold data of any age, so it must not silence the stale-backup alert.
@@ -154,10 +154,10 @@ async function sendBackup(
 }
 
 async function transferLeadership(
-  call: KvCall,
+  call: RouteCall,
   id: NodeId | null,
   maintenance: Maintenance,
-  deps: KvDeps,
+  deps: RouteDeps,
 ): Promise<HttpResponse> {
   const leader = await maintenance.transferLeadership(id);
   audit(call.request, { details: { leader } });
@@ -165,9 +165,9 @@ async function transferLeadership(
 }
 
 async function listMembers(
-  call: KvCall,
+  call: RouteCall,
   maintenance: Maintenance,
-  { server }: KvDeps,
+  { server }: RouteDeps,
 ): Promise<HttpResponse> {
   const statuses = await server.memberStatuses?.();
   // Only the leader knows how far each member has replicated.
@@ -195,10 +195,10 @@ async function listMembers(
 }
 
 async function addLearner(
-  call: KvCall,
+  call: RouteCall,
   { peerURLs, autoPromote }: z.infer<typeof learnerBody>,
   maintenance: Maintenance,
-  { server }: KvDeps,
+  { server }: RouteDeps,
 ): Promise<HttpResponse> {
   try {
     const member = await maintenance.addLearner(peerURLs, { autoPromote });
@@ -216,7 +216,7 @@ async function addLearner(
 }
 
 async function promoteLearner(
-  call: KvCall,
+  call: RouteCall,
   id: NodeId,
   promote: (id: NodeId) => Promise<void>,
 ): Promise<HttpResponse> {

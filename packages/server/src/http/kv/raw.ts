@@ -2,8 +2,8 @@
 // name a lease. Hot path.
 
 import { isUtf8 } from "node:buffer";
-import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
-import { bytesToText, ErrorCode, EtcdError, Listing, MAX_PATH_DEPTH, type StoreEvent } from "@kv/store";
+import type { HttpResponse } from "@kv/rafthttp/http";
+import { bytesToText, MAX_PATH_DEPTH } from "@kv/store";
 import { z } from "zod";
 import { assert } from "../../errors/assert.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
@@ -12,28 +12,19 @@ import { KEY_TTL_MAX } from "../../entries/txn/txn-request.ts";
 import { newRequest, type Request } from "../../entries/v2/request.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
 import { nextIteration, runSliced, SLICE_UNITS } from "../../scheduling/time-slicing.ts";
-import { checkReadable, type LocalState } from "../../api/local-state.ts";
+import { checkReadable } from "../../api/local-state.ts";
 import { valueBody, type LocalReads } from "../../streams/read-body.ts";
 import { measureInSlices } from "../../entries/write-cost.ts";
 import { textInSlices } from "../encoding/percent.ts";
 import { clusterIdHeader } from "../encoding/responses.ts";
 import { flatCopy } from "../encoding/flat-string.ts";
-import type { KvCall } from "../routing/route-call.ts";
+import type { RouteCall } from "../routing/route-call.ts";
 import { cleanKey, storePath } from "../routing/coding.ts";
 import { compareFailed, CONDITION_HEADERS, conditionsOf, etagOf, writeIf } from "./conditions.ts";
 import { authorizeAttach, leaseUserOf } from "../call/lease-access.ts";
 import { integer, invalidField, NON_ASCII, staleFlag, type BodyFormat } from "../routing/params.ts";
-import { route, type KvDeps, type Route } from "../routing/route.ts";
-
-const BINARY = "application/octet-stream";
-
-/** Values share the console's origin, so a browser must never render one. */
-export const VALUE_HEADERS: HttpHeaders = [
-  ["Content-Type", BINARY],
-  ["X-Content-Type-Options", "nosniff"],
-  ["Content-Security-Policy", "sandbox"],
-  ["Cache-Control", "private, no-cache"],
-];
+import { BINARY, readFile, VALUE_HEADERS } from "../routing/raw-value.ts";
+import { route, type RouteDeps, type Route } from "../routing/route.ts";
 
 /** The limit is that of a v2 form. */
 const RAW_BODY: BodyFormat<string> = {
@@ -42,9 +33,6 @@ const RAW_BODY: BodyFormat<string> = {
   type: BINARY,
   parse: (latin1) => latin1,
 };
-
-/** Copies nothing of a directory. */
-const NO_CHILDREN = { after: null, count: 0, lazy: true };
 
 const putQuery = z.strictObject({
   ttl: integer
@@ -73,7 +61,7 @@ interface GetDeps extends LocalReads {
 }
 
 /** Creates the routes of raw values. */
-export function rawRoutes(deps: KvDeps, reads: LocalReads | undefined): Route[] {
+export function rawRoutes(deps: RouteDeps, reads: LocalReads | undefined): Route[] {
   const { server } = deps;
   const common = { path: "/kv/raw/*", feature: "raw", access: "caller", audit: null } as const;
   const reading = { ...common, headers: CONDITION_HEADERS, query: z.strictObject({ stale: staleFlag }) };
@@ -84,7 +72,7 @@ export function rawRoutes(deps: KvDeps, reads: LocalReads | undefined): Route[] 
   const again = isMember && deps.getFastPath === true ? staleFastPath(deps) : null;
   const getDeps = reads && { ...reads, clusterId: server.clusterId, isMember, again };
   const handle = getDeps
-    ? (call: KvCall, { query }: { query: { stale: boolean } }) => get(call, query.stale, getDeps)
+    ? (call: RouteCall, { query }: { query: { stale: boolean } }) => get(call, query.stale, getDeps)
     : null;
   return [
     route({
@@ -124,25 +112,17 @@ export function rawRoutes(deps: KvDeps, reads: LocalReads | undefined): Route[] 
   ];
 }
 
-/** Reads a file from the local store. @throws {EtcdError} 100, 102 or 104. */
-export function readFile(store: LocalState["store"], path: string): StoreEvent {
-  const read = store.read(path, { recursive: false, sorted: false }, NO_CHILDREN);
-  if (!(read instanceof Listing)) return read;
-  read.close();
-  throw new EtcdError(ErrorCode.NotAFile, path, store.index);
-}
-
-function keyOf({ param }: KvCall): string {
+function keyOf({ param }: RouteCall): string {
   // `/kv/raw/config/$NAME` with an unset variable must not write `/config`.
   if (param.endsWith("/")) throw invalidField("key ends with a slash");
   return cleanKey(param);
 }
 
-function requireWrite(call: KvCall): void {
+function requireWrite(call: RouteCall): void {
   call.caller.require({ key: keyOf(call), isWrite: true, recursive: false });
 }
 
-async function get(call: KvCall, stale: boolean, reads: GetDeps): Promise<HttpResponse> {
+async function get(call: RouteCall, stale: boolean, reads: GetDeps): Promise<HttpResponse> {
   const { clusterId, again } = reads;
   const key = keyOf(call);
   const conditions = conditionsOf(call.request, clusterId);
@@ -161,7 +141,7 @@ async function get(call: KvCall, stale: boolean, reads: GetDeps): Promise<HttpRe
 }
 
 /** Serves a connection's further stale reads from their request targets alone, as `getFastPath` does for v2. */
-function staleFastPath({ server, authorizer }: KvDeps): FastPath {
+function staleFastPath({ server, authorizer }: RouteDeps): FastPath {
   const constant = [...VALUE_HEADERS, clusterIdHeader(server.clusterId)];
   let indexHeader: readonly [string, string] = ["X-Etcd-Index", ""];
   return (target) => {
@@ -180,10 +160,10 @@ function staleFastPath({ server, authorizer }: KvDeps): FastPath {
 }
 
 async function put(
-  call: KvCall,
+  call: RouteCall,
   { ttl, lease }: z.infer<typeof putQuery>,
   latin1: string,
-  { server, now }: KvDeps,
+  { server, now }: RouteDeps,
 ): Promise<HttpResponse> {
   if (call.request.header("content-range") !== undefined)
     throw invalidField("Content-Range is not supported");
@@ -204,7 +184,7 @@ async function put(
   return { status: isCreated ? 201 : 204, headers, body: null };
 }
 
-async function remove(call: KvCall, { server }: KvDeps): Promise<HttpResponse> {
+async function remove(call: RouteCall, { server }: RouteDeps): Promise<HttpResponse> {
   const request = newRequest("DELETE", storePath(keyOf(call)));
   const done = await writeIf(call, request, server, requireWrite, () => execute(call, request, server));
   return { status: 204, headers: call.headers([], done.modifiedIndex), body: null };
@@ -223,7 +203,7 @@ interface Written {
   readonly modifiedIndex: number;
 }
 
-async function execute(call: KvCall, request: Request, server: KvDeps["server"]): Promise<Written> {
+async function execute(call: RouteCall, request: Request, server: RouteDeps["server"]): Promise<Written> {
   const { event } = await server.do(request, call.request);
   assert(event !== null, "a write results in an event");
   return { isCreated: event.prevNode === null, modifiedIndex: event.node.modifiedIndex };
@@ -231,10 +211,10 @@ async function execute(call: KvCall, request: Request, server: KvDeps["server"])
 
 /** Executes a PUT as a transaction, because a v2 request cannot name a lease. */
 async function attach(
-  call: KvCall,
+  call: RouteCall,
   { path, val: value, prevExist: exists, prevIndex }: Request,
   lease: string,
-  { txn, leases }: KvDeps["server"],
+  { txn, leases }: RouteDeps["server"],
 ): Promise<Written> {
   if (txn?.commit === undefined) throw new KvError(KvErrorCode.Unsupported, "leases; use a ttl");
   const owner = leaseUserOf(call.caller.identity);

@@ -1,11 +1,7 @@
 // The route table of the /kv/ API.
 
 import { z } from "zod";
-import { ListingSlots } from "../../streams/listing-slots.ts";
-import { StreamMetrics } from "../../streams/metrics.ts";
-import { Pacer } from "../../streams/pacer.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
-import { consulRoutes } from "../consul/routes.ts";
 import { openApiDocument } from "./openapi/document.ts";
 import { fileRoutes } from "./files.ts";
 import { historyRoutes } from "./history.ts";
@@ -13,40 +9,41 @@ import { levelRoutes } from "./level.ts";
 import { leaseRoutes } from "./leases.ts";
 import { maintenanceRoutes } from "./maintenance.ts";
 import { rawRoutes } from "./raw.ts";
-import { route, type KvDeps, type Route } from "../routing/route.ts";
+import { route, type RouteDeps, type Route } from "../routing/route.ts";
 import { routeListRoute } from "../routing/route-list.ts";
 import { targetRoutes } from "./targets.ts";
 import { txnRoutes } from "./txn.ts";
 import { quotaRoutes, usageRoutes } from "./usage.ts";
 import { streamRoutes } from "./stream-routes.ts";
 
-/** Each entry creates the routes of one feature. `GET /kv/features` lists the features in this order. */
-const FEATURES: readonly ((deps: KvDeps, reads: LocalReads | undefined) => readonly Route[])[] = [
-  // One feature per line.
-  streamRoutes,
-  levelRoutes,
-  txnRoutes,
-  leaseRoutes,
-  maintenanceRoutes,
-  rawRoutes,
-  targetRoutes,
-  usageRoutes,
-  quotaRoutes,
-  historyRoutes,
-  consulRoutes,
-  fileRoutes,
-];
+/** Creates the routes of one feature. */
+type Feature = (deps: RouteDeps, reads: LocalReads | undefined) => readonly Route[];
 
-/** Creates the limits that all readers of the local store share, if the server has one. */
-export function localReads(deps: KvDeps): LocalReads | undefined {
-  const local = deps.server.localState;
-  const metrics = deps.streamMetrics ?? new StreamMetrics();
-  return local && { local, slots: new ListingSlots(local.clock, metrics), pacer: new Pacer() };
-}
-
-/** Creates the routes of all features, and the routes that describe them. */
-export function routeTable(deps: KvDeps, reads: LocalReads | undefined = localReads(deps)): readonly Route[] {
-  const routes = FEATURES.flatMap((routesOf) => routesOf(deps, reads));
+/**
+ * Creates the routes of all features, and the routes that describe them.
+ *
+ * @param otherRoutes The routes of another API, which `GET /kv/features` also reports.
+ */
+export function routeTable(
+  deps: RouteDeps,
+  reads: LocalReads | undefined,
+  otherRoutes: Feature,
+): readonly Route[] {
+  // `GET /kv/features` lists the features in this order.
+  const routes = [
+    streamRoutes,
+    levelRoutes,
+    txnRoutes,
+    leaseRoutes,
+    maintenanceRoutes,
+    rawRoutes,
+    targetRoutes,
+    usageRoutes,
+    quotaRoutes,
+    historyRoutes,
+    otherRoutes,
+    fileRoutes,
+  ].flatMap((routesOf: Feature) => routesOf(deps, reads));
   const features = [...new Set(routes.flatMap(({ feature, handle }) => (handle && feature) ?? []))];
   // A gateway reports level 0, because released clients take level 1 to mean leases and a member's limits.
   if (deps.server.featureLevel === undefined && deps.server.txn?.commit !== undefined)

@@ -6,15 +6,14 @@ import { z } from "zod";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import type { CloseReason } from "../../streams/frames.ts";
 import type { LocalState } from "../../api/local-state.ts";
-import { StreamMetrics } from "../../streams/metrics.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
 import { StreamHub } from "../../streams/stream-hub.ts";
-import { streamHeaders, type KvCall } from "../routing/route-call.ts";
+import { streamHeaders, type RouteCall } from "../routing/route-call.ts";
 import type { Caller } from "../call/caller.ts";
 import { base64, cleanKey, storePath } from "../routing/coding.ts";
 import { listRoute } from "./list.ts";
 import { flag, integer, invalidField, recursiveFlag, repeated } from "../routing/params.ts";
-import { route, type KvDeps, type Route } from "../routing/route.ts";
+import { route, type RouteDeps, type Route } from "../routing/route.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 
 const WATCH_KEYS_MAX = 64;
@@ -31,7 +30,7 @@ const watchQuery = z.strictObject({
 
 /** Creates the routes of watch streams and listings. */
 export function streamRoutes(
-  { server, shutdown, streamMetrics: metrics = new StreamMetrics() }: KvDeps,
+  { server, shutdown, streamMetrics: metrics }: RouteDeps,
   reads: LocalReads | undefined,
 ): Route[] {
   const deps = reads && { ...reads, clusterId: server.clusterId, metrics };
@@ -58,7 +57,7 @@ export function streamRoutes(
 }
 
 function watch(
-  call: KvCall,
+  call: RouteCall,
   query: z.infer<typeof watchQuery>,
   hub: StreamHub,
   local: LocalState,

@@ -11,10 +11,10 @@ import { keyNames, keyPieces } from "../../streams/key-pieces.ts";
 import { closeRead, walkNodes } from "../../streams/node-walk.ts";
 import { textBody, type LocalReads } from "../../streams/read-body.ts";
 import { addressOf } from "./address.ts";
-import { streamHeaders, type KvCall } from "../routing/route-call.ts";
+import { streamHeaders, type RouteCall } from "../routing/route-call.ts";
 import { cleanKey, storePath } from "../routing/coding.ts";
 import { staleFlag } from "../routing/params.ts";
-import { route, type KvDeps, type Route } from "../routing/route.ts";
+import { route, type RouteDeps, type Route } from "../routing/route.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 
 const HEADERS: HttpHeaders = streamHeaders("application/json");
@@ -22,7 +22,7 @@ const HEADERS: HttpHeaders = streamHeaders("application/json");
 const ALL = { after: null, count: Number.POSITIVE_INFINITY, lazy: true };
 
 /** Creates the route of Prometheus targets. */
-export function targetRoutes(_: KvDeps, reads: LocalReads | undefined): Route[] {
+export function targetRoutes(_: RouteDeps, reads: LocalReads | undefined): Route[] {
   return [
     route({
       method: "GET",
@@ -41,7 +41,7 @@ export function targetRoutes(_: KvDeps, reads: LocalReads | undefined): Route[] 
   ];
 }
 
-async function targets(call: KvCall, stale: boolean, reads: LocalReads): Promise<HttpResponse> {
+async function targets(call: RouteCall, stale: boolean, reads: LocalReads): Promise<HttpResponse> {
   const key = cleanKey(call.param || "/");
   const { store } = reads.local;
   await call.prepareRead(stale, (caller) => caller.require({ key, isWrite: false, recursive: true }));

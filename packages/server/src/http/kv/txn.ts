@@ -13,18 +13,18 @@ import type { LeaseService, TxnService } from "../../api/txn-api.ts";
 import { TXN_MAX_BYTES } from "../../entries/txn/txn-size.ts";
 import { nextIteration, SLICE_UNITS } from "../../scheduling/time-slicing.ts";
 import { markRead } from "../call/request-meter.ts";
-import type { KvCall } from "../routing/route-call.ts";
+import type { RouteCall } from "../routing/route-call.ts";
 import type { Caller } from "../call/caller.ts";
 import { clientKey, nodeJson, textJson } from "../../streams/node-json.ts";
 import { authorizeAttach, leaseUserOf } from "../call/lease-access.ts";
 import { invalidField, jsonBody, staleFlag } from "../routing/params.ts";
-import { route, type KvDeps, type Route } from "../routing/route.ts";
+import { route, type RouteDeps, type Route } from "../routing/route.ts";
 import { txnBody } from "./txn-body.ts";
 
 type Txn = Omit<Transaction, "time">;
 
 /** Returns the route of transactions. */
-export function txnRoutes({ server: { txn, leases } }: KvDeps): Route[] {
+export function txnRoutes({ server: { txn, leases } }: RouteDeps): Route[] {
   return [
     route({
       method: "POST",
@@ -43,7 +43,7 @@ export function txnRoutes({ server: { txn, leases } }: KvDeps): Route[] {
 }
 
 async function serve(
-  call: KvCall,
+  call: RouteCall,
   service: TxnService,
   leases: LeaseService | undefined,
   txn: Txn,
@@ -93,7 +93,7 @@ function authorize(caller: Caller, { checks, reads, writes }: Txn): void {
     caller.require({ key: clientKey(path), isWrite: true, recursive });
 }
 
-function respond(call: KvCall, txn: Txn, { index, reads, writes, failure }: TxnResult): HttpResponse {
+function respond(call: RouteCall, txn: Txn, { index, reads, writes, failure }: TxnResult): HttpResponse {
   if (failure === null) {
     const written = writes.map(({ path, modifiedIndex }) => {
       const key = textJson("key", clientKey(path));
@@ -113,7 +113,7 @@ function respond(call: KvCall, txn: Txn, { index, reads, writes, failure }: TxnR
 
 /** Adds `reads` to a JSON response. Large values are streamed, because 128 of them can exceed the heap. */
 function withReads(
-  call: KvCall,
+  call: RouteCall,
   response: HttpResponse,
   reads: readonly (NodeExtern | null)[],
 ): HttpResponse {
@@ -138,7 +138,7 @@ function* bodyParts(head: string, reads: readonly (NodeExtern | null)[]): Genera
 
 /** Streams `chunks`, which come from the nodes in `reads`, and releases both at the end. */
 function streamed(
-  { store }: KvCall,
+  { store }: RouteCall,
   chunks: Iterator<string, undefined>,
   reads: readonly (NodeExtern | null)[],
 ): AsyncIterable<string> & MemoryHolder {

@@ -4,8 +4,7 @@ import { clientHandler } from "../client-handler.ts";
 import { fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { KeyMetrics } from "../v2/keys/key-metrics.ts";
-import { routeTable } from "./routes.ts";
-import { kvDepsOf, set, TestApi } from "../testing/api.test.support.ts";
+import { routesOf, set, TestApi } from "../testing/api.test.support.ts";
 
 const rejectedBy = (name: string) => [403, { cause: expect.stringContaining(`quota of ${name}:`) }];
 
@@ -198,7 +197,7 @@ test("every route is counted under its declared name, and unknown paths under on
   await api.enableAuth();
   const metrics = new KeyMetrics();
   const handler = clientHandler(api.server, { metrics, consulApi: true, logger: silentLogger });
-  const routes = routeTable(kvDepsOf(api.server));
+  const routes = routesOf(api.server);
   const headers = { authorization: "invalid" };
   for (const { method, path } of routes)
     await handler(fakeRequest(method, path.replace(/[*:]/, "x"), { headers }));

@@ -8,10 +8,10 @@ import { USERS } from "../../auth/auth-store.ts";
 import { isPermitted, type Identity } from "../../auth/authorizer.ts";
 import type { KeyAccess } from "../../auth/role.ts";
 import { clientRowsSchema } from "../../usage/client-rows.ts";
-import type { KvCall } from "../routing/route-call.ts";
+import type { RouteCall } from "../routing/route-call.ts";
 import { cleanKey } from "../routing/coding.ts";
 import { invalidField, jsonBody, staleFlag } from "../routing/params.ts";
-import { route, type KvDeps, type Route } from "../routing/route.ts";
+import { route, type RouteDeps, type Route } from "../routing/route.ts";
 
 /** Bounds the memory of the quota table. */
 const NAME_MAX_UNITS = 512;
@@ -25,7 +25,7 @@ const QUOTA_RESOURCES = [
 ] as const;
 
 /** Creates the routes of usage reports. */
-export function usageRoutes({ server: { usage } }: KvDeps): Route[] {
+export function usageRoutes({ server: { usage } }: RouteDeps): Route[] {
   const common = { method: "GET", feature: "usage", access: "root", audit: null } as const;
   return [
     route({
@@ -60,7 +60,7 @@ export function usageRoutes({ server: { usage } }: KvDeps): Route[] {
 }
 
 /** Creates the routes of quotas. */
-export function quotaRoutes({ server: { usage } }: KvDeps): Route[] {
+export function quotaRoutes({ server: { usage } }: RouteDeps): Route[] {
   const common = { feature: "quotas", access: "root" } as const;
   return [
     route({
@@ -101,14 +101,14 @@ export function quotaRoutes({ server: { usage } }: KvDeps): Route[] {
   ];
 }
 
-async function showDirectory(call: KvCall, usage: UsageService, stale: boolean) {
+async function showDirectory(call: RouteCall, usage: UsageService, stale: boolean) {
   const key = cleanKey(call.param || "/");
   const { identity } = await call.prepareRead(stale, (caller) => caller.require(subtreeRead(key)));
   // No listing reveals the name of a hidden key, so applications may rely on it being secret.
   return call.json(await usage.directory(key, { listsHidden: identity.isRoot }));
 }
 
-async function listQuotas(call: KvCall, usage: UsageService, stale: boolean) {
+async function listQuotas(call: RouteCall, usage: UsageService, stale: boolean) {
   const { identity } = await call.prepareRead(stale, (caller) => caller.requireAny("read"));
   const isVisible = ({ kind, name }: QuotaStatus): boolean =>
     kind === "leases" ? name === identity.name : isListable(identity, name);
@@ -117,11 +117,11 @@ async function listQuotas(call: KvCall, usage: UsageService, stale: boolean) {
 }
 
 /** @throws {EtcdError} 209 if the user does not exist. */
-export function requireUser(call: KvCall, name: string): void {
+export function requireUser(call: RouteCall, name: string): void {
   if (call.store?.peekNode(`${USERS}/${name}`) === null) throw invalidField(`user ${name} does not exist`);
 }
 
-async function setQuota(call: KvCall, usage: UsageService, kind: QuotaKind, limit: number) {
+async function setQuota(call: RouteCall, usage: UsageService, kind: QuotaKind, limit: number) {
   audit(call.request, { keys: null, details: { limit } }); // the request writes no key
   const name = quotaName(call, kind);
   await call.prepareRead(false, (caller) => caller.requireRoot());
@@ -131,13 +131,13 @@ async function setQuota(call: KvCall, usage: UsageService, kind: QuotaKind, limi
   return call.json({ quota, unenforcedBy: await usage.unenforcedBy() });
 }
 
-async function removeQuota(call: KvCall, usage: UsageService, kind: QuotaKind) {
+async function removeQuota(call: RouteCall, usage: UsageService, kind: QuotaKind) {
   audit(call.request, { keys: null });
   await usage.removeQuota(kind, quotaName(call, kind));
   return call.json({});
 }
 
-function quotaName({ param }: KvCall, kind: QuotaKind): string {
+function quotaName({ param }: RouteCall, kind: QuotaKind): string {
   if (param.length > NAME_MAX_UNITS || !param.isWellFormed())
     throw invalidField(`the name of a quota must be valid UTF-8 of at most ${NAME_MAX_UNITS} characters`);
   return kind === "bytes" ? cleanKey(param) : param;

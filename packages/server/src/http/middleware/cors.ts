@@ -1,6 +1,7 @@
 // CORS middleware: adds Access-Control headers to the responses of another handler.
 
 import type { HttpHandler, HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
+import { ACCEPT_EXPOSED } from "../encoding/responses.ts";
 
 const ANY = "*";
 
@@ -16,11 +17,6 @@ const ALLOW_LAST_EVENT_ID = ["Access-Control-Allow-Headers", "last-event-id"] as
 /** Matches the names of the headers that this middleware adds. */
 const OF_CORS = /^access-control-allow-(?:methods|origin|headers)$/i;
 
-/**
- * The Accept value with which kv's client opts in to reading the index headers from another origin. etcd does
- * not expose them, and other requests get exactly etcd's response.
- */
-export const ACCEPT_EXPOSED = "*/*; expose=etcd-headers";
 const EXPOSE = [
   "Access-Control-Expose-Headers",
   "X-Etcd-Index, X-Etcd-Cluster-Id, X-Raft-Index, X-Raft-Term, X-Kv-Rejected, X-Kv-Recovery-Epoch, X-Kv-Login",

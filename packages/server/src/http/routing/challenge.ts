@@ -1,7 +1,7 @@
 // The Basic challenge of a 401 under /kv/. Clients such as wget and urllib send a password only after a challenge.
 
 import type { HttpHeaders, HttpRequest } from "@kv/rafthttp/http";
-import { ACCEPT_EXPOSED } from "../middleware/cors.ts";
+import { ACCEPT_EXPOSED } from "../encoding/responses.ts";
 
 const CHALLENGE: HttpHeaders = [["WWW-Authenticate", 'Basic realm="kv", charset="UTF-8"']];
 

@@ -1,4 +1,4 @@
-// Parses and validates the query parameters and JSON bodies of the /kv/ API. Invalid input is error 209.
+// Parses and validates the query parameters and JSON bodies of declared routes. Invalid input is error 209.
 
 import { isUtf8 } from "node:buffer";
 import { ErrorCode, EtcdError } from "@kv/store";

@@ -1,16 +1,14 @@
-// One request to the /kv/ API, with the operations that all routes share.
+// One request to a declared route, with the responses that all routes share.
 
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import type { EtcdError } from "@kv/store";
-import { assert } from "../../errors/assert.ts";
-import { OPEN, type Identity } from "../../auth/authorizer.ts";
-import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
+import type { Identity } from "../../auth/authorizer.ts";
+import { KvError } from "../../errors/kv-error.ts";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
-import type { LocalState } from "../../api/local-state.ts";
 import { clusterIdHeader, JSON_TYPE, withRecoveryEpoch } from "../encoding/responses.ts";
-import { Caller } from "../call/caller.ts";
+import { Call } from "../call/call.ts";
 import { clientKey } from "../../streams/node-json.ts";
-import type { Dialect, KvDeps } from "./route.ts";
+import type { Dialect, RouteDeps } from "./route.ts";
 import { describeError, errorStatus, withRejection } from "../../errors/rejection.ts";
 import { challengeFor } from "./challenge.ts";
 
@@ -18,89 +16,27 @@ const JSON_HEADERS = [JSON_TYPE];
 let lastClusterId = clusterIdHeader("");
 
 /** The argument of a route's handler. */
-export class KvCall {
-  readonly request: HttpRequest;
+export class RouteCall extends Call {
   /** The decoded path parameter, or "" if there is none. For `/*` it starts with a slash. */
   readonly param: string;
   /** A handler clears this if the request is routine and needs no audit line. */
   isAudited = true;
-  readonly #deps: KvDeps;
+  readonly #deps: RouteDeps;
   readonly #dialect: Dialect | undefined;
-  #caller: Caller | null;
-  /** A request that fails at a read barrier has written nothing, whatever its method. */
-  #isAtBarrier = false;
 
-  constructor(request: HttpRequest, param: string, deps: KvDeps, dialect?: Dialect) {
+  constructor(request: HttpRequest, param: string, deps: RouteDeps, dialect?: Dialect) {
+    super(request, deps);
     this.#dialect = dialect;
-    this.request = request;
     this.param = param;
     this.#deps = deps;
-    this.#caller = deps.authorizer.isEnabled ? null : new Caller(OPEN, deps.authorizer, request);
   }
 
-  /** The local store, if the server has one. */
-  get store(): LocalState["store"] | undefined {
-    return this.#deps.server.localState?.store;
-  }
-
-  /** The caller, with its permissions as of the last authentication. */
-  get caller(): Caller {
-    assert(this.#caller !== null, "a public route has no caller");
-    return this.#caller;
-  }
-
-  /**
-   * Authenticates the request against the current users and roles. The router has done so just before it
-   * calls the handler, which needs this only after it has waited.
-   *
-   * @throws {EtcdError} 110 if the credentials are invalid.
-   */
-  async authenticate(): Promise<Caller> {
-    this.#caller = new Caller(await this.identify(), this.#deps.authorizer, this.request);
-    return this.#caller;
-  }
-
-  /** Verifies the request's credentials. */
-  protected identify(): Promise<Identity> {
+  protected override identify(): Promise<Identity> {
     const { request } = this;
     const authorization = this.#dialect
       ? this.#dialect.authorization(request)
       : request.header("authorization");
     return this.#deps.authorizer.identify(authorization, request);
-  }
-
-  /**
-   * Waits until a local read is linearizable. Check permissions again afterwards, because a revocation may
-   * have been applied meanwhile.
-   *
-   * @throws {EtcdError | KvError} 300 on timeout, or 605 if the server has no read barrier.
-   */
-  async readBarrier(): Promise<void> {
-    const { server } = this.#deps;
-    if (server.readBarrier === undefined) throw new KvError(KvErrorCode.Unsupported, "linearizable reads");
-    this.#isAtBarrier = true;
-    await server.readBarrier(this.request);
-    this.#isAtBarrier = false;
-  }
-
-  /**
-   * Authorizes a local read. Unless `stale` is set, it then waits for the read barrier and authorizes again.
-   * Returns the caller as of the last check.
-   *
-   * @param authorize Throws if the caller lacks a permission.
-   */
-  async prepareRead(stale: boolean, authorize: (caller: Caller) => void): Promise<Caller> {
-    authorize(this.caller);
-    if (!stale) {
-      await this.readBarrier();
-      if (this.isAuthenticated) authorize(await this.authenticate());
-    }
-    return this.caller;
-  }
-
-  /** Whether auth is enabled, or was at the last authentication. If not, `authenticate` changes nothing. */
-  get isAuthenticated(): boolean {
-    return this.#deps.authorizer.isEnabled || this.caller.identity !== OPEN;
   }
 
   /** Returns a JSON response. */
@@ -118,7 +54,7 @@ export class KvCall {
     if (this.#dialect) return this.#dialect.error(error);
     const { errorCode, etcdCause, index } = error;
     const { method } = this.request;
-    const message = describeError(error, method !== "GET" && method !== "HEAD" && !this.#isAtBarrier);
+    const message = describeError(error, method !== "GET" && method !== "HEAD" && !this.isAtBarrier);
     const isPath = etcdCause === KEYS_NAMESPACE || etcdCause.startsWith(`${KEYS_NAMESPACE}/`);
     const cause = (isPath ? clientKey(etcdCause) : etcdCause).toWellFormed() || undefined;
     const status = error instanceof KvError ? error.status : errorStatus(error);

@@ -3,8 +3,7 @@
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { z } from "zod";
 import { textResponse } from "../encoding/responses.ts";
-import { route, type Route } from "./route.ts";
-import { openApiPath } from "../kv/openapi/document.ts";
+import { openApiPath, route, type Route } from "./route.ts";
 
 const ROOT = "/kv/";
 

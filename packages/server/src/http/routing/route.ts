@@ -1,29 +1,18 @@
-// The types through which a feature adds routes to the /kv/ API.
+// The types through which /kv/, the console and Consul's API declare their routes.
 
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import type { EtcdError } from "@kv/store";
 import type { z } from "zod";
-import type { Authorizer } from "../../auth/authorizer.ts";
 import type { KvError } from "../../errors/kv-error.ts";
-import type { Logger } from "../../runtime/logger.ts";
-import type { Server } from "../../api/server-api.ts";
-import type { StreamMetrics } from "../../streams/metrics.ts";
 import type { AuditAction } from "../call/audit-log.ts";
+import type { CallDeps } from "../call/call.ts";
 import type { Responses, Schemas } from "./schemas.ts";
 import type { ReaderBudget } from "../call/reader-budget.ts";
-import type { KvCall } from "./route-call.ts";
+import type { RouteCall } from "./route-call.ts";
 import type { BodyFormat } from "./params.ts";
 
-/** Dependencies of the /kv/ routes. */
-export interface KvDeps {
-  readonly server: Server;
-  readonly authorizer: Authorizer;
-  readonly logger: Logger;
-  /** Returns the wall clock in Unix nanoseconds. */
-  readonly now: () => bigint;
-  /** Aborted when the process begins a graceful shutdown. */
-  readonly shutdown?: AbortSignal | undefined;
-  readonly streamMetrics?: StreamMetrics | undefined;
+/** Dependencies of the routes. */
+export interface RouteDeps extends CallDeps {
   /** See `ClientHandlerDeps`. */
   readonly getFastPath?: boolean | undefined;
   /** Enables Consul's read route. Its blocking queries are charged to this budget. */
@@ -52,7 +41,7 @@ export interface Route<Query = unknown, Body = unknown> {
    */
   readonly access: "public" | "caller" | "root";
   /** Throws if the caller lacks a permission for the path. The router calls it before and after reading the body. */
-  readonly authorize?: (call: KvCall) => void;
+  readonly authorize?: (call: RouteCall) => void;
   /** The conventions of another product's API. Such a route is omitted from the OpenAPI description. */
   readonly dialect?: Dialect;
   /** The action that the router logs with the user's name if the handler returns, or null for none. */
@@ -78,10 +67,15 @@ export interface Dialect {
 
 /** Declared as a method, whose parameters are bivariant, so that one table can hold routes with different inputs. */
 interface Handler<Query, Body> {
-  handle(call: KvCall, input: Input<Query, Body>): HttpResponse | Promise<HttpResponse>;
+  handle(call: RouteCall, input: Input<Query, Body>): HttpResponse | Promise<HttpResponse>;
 }
 
 /** Declares a route, and infers the type of its handler's input from `query` and `body`. */
 export function route<Query, Body>(declaration: Route<Query, Body>): Route {
   return declaration;
+}
+
+/** Writes a route's parameter as OpenAPI does, such as `/kv/raw/{key}`. */
+export function openApiPath(path: string): string {
+  return path.replace("*", "{key}").replace(/:(\w+)/, "{$1}");
 }

@@ -11,8 +11,8 @@ import { keyFields, keyOf, valueFields, valueOf } from "./coding.ts";
 import { flag, integer, jsonBody, repeated } from "./params.ts";
 import { route } from "./route.ts";
 import { routeListRoute } from "./route-list.ts";
-import { kvRouter } from "./router.ts";
-import { kvDepsOf } from "../testing/api.test.support.ts";
+import { tableRouter } from "./router.ts";
+import { routeDepsOf } from "../testing/api.test.support.ts";
 
 const query = z.strictObject({ on: flag, n: integer.optional(), many: repeated(z.string()) });
 const pair = z.strictObject({ ...keyFields, ...valueFields });
@@ -52,7 +52,7 @@ let handler: HttpHandler;
 
 beforeAll(async () => {
   server = await startedServer();
-  handler = kvRouter(routes, kvDepsOf(server));
+  handler = tableRouter(routes, routeDepsOf(server));
 });
 afterAll(() => server.close());
 
@@ -79,7 +79,7 @@ describe("the /kv/ router", () => {
   });
 
   it("does not list a route that the server lacks", async () => {
-    const listing = kvRouter([routeListRoute(routes)], kvDepsOf(server));
+    const listing = tableRouter([routeListRoute(routes)], routeDepsOf(server));
     const text = await bodyOf(await listing(fakeRequest("GET", "/kv/")));
     expect([text.includes("/kv/echo"), text.includes("/kv/absent")]).toEqual([true, false]);
   });

@@ -1,4 +1,4 @@
-// Routes requests under /kv/ and enforces the route declarations: it authenticates, validates the input, calls the
+// Routes requests by a table and enforces its declarations: it authenticates, validates the input, calls the
 // handler, writes the audit line and turns errors into responses. Hot path.
 
 import { HttpBodyError, type HttpHandler, type HttpResponse } from "@kv/rafthttp/http";
@@ -11,15 +11,15 @@ import { BUDGETED_BODY_BYTES } from "../engine/limits.ts";
 import { markRoute } from "../call/request-meter.ts";
 import { clusterIdHeader, internalError, methodNotAllowed } from "../encoding/responses.ts";
 import { mayBeLarge, Upload } from "../engine/upload.ts";
-import { KvCall } from "./route-call.ts";
+import { RouteCall } from "./route-call.ts";
 import { jsonBody, NO_PARAMETERS, queryParser, type BodyFormat } from "./params.ts";
-import type { KvDeps, Route } from "./route.ts";
+import type { RouteDeps, Route } from "./route.ts";
 import { routeSuggester } from "./route-list.ts";
 
 const EMPTY_BODY = jsonBody(NO_PARAMETERS);
 
-/** Creates the handler for all paths under `/kv/`. */
-export function kvRouter(routes: readonly Route[], deps: KvDeps): HttpHandler {
+/** Creates the handler for a table of routes. */
+export function tableRouter(routes: readonly Route[], deps: RouteDeps): HttpHandler {
   const table = routes.map((route) => ({
     route,
     name: `${route.method} ${route.path}`,
@@ -39,7 +39,7 @@ export function kvRouter(routes: readonly Route[], deps: KvDeps): HttpHandler {
       if (match === null) continue;
       if (route.method === request.method) {
         markRoute(request, name);
-        return serve(route, parseQuery, new KvCall(request, match[1] ?? "", deps, route.dialect), deps);
+        return serve(route, parseQuery, new RouteCall(request, match[1] ?? "", deps, route.dialect), deps);
       }
       allowed.push(route.method);
     }
@@ -55,8 +55,8 @@ function patternOf({ path }: Route): RegExp {
 async function serve(
   route: Route,
   parseQuery: (query: string) => unknown,
-  call: KvCall,
-  { server, authorizer, logger }: KvDeps,
+  call: RouteCall,
+  { server, authorizer, logger }: RouteDeps,
 ): Promise<HttpResponse> {
   const { request } = call;
   let upload: Upload | null = null;
@@ -99,7 +99,7 @@ async function serve(
 }
 
 /** Rejects a caller that cannot be allowed, whatever keys its request names. */
-async function admit({ access, authorize }: Route, call: KvCall): Promise<void> {
+async function admit({ access, authorize }: Route, call: RouteCall): Promise<void> {
   if (access === "public") return;
   const caller = await call.authenticate();
   if (access === "root") caller.requireRoot();

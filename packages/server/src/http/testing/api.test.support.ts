@@ -7,10 +7,14 @@ import { useCheapBcrypt } from "../../auth/cheap-bcrypt.test.support.ts";
 import { Passwords } from "../../auth/passwords.ts";
 import { createMemoryServer, type EtcdServer } from "../../server.ts";
 import { ManualClock, rememberingLogger } from "../../server.test.support.ts";
+import { StreamMetrics } from "../../streams/metrics.ts";
+import { localReads } from "../../streams/read-body.ts";
 import { clientHandler } from "../client-handler.ts";
+import { consulRoutes } from "../consul/routes.ts";
+import { routeTable } from "../kv/routes.ts";
 import { bodyOf, fakeRequest } from "./fake-request.ts";
 import { silentLogger } from "./silent-logger.ts";
-import type { KvDeps } from "../routing/route.ts";
+import type { Route, RouteDeps } from "../routing/route.ts";
 
 /** A status code and a parsed body. */
 export type Reply = readonly [status: number, body: Record<string, unknown>];
@@ -95,8 +99,21 @@ export function set(key: string, fields: object = {}): object {
 }
 
 /** Returns dependencies for a route table. They reject every password. */
-export function kvDepsOf(server: EtcdServer): KvDeps {
+export function routeDepsOf(server: EtcdServer): RouteDeps {
   const passwords = new Passwords({ hash: async (text) => text, verify: async () => false });
   const authorizer = new Authorizer(new AuthStore(server, passwords), passwords);
-  return { server, authorizer, logger: silentLogger, now: () => 0n, consul: { reserve: () => null } };
+  return {
+    server,
+    authorizer,
+    logger: silentLogger,
+    now: () => 0n,
+    streamMetrics: new StreamMetrics(),
+    consul: { reserve: () => null },
+  };
+}
+
+/** Returns the routes of /kv/ and of Consul's API. */
+export function routesOf(server: EtcdServer): readonly Route[] {
+  const deps = routeDepsOf(server);
+  return routeTable(deps, localReads(server.localState, deps.streamMetrics), consulRoutes);
 }

@@ -5,10 +5,10 @@ import type { HttpResponse } from "@kv/rafthttp/http";
 import { z } from "zod";
 import { requireFeatureLevel } from "../../config/feature-level.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
-import type { KvCall } from "../routing/route-call.ts";
+import type { RouteCall } from "../routing/route-call.ts";
 import { integer, repeated } from "../routing/params.ts";
 import { isLockKey } from "../../api/recipe-keys.ts";
-import { route, type KvDeps, type Route } from "../routing/route.ts";
+import { route, type RouteDeps, type Route } from "../routing/route.ts";
 import type { ReaderBudget } from "../call/reader-budget.ts";
 import { clusterView } from "./cluster-view.ts";
 import { groupAt } from "./event-group.ts";
@@ -24,7 +24,7 @@ const PAGE_ROWS_MAX = 100;
 const READ = { method: "GET", audit: null, responses: () => ({}) } as const;
 
 /** Dependencies of the `/ui/api` routes. */
-export interface ConsoleApiDeps extends KvDeps {
+export interface ConsoleApiDeps extends RouteDeps {
   readonly readers: ReaderBudget;
   readonly reads: LocalReads | undefined;
 }
@@ -153,7 +153,7 @@ export function consoleRoutes(deps: ConsoleApiDeps, isReadOnly: boolean): Route[
   ];
 }
 
-async function countKeys(call: KvCall, reader: KeyReader): Promise<HttpResponse> {
+async function countKeys(call: RouteCall, reader: KeyReader): Promise<HttpResponse> {
   const count = { keys: 0, directories: 0, hasLocks: false };
   const index = await reader.visit(call, call.param, {
     recursive: true,

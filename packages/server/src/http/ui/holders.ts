@@ -5,7 +5,7 @@ import type { NodeExtern } from "@kv/store";
 import { byLockOrder, isLockKey } from "../../api/recipe-keys.ts";
 import type { Server } from "../../api/server-api.ts";
 import { clientKey } from "../../streams/node-json.ts";
-import type { KvCall } from "../routing/route-call.ts";
+import type { RouteCall } from "../routing/route-call.ts";
 import { leaseUserOf } from "../call/lease-access.ts";
 import { PREVIEW_UNITS, type KeyReader } from "./key-reader.ts";
 import { searchPattern } from "./search.ts";
@@ -35,7 +35,7 @@ interface Deps {
 
 /** Returns a page of the files below the directories, and the number of files in each of the first parents. */
 export async function listInstances(
-  call: KvCall,
+  call: RouteCall,
   query: PageQuery,
   { server, reader }: Deps,
 ): Promise<object> {
@@ -65,7 +65,7 @@ export async function listInstances(
 }
 
 /** Returns a page of the directories that contain a lock's key, each with its holder and first waiters. */
-export async function listLocks(call: KvCall, query: PageQuery, deps: Deps): Promise<object> {
+export async function listLocks(call: RouteCall, query: PageQuery, deps: Deps): Promise<object> {
   const matches = filterOf(query);
   const directories: string[] = [];
   /** The last lock found, and the locks that contain it, whose keys may continue after it. */
@@ -94,7 +94,7 @@ export async function listLocks(call: KvCall, query: PageQuery, deps: Deps): Pro
 
 /** Reads every file of the directory, because clients also wait for a file that no lock has created. */
 async function readLock(
-  call: KvCall,
+  call: RouteCall,
   key: string,
   { server, reader }: Deps,
 ): Promise<{ key: string; keyCount: number; keys: object[] }> {
@@ -123,7 +123,7 @@ function parentOf({ key }: NodeExtern): string {
 }
 
 /** Like `GET /kv/leases/ID`, this does not reveal the remaining time of another user's lease. */
-function rowOf(node: NodeExtern, { caller }: KvCall, { leases }: Server): object {
+function rowOf(node: NodeExtern, { caller }: RouteCall, { leases }: Server): object {
   const { key, value, createdIndex, expiration, ttl, lease: id } = node;
   const lease = id === undefined ? null : leases?.local.get(id, leaseUserOf(caller.identity));
   const secondsLeft = expiration === null ? null : Math.max(0, ttl);

@@ -6,7 +6,7 @@ import type { Server } from "../../api/server-api.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { closeRead, walkNodes } from "../../streams/node-walk.ts";
 import { Pacer } from "../../streams/pacer.ts";
-import type { KvCall } from "../routing/route-call.ts";
+import type { RouteCall } from "../routing/route-call.ts";
 import { cleanKey, storePath } from "../routing/coding.ts";
 import type { ReaderBudget } from "../call/reader-budget.ts";
 
@@ -40,7 +40,7 @@ export class KeyReader {
    * @throws {EtcdError} 110 without permission, or 100 if the key is missing.
    * @throws the reason of the request's signal, so that a partial result does not look complete.
    */
-  async visit({ caller, request }: KvCall, rawKey: string, visitor: NodeVisitor): Promise<number> {
+  async visit({ caller, request }: RouteCall, rawKey: string, visitor: NodeVisitor): Promise<number> {
     const key = cleanKey(rawKey || "/");
     const { recursive, sorted = false } = visitor;
     caller.require({ key, isWrite: false, recursive });
@@ -60,7 +60,7 @@ export class KeyReader {
   }
 
   /** Visits those of `keys` that exist. */
-  async visitExisting(call: KvCall, keys: readonly string[], visitor: NodeVisitor): Promise<void> {
+  async visitExisting(call: RouteCall, keys: readonly string[], visitor: NodeVisitor): Promise<void> {
     for (const key of keys) {
       await this.visit(call, key, visitor).catch((error: unknown) => {
         if (!(error instanceof EtcdError && error.errorCode === ErrorCode.KeyNotFound)) throw error;

@@ -9,7 +9,7 @@ import { assert } from "../../errors/assert.ts";
 import { escapedParts } from "../../streams/chunks.ts";
 import { closeRead, walkNodes } from "../../streams/node-walk.ts";
 import { textBody, type LocalReads } from "../../streams/read-body.ts";
-import type { KvCall } from "../routing/route-call.ts";
+import type { RouteCall } from "../routing/route-call.ts";
 import { cleanKey, storePath } from "../routing/coding.ts";
 import { PREVIEW_UNITS } from "./key-reader.ts";
 
@@ -21,7 +21,7 @@ const PREVIEWS_MAX = 200;
  * value previews in the same order.
  */
 export async function listNames(
-  call: KvCall,
+  call: RouteCall,
   server: Server,
   reads: LocalReads | undefined,
 ): Promise<HttpResponse> {

@@ -2,7 +2,7 @@
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { internalError, notFound } from "../encoding/responses.ts";
-import { kvRouter } from "../routing/router.ts";
+import { tableRouter } from "../routing/router.ts";
 import { consoleRoutes, type ConsoleApiDeps } from "./api.ts";
 import { BUILD_HEADER, fileResponse, SECURITY_HEADERS, type Console, type ConsoleFiles } from "./console.ts";
 
@@ -10,7 +10,7 @@ const API = "api/";
 
 /** Serves `/ui/` and all paths under it. Loads the files on the first request. */
 export function uiHandler(console: Console, deps: ConsoleApiDeps): HttpHandler {
-  const api = kvRouter(consoleRoutes(deps, console.isReadOnly), deps);
+  const api = tableRouter(consoleRoutes(deps, console.isReadOnly), deps);
   let loading: Promise<ConsoleFiles> | null = null;
   const serve = async (request: HttpRequest): Promise<HttpResponse> => {
     const name = request.path.slice("/ui/".length);

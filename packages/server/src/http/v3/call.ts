@@ -10,7 +10,7 @@ import { cancelledError, isCancelled } from "../../propose/cancellation.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 import { withResolvers } from "../../runtime/with-resolvers.ts";
 import type { SlotHolder } from "../../streams/listing-slots.ts";
-import { KvCall } from "../routing/route-call.ts";
+import { Call } from "../call/call.ts";
 import type { Format } from "./format.ts";
 import type { V3Deps } from "./method.ts";
 
@@ -22,7 +22,7 @@ const WEIGHT_MAX = 32;
 let lastIds = { clusterId: "", id: "", cluster: 0n, member: 0n };
 
 /** The first argument of a method's handler. */
-export class V3Call extends KvCall {
+export class V3Call extends Call {
   readonly format: Format;
   /** Whether the call has reached a write, whose outcome a timeout leaves unknown. */
   isWrite = false;
@@ -38,7 +38,7 @@ export class V3Call extends KvCall {
   #slot: SlotHolder | null = null;
 
   constructor(request: HttpRequest, format: Format, deps: V3Deps) {
-    super(request, "", deps);
+    super(request, deps);
     this.format = format;
     this.#deps = deps;
   }

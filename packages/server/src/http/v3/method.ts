@@ -6,12 +6,12 @@ import type { V3Service } from "../../api/v3-api.ts";
 import type { Schema } from "../../entries/v3/schema.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
-import type { KvDeps } from "../routing/route.ts";
+import type { CallDeps } from "../call/call.ts";
 import type { ReaderBudget } from "../call/reader-budget.ts";
 import type { V3Call } from "./call.ts";
 
 /** Dependencies of the v3 methods. */
-export interface V3Deps extends KvDeps, LocalReads {
+export interface V3Deps extends CallDeps, LocalReads {
   readonly v3: V3Service;
   readonly leases: LeaseService;
   readonly readers: Pick<ReaderBudget, "reserve" | "mayReserve">;

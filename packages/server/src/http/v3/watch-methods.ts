@@ -3,7 +3,6 @@
 import { auditOf } from "../../auth/audit-record.ts";
 import { mayReadRange } from "../../auth/key-ranges.ts";
 import { WATCH_REQUEST, WATCH_RESPONSE } from "../../entries/v3/watch-messages.ts";
-import { StreamMetrics } from "../../streams/metrics.ts";
 import { GRPC_WATCH_CODEC, JSON_WATCH_CODEC } from "../../streams/v3/watch-codec.ts";
 import { WatchHub } from "../../streams/v3/watch-hub.ts";
 import type { Permissions } from "../../streams/v3/watch-session.ts";
@@ -16,7 +15,7 @@ const DENIED = "rpc error: code = PermissionDenied desc = etcdserver: permission
 const NO_USER = "rpc error: code = InvalidArgument desc = etcdserver: user name is empty";
 
 export function watchMethods({ local, v3, readers, shutdown, streamMetrics }: V3Deps): Method[] {
-  const hub = new WatchHub(local, v3.keys, streamMetrics ?? new StreamMetrics());
+  const hub = new WatchHub(local, v3.keys, streamMetrics);
   shutdown?.addEventListener("abort", () => hub.stop(), { once: true });
   return [
     streaming({

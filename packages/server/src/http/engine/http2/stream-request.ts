@@ -4,7 +4,7 @@ import type { IncomingHttpHeaders } from "node:http2";
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import type { HttpHeaders, HttpRequest } from "@kv/rafthttp/http";
-import type { ReaderOutput } from "../../call/reader-budget.ts";
+import type { ReaderOutput } from "../response-body.ts";
 import { Upload } from "../upload.ts";
 import { BUDGETED_BODY_BYTES } from "../limits.ts";
 import { remoteOf } from "../remote.ts";

@@ -1,7 +1,7 @@
 // Builds the OpenAPI 3.1 description of /kv/ and /v2/keys from zod schemas.
 
 import { z } from "zod";
-import type { Route } from "../../routing/route.ts";
+import { openApiPath, type Route } from "../../routing/route.ts";
 import { v2Operations, type Operation, type Operations } from "./operations.ts";
 import { namedSchemas, type Schemas } from "../../routing/schemas.ts";
 
@@ -11,11 +11,6 @@ const PATH_PARAMETERS: Readonly<Record<string, string>> = {
   id: "The lease ID.",
   file: "A name from the list of files.",
 };
-
-/** Writes a route's parameter as OpenAPI does, such as `/kv/raw/{key}`. */
-export function openApiPath(path: string): string {
-  return path.replace("*", "{key}").replace(/:(\w+)/, "{$1}");
-}
 
 /** Returns the operations of `routes` and of /v2/keys. */
 export function operations(routes: readonly Route[], schemas: Schemas): Operations {

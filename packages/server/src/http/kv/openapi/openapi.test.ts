@@ -3,8 +3,7 @@ import { z } from "zod";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { EtcdServer } from "../../../server.ts";
 import { clientHandler } from "../../client-handler.ts";
-import { routeTable } from "../routes.ts";
-import { kvDepsOf } from "../../testing/api.test.support.ts";
+import { routesOf } from "../../testing/api.test.support.ts";
 import { bodyOf, fakeRequest } from "../../testing/fake-request.ts";
 import { silentLogger as logger } from "../../testing/silent-logger.ts";
 import { startedServer } from "../../testing/started-server.ts";
@@ -23,7 +22,7 @@ beforeAll(async () => {
 afterAll(() => server.close());
 
 test("every JSON response matches its schema and has no undescribed field", async () => {
-  const described = operations(routeTable(kvDepsOf(server)), schemas);
+  const described = operations(routesOf(server), schemas);
   const untested = new Set(Object.keys(described));
   const call = async (line: string, value = "", body?: object | string): Promise<Record<string, unknown>> => {
     const [method = "", path = ""] = line.split(" ");

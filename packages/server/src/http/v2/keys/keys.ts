@@ -10,7 +10,7 @@ import type { ReaderBudget } from "../../call/reader-budget.ts";
 import type { Server } from "../../../api/server-api.ts";
 import type { Result } from "../../../entries/v2/result.ts";
 import { measureInSlices } from "../../../entries/write-cost.ts";
-import type { ClientHandlerDeps } from "../../client-handler.ts";
+import type { CallDeps } from "../../call/call.ts";
 import {
   clusterIdHeader,
   internalError,
@@ -48,10 +48,16 @@ const FORM_TYPE = "application/x-www-form-urlencoded";
 const HEARTBEAT = { isRecorded: false };
 const ALLOW = "HEAD,GET,PUT,POST,DELETE";
 
+/** See `ClientHandlerDeps`. */
+interface KeysDeps extends Pick<CallDeps, "now" | "logger"> {
+  readonly metrics?: KeyMetrics;
+  readonly getFastPath?: boolean;
+}
+
 /** Serves `/v2/keys` and all paths under it. */
 export class KeysHandler {
   readonly #server: Server;
-  readonly #deps: ClientHandlerDeps;
+  readonly #deps: KeysDeps;
   readonly #authorizer: Authorizer;
   readonly #readers: ReaderBudget;
   readonly #fanOut = new FanOut();
@@ -65,7 +71,7 @@ export class KeysHandler {
   readonly #isFastPathEnabled: boolean;
   readonly #successHeaders: (etcdIndex: number) => HttpHeaders;
 
-  constructor(server: Server, deps: ClientHandlerDeps, authorizer: Authorizer, readers: ReaderBudget) {
+  constructor(server: Server, deps: KeysDeps, authorizer: Authorizer, readers: ReaderBudget) {
     this.#readers = readers;
     this.#server = server;
     this.#reloadCount = server.reloadCount;
