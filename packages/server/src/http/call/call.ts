@@ -1,4 +1,7 @@
-// One request with its caller, and the read barrier. The declared routes and the v3 methods extend it. Hot path.
+// One request with its caller. The declared routes and the v3 methods extend it. Hot path.
+//
+// Permissions can be revoked while a handler waits. A handler therefore states its check once, with `authorize`, and the
+// call repeats that check after each wait.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
 import type { LocalState } from "../../api/local-state.ts";
@@ -22,17 +25,29 @@ export interface CallDeps {
   readonly streamMetrics: StreamMetrics;
 }
 
+/**
+ * `public` ignores credentials, and `root` requires that role. `caller` admits users and guests, and the handler checks
+ * each key.
+ */
+export type Access = "public" | "caller" | "root";
+
+/** Throws if the caller lacks a permission. */
+type Check = (caller: Caller) => void;
+
 /** A request while it is being served. */
 export abstract class Call {
   readonly request: HttpRequest;
   /** A request that fails at a read barrier has written nothing, whatever its method. */
   protected isAtBarrier = false;
   readonly #deps: CallDeps;
+  readonly #access: Access;
   #caller: Caller | null;
+  #check: Check | null = null;
 
-  constructor(request: HttpRequest, deps: CallDeps) {
+  constructor(request: HttpRequest, access: Access, deps: CallDeps) {
     this.request = request;
     this.#deps = deps;
+    this.#access = access;
     this.#caller = deps.authorizer.isEnabled ? null : new Caller(OPEN, deps.authorizer, request);
   }
 
@@ -47,51 +62,67 @@ export abstract class Call {
     return this.#caller;
   }
 
+  /** Whether auth is enabled, or was at the last authentication. If not, `authenticate` changes nothing. */
+  get isAuthenticated(): boolean {
+    return this.#deps.authorizer.isEnabled || this.caller.identity !== OPEN;
+  }
+
   /**
-   * Authenticates the request against the current users and roles. The router has done so just before it
-   * calls the handler, which needs this only after it has waited.
+   * Authenticates the request against the current users and roles, and enforces its declared access and its check.
    *
-   * @throws {EtcdError} 110 if the credentials are invalid.
+   * @throws {EtcdError} 110 if the credentials are invalid or a permission is missing.
    */
   async authenticate(): Promise<Caller> {
-    this.#caller = new Caller(await this.identify(), this.#deps.authorizer, this.request);
-    return this.#caller;
+    const caller = new Caller(await this.identify(), this.#deps.authorizer, this.request);
+    this.#caller = caller;
+    if (this.#access === "root") caller.requireRoot();
+    this.#check?.(caller);
+    return caller;
+  }
+
+  /** Runs `check` now and after each wait, until another check replaces it. */
+  authorize(check: Check): void {
+    this.#check = check;
+    check(this.caller);
+  }
+
+  /** Drops the check once the response is decided, because it keeps the request's keys and values alive. */
+  dropCheck(): void {
+    this.#check = null;
+  }
+
+  /** Waits, and then authorizes the call again. Do not use it for a write, whose outcome the client must learn. */
+  async wait<T>(pending: T | Promise<T>): Promise<T> {
+    const result = await pending;
+    if (this.#access !== "public" && this.isAuthenticated) await this.authenticate();
+    return result;
+  }
+
+  /**
+   * Waits until a local read is linearizable.
+   *
+   * @throws {EtcdError | KvError} 300 on timeout, 605 if the server has no read barrier, or 110 as `wait` does.
+   */
+  readBarrier(): Promise<void> {
+    return this.wait(this.catchUp());
+  }
+
+  /** Authorizes a local read, and waits for the read barrier unless `stale` is set. Returns the latest caller. */
+  async prepareRead(stale: boolean, check?: Check): Promise<Caller> {
+    if (check !== undefined) this.authorize(check);
+    if (!stale) await this.readBarrier();
+    return this.caller;
   }
 
   /** Verifies the request's credentials. */
   protected abstract identify(): Promise<Identity>;
 
-  /**
-   * Waits until a local read is linearizable. Check permissions again afterwards, because a revocation may
-   * have been applied meanwhile.
-   *
-   * @throws {EtcdError | KvError} 300 on timeout, or 605 if the server has no read barrier.
-   */
-  async readBarrier(): Promise<void> {
+  /** Like `readBarrier`, for use during authentication. */
+  protected async catchUp(): Promise<void> {
     const { server } = this.#deps;
     if (server.readBarrier === undefined) throw new KvError(KvErrorCode.Unsupported, "linearizable reads");
     this.isAtBarrier = true;
     await server.readBarrier(this.request);
     this.isAtBarrier = false;
-  }
-
-  /**
-   * Authorizes a local read. Unless `stale` is set, it then waits for the read barrier and authorizes again.
-   * Returns the caller as of the last check.
-   *
-   * @param authorize Throws if the caller lacks a permission.
-   */
-  async prepareRead(stale: boolean, authorize: (caller: Caller) => void): Promise<Caller> {
-    authorize(this.caller);
-    if (!stale) {
-      await this.readBarrier();
-      if (this.isAuthenticated) authorize(await this.authenticate());
-    }
-    return this.caller;
-  }
-
-  /** Whether auth is enabled, or was at the last authentication. If not, `authenticate` changes nothing. */
-  get isAuthenticated(): boolean {
-    return this.#deps.authorizer.isEnabled || this.caller.identity !== OPEN;
   }
 }

@@ -46,10 +46,10 @@ export async function authorizeAttach(
   // A lagging member may not know a lease yet.
   const shared = [...ids].filter((id) => (local.get(id, null)?.owner ?? null) === null);
   if (shared.length === 0) return;
-  await call.prepareRead(false, () => undefined);
+  await call.readBarrier();
   for (const id of shared) {
     const lease = local.get(id, null);
-    if (lease?.owner === null) await runSliced(requireKeys(call, local, lease));
+    if (lease?.owner === null) await call.wait(runSliced(requireKeys(call, local, lease)));
   }
 }
 
@@ -71,11 +71,11 @@ export async function revokeLease(
   id: string,
   onPropose?: () => void,
 ): ReturnType<LeaseService["revoke"]> {
-  const caller = call.caller.identity.isRoot ? call.caller : await call.prepareRead(false, () => undefined);
+  const caller = call.caller.identity.isRoot ? call.caller : await call.prepareRead(false);
   const user = leaseUserOf(caller.identity);
   const held = user === null ? null : usableLease(call, leases.local, id, server);
   // Check before proposing too, so that a caller without permission cannot fence the lease.
-  if (held !== null) await runSliced(requireKeys(call, leases.local, held));
+  if (held !== null) await call.wait(runSliced(requireKeys(call, leases.local, held)));
   const authorize = held === null ? undefined : () => void [...requireKeys(call, leases.local, held)];
   const record = auditOf(call.request);
   // If the outcome is unknown, the keys that this member knows of are the best estimate.

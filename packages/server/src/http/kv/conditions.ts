@@ -75,14 +75,12 @@ export function conditionsOf(request: HttpRequest, clusterId: string): Condition
 /**
  * Turns the conditional headers into the conditions of `request`, and calls `write`.
  *
- * @param authorize Checks the caller's permissions after a read barrier.
  * @throws {EtcdError} 101 if a condition does not hold.
  */
 export function writeIf<T>(
   call: RouteCall,
   request: Request,
   server: Pick<Server, "clusterId" | "etcdIndex">,
-  authorize: (call: RouteCall) => void,
   write: () => Promise<T>,
 ): Promise<T> {
   const conditions = conditionsOf(call.request, server.clusterId);
@@ -91,7 +89,7 @@ export function writeIf<T>(
     const isTranslated = translate(conditions, request);
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       if (!isTranslated) {
-        await call.prepareRead(false, () => authorize(call));
+        await call.readBarrier();
         pinVersion(conditions, request, call.store?.peekNode(request.path)?.modifiedIndex, server.etcdIndex);
       }
       try {

@@ -36,7 +36,7 @@ export function fileRoutes(deps: RouteDeps): Route[] {
       },
       handle: files
         ? async (call) => {
-            await call.prepareRead(false, (caller) => caller.requireRoot());
+            await call.readBarrier();
             return call.json({ member: id, ...(await files.list()) });
           }
         : null,

@@ -135,7 +135,7 @@ async function revoke(call: RouteCall, leases: LeaseService, { server }: RouteDe
 
 async function revokeAll(call: RouteCall, usage: UsageService, user: string): Promise<HttpResponse> {
   audit(call.request, { details: { user } });
-  await call.prepareRead(false, (caller) => caller.requireRoot());
+  await call.readBarrier();
   const revoked = await usage.revokeLeasesOf(user);
   // A deleted user can still own leases, so only a name without any can be a misspelling.
   if (revoked === 0) requireUser(call, user);
@@ -144,7 +144,7 @@ async function revokeAll(call: RouteCall, usage: UsageService, user: string): Pr
 }
 
 async function show(call: RouteCall, deps: RouteDeps, stale: boolean): Promise<HttpResponse> {
-  const { identity } = await call.prepareRead(stale, () => undefined);
+  const { identity } = await call.prepareRead(stale);
   const { leases } = deps.server;
   const { ttl, remaining, paths } = leases
     ? localStatus(call, leases, deps)
@@ -171,7 +171,7 @@ async function list(
   deps: RouteDeps,
   stale: boolean,
 ): Promise<HttpResponse> {
-  await call.prepareRead(stale, (caller) => caller.requireRoot());
+  await call.prepareRead(stale);
   requireFeatureLevel(deps.server, 1);
   // Collect in one step, so that the list is a consistent state. Serializing is the slow part.
   const leases = local.all().map((lease) => ({

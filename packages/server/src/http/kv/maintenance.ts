@@ -141,7 +141,7 @@ async function sendBackup(
   maintenance: Maintenance,
   { server }: RouteDeps,
 ): Promise<HttpResponse> {
-  await call.prepareRead(stale, (caller) => caller.requireRoot());
+  await call.prepareRead(stale);
   // A stale backup may hold data of any age, so it must not silence the stale-backup alert.
   const body = maintenance.openBackup({ record: record && !stale });
   const headers = [

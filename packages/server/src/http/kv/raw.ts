@@ -177,7 +177,7 @@ async function put(
   else request.val = latin1.length > SLICE_UNITS ? latin1 : flatCopy(latin1);
   if (latin1.length > SLICE_UNITS) await measureInSlices(request);
   if (ttl !== undefined) request.expiration = now() + BigInt(ttl) * 1_000_000_000n;
-  const { isCreated, modifiedIndex } = await writeIf(call, request, server, requireWrite, () =>
+  const { isCreated, modifiedIndex } = await writeIf(call, request, server, () =>
     lease === undefined ? execute(call, request, server) : attach(call, request, lease, server),
   );
   const headers = call.headers([etagOf(server.clusterId, modifiedIndex)], modifiedIndex);
@@ -186,7 +186,7 @@ async function put(
 
 async function remove(call: RouteCall, { server }: RouteDeps): Promise<HttpResponse> {
   const request = newRequest("DELETE", storePath(keyOf(call)));
-  const done = await writeIf(call, request, server, requireWrite, () => execute(call, request, server));
+  const done = await writeIf(call, request, server, () => execute(call, request, server));
   return { status: 204, headers: call.headers([], done.modifiedIndex), body: null };
 }
 
@@ -218,10 +218,7 @@ async function attach(
 ): Promise<Written> {
   if (txn?.commit === undefined) throw new KvError(KvErrorCode.Unsupported, "leases; use a ttl");
   const owner = leaseUserOf(call.caller.identity);
-  if (owner !== null && leases !== undefined) {
-    await authorizeAttach(call, leases, new Set([lease]));
-    requireWrite(call);
-  }
+  if (owner !== null && leases !== undefined) await authorizeAttach(call, leases, new Set([lease]));
   const modifiedIndex = Number(prevIndex) || null;
   const check = { path, exists, value: null, modifiedIndex, createdIndex: null };
   const { index, reads, failure } = await txn.commit(

@@ -68,12 +68,8 @@ function watch(
   if (count > WATCH_KEYS_MAX)
     throw new KvError(KvErrorCode.LimitExceeded, `more than ${WATCH_KEYS_MAX} keys`);
   const keys = [...key, ...keyBase64].map(cleanKey);
-  requireRead(call.caller, keys, recursive);
-  const authorize = (): Promise<CloseReason | null> =>
-    call
-      .authenticate()
-      .then((caller) => requireRead(caller, keys, recursive))
-      .then(() => null, reasonOf);
+  call.authorize((caller) => requireRead(caller, keys, recursive));
+  const authorize = (): Promise<CloseReason | null> => call.authenticate().then(() => null, reasonOf);
   const lastEventId = call.request.header("last-event-id") ?? "";
   const body = hub.open(
     { paths: keys.map(storePath), recursive },

@@ -60,15 +60,12 @@ async function serve(
     await call.prepareRead(stale, (caller) => authorize(caller, txn));
     return respond(call, txn, service.read(txn));
   }
-  const { caller } = call;
-  authorize(caller, txn);
+  call.authorize((caller) => authorize(caller, txn));
   if (stale) throw invalidField("stale is only for transactions without writes");
   if (service.commit === undefined) throw new KvError(KvErrorCode.Unsupported, "transactions with writes");
-  const owner = leaseUserOf(caller.identity);
-  if (owner !== null && leases !== undefined && txn.writes.some(({ lease }) => lease !== null)) {
+  const owner = leaseUserOf(call.caller.identity);
+  if (owner !== null && leases !== undefined && txn.writes.some(({ lease }) => lease !== null))
     await authorizeAttach(call, leases, new Set(txn.writes.flatMap(({ lease }) => lease ?? [])));
-    authorize(call.caller, txn); // permissions may have changed during a read barrier
-  }
   const result = await service.commit(owner === null ? txn : withOwner(txn, owner), call.request);
   if (record !== undefined && result.failure === null) {
     record.index = result.index;

@@ -124,7 +124,7 @@ export function requireUser(call: RouteCall, name: string): void {
 async function setQuota(call: RouteCall, usage: UsageService, kind: QuotaKind, limit: number) {
   audit(call.request, { keys: null, details: { limit } }); // the request writes no key
   const name = quotaName(call, kind);
-  await call.prepareRead(false, (caller) => caller.requireRoot());
+  await call.readBarrier();
   // A quota for a misspelled name would protect nothing.
   if (kind === "leases") requireUser(call, name);
   const quota = await usage.setQuota(kind, name, limit);

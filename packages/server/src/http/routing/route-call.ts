@@ -8,7 +8,7 @@ import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { clusterIdHeader, JSON_TYPE, withRecoveryEpoch } from "../encoding/responses.ts";
 import { Call } from "../call/call.ts";
 import { clientKey } from "../../streams/node-json.ts";
-import type { Dialect, RouteDeps } from "./route.ts";
+import type { Dialect, Route, RouteDeps } from "./route.ts";
 import { describeError, errorStatus, withRejection } from "../../errors/rejection.ts";
 import { challengeFor } from "./challenge.ts";
 
@@ -24,8 +24,8 @@ export class RouteCall extends Call {
   readonly #deps: RouteDeps;
   readonly #dialect: Dialect | undefined;
 
-  constructor(request: HttpRequest, param: string, deps: RouteDeps, dialect?: Dialect) {
-    super(request, deps);
+  constructor(request: HttpRequest, param: string, { access, dialect }: Route, deps: RouteDeps) {
+    super(request, access, deps);
     this.#dialect = dialect;
     this.param = param;
     this.#deps = deps;

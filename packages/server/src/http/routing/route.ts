@@ -5,7 +5,7 @@ import type { EtcdError } from "@kv/store";
 import type { z } from "zod";
 import type { KvError } from "../../errors/kv-error.ts";
 import type { AuditAction } from "../call/audit-log.ts";
-import type { CallDeps } from "../call/call.ts";
+import type { Access, CallDeps } from "../call/call.ts";
 import type { Responses, Schemas } from "./schemas.ts";
 import type { ReaderBudget } from "../call/reader-budget.ts";
 import type { RouteCall } from "./route-call.ts";
@@ -35,12 +35,8 @@ export interface Route<Query = unknown, Body = unknown> {
   readonly summary: string;
   /** The name under which `GET /kv/features` lists the route. */
   readonly feature?: string | undefined;
-  /**
-   * `public` ignores credentials, and `root` requires that role. `caller` admits users and guests, and the
-   * handler checks each key with `call.caller`.
-   */
-  readonly access: "public" | "caller" | "root";
-  /** Throws if the caller lacks a permission for the path. The router calls it before and after reading the body. */
+  readonly access: Access;
+  /** Throws if the caller lacks a permission for the path. It runs before the body is read, and after each wait. */
   readonly authorize?: (call: RouteCall) => void;
   /** The conventions of another product's API. Such a route is omitted from the OpenAPI description. */
   readonly dialect?: Dialect;

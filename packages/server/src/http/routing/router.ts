@@ -39,7 +39,7 @@ export function tableRouter(routes: readonly Route[], deps: RouteDeps): HttpHand
       if (match === null) continue;
       if (route.method === request.method) {
         markRoute(request, name);
-        return serve(route, parseQuery, new RouteCall(request, match[1] ?? "", deps, route.dialect), deps);
+        return serve(route, parseQuery, new RouteCall(request, match[1] ?? "", route, deps), deps);
       }
       allowed.push(route.method);
     }
@@ -64,7 +64,8 @@ async function serve(
     // The key is noted first, so that a wrong password is recorded with it.
     if (call.param.startsWith("/")) auditOf(request)?.addKey(cleanPath(call.param));
     if (authorizer.isEnabled) await admit(route, call);
-    else route.authorize?.(call); // allows everything, but names the keys for the audit log
+    // Without auth, the check allows everything, but names the keys for the audit log.
+    if (route.authorize) call.authorize(() => route.authorize?.(call));
     if (route.handle === null) throw new KvError(KvErrorCode.Unsupported, `${route.method} ${route.path}`);
     const query = parseQuery(request.query);
     // An undeclared body is parsed only to reject it, so a lease renewal parses nothing.
@@ -102,10 +103,8 @@ async function serve(
 async function admit({ access, authorize }: Route, call: RouteCall): Promise<void> {
   if (access === "public") return;
   const caller = await call.authenticate();
-  if (access === "root") caller.requireRoot();
-  else if (authorize) authorize(call);
   // A small body uses no upload budget. It is left to the handler, which logs the denied key.
-  else if (mayBeLarge(call.request)) caller.requireAny("read", "write");
+  if (!authorize && mayBeLarge(call.request)) caller.requireAny("read", "write");
 }
 
 function rejectBody(error: unknown, { limitBytes }: BodyFormat<unknown>): never {

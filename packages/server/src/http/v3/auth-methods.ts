@@ -35,7 +35,7 @@ export function authMethods({ authorizer }: V3Deps): Method[] {
       request: message<object>({}),
       response: message<WithHeader & { enabled: boolean }>({ ...HEADER, enabled: [2, "bool"] }),
       async handle(call) {
-        await call.prepareRead(false, (caller) => caller.requireRoot());
+        await call.readBarrier();
         return { header: call.header(), enabled: authorizer.isEnabled };
       },
     }),

@@ -1,16 +1,18 @@
-// One call of the v3 API. It shares authentication and the read barrier with the /kv/ routes.
+// One call of the v3 API. It owns the listing slot, the reservations and the watchers that its handler takes, and the
+// router closes it when the response has ended.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { auditOf } from "../../auth/audit-record.ts";
 import type { Identity } from "../../auth/authorizer.ts";
 import { parseToken } from "../../auth/tokens.ts";
 import type { ResponseHeader } from "../../entries/v3/key-messages.ts";
+import { assert } from "../../errors/assert.ts";
 import { etcdV3Error } from "../../errors/v3-error.ts";
 import { cancelledError, isCancelled } from "../../propose/cancellation.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 import { withResolvers } from "../../runtime/with-resolvers.ts";
 import type { SlotHolder } from "../../streams/listing-slots.ts";
-import { Call } from "../call/call.ts";
+import { Call, type Access } from "../call/call.ts";
 import type { Format } from "./format.ts";
 import type { V3Deps } from "./method.ts";
 
@@ -20,6 +22,9 @@ const WEIGHT_MAX = 32;
 
 /** The IDs of the latest header, as text and as numbers. */
 let lastIds = { clusterId: "", id: "", cluster: 0n, member: 0n };
+
+/** Subscribes to the end of a wait. It may return a function that unsubscribes. */
+type Subscribe = (wake: () => void, fail: (error: Error) => void) => (() => void) | void;
 
 /** The first argument of a method's handler. */
 export class V3Call extends Call {
@@ -36,9 +41,13 @@ export class V3Call extends Call {
   onStalled: (() => void) | null = null;
   readonly #deps: V3Deps;
   #slot: SlotHolder | null = null;
+  #releases: (() => void)[] | null = null;
+  /** Ends the wait for a slot or in `park`. */
+  #interrupt: (() => void) | null = null;
+  #isClosed = false;
 
-  constructor(request: HttpRequest, format: Format, deps: V3Deps) {
-    super(request, deps);
+  constructor(request: HttpRequest, access: Access, format: Format, deps: V3Deps) {
+    super(request, access, deps);
     this.format = format;
     this.#deps = deps;
   }
@@ -63,7 +72,7 @@ export class V3Call extends Call {
     const text = this.format.metadata(request, "token") || request.header("authorization") || "";
     const isToken = text !== "" && !/^basic /i.test(text) && authorizer.isEnabled;
     const token = isToken ? parseToken(text) : null;
-    if (token !== null && token.index > server.etcdIndex) await this.readBarrier();
+    if (token !== null && token.index > server.etcdIndex) await this.catchUp();
     const identity = isToken
       ? authorizer.identifyToken(token, request)
       : await authorizer.identify(text, request);
@@ -86,22 +95,20 @@ export class V3Call extends Call {
   }
 
   /** Waits for a listing slot, which limits the large results that are in memory at a time. Idempotent. */
-  async takeSlot(keyCount: number = 1): Promise<void> {
+  takeSlot(keyCount: number = 1): Promise<void> {
+    return this.wait(this.holdSlot(keyCount));
+  }
+
+  /** Like `takeSlot`, for a response that is already authorized. */
+  async holdSlot(keyCount: number = 1): Promise<void> {
     if (this.#slot !== null) return;
     const { request } = this;
-    const { promise, resolve, reject } = withResolvers<void>();
-    const weight = Math.min(Math.ceil(keyCount / SLOT_KEYS), WEIGHT_MAX);
-    this.#slot = {
-      caller: clientIdentity(request),
-      weight,
-      granted: resolve,
-      timedOut: () => this.onStalled?.(),
+    const acquire: Subscribe = (granted) => {
+      const weight = Math.min(Math.ceil(keyCount / SLOT_KEYS), WEIGHT_MAX);
+      this.#slot = { caller: clientIdentity(request), weight, granted, timedOut: () => this.onStalled?.() };
+      if (this.#deps.slots.acquire(this.#slot)) granted();
     };
-    if (this.#deps.slots.acquire(this.#slot)) return;
-    const abort = (): void => reject(isCancelled(request) ? cancelledError() : etcdV3Error("stopped"));
-    if (request.signal.aborted) abort();
-    request.signal.addEventListener("abort", abort);
-    await promise.finally(() => request.signal.removeEventListener("abort", abort));
+    await this.#until(acquire, () => (isCancelled(request) ? cancelledError() : stopped()));
   }
 
   /** Notes that the client has read a part of the response. */
@@ -109,9 +116,60 @@ export class V3Call extends Call {
     if (this.#slot !== null) this.#deps.slots.touch(this.#slot);
   }
 
-  /** Frees the listing slot, if there is one. */
-  release(): void {
+  /** Frees the listing slot before the call ends, if there is one. */
+  releaseSlot(): void {
     if (this.#slot !== null) this.#deps.slots.release(this.#slot);
     this.#slot = null;
   }
+
+  /** Reserves memory in the reader budget until the call ends. @throws {V3Error} If the budget is full. */
+  reserve(sizeBytes: number): void {
+    const release = this.#deps.readers.reserve(this.request, sizeBytes);
+    if (release === null) throw etcdV3Error("too-many-requests");
+    this.onClose(release);
+  }
+
+  /** Waits without a time limit, and therefore without a slot. @throws {V3Error} If the call is aborted. */
+  park(subscribe: Subscribe): Promise<void> {
+    this.releaseSlot();
+    return this.wait(this.#until(subscribe, stopped));
+  }
+
+  /** Calls `release` once, when the call ends. */
+  onClose(release: () => void): void {
+    if (this.#isClosed) release();
+    else (this.#releases ??= []).push(release);
+  }
+
+  /** Releases everything that the call has taken. Idempotent. */
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#interrupt?.();
+    this.releaseSlot();
+    if (this.#releases !== null) for (const release of this.#releases) release();
+  }
+
+  async #until(subscribe: Subscribe, abortError: () => Error): Promise<void> {
+    assert(this.#interrupt === null, "a call waits for one event at a time");
+    if (this.#isClosed) throw abortError();
+    const { signal } = this.request;
+    const { promise, resolve, reject } = withResolvers<void>();
+    const unsubscribe = subscribe(resolve, reject);
+    const interrupt = (): void => reject(abortError());
+    this.#interrupt = interrupt;
+    if (signal.aborted) interrupt();
+    signal.addEventListener("abort", interrupt);
+    try {
+      await promise;
+    } finally {
+      this.#interrupt = null;
+      signal.removeEventListener("abort", interrupt);
+      unsubscribe?.();
+    }
+  }
+}
+
+function stopped(): Error {
+  return etcdV3Error("stopped");
 }

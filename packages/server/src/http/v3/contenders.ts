@@ -63,31 +63,26 @@ export class Contenders {
     value: string | null,
   ): Promise<{ own: Contender; joinedAt: number; wonAt: number } | null> {
     const [call, deps] = [this.#call, this.#deps];
-    const release = deps.readers.reserve(call.request, WAITER_BYTES + 4 * this.#name.length);
-    if (release === null) throw etcdV3Error("too-many-requests");
-    try {
-      const lease = leaseId ?? (await grantLease(call, { id: null, ttl: DEFAULT_TTL }, deps)).lease.id;
-      const key = `${this.#name}/${leaseNumberOf(lease).toString(16)}`;
-      // Reading the queue here checks that permission before the key exists.
-      const reads = [rangeOp({ key }), rangeOp(this.#firstOf(SortOrder.ASCEND))];
-      const txn = {
-        compare: [createdAt(key, 0)],
-        success: [putOp(key, value ?? "", lease), ...reads],
-        failure: reads,
-      };
-      const { header, responses } = await this.#transact(txn);
-      const kv = responses.at(-2)?.responseRange?.kvs[0];
-      assert(kv !== undefined, "a contender's key exists after it has joined");
-      const own = { key, rev: kv.createRevision, lease };
-      const isFirst = responses.at(-1)?.responseRange?.kvs[0]?.createRevision === own.rev;
-      const wonAt = await this.#keepingPlace(own, async () => {
-        if (value !== null && value !== kv.value && !(await this.proclaim(own, value)).succeeded) return null;
-        return isFirst ? header.revision : this.#waitForTurn(own);
-      });
-      return wonAt === null ? null : { own, joinedAt: header.revision, wonAt };
-    } finally {
-      release();
-    }
+    call.reserve(WAITER_BYTES + 4 * this.#name.length);
+    const lease = leaseId ?? (await grantLease(call, { id: null, ttl: DEFAULT_TTL }, deps)).lease.id;
+    const key = `${this.#name}/${leaseNumberOf(lease).toString(16)}`;
+    // Reading the queue here checks that permission before the key exists.
+    const reads = [rangeOp({ key }), rangeOp(this.#firstOf(SortOrder.ASCEND))];
+    const txn = {
+      compare: [createdAt(key, 0)],
+      success: [putOp(key, value ?? "", lease), ...reads],
+      failure: reads,
+    };
+    const { header, responses } = await this.#transact(txn);
+    const kv = responses.at(-2)?.responseRange?.kvs[0];
+    assert(kv !== undefined, "a contender's key exists after it has joined");
+    const own = { key, rev: kv.createRevision, lease };
+    const isFirst = responses.at(-1)?.responseRange?.kvs[0]?.createRevision === own.rev;
+    const wonAt = await this.#keepingPlace(own, async () => {
+      if (value !== null && value !== kv.value && !(await this.proclaim(own, value)).succeeded) return null;
+      return isFirst ? header.revision : this.#waitForTurn(own);
+    });
+    return wonAt === null ? null : { own, joinedAt: header.revision, wonAt };
   }
 
   /** Sets a contender's value, unless its key has been deleted. */
@@ -159,11 +154,8 @@ export class Contenders {
     return kv?.createRevision === own.rev ? revision : null;
   }
 
-  /** A long queue needs a listing slot, which the call must not keep while it waits. */
   #transact(txn: FlatTxn): Promise<FlatTxnResponse> {
-    return transact(this.#call, txn, this.#deps)
-      .catch(rethrowAsUnknown)
-      .finally(() => this.#call.release());
+    return transact(this.#call, txn, this.#deps).catch(rethrowAsUnknown);
   }
 
   #firstOf(sortOrder: number): Partial<RangeRequest> {

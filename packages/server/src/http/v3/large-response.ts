@@ -48,8 +48,12 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
       this.#cancelGrace = deps.local.clock.after(WRITE_GRACE_MS, () => (this.#cancelGrace = null));
     call.onStalled = () => {
       this.#isStalled = true;
-      void this.return();
+      call.close();
     };
+    call.onClose(() => {
+      this.#held = null;
+      this.#cancelGrace?.();
+    });
   }
 
   get resultBytes(): number {
@@ -70,23 +74,16 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
   }
 
   async next(): Promise<IteratorResult<Chunk, undefined>> {
-    if (this.#held !== null) await this.#call.takeSlot();
+    if (this.#held !== null) await this.#call.holdSlot();
     for (;;) {
       await this.#deps.pacer.wait();
       if (this.#isStalled)
         throw new V3Error(GrpcStatus.DeadlineExceeded, "kv: the client did not read the response");
       this.#call.touch();
       const step = this.#held?.chunks.next();
-      if (step === undefined || step.done === true) return this.return();
+      if (step === undefined || step.done === true) return { done: true, value: undefined };
       if (step.value !== null) return { done: false, value: step.value };
     }
-  }
-
-  return(): Promise<IteratorResult<Chunk, undefined>> {
-    this.#held = null;
-    this.#cancelGrace?.();
-    this.#call.release();
-    return Promise.resolve({ done: true, value: undefined });
   }
 
   [Symbol.asyncIterator](): this {

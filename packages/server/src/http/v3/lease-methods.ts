@@ -102,11 +102,11 @@ export function leaseMethods(deps: V3Deps): Method[] {
         keys: [5, "bytes", REPEATED],
       }),
       async handle(call, { id, keys }) {
-        await call.prepareRead(false, () => undefined);
+        await call.readBarrier();
         const isLarge =
           keys &&
           leases.local.keyCountOf(findLease(call, leases.local, id ?? "")?.id ?? "") > UNSLOTTED_KEYS_MAX;
-        if (isLarge) await call.takeSlot().then(() => call.authenticate());
+        if (isLarge) await call.takeSlot();
         const lease = findLease(call, leases.local, id ?? "");
         if (lease === null) return { header: call.header(), id, ttl: -1 };
         return {
@@ -128,7 +128,7 @@ export function leaseMethods(deps: V3Deps): Method[] {
         leases: [2, () => ID_ONLY, REPEATED],
       }),
       async handle(call) {
-        await call.prepareRead(false, (caller) => caller.requireRoot());
+        await call.readBarrier();
         return { header: call.header(), leases: leases.local.all() };
       },
     }),
@@ -166,14 +166,14 @@ function* readableKeys({ caller }: V3Call, id: string, { leases }: V3Deps): Gene
   return [...keys];
 }
 
-/** Authenticates the caller again, and returns the error for each lease that it may not renew. */
+/** Returns the error for each lease that the caller may not renew. */
 async function denialsOf(
   call: V3Call,
   batch: readonly WithId[],
   { leases }: V3Deps,
 ): Promise<Map<string | null, unknown>> {
   const denials = new Map<string | null, unknown>();
-  const { identity } = call.isAuthenticated ? await call.authenticate() : call.caller;
+  const { identity } = call.caller;
   for (const id of identity.isRoot ? [] : new Set(batch.map((request) => request.id)))
     await authorizeRenewal(call, leases, id ?? "").catch((error: unknown) => denials.set(id, error));
   return denials;

@@ -6,7 +6,7 @@ import type { V3Service } from "../../api/v3-api.ts";
 import type { Schema } from "../../entries/v3/schema.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
-import type { CallDeps } from "../call/call.ts";
+import type { Access, CallDeps } from "../call/call.ts";
 import type { ReaderBudget } from "../call/reader-budget.ts";
 import type { V3Call } from "./call.ts";
 
@@ -22,8 +22,7 @@ interface Declaration<Request extends object, Response extends object> {
   readonly name: string;
   /** The JSON paths after `/v3`. */
   readonly paths: readonly string[];
-  /** As for a `/kv/` route. With `caller`, the handler checks each key. */
-  readonly access: "public" | "caller" | "root";
+  readonly access: Access;
   readonly request: Schema<Request>;
   readonly response: Schema<Response>;
 }

@@ -64,7 +64,7 @@ export function v3Router(methods: readonly Method[], deps: V3Deps | null): HttpH
     if (request.method !== "POST") return unimplemented(format, "Method Not Allowed", 501);
     markRoute(request, method.name);
     if ("hint" in method) return unimplemented(format, `kv: this call is not supported: ${method.hint}`, 501);
-    return serve(method, new V3Call(request, format, deps), deps);
+    return serve(method, new V3Call(request, method.access, format, deps), deps);
   };
 }
 
@@ -74,34 +74,34 @@ function unimplemented(format: Format, message: string, status: number): HttpRes
 
 async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3Deps): Promise<HttpResponse> {
   const { request, format } = call;
+  let stream: HttpResponse | null = null;
   try {
     if (call.requiresLeader && deps.server.leader === NONE) throw etcdV3Error("no-leader");
     if (deps.authorizer.isEnabled) await admit(method, call);
     if ("open" in method) {
-      const body = method.open(call, await format.readAll(request, method.request));
-      return streamed(
-        method.respondsToEach === true && format !== GRPC_FORMAT ? await started(body) : body,
-        call,
-        deps,
-      );
+      const body = method.open(call, authorized(call, await format.readAll(request, method.request)));
+      const needsStatus = method.respondsToEach === true && format !== GRPC_FORMAT;
+      stream = streamed(needsStatus ? await started(body) : body, call, deps);
+      return stream;
     }
     const input = await readRequest(method, call);
     if (deps.authorizer.isEnabled) await admit(method, call); // permissions may have been revoked during the upload
     const response = await method.handle(call, input);
     if (isLarge(method.response, response)) {
+      call.dropCheck();
       const chunks = format.chunks(method.response, response);
-      return streamed(new LargeResponse(call, chunks, method.keysIn?.(response) ?? [], deps), call, deps);
+      stream = streamed(new LargeResponse(call, chunks, method.keysIn?.(response) ?? [], deps), call, deps);
+      return stream;
     }
-    call.release();
     return format.respond(format.encode(method.response, response), () => null);
   } catch (cause) {
-    call.release();
     if (cause instanceof HttpBodyError) throw cause; // the client has disconnected
     const error = errorOf(cause, call, deps);
     if (error.status === GrpcStatus.DeadlineExceeded) audit(request, { isUnknown: true });
     const response = format.fail(error, httpStatusOf(error));
     return { ...response, headers: withRejection(response.headers, cause) };
   } finally {
+    if (stream === null) call.close();
     if (!call.wantsWrite) markRead(request);
   }
 }
@@ -109,8 +109,7 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
 async function admit({ access }: UnaryMethod | StreamMethod, call: V3Call): Promise<void> {
   if (access === "public") return;
   const caller = await call.authenticate();
-  if (access === "root") caller.requireRoot();
-  else if (mayBeLarge(call.request)) caller.requireAny("read", "write");
+  if (mayBeLarge(call.request)) caller.requireAny("read", "write");
 }
 
 /** A caller without any permission may send only a small message, which is enough to log the denied key. */
@@ -124,6 +123,11 @@ async function readRequest({ access, request: schema }: UnaryMethod, call: V3Cal
   });
 }
 
+/** Authorizes a call again whenever it has waited for the client's next messages. */
+async function* authorized<T>(call: V3Call, batches: AsyncIterable<T>): AsyncGenerator<T, void, void> {
+  for await (const batch of batches) yield await call.wait(batch);
+}
+
 /** Waits for the first chunk of a body, and throws if that fails. */
 async function started(body: Body): Promise<Body> {
   const source = body[Symbol.asyncIterator]();
@@ -135,16 +139,21 @@ async function started(body: Body): Promise<Body> {
   })();
 }
 
-/** Responds with a streamed body, and reports an error of its source in the way of the call's format. */
+/** Responds with a streamed body, whose end closes the call. An error of the body is reported in the call's format. */
 function streamed(body: Body, call: V3Call, deps: V3Deps): HttpResponse {
   const source = body[Symbol.asyncIterator]();
   let error: V3Error | null = null;
   const iterator: AsyncIterator<Uint8Array | string> = {
     async next() {
       try {
-        return error === null ? await source.next() : { done: true, value: undefined };
+        if (error !== null) return { done: true, value: undefined };
+        const step = await source.next();
+        if (step.done === true) call.close();
+        // Other bodies hold no result while they wait for the client.
+        else if (!(body instanceof LargeResponse)) call.releaseSlot();
+        return step;
       } catch (cause) {
-        call.release();
+        call.close();
         if (cause instanceof HttpBodyError) throw cause;
         error = errorOf(cause, call, deps);
         auditOf(call.request)?.reportDenial?.();
@@ -153,7 +162,10 @@ function streamed(body: Body, call: V3Call, deps: V3Deps): HttpResponse {
         return value === null ? { done: true, value: undefined } : { done: false, value };
       }
     },
-    return: async () => (await source.return?.()) ?? { done: true, value: undefined },
+    async return() {
+      call.close();
+      return (await source.return?.()) ?? { done: true, value: undefined };
+    },
   };
   // The reader budget and `top` read the getters of the source.
   const guarded = new Proxy(body, {

@@ -20,15 +20,13 @@ export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promis
   if (isWrite) call.markWrite();
   const record = isWrite ? auditOf(call.request) : undefined;
   const auditResult = record && auditTxn(record, txn);
-  let confined = authorizeTxn(call.caller, txn);
+  let confined = txn;
+  call.authorize((caller) => void (confined = authorizeTxn(caller, txn)));
   const isRanged = operations.some((op) => (op.requestRange ?? op.requestDeleteRange)?.rangeEnd);
-  const keyCount = isRanged ? await runSliced(resultKeys(txn, deps)) : 0;
+  const keyCount = isRanged ? await call.wait(runSliced(resultKeys(txn, deps))) : 0;
   if (keyCount > UNSLOTTED_KEYS_MAX) await call.takeSlot(keyCount);
   const leases = call.caller.identity.isRoot ? [] : operations.flatMap((op) => op.requestPut?.lease ?? []);
   if (leases.length > 0) await authorizeAttach(call, deps.leases, new Set(leases));
-  // Permissions may have been revoked during those waits, or since a long call such as Observe last read its range.
-  if ((isRanged || leases.length > 0) && call.isAuthenticated)
-    confined = authorizeTxn(await call.authenticate(), txn);
   if (isWrite) {
     call.beginWrite();
     const response = await deps.v3.commit(
@@ -40,7 +38,7 @@ export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promis
     return response;
   }
   const isStale = operations.length > 0 && operations.every(({ requestRange }) => requestRange?.serializable);
-  await call.prepareRead(isStale, (caller) => authorizeTxn(caller, txn));
+  if (!isStale) await call.readBarrier();
   return deps.v3.read(txn, call.request, () => deps.pacer.wait());
 }
 
