@@ -16,6 +16,7 @@ import { LEASE_BYTES, type EtcdError, type Store, type TxnCheck } from "@kv/stor
 import { isV2Request, type Proposal } from "../entries/kinds.ts";
 import type { TxnRequest } from "../entries/txn/txn-request.ts";
 import type { V3Request } from "../entries/v3/v3-request.ts";
+import { assert } from "../errors/assert.ts";
 import { rejection } from "../errors/rejection.ts";
 import { ChurnMap } from "../runtime/churn-map.ts";
 import type { Limit, MemoryBudget } from "./budget.ts";
@@ -99,6 +100,7 @@ export class AdmissionGate {
 
   /** Counts an admitted request until `release`. */
   reserve(id: number, admission: Admission): void {
+    assert(!this.isReserved(id), "a proposal has one reservation");
     for (const { limit, worstCase, growth } of admission.charges) {
       limit.worstCase += worstCase;
       limit.reserved += growth ?? 0;
@@ -117,9 +119,13 @@ export class AdmissionGate {
     const admission = proposals.get(id) ?? (proposals = this.#measured).get(id);
     if (admission === undefined) return;
     proposals.delete(id);
+    const isIdle = this.#unmeasured.size + this.#measured.size === 0;
     for (const { limit, worstCase, growth } of admission.charges) {
       limit.worstCase -= worstCase;
       limit.reserved -= growth ?? 0;
+      assert(limit.reserved >= 0, "a proposal releases no more than it has reserved");
+      assert(limit.reserved <= limit.worstCase, "the measured growth in flight is within its worst case");
+      assert(!isIdle || limit.worstCase === 0, "an idle gate has nothing reserved");
     }
   }
 
@@ -173,6 +179,7 @@ export class AdmissionGate {
     const freesBytes = assumptions.shrunk.length + assumptions.deleted.length > 0;
     const hasAllowance = freesBytes && this.#used(limit) <= this.#claims.ceilingBytes(limit);
     const growth = Math.max(0, guards.add(assumptions, predicted, hasAllowance));
+    assert(growth <= charge.worstCase, "the measured growth of a request is within its worst case");
     charge.growth = charge.worstCase = growth;
     if (growth === 0) return null;
     const isClaim = limit.kind !== "leases" && isQueueClaim(request, admission.changes, this.#store.usage);

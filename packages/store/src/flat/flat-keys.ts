@@ -1,5 +1,6 @@
 // The visible files of the keys namespace as etcd 3's flat, ordered key space. It requires feature level 2.
 
+import { assert } from "../assert.ts";
 import type { Journal } from "../journal.ts";
 import { pathOf } from "../node.ts";
 import type { Now } from "../node-extern.ts";
@@ -96,7 +97,7 @@ export class FlatKeys {
         if (responseRange === "compacted") return null;
         responses.push({ responseRange });
         if (steps.length > 1 && (request.rangeEnd !== "" || at < revision)) yield;
-      }
+      } else assert(!step.requestPut && !step.requestDeleteRange, "a local read writes nothing");
     }
     return responses;
   }

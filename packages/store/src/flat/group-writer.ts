@@ -68,12 +68,14 @@ export class GroupWriter {
   readonly #rules: Rules;
   readonly #journal: Journal;
   readonly #now: Now;
+  readonly #firstIndex: number;
   readonly #pending: (Pending | null)[] = [];
 
   constructor(rules: Rules, journal: Journal, now: Now) {
     this.#rules = rules;
     this.#journal = journal;
     this.#now = now;
+    this.#firstIndex = rules.index + 1;
   }
 
   /** The revision that a read sees now. */
@@ -89,6 +91,7 @@ export class GroupWriter {
     const { tree, stats } = this.#rules;
     if (obstacle !== null) this.#move(obstacle, path);
     const prevNode = file === null ? null : versionedExternOf(file, path, this.#now);
+    assert((prevNode?.modRevision ?? 0) <= this.#firstIndex, "the revision of a key never decreases");
     const value = request.ignoreValue ? (file?.value ?? "") : request.value;
     const lease = request.ignoreLease ? file?.lease : (request.lease ?? undefined);
     const expiration = request.ignoreLease ? (file?.expiration ?? null) : null;
@@ -96,7 +99,7 @@ export class GroupWriter {
     if (file !== null) tree.replaceFile(file, value, expiration, index);
     const node = file ?? tree.add(tree.locate(path, index), path, { dir: false, value, expiration }, index);
     if (lease !== undefined) tree.leases.attach(node, lease);
-    stampWrite(node, prevNode, this.#rules.index + 1);
+    stampWrite(node, prevNode, this.#firstIndex);
     stats.setsSuccess++;
     this.#pending.push({ action: "set", node, shown: versionedExternOf(node, path, this.#now), prevNode });
   }
@@ -128,6 +131,7 @@ export class GroupWriter {
   finish(results: Iterable<Renumbered> = []): void {
     const pending = this.#pending;
     if (pending.length === 0) return;
+    assert(this.#rules.index + 1 === this.#firstIndex, "no other write interleaves with a group");
     if (pending.length > 1) this.#renumber(results);
     let at = 0;
     this.#journal.applyGroup(pending, (event) => {
@@ -138,10 +142,11 @@ export class GroupWriter {
       if (shown !== null) this.#journal.record(action, shown, prevNode, false);
       else if (prevNode !== null) this.#journal.recordRemoval(action, node, prevNode.key, prevNode);
     });
+    assert(this.#rules.index + 1 === this.#firstIndex + pending.length, "each event takes one index");
   }
 
   #renumber(results: Iterable<Renumbered>): void {
-    const provisional = this.#rules.index + 1;
+    const provisional = this.#firstIndex;
     const final = this.#rules.index + this.#pending.length;
     const renumber = (item: Renumbered | null): void => {
       if (item?.createRevision === provisional) item.createRevision = final;
@@ -163,6 +168,7 @@ export class GroupWriter {
   #move(file: StoreNode, targetPath: string): void {
     const { tree } = this.#rules;
     const { value, expiration, lease } = file;
+    assert(file.children === null, "only a file moves");
     let path = `${pathOf(file)}/${VALUE_NAME}`;
     while (isBelow(targetPath, path)) path += `/${VALUE_NAME}`;
     this.#removeNode("delete", file);

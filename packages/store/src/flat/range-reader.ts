@@ -3,6 +3,7 @@
 // A key that has not changed since the revision is read from the tree. Before each slice, the reader follows the change
 // log, which gives the earlier state of all other keys.
 
+import { assert } from "../assert.ts";
 import { compareText } from "../byte-strings.ts";
 import type { ChangeLog } from "../history/change-log.ts";
 import type { StoreNode } from "../node.ts";
@@ -101,7 +102,9 @@ export function* readRange(
     if (at > 0) yield;
     selection.add(earlier.slice(at, at + SLICE_ITEMS), false);
   }
-  return { header, ...(yield* selection.finish()), count };
+  const { kvs, more } = yield* selection.finish();
+  assert(kvs.length + Number(more) <= count, "the count of a range includes every key that it returns");
+  return { header, kvs, more, count };
 }
 
 /** The keys of a range that have changed since a revision. */

@@ -82,9 +82,11 @@ export class TxnWriter {
 
   #delete(request: DeleteRangeRequest): DeleteRangeResponse {
     const prevKvs: KeyValue[] = [];
-    if (request.prevKv && this.#wantsResults)
+    const wantsPrevious = request.prevKv && this.#wantsResults;
+    if (wantsPrevious)
       visitRange(this.#rules, request, { file: (key, node) => prevKvs.push(this.#previous(key, node)) > 0 });
     const { nodes, deleted } = this.#select(request);
+    assert(!wantsPrevious || prevKvs.length === deleted, "the key counts of directories match their keys");
     this.#group.remove("delete", nodes, request.floor ?? 0);
     return { header: this.#header(), deleted, prevKvs };
   }
