@@ -94,11 +94,29 @@ test.for([...LEVEL_1, ...LEVEL_2])(
   },
 );
 
+test.for(LEVEL_2)("the recording %s has each kind of v3 data in its snapshot and its WAL", (release) => {
+  const { tokens, calls } = recordedV3(release);
+  const responses = readFileSync(join(FIXTURES, release, "responses.json"), "utf8");
+  for (const part of ["snapshot", "tail"] as const) {
+    const key = `/${part}/v3/parent`;
+    const kv = calls.at(-1)!.response.kvs.find((one) => one.key === btoa(key));
+
+    expect(kv, "a binary value").toMatchObject({ value: btoa(`\xff\0${key}`) });
+    expect(responses, "a moved key").toContain(`"${key}/~value"`);
+    expect(
+      calls.map(({ response }) => response),
+      "a v3 lease",
+    ).toContainEqual(expect.objectContaining({ ID: kv?.lease, keys: [btoa(key)] }));
+    expect(responses, "a user").toContain(`"user": "${part}"`);
+    expect(tokens[part], "a token").toBeTypeOf("string");
+  }
+});
+
 /** Returns the tokens that a release issued, and its v3 responses. The last call reads all keys. */
 function recordedV3(release: string) {
   return JSON.parse(readFileSync(join(FIXTURES, release, "v3.json"), "utf8")) as {
     tokens: Record<"root" | "snapshot" | "tail", string>;
-    calls: { path: string; request: object; response: { kvs: { lease?: string }[] } }[];
+    calls: { path: string; request: object; response: { kvs: { key: string; lease?: string }[] } }[];
   };
 }
 
