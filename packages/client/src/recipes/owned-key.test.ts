@@ -1,5 +1,6 @@
+import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
-import { Client, ClientError, lock, register } from "../index.ts";
+import { Client, ClientError, EtcdError, lock, register } from "../index.ts";
 import type { Transport } from "../index.ts";
 import { FaultyNetwork, NO_FAULTS, simulate } from "../simulation.test.support.ts";
 import { startTestServer } from "../testing/index.ts";
@@ -98,6 +99,46 @@ test("abandoning a held key also looks for a duplicate, if an earlier write has 
   await time.run(owned.abandon());
 
   expect(removeAll).toHaveBeenCalledOnce();
+});
+
+test("abandoning a key leaves nothing behind, whatever became of its writes and its predecessors' writes", async () => {
+  const fields = { errorCode: 110, message: "denied", etcdCause: "", index: 0, status: 401, endpoint: "b" };
+  const reset = new ClientError("E_CONNECTION", "reset", { outcomeUnknown: true });
+  const step = fc.constantFrom(
+    "successor" as const,
+    { appliedAfterMs: null, error: new EtcdError({ ...fields, attempts: [] }) },
+    // The first member applied the write, and the next one rejected its repetition.
+    {
+      appliedAfterMs: 0,
+      error: new EtcdError({
+        ...fields,
+        attempts: [{ endpoint: "a", code: reset.code, message: "", status: null }],
+      }),
+    },
+    { appliedAfterMs: 0, error: reset },
+    { appliedAfterMs: 20_000, error: reset },
+  );
+  const property = fc.asyncProperty(fc.array(step, { minLength: 1, maxLength: 4 }), async (steps) => {
+    const { time, connect } = simulate(1, NO_FAULTS);
+    let exists = false;
+    const remove = async () => (exists = false);
+    let owned = new OwnedKey(connect(), { ttl: 600, remove, removeLate: remove });
+    for (const next of steps) {
+      if (next === "successor") {
+        owned = owned.successor();
+        continue;
+      }
+      if (next.appliedAfterMs !== null) time.after(next.appliedAfterMs, () => (exists = true));
+      await expect(owned.write(undefined, () => Promise.reject(next.error))).rejects.toBe(next.error);
+      await time.run(time.delay(1));
+    }
+
+    await time.run(owned.abandon());
+    await time.run(time.delay(100_000));
+
+    expect(exists).toBe(false);
+  });
+  await fc.assert(property);
 });
 
 test("a missing key is a loss again after a completion that has not deleted it", async () => {

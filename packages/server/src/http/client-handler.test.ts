@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { parseNodeId } from "@kv/raft/codec";
-import { clientHandler } from "./client-handler.ts";
+import { checkedHandler } from "./testing/leak-check.test.support.ts";
 import { KeyMetrics } from "./v2/keys/key-metrics.ts";
 import { bodyOf, fakeRequest, headerOf, type FakeRequestOptions } from "./testing/fake-request.ts";
 import { MemoryServer } from "./testing/memory-server.ts";
@@ -14,7 +14,7 @@ let handler: HttpHandler;
 
 beforeEach(() => {
   server = new MemoryServer(() => NOW);
-  handler = clientHandler(server, { now: () => NOW, logger: silentLogger });
+  handler = checkedHandler(server, { now: () => NOW, logger: silentLogger });
 });
 
 async function send(method: string, url: string, options?: FakeRequestOptions): Promise<HttpResponse> {
@@ -201,7 +201,7 @@ describe("keys", () => {
     "lists a large directory as of the read%s and includes serialization in its latency",
     async (quorum) => {
       const metrics = new KeyMetrics();
-      handler = clientHandler(server, { now: () => NOW, logger: silentLogger, metrics });
+      handler = checkedHandler(server, { now: () => NOW, logger: silentLogger, metrics });
       for (let i = 0; i < 5_000; i++) await put(`/v2/keys/d/${i}`, "value=old");
       const url = `/v2/keys/d?recursive=true&sorted=true${quorum}`;
       const { durations } = metrics.byMethod[quorum === "" ? "GET" : "QGET"];
@@ -237,7 +237,7 @@ describe("keys", () => {
     const broken = Object.assign(new MemoryServer(() => NOW), {
       do: () => Promise.reject(new Error("secret")),
     });
-    handler = clientHandler(broken, { now: () => NOW, logger: { ...silentLogger, error } });
+    handler = checkedHandler(broken, { now: () => NOW, logger: { ...silentLogger, error } });
 
     const response = await send("GET", "/v2/keys/a");
 

@@ -2,7 +2,7 @@
 // memory.
 
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { clientHandler } from "./client-handler.ts";
+import { checkedHandler } from "./testing/leak-check.test.support.ts";
 import type { Listener } from "./engine/engine.ts";
 import { listenKv } from "./engine/kv/kv.ts";
 import { listenNode } from "./engine/node/node.ts";
@@ -33,7 +33,7 @@ describe.each([
 
   beforeEach(async () => {
     server = await startedServer();
-    listener = await listen(clientHandler(server, { now, logger: silentLogger }), {
+    listener = await listen(checkedHandler(server, { now, logger: silentLogger }), {
       host: "127.0.0.1",
       port: 0,
       tls: null,

@@ -10,6 +10,8 @@ import { RELEASE } from "../config/config.ts";
 import type { Proposal } from "../entries/kinds.ts";
 import { newTxnRequest } from "../entries/txn/txn-request.ts";
 import { newRequest, type Request } from "../entries/v2/request.ts";
+import { PUT_REQUEST } from "../entries/v3/key-messages.ts";
+import { newV3Request } from "../entries/v3/v3-request.ts";
 import { withRejection } from "../errors/rejection.ts";
 import { gateOf } from "../memory/admission-gate.test.support.ts";
 import { quotaWrites } from "../memory/quota-table.ts";
@@ -42,6 +44,10 @@ const remove = (key: string) => write("delete", key, {});
 const txn = (...writes: TxnWrite[]) => newTxnRequest({ writes, time: EXPIRATION });
 const v2 = (method: Request["method"], key: string, length = 0, fields: Partial<Request> = {}): Request => {
   return { ...newRequest(method, `/1/app/${key}`), val: text(length), ...fields };
+};
+const v3 = (key: string, length: number) => {
+  const requestPut = { ...PUT_REQUEST.empty(), key: `/app/${key}`, value: text(length) };
+  return newV3Request({ txn: { compare: [], success: [{ requestPut }], failure: [] } });
 };
 const leaseOp = (op: "grant" | "renew" | "revoke", lease = LEASE) =>
   newTxnRequest({ leaseOps: [{ op, lease, ttl: op === "grant" ? 60 : 0, owner: null }] });
@@ -91,9 +97,9 @@ class Members {
   peakBytes = 0;
   troughBytes = Infinity;
 
-  constructor(kind: "quota" | "memory", headroomBytes: number) {
+  constructor(kind: "quota" | "memory", headroomBytes: number, level: 1 | 2 = 1) {
     for (const { store } of this.members) {
-      store.featureLevel = 1;
+      store.featureLevel = level;
       store.leases.grant(LEASE, 60, null);
       for (const key of KEYS) {
         const files = ["jobs", "blobs", "own", "q/items"].map((dir) => set(`${dir}/${key}`, 6_000));
@@ -234,12 +240,23 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
 
   test.each([
     ["the same delete", move("jobs/0", "b")],
-    ["an overwrite of the deleted key", v2("PUT", "jobs/0", 6_000)],
     ["a create of the deleted key", v2("PUT", "jobs/0", 6_000, { prevExist: false })],
     ["a shrink of the deleted key", txn(set("jobs/0", 1), set("b", 5_500))],
     ["a delete of its directory", txn(remove("jobs"), set("b", 21_000))],
   ])("a move passes, and %s on another member gets no credit", async (_name, second) => {
     expect(await new Members(kind, -Infinity).race(move("jobs/0", "a"), second)).toEqual([null, kind]);
+  });
+
+  test.each([
+    ["v2", () => v2("PUT", "jobs/0", 6_000)],
+    ["transaction", () => txn(set("jobs/0", 6_000))],
+    ["v3", () => v3("jobs/0", 6_000)],
+  ])("a %s overwrite gets no credit for bytes that another member has spent", async (_name, overwrite) => {
+    const race = (...requests: Proposal[]) => new Members(kind, -Infinity, 2).race(...requests);
+
+    expect(await race(overwrite(), overwrite())).toEqual([null, null]);
+    for (const freeing of [remove("jobs/0"), set("jobs/0", 1)])
+      expect(await race(txn(freeing, set("a", 5_500)), overwrite())).toEqual([null, kind]);
   });
 
   test("a move gets no credit for a parent directory that another member deletes", async () => {
@@ -371,29 +388,27 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
     expect(cluster.peakBytes - cluster.startBytes).toBeLessThan(256 * 1024 + 6_000);
   });
 
-  test.each([
-    v2("PUT", "leased/0", 10),
-    v2("PUT", "jobs/0", 10, { expiration: EXPIRATION }),
-    v2("PUT", "jobs/0", 10, { prevExist: false }),
-    v2("PUT", "jobs/0", 10, { prevIndex: 999 }),
-    v2("PUT", "missing/key", 10, { prevExist: true }),
-    v2("PUT", "jobs", 10),
-  ])("a guarded v2 write has the result and the effect of an unguarded one: %#", async (request) => {
-    const [guarded, plain] = await Promise.all(
-      [0, 1_000_000].map(async (headroomBytes) => {
-        const cluster = new Members(kind, headroomBytes);
-        const [{ proposals, store }] = cluster.members;
-        const result = proposals.propose(request).catch((error: unknown) => error);
-        await cluster.settle();
-        const failures = Object.entries(store.stats()).filter(([name]) => name.endsWith("Fail"));
-        return {
-          result: await result,
-          failures,
-          node: store.get("/1/app", { recursive: true, sorted: true }),
-        };
-      }),
-    );
+  test("a guarded v2 write has the result and the effect of an unguarded one, whatever its conditions", async () => {
+    const outcomeOf = async (headroomBytes: number, request: Request) => {
+      const cluster = new Members(kind, headroomBytes);
+      const [{ proposals, store }] = cluster.members;
+      const result = proposals.propose(request).catch((error: unknown) => error);
+      await cluster.settle();
+      const failures = Object.entries(store.stats()).filter(([name]) => name.endsWith("Fail"));
+      return { result: await result, failures, node: store.get("/1/app", { recursive: true, sorted: true }) };
+    };
+    // The first key has the index 1.
+    const requests = [
+      v2("PUT", "missing/key", 10, { prevExist: true }),
+      v2("PUT", "jobs/0", 10, { expiration: EXPIRATION }),
+    ];
+    for (const key of ["jobs/0", "leased/0", "jobs"])
+      for (const prevExist of [null, true, false])
+        for (const prevIndex of [0, 1, 999])
+          for (const prevValue of ["", text(6_000), "other"])
+            requests.push(v2("PUT", key, 10, { prevExist, prevIndex, prevValue }));
 
-    expect(guarded).toEqual(plain);
+    for (const request of requests)
+      expect(await outcomeOf(0, request)).toEqual(await outcomeOf(1_000_000, request));
   });
 });

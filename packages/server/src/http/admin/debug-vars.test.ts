@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
 import { fakeProcess } from "../testing/fake-process.ts";
 import { MemoryServer } from "../testing/memory-server.ts";
@@ -9,7 +9,7 @@ const now = () => 0n;
 
 test("prints one variable per line, sorted by name", async () => {
   const server = new MemoryServer(now);
-  const handler = clientHandler(server, { now, logger: silentLogger, process: fakeProcess() });
+  const handler = checkedHandler(server, { now, logger: silentLogger, process: fakeProcess() });
 
   const response = await handler(fakeRequest("GET", "/debug/vars"));
 
@@ -24,14 +24,18 @@ test("prints one variable per line, sorted by name", async () => {
 test.each(["/metrics", "/debug/vars", "/config/local/log"])(
   "%s returns 404 without admin hooks",
   async (path) => {
-    const handler = clientHandler(new MemoryServer(now), { now, logger: silentLogger });
+    const handler = checkedHandler(new MemoryServer(now), { now, logger: silentLogger });
 
     expect(await handler(fakeRequest("GET", path))).toMatchObject({ status: 404 });
   },
 );
 
 test.each(["GET", "HEAD", "POST"])("/metrics responds to %s", async (method) => {
-  const handler = clientHandler(new MemoryServer(now), { now, logger: silentLogger, process: fakeProcess() });
+  const handler = checkedHandler(new MemoryServer(now), {
+    now,
+    logger: silentLogger,
+    process: fakeProcess(),
+  });
 
   expect(await handler(fakeRequest(method, "/metrics"))).toMatchObject({ status: 200 });
 });

@@ -3,7 +3,7 @@ import { NONE } from "@kv/raft";
 import type { Server } from "../../api/server-api.ts";
 import { StartReadiness } from "../../start/readiness.ts";
 import { ManualClock } from "../../testing/manual-clock.ts";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { MemoryServer } from "../testing/memory-server.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
@@ -11,7 +11,7 @@ import { silentLogger } from "../testing/silent-logger.ts";
 const member = (): MemoryServer => new MemoryServer(() => 0n);
 
 async function probe(server: Server, url: string, method = "GET"): Promise<readonly [number, string]> {
-  const response = await clientHandler(server, { logger: silentLogger })(fakeRequest(method, url));
+  const response = await checkedHandler(server, { logger: silentLogger })(fakeRequest(method, url));
   return [response.status, await bodyOf(response)];
 }
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { LogFields, Logger } from "../../runtime/logger.ts";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { fakeRequest } from "../testing/fake-request.ts";
 import { MemoryServer } from "../testing/memory-server.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
@@ -9,7 +9,7 @@ test("logs changes to users, roles and members, and failed logins", async () => 
   const lines: [string, LogFields | undefined][] = [];
   const log = (message: string, fields?: LogFields): number => lines.push([message, fields]);
   const logger: Logger = { ...silentLogger, notice: log, warn: log };
-  const handler = clientHandler(new MemoryServer(() => 0n), { now: () => 0n, logger });
+  const handler = checkedHandler(new MemoryServer(() => 0n), { now: () => 0n, logger });
   const send = async (method: string, url: string, options: { body?: string; as?: string } = {}) => {
     const authorization = options.as === undefined ? "" : `Basic ${btoa(options.as)}`;
     const headers = { authorization, "content-type": "application/json" };

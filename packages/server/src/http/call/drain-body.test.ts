@@ -1,7 +1,7 @@
 // Checks that a truncated request changes nothing, for every kind of write and every point of truncation.
 
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import type { Listener } from "../engine/engine.ts";
 import { listenKv } from "../engine/kv/kv.ts";
 import { listenNode } from "../engine/node/node.ts";
@@ -76,7 +76,7 @@ describe.each([
     for (const path of ["/2/users/root", "/2/roles/guest"]) server.store.set(path, { ...set, value: "{}" });
     const deps = { now, logger: silentLogger, process: fakeProcess(levels) };
     const options = { host: "127.0.0.1", port: 0, tls, logger: silentLogger };
-    listener = await listen(clientHandler(server, deps), options);
+    listener = await listen(checkedHandler(server, deps), options);
   });
 
   afterEach(async () => {

@@ -5,7 +5,7 @@ import { connect } from "node:net";
 import process from "node:process";
 import { Store } from "@kv/store";
 import { assert, describe, expect, onTestFinished, test, vi } from "vitest";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { listenKv } from "../engine/kv/kv.ts";
 import { listenNode } from "../engine/node/node.ts";
 import { silentLogger as logger } from "../testing/silent-logger.ts";
@@ -57,7 +57,7 @@ async function start(listen = listenKv) {
   const server = await startedServer();
   const metrics = new KeyMetrics();
   const console = { isReadOnly: false, load: async () => ({ build: "", files: new Map() }) };
-  const handler = clientHandler(server, { logger, metrics, console, consulApi: true });
+  const handler = checkedHandler(server, { logger, metrics, console, consulApi: true });
   const listener = await listen(handler, { host: "127.0.0.1", port: 0, tls: null, logger });
   onTestFinished(() => listener.close(0).then(() => server.close()));
   const { store } = server.localState;

@@ -5,7 +5,7 @@ import type { HttpResponse } from "@kv/rafthttp/http";
 import { compareText } from "@kv/store";
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { Fixture } from "../testing/local-reads.test.support.ts";
 import { set, TestApi } from "../testing/api.test.support.ts";
 import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
@@ -205,6 +205,7 @@ test("accepts basic authentication and a token, and never shows half a transacti
   while (api.server.storeStats().watchers === 0) await setImmediate();
   await api.txn({ writes: [set("/alice/1"), set("/alice/2")] }, "alice");
   expect(await keysOf(parked)).toEqual(["alice/1", "alice/2"]);
+  await api.advance(60_000); // closes the idle watcher
 });
 
 test("returns 503 without a leader and at shutdown, and reports the age of a stale read", async () => {
@@ -225,7 +226,7 @@ test("returns 503 while the member is catching up, even for a stale read", async
   const { server } = new Fixture();
   for (const reason of [null, "starting"]) {
     const readiness = { isReady: false, wait: async () => reason };
-    const handler = clientHandler(Object.assign(server, { readiness }), { consulApi: true });
+    const handler = checkedHandler(Object.assign(server, { readiness }), { consulApi: true });
     expect((await handler(fakeRequest("GET", "/v1/kv/a?stale"))).status).toBe(503);
   }
 });
@@ -244,6 +245,6 @@ test.for([
 });
 
 test("does not report missing keys if the API is disabled", async () => {
-  const response = await clientHandler(new Fixture().server)(fakeRequest("GET", "/v1/kv/a"));
+  const response = await checkedHandler(new Fixture().server)(fakeRequest("GET", "/v1/kv/a"));
   expect([response.status, await bodyOf(response)]).toEqual([501, expect.stringContaining("--consul-api")]);
 });

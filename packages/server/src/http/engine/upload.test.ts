@@ -1,4 +1,4 @@
-import { expect, onTestFinished, test } from "vitest";
+import { expect, test } from "vitest";
 import { uploadBacklog } from "../../memory/upload-budget.ts";
 import { withAuditLog } from "../call/audit-log.ts";
 import { TestApi } from "../testing/api.test.support.ts";
@@ -24,7 +24,7 @@ test.each(["/v2/keys/a", "/kv/raw/a"])(
     let heldBytes = 0;
     for (; uploadBacklog.allows("127.0.0.2", 60_000); heldBytes += 60_000)
       uploadBacklog.add("127.0.0.2", 60_000);
-    onTestFinished(() => uploadBacklog.add("127.0.0.2", -heldBytes));
+    using _ = { [Symbol.dispose]: () => uploadBacklog.add("127.0.0.2", -heldBytes) };
     const { total } = uploadBacklog;
 
     expect(await put("127.0.0.2", 60_000)).toBe("overloaded");

@@ -13,6 +13,7 @@ import { ManualClock } from "../../testing/manual-clock.ts";
 import { ReaderBudget } from "../call/reader-budget.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
+import { startedServer } from "../testing/started-server.ts";
 import { consoleRoutes } from "../ui/api.ts";
 import type { Route } from "../routing/route.ts";
 import { tableRouter } from "../routing/router.ts";
@@ -45,7 +46,7 @@ const secretOf = (file: string): string =>
   `${file === LOCK_FILE ? "00000000-0000-0000-0000-000000000000/" : ""}secret-${FILES.indexOf(file)}:80`;
 const lineOf = ({ method, path }: Route): string => `${method} ${path}`;
 
-function allRoutes({ server }: TestApi): readonly Route[] {
+function allRoutes(server: TestApi["server"]): readonly Route[] {
   const deps = routeDepsOf(server);
   const readers = new ReaderBudget({
     limitBytes: 1_000_000,
@@ -76,7 +77,7 @@ test("every non-public route rejects a wrong password, and a large body without 
   await using api = await TestApi.start();
   await api.enableAuth();
   await api.send("DELETE /v2/auth/roles/guest", undefined, "root");
-  const routes = allRoutes(api);
+  const routes = allRoutes(api.server);
   for (const route of routes.filter(({ access }) => access !== "public")) {
     for (const credentials of [basic("root:wrong"), {}]) {
       const request = fakeRequest(route.method, route.path, {
@@ -94,7 +95,7 @@ test("every root route that changes state or exports data logs its user", async 
   const notice = vi.fn<typeof silentLogger.notice>();
   const deps = { ...routeDepsOf(api.server), logger: { ...silentLogger, notice } };
   const unlogged: string[] = [];
-  for (const { body: _, query: _query, ...route } of allRoutes(api).filter(
+  for (const { body: _, query: _query, ...route } of allRoutes(api.server).filter(
     ({ access }) => access === "root",
   )) {
     const router = tableRouter([{ ...route, handle: (call) => call.json({}) }], deps);
@@ -115,8 +116,8 @@ test("every root route that changes state or exports data logs its user", async 
 
 /** The routes by request line. Each test sends requests to its own member. */
 async function declaredRoutes(): Promise<[string, Route][]> {
-  await using api = await TestApi.start();
-  return allRoutes(api).map((route) => [lineOf(route), route]);
+  await using server = await startedServer(1);
+  return allRoutes(server).map((route) => [lineOf(route), route]);
 }
 
 test.each(await declaredRoutes())(

@@ -7,7 +7,7 @@ import type { FileListing } from "../../api/files-api.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { createServer } from "../../server.ts";
 import { memberConfig, temporaryDirectory } from "../../server.test.support.ts";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { startedServer } from "../testing/started-server.ts";
@@ -22,7 +22,7 @@ async function start() {
   });
   await server.do({ ...newRequest("PUT", "/1/k"), val: "x".repeat(900_000) });
   const shutdown = new AbortController();
-  const handler = clientHandler(server, { logger: silentLogger, shutdown: shutdown.signal });
+  const handler = checkedHandler(server, { logger: silentLogger, shutdown: shutdown.signal });
   const get = async (url: string) => handler(fakeRequest("GET", url));
   const { raftIndex } = server;
   const listing: FileListing = JSON.parse(await bodyOf(await get("/kv/files")));
@@ -82,7 +82,7 @@ test("a download fails, and never ends early, after a truncation, a purge or a s
 test("a member without a data directory serves no files", async () => {
   await using server = await startedServer();
   const get = async (url: string) =>
-    JSON.parse(await bodyOf(await clientHandler(server)(fakeRequest("GET", url))));
+    JSON.parse(await bodyOf(await checkedHandler(server)(fakeRequest("GET", url))));
   expect(await get("/kv/files")).toMatchObject({ errorCode: 605 });
   expect((await get("/kv/features")).features).not.toContain("files");
 });

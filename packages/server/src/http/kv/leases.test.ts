@@ -2,6 +2,7 @@ import { setImmediate } from "node:timers/promises";
 import { describe, expect, it } from "vitest";
 import { newTxnRequest } from "../../entries/txn/txn-request.ts";
 import { TXN_KIND } from "../../entries/txn/txn-kind.ts";
+import { PUT_REQUEST } from "../../entries/v3/key-messages.ts";
 import { fenceWrite } from "../../propose/lease-fence.ts";
 import { txnBody } from "./txn-body.ts";
 import { set, TestApi } from "../testing/api.test.support.ts";
@@ -191,6 +192,22 @@ describe("/kv/leases", () => {
     expect(await attached).toMatchObject({
       failure: { part: "write", position: 1, reason: "lease-not-found" },
     });
+  });
+
+  it("rejects a v3 put on a lease while a revocation has fenced it", async () => {
+    await using api = await TestApi.start(2);
+    const lease = await api.grant(60);
+    const txn = {
+      compare: [],
+      success: [{ requestPut: { ...PUT_REQUEST.empty(), key: "/a", lease } }],
+      failure: [],
+    };
+    await api.server.txn.commit?.({ checks: [], reads: [], writes: [fenceWrite("set", lease)] });
+
+    await expect(api.server.v3.commit(txn, null)).rejects.toThrow("requested lease not found");
+
+    await api.server.txn.commit?.({ checks: [], reads: [], writes: [fenceWrite("delete", lease)] });
+    expect(await api.server.v3.commit(txn, null)).toMatchObject({ succeeded: true });
   });
 
   it("needs no memory budget for the fence of a revocation", () => {

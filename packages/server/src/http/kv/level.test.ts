@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { startedServer } from "../testing/started-server.ts";
 
 test("PUT /kv/level only raises the level, and only the peer port's /version shows it", async () => {
   await using server = await startedServer();
-  const handler = clientHandler(server, { logger: silentLogger, now: () => 0n });
+  const handler = checkedHandler(server, { logger: silentLogger, now: () => 0n });
   const put = async (body: string): Promise<number> =>
     (await handler(fakeRequest("PUT", "/kv/level", { body }))).status;
   const get = async (path: string, from = handler): Promise<unknown> =>

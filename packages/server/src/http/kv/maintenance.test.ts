@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { BackupDecoder } from "../../maintenance/backup-format.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import type { EtcdServer } from "../../server.ts";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
 import { startedServer } from "../testing/started-server.ts";
 
@@ -15,7 +15,7 @@ interface Body {
 }
 
 async function send(server: EtcdServer, method: string, url: string, body?: object): Promise<[number, Body]> {
-  const response = await clientHandler(server)(
+  const response = await checkedHandler(server)(
     fakeRequest(method, url, body && { body: JSON.stringify(body) }),
   );
   return [response.status, JSON.parse(await bodyOf(response))];
@@ -28,7 +28,7 @@ test.each([
 ])("GET /kv/backup%s sends a valid backup; recorded: %s", async (query, isRecorded) => {
   await using server = await startedServer();
   const index = server.etcdIndex;
-  const response = await clientHandler(server)(fakeRequest("GET", `/kv/backup${query}`));
+  const response = await checkedHandler(server)(fakeRequest("GET", `/kv/backup${query}`));
   const decoder = new BackupDecoder();
   decoder.push(Buffer.from(await bodyOf(response)));
   expect(decoder.end()).toMatchObject({ level: 0, clusterId: server.clusterId, index });

@@ -1,8 +1,8 @@
 import * as fc from "fast-check";
-import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { newRequest } from "../../entries/v2/request.ts";
 import { withAuditLog } from "../call/audit-log.ts";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { withCors } from "../middleware/cors.ts";
 import { listenKv } from "../engine/kv/kv.ts";
 import { fakeRequest, headerOf } from "../testing/fake-request.ts";
@@ -15,11 +15,11 @@ type Headers = Record<string, string>;
 let api: TestApi;
 let listener: Awaited<ReturnType<typeof listenKv>>;
 
-beforeAll(async () => {
+beforeEach(async () => {
   api = await TestApi.start();
   listener = await listenKv(withCors(api.handler, ["*"]), { host: "127.0.0.1", port: 0, tls: null, logger });
 });
-afterAll(() => listener.close(0).then(() => api.server.close()));
+afterEach(() => listener.close(0).then(() => api.server.close()));
 
 function send(
   line: string,
@@ -205,7 +205,7 @@ test("reads after a barrier unless stale is set, and checks permissions before r
 
 test("serves repeated stale reads on the fast path exactly as the handler does, and never with auth", async () => {
   await using member = await TestApi.start();
-  const handler = clientHandler(member.server, { logger, getFastPath: true });
+  const handler = checkedHandler(member.server, { logger, getFastPath: true });
   const get = async (url: string, headers: Headers = {}) => handler(fakeRequest("GET", url, { headers }));
   for (const [key, val] of Object.entries({ a: "1", "d/b.c": "é", empty: "", binary: "\udcff" }))
     await member.server.do({ ...newRequest("PUT", `/1/${key}`), val });

@@ -2,7 +2,7 @@ import { compareText } from "@kv/store";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { newRequest } from "../../entries/v2/request.ts";
 import { brief, StreamReader } from "../../streams/streams.test.support.ts";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { withCors } from "../middleware/cors.ts";
 import { listenKv } from "../engine/kv/kv.ts";
 import { listenNode } from "../engine/node/node.ts";
@@ -102,8 +102,9 @@ describe("GET /kv/list", () => {
       await fixture.lines("/kv/list/d");
       if (cause === "a write") fixture.set("/1/d/z");
       if (cause === "a reload") Object.assign(fixture.server, { reloadCount: 1 });
-      await fixture.open("/kv/list/d");
+      const listing = await fixture.open("/kv/list/d");
       expect(fixture.metrics.streams.listings).toBe(1);
+      await listing.return?.();
     },
   );
 
@@ -113,6 +114,7 @@ describe("GET /kv/list", () => {
     await fixture.handler({ ...fakeRequest("GET", "/kv/list/d"), remote: { address: "127.0.0.2" } });
     for (const url of ["/kv/targets/d", "/v1/kv/d?recurse"]) await fixture.get(url);
     expect(fixture.metrics.streams).toMatchObject({ listings: 19, listingsWaiting: 0 });
+    fixture.clock.advance(60_000); // cancels the unread listings
   });
 
   it("streams 16 large listings at a time, and cancels one that is unread for 60 s", async () => {
@@ -204,7 +206,7 @@ describe("requests for streams and listings", () => {
   ])("are served by the %s engine until shutdown", async (_, listen) => {
     await using server = await startedServer();
     const shutdown = new AbortController();
-    const handler = clientHandler(server, { shutdown: shutdown.signal });
+    const handler = checkedHandler(server, { shutdown: shutdown.signal });
     const listener = await listen(handler, { host: "127.0.0.1", port: 0, tls: null, logger: silentLogger });
     onTestFinished(() => listener.close());
     await server.do(newRequest("PUT", "/1/a"));

@@ -1,6 +1,6 @@
 import { Socket } from "node:net";
 import { expect, test } from "vitest";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { KeyMetrics } from "../v2/keys/key-metrics.ts";
@@ -196,7 +196,7 @@ test("every route is counted under its declared name, and unknown paths under on
   await using api = await TestApi.start();
   await api.enableAuth();
   const metrics = new KeyMetrics();
-  const handler = clientHandler(api.server, { metrics, consulApi: true, logger: silentLogger });
+  const handler = checkedHandler(api.server, { metrics, consulApi: true, logger: silentLogger });
   const routes = routesOf(api.server);
   const headers = { authorization: "invalid" };
   for (const { method, path } of routes)

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import type { ReadinessLevel } from "../../api/server-api.ts";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest, headerOf, type FakeRequestOptions } from "../testing/fake-request.ts";
 import { MemoryServer } from "../testing/memory-server.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
@@ -18,7 +18,7 @@ function starting() {
       return start.promise;
     },
   };
-  const handler = clientHandler(Object.assign(server, { readiness }), {
+  const handler = checkedHandler(Object.assign(server, { readiness }), {
     now: () => 0n,
     logger: silentLogger,
   });

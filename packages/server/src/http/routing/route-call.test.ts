@@ -1,7 +1,7 @@
 import { ErrorCode, EtcdError } from "@kv/store";
 import { expect, test } from "vitest";
 import { rejection } from "../../errors/rejection.ts";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { MemoryServer } from "../testing/memory-server.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
@@ -24,7 +24,7 @@ test.each([
       commit: fail,
     },
   });
-  const handler = clientHandler(server, { now: () => 0n, logger: silentLogger });
+  const handler = checkedHandler(server, { now: () => 0n, logger: silentLogger });
   const options = { headers: { "content-type": "application/json" }, body: JSON.stringify(txn) };
 
   const response = await handler(fakeRequest("POST", "/kv/txn", options));

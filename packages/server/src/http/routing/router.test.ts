@@ -3,7 +3,7 @@ import { z } from "zod";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { newRequest } from "../../entries/v2/request.ts";
 import type { EtcdServer } from "../../server.ts";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest, headerOf, type FakeRequestOptions } from "../testing/fake-request.ts";
 import { startedServer } from "../testing/started-server.ts";
 import { textJson } from "../../streams/node-json.ts";
@@ -65,13 +65,13 @@ const proposals = (): number => server.metrics().proposal.counts.reduce((sum, co
 
 describe("the /kv/ router", () => {
   it("is mounted on the client port and lists each feature once", async () => {
-    const response = await clientHandler(server)(fakeRequest("GET", "/kv/features"));
+    const response = await checkedHandler(server)(fakeRequest("GET", "/kv/features"));
     const { level, features } = JSON.parse(await bodyOf(response));
     expect([level, features]).toEqual([0, [...new Set([...features, "lease"])]]);
   });
 
   it("lists its routes at /kv/", async () => {
-    const response = await clientHandler(server, { consulApi: true })(fakeRequest("GET", "/kv/"));
+    const response = await checkedHandler(server, { consulApi: true })(fakeRequest("GET", "/kv/"));
     const listed = JSON.parse(await bodyOf(response)).routes;
     expect(listed).toContainEqual({ method: "PUT", path: "/kv/raw/{key}", summary: expect.any(String) });
     expect(listed).toContainEqual({ method: "GET", path: "/kv/", summary: "List the routes" });
@@ -90,7 +90,7 @@ describe("the /kv/ router", () => {
     ["/kv/leases/1/2", "To list the routes, GET /kv/\n"],
     ["/kv", "To list the routes, GET /kv/\n"],
   ])("suggests a route in the 404 for %s", async (path, hint) => {
-    const response = await clientHandler(server)(fakeRequest("GET", path));
+    const response = await checkedHandler(server)(fakeRequest("GET", path));
     expect([response.status, await bodyOf(response)]).toEqual([404, `404 page not found\n${hint}`]);
   });
 

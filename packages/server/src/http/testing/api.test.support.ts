@@ -9,7 +9,7 @@ import { createMemoryServer, type EtcdServer } from "../../server.ts";
 import { ManualClock, rememberingLogger } from "../../server.test.support.ts";
 import { StreamMetrics } from "../../streams/metrics.ts";
 import { localReads } from "../../streams/read-body.ts";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler, expectNoLeaks } from "./leak-check.test.support.ts";
 import { consulRoutes } from "../consul/routes.ts";
 import { routeTable } from "../kv/routes.ts";
 import { bodyOf, fakeRequest } from "./fake-request.ts";
@@ -29,7 +29,7 @@ export class TestApi implements AsyncDisposable {
     const logger = rememberingLogger(this.lines);
     const config = { name: "memory", advertiseClientUrls: ["http://127.0.0.1:2379"], featureLevel };
     this.server = createMemoryServer(config, { logger, clock: this.clock });
-    this.handler = clientHandler(this.server, {
+    this.handler = checkedHandler(this.server, {
       logger,
       now: () => this.clock.unixNanos(),
       consulApi: true,
@@ -88,8 +88,9 @@ export class TestApi implements AsyncDisposable {
     await this.send("PUT /v2/auth/enable");
   }
 
+  /** Checks for leaks first, because closing the member would end its waiters. */
   [Symbol.asyncDispose](): Promise<void> {
-    return this.server.close();
+    return expectNoLeaks().finally(() => this.server.close());
   }
 }
 

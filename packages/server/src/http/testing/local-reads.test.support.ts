@@ -2,9 +2,10 @@
 
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
+import { onTestFinished } from "vitest";
 import type { Outage } from "../../api/local-state.ts";
 import { ManualClock } from "../../testing/manual-clock.ts";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "./leak-check.test.support.ts";
 import { isStream } from "../engine/response-body.ts";
 import { bodyOf, fakeRequest, type FakeRequestOptions } from "./fake-request.ts";
 import { MemoryServer } from "./memory-server.ts";
@@ -42,7 +43,12 @@ export class Fixture {
       shutdown: this.shutdown.signal,
       now: () => this.clock.unixNanos(),
     };
-    this.handler = clientHandler(Object.assign(this.server, { localState, readBarrier }), deps);
+    this.handler = checkedHandler(Object.assign(this.server, { localState, readBarrier }), deps);
+    // Consul's API keeps idle watchers for a minute, unless the member is stopping.
+    onTestFinished(() => {
+      this.shutdown.abort();
+      this.clock.advance(250);
+    });
     for (const key of keys) this.set(`/1${key}`);
   }
 

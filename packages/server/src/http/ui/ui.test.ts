@@ -3,7 +3,7 @@
 import { gzipSync } from "node:zlib";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { beforeEach, expect, test, vi } from "vitest";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
 import { MemoryServer } from "../testing/memory-server.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
@@ -23,7 +23,7 @@ let handler: HttpHandler;
 beforeEach(() => {
   load.mockClear();
   server = new MemoryServer(now);
-  handler = clientHandler(server, {
+  handler = checkedHandler(server, {
     now,
     logger: silentLogger,
     console: { isReadOnly: false, load },
@@ -76,7 +76,7 @@ test("rejects unknown paths and methods", async () => {
 });
 
 test("returns 404 if the console is disabled", async () => {
-  handler = clientHandler(server, { now: () => 0n, logger: silentLogger });
+  handler = checkedHandler(server, { now: () => 0n, logger: silentLogger });
 
   for (const url of ["/ui", "/ui/", "/ui/api/me"]) expect((await get(url)).status).toBe(404);
 });

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, test, vi } from "vitest";
 import { HttpBodyError, ListenerClosingError, type HttpHandler, type HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError } from "@kv/store";
 import { useCheapBcrypt } from "../../auth/cheap-bcrypt.test.support.ts";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { fakeProcess } from "../testing/fake-process.ts";
 import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
 import { MemoryServer } from "../testing/memory-server.ts";
@@ -18,7 +18,7 @@ let cheapBcrypt: Disposable;
 
 beforeEach(() => {
   server = new MemoryServer(() => 0n);
-  handler = clientHandler(server, { now: () => 0n, logger: silentLogger, process: fakeProcess([]) });
+  handler = checkedHandler(server, { now: () => 0n, logger: silentLogger, process: fakeProcess([]) });
   cheapBcrypt = useCheapBcrypt();
   return () => cheapBcrypt[Symbol.dispose]();
 });

@@ -9,11 +9,8 @@ import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { newRequest } from "../../entries/v2/request.ts";
 import type { Field, Schema } from "../../entries/v3/schema.ts";
-import { TestApi } from "../testing/api.test.support.ts";
 import { bodyOf } from "../testing/fake-request.ts";
-import { put, V3Client } from "./client.test.support.ts";
-import type { StreamMethod, UnaryMethod } from "./method.ts";
-import * as methods from "./methods.ts";
+import { declaredMethods, put, V3Client } from "./client.test.support.ts";
 
 /** `/a` is stored as `/a/~value`, and a put of `/f/x` has to move `/f`. */
 const KEYS = ["/a", "/a/x", "/a/_h", "/a/", "/a/b/y", "/ab", "/f", "r/x"];
@@ -56,15 +53,6 @@ interface Case {
   readonly owner: string | null;
   readonly leased: string;
   readonly request: object;
-}
-
-async function declaredMethods(): Promise<[string, UnaryMethod | StreamMethod][]> {
-  const table = vi.spyOn(methods, "methodTable");
-  await using _ = await TestApi.start(2);
-  const [result] = table.mock.results;
-  table.mockRestore();
-  const declared: ReturnType<typeof methods.methodTable> = result?.value;
-  return declared.flatMap((method) => ("hint" in method ? [] : [[method.name, method]]));
 }
 
 const METHODS = await declaredMethods();

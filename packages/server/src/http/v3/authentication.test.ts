@@ -3,7 +3,7 @@ import { newRequest } from "../../entries/v2/request.ts";
 import { encodeFrame } from "../../entries/v3/protobuf.ts";
 import { RANGE_REQUEST } from "../../entries/v3/key-messages.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { listen, unary } from "../engine/http2/grpc-listener.test.support.ts";
 import { withBrowserChecks } from "../middleware/origin-checks.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
@@ -63,7 +63,7 @@ test("a token survives a change of roles, but not a new password or a recreated 
 test("a token depends only on replicated state, and a lagging member catches up before it judges one", async () => {
   const { v3, alice } = await V3Client.withUsers();
   const { server } = v3.api;
-  const handler = clientHandler(server, { logger: silentLogger });
+  const handler = checkedHandler(server, { logger: silentLogger });
   const read = async () =>
     (
       await handler(
@@ -137,7 +137,7 @@ test("each call on a shared gRPC connection has its own user", async () => {
 
 test("a certificate user needs no token, but another website cannot use the certificate", async () => {
   const { v3 } = await V3Client.withUsers();
-  const inner = clientHandler(v3.api.server, { logger: silentLogger, clientCertUser: true });
+  const inner = checkedHandler(v3.api.server, { logger: silentLogger, clientCertUser: true });
   const send = async (origins: string[], headers: Record<string, string>) => {
     const request = v3.requestOf("/kv/put", `{"key":"${btoa(OWN.key)}"}`, {
       "content-type": "text/plain",

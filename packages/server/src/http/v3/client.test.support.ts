@@ -3,9 +3,13 @@
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { onTestFinished } from "vitest";
 import { useCheapBcrypt } from "../../auth/cheap-bcrypt.test.support.ts";
+import { localReads } from "../../streams/read-body.ts";
 import { withAuditLog } from "../call/audit-log.ts";
-import { TestApi } from "../testing/api.test.support.ts";
+import { routeDepsOf, TestApi } from "../testing/api.test.support.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
+import { startedServer } from "../testing/started-server.ts";
+import type { StreamMethod, UnaryMethod } from "./method.ts";
+import { methodTable } from "./methods.ts";
 
 /** A parsed response, with its HTTP status. */
 // oxlint-disable-next-line typescript/no-explicit-any -- tests read arbitrary fields
@@ -29,7 +33,7 @@ export class V3Client {
   /** Starts a member for the current test. `prefixes` limits its audit log. */
   static async start(prefixes: string[] = []): Promise<V3Client> {
     const api = await TestApi.start(2);
-    onTestFinished(() => api.server.close());
+    onTestFinished(() => api[Symbol.asyncDispose]());
     return new V3Client(api, prefixes);
   }
 
@@ -73,6 +77,16 @@ export class V3Client {
     await this.admin(`DELETE /v2/auth/roles/${role}`);
     await this.admin(`PUT /v2/auth/roles/${role}`, { role, permissions: { kv: { read, write } } });
   }
+}
+
+/** Returns the declarations of the methods that a member serves, by name. */
+export async function declaredMethods(): Promise<[string, UnaryMethod | StreamMethod][]> {
+  await using server = await startedServer(2);
+  const { v3, leases, localState } = server;
+  const deps = routeDepsOf(server);
+  const readers = { reserve: () => null, mayReserve: () => false };
+  const table = methodTable({ ...deps, ...localReads(localState, deps.streamMetrics), v3, leases, readers });
+  return table.flatMap((method) => ("hint" in method ? [] : [[method.name, method]]));
 }
 
 /** Returns a put for a transaction. */

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { newRequest } from "../../entries/v2/request.ts";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { startedServer } from "../testing/started-server.ts";
@@ -11,7 +11,7 @@ const NAME = base64("job");
 async function member() {
   const server = await startedServer(2);
   onTestFinished(() => server.close());
-  const handler = clientHandler(server, { logger: silentLogger });
+  const handler = checkedHandler(server, { logger: silentLogger });
   const send = async (path: string, body: object, signal?: AbortSignal) =>
     handler(fakeRequest("POST", `/v3${path}`, { body: JSON.stringify(body), ...(signal && { signal }) }));
   const post = async (path: string, body: object, signal?: AbortSignal) =>

@@ -1,7 +1,7 @@
 // Errors in which the differential test has found a difference from etcd 3.5.
 
 import { expect, onTestFinished, test } from "vitest";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { listen, message, unary } from "../engine/http2/grpc-listener.test.support.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
@@ -11,7 +11,7 @@ import { GRPC_FORMAT } from "./grpc-format.ts";
 async function newHandler() {
   const server = await startedServer(2);
   onTestFinished(() => server.close());
-  return clientHandler(server, { logger: silentLogger });
+  return checkedHandler(server, { logger: silentLogger });
 }
 
 test("reports a missing lease before a missing key in Put, but after it in Txn", async () => {

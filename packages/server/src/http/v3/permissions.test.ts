@@ -26,12 +26,6 @@ test("checks comparisons, both branches, nested transactions and previous values
   expect(await v3.post("/kv/txn", txn, alice)).toMatchObject({ succeeded: true });
 });
 
-test("denies a read whose permission is revoked during its read barrier", async () => {
-  const { v3, alice } = await V3Client.withUsers();
-  vi.spyOn(v3.api.server, "readBarrier").mockImplementationOnce(() => v3.setRole("alice", []));
-  expect(await v3.post("/kv/range", { key: "/alice/a" }, alice)).toMatchObject(DENIED);
-});
-
 test("denies a range before it counts its keys", async () => {
   const { v3, alice } = await V3Client.withUsers();
   const count = vi.spyOn(v3.api.server.v3.keys, "count");

@@ -2,7 +2,8 @@ import { ErrorCode, EtcdError } from "@kv/store";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { rejection } from "../../errors/rejection.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
-import { clientHandler } from "../client-handler.ts";
+import { discard } from "../engine/response-body.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { startedServer } from "../testing/started-server.ts";
@@ -14,7 +15,7 @@ const put = (key: string, value = "") => ({ key: base64(key), value: base64(valu
 async function member(level: 1 | 2 = 2) {
   const server = await startedServer(level);
   onTestFinished(() => server.close());
-  const handler = clientHandler(server, { logger: silentLogger });
+  const handler = checkedHandler(server, { logger: silentLogger });
   const send = async (path: string, body: object, headers: Record<string, string> = {}) =>
     handler(fakeRequest("POST", `/v3${path}`, { body: JSON.stringify(body), headers }));
   const post = async (...request: Parameters<typeof send>) =>
@@ -188,12 +189,11 @@ describe("a large response", () => {
     const { send, fill } = await member();
     await fill(300, "v".repeat(10_000));
 
-    const { body } = await send("/kv/deleterange", { ...ALL, prev_kv: true });
+    const response = await send("/kv/deleterange", { ...ALL, prev_kv: true });
 
-    expect([(body as MemoryHolder).retainedBytes, (body as MemoryHolder).resultBytes! > 2_800_000]).toEqual([
-      0,
-      true,
-    ]);
+    const { retainedBytes, resultBytes } = response.body as MemoryHolder;
+    expect([retainedBytes, resultBytes! > 2_800_000]).toEqual([0, true]);
+    discard(response);
   });
 
   test("takes listing slots in proportion to its keys", async () => {
@@ -204,7 +204,7 @@ describe("a large response", () => {
       return 300_000;
     });
     const first = await send("/kv/range", ALL);
-    const onResponse = vi.fn<() => void>();
+    const onResponse = vi.fn(discard);
     const second = send("/kv/range", ALL).then(onResponse);
 
     for (let i = 0; i < 5; i++) await send("/kv/range", { ...ALL, limit: 10 });
@@ -218,13 +218,14 @@ describe("a large response", () => {
     const { send, post, fill } = await member();
     await fill(300, "v".repeat(1_000));
     const unread = await Promise.all(Array.from({ length: 16 }, () => send("/kv/range", ALL)));
-    const onResponse = vi.fn<() => void>();
+    const onResponse = vi.fn(discard);
     const waiting = send("/kv/range", ALL).then(onResponse);
 
     for (let i = 0; i < 5; i++) expect((await post("/kv/range", { ...ALL, limit: 10 })).kvs).toHaveLength(10);
     expect(onResponse).not.toHaveBeenCalled();
-    await (unread[0]!.body as AsyncIterable<string>)[Symbol.asyncIterator]().return?.();
+    discard(unread.pop()!);
 
     await waiting;
+    for (const response of unread) discard(response);
   });
 });

@@ -3,7 +3,7 @@ import { expect, test, vi } from "vitest";
 import { encodeFrame } from "../../entries/v3/protobuf.ts";
 import { WATCH_REQUEST, type WatchRequest, type WatchResponse } from "../../entries/v3/watch-messages.ts";
 import { brief, create, prefix, PROGRESS, responseDecoder } from "../../streams/v3/watch.test.support.ts";
-import { clientHandler } from "../client-handler.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { call, listen, unary, until } from "../engine/http2/grpc-listener.test.support.ts";
 import { bodyOf } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
@@ -20,7 +20,7 @@ const DENIED = "rpc error: code = PermissionDenied desc = etcdserver: permission
 async function serve({ api }: V3Client) {
   const [metrics, shutdown] = [new KeyMetrics(), new AbortController()];
   const { dial } = await listen(
-    clientHandler(api.server, { logger: silentLogger, metrics, shutdown: shutdown.signal }),
+    checkedHandler(api.server, { logger: silentLogger, metrics, shutdown: shutdown.signal }),
   );
   return { dial, shutdown, metrics: metrics.streams };
 }
@@ -45,7 +45,7 @@ function watch(session: ClientHttp2Session, headers: Record<string, string> = {}
 test("sends each response as one line of JSON, and an error as the last line", async () => {
   const v3 = await V3Client.start();
   const shutdown = new AbortController();
-  const handler = clientHandler(v3.api.server, { logger: silentLogger, shutdown: shutdown.signal });
+  const handler = checkedHandler(v3.api.server, { logger: silentLogger, shutdown: shutdown.signal });
   const { header } = await v3.post("/kv/put", { key: "a", value: "1" });
   await v3.post("/kv/deleterange", { key: "a" });
   const body = JSON.stringify({

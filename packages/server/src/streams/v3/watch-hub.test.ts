@@ -301,22 +301,27 @@ describe("lost history", () => {
 });
 
 describe("permissions", () => {
-  test("sends no event from after a revocation, even while the check is pending", async () => {
-    const member = new V3Member();
-    const authorize = async () => {
-      const isRevoked = member.store.peekNode("/2/roles/app") !== null;
-      await iterations(5);
-      return ({ key }: { key: string }) => (isRevoked && key === "/secret" ? "denied" : null);
-    };
-    const client = member.open({ authorize });
-    await client.request(create("/secret"), create("/open"));
-    const next = client.next();
-    member.store.set("/2/users/other", FILE);
-    await iterations(2);
-    member.store.set("/2/roles/app", FILE);
-    member.put(["/secret", "/open"]);
-    expect([await next, await client.next()]).toEqual(["0@4 canceled denied", "1@4 +/open"]);
-  });
+  test.each(["entry", "snapshot"])(
+    "sends no event from after a revocation by %s, even while the check is pending",
+    async (source) => {
+      const [member, leader] = [new V3Member(), new V3Member()];
+      const writer = source === "entry" ? member : leader;
+      const authorize = async () => {
+        const isRevoked = member.store.peekNode("/2/roles/app") !== null;
+        await iterations(5);
+        return ({ key }: { key: string }) => (isRevoked && key === "/secret" ? "denied" : null);
+      };
+      const client = member.open({ authorize });
+      await client.request(create("/secret"), create("/open"));
+      const next = client.next();
+      for (const { store } of [member, leader]) store.set("/2/users/other", FILE);
+      await iterations(2);
+      writer.store.set("/2/roles/app", FILE);
+      writer.put(["/secret", "/open"]);
+      if (writer === leader) member.restore(leader);
+      expect([await next, await client.next()]).toEqual(["0@4 canceled denied", "1@4 +/open"]);
+    },
+  );
 });
 
 describe("outages", () => {

@@ -1,8 +1,8 @@
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, test } from "vitest";
 import { z } from "zod";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { EtcdServer } from "../../../server.ts";
-import { clientHandler } from "../../client-handler.ts";
+import { checkedHandler } from "../../testing/leak-check.test.support.ts";
 import { routesOf } from "../../testing/api.test.support.ts";
 import { bodyOf, fakeRequest } from "../../testing/fake-request.ts";
 import { silentLogger as logger } from "../../testing/silent-logger.ts";
@@ -15,11 +15,11 @@ const now = (): bigint => BigInt(Date.now()) * 1_000_000n;
 let server: EtcdServer;
 let handler: HttpHandler;
 
-beforeAll(async () => {
+beforeEach(async () => {
   server = await startedServer(1);
-  handler = clientHandler(server, { logger, now });
+  handler = checkedHandler(server, { logger, now });
 });
-afterAll(() => server.close());
+afterEach(() => server.close());
 
 test("every JSON response matches its schema and has no undescribed field", async () => {
   const described = operations(routesOf(server), schemas);

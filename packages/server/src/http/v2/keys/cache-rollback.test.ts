@@ -1,7 +1,7 @@
 // After a rollback the server reuses indexes for different values, so cached responses must be discarded.
 
 import { expect, test } from "vitest";
-import { clientHandler } from "../../client-handler.ts";
+import { checkedHandler } from "../../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest } from "../../testing/fake-request.ts";
 import { MemoryServer } from "../../testing/memory-server.ts";
 import { silentLogger } from "../../testing/silent-logger.ts";
@@ -11,7 +11,7 @@ const LENGTH = 270_000;
 
 test.each(["/d/a", "/d"])("%s returns the value written after a rollback", async (path) => {
   const server = new MemoryServer(() => 0n);
-  const handler = clientHandler(server, { logger: silentLogger });
+  const handler = checkedHandler(server, { logger: silentLogger });
   const write = async (letter: string): Promise<void> => {
     await handler(fakeRequest("PUT", "/v2/keys/d/a", { body: `value=%22${letter.repeat(LENGTH)}` }));
   };

@@ -1,11 +1,11 @@
 // Compares the GET fast path with the normal path. The same requests are sent on one connection, which uses
 // the fast path, and on separate connections, which never do. The responses must be identical.
 
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, test } from "vitest";
 import type { HttpHandler, HttpRequest } from "@kv/rafthttp/http";
 import { newRequest } from "../../../entries/v2/request.ts";
 import type { EtcdServer } from "../../../server.ts";
-import { clientHandler } from "../../client-handler.ts";
+import { checkedHandler } from "../../testing/leak-check.test.support.ts";
 import { withCors } from "../../middleware/cors.ts";
 import type { Listener } from "../../engine/engine.ts";
 import { listenKv } from "../../engine/kv/kv.ts";
@@ -45,18 +45,18 @@ let listener: Listener;
 let handledCount = 0;
 const metrics = new KeyMetrics();
 
-beforeAll(async () => {
+beforeEach(async () => {
   server = await startedServer();
   for (const [key, val] of Object.entries(VALUES)) await write(key, val, 0n);
   await write("/ttl", "short", BigInt(Date.now() + 3_600_000) * 1_000_000n);
-  const handler = clientHandler(server, { logger: silentLogger, metrics, getFastPath: true });
+  const handler = checkedHandler(server, { logger: silentLogger, metrics, getFastPath: true });
   listener = await listen((request) => {
     handledCount++;
     return handler(request);
   });
 });
 
-afterAll(async () => {
+afterEach(async () => {
   await listener.close(0);
   await server.close();
 });
@@ -132,7 +132,7 @@ test("returns identical bytes with and without the fast path", async () => {
 });
 
 test("middleware sees every read unless the fast path is enabled", async () => {
-  const handler = clientHandler(server, { logger: silentLogger });
+  const handler = checkedHandler(server, { logger: silentLogger });
   await using guarded = await listen((request) =>
     request.path === "/v2/keys/a" ? handler(request) : { status: 403, headers: [], body: "" },
   );
@@ -147,7 +147,7 @@ test("middleware sees every read unless the fast path is enabled", async () => {
 });
 
 test("uses the normal path if the headers change or middleware modifies the response", async () => {
-  const handler = clientHandler(server, { logger: silentLogger, getFastPath: true });
+  const handler = checkedHandler(server, { logger: silentLogger, getFastPath: true });
   const paths: string[] = [];
   const counted = (request: HttpRequest): ReturnType<HttpHandler> => {
     paths.push(request.path);

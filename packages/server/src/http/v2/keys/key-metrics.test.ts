@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { clientHandler } from "../../client-handler.ts";
+import { discard } from "../../engine/response-body.ts";
+import { checkedHandler } from "../../testing/leak-check.test.support.ts";
 import { KeyMetrics } from "./key-metrics.ts";
 import { fakeRequest } from "../../testing/fake-request.ts";
 import { MemoryServer } from "../../testing/memory-server.ts";
@@ -7,8 +8,8 @@ import { silentLogger } from "../../testing/silent-logger.ts";
 
 async function countsOf(requests: readonly (readonly [method: string, url: string])[]) {
   const metrics = new KeyMetrics();
-  const handler = clientHandler(new MemoryServer(now), { now, logger: silentLogger, metrics });
-  for (const [method, url] of requests) await handler(fakeRequest(method, `/v2/keys${url}`));
+  const handler = checkedHandler(new MemoryServer(now), { now, logger: silentLogger, metrics });
+  for (const [method, url] of requests) discard(await handler(fakeRequest(method, `/v2/keys${url}`)));
   return Object.entries(metrics.byMethod)
     .filter(([, counts]) => counts.received > 0)
     .map(([method, { received, failed, durations }]) => ({
