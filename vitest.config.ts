@@ -1,4 +1,4 @@
-// Defines one vitest project per test suite. A test's folder decides its suite, and the suite's name starts with
+// Defines one vitest project per test suite. A test's folder and suffix decide its suite, whose name starts with
 // its tier: `npm test` runs `quick:*`, and `.ci/run` adds `ci:*`. See docs/contributing/testing.md.
 import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,30 +11,16 @@ const conditions = ["@kv/source"];
 const UNIT = { testTimeout: 30_000 };
 const PROCESS = { testTimeout: 180_000, hookTimeout: 180_000 };
 
-// These unit test files run in the CI tier. Each spends many seconds on sockets, large files or simulations.
-const SLOW = [
-  "apps/kvctl/src/history-boundary.test.ts",
-  "apps/kvctl/src/history/history.test.ts",
-  "apps/kvctl/src/history/member-files.test.ts",
-  "apps/kvctl/src/history/undo.test.ts",
-  "apps/kvctl/src/history/v3-keys.test.ts",
-  "apps/kvctl/src/linearizable-reads.test.ts",
-  "apps/kvctl/src/power-loss.test.ts",
-  "apps/kvd/src/proxy/proxy-handler.test.ts",
-  "apps/kvd/src/proxy/upstream.test.ts",
-  "packages/client/src/recipes/lock-line.test.ts",
-  "packages/raft/src/sim/unequal-timeouts.test.ts",
-  "packages/server/src/http/kv/access.test.ts",
-  "packages/server/src/http/call/slow-readers.test.ts",
-  "packages/server/src/http/v2/keys/large-values.test.ts",
-  "packages/server/src/http/v2/keys/listings.test.ts",
-  "packages/server/src/http/v3/access.test.ts",
-  "packages/server/src/replication/disk-stall.test.ts",
-  "packages/server/src/replication/floor-agreement.test.ts",
-  "packages/server/src/start/recorded-directories.test.ts",
-  "packages/server/src/start/released-directories.test.ts",
-  "packages/wal/src/backup.test.ts",
+// This suffix moves a file from the quick tier to the CI tier.
+const SLOW = ["**/*.slow.test.*"];
+const slowOf = (pattern: string): string => pattern.replace(".test.", ".slow.test.");
+
+const REPO_TESTS = [
+  "scripts/{api,checks,ci,release}/**/*.test.mjs",
+  "testing/support/*.test.mjs",
+  "bench/*.test.ts",
 ];
+const REPLICA_TESTS = "packages/replica/test/*.test.ts";
 
 // Unit test files share worker processes, because importing the sources again for each file takes as long as the
 // tests. A file that replaces modules, timers or globals gets its own process.
@@ -49,22 +35,19 @@ const ISOLATED = globSync(UNIT_TESTS, { cwd: import.meta.dirname, exclude: SLOW 
 export const SUITES = {
   "quick:unit": { include: [UNIT_TESTS], exclude: [...ISOLATED, ...SLOW], isolate: false, ...UNIT },
   "quick:isolated": { include: ISOLATED, ...UNIT },
-  "quick:repo": {
-    include: [
-      "scripts/{api,checks,ci,release}/**/*.test.mjs",
-      "testing/support/*.test.mjs",
-      "bench/*.test.ts",
-    ],
-    ...UNIT,
-  },
+  "quick:repo": { include: REPO_TESTS, exclude: SLOW, isolate: false, ...UNIT },
+  "quick:replica": { include: [REPLICA_TESTS], exclude: SLOW, isolate: false, ...PROCESS },
   "quick:smoke": { include: ["apps/*/test/smoke/**/*.test.ts"], ...PROCESS },
-  "ci:unit": { include: SLOW, ...UNIT },
+  "ci:unit": { include: [UNIT_TESTS, ...REPO_TESTS].map(slowOf), ...UNIT },
   "ci:gateway": { include: ["apps/*/test/{gateway,gateway-faults}/**/*.test.ts"], ...PROCESS },
   "ci:etcd": { include: ["apps/*/test/etcd/**/*.test.ts"], ...PROCESS },
   "ci:process": { include: ["apps/*/test/{cluster,process}/**/*.test.ts"], ...PROCESS },
   "ci:browser": { include: ["apps/*/test/browser/**/*.test.ts"], ...PROCESS },
   "ci:e2e": { include: ["scripts/e2e/**/*.test.mjs"], ...PROCESS },
-  "ci:packages": { include: ["{packages/*,testing}/test/**/*.test.ts"], ...PROCESS },
+  "ci:packages": {
+    include: ["{packages/!(replica),testing}/test/**/*.test.ts", slowOf(REPLICA_TESTS)],
+    ...PROCESS,
+  },
 };
 
 export default defineConfig({

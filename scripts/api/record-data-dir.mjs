@@ -1,5 +1,5 @@
 // Records a small data directory written by a release of kvd, with the responses that the release served from it.
-// packages/server/src/start/released-directories.test.ts opens each recording.
+// packages/server/src/start/released-directories.slow.test.ts opens each recording.
 //
 //   record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [0|1|restored|2|restored-2]
 //

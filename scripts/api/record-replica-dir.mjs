@@ -1,5 +1,5 @@
 // Records a directory written by a release of @kv/replica, with the outcome of each command.
-// packages/replica/test/released-directories.test.ts opens each recording.
+// packages/replica/test/released-directories.slow.test.ts opens each recording.
 //
 //   record-replica-dir.mjs NAME PATH_TO_REPLICA_INDEX_JS
 

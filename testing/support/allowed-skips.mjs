@@ -30,7 +30,7 @@ const ALLOWED_SKIPS = [
       "apps/kvctl/src/commands/backup.test.ts",
       "apps/kvctl/src/data/cut.test.ts",
       "apps/kvctl/src/data/locate.test.ts",
-      "apps/kvctl/src/pull/pull.test.ts",
+      "apps/kvctl/src/pull/pull.slow.test.ts",
     ],
   },
   {
@@ -40,7 +40,7 @@ const ALLOWED_SKIPS = [
       "apps/kvctl/src/connection/http-transport.test.ts",
       "packages/client/src/transport/connector.test.ts",
       "packages/rafthttp/src/dispatcher.test.ts",
-      "packages/server/src/http/engine/engines.test.ts",
+      "packages/server/src/http/engine/engines.slow.test.ts",
     ],
   },
 ];
