@@ -26,7 +26,7 @@ const REPLICA_TESTS = "packages/replica/test/*.test.ts";
 // tests. A file that replaces modules, timers or globals gets its own process.
 const UNIT_TESTS = "{packages,apps}/*/src/**/*.test.ts";
 const ISOLATED = globSync(UNIT_TESTS, { cwd: import.meta.dirname, exclude: SLOW }).filter((file) =>
-  /\bvi\.(mock|doMock|resetModules|useFakeTimers|stubEnv|stubGlobal)\(/.test(
+  /\bvi\.(mock|doMock|resetModules|useFakeTimers|stubGlobal)\(/.test(
     readFileSync(join(import.meta.dirname, file), "utf8"),
   ),
 );
@@ -55,6 +55,7 @@ export default defineConfig({
   ssr: { resolve: { conditions, externalConditions: conditions } },
   test: {
     setupFiles: [join(import.meta.dirname, "testing/support/random-inputs.mjs")],
+    unstubEnvs: true,
     projects: Object.entries(SUITES).map(([name, suite]) => ({
       extends: true as const,
       test: { name, ...suite },

@@ -2,5 +2,6 @@
 
 import process from "node:process";
 import { configureGlobal } from "fast-check";
+import { sampled } from "./sampled.mjs";
 
-configureGlobal({ seed: Number(process.env.KV_SEED ?? 20_261_223) });
+configureGlobal({ seed: Number(process.env.KV_SEED ?? 20_261_223), numRuns: sampled(100) });

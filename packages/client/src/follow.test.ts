@@ -2,6 +2,7 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { sampled } from "../../../testing/support/sampled.mjs";
 import { Client } from "./client.ts";
 import type { Node } from "./schemas.ts";
 import { ManualClock, ScriptedServer, json, setEvent } from "./scripted-server.test.support.ts";
@@ -54,7 +55,7 @@ describe("over a faulty network", () => {
           gaps.some(({ from, through }) => from <= index && index <= through);
         expect(seen).toEqual(indexes.filter((index) => !isMissing(index)));
       }),
-      { numRuns: 60 },
+      { numRuns: sampled(60) },
     );
     expect(gapCount).toBeGreaterThan(0);
   });
@@ -80,7 +81,7 @@ describe("over a faulty network", () => {
         const files = [...simulation.server.files].filter(([key]) => key.startsWith("/t/"));
         expect(copy).toEqual(new Map(files.map(([key, file]) => [key, file.value])));
       }),
-      { numRuns: 60 },
+      { numRuns: sampled(60) },
     );
   });
 });

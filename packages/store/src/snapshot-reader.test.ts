@@ -2,6 +2,7 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
+import { sampled } from "../../../testing/support/sampled.mjs";
 import { StoreDataError } from "./errors.ts";
 import { MAX_PATH_DEPTH } from "./path.ts";
 import { Store } from "./store.ts";
@@ -192,7 +193,7 @@ test("throws only StoreDataError for a truncated or corrupt snapshot", () => {
         expect(error).toBeInstanceOf(StoreDataError);
       }
     }),
-    { numRuns: 500 },
+    { numRuns: sampled(500) },
   );
 });
 
@@ -273,7 +274,7 @@ test("accepts input split at any offset", async () => {
       other.checkInvariants();
       expect(encode(other)).toBe(data.toString());
     }),
-    { numRuns: 30 },
+    { numRuns: sampled(30) },
   );
 });
 

@@ -2,6 +2,7 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
+import { sampled } from "../../../testing/support/sampled.mjs";
 import { EtcdError } from "./errors.ts";
 import type { NodeExtern } from "./node-extern.ts";
 import { Store } from "./store.ts";
@@ -223,7 +224,7 @@ test("matches the model's result and index after every command", () => {
       }
       expect(contents(store)).toEqual(model.nodes);
     }),
-    { numRuns: 400 },
+    { numRuns: sampled(400) },
   );
 });
 

@@ -2,6 +2,7 @@
 
 import { assert as checkProperty, asyncProperty, constantFrom, nat, record } from "fast-check";
 import { expect, test } from "vitest";
+import { sampled } from "../../../testing/support/sampled.mjs";
 import { truncateLog } from "./truncate.ts";
 import { WalError } from "./errors.ts";
 import { createLog, entryOf, reopen, segmentNames, stateOf, WAL_DIR } from "./log.test.support.ts";
@@ -95,7 +96,7 @@ test(
       expect(at.index + entries.length).toBe(cut.lastIndex);
       await wal.close();
     });
-    await checkProperty(property, { numRuns: 1_000 });
+    await checkProperty(property, { numRuns: sampled(1_000) });
 
     expect(cutCount).toBeGreaterThan(100);
   },

@@ -5,6 +5,7 @@ import type { Entry } from "@kv/raft";
 import { encodeEntry, encodeHardState } from "@kv/raft/codec";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { sampled } from "../../../testing/support/sampled.mjs";
 import { Encoder } from "./encoder.ts";
 import {
   BEGINNING,
@@ -59,7 +60,7 @@ test("reads back every entry that save accepted", async () => {
 
       expect((await reopen(disk)).entries.map(plain)).toEqual(saved.map(plain));
     }),
-    { numRuns: 500 },
+    { numRuns: sampled(500) },
   );
 });
 

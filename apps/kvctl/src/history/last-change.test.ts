@@ -27,5 +27,5 @@ test("nothing from before a gap in the history affects which change is undone", 
 
     expect(outcomeOf([0, early], [100, late])).toEqual(outcomeOf([100, late]));
   });
-  fc.assert(property);
+  fc.assert(property, { numRuns: 100 });
 });

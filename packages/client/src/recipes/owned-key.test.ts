@@ -138,7 +138,7 @@ test("abandoning a key leaves nothing behind, whatever became of its writes and 
 
     expect(exists).toBe(false);
   });
-  await fc.assert(property);
+  await fc.assert(property, { numRuns: 100 });
 });
 
 test("a missing key is a loss again after a completion that has not deleted it", async () => {

@@ -2,6 +2,7 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
+import { sampled } from "../../../../testing/support/sampled.mjs";
 import { FAULTY, simulate } from "../simulation.test.support.ts";
 import type { Simulation } from "../simulation.test.support.ts";
 import { Cache } from "./cache.ts";
@@ -9,7 +10,7 @@ import { Counter } from "./counter.ts";
 import { Queue } from "./queue.ts";
 import { register } from "./register.ts";
 
-const RUNS = { numRuns: 25 };
+const RUNS = { numRuns: sampled(25) };
 
 async function withFaults(
   check: (simulation: Simulation) => Promise<void>,

@@ -3,6 +3,7 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
+import { sampled } from "../../../../testing/support/sampled.mjs";
 import { ConfChangeType, EntryType, parseNodeId } from "@kv/raft";
 import { encodeRequest } from "../entries/v2/request-codec.ts";
 import { newRequest, REQUEST_METHODS, type Request } from "../entries/v2/request.ts";
@@ -180,7 +181,7 @@ test("applies arbitrary entries without throwing", () => {
       replica.store.checkInvariants();
       restarted(replica).store.checkInvariants();
     }),
-    { numRuns: 60, seed: 20_240_610 },
+    { numRuns: sampled(60), seed: 20_240_610 },
   );
 });
 
@@ -207,7 +208,7 @@ test("reaches the same state from the whole raft log as from a snapshot and the 
         expect(stateOf(half) === stateOf(restarted(whole))).toBe(true); // avoids a huge diff
       },
     ),
-    { numRuns: 60, seed: 20_240_611 },
+    { numRuns: sampled(60), seed: 20_240_611 },
   );
 });
 

@@ -2,6 +2,7 @@ import { compareText } from "@kv/store";
 import { boundsOf, includes, pathOfKey } from "@kv/store/internal";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
+import { sampled } from "../../../../testing/support/sampled.mjs";
 import type { Identity } from "./authorizer.ts";
 import { leaseFloorOf, mayReadRange, writeFloorOf } from "./key-ranges.ts";
 import { allows } from "./role.ts";
@@ -61,7 +62,7 @@ test("a range is permitted only if /v2 permits every key in it, and its floor pr
   };
   fc.assert(fc.property(fc.array(anyPattern, { minLength: 1, maxLength: 3 }), check), {
     seed: 1,
-    numRuns: 25,
+    numRuns: sampled(25),
   });
   for (const parent of ["/", "/a/", "/~relative/"])
     for (const name of ["~", "~~", "~_", "~.", ".", "..", "_", "~~v", "~~rel"]) check([`${parent}${name}*`]);

@@ -4,6 +4,7 @@ import { Store } from "@kv/store";
 import type { FlatTxn, RequestOp } from "@kv/store/internal";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
+import { sampled } from "../../../../testing/support/sampled.mjs";
 import { applyV3 } from "../apply/v3-applier.ts";
 import { COMPARE, PUT_REQUEST } from "../entries/v3/key-messages.ts";
 import { newV3Request } from "../entries/v3/v3-request.ts";
@@ -46,7 +47,7 @@ test("a transaction grows a directory by at most its prediction, whichever branc
       expect(growthBound(changes)).toBeGreaterThanOrEqual(predicted);
     }
   });
-  fc.assert(property, { seed: 1, numRuns: 1_000 });
+  fc.assert(property, { seed: 1, numRuns: sampled(1_000) });
 });
 
 test("the memory budget counts the escapes of the shorter of two values for one key", () => {

@@ -4,6 +4,7 @@ import { EntryType, parseNodeId } from "@kv/raft";
 import type { TxnWrite } from "@kv/store";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { sampled } from "../../../../testing/support/sampled.mjs";
 import { Applier } from "../apply/applier.ts";
 import { Cluster } from "../cluster/cluster.ts";
 import { RELEASE } from "../config/config.ts";
@@ -233,7 +234,7 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
       for (const { budget } of cluster.members)
         expect(budget.quota).toMatchObject({ reserved: 0, worstCase: 0 });
     });
-    await fc.assert(property, { seed: 1, numRuns: 15, endOnFailure: true });
+    await fc.assert(property, { seed: 1, numRuns: sampled(15), endOnFailure: true });
   });
 
   const move = (from: string, to: string) => txn(remove(from), set(to, 5_500));

@@ -2,6 +2,7 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
+import { sampled } from "../../../../testing/support/sampled.mjs";
 import { textToBytes } from "../byte-strings.ts";
 import { EtcdError } from "../errors.ts";
 import type { Store } from "../store.ts";
@@ -162,5 +163,5 @@ test("answers ranges, past reads and watches as a sorted map does", () => {
       expect(textOf(copy.freeze()) === textOf(store.freeze())).toBe(true);
     },
   );
-  fc.assert(property, { numRuns: 25 });
+  fc.assert(property, { numRuns: sampled(25) });
 });

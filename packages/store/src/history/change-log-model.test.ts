@@ -1,5 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
+import { sampled } from "../../../../testing/support/sampled.mjs";
 import type { StoreEvent } from "../event.ts";
 import type { NodeView } from "../node.ts";
 import { Store } from "../store.ts";
@@ -125,6 +126,6 @@ test("the log stays within its limit, and what it returns is exact", () => {
     for (let n = 0; n <= 1_000; n++) set([store, leader], "/last", "");
     expect(store.historyBytes).toBe(leader.historyBytes);
   });
-  fc.assert(property, { seed: 1, numRuns: 25 });
+  fc.assert(property, { seed: 1, numRuns: sampled(25) });
   expect(Math.min(...Object.values(seen))).toBeGreaterThan(0);
 });

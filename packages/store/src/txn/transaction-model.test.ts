@@ -3,6 +3,7 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
+import { sampled } from "../../../../testing/support/sampled.mjs";
 import { EtcdError } from "../errors.ts";
 import type { FrozenStore } from "../snapshot-writer.ts";
 import { Store } from "../store.ts";
@@ -195,7 +196,7 @@ test("a transaction applies all of its writes, or changes no node and no index",
       expect(store.leases.all().map(({ id }) => id)).toEqual([...model.leases.keys()]);
       store.checkInvariants();
     }),
-    { seed, numRuns: 120 },
+    { seed, numRuns: sampled(120) },
   );
 });
 
@@ -215,6 +216,6 @@ test("a store restored from the snapshot at any point behaves like the original"
         expect(restored.treeBytes).toBe(store.treeBytes);
       }
     }),
-    { seed, numRuns: 6 },
+    { seed, numRuns: sampled(6) },
   );
 });

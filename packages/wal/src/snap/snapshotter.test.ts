@@ -3,6 +3,7 @@ import type { NodeId, SnapshotMeta } from "@kv/raft";
 import { encodeSnapshot, Writer } from "@kv/raft/codec";
 import { array, assert as checkProperty, asyncProperty, uint8Array } from "fast-check";
 import { describe, expect, test } from "vitest";
+import { sampled } from "../../../../testing/support/sampled.mjs";
 import { crc32c } from "../crc32c.ts";
 import { SimulatedDisk, systemError } from "../simulated-disk.test.support.ts";
 import type { DiskOperation } from "../simulated-disk.test.support.ts";
@@ -52,7 +53,7 @@ describe("a saved snapshot", () => {
         expect(contents[1]).toEqual(contents[0]);
         expect(contents[2]).toEqual(contents[0]);
       }),
-      { numRuns: 50 },
+      { numRuns: sampled(50) },
     );
   });
 

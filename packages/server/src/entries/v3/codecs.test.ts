@@ -2,6 +2,7 @@ import { bytesToText } from "@kv/store";
 import type { FlatTxn, FlatTxnResponse } from "@kv/store/internal";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { sampled } from "../../../../../testing/support/sampled.mjs";
 import { decodeEntry, kindOfEntry } from "../kinds.ts";
 import { jsonChunks, jsonOf, parseMessages } from "./json-codec.ts";
 import { PUT_REQUEST, RANGE_REQUEST, TXN_REQUEST, TXN_RESPONSE } from "./key-messages.ts";
@@ -132,7 +133,7 @@ describe("bad input", () => {
         expect(error).toBeInstanceOf(WireError);
       }
     });
-    fc.assert(property, { numRuns: 500 });
+    fc.assert(property, { numRuns: sampled(500) });
   });
 
   test.each([

@@ -5,6 +5,7 @@ import type { HttpResponse } from "@kv/rafthttp/http";
 import { compareText } from "@kv/store";
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
+import { sampled } from "../../../../../testing/support/sampled.mjs";
 import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { Fixture } from "../testing/local-reads.test.support.ts";
 import { set, TestApi } from "../testing/api.test.support.ts";
@@ -80,7 +81,7 @@ test("echoes the client's index if, and only if, no write has changed a selected
       expect([isChanged ?? index > since, index >= since]).toEqual([index > since, true]);
     },
   );
-  await fc.assert(property, { numRuns: 150 });
+  await fc.assert(property, { numRuns: sampled(150) });
 });
 
 test("advances the index when the newest key is deleted, and sends the headers with 404 too", async () => {

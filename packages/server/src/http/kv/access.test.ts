@@ -5,6 +5,7 @@ import { setImmediate } from "node:timers/promises";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
+import { sampled } from "../../../../../testing/support/sampled.mjs";
 import { z } from "zod";
 import { clientIdentity, hasUnverifiedLogin, setVerifiedUser } from "../../runtime/client-identity.ts";
 import { newRequest } from "../../entries/v2/request.ts";
@@ -31,7 +32,12 @@ const LEASE_TTL = 55_555;
 const LEASE_TIME = /\b5555[45]\b/;
 
 /** Features whose requests vary in little but their key need fewer cases. */
-const RUNS: Readonly<Record<string, number>> = { raw: 30, targets: 30, consul: 60, console: 30 };
+const RUNS: Readonly<Record<string, number>> = {
+  raw: 30,
+  targets: sampled(30),
+  consul: sampled(60),
+  console: sampled(30),
+};
 
 const anyKey = fc.constantFrom("/", "/a/", "//a", "/a/../c", ...KEYS);
 const patterns = fc.array(
@@ -164,7 +170,7 @@ test.each(await declaredRoutes())(
     };
     const numRuns =
       route.access === "caller"
-        ? (RUNS[route.path.startsWith("/ui/") ? "console" : (route.feature ?? "")] ?? 200)
+        ? (RUNS[route.path.startsWith("/ui/") ? "console" : (route.feature ?? "")] ?? sampled(200))
         : 5;
     const anyGrant = casesOf(route, anyKey, fc.record({ read: patterns, write: patterns }));
     await fc.assert(fc.asyncProperty(anyGrant, check), { seed: 1, numRuns });
@@ -174,7 +180,10 @@ test.each(await declaredRoutes())(
       const grants = fc.constantFrom(spellings, spellings, ["/*"]).map((all) => ({ read: all, write: all }));
       return casesOf(route, fc.constantFrom(...spellings), grants);
     });
-    await fc.assert(fc.asyncProperty(exactGrant, check), { seed: 1, numRuns: Math.min(numRuns, 30) });
+    await fc.assert(fc.asyncProperty(exactGrant, check), {
+      seed: 1,
+      numRuns: route.access === "caller" ? 30 : 5,
+    });
     // A route whose generated requests are all invalid would pass without being tested.
     expect(successCount > 0).toBe(route.access !== "root");
   },

@@ -1,5 +1,6 @@
 import * as fc from "fast-check";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { sampled } from "../../../../../testing/support/sampled.mjs";
 import { newRequest } from "../../entries/v2/request.ts";
 import { withAuditLog } from "../call/audit-log.ts";
 import { checkedHandler } from "../testing/leak-check.test.support.ts";
@@ -42,7 +43,7 @@ test("stores the exact bytes, whatever their content type", async () => {
     expect(Buffer.from(await (await send("GET /bytes")).arrayBuffer())).toEqual(Buffer.from(bytes));
   });
   await fc.assert(property, {
-    numRuns: 25,
+    numRuns: sampled(25),
     examples: [[Buffer.from("\ufeffvalue=a&b+%zz\r\n"), "text/html"]],
   });
 });
@@ -157,7 +158,7 @@ test("evaluates conditions as RFC 9110 does", async () => {
     if (status < 400 && !isDelete)
       expect(headerOf(response, "ETag")).toBe(`"${id}-${stored?.modifiedIndex}"`);
   });
-  await fc.assert(property, { numRuns: 250 });
+  await fc.assert(property, { numRuns: sampled(250) });
 });
 
 test("lets one of several writers with the same ETag win, and all with If-Match: *", async () => {

@@ -7,6 +7,7 @@ import { setImmediate } from "node:timers/promises";
 import { pathOfKey } from "@kv/store/internal";
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
+import { sampled } from "../../../../../testing/support/sampled.mjs";
 import { newRequest } from "../../entries/v2/request.ts";
 import type { Field, Schema } from "../../entries/v3/schema.ts";
 import { bodyOf } from "../testing/fake-request.ts";
@@ -141,8 +142,13 @@ test.each(METHODS.filter(([, { paths }]) => paths.length > 0))(
         request: fc.constant(request),
       }),
     );
-    const numRuns = method.access !== "caller" ? 5 : name.endsWith("Txn") ? 250 : 70;
+    const numRuns = method.access !== "caller" ? 5 : sampled(name.endsWith("Txn") ? 250 : 70);
     await fc.assert(fc.asyncProperty(cases, check), { seed: 1, numRuns });
+    // Few random grants let a lock or an election succeed, so these cases permit its directory.
+    const kv = { read: ["/a/*"], write: ["/a/*"] };
+    if (method.request.fields[0]?.name === "name" && method.access === "caller")
+      for (const key of ["/a/b", "/a/new"])
+        await check({ role: "alice", kv, owner: null, leased: "/f", request: { name: btoa(key) } });
     // A method whose generated requests all fail would pass without being tested.
     expect(successCount > 0).toBe(method.access !== "root" && !name.endsWith("Authenticate"));
   },

@@ -1,6 +1,7 @@
 import { boundsOf, includes } from "@kv/store/internal";
 import * as fc from "fast-check";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { sampled } from "../../../../../testing/support/sampled.mjs";
 import { GrpcStatus } from "../../errors/v3-error.ts";
 import { RangeFeed } from "./range-feeds.ts";
 import { brief, create, iterations, prefix, PROGRESS, V3Member } from "./watch.test.support.ts";
@@ -188,7 +189,7 @@ describe("events", () => {
       );
       expect(received).toEqual(expected);
     });
-    await fc.assert(property, { seed: 1, numRuns: 20 });
+    await fc.assert(property, { seed: 1, numRuns: sampled(20) });
   });
 
   test("reports a key that a refresh replaces with a directory, but not a refresh of its TTL", async () => {

@@ -1,0 +1,1 @@
+export function sampled(count: number): number;
