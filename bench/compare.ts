@@ -1,6 +1,6 @@
 // Compares the latest run with the baseline. Exits with status 1 if kvd has regressed relative to etcd.
 //
-//   pnpm bench:compare [--against bench/baseline.json] [--json bench/results/latest.json]
+//   pnpm bench compare [--against bench/baseline.json] [--json bench/results/latest.json]
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,6 +1,6 @@
 // Compares `kvctl dns` with Consul's DNS interface. Each service has ten instances.
 //
-//   pnpm bench:dns [--services 1000,10000] [--seconds 2] [--rounds 5]
+//   pnpm bench dns [--services 1000,10000] [--seconds 2] [--rounds 5]
 
 import { createSocket } from "node:dgram";
 import { Resolver } from "node:dns/promises";

@@ -1,7 +1,7 @@
 // Measures what a lightly loaded cluster costs: write latency at a fixed rate, memory after a burst, and idle CPU time.
 // Only one cluster runs at a time, because another cluster's timers and compilers would disturb the tail latency.
 //
-//   pnpm bench:everyday [--rate 200] [--seconds 50] [--keys 1000] [--rounds 3] [NAME=COMMAND...]
+//   pnpm bench everyday [--rate 200] [--seconds 50] [--keys 1000] [--rounds 3] [NAME=COMMAND...]
 //
 // README.md explains the method.
 

@@ -1,6 +1,6 @@
 // Compares a gateway with the v2 API of its upstream etcd, and its writes with a bare v3 client.
 //
-//   pnpm bench:gateway
+//   pnpm bench gateway
 
 import process from "node:process";
 import { parseArgs } from "node:util";

@@ -1,6 +1,6 @@
 // Measures how long other clients wait while a member handles a large value that needs decoding or escaping.
 //
-//   pnpm bench:large [--other OTHER_BUILD/main.js] [--bytes 9000000] [--members 1] [--rounds 3] [--only NAME,…]
+//   pnpm bench large [--other OTHER_BUILD/main.js] [--bytes 9000000] [--members 1] [--rounds 3] [--only NAME,…]
 
 import { setTimeout as delay } from "node:timers/promises";
 import { parseArgs } from "node:util";

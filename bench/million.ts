@@ -1,7 +1,7 @@
 // Measures a large key set: memory, latency spikes during snapshots, and startup time from a snapshot and
 // from the WAL.
 //
-//   pnpm bench:million [--keys 1000000] [--seconds 20] [--etcd COMMAND]
+//   pnpm bench million [--keys 1000000] [--seconds 20] [--etcd COMMAND]
 
 import { fork } from "node:child_process";
 import { join } from "node:path";

@@ -2,7 +2,7 @@
 // an earlier file, so that one scenario can be repeated without the others.
 // With --publish, it also updates the summary table of the performance page and the results in the README.
 //
-//   pnpm bench:render [--publish] [--chart FILE] RESULT.json...
+//   pnpm bench render [--publish] [--chart FILE] RESULT.json...
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
@@ -24,7 +24,7 @@ const { values, positionals } = parseArgs({
 });
 const runs = positionals.map((file) => JSON.parse(readFileSync(file, "utf8")) as Saved);
 if (runs[0] === undefined)
-  throw new Error("usage: pnpm bench:render [--publish] [--chart FILE] RESULT.json...");
+  throw new Error("usage: pnpm bench render [--publish] [--chart FILE] RESULT.json...");
 for (const program of PROGRAMS) {
   const names = new Set(runs.flatMap((run) => run.labels[program] ?? []));
   if (names.size > 1) throw new Error(`the results are from different programs: ${[...names].join(", ")}`);

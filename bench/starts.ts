@@ -1,6 +1,6 @@
 // Compares kvctl's run time with an empty Node program's.
 //
-//   pnpm bench:starts [--rounds 50]
+//   pnpm bench starts [--rounds 50]
 //
 // Runs are interleaved to cancel machine drift. The server sends a constant response to keep its share small.
 

@@ -1,4 +1,4 @@
-// The workloads of `pnpm bench:v3`.
+// The workloads of `pnpm bench v3`.
 
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";

@@ -1,6 +1,6 @@
 // Compares kvd's v3 API with etcd's, and with a bare node:http2 server. The servers alternate in short samples.
 //
-//   pnpm bench:v3 [--etcd3 COMMAND] [--other "node OTHER_BUILD/main.js"] [--only range,put] [--scale 1] [--rounds 5]
+//   pnpm bench v3 [--etcd3 COMMAND] [--other "node OTHER_BUILD/main.js"] [--only range,put] [--scale 1] [--rounds 5]
 //                 [--seconds 2]
 
 import { parseArgs } from "node:util";

@@ -1,6 +1,6 @@
 // Measures heap allocation and CPU time per write. Builds and operations alternate in short samples.
 //
-//   pnpm bench:writes [--other OTHER_BUILD/main.js] [--operations put,kv-write] [--connections 64] [--members 1]
+//   pnpm bench writes [--other OTHER_BUILD/main.js] [--operations put,kv-write] [--connections 64] [--members 1]
 //                     [--rounds 5] [--rate N]
 
 import { setTimeout as delay } from "node:timers/promises";

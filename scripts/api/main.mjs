@@ -37,7 +37,7 @@ function* staleReports(reports) {
   const committed = readReports(CURRENT);
   for (const specifier of new Set([...reports.keys(), ...committed.keys()]))
     if (reports.get(specifier) !== committed.get(specifier))
-      yield `${specifier}: the API report is stale; run "pnpm api:update" and review the diff`;
+      yield `${specifier}: the API report is stale; run "pnpm api update" and review the diff`;
 }
 
 function* breaks(reports) {

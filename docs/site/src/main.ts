@@ -17,7 +17,8 @@ import { OUTPUT, ROOT, SITE, STAGED } from "./paths.ts";
 const USAGE = "usage: npm run docs -- [--port PORT | --build]";
 
 const port = readPort();
-if (spawnSync("pnpm --silent docs:api", { cwd: ROOT, shell: true, stdio: "inherit" }).status !== 0)
+const BUILD_API_PAGES = "pnpm exec turbo run build:pages --filter=api-pages --output-logs=errors-only";
+if (spawnSync(BUILD_API_PAGES, { cwd: ROOT, shell: true, stdio: "inherit" }).status !== 0)
   fail("cannot build the API reference");
 rmSync(STAGED, { recursive: true, force: true });
 stagePages();

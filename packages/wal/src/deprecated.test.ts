@@ -1,4 +1,4 @@
-// Checks that deprecated names still work at run time. `pnpm api:check` covers their types.
+// Checks that deprecated names still work at run time. `pnpm api check` covers their types.
 
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -22,7 +22,7 @@ import { withResolvers } from "../with-resolvers.ts";
 import { randomUuid } from "./uuid.ts";
 
 const LONGEST_PAUSE_MS = 5_000;
-/** The backoff unit, as a share of the lost swap's duration. Measured with `bench:recipes --latency`. */
+/** The backoff unit, as a share of the lost swap's duration. Measured with `pnpm bench recipes --latency`. */
 const BACKOFF_SHARE = 0.1;
 
 /**

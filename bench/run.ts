@@ -1,0 +1,44 @@
+// Runs a benchmark by name, or the default scenarios. README.md describes each one.
+//
+//   pnpm bench [NAME] [OPTION...]
+
+import { spawnSync } from "node:child_process";
+import { join } from "node:path";
+import process from "node:process";
+
+const file = (name: string): string => join(import.meta.dirname, `${name}.ts`);
+const FROM_SOURCE = "--conditions=@kv/source";
+
+const PAGE_OPTIONS = `--members 1
+  --operations get:64,qget:64,put:1,put:64,put:64:3,get-tls,put-tls,get-connect,get-password,create,put64k
+  --watchers 9000 --transactions 1,3 --leases 1,3 --streams 1000 --api 1 --storm 1000 --failover 3
+  --idle 15 --keys 1000000 --seconds 1 --floor`.split(/\s+/);
+
+/** The arguments for Node.js, by benchmark. */
+const BENCHMARKS = new Map([
+  ["compare", [file("compare")]],
+  ["dns", [file("dns")]],
+  ["everyday", [file("everyday")]],
+  ["gateway", [FROM_SOURCE, file("gateway")]],
+  ["large", [file("large-values")]],
+  ["million", [FROM_SOURCE, file("million")]],
+  ["page", [file("main"), ...PAGE_OPTIONS]],
+  ["recipes", [FROM_SOURCE, file("recipes")]],
+  ["render", [file("render")]],
+  ["starts", [file("starts")]],
+  ["v3", [file("v3")]],
+  ["writes", [file("write-cost")]],
+]);
+
+const options = process.argv.slice(2);
+const name = options[0]?.startsWith("-") === false ? options.shift() : undefined;
+const command = name === undefined ? [file("main")] : BENCHMARKS.get(name);
+if (command === undefined) {
+  process.stderr.write(
+    `unknown benchmark "${name}"; expected one of: ${[...BENCHMARKS.keys()].join(", ")}\n`,
+  );
+  process.exit(2);
+}
+const { status, error } = spawnSync(process.execPath, [...command, ...options], { stdio: "inherit" });
+if (error !== undefined) throw error;
+process.exitCode = status ?? 1;
