@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 45
     strategy:
       matrix:
-        stage: [static, quick, process, simulation, install]
+        stage: [static, quick, process 1/3, process 2/3, process 3/3, simulation, install]
     container:
       # .ci/run needs Debian 12's packages, and Node.js 20 as the oldest supported version.
       image: node:20-bookworm
