@@ -13,7 +13,7 @@ export const LEASES_AND_PROFILES = [
         "!this.#isRevoked && this.#heldFrom >= -this.#leaseTicks",
       ],
     ],
-    tests: ["sim/lease-reads"],
+    tests: ["sim/lease-reads.slow"],
   },
   {
     row: 102,
@@ -37,13 +37,13 @@ export const LEASES_AND_PROFILES = [
     row: 104,
     name: "campaign() overrides a voter's promise",
     edits: [["election.ts", `if (kind !== "transfer" && raft.hasPromised()) return;`, ""]],
-    tests: ["sim/lease-reads"],
+    tests: ["sim/lease-reads.slow"],
   },
   {
     row: 105,
     name: "the lease survives TimeoutNow",
     edits: [["step-leader.ts", "if (raft.lease !== null) raft.lease.revoke();", ""]],
-    tests: ["sim/lease-reads"],
+    tests: ["sim/lease-reads.slow"],
   },
   {
     row: 106,
@@ -51,7 +51,7 @@ export const LEASES_AND_PROFILES = [
     edits: [
       ["step-follower.ts", `if (compat === "etcd2") return null;`, `if (compat === "etcd2") return context;`],
     ],
-    tests: ["sim/lease-reads"],
+    tests: ["sim/lease-reads.slow"],
   },
   {
     row: 107,

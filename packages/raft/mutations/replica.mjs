@@ -54,13 +54,13 @@ export const REPLICA = [
     row: 508,
     name: "a request ID is evicted within the retry window",
     edits: [["replica/sessions.ts", "if (retention.evicted >= retention.released) return;", ""]],
-    tests: ["replica/retry-window"],
+    tests: ["replica/retry-window.slow"],
   },
   {
     row: 509,
     name: "the format is upgraded while an older member runs",
     edits: [["replica/format-upgrade.ts", " || this.#hasOlderMember()", ""]],
-    tests: ["replica/retry-window"],
+    tests: ["replica/retry-window.slow"],
   },
   {
     row: 510,
