@@ -15,30 +15,30 @@ const PROCESS = { testTimeout: 180_000, hookTimeout: 180_000 };
 const SLOW = ["**/*.slow.test.*"];
 const slowOf = (pattern: string): string => pattern.replace(".test.", ".slow.test.");
 
-const REPO_TESTS = [
+const REPLICA_TESTS = "packages/replica/test/*.test.ts";
+const UNIT_TESTS = [
+  "{packages,apps}/*/src/**/*.test.ts",
   "scripts/{api,checks,ci,release}/**/*.test.mjs",
   "testing/support/*.test.mjs",
   "bench/*.test.ts",
 ];
-const REPLICA_TESTS = "packages/replica/test/*.test.ts";
 
 // Unit test files share worker processes, because importing the sources again for each file takes as long as the
 // tests. A file that replaces modules, timers or globals gets its own process.
-const UNIT_TESTS = "{packages,apps}/*/src/**/*.test.ts";
-const ISOLATED = globSync(UNIT_TESTS, { cwd: import.meta.dirname, exclude: SLOW }).filter((file) =>
-  /\bvi\.(mock|doMock|resetModules|useFakeTimers|stubGlobal)\(/.test(
+const ISOLATED = globSync(UNIT_TESTS, { cwd: import.meta.dirname }).filter((file) =>
+  /\bvi\.(mock|doMock|resetModules|useFakeTimers|stubEnv|stubGlobal)\(/.test(
     readFileSync(join(import.meta.dirname, file), "utf8"),
   ),
 );
 
 /** The suites by name. scripts/checks/test-tiers.test.mjs checks that each test file is in exactly one. */
 export const SUITES = {
-  "quick:unit": { include: [UNIT_TESTS], exclude: [...ISOLATED, ...SLOW], isolate: false, ...UNIT },
-  "quick:isolated": { include: ISOLATED, ...UNIT },
-  "quick:repo": { include: REPO_TESTS, exclude: SLOW, isolate: false, ...UNIT },
+  "quick:unit": { include: UNIT_TESTS, exclude: [...ISOLATED, ...SLOW], isolate: false, ...UNIT },
+  "quick:isolated": { include: ISOLATED.filter((file) => !file.includes(".slow.")), ...UNIT },
   "quick:replica": { include: [REPLICA_TESTS], exclude: SLOW, isolate: false, ...PROCESS },
   "quick:smoke": { include: ["apps/*/test/smoke/**/*.test.ts"], ...PROCESS },
-  "ci:unit": { include: [UNIT_TESTS, ...REPO_TESTS].map(slowOf), ...UNIT },
+  "ci:unit": { include: UNIT_TESTS.map(slowOf), exclude: ISOLATED, isolate: false, ...UNIT },
+  "ci:isolated": { include: ISOLATED.filter((file) => file.includes(".slow.")), ...UNIT },
   "ci:gateway": { include: ["apps/*/test/{gateway,gateway-faults}/**/*.test.ts"], ...PROCESS },
   "ci:etcd": { include: ["apps/*/test/etcd/**/*.test.ts"], ...PROCESS },
   "ci:process": { include: ["apps/*/test/{cluster,process}/**/*.test.ts"], ...PROCESS },
@@ -55,7 +55,6 @@ export default defineConfig({
   ssr: { resolve: { conditions, externalConditions: conditions } },
   test: {
     setupFiles: [join(import.meta.dirname, "testing/support/random-inputs.mjs")],
-    unstubEnvs: true,
     projects: Object.entries(SUITES).map(([name, suite]) => ({
       extends: true as const,
       test: { name, ...suite },

@@ -1,7 +1,7 @@
 // Checks that every mutation still matches the source text it replaces. Running the mutations takes
 // minutes, so the long suites do that.
 
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { DRIVER } from "../../packages/raft/mutations/driver.mjs";
@@ -36,4 +36,10 @@ test.for([
 
   expect(mutations.length).toBeGreaterThan(0);
   expect(lost).toEqual([]);
+});
+
+test("each raft mutation names test files that exist", () => {
+  const names = RAFT_MUTATIONS.flatMap(({ tests }) => tests);
+
+  expect(names.filter((name) => !existsSync(join(PACKAGES, `raft/src/${name}.test.ts`)))).toEqual([]);
 });

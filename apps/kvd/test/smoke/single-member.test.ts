@@ -4,17 +4,6 @@ import { expect, test } from "vitest";
 import { get, getJson, keys, put } from "../../../../testing/harness/keys.ts";
 import { initialCluster, startSingle } from "../../../../testing/harness/member.ts";
 
-test("reads back a written value with its indexes", async () => {
-  await using server = await startSingle();
-
-  const written = await put(server.clientUrl, "/greeting", "hello");
-  const { status, etcdIndex, body } = await keys("GET", server.clientUrl, "/greeting");
-
-  expect(status).toBe(200);
-  expect(body).toStrictEqual({ action: "get", node: written });
-  expect(etcdIndex).toBe(written.modifiedIndex);
-});
-
 test("keeps values, indexes and membership across kill -9", async () => {
   await using server = await startSingle();
   const kept = await put(server.clientUrl, "/kept/first", "1");

@@ -182,7 +182,7 @@ test.each(await declaredRoutes())(
     });
     await fc.assert(fc.asyncProperty(exactGrant, check), {
       seed: 1,
-      numRuns: route.access === "caller" ? 30 : 5,
+      numRuns: Math.min(numRuns, 30),
     });
     // A route whose generated requests are all invalid would pass without being tested.
     expect(successCount > 0).toBe(route.access !== "root");
