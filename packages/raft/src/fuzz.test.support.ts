@@ -1,4 +1,4 @@
-// A message fuzzer for fuzz.test.ts and scripts/fuzz.mjs. It runs a three-node cluster and injects messages
+// A message fuzzer for fuzz.slow.test.ts and scripts/fuzz.mjs. It runs a three-node cluster and injects messages
 // that no correct member would send. It has no model of the expected behaviour, and checks only that these
 // never occur:
 //

@@ -1,7 +1,7 @@
 // A single member's signals, failed starts and log formats.
 
 import { expect, test } from "vitest";
-import { get, getJson, keys, put } from "../../../../testing/harness/keys.ts";
+import { get, put } from "../../../../testing/harness/keys.ts";
 import { initialCluster, newMember, startSingle } from "../../../../testing/harness/member.ts";
 
 test.each(["SIGTERM", "SIGINT"] as const)(

@@ -237,6 +237,7 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
     await fc.assert(property, { seed: 1, numRuns: sampled(15), endOnFailure: true });
   });
 
+  const raceAtLevel2 = (...requests: Proposal[]) => new Members(kind, -Infinity, 2).race(...requests);
   const move = (from: string, to: string) => txn(remove(from), set(to, 5_500));
 
   test.each([
@@ -253,11 +254,9 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
     ["transaction", () => txn(set("jobs/0", 6_000))],
     ["v3", () => v3("jobs/0", 6_000)],
   ])("a %s overwrite gets no credit for bytes that another member has spent", async (_name, overwrite) => {
-    const race = (...requests: Proposal[]) => new Members(kind, -Infinity, 2).race(...requests);
-
-    expect(await race(overwrite(), overwrite())).toEqual([null, null]);
+    expect(await raceAtLevel2(overwrite(), overwrite())).toEqual([null, null]);
     for (const freeing of [remove("jobs/0"), set("jobs/0", 1)])
-      expect(await race(txn(freeing, set("a", 5_500)), overwrite())).toEqual([null, kind]);
+      expect(await raceAtLevel2(txn(freeing, set("a", 5_500)), overwrite())).toEqual([null, kind]);
   });
 
   test("a move gets no credit for a parent directory that another member deletes", async () => {
@@ -389,15 +388,16 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
     expect(cluster.peakBytes - cluster.startBytes).toBeLessThan(256 * 1024 + 6_000);
   });
 
+  const outcomeOf = async (headroomBytes: number, request: Request) => {
+    const cluster = new Members(kind, headroomBytes);
+    const [{ proposals, store }] = cluster.members;
+    const result = proposals.propose(request).catch((error: unknown) => error);
+    await cluster.settle();
+    const failures = Object.entries(store.stats()).filter(([name]) => name.endsWith("Fail"));
+    return { result: await result, failures, node: store.get("/1/app", { recursive: true, sorted: true }) };
+  };
+
   test("a guarded v2 write has the result and the effect of an unguarded one, whatever its conditions", async () => {
-    const outcomeOf = async (headroomBytes: number, request: Request) => {
-      const cluster = new Members(kind, headroomBytes);
-      const [{ proposals, store }] = cluster.members;
-      const result = proposals.propose(request).catch((error: unknown) => error);
-      await cluster.settle();
-      const failures = Object.entries(store.stats()).filter(([name]) => name.endsWith("Fail"));
-      return { result: await result, failures, node: store.get("/1/app", { recursive: true, sorted: true }) };
-    };
     // The first key has the index 1.
     const requests = [
       v2("PUT", "missing/key", 10, { prevExist: true }),

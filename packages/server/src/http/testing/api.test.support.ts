@@ -89,8 +89,9 @@ export class TestApi implements AsyncDisposable {
   }
 
   /** Checks for leaks first, because closing the member would end its waiters. */
-  [Symbol.asyncDispose](): Promise<void> {
-    return expectNoLeaks().finally(() => this.server.close());
+  async [Symbol.asyncDispose](): Promise<void> {
+    await using _ = this.server;
+    await expectNoLeaks();
   }
 }
 

@@ -13,7 +13,7 @@ import { KeyMetrics } from "../v2/keys/key-metrics.ts";
 /** Returns the number of resources in use, by kind. */
 type Census = () => Record<string, number>;
 
-/** Those of the current test. */
+/** The censuses of the current test. */
 const censuses: Census[] = [];
 
 /** Like `clientHandler`. Call it in a test or in `beforeEach`. */
@@ -39,12 +39,14 @@ export function checkedHandler(server: Server, deps: Partial<ClientHandlerDeps> 
 
 /** Waits until nothing is in use, because a closed stream releases its watchers in later event-loop iterations. */
 export function expectNoLeaks(): Promise<void> {
-  const leaks = () =>
-    censuses.flatMap((census) => Object.entries(census())).filter(([, count]) => count !== 0);
   return vi.waitFor(() => expect(leaks(), "resources still in use").toEqual([]), {
     interval: 2,
     timeout: 10_000,
   });
+}
+
+function leaks(): [kind: string, count: number][] {
+  return censuses.flatMap((census) => Object.entries(census())).filter(([, count]) => count !== 0);
 }
 
 /** No metric shows the gate's reservations, and the reader budget charges nothing for a request without a socket. */
