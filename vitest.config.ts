@@ -8,7 +8,7 @@ import { defineConfig } from "vitest/config";
 const conditions = ["@kv/source"];
 
 // Both timeouts leave headroom for slow disks and loaded machines.
-const UNIT = { testTimeout: 30_000 };
+const UNIT = { testTimeout: 30_000, hookTimeout: 30_000 };
 const PROCESS = { testTimeout: 180_000, hookTimeout: 180_000 };
 
 // This suffix moves a file from the quick tier to the CI tier.

@@ -120,6 +120,34 @@ test("every root route that changes state or exports data logs its user", async 
   ]);
 });
 
+test.each<[line: string, role: string, body?: object | string]>([
+  ["POST /kv/txn", "alice", { writes: [set("/alice/a", { lease: LEASE })] }],
+  ["POST /kv/txn", "alice", { reads: [{ key: "/alice/a" }] }],
+  [`PUT /kv/raw/alice/a?lease=${LEASE}`, "alice", "v"],
+  ["GET /kv/raw/alice/a", "alice"],
+  ["GET /kv/list/alice/a", "alice"],
+  ["GET /kv/leases", "root"],
+  ["DELETE /kv/leases?user=alice", "root"],
+  ["GET /kv/backup", "root"],
+])("%s is denied if the role %s is revoked during its read barrier", async (line, role, body) => {
+  await using api = await TestApi.start();
+  const lease = await api.grant(60);
+  await api.enableAuth();
+  const changeRoles = (change: object) =>
+    api.send("PUT /v2/auth/users/alice", { user: "alice", ...change }, "root");
+  if (role === "root") await changeRoles({ grant: [role] });
+  const barrier = vi.spyOn(api.server, "readBarrier");
+  barrier.mockImplementationOnce(async () => void (await changeRoles({ revoke: [role] })));
+
+  const [status] = await api.send(
+    line.replace(LEASE, lease),
+    body && JSON.stringify(body).replace(LEASE, lease),
+    "alice",
+  );
+
+  expect([status, barrier.mock.calls.length, api.server.peek("/1/alice/a")]).toEqual([401, 1, null]);
+});
+
 /** The routes by request line. Each test sends requests to its own member. */
 async function declaredRoutes(): Promise<[string, Route][]> {
   await using server = await startedServer(1);

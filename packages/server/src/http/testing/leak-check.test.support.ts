@@ -39,13 +39,13 @@ export function checkedHandler(server: Server, deps: Partial<ClientHandlerDeps> 
 
 /** Waits until nothing is in use, because a closed stream releases its watchers in later event-loop iterations. */
 export function expectNoLeaks(): Promise<void> {
-  return vi.waitFor(() => expect(leaks(), "resources still in use").toEqual([]), {
+  return vi.waitFor(() => expect(resourcesInUse(), "resources still in use").toEqual([]), {
     interval: 2,
     timeout: 10_000,
   });
 }
 
-function leaks(): [kind: string, count: number][] {
+export function resourcesInUse(): [kind: string, count: number][] {
   return censuses.flatMap((census) => Object.entries(census())).filter(([, count]) => count !== 0);
 }
 

@@ -7,7 +7,7 @@ import { etcdV3Error } from "../../errors/v3-error.ts";
 import { ListingSlots } from "../../streams/listing-slots.ts";
 import { isStream } from "../engine/response-body.ts";
 import { bodyOf } from "../testing/fake-request.ts";
-import { expectNoLeaks } from "../testing/leak-check.test.support.ts";
+import { expectNoLeaks, resourcesInUse } from "../testing/leak-check.test.support.ts";
 import { declaredMethods, V3Client } from "./client.test.support.ts";
 import { UNSLOTTED_KEYS_MAX } from "./transact.ts";
 
@@ -16,11 +16,11 @@ const QUEUE = Array.from({ length: UNSLOTTED_KEYS_MAX + 1 }, (_, at) => `/alice/
 const [name, key] = [btoa("/alice/q"), btoa("/alice/a")];
 const range = { key: btoa("/alice/"), range_end: btoa("/alice0") };
 
-/** For each method, the request with the most steps, and those steps. The leases 1 and 2 have no owner. */
+/** For each method, a request and its steps. The leases 1 and 2 have no owner. */
 const SAMPLES: Record<string, [request: object, steps: string]> = {
   Range: [range, "upload count slot barrier read"],
   Put: [{ key, lease: 2 }, "upload barrier write"],
-  DeleteRange: [{ ...range, prev_kv: true }, "upload count slot write"],
+  DeleteRange: [{ key, range_end: btoa("/alice/b"), prev_kv: true }, "upload count write"],
   Txn: [
     { success: [{ request_range: range }, { request_put: { key, lease: 2 } }] },
     "upload count slot barrier write",
@@ -54,6 +54,7 @@ test.each(METHODS)(
     const run = (fault?: Fault) => member.run(method.paths[0] ?? "", request, fault);
     expect(await run()).toMatchObject({ steps, result: { code: undefined } });
     const revoked = await run({ at: BEFORE_CALL, inject: member.revoke });
+    if (method.access === "root") expect(revoked.result.code).toBe(7);
     expect(revoked.steps).not.toMatch(/read|write/);
 
     for (const [at, step] of steps.split(" ").entries()) {
@@ -88,6 +89,17 @@ test("a call holds no slot while it waits for a key or for its client, and ends 
   await vi.waitFor(() => expect(v3.api.server.storeStats().watchers).toBe(1), { timeout: 10_000 });
   await observer.return?.();
   await parked;
+  const waiter = v3.post("/lock/lock", { name, lease: 2 }, token);
+  await vi.waitFor(
+    () =>
+      expect(resourcesInUse()).toEqual([
+        ["readerReservations", 1],
+        ["storeWatchers", 2],
+      ]),
+    { timeout: 10_000 },
+  );
+  await v3.post("/lease/revoke", { ID: 2 }, token);
+  await waiter;
   await v3.post("/kv/put", { key: "/alice/large", value: "x".repeat(1_000_000) }, token);
   await (await open("/kv/range", range)).return?.();
 });

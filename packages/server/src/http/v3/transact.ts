@@ -23,6 +23,7 @@ export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promis
   let confined = txn;
   call.authorize((caller) => void (confined = authorizeTxn(caller, txn)));
   const isRanged = operations.some((op) => (op.requestRange ?? op.requestDeleteRange)?.rangeEnd);
+  // Even if counting needs no pause, a long call such as Observe is authorized again for each read of its range.
   const keyCount = isRanged ? await call.wait(runSliced(resultKeys(txn, deps))) : 0;
   if (keyCount > UNSLOTTED_KEYS_MAX) await call.takeSlot(keyCount);
   const leases = call.caller.identity.isRoot ? [] : operations.flatMap((op) => op.requestPut?.lease ?? []);
