@@ -47,9 +47,18 @@ export async function authorizeAttach(
   const shared = [...ids].filter((id) => (local.get(id, null)?.owner ?? null) === null);
   if (shared.length === 0) return;
   await call.readBarrier();
-  for (const id of shared) {
+  // One wait covers all leases, because each wait checks every key of the request again.
+  await call.wait(runSliced(requireSharedKeys(call, local, shared)));
+}
+
+function* requireSharedKeys(
+  call: Call,
+  local: LocalLeases,
+  ids: readonly string[],
+): Generator<void, void, void> {
+  for (const id of ids) {
     const lease = local.get(id, null);
-    if (lease?.owner === null) await call.wait(runSliced(requireKeys(call, local, lease)));
+    if (lease?.owner === null) yield* requireKeys(call, local, lease);
   }
 }
 

@@ -1,5 +1,6 @@
 import { setImmediate } from "node:timers/promises";
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, vi } from "vitest";
+import { Authorizer } from "../../auth/authorizer.ts";
 import { newTxnRequest } from "../../entries/txn/txn-request.ts";
 import { TXN_KIND } from "../../entries/txn/txn-kind.ts";
 import { PUT_REQUEST } from "../../entries/v3/key-messages.ts";
@@ -222,4 +223,21 @@ it("streams a lease's long keys in byte order", async () => {
   await api.txn({ writes: keys.toReversed().map((key) => set(key, { lease })) });
 
   expect(await api.send(`GET /kv/leases/${lease}`)).toMatchObject([200, { id: lease, keys }]);
+});
+
+it("checks each key of a transaction equally often, however many ownerless leases it names", async () => {
+  await using api = await TestApi.start();
+  const leases = await Promise.all(Array.from({ length: 10 }, () => api.grant(60)));
+  await api.enableAuth();
+  const checksPerKey = async (ids: string[]): Promise<number> => {
+    using permits = vi.spyOn(Authorizer.prototype, "permits");
+    const [status] = await api.txn(
+      { writes: ids.map((lease) => set(`/alice/${lease}`, { lease })) },
+      "alice",
+    );
+    expect(status).toBe(200);
+    return permits.mock.calls.length / ids.length;
+  };
+
+  expect(await checksPerKey(leases)).toBe(await checksPerKey(leases.slice(0, 1)));
 });
