@@ -203,7 +203,16 @@ export function matches(
   recursive: boolean,
   removed: RemovedDirectories,
 ): boolean {
-  if (event.refresh) return false;
+  return !event.refresh && matchesPath(event, path, recursive, removed);
+}
+
+/** Like `matches`, but includes refreshes. */
+export function matchesPath(
+  event: StoreEvent,
+  path: string,
+  recursive: boolean,
+  removed: RemovedDirectories,
+): boolean {
   const key = event.node.key;
   if (key === path) return true;
   if (isBelow(key, path)) return recursive && !isHiddenBelow(key, path);

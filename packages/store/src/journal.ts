@@ -4,7 +4,7 @@
 import { EtcdError, ErrorCode } from "./errors.ts";
 import { StoreEvent, type Action, type EventGroup } from "./event.ts";
 import { EventHistory } from "./event-history.ts";
-import { ChangeLog } from "./history/change-log.ts";
+import { ChangeLog, type SavedLog } from "./history/change-log.ts";
 import type { StoreNode } from "./node.ts";
 import { removedExternOf, type NodeExtern } from "./node-extern.ts";
 import type { WatchOptions } from "./options.ts";
@@ -97,13 +97,13 @@ export class Journal {
   }
 
   /** Switches to another tree and its history, and delivers the events that watchers missed. */
-  replace(tree: Tree, history: EventHistory, index: number): void {
+  replace(tree: Tree, history: EventHistory, index: number, log?: SavedLog): void {
     const [before, seen] = [this.#rules.tree, this.#rules.index];
     before.isReplaced = before !== tree;
     this.#rules.tree = tree;
     this.#history = history;
     this.#rules.index = index;
-    this.changes.replace(history, seen > 0 && index >= seen && history.startIndex <= seen + 1);
+    this.changes.restore(history, seen > 0 && index >= seen && history.startIndex <= seen + 1, log);
     if (this.#hub.count > 0) this.#hub.catchUp((watcher) => this.#missedBy(watcher, before, seen));
     this.limitHistory(this.#historyLimitBytes);
   }

@@ -25,7 +25,8 @@ export function statsToJson(stats: StoreStats): string {
   return `{${STAT_NAMES.map((name) => `"${name}":${stats[name]}`).join(",")}}`;
 }
 
-function nodeToJsonParts(node: NodeExtern): readonly JsonPart[] {
+/** Returns a node in the form that it has in an event. */
+export function nodeToJsonParts(node: NodeExtern): readonly JsonPart[] {
   let out = node.dir ? ',"dir":true' : "";
   if (node.expiration !== null) out += `,"expiration":"${formatTimestamp(node.expiration)}"`;
   if (node.ttl !== 0) out += `,"ttl":${node.ttl}`;

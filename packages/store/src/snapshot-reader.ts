@@ -5,6 +5,8 @@ import type { StoreDataError } from "./errors.ts";
 import { StoreEvent, type Action } from "./event.ts";
 import type { HistoryState } from "./event-history.ts";
 import type { Revisions } from "./flat/revisions.ts";
+import type { SavedLog } from "./history/change-log.ts";
+import { readTombstones, RemovedDirectory } from "./history/saved-log-json.ts";
 import { JsonReader } from "./json-reader.ts";
 import type { NodeExtern } from "./node-extern.ts";
 import { ValueInterner } from "./value-interner.ts";
@@ -19,6 +21,7 @@ import type { Lease } from "./txn/lease-table.ts";
 export interface SnapshotState {
   readonly tree: Tree;
   readonly history: HistoryState;
+  readonly log: SavedLog;
   readonly stats: StoreStats;
   readonly index: number;
   readonly version: number;
@@ -28,8 +31,8 @@ export interface SnapshotState {
 /** The number of events parsed per slice. */
 const SLICE_EVENTS = 32;
 
-/** The number of leases parsed per slice. */
-const SLICE_LEASES = 1_024;
+/** The number of leases or removed nodes parsed per slice. */
+const SLICE_ITEMS = 1_024;
 
 const ACTIONS: ReadonlySet<string> = new Set<Action>([
   "get",
@@ -92,10 +95,14 @@ function* slicesOf(reader: JsonReader): Slices<SnapshotState> {
   const found: Partial<SnapshotStateFields> = {};
   const leases: Lease[] = [];
   let leaseClockMs = 0;
+  let tombstones: SavedLog["tombstones"] = null;
+  const directories = new Map<number, RemovedDirectory>();
   yield* object(reader, function* (name) {
     if (name === "Root") found.tree = yield* readTree(reader);
     else if (name === "Leases") yield* readLeases(reader, leases);
     else if (name === "LeaseClock") leaseClockMs = yield* whole(reader, () => reader.integer());
+    else if (name === "Tombstones") tombstones = yield* whole(reader, () => readTombstones(reader));
+    else if (name === "RemovedDirectories") yield* readDirectories(reader, directories);
     else if (name === "WatcherHub")
       found.history = yield* readHub(reader, new ValueInterner(found.tree ?? null));
     else yield* whole(reader, () => readMember(reader, name, found));
@@ -112,7 +119,7 @@ function* slicesOf(reader: JsonReader): Slices<SnapshotState> {
   for (const lease of leases) tree.leases.put(lease);
   if (!tree.leases.isConsistent()) throw shapeError(reader, "a node with an invalid lease");
   const { stats = newStats(), version = 0, featureLevel = 0 } = found;
-  return { tree, history, stats, index, version, featureLevel };
+  return { tree, history, log: { tombstones, directories }, stats, index, version, featureLevel };
 }
 
 type SnapshotStateFields = { -readonly [K in keyof SnapshotState]: SnapshotState[K] };
@@ -161,8 +168,22 @@ function* readLeases(reader: JsonReader, leases: Lease[]): Slices<void> {
   yield* whole(reader, () => reader.enterArray());
   while (yield* whole(reader, () => reader.nextItem())) {
     leases.push(yield* whole(reader, () => readLease(reader)));
-    if (leases.length % SLICE_LEASES === 0) yield "slice";
+    if (leases.length % SLICE_ITEMS === 0) yield "slice";
   }
+}
+
+function readDirectories(reader: JsonReader, directories: Map<number, RemovedDirectory>): Slices<void> {
+  let count = 0;
+  return object(reader, function* (index) {
+    yield* whole(reader, () => reader.enterArray());
+    let removed: RemovedDirectory | undefined;
+    while (yield* whole(reader, () => reader.nextItem())) {
+      const node = yield* whole(reader, () => readExtern(reader, null));
+      if (removed === undefined) directories.set(Number(index), (removed = new RemovedDirectory(node)));
+      else if (!removed.add(node)) throw shapeError(reader, "a node that does not fit its removed directory");
+      if (++count % SLICE_ITEMS === 0) yield "slice";
+    }
+  });
 }
 
 function readMember(reader: JsonReader, name: string, found: Partial<SnapshotStateFields>): void {
@@ -269,7 +290,7 @@ function readEvent(reader: JsonReader, values: ValueInterner): StoreEvent {
   return new StoreEvent(action, node, found.prevNode ?? null, node.modifiedIndex, options);
 }
 
-function readExtern(reader: JsonReader, values: ValueInterner): NodeExtern {
+function readExtern(reader: JsonReader, values: ValueInterner | null): NodeExtern {
   const node = {
     key: "",
     value: null as string | null,
@@ -294,7 +315,8 @@ function readExtern(reader: JsonReader, values: ValueInterner): NodeExtern {
     else if (name === "createdIndex") node.createdIndex = reader.integer();
     else reader.skip();
   });
-  if (node.value !== null) node.value = values.textOf(node.key, node.modifiedIndex, node.value);
+  if (node.value !== null && values !== null)
+    node.value = values.textOf(node.key, node.modifiedIndex, node.value);
   const extern = revisions === null ? node : { ...node, ...revisions };
   return lease === null ? extern : { ...extern, lease };
 }

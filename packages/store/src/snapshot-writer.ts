@@ -10,9 +10,11 @@ import {
   versionOf,
   type Stamped,
 } from "./flat/revisions.ts";
-import { eventToJsonParts, statsToJson } from "./json.ts";
+import { eventToJsonParts, statsToJson, type JsonPart } from "./json.ts";
 import type { HistoryState } from "./event-history.ts";
 import { EvictedKeys } from "./evicted-keys.ts";
+import type { SavedLog } from "./history/change-log.ts";
+import { savedLogToJson } from "./history/saved-log-json.ts";
 import { ascii, JsonWriter } from "./json-writer.ts";
 import type { StoreNode } from "./node.ts";
 import { CowView, type NodeFields } from "./cow-view.ts";
@@ -61,6 +63,8 @@ export interface FrozenParts {
   /** Replaces `version` if it is above 0. */
   readonly featureLevel?: number;
   readonly history: HistoryState;
+  /** @internal */
+  readonly log?: SavedLog | undefined;
   /** Returns the index from which the store's history is complete now. */
   readonly liveStartIndex?: () => number;
   readonly stats: StoreStats;
@@ -161,6 +165,8 @@ export class FrozenStore {
         return;
       }
       yield* this.#encodeHistory();
+      if (this.#parts.log)
+        for (const parts of savedLogToJson(this.#parts.log)) yield* this.#encodeItem(parts);
       const { index, stats, featureLevel = 0 } = this.#parts;
       const version = featureLevel > 0 ? `"kv${featureLevel}"` : this.#parts.version;
       this.#out.text(`,"CurrentIndex":${index},"Stats":${statsToJson(stats)},"CurrentVersion":${version}}`);
@@ -237,15 +243,19 @@ export class FrozenStore {
     for (let slot = 0; slot < events.length; slot++) {
       const event = events[slot] ?? null;
       if (slot > 0) this.#out.raw(COMMA);
-      for (const part of event === null ? ["null"] : eventToJsonParts(event)) {
-        if (typeof part === "string") this.#out.text(part);
-        else if (part.value.length <= VALUE_CHUNK_UNITS) this.#out.string(part.value);
-        else yield* this.#encodeLongValue(part.value);
-      }
-      if (this.#isSliceFull()) yield this.#endSlice();
+      yield* this.#encodeItem(event === null ? ["null"] : eventToJsonParts(event));
     }
     this.#out.text(`],"Size":${size},"Front":${front},"Back":${back},"Capacity":${events.length}}`);
     this.#out.text(`,"StartIndex":${startIndex},"LastIndex":${lastIndex}}}`);
+  }
+
+  *#encodeItem(parts: readonly JsonPart[]): Generator<Uint8Array | null, void, void> {
+    for (const part of parts) {
+      if (typeof part === "string") this.#out.text(part);
+      else if (part.value.length <= VALUE_CHUNK_UNITS) this.#out.string(part.value);
+      else yield* this.#encodeLongValue(part.value);
+    }
+    if (this.#isSliceFull()) yield this.#endSlice();
   }
 
   *#encodeLongValue(value: string): Generator<Uint8Array | null, void, void> {

@@ -11,7 +11,7 @@ import { EventHistory } from "./event-history.ts";
 import { FlatKeys } from "./flat/flat-keys.ts";
 import { REVISIONS_LEVEL } from "./flat/revisions.ts";
 import { FrozenStore } from "./snapshot-writer.ts";
-import type { ChangeLog } from "./history/change-log.ts";
+import type { ChangeLog, SavedLog } from "./history/change-log.ts";
 import type { StoreImage } from "./image.ts";
 import { isLarge, Listing, type Page } from "./listing.ts";
 import { addNamespaces, namespacePaths } from "./namespaces.ts";
@@ -280,7 +280,21 @@ export class Store {
    * @param skipTo Shows the store as after {@link Store.skipTo}. Discard such a view if the store is written.
    */
   freeze(skipTo?: number): FrozenStore {
+    return this.#freeze(skipTo, undefined);
+  }
+
+  /**
+   * Like `freeze`, for a snapshot from which a member continues. At feature level 0, a snapshot stays equal to etcd's.
+   *
+   * @internal
+   */
+  freezeWithLog(): FrozenStore {
+    return this.#freeze(undefined, this.featureLevel > 0 ? this.changes.save() : undefined);
+  }
+
+  #freeze(skipTo: number | undefined, log: SavedLog | undefined): FrozenStore {
     return new FrozenStore(this.rules.tree, {
+      log,
       index: skipTo ?? this.#journal.reachedIndex(),
       version: this.#version,
       featureLevel: this.featureLevel,
@@ -318,7 +332,7 @@ export class Store {
     this.rules.stats = state.stats;
     this.#version = state.version;
     this.featureLevel = state.featureLevel;
-    this.#journal.replace(state.tree, new EventHistory(state.history), state.index);
+    this.#journal.replace(state.tree, new EventHistory(state.history), state.index, state.log);
   }
 
   /**

@@ -5,7 +5,7 @@ import { assert } from "./assert.ts";
 import type { Action, StoreEvent } from "./event.ts";
 import { GroupWriter } from "./flat/group-writer.ts";
 import { keyOfStorePath } from "./flat/key-mapping.ts";
-import { fileOf } from "./flat/range-reader.ts";
+import { fileOf } from "./flat/key-walk.ts";
 import { keepRevisions, revisionsOf, stampWrite, type Revisions } from "./flat/revisions.ts";
 import { pathOf, type StoreNode } from "./node.ts";
 import { externOf, versionedExternOf, type NodeExtern, type Now } from "./node-extern.ts";

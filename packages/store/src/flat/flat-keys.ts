@@ -1,14 +1,16 @@
 // The visible files of the keys namespace as etcd 3's flat, ordered key space. It requires feature level 2.
 
 import { assert } from "../assert.ts";
+import type { Search, Skip } from "../history/quiet-span.ts";
 import type { Journal } from "../journal.ts";
 import { pathOf } from "../node.ts";
 import type { Now } from "../node-extern.ts";
 import type { Rules } from "../preconditions.ts";
 import { GroupWriter, targetOf } from "./group-writer.ts";
 import { keyValueOf, RevisionGroup } from "./key-changes.ts";
-import { boundsOf, countKeys, sliceBudget } from "./key-walk.ts";
-import { fileOf, readRange, spansIn } from "./range-reader.ts";
+import { boundsOf, countKeys, fileOf, sliceBudget, spansIn, type Bounds } from "./key-walk.ts";
+import { findQuietKeys, hasLostDelete, type QuietKeys } from "./quiet-keys.ts";
+import { readRange } from "./range-reader.ts";
 import type { FlatFailure, FlatTxn, FlatTxnResponse, KeyRange, KeyValue, ResponseOp } from "./requests.ts";
 import { chooseBranch, findFailure, operationsIn, type Branch } from "./txn-planner.ts";
 import { TxnWriter } from "./txn-writer.ts";
@@ -79,6 +81,16 @@ export class FlatKeys {
   /** Yields the groups from a revision on, which must be at least `ChangeLog.startIndex`. Do not write meanwhile. */
   groupsFrom(revision: number): Generator<RevisionGroup, void, void> {
     return RevisionGroup.from(this.#journal.changes, revision);
+  }
+
+  /** See `findQuietKeys`. */
+  findQuiet(bounds: Bounds, since: number, skip?: Skip): Search<QuietKeys> {
+    return findQuietKeys(this.#rules, this.#journal.changes, bounds, since, skip);
+  }
+
+  /** See `hasLostDelete` in quiet-keys.ts. */
+  hasLostDelete(bounds: Bounds, since: number): boolean {
+    return hasLostDelete(this.#rules, this.#journal.changes, bounds, since);
   }
 
   *#readBranch({ steps }: Branch, revision: number): Generator<void, ResponseOp[] | null, void> {

@@ -1,4 +1,4 @@
-import { bytesToText, textToBytes } from "../byte-strings.ts";
+import { bytesToText } from "../byte-strings.ts";
 import { Store } from "../store.ts";
 import type { KeyChange } from "./key-changes.ts";
 import { boundsOf } from "./key-walk.ts";
@@ -86,7 +86,8 @@ export function pathsOf(store: Store): string[] {
 }
 
 export function bytesOf(frozen: ReturnType<Store["freeze"]>): Uint8Array {
-  return textToBytes(textOf(frozen));
+  const chunks = [...frozen.slices()].filter((chunk) => chunk !== null);
+  return chunks.length === 1 ? chunks[0]! : Uint8Array.from(chunks.flatMap((chunk) => [...chunk]));
 }
 
 export function textOf(frozen: ReturnType<Store["freeze"]>): string {

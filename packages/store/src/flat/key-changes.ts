@@ -9,7 +9,7 @@ import type { ChangeLog } from "../history/change-log.ts";
 import { StoreNode } from "../node.ts";
 import type { NodeExtern } from "../node-extern.ts";
 import { KEYS_ROOT, keyOfStorePath, RELATIVE_NAME, VALUE_NAME } from "./key-mapping.ts";
-import { clip, includes, sliceBudget, walkKeys, type Bounds } from "./key-walk.ts";
+import { clip, includes, sliceBudget, walkKeys, type Bounds, type Visitor } from "./key-walk.ts";
 import type { KeyValue } from "./requests.ts";
 import { createRevisionOf, modRevisionOf, versionOf } from "./revisions.ts";
 import { valueFileOf } from "./slots.ts";
@@ -162,14 +162,11 @@ export class RevisionGroup {
       if (change !== null) changes.push(change);
       return true;
     };
-    const ownFile = valueFileOf(directory);
-    if (ownFile !== null && includes(bounds, ownKey)) file(ownKey, ownFile);
-    const position = prefix === "" ? "relative" : "inner";
-    for (let from: string | null = bounds.from; from !== null;) {
-      const rest = clip({ from, to: bounds.to }, prefix);
-      from = rest && walkKeys([{ directory, prefix, position, ...rest }], sliceBudget(), { file });
+    let isFirst = true;
+    for (const _ of walkRemoved(directory, event.node.key, bounds, file)) {
+      if (!isFirst) yield null;
+      isFirst = false;
       yield* changes.splice(0);
-      if (from !== null) yield null;
     }
     return true;
   }
@@ -201,8 +198,31 @@ class GroupHistory {
     }
     const modRevision = this.#revision;
     const prevKv = previous.modRevision === modRevision ? (this.#before.get(key) ?? null) : previous;
-    const kv = { key, value: "", createRevision: 0, modRevision, version: 0, lease: null };
-    return { isDelete: true, kv, prevKv };
+    return deletionOf(key, modRevision, prevKv);
+  }
+}
+
+export function deletionOf(key: string, modRevision: number, prevKv: KeyValue | null): KeyChange {
+  const kv = { key, value: "", createRevision: 0, modRevision, version: 0, lease: null };
+  return { isDelete: true, kv, prevKv };
+}
+
+/** Visits the keys within `bounds` of a visible directory that was at `path`. Yields the work of each slice after it. */
+export function* walkRemoved(
+  directory: StoreNode,
+  path: string,
+  bounds: Bounds,
+  file: Visitor["file"],
+): Generator<number, void, void> {
+  const [ownKey, ownFile, prefix] = [keyOfStorePath(path) ?? "", valueFileOf(directory), keyPrefixOf(path)];
+  if (ownFile !== null && includes(bounds, ownKey)) file(ownKey, ownFile);
+  const position = prefix === "" ? "relative" : "inner";
+  for (let from: string | null = bounds.from; from !== null;) {
+    const rest = clip({ from, to: bounds.to }, prefix);
+    const budget = sliceBudget();
+    const { left } = budget;
+    from = rest && walkKeys([{ directory, prefix, position, ...rest }], budget, { file });
+    yield left - budget.left;
   }
 }
 
@@ -211,10 +231,17 @@ export function boundsTouchedBy(event: StoreEvent): Bounds[] {
   const key = changedKeyOf(event);
   if (key === null) return [];
   const own = { from: key, to: `${key}\0` };
-  if (!event.isDirectoryRemoval()) return [own];
-  const prefix = keyPrefixOf(event.node.key);
-  if (prefix !== "") return [own, { from: prefix, to: `${prefix.slice(0, -1)}0` }];
-  return [own, { from: "", to: "/" }, { from: "0", to: null }];
+  return event.isDirectoryRemoval() ? [own, ...boundsBelow(event.node.key)] : [own];
+}
+
+/** Returns the ranges of the keys below a visible directory. */
+export function boundsBelow(storePath: string): Bounds[] {
+  const prefix = keyPrefixOf(storePath);
+  if (prefix !== "") return [{ from: prefix, to: `${prefix.slice(0, -1)}0` }];
+  return [
+    { from: "", to: "/" },
+    { from: "0", to: null },
+  ];
 }
 
 /** Returns the text with which all keys below a visible directory start. */
@@ -233,7 +260,7 @@ export function keyValueOf(key: string, file: StoreNode): KeyValue {
   };
 }
 
-function keyValueOfExtern(key: string, node: NodeExtern): KeyValue {
+export function keyValueOfExtern(key: string, node: NodeExtern): KeyValue {
   const { value, createRevision = 0, modRevision = 0, version = 0, lease = null } = node;
   return { key, value: value ?? "", createRevision, modRevision, version, lease };
 }

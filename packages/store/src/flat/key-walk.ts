@@ -4,7 +4,8 @@
 import { compareText, sortByText } from "../byte-strings.ts";
 import type { ChildMap } from "../child-map.ts";
 import type { StoreNode } from "../node.ts";
-import { nameOf, RELATIVE_NAME, type Position } from "./key-mapping.ts";
+import type { Rules } from "../preconditions.ts";
+import { KEYS_ROOT, nameOf, pathOfKey, RELATIVE_NAME, type Position } from "./key-mapping.ts";
 import type { KeyRange } from "./requests.ts";
 import {
   forEachSlot,
@@ -68,6 +69,10 @@ export function includes({ from, to }: Bounds, key: string): boolean {
   return compareText(key, from) >= 0 && (to === null || compareText(key, to) < 0);
 }
 
+export function overlaps(a: Bounds, b: Bounds): boolean {
+  return includes(a, b.from) || includes(b, a.from);
+}
+
 /** Returns the part of `bounds` that starts with `prefix`, without that prefix, or null. `prefix` ends in a slash. */
 export function clip({ from, to }: Bounds, prefix: string): Bounds | null {
   if (to !== null && compareText(prefix, to) >= 0) return null;
@@ -79,8 +84,18 @@ export function clip({ from, to }: Bounds, prefix: string): Bounds | null {
   };
 }
 
+/** Returns the file of a key, or null. */
+export function fileOf({ tree }: Rules, key: string): StoreNode | null {
+  return key === "" ? null : valueFileOf(tree.look(KEYS_ROOT + pathOfKey(key)));
+}
+
+export function spansIn({ tree }: Rules, bounds: Bounds): Span[] {
+  const root = tree.look(KEYS_ROOT);
+  return root === null ? [] : spansOf(root, bounds);
+}
+
 /** Returns the spans of a range in order. Relative keys sort both before and after the absolute ones. */
-export function spansOf(root: StoreNode, bounds: Bounds): Span[] {
+function spansOf(root: StoreNode, bounds: Bounds): Span[] {
   const { from, to } = bounds;
   const spans: Span[] = [];
   const directory = root.children?.get(RELATIVE_NAME);

@@ -10,18 +10,18 @@ import type { StoreNode } from "../node.ts";
 import type { Rules } from "../preconditions.ts";
 import { SortedRuns } from "../sorted-runs.ts";
 import { keyValueOf, RevisionGroup } from "./key-changes.ts";
-import { KEYS_ROOT, pathOfKey } from "./key-mapping.ts";
 import {
   boundsOf,
   countKeys,
+  fileOf,
   sliceBudget,
-  spansOf,
+  spansIn,
   walkKeys,
   type Bounds,
   type Budget,
-  type Span,
   type Visitor,
 } from "./key-walk.ts";
+import { findQuietKeys } from "./quiet-keys.ts";
 import {
   SortOrder,
   SortTarget,
@@ -31,20 +31,9 @@ import {
   type RangeResponse,
 } from "./requests.ts";
 import { modRevisionOf } from "./revisions.ts";
-import { valueFileOf } from "./slots.ts";
 
 /** The number of events that are followed, or of keys that are merged, between two pauses. */
 const SLICE_ITEMS = 2_048;
-
-/** Returns the file of a key, or null. */
-export function fileOf({ tree }: Rules, key: string): StoreNode | null {
-  return key === "" ? null : valueFileOf(tree.look(KEYS_ROOT + pathOfKey(key)));
-}
-
-export function spansIn({ tree }: Rules, bounds: Bounds): Span[] {
-  const root = tree.look(KEYS_ROOT);
-  return root === null ? [] : spansOf(root, bounds);
-}
 
 /** Visits all keys of a range without a pause. */
 export function visitRange(rules: Rules, range: KeyRange, visitor: Visitor): void {
@@ -124,7 +113,10 @@ class PastKeys {
   /** Follows the log to its end. Returns false if it lacks a change. */
   *follow(rules: Rules, log: ChangeLog): Generator<void, boolean, void> {
     while (this.#through < rules.index) {
-      if (this.#through + 1 < log.startIndex) return false;
+      if (this.#through + 1 < log.startIndex) {
+        if (yield* this.#skipEvicted(rules, log)) continue;
+        return false;
+      }
       const groups: RevisionGroup[] = [];
       for (const group of RevisionGroup.from(log, this.#through + 1)) {
         groups.push(group);
@@ -134,6 +126,20 @@ class PastKeys {
       for (const group of groups) if (!(yield* this.#add(group))) return false;
       if (this.#through < rules.index) yield;
     }
+    return true;
+  }
+
+  /** Moves into the log. Returns false if the range may have changed on the way. */
+  *#skipEvicted(rules: Rules, log: ChangeLog): Generator<void, boolean, void> {
+    const search = findQuietKeys(rules, log, this.#bounds, this.#through);
+    let step = search.next();
+    for (let count = 0; step.done !== true; step = search.next()) {
+      if ((count += step.value) < SLICE_ITEMS) continue;
+      count = 0;
+      yield;
+    }
+    if (step.value.after > this.#through) return false;
+    this.#through = step.value.through;
     return true;
   }
 

@@ -5,7 +5,8 @@ import { compareText } from "../byte-strings.ts";
 import type { StoreNode } from "../node.ts";
 import type { Rules } from "../preconditions.ts";
 import { depthOf, targetOf } from "./group-writer.ts";
-import { fileOf, visitRange } from "./range-reader.ts";
+import { fileOf } from "./key-walk.ts";
+import { visitRange } from "./range-reader.ts";
 import {
   CompareResult,
   CompareTarget,

@@ -1,5 +1,5 @@
 // Extends the v2 event history with older events, the contents of removed directories and the leader's clock, for
-// watch streams and for undoing changes. These are local: they are not in snapshots. Hot path.
+// watch streams and for undoing changes. These are local: a member's snapshot has only the `SavedLog`. Hot path.
 //
 //   oldest  [ older events, limited in bytes ][ EventHistory, the last 1,000 ]  newest
 //
@@ -16,6 +16,7 @@ import { subtreeBytes } from "../usage.ts";
 import { LostEvent, PackedEvents } from "./packed-events.ts";
 import { Payloads, type Content, type Payload } from "./payloads.ts";
 import { Timestamps, type Timestamp } from "./timestamps.ts";
+import { Tombstones, type TombstoneSummary } from "./tombstones.ts";
 
 /** The reserve, as a fraction of the limit. */
 const RESERVE_RATIO = 0.25;
@@ -35,6 +36,14 @@ const PATH_BYTES = 80;
 /** A log without older events keeps this many timestamps regardless of its limit, enough for the v2 history. */
 const TIMESTAMPS_MIN = 2 * HISTORY_CAPACITY + 2;
 
+/** What a snapshot has of a log besides the v2 history. It is outside the state hash, and may differ between members. */
+export interface SavedLog {
+  /** Those before the v2 history, or null if they are unknown. */
+  readonly tombstones: TombstoneSummary | null;
+  /** The directories that events of the v2 history have removed, by index. */
+  readonly directories: ReadonlyMap<number, { readonly path: string; readonly directory: StoreNode }>;
+}
+
 /** The changes that a store remembers, in index order. */
 export class ChangeLog {
   /**
@@ -43,6 +52,8 @@ export class ChangeLog {
    * @internal
    */
   readonly listeners: Set<(event: StoreEvent | null) => void> = new Set();
+  /** @internal */
+  tombstones: Tombstones = new Tombstones({ unknownThrough: 0, ranges: [] });
   #recent: EventHistory;
   #older = new PackedEvents();
   #timestamps = new Timestamps();
@@ -104,8 +115,8 @@ export class ChangeLog {
   }
 
   /**
-   * Lets large values give way before small events, and adds a reserve of a quarter of the limit. Call it before the
-   * next write. Every reader of values must then check `isLost`.
+   * Lets large values give way before small events, adds a reserve of a quarter of the limit, and keeps tombstones. Call
+   * it before the next write. Every reader of values must then check `isLost`.
    *
    * @internal
    */
@@ -200,6 +211,8 @@ export class ChangeLog {
    */
   add(event: StoreEvent, removed: StoreNode | null): void {
     this.#recent.add(event);
+    if (this.#favorsSmallEvents) this.tombstones.add(event, removed);
+    else this.tombstones.unknownThrough = event.groupThrough;
     if (removed === null) this.#maybeAddValues(event);
     else this.#addDirectory(event, removed);
     this.trim();
@@ -217,11 +230,37 @@ export class ChangeLog {
   }
 
   /**
+   * Returns what `restore` needs besides the v2 history. Later writes do not change it.
+   *
+   * @internal
+   */
+  save(): SavedLog {
+    const directories = [...this.#recentPayloads].flatMap(([{ etcdIndex, node }, { content }]) =>
+      content?.kind === "directory"
+        ? [[etcdIndex, { path: node.key, directory: content.directory }] as const]
+        : [],
+    );
+    return {
+      tombstones: this.tombstones.summaryBefore(startOf(this.#recent)),
+      directories: new Map(directories),
+    };
+  }
+
+  /**
    * Switches to the history of a snapshot. If the snapshot continues this log, the events before it are kept.
    *
    * @internal
    */
   replace(recent: EventHistory, isContinuation: boolean): void {
+    this.restore(recent, isContinuation, undefined);
+  }
+
+  /**
+   * Like `replace`, for a snapshot that has a `SavedLog`.
+   *
+   * @internal
+   */
+  restore(recent: EventHistory, isContinuation: boolean, saved: SavedLog | undefined): void {
     const previous = this.#recent;
     const [oldest] = recent.from(0);
     this.#recent = recent;
@@ -241,12 +280,22 @@ export class ChangeLog {
       this.#older = new PackedEvents();
       this.#payloads = new Payloads();
       this.#directoryBytes = this.#droppedThrough = 0;
-      const isPartial = oldest !== undefined && oldest.groupFrom < oldest.etcdIndex;
-      this.#startIndex = Math.max(1, recent.startIndex, isPartial ? oldest.groupThrough + 1 : 0);
+      this.#startIndex = startOf(recent);
+      this.tombstones = new Tombstones(
+        saved?.tombstones ?? { unknownThrough: this.#startIndex - 1, ranges: [] },
+      );
     }
     this.#recentPayloads.clear();
     this.#recentDirectoryBytes = 0;
-    for (const event of recent.from(0)) this.#maybeAddValues(event);
+    const newFrom = isContinuation ? previous.lastIndex + 1 : this.#startIndex;
+    for (const event of recent.from(0)) {
+      const removed = event.isDirectoryRemoval()
+        ? saved?.directories.get(event.etcdIndex)?.directory
+        : undefined;
+      if (event.etcdIndex >= newFrom) this.tombstones.add(event, removed ?? null);
+      if (removed === undefined) this.#maybeAddValues(event);
+      else this.#addDirectory(event, removed);
+    }
     for (const listener of this.listeners) listener(null);
   }
 
@@ -275,7 +324,12 @@ export class ChangeLog {
 
   /** The memory of everything except the v2 history. */
   get #localBytes(): number {
-    return this.#older.sizeBytes + this.#payloads.sizeBytes + this.#timestamps.sizeBytes;
+    return (
+      this.#older.sizeBytes +
+      this.#payloads.sizeBytes +
+      this.#timestamps.sizeBytes +
+      this.tombstones.sizeBytes
+    );
   }
 
   /** What the v2 history leaves of the limit. */
@@ -358,6 +412,7 @@ export class ChangeLog {
     this.#drop(this.#older.payloadAt(0));
     this.#startIndex = this.#older.shift() + 1;
     this.#timestamps.evictBefore(this.#startIndex - 1);
+    this.tombstones.evictBefore(this.#startIndex);
   }
 
   #dropHeaviest(): void {
@@ -379,6 +434,13 @@ export class ChangeLog {
     if (recentEvent !== null) this.#recentPayloads.delete(recentEvent);
     this.#payloads.drop(payload);
   }
+}
+
+/** Returns the index from which a history has every event and only whole groups. */
+function startOf(history: EventHistory): number {
+  const [oldest] = history.from(0);
+  const isPartial = oldest !== undefined && oldest.groupFrom < oldest.etcdIndex;
+  return Math.max(1, history.startIndex, isPartial ? oldest.groupThrough + 1 : 0);
 }
 
 function valueBytesOf({ node, prevNode }: StoreEvent): number {

@@ -17,6 +17,9 @@ export {
 } from "../flat/key-changes.ts";
 export { homeOf, keyOfPath, keyOfStorePath, pathOfKey, VALUE_NAME } from "../flat/key-mapping.ts";
 export { boundsOf, includes, type Bounds } from "../flat/key-walk.ts";
+export type { QuietKeys } from "../flat/quiet-keys.ts";
 export { visitedKeys } from "../flat/range-reader.ts";
 export * from "../flat/requests.ts";
+export { findQuietPaths } from "../history/quiet-paths.ts";
+export type { QuietSpan, Search } from "../history/quiet-span.ts";
 export { holds as holdsCheck } from "../txn/planner.ts";

@@ -123,7 +123,7 @@ export class Leases {
     return this.#tree().leases.filesOf(id).size;
   }
 
-  /** Returns the whole seconds for which a lease is certain to last without a renewal. */
+  /** Returns the whole seconds of a lease's TTL that were left at the last tick. */
   remainingSeconds(lease: Lease): number {
     return Math.max(0, Math.floor((lease.deadlineMs - LEASE_LIMITS.tickMs - this.clockMs) / 1_000));
   }

@@ -1,0 +1,89 @@
+// The quiet span of watched paths. See quiet-span.ts.
+
+import type { StoreEvent } from "../event.ts";
+import { matchesPath } from "../event-history.ts";
+import { modRevisionOf } from "../flat/revisions.ts";
+import { descendantOf, StoreNode, type NodeView } from "../node.ts";
+import { isBelow, isHiddenName } from "../path.ts";
+import type { Store } from "../store.ts";
+import {
+  findQuietSpan,
+  SLICE_ITEMS,
+  type Evidence,
+  type Scope,
+  type Search,
+  type Skip,
+} from "./quiet-span.ts";
+import { namesOfPath, type Names } from "./tombstones.ts";
+
+type Source = Pick<Store, "index" | "changes" | "peekNode">;
+
+/** Returns a span without events for a watch on clean paths. It includes `since` unless a later one may be evicted. */
+export function* findQuietPaths(
+  store: Source,
+  { paths, recursive }: { readonly paths: readonly string[]; readonly recursive: boolean },
+  since: number,
+  skipFor?: (path: string) => Skip,
+): Search {
+  let [after, through] = [0, store.index];
+  for (const path of paths) {
+    const scope = new PathScope(store, path, recursive);
+    const span = yield* findQuietSpan(store, store.changes, { scope, limit: since, skip: skipFor?.(path) });
+    if (span.after > since) return { after: span.after, through: span.after };
+    [after, through] = [Math.max(after, span.after), Math.min(through, span.through)];
+  }
+  return { after, through };
+}
+
+class PathScope implements Scope {
+  readonly names: readonly Names[];
+  readonly #store: Source;
+  readonly #path: string;
+  readonly #recursive: boolean;
+
+  constructor(store: Source, path: string, recursive: boolean) {
+    this.names = namesOfPath(path, recursive);
+    this.#store = store;
+    this.#path = path;
+    this.#recursive = recursive;
+  }
+
+  visitTree(evidence: Evidence): Search<void> {
+    const node = this.#store.peekNode(this.#path);
+    if (node?.children === null) evidence.existedAt(node.modifiedIndex);
+    return this.#visit(evidence, node);
+  }
+
+  /** A watch receives no refresh, but below feature level 2 a refresh overwrites the index of the last write. */
+  isTouchedBy(event: StoreEvent): boolean {
+    return matchesPath(event, this.#path, this.#recursive, this.#store.changes);
+  }
+
+  *visitEvent(evidence: Evidence, event: StoreEvent, removed: StoreNode | null): Search<void> {
+    const { node, prevNode, refresh } = event;
+    const path = this.#path;
+    if (!refresh) evidence.endBefore(event.groupFrom);
+    if (removed !== null) {
+      const top = isBelow(path, node.key) ? descendantOf(removed, path.slice(node.key.length + 1)) : removed;
+      yield* this.#visit(evidence, top);
+    } else if (prevNode !== null) {
+      evidence.changedAt(prevNode.modRevision || prevNode.modifiedIndex);
+      if (node.key === path && !prevNode.dir && !refresh) evidence.existedAt(prevNode.modifiedIndex);
+    }
+  }
+
+  *#visit(evidence: Evidence, top: NodeView | null | undefined): Search<void> {
+    const open: Iterator<StoreNode>[] = top instanceof StoreNode ? [[top].values()] : [];
+    let count = 0;
+    while (open.length > 0) {
+      const { done, value: node } = open.at(-1)!.next();
+      if (done === true) open.pop();
+      else if (node === top || !isHiddenName(node.name)) {
+        evidence.changedAt(modRevisionOf(node));
+        if (node.children !== null && this.#recursive) open.push(node.children.values());
+      }
+      if (++count % SLICE_ITEMS === 0) yield SLICE_ITEMS;
+    }
+    yield count % SLICE_ITEMS;
+  }
+}

@@ -1,0 +1,350 @@
+// Compares a store whose log is tiny with one that forgets nothing.
+
+import * as fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { compareText } from "../byte-strings.ts";
+import { EtcdError } from "../errors.ts";
+import {
+  ALL,
+  apply,
+  bytesOf,
+  changesSince,
+  del,
+  FILE,
+  newStore,
+  put,
+  read,
+  textOf,
+} from "../flat/flat.test.support.ts";
+import { boundsOf } from "../flat/key-walk.ts";
+import type { KeyRange } from "../flat/requests.ts";
+import type { Store } from "../store.ts";
+import { findQuietPaths } from "./quiet-paths.ts";
+import type { Search } from "./quiet-span.ts";
+
+type Write = (store: Store) => unknown;
+
+const LONG = `/d/${"é".repeat(200)}`;
+const TREE = { dir: true, recursive: true };
+const one = (key: string): KeyRange => ({ key, rangeEnd: "" });
+const below = (key: string): KeyRange => ({ key: `${key}/`, rangeEnd: `${key}0` });
+
+/** No key is the directory of another, so the answers are exact. */
+const PLAIN_KEYS = [
+  "/a/b",
+  "/a/c/d",
+  "/a-b",
+  "/a/_x",
+  "/a/",
+  "/d/\u{10000}",
+  "/d/\uffff",
+  "/d/\udcff",
+  "a/b",
+  "!",
+];
+const KEYS = [...PLAIN_KEYS, "/a", "/a/c", "a", `${LONG}1`, `${LONG}2`];
+const RANGES = [
+  ALL,
+  ...KEYS.map(one),
+  ...["/a", "/a/c", "/d", "a"].map(below),
+  { key: "/a/c", rangeEnd: "/d/\u{10000}" },
+];
+const PATHS = [
+  "/a",
+  "/a/b",
+  "/a/c",
+  "/a/c/d",
+  "/a/_h",
+  "/a/_h/x",
+  "/a/~value",
+  "/d",
+  "/~relative",
+  "/~relative/a/b",
+].map((path) => `/1${path}`);
+
+function flatWrites(keys: readonly string[]): fc.Arbitrary<Write> {
+  const some = fc.shuffledSubarray([...keys], { minLength: 1, maxLength: 3 });
+  return fc.oneof(
+    some.map(
+      (all): Write =>
+        (store) =>
+          apply(store, ...all.map((key) => put(key, `${store.index}`))),
+    ),
+    some.map(
+      (all): Write =>
+        (store) =>
+          apply(store, ...all.map((key, at) => (at === 1 ? put(key) : del(key)))),
+    ),
+    fc.constantFrom(...RANGES).map(
+      (keyRange): Write =>
+        (store) =>
+          apply(store, del(keyRange.key, keyRange.rangeEnd)),
+    ),
+    fc.constantFrom("/1/a", "/1/a/c", "/1/d").map(
+      (path): Write =>
+        (store) =>
+          store.delete(path, TREE),
+    ),
+  );
+}
+
+const treeWrites = fc.constantFrom(...PATHS).chain((path) =>
+  fc.constantFrom<Write>(
+    (store) => store.set(path, { ...FILE, value: "v" }),
+    (store) => store.set(path, { ...FILE, value: "", dir: true }),
+    (store) => store.set(path, { ...FILE, value: "", dir: true, refresh: true }),
+    (store) => store.update(path, { ...FILE, value: "" }),
+    (store) => store.update(path, { ...FILE, value: "", refresh: true }),
+    (store) => store.delete(path, TREE),
+    (store) => times(18, (at) => store.set(`${path}/${at}`, { ...FILE, value: "v" })),
+    (store) => {
+      const write = { op: "set", value: "v", ttl: 0, lease: null, recursive: false, owner: null } as const;
+      const writes = [{ ...write, path: "/1/a", op: "delete", recursive: true } as const, { ...write, path }];
+      return store.transact({ checks: [], reads: [], writes, time: 0n });
+    },
+  ),
+);
+
+const anyWrites = fc.oneof(flatWrites(KEYS), treeWrites);
+
+function times(count: number, write: (at: number) => unknown): void {
+  for (let at = 0; at < count; at++) write(at);
+}
+
+function member(historyBytes: number, level = 2): Store {
+  const store = newStore(level);
+  store.changes.favorSmallEvents();
+  store.limitHistory(historyBytes);
+  return store;
+}
+
+function restarted(store: Store, historyBytes: number): Store {
+  const next = member(historyBytes);
+  next.recover(bytesOf(store.freezeWithLog()));
+  return next;
+}
+
+function finish<T>(search: Search<T>, between?: () => void): T {
+  for (let step = search.next(); ; step = search.next()) {
+    if (step.done === true) return step.value;
+    between?.();
+  }
+}
+
+function wrap(store: Store): void {
+  for (const { index } = store; store.changes.startIndex <= index + 1;)
+    store.set("/0/noise", { ...FILE, value: "" });
+}
+
+/** Applies the same writes to both stores. The small one restarts, and sometimes catches up from a snapshot. */
+class Pair {
+  readonly full: Store;
+  small: Store;
+  readonly revisions = [0];
+
+  constructor(level: number, steps: readonly (readonly [Write, number])[]) {
+    [this.full, this.small] = [newStore(level), member(60_000, level)];
+    for (const [write, variant] of steps) {
+      const follower = variant % 7 === 0 ? restarted(this.small, 60_000) : null;
+      this.write(write, variant);
+      follower?.recover(bytesOf(this.small.freezeWithLog()));
+      this.small = follower ?? this.small;
+    }
+  }
+
+  write(write: Write, noiseCount: number): void {
+    for (const store of [this.full, this.small]) {
+      try {
+        write(store);
+      } catch (error) {
+        if (!(error instanceof EtcdError)) throw error;
+      }
+      if (store === this.full) this.revisions.push(Math.max(0, store.index - 1), store.index);
+      times(noiseCount, () => store.set("/0/noise", { ...FILE, value: "" }));
+    }
+  }
+
+  /** Returns the evicted revisions at which a search may start. */
+  get evicted(): number[] {
+    return [...new Set(this.revisions)].filter((revision) => revision + 1 < this.small.changes.startIndex);
+  }
+
+  eventsOf(path: string, recursive: boolean): number[] {
+    const { changes } = this.full;
+    return [...changes.from(1)]
+      .filter((event) => changes.matches(event, path, recursive))
+      .map(({ etcdIndex }) => etcdIndex);
+  }
+}
+
+const stepsOf = (writes: fc.Arbitrary<Write>) =>
+  fc.array(fc.tuple(writes, fc.constantFrom(0, 1, 2, 14, 30, 60, 210)), {
+    minLength: 4,
+    maxLength: 16,
+    size: "max",
+  });
+
+const RUNS = { numRuns: 100 };
+
+function checkKeys(pair: Pair, keyRange: KeyRange, since: number, between?: () => void): boolean {
+  const { after, through, lastChanges } = finish(
+    pair.small.flat.findQuiet(boundsOf(keyRange), since),
+    between,
+  );
+  const changes = changesSince(pair.full, after - 1, keyRange);
+  expect(changes.filter(({ kv }) => kv.modRevision > after && kv.modRevision <= through)).toEqual([]);
+  expect(through + 1).toBeGreaterThanOrEqual(pair.small.changes.startIndex);
+  const deletes = changesSince(pair.full, since, keyRange).filter(({ isDelete }) => isDelete);
+  if (deletes.some(({ kv }) => kv.modRevision < pair.small.changes.startIndex))
+    expect(pair.small.flat.hasLostDelete(boundsOf(keyRange), since)).toBe(true);
+  const last = changes.filter(({ kv }) => kv.modRevision === after).map(({ kv }) => kv);
+  if (lastChanges !== null)
+    expect(lastChanges.map(({ kv }) => kv)).toEqual(last.toSorted((a, b) => compareText(a.key, b.key)));
+  return after <= since || lastChanges !== null;
+}
+
+describe("with random writes and snapshots", { timeout: 300_000 }, () => {
+  const someRanges = fc.shuffledSubarray(RANGES, { minLength: 4, maxLength: 4 });
+
+  test("a range can continue exactly if no later revision has lost a change, and reads as it was", () => {
+    const property = fc.property(stepsOf(flatWrites(PLAIN_KEYS)), someRanges, (steps, ranges) => {
+      const pair = new Pair(2, steps);
+      for (const keyRange of ranges) {
+        const revisions = changesSince(pair.full, 0, keyRange).map(({ kv }) => kv.modRevision);
+        const lastLost = revisions.findLast((revision) => revision < pair.small.changes.startIndex) ?? 0;
+        for (const revision of pair.evicted.filter(Boolean)) {
+          const readFrom = (store: Store) => read(store, { ...keyRange, revision, limit: 2 });
+          expect(checkKeys(pair, keyRange, revision)).toBe(lastLost <= revision + 1);
+          if (lastLost > revision) expect(() => readFrom(pair.small)).toThrow("compacted");
+          else expect(readFrom(pair.small)).toEqual(readFrom(pair.full));
+        }
+      }
+    });
+    fc.assert(property, RUNS);
+  });
+
+  test("a span of keys hides no change, even if writes evict more during the search", () => {
+    const property = fc.property(
+      stepsOf(anyWrites),
+      stepsOf(anyWrites),
+      someRanges,
+      (steps, later, ranges) => {
+        const pair = new Pair(2, steps);
+        for (const keyRange of ranges) for (const since of pair.evicted) checkKeys(pair, keyRange, since);
+        for (const [at, [write, count]] of later.entries()) {
+          let slice = 0;
+          const between = (): void => (slice++ === 1 + (at % 2) ? pair.write(write, count) : undefined);
+          checkKeys(pair, ranges[at % 4]!, pair.small.changes.startIndex - 2, between);
+        }
+      },
+    );
+    fc.assert(property, RUNS);
+  });
+
+  test.each([1, 2])("a span of paths hides no event at level %i", (level) => {
+    const property = fc.property(
+      stepsOf(level === 2 ? anyWrites : treeWrites),
+      fc.boolean(),
+      (steps, recursive) => {
+        const pair = new Pair(level, steps);
+        for (const paths of [["/1"], ...PATHS.map((path) => [path]), ["/1/a/b", "/1/d"]]) {
+          const events = paths.flatMap((path) => pair.eventsOf(path, recursive));
+          const { after, through } = finish(
+            findQuietPaths(pair.small, { paths, recursive }, pair.small.index),
+          );
+          expect(
+            events.filter((index) => index > after && index <= through),
+            paths.join(),
+          ).toEqual([]);
+        }
+      },
+    );
+    fc.assert(property, RUNS);
+  });
+});
+
+const lastLostOf = (store: Store, keyRange: KeyRange): number =>
+  finish(store.flat.findQuiet(boundsOf(keyRange), store.index)).after;
+const lastLostAt = (store: Store, path: string): number =>
+  finish(findQuietPaths(store, { paths: [path], recursive: true }, store.index)).after;
+
+test("hidden files, refreshes and emptied ancestors leave a path quiet", () => {
+  const store = member(60_000);
+  apply(store, put("/a/b"));
+  store.update("/1/a/b", { ...FILE, value: "", refresh: true });
+  for (const path of ["/1/a/_x", "/1/a/_y"]) store.set(path, { ...FILE, value: "" });
+  store.delete("/1/a/_x", TREE);
+  for (const operation of [put, del]) apply(store, operation("/app/locks/1"));
+  wrap(store);
+  expect(["/1/a", "/1/a/_x", "/1/app/config"].map((path) => lastLostAt(store, path))).toEqual([1, 5, 0]);
+});
+
+test("remembers every delete among thousands, and keeps an existing key quiet in their midst", () => {
+  const store = member(4_000_000);
+  apply(store, put("/locks/500x"), put("/locks/600x"));
+  const deletedAt = Array.from({ length: 12_000 }, (_, at) => {
+    apply(store, put(`/locks/${at}`));
+    return apply(store, del(`/locks/${at}`)).header.revision;
+  });
+  apply(store, del("/locks/600x"));
+  expect(store.changes.sizeBytes).toBeLessThanOrEqual(5_000_000);
+
+  for (const copy of [store, restarted(store, 4_000_000)]) {
+    const lost = deletedAt.filter((revision) => revision < copy.changes.startIndex);
+    for (let at = lost.length - 1; at >= 0; at -= 499)
+      expect(lastLostOf(copy, one(`/locks/${at}`))).toBeGreaterThanOrEqual(lost[at]!);
+    expect(lastLostOf(copy, one(`/locks/${lost.length + 1}`))).toBeLessThan(copy.changes.startIndex);
+    for (const key of ["/locks/500x", "/locks/600x"])
+      expect([lastLostOf(copy, one(key)), lastLostAt(copy, `/1${key}`)]).toEqual([2, 2]);
+  }
+});
+
+test("knows nothing from before a restore, a snapshot without tombstones, or writes that kept none", () => {
+  const [restored, copy, untracked] = [member(60_000), member(60_000), newStore()];
+  untracked.limitHistory(60_000);
+  for (const store of [restored, untracked]) {
+    apply(store, put("/a"));
+    wrap(store);
+  }
+  copy.recover(bytesOf(restored.freeze()));
+  restored.skipTo(5_000);
+
+  for (const [store, since] of [
+    [restored, 5_000],
+    [copy, copy.changes.startIndex - 1],
+    [untracked, untracked.index],
+  ] as const) {
+    const later = restarted(store, 60_000);
+    wrap(later);
+    expect([since - 1, since].map((at) => later.flat.hasLostDelete(boundsOf(one("/a")), at))).toEqual([
+      true,
+      false,
+    ]);
+    for (const keyRange of [one("/a"), below("/b")])
+      expect(finish(later.flat.findQuiet(boundsOf(keyRange), since - 1))).toMatchObject({
+        after: since,
+        lastChanges: null,
+      });
+  }
+});
+
+test("a snapshot has a removed directory of any depth, in fields that older releases can skip", () => {
+  const store = member(2 ** 28);
+  store.leases.grantFlat("0000000000000001", 10, null, 0);
+  apply(store, put("/d"), put(`${"/d".repeat(900)}/x`, "\udcff", { lease: "0000000000000001" }));
+  apply(store, put("/d", "again"));
+  store.set("/1/d/_hidden", { ...FILE, value: "v", expiration: 2n * 10n ** 18n });
+  store.delete("/1/d", TREE);
+  const text = textOf(store.freezeWithLog());
+
+  const copy = restarted(store, 2 ** 28);
+  expect(changesSince(copy, 0)).toEqual(changesSince(store, 0));
+  expect(textOf(copy.freezeWithLog())).toBe(text);
+  copy.recover(Buffer.from(text.replace('"RemovedDirectories"', '"Unknown"')));
+  expect(() => changesSince(copy, 0)).toThrow("compacted");
+});
+
+test("a snapshot at level 0 has no field of its own", () => {
+  const store = member(60_000, 0);
+  expect(textOf(store.freezeWithLog())).toBe(textOf(store.freeze()));
+});

@@ -1,0 +1,89 @@
+// Summarizes any number of changed names as a bounded list of ranges. A summary may cover more than has changed, or give
+// a later revision, but never less. Hot path.
+//
+// If the list is full, neighbours merge only where it is crowded, and the most similar ones first. Generated names, such
+// as those of a lock's contenders, therefore merge with each other long before they cover another directory.
+
+/** The most ranges in a summary. */
+export const RANGES_MAX = 4_096;
+
+/** The longest prefix of this many ranges counts as crowded. */
+const CROWD = Math.floor(RANGES_MAX / 3);
+
+/** The distance between the positions at which a crowd is looked for. */
+const CROWD_STRIDE = 128;
+
+/** No name from `first` through `last` has changed after `revision`, unless another range says so. */
+export interface ChangedRange {
+  readonly first: string;
+  readonly last: string;
+  readonly revision: number;
+}
+
+/** Returns a summary of both lists, sorted by `first`. Its ranges may overlap. */
+export function summarize(summary: readonly ChangedRange[], added: readonly ChangedRange[]): ChangedRange[] {
+  const ranges = summary.concat(added); // overwritten below, which is faster than pushing
+  let [at, count] = [0, 0];
+  for (const range of added.toSorted((a, b) => (a.first < b.first ? -1 : 1))) {
+    for (const end = positionAfter(summary, range.first, at); at < end;) ranges[count++] = summary[at++]!;
+    const previous = count === 0 ? null : ranges[count - 1]!;
+    if (previous?.first !== range.first || previous.last !== range.last) ranges[count++] = range;
+    else if (range.revision > previous.revision) ranges[count - 1] = range;
+  }
+  while (at < summary.length) ranges[count++] = summary[at++]!;
+  ranges.length = count;
+  while (ranges.length > RANGES_MAX) mergeCrowd(ranges);
+  return ranges;
+}
+
+/** Returns the first position from `start` on whose range begins after `name`. It is usually near. */
+function positionAfter(ranges: readonly ChangedRange[], name: string, start: number): number {
+  let at = start;
+  for (let step = 1; step > 0;) {
+    const isBefore = at + step <= ranges.length && ranges[at + step - 1]!.first <= name;
+    if (isBefore) at += step;
+    step = isBefore ? 2 * step : step >> 1;
+  }
+  return at;
+}
+
+/** Removes at least half of the ranges that have the crowded prefix. */
+function mergeCrowd(ranges: ChangedRange[]): void {
+  let [start, prefixLength] = [0, 0];
+  for (let at = 0; at + CROWD < ranges.length; at += CROWD_STRIDE) {
+    const length = sharedLength(ranges[at]!.first, ranges[at + CROWD]!.first, 0);
+    if (length > prefixLength) [start, prefixLength] = [at, length];
+  }
+  const end = positionAfter(ranges, `${ranges[start]!.first.slice(0, prefixLength)}\uffff`, start);
+  const similarities = new Uint16Array(end - start - 1);
+  for (let at = start + 1; at < end; at++)
+    similarities[at - start - 1] = similarityOf(ranges[at - 1]!, ranges[at]!, prefixLength);
+  const median = similarities.toSorted()[similarities.length >> 1]!;
+  let last = start;
+  for (let at = start + 1; at < end; at++) {
+    if (similarities[at - start - 1]! < median) ranges[++last] = ranges[at]!;
+    else ranges[last] = joined(ranges[last]!, ranges[at]!);
+  }
+  ranges.splice(last + 1, end - last - 1);
+}
+
+/** Returns the length of the prefix of all names in the merged range. Both start with the same `known` characters. */
+function similarityOf(a: ChangedRange, b: ChangedRange, known: number): number {
+  if (a.first === a.last && b.first === b.last) return sharedLength(a.first, b.first, known);
+  return sharedLength(a.first, a.last > b.last ? a.last : b.last, 0);
+}
+
+function joined(a: ChangedRange, b: ChangedRange): ChangedRange {
+  return {
+    first: a.first,
+    last: a.last > b.last ? a.last : b.last,
+    revision: Math.max(a.revision, b.revision),
+  };
+}
+
+function sharedLength(a: string, b: string, known: number): number {
+  const limit = Math.min(a.length, b.length);
+  let length = known;
+  while (length < limit && a.charCodeAt(length) === b.charCodeAt(length)) length++;
+  return length;
+}

@@ -1,0 +1,100 @@
+// The fields of a snapshot that hold a `SavedLog`. Older releases skip them, but only to a limited depth, so a removed
+// directory is a flat list of nodes, with parents before their children.
+
+import { hasDefaultRevisions, keepRevisions } from "../flat/revisions.ts";
+import { nodeToJsonParts, type JsonPart } from "../json.ts";
+import type { JsonReader } from "../json-reader.ts";
+import type { StoreNode } from "../node.ts";
+import { externOf, versionedExternOf, type NodeExtern } from "../node-extern.ts";
+import { isBelow } from "../path.ts";
+import { Tree, type Place } from "../tree.ts";
+import type { SavedLog } from "./change-log.ts";
+import type { ChangedRange } from "./range-summary.ts";
+import type { TombstoneSummary } from "./tombstones.ts";
+
+/** Yields the fields, one tombstone or node at a time. Each field starts with a comma. */
+export function* savedLogToJson({
+  tombstones,
+  directories,
+}: SavedLog): Generator<readonly JsonPart[], void, void> {
+  if (tombstones !== null) {
+    yield [`,"Tombstones":{"UnknownThrough":${tombstones.unknownThrough},"Ranges":[`];
+    for (const [at, { first, last, revision }] of tombstones.ranges.entries()) {
+      const rest = first === last ? [] : [',"Last":', { value: last }];
+      yield [`${at === 0 ? "" : ","}{"Revision":${revision},"First":`, { value: first }, ...rest, "}"];
+    }
+    yield ["]}"];
+  }
+  let opening = ',"RemovedDirectories":{';
+  for (const [index, { path, directory }] of directories) {
+    yield [`${opening}"${index}":[`, ...partsOf(directory, path)];
+    const parents = [{ path, directory }];
+    for (let parent = parents.pop(); parent !== undefined; parent = parents.pop()) {
+      for (const node of parent.directory.children?.values() ?? []) {
+        yield [",", ...partsOf(node, `${parent.path}/${node.name}`)];
+        if (node.isDirectory) parents.push({ path: `${parent.path}/${node.name}`, directory: node });
+      }
+    }
+    opening = "],";
+  }
+  if (directories.size > 0) yield ["]}"];
+}
+
+/** The clock makes `ttl` 0, which is omitted. */
+function partsOf(node: StoreNode, path: string): readonly JsonPart[] {
+  const show = hasDefaultRevisions(node) ? externOf : versionedExternOf;
+  return nodeToJsonParts(show(node, path, () => node.expiration ?? 0n));
+}
+
+export function readTombstones(reader: JsonReader): TombstoneSummary {
+  const ranges: ChangedRange[] = [];
+  let unknownThrough = -1;
+  reader.object((name) => {
+    if (name === "UnknownThrough") unknownThrough = reader.integer();
+    else if (name === "Ranges") reader.array(() => void ranges.push(readRange(reader)));
+    else reader.skip();
+  });
+  if (unknownThrough < 0) throw reader.error("E_SHAPE", "expected a member UnknownThrough");
+  return { unknownThrough, ranges };
+}
+
+function readRange(reader: JsonReader): ChangedRange {
+  let [first, last, revision] = ["", "", 0];
+  reader.object((name) => {
+    if (name === "First") first = reader.string();
+    else if (name === "Last") last = reader.string();
+    else if (name === "Revision") revision = reader.integer();
+    else reader.skip();
+  });
+  if (first === "" || revision <= 0) throw reader.error("E_SHAPE", "an incomplete tombstone");
+  return { first, last: last || first, revision };
+}
+
+/** Rebuilds a removed directory from its nodes. */
+export class RemovedDirectory {
+  readonly path: string;
+  readonly directory: StoreNode;
+  readonly #tree = new Tree();
+
+  constructor(top: NodeExtern) {
+    this.path = top.key;
+    this.directory = this.#addAt(this.#tree.locate(top.key, 0), top);
+  }
+
+  /** Returns false if the node is outside the directory, or if its path is taken. */
+  add(extern: NodeExtern): boolean {
+    const place = isBelow(extern.key, this.path) ? this.#tree.place(extern.key) : null;
+    if (place?.node !== null) return false;
+    this.#addAt(place, extern);
+    return true;
+  }
+
+  #addAt(place: Place, extern: NodeExtern): StoreNode {
+    const { key, dir, value, expiration, modifiedIndex } = extern;
+    const node = this.#tree.add(place, key, { dir, value: value ?? "", expiration }, modifiedIndex);
+    node.createdIndex = extern.createdIndex;
+    node.lease = extern.lease;
+    if (extern.version !== undefined) keepRevisions(node, extern);
+    return node;
+  }
+}

@@ -1,0 +1,208 @@
+// Remembers the changes that leave no revision in the tree, after the change log has evicted them. Nearly all are
+// deletes. Hot path.
+//
+// Tombstones are collected in batches, each with a summary of everything up to its end. The summary as of any revision in
+// the log is then that of one batch, plus a part of the next one.
+//
+// Flat keys and paths sort differently, so a tombstone has one of three kinds of name:
+//
+//   /1KEY    a flat key
+//   2PATH    any other change at a store path, which here has 2 hidden components
+//   *PATH    a removed directory whose content is not listed
+
+import { bytesToText, textToBytes } from "../byte-strings.ts";
+import type { StoreEvent } from "../event.ts";
+import { boundsBelow, keyPrefixOf } from "../flat/key-changes.ts";
+import { KEYS_ROOT, keyOfStorePath } from "../flat/key-mapping.ts";
+import type { Bounds } from "../flat/key-walk.ts";
+import { valueFileOf } from "../flat/slots.ts";
+import { descendantOf, type StoreNode } from "../node.ts";
+import { pathsBelow } from "../tree.ts";
+import { summarize, type ChangedRange } from "./range-summary.ts";
+
+const BATCH_LENGTH = 2_048;
+
+/** A tombstone with the header of its name, and with its share of a summary. */
+const TOMBSTONE_BYTES = 112;
+
+/** Longer names are cut off. */
+const NAME_MAX_BYTES = 256;
+
+/** A removed directory with up to this many descendants gets a tombstone for each. */
+const LISTED_NODES_MAX = 16;
+
+/** Sorts after every byte. */
+const END = "\u0100";
+
+/** Matches a store path that is the name of its flat key. */
+const PLAIN_KEY = /^\/1(?:\/[ -.0-^`-}][ -.0-}]*)+$/;
+const NON_ASCII = /[\u0080-\uffff]/;
+
+/** The names from `from` up to but not including `to`. */
+export type Names = readonly [from: string, to: string];
+
+/** The tombstones through one revision. */
+export interface TombstoneSummary {
+  /** Any key may have changed up to this revision. */
+  readonly unknownThrough: number;
+  readonly ranges: readonly ChangedRange[];
+}
+
+interface Batch {
+  readonly tombstones: readonly ChangedRange[];
+  readonly summary: readonly ChangedRange[];
+  readonly through: number;
+  readonly sizeBytes: number;
+}
+
+/** The tombstones of one change log. */
+export class Tombstones {
+  unknownThrough: number;
+  /** The memory that evicting events releases. It omits the first and the last batch. */
+  sizeBytes = 0;
+  /** Covers everything before the first batch. */
+  #summary: readonly ChangedRange[];
+  readonly #batches: Batch[] = [];
+  #open: ChangedRange[] = [];
+  #openBytes = 0;
+
+  constructor({ unknownThrough, ranges }: TombstoneSummary) {
+    this.unknownThrough = unknownThrough;
+    this.#summary = ranges;
+  }
+
+  /** Adds the tombstones of an event, if it needs any. `removed` is the directory that it removed, if that is known. */
+  add(event: StoreEvent, removed: StoreNode | null): void {
+    const { node, prevNode, groupThrough: revision } = event;
+    const path = node.key;
+    if (node.value === null && prevNode !== null) {
+      if (event.isDirectoryRemoval()) this.#addDirectory(event, removed);
+      else if (!prevNode.dir || !event.refresh) this.#addNode(path, prevNode.dir, revision);
+    }
+    const isMoved = node.value !== null && !event.refresh && (node.modRevision ?? revision) !== revision;
+    if (isMoved) this.#addNode(path, true, revision);
+    if (!isMoved && prevNode?.modRevision !== revision) return;
+    // The key has several events in this revision. A range keeps `deletedKeyOf` from taking them for one delete.
+    const key = keyOfStorePath(path);
+    if (key !== null) this.#push(nameOf(KEYS_ROOT + key), revision, `${nameOf(KEYS_ROOT + key)}\0`);
+  }
+
+  /** Releases the batches that end before the log's new start. */
+  evictBefore(startIndex: number): void {
+    const batches = this.#batches;
+    while (batches.length > 0 && batches[0]!.through < startIndex) {
+      this.#summary = batches.shift()!.summary;
+      this.sizeBytes -= batches[0]?.sizeBytes ?? 0;
+    }
+  }
+
+  /** Returns the tombstones among `names` from the revision `from` up to the log's start. */
+  evicted(names: readonly Names[], from: number, startIndex: number): ChangedRange[] {
+    const matches = ({ first, last, revision }: ChangedRange): boolean =>
+      revision >= from && names.some((one) => first < one[1] && last >= one[0]);
+    const next = this.#batches[0]?.tombstones ?? this.#open;
+    return [
+      ...this.#summary.filter(matches),
+      ...next.filter((one) => one.revision < startIndex && matches(one)),
+    ];
+  }
+
+  /** Returns what a log that starts at `startIndex` needs. */
+  summaryBefore(startIndex: number): TombstoneSummary {
+    const at = this.#batches.findLastIndex(({ through }) => through < startIndex);
+    const rest = (this.#batches[at + 1]?.tombstones ?? this.#open).filter(
+      ({ revision }) => revision < startIndex,
+    );
+    const ranges = summarize(this.#batches[at]?.summary ?? this.#summary, rest);
+    return { unknownThrough: this.unknownThrough, ranges };
+  }
+
+  #addDirectory({ node, prevNode, groupThrough: revision }: StoreEvent, removed: StoreNode | null): void {
+    const path = node.key;
+    this.#addNode(path, true, revision);
+    const paths = removed && pathsBelow(removed, path, LISTED_NODES_MAX);
+    if (removed !== null && paths !== null) {
+      for (const below of paths)
+        this.#addNode(
+          below,
+          descendantOf(removed, below.slice(path.length + 1))?.children !== null,
+          revision,
+        );
+      return;
+    }
+    this.#push(nameOf(`*${path}`), revision);
+    const key = keyOfStorePath(path);
+    if (key === null || prevNode?.version === 0) return;
+    const addKeys = (first: string, last: string, end: string): void =>
+      this.#push(nameOf(KEYS_ROOT + first), revision, nameOf(KEYS_ROOT + last) + end);
+    if (removed === null || valueFileOf(removed) !== null) addKeys(key, key, "\0");
+    const prefix = keyPrefixOf(path);
+    if (prefix !== "") return addKeys(prefix, prefix, END);
+    addKeys("", ".", END);
+    addKeys("0", "", END);
+  }
+
+  #addNode(path: string, isKeyless: boolean, revision: number): void {
+    if (!isKeyless && path.length < NAME_MAX_BYTES && PLAIN_KEY.test(path)) return this.#push(path, revision);
+    const key = isKeyless ? null : keyOfStorePath(path);
+    this.#push(nameOf(key === null ? withHiddenCount(path) : KEYS_ROOT + key), revision);
+  }
+
+  #push(first: string, revision: number, last: string = first): void {
+    this.#openBytes += TOMBSTONE_BYTES + first.length;
+    if (this.#open.push({ first, last, revision }) < BATCH_LENGTH) return;
+    const summary = summarize(this.#batches.at(-1)?.summary ?? this.#summary, this.#open);
+    const batch = { tombstones: this.#open, summary, through: revision, sizeBytes: this.#openBytes };
+    if (this.#batches.push(batch) > 1) this.sizeBytes += batch.sizeBytes;
+    [this.#open, this.#openBytes] = [[], 0];
+  }
+}
+
+/** Returns the names of a range of flat keys. */
+export function namesOfKeys({ from, to }: Bounds): Names {
+  return to === null
+    ? [nameOf(KEYS_ROOT + from), KEYS_ROOT + END]
+    : between(KEYS_ROOT + from, KEYS_ROOT + to);
+}
+
+/** Returns the names of the changes that a watch on a store path receives. */
+export function namesOfPath(path: string, recursive: boolean): Names[] {
+  const [own, key] = [withHiddenCount(path), keyOfStorePath(path)];
+  const names = [only(own)];
+  for (let end = path.indexOf("/", 1); end > 0; end = path.indexOf("/", end + 1)) {
+    names.push(only(`*${path.slice(0, end)}`));
+    if (end > NAME_MAX_BYTES) break;
+  }
+  if (key !== null) names.push(only(KEYS_ROOT + key));
+  if (!recursive) return names;
+  names.push(between(`${own}/`, `${own}0`));
+  if (path === KEYS_ROOT) names.push(namesOfKeys({ from: "", to: null }));
+  else if (key !== null) names.push(...boundsBelow(path).map(namesOfKeys));
+  return names;
+}
+
+/** Returns the flat key that a tombstone has deleted, or null if it may stand for more than that. */
+export function deletedKeyOf({ first, last }: ChangedRange): string | null {
+  if (first !== last || first.length >= NAME_MAX_BYTES) return null;
+  return bytesToText(Uint8Array.from(first.slice(KEYS_ROOT.length), (byte) => byte.charCodeAt(0)));
+}
+
+/** A recursive watch receives the descendants that have as many hidden components as its own path. */
+function withHiddenCount(path: string): string {
+  return `${path.split("/_").length - 1}${path}`;
+}
+
+function only(text: string): Names {
+  return between(text, `${text}\0`);
+}
+
+function between(from: string, to: string): Names {
+  const end = nameOf(to);
+  return [nameOf(from), end.length < NAME_MAX_BYTES ? end : end + END];
+}
+
+/** Returns the first bytes of a text as one character each, so that the native comparison is in byte order. */
+function nameOf(text: string): string {
+  if (text.length <= NAME_MAX_BYTES && !NON_ASCII.test(text)) return text;
+  return String.fromCharCode(...textToBytes(text.slice(0, NAME_MAX_BYTES + 1)).subarray(0, NAME_MAX_BYTES));
+}
