@@ -474,6 +474,18 @@ describe("a cluster", () => {
     expect(leader.machine.values).toEqual(["saving", "held", "forwarded"]);
   });
 
+  test("lists the uncommitted and the queued submissions as unapplied", async () => {
+    const three = await cluster(3);
+    const leader = await three.elect();
+    submitAll(leader, "applied");
+    await three.settle();
+    three.cut(leader);
+    submitAll(leader, "first", "second");
+    await three.settle();
+    submitAll(leader, "queued");
+    expect(leader.node.unappliedData().map(text)).toEqual(["first", "second", "queued"]);
+  });
+
   test("transfers leadership, and times out if the transferee is unreachable", async () => {
     const three = await cluster(3);
     const leader = await three.elect();

@@ -10,6 +10,7 @@ import type { Message } from "../message.ts";
 import type { Compat } from "../options.ts";
 import {
   ConfChangeTransition,
+  EntryType,
   NONE,
   type ConfChange,
   type ConfChangeV2,
@@ -118,6 +119,21 @@ export class RaftNode implements AsyncDisposable {
     this.#parts.proposals.submit(data, this.#parts.raft.term);
     this.#parts.loop.schedule();
     return "ok";
+  }
+
+  /**
+   * On a leader, returns the data of the unapplied normal entries that precede the next submission. A forwarded proposal
+   * that arrives later does not overtake that submission.
+   *
+   * @internal
+   */
+  unappliedData(): Uint8Array[] {
+    const { raft, apply, proposals } = this.#parts;
+    const entries = raft.entries(apply.applied + 1, raft.status().lastIndex + 1);
+    const logged = entries.flatMap(({ type, data }) =>
+      type === EntryType.Normal && data !== null ? [data] : [],
+    );
+    return logged.concat(proposals.submitted);
   }
 
   /**

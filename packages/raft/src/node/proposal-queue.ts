@@ -35,6 +35,11 @@ export class ProposalQueue {
     return this.#submitted.length + this.#awaited.length + changes;
   }
 
+  /** The data from `submit` that raft does not have yet. */
+  get submitted(): readonly Uint8Array[] {
+    return this.#submitted;
+  }
+
   get isFull(): boolean {
     return this.length >= this.#limit;
   }

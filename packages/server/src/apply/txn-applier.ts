@@ -10,6 +10,8 @@ const COUNTERS = { grant: "granted", renew: "renewed", revoke: "revoked" } as co
 
 /** The part of the state machine that feature levels 1 and 2 add. */
 export class TxnApplier {
+  /** Called for each grant of the v3 API, and for each renewal. */
+  onLeaseStarted: ((lease: Lease) => void) | null = null;
   readonly #store: Store;
   readonly #counts = { committed: 0, rejected: 0, granted: 0, renewed: 0, revoked: 0, expired: 0 };
 
@@ -23,12 +25,16 @@ export class TxnApplier {
   }
 
   /** Applies a decoded entry. `reads` are those of the local client that waits for it, or null if none does. */
-  apply({ leaseOps, checks, writes, time }: TxnRequest, reads: readonly string[] | null): TxnOutcome {
+  apply(request: TxnRequest, reads: readonly string[] | null): TxnOutcome {
+    const { leaseOps, checks, writes, time } = request;
+    const isFromLeader = request.idHigh === 0 && request.idLow === 0; // see `LeaseExpirer`
     let revokedPaths: readonly string[] | undefined;
     const leases = leaseOps.map((op) => {
       if (op.op === "revoke" && reads !== null) revokedPaths = this.#store.leases.keysOf(op.lease);
       const result = this.#applyLeaseOp(op);
-      if (typeof result !== "string") this.#counts[COUNTERS[op.op]]++;
+      if (typeof result === "string") return result;
+      this.#counts[isFromLeader && op.op === "revoke" ? "expired" : COUNTERS[op.op]]++;
+      if (op.op === "renew") this.onLeaseStarted?.(result);
       return result;
     });
     const txn = this.#store.transact({ checks, reads: reads ?? [], writes, time });
@@ -42,6 +48,7 @@ export class TxnApplier {
     const isApplied = typeof outcome !== "string";
     if (request.txn !== undefined) this.#counts[isApplied ? "committed" : "rejected"]++;
     else if (isApplied) this.#counts.granted++;
+    if (isApplied && "lease" in outcome) this.onLeaseStarted?.(outcome.lease);
     return outcome;
   }
 

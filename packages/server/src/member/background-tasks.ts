@@ -24,6 +24,7 @@ import { publish } from "./publish.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import { encodeSync } from "../entries/v2/request-codec.ts";
 import { ANNOUNCE_INTERVAL_MS, announceCluster } from "../start/auto.ts";
+import { LeaseExpirer } from "../propose/lease-expirer.ts";
 import { LeaseTicker } from "../propose/lease-ticker.ts";
 import type { Member } from "../api/server-api.ts";
 import { VersionMonitor } from "./version-monitor.ts";
@@ -43,6 +44,7 @@ export interface BackgroundTasksDeps {
   readonly logger: Logger;
   readonly stack: Pick<
     RaftStack,
+    | "applier"
     | "checkWalOnDisk"
     | "cluster"
     | "compatMode"
@@ -74,6 +76,7 @@ export class BackgroundTasks {
   readonly #deps: BackgroundTasksDeps;
   readonly #monitor: VersionMonitor;
   readonly #leaseTicker: LeaseTicker;
+  readonly #leaseExpirer: LeaseExpirer;
   readonly #timer: PeriodicTimer;
   #isStopped = false;
   #isPurging = false;
@@ -96,13 +99,17 @@ export class BackgroundTasks {
       wantedFeatureLevel: () => Math.max(config.featureLevel ?? 0, deps.initialLevel()),
       maxFeatureLevel: (id) => stack.transport.maxFeatureLevel(id),
     });
-    this.#leaseTicker = new LeaseTicker({
-      now: () => clock.now(),
-      leaderTerm() {
-        const { role, term } = stack.node.status();
-        return role === Role.Leader ? term : null;
-      },
+    const now = (): number => clock.now();
+    const leaderTerm = (): number | null => (stack.node.role === Role.Leader ? stack.node.term : null);
+    this.#leaseTicker = new LeaseTicker({ now, leaderTerm });
+    this.#leaseExpirer = new LeaseExpirer({
+      now,
+      leaderTerm,
+      leases: stack.store.leases,
+      unapplied: () => stack.node.unappliedData(),
+      submit: (data) => void stack.node.submit(data),
     });
+    stack.applier.txns.onLeaseStarted = (lease) => this.#leaseExpirer.started(lease);
     this.#timer = new PeriodicTimer(clock, stack.node.tickedAtMs, [
       [PERIOD_MS, () => this.#sweep()],
       [SYNC_INTERVAL_MS, () => this.#sync()],
@@ -155,6 +162,7 @@ export class BackgroundTasks {
     stack.memory.tick();
     if (!stack.leadership.isOwn) return;
     maintenance.tick();
+    this.#leaseExpirer.sweep();
     if (this.#cancelBacklogTick === null) this.#drainLeaseBacklog(null);
     if (this.#monitor.mayRaiseFeatureLevel) void this.#monitor.check();
   }
