@@ -1,6 +1,7 @@
 // The machines of a cluster and their flags. A disaster recovery starts the next generation: another
 // `SimCluster` at the same addresses.
 
+import { Store } from "@kv/store";
 import type { NodeId } from "@kv/raft";
 import type { ServerOptions } from "../../packages/server/src/config/config.ts";
 import { SimNetwork } from "./environment/network.ts";
@@ -112,6 +113,7 @@ export class SimCluster {
       random: (purpose) => this.random(purpose),
       options: (one) => ({ ...this.shape.options, ...this.#initialCluster(one) }),
       onStarted: (incarnation) => {
+        if (this.shape.hasTinyLog === true) shrinkLog(incarnation);
         for (const listener of this.#startListeners) listener(incarnation);
       },
     });
@@ -142,4 +144,12 @@ export class SimCluster {
     const hasRun = machine.hasData || machine.isStray;
     return { initialCluster: listOf(founders), initialClusterState: hasRun ? shape.state : "new" };
   }
+}
+
+/** No option makes the v2 history this small, so this overrides the limit that the memory budget sets. */
+function shrinkLog({ server }: Incarnation): void {
+  const { store } = server.localState;
+  if (!(store instanceof Store)) throw new Error("a member has no store");
+  store.limitHistory(12_000);
+  store.limitHistory = () => undefined;
 }

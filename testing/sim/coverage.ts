@@ -104,6 +104,8 @@ export const COVERED = [
   "v3WatchGroup",
   "v3WatchProgress",
   "v3WatchCompacted",
+  "v3WatchSkippedEvicted",
+  "tinyLogChecked",
   "keyMoved",
   "keyMovedBack",
   "leasedKeyMoved",

@@ -23,6 +23,8 @@ export interface Shape {
   readonly state: "new" | "existing" | "auto";
   /** Whether the plan takes the cluster to feature level 2 and has v3 clients. */
   readonly hasV3?: boolean;
+  /** Whether the change log, and the history in a snapshot, hold only about 25 events. */
+  readonly hasTinyLog?: boolean;
   readonly options: Partial<ServerOptions> & { readonly electionMs: number };
 }
 

@@ -56,5 +56,8 @@ export function withV3(
   for (const { atMs } of plan.filter((action) => "fault" in action)) operate(atMs - random.below(30));
   if (options.featureLevel === 0)
     for (let i = 0; i < 20; i++) operate(random.between(upgradeMs, planEndMs), random.pick(TXN_KINDS));
-  return { shape, plan: [...plan, ...steps.map((step, i) => ({ ...step, number: plan.length + i }))] };
+  return {
+    shape: { ...shape, hasTinyLog: random.chance(0.75) },
+    plan: [...plan, ...steps.map((step, i) => ({ ...step, number: plan.length + i }))],
+  };
 }

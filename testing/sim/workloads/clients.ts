@@ -29,9 +29,12 @@ export type Outcome<T> =
 /** The error of a v3 call. `errorCode` is its gRPC status. */
 export class CallError extends Error {
   readonly errorCode: number;
+  /** Whether a write may still be applied. */
+  readonly isUnknown: boolean;
 
-  constructor(errorCode: number, message: string) {
+  constructor(errorCode: number, message: string, isRejection: boolean) {
     super(message);
+    this.isUnknown = errorCode === GrpcStatus.Unavailable && !isRejection;
     this.errorCode = errorCode;
   }
 }
@@ -128,8 +131,7 @@ async function outcomeOf<T>(from: Incarnation, request: () => T | Promise<T>): P
     return { kind: "ok", value: await request(), from };
   } catch (error) {
     if (!(error instanceof EtcdError || error instanceof KvError || error instanceof CallError)) throw error;
-    return error.errorCode ===
-      (error instanceof CallError ? GrpcStatus.DeadlineExceeded : ErrorCode.RaftInternal)
+    return (error instanceof CallError ? error.isUnknown : error.errorCode === ErrorCode.RaftInternal)
       ? { kind: "unknown" }
       : { kind: "rejected", error, from };
   }

@@ -113,6 +113,14 @@ export class EventLog {
       .filter((event) => event !== undefined);
   }
 
+  /** Returns the index after which every member knows all changes exactly: the last one before feature level 2. */
+  lastUnversioned(): number {
+    const first = this.all(1, this.lastIndex).find(
+      ({ node, prevNode }) => (prevNode ?? node).version !== undefined,
+    );
+    return (first?.etcdIndex ?? Number.POSITIVE_INFINITY) - 1;
+  }
+
   /** Returns the values of the files below `directory` as of an index. */
   filesAt(directory: string, index: number): Map<string, string> {
     const files = new Map([...this.baseline.files].filter(([key]) => key.startsWith(directory)));

@@ -31,6 +31,13 @@ export class Replicas {
     context.log.onEvent(({ node }) =>
       this.#seen.push({ atMs: context.world.nowMs, index: node.modifiedIndex }),
     );
+    // A tiny log may evict a refresh between two samples.
+    context.cluster.onStarted((member) =>
+      member.server.localState.store.changes.listeners.add((event) => {
+        if (event?.refresh === true && member.server.featureLevel >= 2)
+          this.#addRefreshes(member, event.etcdIndex - 1);
+      }),
+    );
     this.#sampleAll();
   }
 

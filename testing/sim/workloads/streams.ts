@@ -46,6 +46,11 @@ export class Streams {
   readonly #random: RandomStream;
   readonly #hubs = new WeakMap<Incarnation, StreamHub>();
   readonly #clients: readonly Client[];
+  readonly #losses: {
+    readonly paths: readonly string[];
+    readonly after: number;
+    readonly startIndex: number;
+  }[] = [];
 
   constructor(context: WorkloadContext) {
     this.#context = context;
@@ -53,6 +58,7 @@ export class Streams {
       { paths: ["/1"], initial: false },
       { paths: ["/1/a", "/1/r", "/1/t"], initial: false },
       { paths: ["/1/a", "/1/q", "/1/r"], initial: true },
+      ...(context.cluster.shape.hasTinyLog === true ? [{ paths: ["/1/a", "/1/quiet"], initial: false }] : []),
     ].map((client) => ({
       ...client,
       runs: [runFrom(context.log.firstIndex, null)],
@@ -67,6 +73,18 @@ export class Streams {
   check(): void {
     const { world, log } = this.#context;
     if (!log.isComplete) return;
+    const exactAfter = log.lastUnversioned();
+    for (const { paths, after, startIndex } of this.#losses) {
+      // A directory's removal hides the age of its files if its content is dropped.
+      const causes = log
+        .all(after + 1, log.lastIndex)
+        .filter((event) => event.etcdIndex < startIndex || event.isDirectoryRemoval());
+      if (
+        after >= exactAfter &&
+        !causes.some(({ node }) => paths.some((path) => `${node.key}/`.startsWith(`${path}/`)))
+      )
+        world.violate("watch", `a stream on ${paths.join()} has a gap after ${after}, but has lost no event`);
+    }
     for (const { paths, runs } of this.#clients) {
       for (const { from, through, received, files } of runs) {
         const expected = paths
@@ -141,14 +159,16 @@ export class Streams {
   }
 
   #receive(client: Client, { event, id, data }: SseEvent, { machine, server }: Incarnation): void {
-    const { world } = this.#context;
+    const { world, cluster } = this.#context;
     const index = indexOf(id);
     const previous = indexOf(client.lastEventId);
     client.lastEventId = id;
     if (event !== "reset" && index < previous)
       world.violate("watch", `${machine.name} sent ${id} after ${previous}`);
     const isLoss = event === "gap" || (event === "reset" && previous > 0);
-    if (isLoss && previous >= server.etcdIndex - HISTORY_CAPACITY)
+    const { startIndex } = server.localState.store.changes;
+    if (isLoss) this.#losses.push({ paths: client.paths, after: previous, startIndex });
+    if (isLoss && cluster.shape.hasTinyLog !== true && previous >= server.etcdIndex - HISTORY_CAPACITY)
       world.violate(
         "watch",
         `${machine.name} lost the events after ${previous} at index ${server.etcdIndex}`,

@@ -7,6 +7,8 @@ import type { Operation } from "../plan.ts";
 import { requestOf, type WorkloadContext } from "./context.ts";
 
 const HISTORY_EVENTS = 1_000;
+/** A tiny log has at least this many. */
+const TINY_HISTORY_EVENTS = 12;
 const DIRECTORIES = ["/1/", "/1/r/", "/1/q/", "/1/t/"];
 const RECONNECT_MS = 50;
 
@@ -70,7 +72,7 @@ export class Watches {
 
   /** Continues a run with one request. Returns the same run, or a new one after a gap. */
   async #watch(machine: Machine, run: Run, stream: boolean, timeoutMs: number): Promise<Run> {
-    const { world, clients } = this.#context;
+    const { world, clients, cluster } = this.#context;
     const since = (run.received.at(-1) ?? run.from - 1) + 1;
     const request = requestOf("GET", run.directory, { wait: true, recursive: true, stream, since });
     const member = machine.running;
@@ -87,7 +89,8 @@ export class Watches {
     run.waitingOn = null;
     if (outcome.kind !== "rejected") return run;
     const { error, from } = outcome;
-    const oldest = from.server.etcdIndex - HISTORY_EVENTS + 1;
+    const oldest =
+      from.server.etcdIndex - (cluster.shape.hasTinyLog === true ? TINY_HISTORY_EVENTS : HISTORY_EVENTS) + 1;
     if (error.errorCode !== ErrorCode.EventIndexCleared || since >= oldest)
       world.violate("watch", `${machine.name} rejected a watch from index ${since}: ${error.message}`);
     world.count("watchGap");

@@ -13,7 +13,7 @@ import type { RequestContext } from "./server-api.ts";
  */
 export interface V3Service {
   /** The local store's keys. */
-  readonly keys: Pick<FlatKeys, "get" | "count" | "locate" | "groupsFrom">;
+  readonly keys: Pick<FlatKeys, "get" | "count" | "locate" | "groupsFrom" | "findQuiet" | "hasLostDelete">;
   /**
    * Executes a transaction without writes on the local store, in slices. Await `Server.readBarrier` first for a
    * linearizable result.

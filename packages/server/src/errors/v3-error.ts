@@ -1,11 +1,12 @@
 // The errors of etcd's v3 API. Clients match both the status code and the text, so etcd's texts must not change.
 
-/** The gRPC status codes that kv uses. */
+/**
+ * The gRPC status codes that kv uses. Never add CANCELLED or DEADLINE_EXCEEDED: etcd's Go client repeats every call that
+ * gets one of them, even a write.
+ */
 export const GrpcStatus = {
-  Canceled: 1,
   Unknown: 2,
   InvalidArgument: 3,
-  DeadlineExceeded: 4,
   NotFound: 5,
   PermissionDenied: 7,
   ResourceExhausted: 8,

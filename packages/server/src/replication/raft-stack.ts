@@ -189,7 +189,7 @@ export class RaftStack {
         snapshotCount: config.snapshotCount,
         catchUpEntries: config.snapshotCatchUpEntries,
         logger,
-        freeze: () => this.store.freeze(),
+        freeze: () => this.store.freezeWithLog(),
         featureLevel: () => this.cluster.featureLevel,
         confState: () => this.node.appliedConfState,
         save: (index, confState, state, keep) =>

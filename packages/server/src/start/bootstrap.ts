@@ -29,7 +29,7 @@ import { systemClock, type Clock } from "../runtime/clock.ts";
 import { NAMESPACES } from "../cluster/cluster.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { NEWER_KVD_REQUIRED, requiresNewerKvd } from "../cluster/versions.ts";
-import type { ServerConfig } from "../config/config.ts";
+import { WATCH_HISTORY_BYTES, type ServerConfig } from "../config/config.ts";
 import { StartError } from "../errors/fatal-errors.ts";
 import type { Logger } from "../runtime/logger.ts";
 import { walSegmentBytes } from "../memory/allocation.ts";
@@ -133,6 +133,7 @@ async function restart(
         snapshot.source?.read() ??
         snapshot.data ??
         new Uint8Array();
+      store.changes.limit(config.watchHistoryBytes ?? WATCH_HISTORY_BYTES); // for its removed directories
       // A large snapshot takes seconds to load, and the process must stay responsive.
       await store.recoverInSlices(state, { pause: () => yieldLoop() });
       checkClusterVersion(store.peek(VERSION_PATH));

@@ -63,6 +63,12 @@ export class BatchReader {
     return batch;
   }
 
+  /** Returns the first part of the log from `from` on that may concern these paths. It indexes the log up to `last`. */
+  nextRange(paths: readonly string[], from: number, last: number): ReturnType<SkipIndex["nextRange"]> {
+    this.work += INDEX_WORK * this.#skipIndex.extend(last) + LOOKUP_WORK * paths.length;
+    return this.#skipIndex.nextRange(paths, from);
+  }
+
   /** Drops the caches. A cached batch stays correct, but a new one would reach further. */
   clear(): void {
     this.#batches.clear();
@@ -78,9 +84,7 @@ export class BatchReader {
 
   #build(feed: Feed, from: number): Batch {
     if (feed.lastMatch - from < BLOCK_EVENTS) return this.#scan(feed, from, Number.POSITIVE_INFINITY);
-    const { paths } = feed.filter;
-    this.work += INDEX_WORK * this.#skipIndex.extend(feed.lastMatch) + LOOKUP_WORK * paths.length;
-    const range = this.#skipIndex.nextRange(paths, from);
+    const range = this.nextRange(feed.filter.paths, from, feed.lastMatch);
     return this.#scan(feed, range.from, range.through);
   }
 

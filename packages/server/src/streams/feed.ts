@@ -5,7 +5,9 @@
 // from the log.
 
 import { ErrorCode, type StoreEvent, type Watcher } from "@kv/store";
+import type { QuietSpan } from "@kv/store/internal";
 import type { LocalState } from "../api/local-state.ts";
+import { SharedSearch } from "./shared-search.ts";
 
 /** The keys of a watch. */
 export interface WatchFilter {
@@ -31,8 +33,9 @@ export interface Subscriber {
 }
 
 /** Where the matching events of a feed are. */
-export class FeedPosition {
+export class FeedPosition<Span extends QuietSpan = QuietSpan> {
   readonly subscribers: Set<Subscriber> = new Set();
+  readonly search: SharedSearch<Span> = new SharedSearch();
   /** No event after this index matches. */
   lastMatch: number;
   #quiet: QuietPeriod = { through: Number.POSITIVE_INFINITY };
@@ -52,12 +55,14 @@ export class FeedPosition {
     const wasQuiet = this.#quiet.through === Number.POSITIVE_INFINITY;
     this.#quiet.through = Math.min(this.#quiet.through, from - 1);
     this.lastMatch = Math.max(this.lastMatch, through);
+    this.search.clear();
     if (wasQuiet) for (const subscriber of this.subscribers) subscriber.wake();
   }
 
   /** Notes that the store has gone back to `index`. */
   rewound(index: number): void {
     this.lastMatch = index;
+    this.search.clear();
     for (const subscriber of this.subscribers) subscriber.rewind();
   }
 }

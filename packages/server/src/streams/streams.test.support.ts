@@ -55,7 +55,8 @@ export class TestMember implements LocalState {
   /** Installs a snapshot of another member. */
   restore(other: TestMember): void {
     const chunks: Uint8Array[] = [];
-    for (const chunk of other.store.freeze().slices()) if (chunk !== null) chunks.push(Buffer.from(chunk));
+    for (const chunk of other.store.freezeWithLog().slices())
+      if (chunk !== null) chunks.push(Buffer.from(chunk));
     this.store.recover(Buffer.concat(chunks));
   }
 

@@ -1,8 +1,9 @@
 // One watch stream: a cursor in the change log that produces Server-Sent Events at its reader's pace. It queues no
-// events, so a slow reader costs no memory, and gets a gap only when the log has passed it or has dropped the large
-// values of its events. Hot path.
+// events, so a slow reader costs no memory, and gets a gap only if the log has evicted one of its events or has
+// dropped their large values. Hot path.
 
 import { eventBytes } from "@kv/store";
+import { findQuietPaths, type Search } from "@kv/store/internal";
 import { WATCHER_BYTES, type MemoryHolder } from "../memory/memory-holder.ts";
 import type { Batch, BatchReader } from "./batch-reader.ts";
 import { chunksOf } from "./chunks.ts";
@@ -12,6 +13,7 @@ import { InitialState } from "./initial-state.ts";
 import type { ListingSlots, SlotHolder } from "./listing-slots.ts";
 import type { LocalState, Outage } from "../api/local-state.ts";
 import type { StreamMetrics } from "./metrics.ts";
+import { SEARCH_ITEM_WORK } from "./shared-search.ts";
 import type { ScheduledStream, StreamScheduler } from "./stream-scheduler.ts";
 
 /** How often a stream without events reports its position. */
@@ -19,6 +21,9 @@ export const PROGRESS_INTERVAL_MS = 5_000;
 
 /** One chunk of a transfer, in the units of `BatchReader.work`. It takes up to a millisecond. */
 const TRANSFER_WORK = 16_384;
+
+/** One step of a search for evicted events. */
+const SEARCH_WORK = 65_536;
 
 type Chunk = string | Uint8Array;
 type Next = IteratorResult<Chunk, undefined>;
@@ -68,6 +73,8 @@ export class WatchStream
   #progressAt: number;
   /** The remaining chunks of a large group or of `#state`. */
   #transfer: Iterator<string, void> | null = null;
+  /** Set while the stream finds out whether the log has evicted one of its events. */
+  #search: Search | null = null;
   #state: InitialState | null = null;
   /** The size of the large group in `#transfer`. */
   #groupBytes = 0;
@@ -198,11 +205,34 @@ export class WatchStream
       return this.#cursor > index ? WAITING : frames.progress(this.#cursor);
     }
     if (this.#quiet !== null) return this.#cursor < index ? "" : null;
-    if (this.#cursor + 1 < changes.startIndex) return this.#lose(this.#cursor + 1, changes.startIndex - 1);
+    if (this.#cursor + 1 < changes.startIndex) return this.#skipEvicted();
     const batch = this.#nextBatch();
     return batch.isGap && this.#options.initial
       ? this.#lose(this.#cursor + 1, batch.through)
       : this.#send(batch);
+  }
+
+  /** Moves the cursor into the log, with a gap only if an event may be lost. */
+  #skipEvicted(): Chunk | null {
+    const { local, batches } = this.#context;
+    const { filter, search, lastMatch } = this.#feed;
+    this.#search ??= search.find(
+      this.#cursor,
+      findQuietPaths(
+        local.store,
+        filter,
+        this.#cursor,
+        (path) => (from) => batches.nextRange([path], from, lastMatch),
+      ),
+    );
+    const workLimit = batches.work + SEARCH_WORK;
+    let step = this.#search.next();
+    for (; step.done !== true; step = this.#search.next())
+      if ((batches.work += SEARCH_ITEM_WORK * step.value) >= workLimit) return "";
+    if (step.value.after > this.#cursor)
+      return this.#lose(this.#cursor + 1, local.store.changes.startIndex - 1);
+    this.#advance(step.value.through);
+    return "";
   }
 
   #nextBatch(): Batch {
@@ -220,6 +250,7 @@ export class WatchStream
 
   #advance(index: number): void {
     this.#cursor = index;
+    this.#search = null;
     this.#maybeRest();
   }
 

@@ -4,6 +4,7 @@ import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import type { EtcdServer } from "../../../../packages/server/src/server.ts";
 import { jsonOf, parseMessages } from "../../../../packages/server/src/entries/v3/json-codec.ts";
 import type { Schema } from "../../../../packages/server/src/entries/v3/schema.ts";
+import { REJECTION_HEADER } from "../../../../packages/server/src/errors/rejection-header.ts";
 import { clientHandler } from "../../../../packages/server/src/http/client-handler.ts";
 import { bodyOf, fakeRequest } from "../../../../packages/server/src/http/testing/fake-request.ts";
 import { silentLogger } from "../../../../packages/server/src/http/testing/silent-logger.ts";
@@ -27,7 +28,11 @@ export async function post<T extends object>(
   const response = await handler(fakeRequest("POST", `/v3${path}`, { body, signal }));
   if (response.status === 200) return response;
   const { code, message } = JSON.parse(await bodyOf(response));
-  throw new CallError(code, message);
+  throw new CallError(
+    code,
+    message,
+    response.headers.some(([name]) => name === REJECTION_HEADER),
+  );
 }
 
 export function parse<T extends object>(schema: Schema<T>, text: string): T {

@@ -2,9 +2,10 @@
 // revisions itself, so it does not share the store's mistakes. Values are unique, so a key whose value and lease are
 // the same after an event group has only been moved or refreshed.
 
-import { HISTORY_CAPACITY, type NodeExtern } from "@kv/store";
+import type { NodeExtern } from "@kv/store";
 import { keyOfStorePath, type KeyRange, type KeyValue } from "@kv/store/internal";
-import type { EventLog } from "../event-log.ts";
+import type { Incarnation } from "../../machine.ts";
+import { isMove, type EventLog } from "../event-log.ts";
 
 /** The ranges that v3 clients use. They omit /t, whose refreshes before level 2 are missing from the event log. */
 export const RANGES: readonly [KeyRange, ...KeyRange[]] = [
@@ -22,6 +23,18 @@ export interface Change {
   readonly key: string;
   readonly kv: KeyValue | null;
   readonly prevKv: KeyValue | null;
+}
+
+/** A response that reported the changes of a range from a revision on as compacted, and the state of its member. */
+export interface Compaction {
+  readonly range: KeyRange;
+  readonly from: number;
+  readonly startIndex: number;
+  readonly index: number;
+}
+
+export function compactionOf(range: KeyRange, from: number, { server }: Incarnation): Compaction {
+  return { range, from, startIndex: server.localState.store.changes.startIndex, index: server.etcdIndex };
 }
 
 export function includes({ key: from, rangeEnd }: KeyRange, key: string): boolean {
@@ -47,18 +60,22 @@ export class KeyModel {
   /** In the order of revisions, and then of keys. */
   readonly changes: Change[] = [];
   readonly #log: EventLog;
-  /** The revisions that a member may be unable to replay: those before level 2, and recursive deletes. */
-  readonly #fragile: number[] = [];
+  /** The revisions that leave a member in doubt about the keys with a prefix: moves and recursive deletes. */
+  readonly #doubts: { readonly revision: number; readonly prefix: string }[] = [];
+  readonly #exactAfter: number;
 
   constructor(log: EventLog) {
     this.#log = log;
+    this.#exactAfter = log.lastUnversioned();
     const state = this.at(0);
     const paths = new Set(log.baseline.files.keys());
     const written = new Map<string, NodeExtern | null>();
-    for (const { node, prevNode, groupThrough } of log.all(1, log.lastIndex)) {
+    for (const event of log.all(1, log.lastIndex)) {
+      const { node, prevNode, groupThrough } = event;
       if (!node.key.startsWith("/1/")) continue;
       const removed = prevNode?.dir ? [...paths].filter((path) => path.startsWith(`${node.key}/`)) : [];
-      if (removed.length > 0 || (prevNode ?? node).version === undefined) this.#fragile.push(groupThrough);
+      if (removed.length > 0 || isMove(event))
+        this.#doubts.push({ revision: groupThrough, prefix: keyOfStorePath(node.key)! });
       for (const path of prevNode?.dir ? removed : [node.key]) {
         if (node.value === null) paths.delete(path);
         else paths.add(path);
@@ -80,12 +97,20 @@ export class KeyModel {
     return state;
   }
 
-  /** Whether a member at `memberIndex` may report the changes from a revision on as compacted. */
-  mayBeCompacted(from: number, memberIndex: number): boolean {
-    const oldest = Math.max(this.#log.firstIndex, memberIndex - HISTORY_CAPACITY + 1);
-    const [first] = this.#log.all(from, from);
-    if ((first?.groupFrom ?? from) < oldest) return true;
-    return this.#fragile.some((revision) => revision >= from && revision <= memberIndex);
+  /** Whether the member has lost a change of the range, or cannot know. */
+  isJustified({ range, from, startIndex, index }: Compaction): boolean {
+    return (
+      from <= this.#exactAfter ||
+      this.changes.some(
+        ({ key, revision }) => includes(range, key) && revision >= from && revision < startIndex,
+      ) ||
+      this.#doubts.some(
+        ({ prefix, revision }) =>
+          (includes(range, prefix) || range.key.startsWith(`${prefix}/`)) &&
+          revision >= from &&
+          revision <= index,
+      )
+    );
   }
 
   #write(

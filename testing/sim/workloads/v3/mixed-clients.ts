@@ -65,6 +65,7 @@ export class MixedClients {
     const model = new KeyModel(log);
     this.#transactions.check(model);
     this.#watches.check(model);
+    if (cluster.shape.hasTinyLog === true) world.count("tinyLogChecked");
     const members = cluster.members.flatMap(({ running }) => running ?? []);
     if (members.some(({ server }) => server.featureLevel < 2)) return;
     world.count("endedAtLevel2");

@@ -10,7 +10,7 @@ import type { Outcome } from "../clients.ts";
 import type { WorkloadContext } from "../context.ts";
 import type { Attempt } from "../keys.ts";
 import { parse, post } from "./json-calls.ts";
-import { describe, select, type KeyModel } from "./key-model.ts";
+import { compactionOf, describe, select, type Compaction, type KeyModel } from "./key-model.ts";
 
 /** The fields of a key in the order of `CompareTarget`. */
 const TARGETS = ["version", "createRevision", "modRevision", "value"] as const;
@@ -32,7 +32,7 @@ export function unchanged(key: string, seen: KeyValue | undefined, target: numbe
 export class Transactions {
   readonly #context: WorkloadContext;
   readonly #completed: { readonly txn: FlatTxn; readonly response: FlatTxnResponse }[] = [];
-  readonly #compacted: { readonly revision: number; readonly memberIndex: number }[] = [];
+  readonly #compacted: Compaction[][] = [];
 
   constructor(context: WorkloadContext) {
     this.#context = context;
@@ -64,18 +64,20 @@ export class Transactions {
       for (const { requestPut } of operations) if (requestPut) log.forbid(requestPut.value);
     if (outcome.kind !== "rejected") return outcome;
     if (outcome.error.message.endsWith("compacted")) {
-      const revision = Math.min(...operations.map(({ requestRange }) => requestRange?.revision || Infinity));
-      this.#compacted.push({ revision, memberIndex: outcome.from.server.etcdIndex });
+      const reads = operations.flatMap(({ requestRange }) => requestRange ?? []);
+      this.#compacted.push(
+        reads.map((read) => compactionOf(read, (read.revision || indexBefore) + 1, outcome.from)),
+      );
     } else if (!EXPECTED_ERRORS.has(outcome.error.errorCode)) throw outcome.error;
     return outcome;
   }
 
   check(model: KeyModel): void {
     const { world } = this.#context;
-    for (const { revision, memberIndex } of this.#compacted) {
+    for (const reads of this.#compacted) {
       world.count("v3ReadCompacted");
-      if (!model.mayBeCompacted(revision + 1, memberIndex))
-        world.violate("v3-read", `revision ${revision} was compacted at index ${memberIndex}`);
+      if (!reads.some((read) => model.isJustified(read)))
+        world.violate("v3-read", `nothing is lost of ${JSON.stringify(reads)}`);
     }
     for (const { txn, response } of this.#completed) {
       const { revision } = response.header;

@@ -117,8 +117,11 @@ function itemOf(field: Field, json: unknown, left: { items: number }): unknown {
     return field.names.indexOf(json);
   if (field.type === "bool" && typeof json === "boolean") return json;
   if (field.type === "string" && typeof json === "string") return json.toWellFormed();
-  if (field.type === "bytes" && typeof json === "string" && BASE64.test(json) && json.length % 4 !== 1)
-    return textOfBytes(Buffer.from(json, "base64"));
+  if (field.type === "bytes" && typeof json === "string") {
+    // As in Go, line breaks are ignored. Many encoders wrap their output or end it with one.
+    const text = json.includes("\n") || json.includes("\r") ? json.replaceAll(/[\r\n]/g, "") : json;
+    if (BASE64.test(text) && text.length % 4 !== 1) return textOfBytes(Buffer.from(text, "base64"));
+  }
   const isNumeric = field.type !== "bool" && field.type !== "string" && field.type !== "bytes";
   if (!isNumeric || (typeof json !== "string" && typeof json !== "number") || !INTEGER.test(String(json)))
     throw invalid(field);

@@ -68,7 +68,11 @@ function* requireSharedKeys(
  */
 export async function authorizeRenewal(call: Call, { local }: LeaseService, id: string): Promise<void> {
   const lease = findLease(call, local, id);
-  if (lease === null) return;
+  if (lease !== null) await authorizeHolder(call, local, lease);
+}
+
+/** Checks that the caller may write all keys of a lease, and some key if it has none. */
+export async function authorizeHolder(call: Call, local: LocalLeases, lease: Lease): Promise<void> {
   await runSliced(requireKeys(call, local, lease));
   call.caller.requireAny("write");
 }
@@ -108,7 +112,7 @@ export function mayReadLeased(identity: Identity, path: string): boolean {
 }
 
 /** Returns the lease if the caller may use it. Only the audit log tells another user's lease from a missing one. */
-export function findLease(call: Call, local: LocalLeases, id: string): Lease | null {
+function findLease(call: Call, local: LocalLeases, id: string): Lease | null {
   const lease = local.get(id, leaseUserOf(call.caller.identity));
   if (lease === null && local.get(id, null) !== null) auditOf(call.request)?.deny();
   return lease;
@@ -135,8 +139,9 @@ function* requireKeys(
   }
   const byLease = checkedIndexes.get(local) ?? new Map<string, WeakMap<object, number>>();
   if (byLease.size === REMEMBERED_LEASES_MAX) byLease.clear();
-  const indexes = byLease.get(lease.id) ?? new WeakMap<object, number>();
-  checkedIndexes.set(local, byLease.set(lease.id, indexes));
+  const checkId = `${lease.id} ${lease.owner === caller.identity.name}`;
+  const indexes = byLease.get(checkId) ?? new WeakMap<object, number>();
+  checkedIndexes.set(local, byLease.set(checkId, indexes));
   const patterns = segmentsOf(caller.identity.write);
   const [checkedIndex, { index }] = [indexes.get(patterns) ?? 0, store];
   if (checkedIndex === index) return;
@@ -151,6 +156,7 @@ function requireWrite(caller: Caller, { owner }: Lease, path: string): void {
   const access = { key: leasedKey(path), isWrite: true, recursive: false };
   if (isPermitted(caller.identity, access)) return;
   // Permission for a directory is enough to append a key, so it also lets the lease's owner keep that key.
-  if (owner !== null) access.key = access.key.replace(IN_ORDER_NAME, "") || "/";
+  if (owner !== null && owner === caller.identity.name)
+    access.key = access.key.replace(IN_ORDER_NAME, "") || "/";
   if (!isPermitted(caller.identity, access)) caller.deny(access);
 }

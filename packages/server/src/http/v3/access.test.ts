@@ -123,7 +123,10 @@ test.each(METHODS.filter(([, { paths }]) => paths.length > 0))(
         expect(text).not.toContain(btoa(secretOf(key)));
         if (!JSON.stringify(request).includes(btoa(key))) expect(text).not.toContain(`"${btoa(key)}"`);
       }
-      if (owner !== null && owner !== user) expect(text).not.toMatch(LEASE_TIME);
+      const isShared =
+        user !== undefined &&
+        !(hidden.includes(leased) && unwritable.includes(FILES[KEYS.indexOf(leased)] ?? ""));
+      if (owner !== null && owner !== user && !isShared) expect(text).not.toMatch(LEASE_TIME);
       expect(unwritable.map(stateOf)).toEqual(before);
       const created = filesBelow(v3, "").filter((file) => !FILES.includes(file));
       expect(await deniedByV2(v3, "PUT", created, user)).toEqual([]);

@@ -3,7 +3,7 @@
 import { auditOf } from "../../auth/audit-record.ts";
 import { HEADER, type WithHeader } from "../../entries/v3/key-messages.ts";
 import { message } from "../../entries/v3/schema.ts";
-import { etcdV3Error, V3Error } from "../../errors/v3-error.ts";
+import { etcdV3Error, GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import { v3ErrorOf } from "./errors.ts";
 import { unary, type Method, type V3Deps } from "./method.ts";
 
@@ -16,13 +16,9 @@ export function authMethods({ authorizer }: V3Deps): Method[] {
       request: message<{ name: string; password: string }>({ name: [1, "string"], password: [2, "string"] }),
       response: message<WithHeader & { token: string }>({ ...HEADER, token: [2, "string"] }),
       async handle(call, credentials) {
-        // A Go client that logs in to resume a watch gives up after any of etcd's own texts.
-        await call.readBarrier().catch((cause: unknown) => {
-          const error = v3ErrorOf(cause, false);
-          throw error === null ? cause : new V3Error(error.status, `kv: cannot log in now: ${error.message}`);
-        });
+        await call.readBarrier().catch(rethrowAsTransient);
         if (!authorizer.isEnabled) throw etcdV3Error("auth-not-enabled");
-        const token = await authorizer.issueToken(credentials, call.request);
+        const token = await authorizer.issueToken(credentials, call.request).catch(rethrowAsTransient);
         if (token !== null) return { header: call.header(), token };
         auditOf(call.request)?.deny();
         throw etcdV3Error("auth-failed");
@@ -40,4 +36,12 @@ export function authMethods({ authorizer }: V3Deps): Method[] {
       },
     }),
   ];
+}
+
+/** A Go client that logs in to resume a watch gives up after any of etcd's own texts, and after RESOURCE_EXHAUSTED. */
+function rethrowAsTransient(cause: unknown): never {
+  const error = v3ErrorOf(cause);
+  if (error === null) throw cause;
+  const status = error.code === "too-many-requests" ? GrpcStatus.Unavailable : error.status;
+  throw new V3Error(status, `kv: cannot log in now: ${error.message}`);
 }

@@ -1,4 +1,6 @@
 import { expect, test, vi } from "vitest";
+import { Authorizer } from "../../auth/authorizer.ts";
+import { rejection } from "../../errors/rejection.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { encodeFrame } from "../../entries/v3/protobuf.ts";
 import { RANGE_REQUEST } from "../../entries/v3/key-messages.ts";
@@ -151,4 +153,13 @@ test("a certificate user needs no token, but another website cannot use the cert
   expect(await send(["*"], foreign)).toBe(400);
   expect(v3.api.server.v3.keys.get(OWN.key)).toBeNull();
   expect(await send([], {})).toBe(200);
+});
+
+test("a login on an overloaded member gets an error after which Go's client keeps its watches", async () => {
+  const { v3 } = await V3Client.withUsers();
+  using _ = vi.spyOn(Authorizer.prototype, "issueToken").mockRejectedValue(rejection("overloaded", ""));
+  expect(await v3.post("/auth/authenticate", { name: "alice", password: "secret" })).toMatchObject({
+    code: 14,
+    message: expect.stringMatching(/^kv: /),
+  });
 });

@@ -1,4 +1,4 @@
-import { expect, onTestFinished, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { newRequest } from "../../entries/v2/request.ts";
 import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
@@ -66,6 +66,50 @@ test("removes the key of a client that stops waiting", async () => {
 
   expect(await waiting).toHaveProperty("code");
   expect(["job/1", "job/2"].map((key) => server.v3.keys.get(key) !== null)).toEqual([true, false]);
+});
+
+describe.each(["/lock/lock", "/election/campaign"])("two calls of %s with one lease", (path) => {
+  /** Starts both calls behind a holder. */
+  async function twoCalls() {
+    const { server, post } = await member();
+    await post(path, { name: NAME, lease: 1 });
+    const start = async (version: number) => {
+      const controller = new AbortController();
+      const reply = post(path, { name: NAME, lease: 2 }, controller.signal);
+      await vi.waitFor(() => expect(server.v3.keys.get("job/2")?.version).toBe(version), {
+        interval: 1,
+        timeout: 10_000,
+      });
+      return { reply, abort: () => (controller.abort(), reply) };
+    };
+    return { server, post, calls: [await start(1), await start(2)] };
+  }
+
+  test.each([0, 1])(
+    "keep the lock if the clean-up of call %i is delayed until the other has won",
+    async (abandoned) => {
+      const { server, post, calls } = await twoCalls();
+      const commit = server.v3.commit.bind(server.v3);
+      vi.spyOn(server.v3, "commit").mockImplementationOnce(async (...cleanUp) => {
+        await post("/lease/revoke", { ID: 1 });
+        await calls[1 - abandoned]!.reply;
+        return commit(...cleanUp);
+      });
+
+      await calls[abandoned]!.abort();
+
+      expect(await calls[1 - abandoned]!.reply).not.toHaveProperty("code");
+      expect(server.v3.keys.get("job/2")).toMatchObject({ lease: "0000000000000002" });
+    },
+  );
+
+  test("keep their place until the retry is abandoned too", async () => {
+    const { server, calls } = await twoCalls();
+    await calls[0]!.abort();
+    expect(server.v3.keys.get("job/2")).not.toBeNull();
+    await calls[1]!.abort();
+    expect(server.v3.keys.get("job/2")).toBeNull();
+  });
 });
 
 test("lets many more contenders wait than there are listing slots", async () => {

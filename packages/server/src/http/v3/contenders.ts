@@ -1,7 +1,11 @@
 // The queue behind a lock or an election. Each contender has the key NAME/LEASE, and the oldest key wins. etcd's client
 // libraries use the same keys, so their contenders and those of the Lock and Election services exclude each other.
+//
+// A client that retries on another member has two calls for one key. The key belongs to the call that wrote it last, and
+// only that call removes it on failure. Otherwise the abandoned call would release the lock that the retry holds.
 
 import {
+  CompareResult,
   CompareTarget,
   pathOfKey,
   SortOrder,
@@ -35,6 +39,12 @@ export interface Contender {
   readonly lease: string | null;
 }
 
+/** A call's write of its key. */
+interface Claim {
+  readonly kv: KeyValue;
+  readonly isFirst: boolean;
+}
+
 /** The contenders for one name, as one call sees them. */
 export class Contenders {
   readonly #call: V3Call;
@@ -66,23 +76,12 @@ export class Contenders {
     call.reserve(WAITER_BYTES + 4 * this.#name.length);
     const lease = leaseId ?? (await grantLease(call, { id: null, ttl: DEFAULT_TTL }, deps)).lease.id;
     const key = `${this.#name}/${leaseNumberOf(lease).toString(16)}`;
-    // Reading the queue here checks that permission before the key exists.
-    const reads = [rangeOp({ key }), rangeOp(this.#firstOf(SortOrder.ASCEND))];
-    const txn = {
-      compare: [createdAt(key, 0)],
-      success: [putOp(key, value ?? "", lease), ...reads],
-      failure: reads,
-    };
-    const { header, responses } = await this.#transact(txn);
-    const kv = responses.at(-2)?.responseRange?.kvs[0];
-    assert(kv !== undefined, "a contender's key exists after it has joined");
+    const { kv, isFirst } = await this.#join(key, value, lease);
     const own = { key, rev: kv.createRevision, lease };
-    const isFirst = responses.at(-1)?.responseRange?.kvs[0]?.createRevision === own.rev;
-    const wonAt = await this.#keepingPlace(own, async () => {
-      if (value !== null && value !== kv.value && !(await this.proclaim(own, value)).succeeded) return null;
-      return isFirst ? header.revision : this.#waitForTurn(own);
-    });
-    return wonAt === null ? null : { own, joinedAt: header.revision, wonAt };
+    const wonAt = isFirst
+      ? kv.modRevision
+      : await this.#keepingPlace(kv, () => this.#win(own, kv.modRevision));
+    return wonAt === null ? null : { own, joinedAt: kv.modRevision, wonAt };
   }
 
   /** Sets a contender's value, unless its key has been deleted. */
@@ -94,8 +93,7 @@ export class Contenders {
 
   /** Deletes a contender's key, unless another has replaced it. */
   resign({ key, rev }: Contender): Promise<FlatTxnResponse> {
-    const success = [{ requestDeleteRange: { key, rangeEnd: "", prevKv: false } }];
-    return this.#transact({ compare: [createdAt(key, rev)], success, failure: [] });
+    return this.#deleteIf(createdAt(key, rev));
   }
 
   /** Returns the oldest key, and the revision of the read. */
@@ -112,25 +110,64 @@ export class Contenders {
     return { kv: responses[0]?.responseRange?.kvs[0], revision: header.revision };
   }
 
+  /** Creates the key or takes it over. An abandoned call may remove it between the two attempts. */
+  async #join(key: string, value: string | null, lease: string): Promise<Claim> {
+    const isAbsent = createdAt(key, 0);
+    const exists = { ...isAbsent, result: CompareResult.GREATER };
+    const put = putOp(key, value ?? "", lease);
+    for (;;) {
+      const claim =
+        (await this.#claim(isAbsent, put)) ??
+        (await this.#claim(exists, value === null ? touchOp(key) : put));
+      if (claim !== null) return claim;
+    }
+  }
+
+  /** Writes the compared key. Returns null if the comparison fails. */
+  async #claim(compare: Compare, put: RequestOp): Promise<Claim | null> {
+    // Reading the queue here checks that permission before the key exists.
+    const success = [put, rangeOp({ key: compare.key }), rangeOp(this.#firstOf(SortOrder.ASCEND))];
+    const { succeeded, responses } = await this.#transact({ compare: [compare], success, failure: [] });
+    if (!succeeded) return null;
+    const [, kv, first] = responses.map(({ responseRange }) => responseRange?.kvs[0]);
+    assert(kv !== undefined, "a contender's key exists after it has joined");
+    return { kv, isFirst: first?.createRevision === kv.createRevision };
+  }
+
+  /** Returns the revision at which the key is the oldest and belongs to this call, or null if it has been deleted. */
+  async #win(own: Contender, claimedAt: number): Promise<number | null> {
+    await this.#waitForTurn(own);
+    const { kv, revision } = await this.read({ key: own.key });
+    if (kv?.createRevision !== own.rev) return null;
+    if (kv.modRevision === claimedAt) return revision;
+    return (await this.#claim(createdAt(own.key, own.rev), touchOp(own.key)))?.kv.modRevision ?? null;
+  }
+
+  #deleteIf(compare: Compare): Promise<FlatTxnResponse> {
+    const success = [{ requestDeleteRange: { key: compare.key, rangeEnd: "", prevKv: false } }];
+    return this.#transact({ compare: [compare], success, failure: [] });
+  }
+
   /** Removes the key if `wait` fails, because it would otherwise win for a client that does not know. */
-  async #keepingPlace<T>(own: Contender, wait: () => Promise<T>): Promise<T> {
+  async #keepingPlace<T>({ key, modRevision }: KeyValue, wait: () => Promise<T>): Promise<T> {
     try {
       return await wait();
     } catch (error) {
       this.#call.isDetached = true;
-      await this.resign(own).catch((cause: unknown) =>
-        this.#deps.logger.warn("cannot remove the key of a cancelled v3 lock or campaign", {
-          code: "v3-contender-left",
-          key: own.key.slice(0, 200),
-          reason: reasonOf(cause),
-        }),
+      await this.#deleteIf({ ...COMPARE.empty(), key, target: CompareTarget.MOD, modRevision }).catch(
+        (cause: unknown) =>
+          this.#deps.logger.warn("cannot remove the key of a cancelled v3 lock or campaign", {
+            code: "v3-contender-left",
+            key: key.slice(0, 200),
+            reason: reasonOf(cause),
+          }),
       );
       throw error;
     }
   }
 
   /** Each contender watches only the key before its own, so a release wakes one of them. */
-  async #waitForTurn(own: Contender): Promise<number | null> {
+  async #waitForTurn(own: Contender): Promise<void> {
     const [call, deps] = [this.#call, this.#deps];
     const exists = (key: string, rev: number): boolean => deps.v3.keys.get(key)?.createRevision === rev;
     while (exists(own.key, own.rev)) {
@@ -150,8 +187,6 @@ export class Contenders {
         deps,
       );
     }
-    const { kv, revision } = await this.read({ key: own.key });
-    return kv?.createRevision === own.rev ? revision : null;
   }
 
   #transact(txn: FlatTxn): Promise<FlatTxnResponse> {
@@ -183,6 +218,11 @@ function rangeOp(request: Partial<RangeRequest>): RequestOp {
 
 function putOp(key: string, value: string, lease: string | null, ignoreLease = false): RequestOp {
   return { requestPut: { ...PUT_REQUEST.empty(), key, value, lease, ignoreLease } };
+}
+
+/** Gives a key a new modify revision. */
+function touchOp(key: string): RequestOp {
+  return { requestPut: { ...PUT_REQUEST.empty(), key, ignoreValue: true, ignoreLease: true } };
 }
 
 function createdAt(key: string, createRevision: number): Compare {

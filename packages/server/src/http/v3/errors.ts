@@ -7,10 +7,8 @@ import { etcdV3Error, GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 
 /** The HTTP status of each gRPC status, as etcd's gateway maps them. */
 const HTTP_STATUSES: Readonly<Record<GrpcStatus, number>> = {
-  [GrpcStatus.Canceled]: 499,
   [GrpcStatus.Unknown]: 500,
   [GrpcStatus.InvalidArgument]: 400,
-  [GrpcStatus.DeadlineExceeded]: 504,
   [GrpcStatus.NotFound]: 404,
   [GrpcStatus.PermissionDenied]: 403,
   [GrpcStatus.ResourceExhausted]: 429,
@@ -26,13 +24,8 @@ export function httpStatusOf({ status }: V3Error): number {
   return HTTP_STATUSES[status];
 }
 
-/**
- * Returns null for an unexpected error.
- *
- * A write that may still be applied gets DEADLINE_EXCEEDED. etcd sends UNAVAILABLE, which many clients retry by
- * themselves.
- */
-export function v3ErrorOf(error: unknown, isWrite: boolean): V3Error | null {
+/** Returns null for an unexpected error. */
+export function v3ErrorOf(error: unknown): V3Error | null {
   if (error instanceof V3Error) return error;
   if (!(error instanceof EtcdError || error instanceof KvError)) return null;
   const { errorCode, etcdCause } = error;
@@ -44,8 +37,14 @@ export function v3ErrorOf(error: unknown, isWrite: boolean): V3Error | null {
     return new V3Error(GrpcStatus.ResourceExhausted, etcdCause);
   if (errorCode !== ErrorCode.RaftInternal)
     return new V3Error(GrpcStatus.InvalidArgument, `kv: ${error.message}: ${etcdCause}`);
-  return new V3Error(
-    isWrite && reason === undefined ? GrpcStatus.DeadlineExceeded : GrpcStatus.Unavailable,
-    etcdCause,
+  return new V3Error(GrpcStatus.Unavailable, etcdCause);
+}
+
+/** Reports whether a write that has failed with this error may still be applied. */
+export function isOutcomeUnknown(error: unknown): boolean {
+  return (
+    error instanceof EtcdError &&
+    error.errorCode === ErrorCode.RaftInternal &&
+    rejectionReasonOf(error) === undefined
   );
 }

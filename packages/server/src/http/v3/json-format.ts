@@ -1,5 +1,6 @@
 // Messages as JSON, as etcd's gRPC gateway serves them under /v3/. Each response of a stream is one line.
 
+import { STATUS_CODES } from "node:http";
 import { HttpBodyError, type HttpRequest } from "@kv/rafthttp/http";
 import { jsonChunks, jsonOf, parseMessages } from "../../entries/v3/json-codec.ts";
 import type { Schema } from "../../entries/v3/schema.ts";
@@ -15,10 +16,10 @@ const BODY_MAX_BYTES = 1.5 * MESSAGE_MAX_BYTES;
 
 const HEADERS = [JSON_TYPE];
 
-export const UNARY_JSON_FORMAT: Format = jsonFormat("", "");
-export const STREAM_JSON_FORMAT: Format = jsonFormat('{"result":', "}\n");
+export const UNARY_JSON_FORMAT: Format = jsonFormat("", "", errorJson);
+export const STREAM_JSON_FORMAT: Format = jsonFormat('{"result":', "}\n", streamFailureJson);
 
-function jsonFormat(before: string, after: string): Format {
+function jsonFormat(before: string, after: string, failureJson: (error: V3Error) => string): Format {
   return {
     readOne: async (request, schema, limitBytes) =>
       (await readMessages(request, schema, limitBytes))[0] ?? schema.empty(),
@@ -26,9 +27,9 @@ function jsonFormat(before: string, after: string): Format {
     metadata: (request, name) => request.header(`grpc-metadata-${name}`),
     encode: (schema, message) => before + jsonOf(schema, message) + after,
     chunks: (schema, message) => jsonChunks(schema, message, before, after),
-    lastChunk: (error) => streamErrorJson(error),
+    lastChunk: (error) => `${JSON.stringify({ error: streamErrorOf(error) })}\n`,
     respond: (body) => ({ status: 200, headers: HEADERS, body }),
-    fail: (error, status) => ({ status, headers: HEADERS, body: errorJson(error) }),
+    fail: (error, status) => ({ status, headers: HEADERS, body: failureJson(error) }),
   };
 }
 
@@ -38,11 +39,20 @@ function errorJson({ status, message }: V3Error): string {
   return JSON.stringify({ error: text, code: status, message: text });
 }
 
-/** Builds of etcd 3.5 also differ in the name of the code. Patroni reads `grpc_code`. */
-function streamErrorJson(error: V3Error): string {
-  const { status: code, message } = error;
-  const fields = { code, grpc_code: code, http_code: httpStatusOf(error), message: message.toWellFormed() };
-  return `${JSON.stringify({ error: fields })}\n`;
+/** Builds of etcd 3.5 also differ in the fields of a stream's error. Patroni reads `grpc_code`. */
+function streamErrorOf(error: V3Error): object {
+  const [code, httpCode] = [error.status, httpStatusOf(error)];
+  const message = error.message.toWellFormed();
+  return { code, grpc_code: code, http_code: httpCode, message, http_status: STATUS_CODES[httpCode] };
+}
+
+/** The error of a stream that has not started. It also has the code and the message of a unary error. */
+function streamFailureJson(error: V3Error): string {
+  return JSON.stringify({
+    error: streamErrorOf(error),
+    code: error.status,
+    message: error.message.toWellFormed(),
+  });
 }
 
 async function readMessages<T extends object>(

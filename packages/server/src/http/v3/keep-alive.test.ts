@@ -30,3 +30,27 @@ test.each<[string, (v3: V3Client) => unknown, string]>([
   expect(v3.api.server.metrics().txns?.renewed).toBe(1);
   expect(v3.records.map(({ outcome }) => outcome)).toEqual(status === "14" ? [] : ["denied"]);
 });
+
+test("an idle keep-alive stream fails without a leader only if it requires one", async () => {
+  const v3 = await V3Client.start();
+  const { dial } = await listen(v3.handler);
+  const open = async (headers: Record<string, string>) => {
+    const { stream, result } = call(dial(), "/etcdserverpb.Lease/LeaseKeepAlive", headers);
+    const ended = result();
+    v3.api.clock.advance(10);
+    stream.write(RENEWAL);
+    await once(stream, "data");
+    return { stream, ended };
+  };
+  const [strict, lenient] = [await open({ hasleader: "true" }), await open({})];
+
+  vi.spyOn(v3.api.server.localState, "outage").mockReturnValue("no-leader");
+  await v3.api.advance(1_000);
+  lenient.stream.end();
+
+  expect((await strict.ended).fields).toMatchObject({
+    "grpc-status": "14",
+    "grpc-message": "etcdserver: no leader",
+  });
+  expect((await lenient.ended).status).toBe("0");
+});

@@ -23,23 +23,35 @@ export function untilChange(
   call: V3Call,
   paths: readonly string[],
   isCurrent: () => boolean,
-  { local, shutdown }: V3Deps,
+  deps: V3Deps,
 ): Promise<void> {
   return call.park((wake, fail) => {
-    const checkOutage = (): void => {
-      const outage = shutdown?.aborted === true ? "stopping" : local.outage();
-      cancelTimer = local.clock.after(OUTAGE_CHECK_MS, checkOutage);
-      if (outage === "stopping") fail(etcdV3Error("stopped"));
-      else if (outage !== null && call.requiresLeader) fail(etcdV3Error("no-leader"));
-      else if (!isCurrent()) wake();
-    };
-    const feed = new Feed(local.store, { paths, recursive: true });
+    const feed = new Feed(deps.local.store, { paths, recursive: true });
     feed.subscribers.add({ wake, rewind: wake });
-    let cancelTimer = local.clock.after(OUTAGE_CHECK_MS, checkOutage);
-    if (!isCurrent()) wake();
+    const check = (): void => (isCurrent() ? undefined : wake());
+    const cancelTimer = checkOutages(call, deps, fail, check);
+    check();
     return () => {
       cancelTimer();
       feed.close();
     };
   });
+}
+
+/** Periodically calls `fail` if the client should fail over, and `onHealthy` if not. Returns a function that stops it. */
+export function checkOutages(
+  call: V3Call,
+  { local, shutdown }: V3Deps,
+  fail: (error: Error) => void,
+  onHealthy?: () => void,
+): () => void {
+  const check = (): void => {
+    const outage = shutdown?.aborted === true ? "stopping" : local.outage();
+    cancelTimer = local.clock.after(OUTAGE_CHECK_MS, check);
+    if (outage === "stopping") fail(etcdV3Error("stopped"));
+    else if (outage !== null && call.requiresLeader) fail(etcdV3Error("no-leader"));
+    else onHealthy?.();
+  };
+  let cancelTimer = local.clock.after(OUTAGE_CHECK_MS, check);
+  return () => cancelTimer();
 }

@@ -78,7 +78,7 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
     for (;;) {
       await this.#deps.pacer.wait();
       if (this.#isStalled)
-        throw new V3Error(GrpcStatus.DeadlineExceeded, "kv: the client did not read the response");
+        throw new V3Error(GrpcStatus.Unavailable, "kv: the client did not read the response");
       this.#call.touch();
       const step = this.#held?.chunks.next();
       if (step === undefined || step.done === true) return { done: true, value: undefined };

@@ -1,22 +1,16 @@
 // The Lease service. Its leases are those of /kv/leases.
 
-import { NONE } from "@kv/raft";
 import { keyOfStorePath } from "@kv/store/internal";
-import { audit, auditOf } from "../../auth/audit-record.ts";
+import { audit } from "../../auth/audit-record.ts";
 import { leaseFloorOf } from "../../auth/key-ranges.ts";
 import { HEADER, HEADER_ONLY, type WithHeader } from "../../entries/v3/key-messages.ts";
 import { message, REPEATED } from "../../entries/v3/schema.ts";
-import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
-import { etcdV3Error } from "../../errors/v3-error.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
-import {
-  authorizeRenewal,
-  findLease,
-  leaseUserOf,
-  mayReadLeased,
-  revokeLease,
-} from "../call/lease-access.ts";
+import { mayReadLeased, revokeLease } from "../call/lease-access.ts";
 import type { V3Call } from "./call.ts";
+import { authorizeInspection, isOwnLease, leaseFailureOf, visibleLease } from "./foreign-leases.ts";
+import { GRPC_FORMAT } from "./grpc-format.ts";
+import { keepAlive } from "./keep-alive.ts";
 import { streaming, unary, type Method, type V3Deps } from "./method.ts";
 import { UNSLOTTED_KEYS_MAX } from "./transact.ts";
 
@@ -63,7 +57,11 @@ export function leaseMethods(deps: V3Deps): Method[] {
       async handle(call, { id }) {
         call.markWrite();
         audit(call.request, { details: { lease: id } });
-        const { index } = await revokeLease(call, deps, id ?? "", () => call.beginWrite());
+        const { index } = await revokeLease(call, deps, id ?? "", () => call.beginWrite()).catch(
+          (error: unknown) => {
+            throw leaseFailureOf(error, call, [id ?? ""], deps);
+          },
+        );
         return { header: call.header(index) };
       },
     }),
@@ -75,19 +73,14 @@ export function leaseMethods(deps: V3Deps): Method[] {
       response: LEASE_RESPONSE,
       respondsToEach: true,
       async *open(call, batches) {
-        // A client renews all its leases on one stream, so the renewals of a batch share a raft entry.
-        for await (const batch of batches) {
-          if (call.requiresLeader && deps.server.leader === NONE) throw etcdV3Error("no-leader");
-          const denials = await denialsOf(call, batch, deps);
-          // A denial ends the stream, but must not make the client's other leases expire.
-          const permitted = batch.filter(({ id }) => !denials.has(id));
-          const responses = await Promise.all(permitted.map(({ id }) => renew(call, id, deps)));
-          const encoded = responses.map((response) =>
-            Buffer.from(call.format.encode(LEASE_RESPONSE, response)),
+        for await (const renewals of keepAlive(call, batches, deps)) {
+          const encoded = renewals.map((renewal) =>
+            call.format.encode(LEASE_RESPONSE, { header: call.header(), ...renewal }),
           );
-          if (encoded.length > 0) yield Buffer.concat(encoded);
-          for (const error of denials.values()) throw error;
-          auditOf(call.request)?.reportDenial?.();
+          // As JSON, each response is one HTTP chunk.
+          yield* call.format === GRPC_FORMAT
+            ? [Buffer.concat(encoded.map((frame) => Buffer.from(frame)))]
+            : encoded;
         }
       },
     }),
@@ -104,11 +97,11 @@ export function leaseMethods(deps: V3Deps): Method[] {
       async handle(call, { id, keys }) {
         await call.readBarrier();
         const isLarge =
-          keys &&
-          leases.local.keyCountOf(findLease(call, leases.local, id ?? "")?.id ?? "") > UNSLOTTED_KEYS_MAX;
+          keys && leases.local.keyCountOf(visibleLease(call, id, deps)?.id ?? "") > UNSLOTTED_KEYS_MAX;
         if (isLarge) await call.takeSlot();
-        const lease = findLease(call, leases.local, id ?? "");
+        const lease = visibleLease(call, id, deps);
         if (lease === null) return { header: call.header(), id, ttl: -1 };
+        if (!isOwnLease(call, id, deps)) await runSliced(authorizeInspection(call, lease.id, keys, deps));
         return {
           header: call.header(),
           id,
@@ -164,29 +157,4 @@ function* readableKeys({ caller }: V3Call, id: string, { leases }: V3Deps): Gene
     if (key !== null) keys.add(key);
   }
   return [...keys];
-}
-
-/** Returns the error for each lease that the caller may not renew. */
-async function denialsOf(
-  call: V3Call,
-  batch: readonly WithId[],
-  { leases }: V3Deps,
-): Promise<Map<string | null, unknown>> {
-  const denials = new Map<string | null, unknown>();
-  const { identity } = call.caller;
-  for (const id of identity.isRoot ? [] : new Set(batch.map((request) => request.id)))
-    await authorizeRenewal(call, leases, id ?? "").catch((error: unknown) => denials.set(id, error));
-  return denials;
-}
-
-/** A lease that does not exist has the TTL 0. Each renewal counts as a write, as it does in /kv/. */
-async function renew(call: V3Call, id: string | null, { leases, server }: V3Deps): Promise<LeaseResponse> {
-  server.usage?.clients.counterOf(call.request, call.caller.identity.name).count(true, false);
-  try {
-    const { ttl } = await leases.renew(id ?? "", leaseUserOf(call.caller.identity));
-    return { header: call.header(), id, ttl };
-  } catch (error) {
-    if (!(error instanceof KvError) || error.errorCode !== KvErrorCode.LeaseNotFound) throw error;
-    return { header: call.header(), id, ttl: 0 };
-  }
 }

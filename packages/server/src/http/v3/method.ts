@@ -44,6 +44,8 @@ export interface StreamMethod<
 > extends Declaration<Request, Response> {
   /** Whether every request has a prompt response. As JSON, a failure of the first then has its HTTP status. */
   readonly respondsToEach?: boolean;
+  /** Whether clients log in again and resume the stream after UNAVAILABLE, but give up after other errors. */
+  readonly isResumed?: boolean;
   /**
    * Returns the responses, encoded with `call.format`. The iterator throws to end the call with an error.
    *

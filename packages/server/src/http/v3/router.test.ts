@@ -48,7 +48,7 @@ describe("a failed call", () => {
   const timeout = new EtcdError(ErrorCode.RaftInternal, "etcdserver: request timed out", 0);
 
   test.each([
-    ["may still be applied", timeout, 4],
+    ["may still be applied", timeout, 14],
     ["was never proposed", rejection("unavailable", "etcdserver: server stopped"), 14],
     ["met a full queue", rejection("overloaded", ""), 8],
     ["exceeds a quota", rejection("quota", "the write exceeds the quota"), 8],

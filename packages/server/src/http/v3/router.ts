@@ -15,7 +15,7 @@ import { isGrpcCall } from "../engine/http2/stream-request.ts";
 import { markRead, markRoute } from "../call/request-meter.ts";
 import { mayBeLarge } from "../engine/upload.ts";
 import { V3Call } from "./call.ts";
-import { httpStatusOf, v3ErrorOf } from "./errors.ts";
+import { httpStatusOf, isOutcomeUnknown, v3ErrorOf } from "./errors.ts";
 import type { Format } from "./format.ts";
 import { GRPC_FORMAT } from "./grpc-format.ts";
 import { STREAM_JSON_FORMAT, UNARY_JSON_FORMAT } from "./json-format.ts";
@@ -29,6 +29,9 @@ const NEEDS_UPGRADE =
 const NOT_A_MEMBER = "kv: a gateway serves only etcd's v2 API: for etcdctl set ETCDCTL_API=2";
 
 const UNPRIVILEGED_MAX_BYTES = 8_000;
+
+/** The errors of an open stream that a new call with a new login may not have. */
+const RESUMABLE_ERRORS: ReadonlySet<string | null> = new Set(["invalid-token", "too-many-requests"]);
 
 type Body = AsyncIterable<Uint8Array | string> & MemoryHolder;
 
@@ -52,8 +55,7 @@ export function v3Router(methods: readonly Method[], deps: V3Deps | null): HttpH
     audit(request, { isRecorded: false });
     const isJson = JSON_PREFIX.test(request.path);
     const method = isJson ? byPath.get(request.path.replace(JSON_PREFIX, "")) : byName.get(request.path);
-    const jsonFormat = method !== undefined && "open" in method ? STREAM_JSON_FORMAT : UNARY_JSON_FORMAT;
-    const format = isJson ? jsonFormat : GRPC_FORMAT;
+    const format = isJson ? UNARY_JSON_FORMAT : GRPC_FORMAT;
     // Without the API, the status stays 404, by which clients detect that.
     if (deps === null || (deps.server.featureLevel ?? 0) < 2)
       return unimplemented(format, deps === null ? NOT_A_MEMBER : NEEDS_UPGRADE, 404);
@@ -64,7 +66,8 @@ export function v3Router(methods: readonly Method[], deps: V3Deps | null): HttpH
     if (request.method !== "POST") return unimplemented(format, "Method Not Allowed", 501);
     markRoute(request, method.name);
     if ("hint" in method) return unimplemented(format, `kv: this call is not supported: ${method.hint}`, 501);
-    return serve(method, new V3Call(request, method.access, format, deps), deps);
+    const callFormat = isJson && "open" in method ? STREAM_JSON_FORMAT : format;
+    return serve(method, new V3Call(request, method.access, callFormat, deps), deps);
   };
 }
 
@@ -81,7 +84,7 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
     if ("open" in method) {
       const body = method.open(call, authorized(call, await format.readAll(request, method.request)));
       const needsStatus = method.respondsToEach === true && format !== GRPC_FORMAT;
-      stream = streamed(needsStatus ? await started(body) : body, call, deps);
+      stream = streamed(needsStatus ? await started(body) : body, call, deps, method.isResumed);
       return stream;
     }
     const input = await readRequest(method, call);
@@ -97,8 +100,10 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
   } catch (cause) {
     if (cause instanceof HttpBodyError) throw cause; // the client has disconnected
     const error = errorOf(cause, call, deps);
-    if (error.status === GrpcStatus.DeadlineExceeded) audit(request, { isUnknown: true });
-    const response = format.fail(error, httpStatusOf(error));
+    if (call.isWrite && isOutcomeUnknown(cause)) audit(request, { isUnknown: true });
+    // etcd's gateway rejects malformed JSON before it opens a stream.
+    const isUnary = format === STREAM_JSON_FORMAT && cause instanceof WireError;
+    const response = (isUnary ? UNARY_JSON_FORMAT : format).fail(error, httpStatusOf(error));
     return { ...response, headers: withRejection(response.headers, cause) };
   } finally {
     if (stream === null) call.close();
@@ -140,7 +145,7 @@ async function started(body: Body): Promise<Body> {
 }
 
 /** Responds with a streamed body, whose end closes the call. An error of the body is reported in the call's format. */
-function streamed(body: Body, call: V3Call, deps: V3Deps): HttpResponse {
+function streamed(body: Body, call: V3Call, deps: V3Deps, isResumed = false): HttpResponse {
   const source = body[Symbol.asyncIterator]();
   let error: V3Error | null = null;
   const iterator: AsyncIterator<Uint8Array | string> = {
@@ -156,6 +161,8 @@ function streamed(body: Body, call: V3Call, deps: V3Deps): HttpResponse {
         call.close();
         if (cause instanceof HttpBodyError) throw cause;
         error = errorOf(cause, call, deps);
+        if (isResumed && RESUMABLE_ERRORS.has(error.code))
+          error = new V3Error(GrpcStatus.Unavailable, error.message);
         auditOf(call.request)?.reportDenial?.();
         deps.server.usage?.clients.counterOf(call.request, verifiedUser(call.request)).count(false, true);
         const value = call.format.lastChunk(error);
@@ -179,7 +186,7 @@ function errorOf(cause: unknown, call: V3Call, { logger }: V3Deps): V3Error {
     const status = call.format === GRPC_FORMAT ? GrpcStatus.Internal : GrpcStatus.InvalidArgument;
     return new V3Error(status, `cannot decode the request: ${cause.message}`);
   }
-  const error = v3ErrorOf(cause, call.isWrite);
+  const error = v3ErrorOf(cause);
   if (error?.status === GrpcStatus.PermissionDenied) {
     auditOf(call.request)?.deny();
     if (call.isGuest) return etcdV3Error("user-empty"); // etcd's clients then log in

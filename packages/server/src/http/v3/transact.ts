@@ -6,6 +6,7 @@ import { checkTxn } from "../../entries/v3/v3-limits.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
 import { authorizeAttach, leaseUserOf } from "../call/lease-access.ts";
 import type { V3Call } from "./call.ts";
+import { leaseFailureOf } from "./foreign-leases.ts";
 import { auditTxn, authorizeTxn } from "./key-access.ts";
 import type { V3Deps } from "./method.ts";
 
@@ -30,13 +31,17 @@ export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promis
   if (leases.length > 0) await authorizeAttach(call, deps.leases, new Set(leases));
   if (isWrite) {
     call.beginWrite();
-    const response = await deps.v3.commit(
-      confined,
-      leaseUserOf(call.caller.identity),
-      call.isDetached ? undefined : call.request,
-    );
-    auditResult?.(response);
-    return response;
+    try {
+      const response = await deps.v3.commit(
+        confined,
+        leaseUserOf(call.caller.identity),
+        call.isDetached ? undefined : call.request,
+      );
+      auditResult?.(response);
+      return response;
+    } catch (error) {
+      throw leaseFailureOf(error, call, leases, deps);
+    }
   }
   const isStale = operations.length > 0 && operations.every(({ requestRange }) => requestRange?.serializable);
   if (!isStale) await call.readBarrier();

@@ -64,7 +64,7 @@ test("sends each response as one line of JSON, and an error as the last line", a
   ).toMatchObject([
     { result: { created: true } },
     { result: { events: [{ kv }, { type: "DELETE", prev_kv: kv }] } },
-    { error: { code: 14 } },
+    { error: { code: 14, http_status: "Service Unavailable" } },
   ]);
 });
 
@@ -97,7 +97,7 @@ test("needs permission for a whole range, and ends a watch when the permission o
 
   await v3.admin("DELETE /v2/auth/users/alice");
   await v3.post("/kv/put", { key: "/public/a" }, root);
-  expect(await client.status).toBe("16 etcdserver: invalid auth token");
+  expect(await client.status).toBe("14 etcdserver: invalid auth token");
   expect(client.responses).toEqual([]);
 });
 

@@ -24,6 +24,7 @@ export function watchMethods({ local, v3, readers, shutdown, streamMetrics }: V3
       access: "caller",
       request: WATCH_REQUEST,
       response: WATCH_RESPONSE,
+      isResumed: true,
       open: (call, requests) =>
         hub.open({
           requests,

@@ -2,7 +2,7 @@
 // touches. Store watchers cannot do this, because they match whole directories and miss refreshes. Hot path.
 
 import type { StoreEvent } from "@kv/store";
-import { boundsTouchedBy, type Bounds } from "@kv/store/internal";
+import { boundsTouchedBy, type Bounds, type QuietKeys } from "@kv/store/internal";
 import { FeedPosition, type Subscriber } from "../feed.ts";
 import { RangeIndex } from "./range-index.ts";
 
@@ -10,7 +10,7 @@ import { RangeIndex } from "./range-index.ts";
 const SMALL_GROUP_EVENTS = 16;
 
 /** The feed that all watches of one range share. */
-export class RangeFeed extends FeedPosition {
+export class RangeFeed extends FeedPosition<QuietKeys> {
   readonly bounds: Bounds;
 
   constructor(bounds: Bounds, index: number) {

@@ -2,11 +2,20 @@
 // revisions and the bytes of their events. Hot path.
 
 import { compareText } from "@kv/store";
-import { includes, pathOfKey, type Bounds, type KeyChange, type RevisionGroup } from "@kv/store/internal";
+import {
+  includes,
+  pathOfKey,
+  type Bounds,
+  type KeyChange,
+  type QuietKeys,
+  type RevisionGroup,
+} from "@kv/store/internal";
 import type { LocalState } from "../../api/local-state.ts";
 import type { V3Service } from "../../api/v3-api.ts";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
+import { SEARCH_ITEM_WORK } from "../shared-search.ts";
 import { BLOCK_EVENTS, SkipIndex } from "../skip-index.ts";
+import type { RangeFeed } from "./range-feeds.ts";
 import type { WatchCodec } from "./watch-codec.ts";
 
 const ALL_KEYS: Bounds = { from: "", to: null };
@@ -15,6 +24,7 @@ const ALL_KEYS: Bounds = { from: "", to: null };
 export const ITEM_WORK = 128;
 const SCAN_WORK = 4;
 const INDEX_WORK = 16;
+const LOOKUP_WORK = 8_192;
 
 /** A batch ends with the revision that reaches this work or this size. */
 const BATCH_WORK = 32_768;
@@ -42,7 +52,7 @@ export interface Batch {
 /** Builds batches for the watches of one hub. */
 export class RevisionReader {
   work: number = 0;
-  readonly #keys: Pick<V3Service["keys"], "groupsFrom">;
+  readonly #keys: V3Service["keys"];
   readonly #clock: LocalState["clock"];
   readonly #skipIndex: SkipIndex;
   /** The first revision from each index on, with the changes of all keys. */
@@ -52,7 +62,7 @@ export class RevisionReader {
   #cachedUnits = 0;
   #cancelTimer: (() => void) | null = null;
 
-  constructor({ store, clock }: LocalState, keys: Pick<V3Service["keys"], "groupsFrom">) {
+  constructor({ store, clock }: LocalState, keys: V3Service["keys"]) {
     this.#keys = keys;
     this.#clock = clock;
     this.#skipIndex = new SkipIndex(store.changes);
@@ -63,8 +73,7 @@ export class RevisionReader {
     if (this.#cachedUnits > CACHE_MAX_UNITS) this.#clear();
     let [through, end] = [from - 1, last];
     if (last - from >= BLOCK_EVENTS) {
-      this.work += INDEX_WORK * this.#skipIndex.extend(last) + ITEM_WORK;
-      const range = this.#skipIndex.nextRange([pathAround(bounds)], from);
+      const range = this.#nextRange(bounds, from, last);
       [through, end] = [Math.min(range.from - 1, last), Math.min(range.through, last)];
     }
     const changes: KeyChange[] = [];
@@ -82,6 +91,22 @@ export class RevisionReader {
       }
     }
     return { through, changes, group: null };
+  }
+
+  /** Finds out whether the log has evicted a change of a feed after `cursor`. Yields where it may pause. */
+  *findQuiet(feed: RangeFeed, cursor: number): Generator<null, QuietKeys, void> {
+    const { bounds, lastMatch } = feed;
+    const own = this.#keys.findQuiet(bounds, cursor, (from) => this.#nextRange(bounds, from, lastMatch));
+    for (const search = feed.search.find(cursor, own); ; yield null) {
+      const step = search.next();
+      if (step.done === true) return step.value;
+      this.work += SEARCH_ITEM_WORK * step.value;
+    }
+  }
+
+  hasLostDelete(bounds: Bounds, cursor: number): boolean {
+    this.work += LOOKUP_WORK;
+    return this.#keys.hasLostDelete(bounds, cursor);
   }
 
   /** Returns the bytes of an event. `isShared` is for the changes of a batch, which other watches get too. */
@@ -109,6 +134,11 @@ export class RevisionReader {
   reset(): void {
     this.#clear();
     this.#skipIndex.clear();
+  }
+
+  #nextRange(bounds: Bounds, from: number, last: number): ReturnType<SkipIndex["nextRange"]> {
+    this.work += INDEX_WORK * this.#skipIndex.extend(last) + ITEM_WORK;
+    return this.#skipIndex.nextRange([pathAround(bounds)], from);
   }
 
   #clear(): void {

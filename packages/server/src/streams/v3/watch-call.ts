@@ -4,6 +4,7 @@
 import type { Outage } from "../../api/local-state.ts";
 import { etcdV3Error } from "../../errors/v3-error.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
+import { chunkBytesOf, startChunk } from "../../runtime/split-chunk.ts";
 import type { ScheduledStream, StreamScheduler } from "../stream-scheduler.ts";
 import { WatchSession, type SessionContext, type WatchOptions } from "./watch-session.ts";
 
@@ -28,10 +29,13 @@ export class WatchCall
 {
   readonly #context: CallContext;
   readonly #requiresLeader: boolean;
+  readonly #isChunked: boolean;
   readonly #session: WatchSession;
   #outputs: ReturnType<WatchSession["run"]>;
   /** What did not fit into the previous chunk. */
   #rest: Uint8Array | null = null;
+  /** If each response is one HTTP chunk: the bytes that the current one still lacks. */
+  #missingBytes = 0;
   #pending: { resolve(next: Next): void; reject(error: unknown): void } | null = null;
   #closed: { readonly error: unknown } | null = null;
   #isScheduled = false;
@@ -40,6 +44,7 @@ export class WatchCall
   constructor(options: WatchOptions, context: CallContext) {
     this.#context = context;
     this.#requiresLeader = options.requiresLeader;
+    this.#isChunked = options.codec.isChunked;
     this.#session = new WatchSession(options, context, {
       wake: () => this.#wake(),
       fail: (error) => this.#close(error),
@@ -95,7 +100,7 @@ export class WatchCall
     const { reader } = this.#context;
     const workLimit = reader.work + STEP_WORK;
     const parts: Uint8Array[] = [];
-    let sizeBytes = 0;
+    let [sizeBytes, startedBytes] = [0, 0];
     while (sizeBytes < CHUNK_BYTES && reader.work < workLimit) {
       const output = this.#rest ?? this.#outputs.next().value;
       this.#rest = null;
@@ -106,9 +111,16 @@ export class WatchCall
       if (output.length > roomBytes) this.#rest = output.subarray(roomBytes);
       parts.push(output.length > roomBytes ? output.subarray(0, roomBytes) : output);
       sizeBytes += Math.min(output.length, roomBytes);
+      if (!this.#isChunked) continue;
+      if (this.#missingBytes === 0) this.#missingBytes = startedBytes = chunkBytesOf(output);
+      if ((this.#missingBytes -= Math.min(output.length, roomBytes)) === 0) break;
     }
     if (sizeBytes > 0) {
-      this.#pending?.resolve({ done: false, value: parts.length === 1 ? parts[0]! : Buffer.concat(parts) });
+      const bytes = parts.length === 1 ? parts[0]! : Buffer.concat(parts);
+      this.#pending?.resolve({
+        done: false,
+        value: startedBytes > sizeBytes ? startChunk(bytes, startedBytes) : bytes,
+      });
       this.#pending = null;
     } else if (reader.work >= workLimit) this.#wake();
     return sizeBytes;

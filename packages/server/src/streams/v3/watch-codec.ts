@@ -9,10 +9,13 @@ import {
   type WatchResponse,
 } from "../../entries/v3/watch-messages.ts";
 import { FRAME_HEADER_BYTES } from "../../entries/v3/wire.ts";
+import { startChunk } from "../../runtime/split-chunk.ts";
 
 /** A response is a head, the events and a tail. Each event starts with a separator, which the first one omits. */
 export interface WatchCodec {
   readonly separatorBytes: number;
+  /** Whether each response must be one HTTP chunk, because clients parse chunks. A head then has the size of its chunk. */
+  readonly isChunked: boolean;
   /** `eventBytes` is the size of the events that follow. With 0, the result is a whole response. */
   head(response: Partial<WatchResponse>, eventBytes: number): Uint8Array;
   event(event: WatchEvent): Uint8Array;
@@ -21,6 +24,7 @@ export interface WatchCodec {
 
 export const GRPC_WATCH_CODEC: WatchCodec = {
   separatorBytes: 0,
+  isChunked: false,
   head(response, eventBytes) {
     const frame = encodeFrame(WATCH_RESPONSE, response);
     frame.writeUInt32BE(frame.length - FRAME_HEADER_BYTES + eventBytes, 1);
@@ -32,9 +36,12 @@ export const GRPC_WATCH_CODEC: WatchCodec = {
 
 export const JSON_WATCH_CODEC: WatchCodec = {
   separatorBytes: 1,
+  isChunked: true,
   head(response, eventBytes) {
     const text = `{"result":${jsonOf(WATCH_RESPONSE, response)}`;
-    return Buffer.from(eventBytes === 0 ? `${text}}\n` : `${text.slice(0, -1)},"events":[`);
+    if (eventBytes === 0) return Buffer.from(`${text}}\n`);
+    const head = Buffer.from(`${text.slice(0, -1)},"events":[`);
+    return startChunk(head, head.length + eventBytes - this.separatorBytes + this.tail.length);
   },
   event: (event) => Buffer.from(`,${jsonOf(WATCH_EVENT, event)}`),
   tail: Buffer.from("]}}\n"),

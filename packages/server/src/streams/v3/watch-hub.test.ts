@@ -233,9 +233,21 @@ describe("progress", () => {
     member.put("/a");
     expect(await client.next()).toBe("0@1 +/a");
     member.clock.advance(5_000);
-    expect((await client.sync()).map(brief)).toEqual(["1@1"]);
+    expect(await client.next()).toBe("1@1");
     member.clock.advance(5_000);
-    expect((await client.sync()).map(brief)).toEqual(["0@1", "1@1"]);
+    client.send({ cancelRequest: { watchId: 3n } });
+    expect((await client.sync()).map(brief)).toEqual(["0@1", "1@1", "3@1 canceled"]);
+  });
+
+  test("is withheld until the member has the revision after which a watch has resumed", async () => {
+    const member = new V3Member();
+    const client = member.open();
+    await client.request(create("/a"), create("/a", { startRevision: 3 }));
+    member.put("/b");
+    client.send(PROGRESS, PROGRESS);
+    expect(await client.request(create("/a"))).toEqual(["2@1 created"]);
+    member.put("/b");
+    expect(await client.request(PROGRESS)).toEqual(["-1@2"]);
   });
 
   test("does not notify a watch of a revision whose event it has not sent yet", async () => {
@@ -255,7 +267,7 @@ describe("lost history", () => {
     member.store.limitHistory(100_000);
     const client = member.open();
     await client.request(create("/d/busy"), create(prefix("/d/quiet")));
-    member.put("/d/busy");
+    times(2, () => member.put("/d/busy"));
     member.fill("/d", 3_000);
     const revision = member.put("/d/quiet");
     const { startIndex } = member.store.changes;
@@ -264,7 +276,7 @@ describe("lost history", () => {
       `0@0 canceled compacted=${startIndex}`,
       `1@${revision} +/d/quiet`,
     ]);
-    client.send(create("/x", { startRevision: startIndex - 1 }), create("/x", { startRevision: startIndex }));
+    client.send(...[2, 0].map((lost) => create(prefix("/d/"), { startRevision: startIndex - lost })));
     expect((await client.sync()).filter(({ canceled }) => canceled).map(brief)).toEqual([
       `2@0 canceled compacted=${startIndex}`,
     ]);
@@ -285,7 +297,8 @@ describe("lost history", () => {
 
   test.each([
     [10, 20, "0@11 +/a"],
-    [10, 2_000, "0@0 canceled compacted=1012"],
+    [10, 2_000, "0@11 +/a"],
+    [11, 2_000, "0@0 canceled compacted=1013"],
     [0, 0, "0@0 canceled compacted=2"],
   ])("delivers or compacts after a snapshot with %i + 1 + %i changes", async (before, after, expected) => {
     const [member, leader] = [new V3Member(), new V3Member()];

@@ -19,7 +19,7 @@ export class WatchHub {
   readonly #calls = new Set<WatchCall>();
   #seenIndex = 0;
 
-  constructor(local: LocalState, keys: Pick<V3Service["keys"], "groupsFrom">, metrics: StreamMetrics) {
+  constructor(local: LocalState, keys: V3Service["keys"], metrics: StreamMetrics) {
     const reader = new RevisionReader(local, keys);
     const scheduler = new StreamScheduler(local, reader);
     const remove = (call: WatchCall): void => {

@@ -83,6 +83,8 @@ export class WatchSession {
   readonly #watches = new Map<bigint, Watch>();
   /** The watches that may have events to send, in the order of their turns. */
   readonly #lagging = new Set<Watch>();
+  /** The watches whose start the store may not have reached yet. */
+  readonly #early = new Set<Watch>();
   /** The rest of the latest batch, last request first. The next batch is read only after it. */
   #requests: WatchRequest[] = [];
   #isReading = false;
@@ -217,6 +219,7 @@ export class WatchSession {
     metrics.v3Watches++;
     reader.work += 4 * ITEM_WORK;
     if (!watch.maybeRest(this.#index)) this.#lagging.add(watch);
+    if (watch.cursor > this.#index) this.#early.add(watch);
     if (request.progressNotify) this.#cancelTimer ??= local.clock.after(PROGRESS_INTERVAL_MS, this.#tick);
     return this.#head(this.#index, { watchId: watch.id, created: true });
   }
@@ -237,6 +240,7 @@ export class WatchSession {
     feeds.unsubscribe(watch.feed, watch);
     this.#watches.delete(watch.id);
     this.#lagging.delete(watch);
+    this.#early.delete(watch);
     this.reservedBytes -= costOf(watch.request);
     metrics.v3Watches--;
     reader.work += 2 * ITEM_WORK;
@@ -250,6 +254,11 @@ export class WatchSession {
         yield* this.#serve(watch, revision);
         yield null;
       }
+    // A client resumes all its watches after this revision, so a lagging member would make it repeat events.
+    for (const watch of this.#early) {
+      if (watch.request.startRevision > revision + 1) return;
+      this.#early.delete(watch);
+    }
     if (this.#watches.size > 0 && revision <= this.#index) yield this.#head(revision, { watchId: NO_WATCH });
   }
 
@@ -273,12 +282,35 @@ export class WatchSession {
   /** Sends the next batch of a lagging watch, through the revision `last` at most. */
   *#serve(watch: Watch, last: number): Outputs {
     const { startIndex } = this.#context.local.store.changes;
-    this.#context.reader.work += ITEM_WORK;
+    const { reader } = this.#context;
+    reader.work += ITEM_WORK;
+    // A client that waits only for a delete has no event to resume from, however often its keys are written.
+    if (
+      watch.skipsPuts &&
+      watch.cursor + 1 < startIndex &&
+      !reader.hasLostDelete(watch.feed.bounds, watch.cursor)
+    )
+      watch.cursor = startIndex - 1;
     if (watch.isRewound) yield this.#compact(watch, this.#index + 1);
     else if (watch.maybeRest(this.#index) || watch.cursor >= last) yield null;
-    else if (watch.cursor + 1 < startIndex) yield this.#compact(watch, startIndex);
+    else if (watch.cursor + 1 < startIndex) yield* this.#skipEvicted(watch);
     else yield* this.#sendBatch(watch, last);
     if (this.#lagging.delete(watch) && !watch.maybeRest(this.#index)) this.#lagging.add(watch);
+  }
+
+  /** Moves a watch into the change log, or cancels it if one of its events may be lost. */
+  *#skipEvicted(watch: Watch): Outputs {
+    const { reader, local } = this.#context;
+    const { after, through, lastChanges } = yield* reader.findQuiet(watch.feed, watch.cursor);
+    if (watch.isRewound) return;
+    const changes = after <= watch.cursor ? [] : lastChanges;
+    if (changes === null || (watch.request.prevKv && changes.some(({ kv }) => kv.version !== 1))) {
+      yield this.#compact(watch, local.store.changes.startIndex);
+      return;
+    }
+    watch.cursor = through;
+    watch.maybeRest(this.#index);
+    yield* this.#send(watch, after, () => this.#events(watch, changes.values(), false));
   }
 
   *#sendBatch(watch: Watch, last: number): Outputs {

@@ -18,7 +18,7 @@ export class Watch implements Subscriber {
   isRewound = false;
   /** Whether the watch has sent no event in this progress interval. */
   isIdle = true;
-  readonly #skipsPuts: boolean;
+  readonly skipsPuts: boolean;
   readonly #skipsDeletes: boolean;
   readonly #onWake: (watch: Watch) => void;
   /** Set from the moment at which the watch has caught up with its feed. */
@@ -37,13 +37,13 @@ export class Watch implements Subscriber {
     this.feed = feeds.subscribe(boundsOf(request), this, index);
     this.cursor = startRevision === 0 ? index : startRevision - 1;
     this.isReplaying = this.cursor < index;
-    this.#skipsPuts = filters.includes(WatchFilterType.NOPUT);
+    this.skipsPuts = filters.includes(WatchFilterType.NOPUT);
     this.#skipsDeletes = filters.includes(WatchFilterType.NODELETE);
     this.#onWake = onWake;
   }
 
   accepts({ isDelete }: KeyChange): boolean {
-    return !(isDelete ? this.#skipsDeletes : this.#skipsPuts);
+    return !(isDelete ? this.#skipsDeletes : this.skipsPuts);
   }
 
   /** Moves the cursor past revisions without events. Returns true if the watch has caught up, and waits for `wake`. */

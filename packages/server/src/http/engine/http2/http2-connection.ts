@@ -30,6 +30,8 @@ const SESSION_OPTIONS = {
 
 const NOT_GRPC = { status: 505, headers: [], body: null };
 const TOO_MANY_STREAMS = grpcFailure(GrpcCode.ResourceExhausted, "etcdserver: too many requests");
+/** etcd's Go client ends its watches for good after RESOURCE_EXHAUSTED. After this, it tries the next member. */
+const TOO_MANY_WATCH_STREAMS = grpcFailure(GrpcCode.Unavailable, "etcdserver: too many requests");
 const METADATA_TOO_LARGE = grpcFailure(GrpcCode.ResourceExhausted, "request metadata is too large");
 const NO_BYTES = Buffer.alloc(0);
 
@@ -196,7 +198,8 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
         code: "grpc-streams-rejected",
         from: this.socket.remoteAddress ?? "",
       });
-      return respondOnly(stream, TOO_MANY_STREAMS);
+      const isWatch = fields[":path"] === "/etcdserverpb.Watch/Watch";
+      return respondOnly(stream, isWatch ? TOO_MANY_WATCH_STREAMS : TOO_MANY_STREAMS);
     }
     const exchange = new StreamExchange(stream, { fields, target, costBytes }, this);
     this.#exchanges.add(exchange);

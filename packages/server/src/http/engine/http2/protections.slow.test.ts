@@ -90,6 +90,9 @@ test("rejects the streams of a user who has too many, and serves another user on
     "grpc-message": "etcdserver: too many requests",
   });
   expect((await unary(modest, "/unary")).status).toBe("0");
+  expect((await unary(greedy, "/etcdserverpb.Watch/Watch", message(1), { token: "greedy" })).status).toBe(
+    "14",
+  );
 });
 
 test("counts a call that was reset until its handler returns", async () => {

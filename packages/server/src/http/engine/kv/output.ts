@@ -118,6 +118,11 @@ export class Output implements Batched {
     if (text !== "" && !this.isGone) this.#socket.write(text, "latin1");
   }
 
+  /** Closes the connection without sending the pending output. */
+  destroy(): void {
+    this.#socket.destroy();
+  }
+
   readonly #afterMicrotasks = (): void => {
     process.nextTick(this.#uncork);
   };

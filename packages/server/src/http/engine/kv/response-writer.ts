@@ -4,6 +4,7 @@
 import { STATUS_CODES } from "node:http";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { assert } from "../../../errors/assert.ts";
+import { chunkBytesOf } from "../../../runtime/split-chunk.ts";
 import { httpDate } from "../http-date.ts";
 import { LENGTH_MAX_BYTES, CHUNK_SIZE_BYTES } from "../limits.ts";
 import { headerText } from "./header-text.ts";
@@ -126,8 +127,13 @@ export async function writeStream(
   form: ResponseFormat,
   iterator: AsyncIterator<Uint8Array | string>,
 ): Promise<void> {
+  let missingBytes = 0;
   const write = ({ done, value }: IteratorResult<Uint8Array | string>): boolean => {
     if (output.isGone) return false;
+    if (missingBytes > 0 && !(value instanceof Uint8Array)) {
+      output.destroy(); // the source has failed within a chunk, which nothing can complete
+      return false;
+    }
     if (done !== true && !form.isHttp10 && typeof value === "string" && isOver(iterator)) {
       writeLastChunk(output, value);
       return false;
@@ -137,11 +143,22 @@ export async function writeStream(
       if (!form.isHttp10) output.writeLatin1(LAST_CHUNK);
       return false;
     }
-    writeChunk(output, form, offHeap(value));
+    if (typeof value === "string" || form.isHttp10) writeChunk(output, form, offHeap(value));
+    else missingBytes = writePiece(output, value, missingBytes);
     return true;
   };
   // The chunks bypass this function's variables, which would keep each one alive until the next.
   while (await iterator.next().then(write)) if (output.isStuck) await output.drained();
+}
+
+/** Writes a chunk, or a piece of one that lacks `missingBytes`. Returns the bytes that it still lacks. */
+function writePiece(output: Output, piece: Uint8Array, missingBytes: number): number {
+  if (piece.length === 0) return missingBytes;
+  const head = missingBytes > 0 ? "" : `${chunkBytesOf(piece).toString(16)}\r\n`;
+  const leftBytes = (missingBytes || chunkBytesOf(piece)) - piece.length;
+  assert(leftBytes >= 0, "the pieces of a chunk add up to its size");
+  writeFramed(output, head, piece, piece.length, leftBytes === 0 ? "\r\n" : "");
+  return leftBytes;
 }
 
 let lastChunk = "";

@@ -2,7 +2,9 @@
 // encoding for long bodies and streams. Hot path.
 
 import type { OutgoingHttpHeaders, ServerResponse } from "node:http";
+import process from "node:process";
 import type { HttpResponse } from "@kv/rafthttp/http";
+import { chunkBytesOf } from "../../../runtime/split-chunk.ts";
 import { httpDate } from "../http-date.ts";
 import { LENGTH_MAX_BYTES, CHUNK_SIZE_BYTES } from "../limits.ts";
 import { chunksOf, offHeap, sizeOf, type WholeBody } from "../response-body.ts";
@@ -46,6 +48,7 @@ export async function writeStream(
   }
   outgoing.flushHeaders();
   const drained = drainsOf(outgoing);
+  const join = pieceJoiner();
   // Returns whether to continue, once the socket has capacity.
   const write = ({ done, value }: IteratorResult<Uint8Array | string>): boolean | Promise<boolean> => {
     if (isOver(outgoing)) return false;
@@ -53,13 +56,32 @@ export async function writeStream(
       outgoing.end();
       return false;
     }
-    const hasCapacity = outgoing.write(offHeap(value));
+    const chunk = typeof value === "string" ? offHeap(value) : join(value);
+    if (chunk === null) return true;
+    const hasCapacity = outgoing.write(chunk);
     // Compression middleware buffers small chunks until it is flushed.
     if ("flush" in outgoing && typeof outgoing.flush === "function") outgoing.flush();
-    return hasCapacity || drained().then(() => true);
+    // Newer releases of node:http merge the writes of one tick into one chunk.
+    return hasCapacity
+      ? new Promise((resolve) => process.nextTick(resolve, true))
+      : drained().then(() => true);
   };
   // The chunks bypass this function's variables, which would keep each one alive until the next.
   while (!isOver(outgoing)) if (!(await iterator.next().then(write))) return;
+}
+
+/** Returns a function that returns each chunk once it has all its pieces, because node:http cannot write a part of one. */
+function pieceJoiner(): (piece: Uint8Array) => Uint8Array | null {
+  let chunk: Uint8Array | null = null;
+  let offset = 0;
+  return (piece) => {
+    if (chunk === null && chunkBytesOf(piece) === piece.length) return piece;
+    const whole = chunk ?? Buffer.allocUnsafe(chunkBytesOf(piece));
+    whole.set(piece, offset);
+    offset = (offset + piece.length) % whole.length;
+    chunk = offset === 0 ? null : whole;
+    return offset === 0 ? whole : null;
+  };
 }
 
 /** Whether the client has disconnected or the host application has ended the response. */

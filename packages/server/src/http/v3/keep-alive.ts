@@ -1,0 +1,94 @@
+// The renewals of one LeaseKeepAlive call. A client renews all its leases on one stream, so the renewals of a batch
+// share a raft entry. Hot path.
+
+import { NONE } from "@kv/raft";
+import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
+import { etcdV3Error } from "../../errors/v3-error.ts";
+import { authorizeHolder, leaseUserOf } from "../call/lease-access.ts";
+import type { V3Call } from "./call.ts";
+import { isOwnLease, visibleLease } from "./foreign-leases.ts";
+import { checkOutages } from "./key-waiter.ts";
+import type { V3Deps } from "./method.ts";
+
+type Batch = readonly { readonly id: string | null }[];
+
+/** A lease that does not exist has the TTL 0. */
+interface Renewal {
+  readonly id: string | null;
+  readonly ttl: number;
+}
+
+/** Yields the results of each batch of requests. */
+export async function* keepAlive(
+  call: V3Call,
+  batches: AsyncIterable<Batch>,
+  deps: V3Deps,
+): AsyncGenerator<readonly Renewal[], void, void> {
+  for await (const batch of call.requiresLeader ? whileLed(call, batches, deps) : batches) {
+    const { users, denials } = await authorizeBatch(call, batch, deps);
+    // A denial ends the stream, but must not make the client's other leases expire.
+    const permitted = batch.filter(({ id }) => !denials.has(id));
+    if (permitted.length > 0)
+      yield await Promise.all(permitted.map(({ id }) => renew(call, id, users.get(id) ?? null, deps)));
+    for (const error of denials.values()) throw error;
+  }
+}
+
+/** Passes batches on, and fails without a leader even if the client sends none. */
+async function* whileLed(
+  call: V3Call,
+  batches: AsyncIterable<Batch>,
+  deps: V3Deps,
+): AsyncGenerator<Batch, void, void> {
+  const source = batches[Symbol.asyncIterator]();
+  for (;;) {
+    const next = source.next();
+    next.catch(() => undefined); // awaited below, unless the call fails first
+    await call.park((wake, fail) => {
+      next.then(wake, wake);
+      return checkOutages(call, deps, fail);
+    });
+    const { done, value } = await next;
+    if (done === true) return;
+    if (deps.server.leader === NONE) throw etcdV3Error("no-leader");
+    yield value;
+  }
+}
+
+/** Returns for each lease the user in whose name it is renewed, or the reason why it is not. Root needs neither. */
+async function authorizeBatch(
+  call: V3Call,
+  batch: Batch,
+  deps: V3Deps,
+): Promise<{ users: Map<string | null, string | null>; denials: Map<string | null, unknown> }> {
+  const [users, denials] = [new Map<string | null, string | null>(), new Map<string | null, unknown>()];
+  if (call.caller.identity.isRoot) return { users, denials };
+  // A lagging member may know neither another user's lease nor its keys.
+  if (batch.some(({ id }) => !isOwnLease(call, id, deps))) await call.readBarrier();
+  for (const id of new Set(batch.map((request) => request.id))) {
+    try {
+      const lease = visibleLease(call, id, deps);
+      if (lease !== null) await authorizeHolder(call, deps.leases.local, lease);
+      users.set(id, lease?.owner ?? leaseUserOf(call.caller.identity));
+    } catch (error) {
+      denials.set(id, error);
+    }
+  }
+  return { users, denials };
+}
+
+/** Each renewal counts as a write, as it does in /kv/. */
+async function renew(
+  call: V3Call,
+  id: string | null,
+  user: string | null,
+  { leases, server }: V3Deps,
+): Promise<Renewal> {
+  server.usage?.clients.counterOf(call.request, call.caller.identity.name).count(true, false);
+  try {
+    return { id, ttl: (await leases.renew(id ?? "", user)).ttl };
+  } catch (error) {
+    if (!(error instanceof KvError) || error.errorCode !== KvErrorCode.LeaseNotFound) throw error;
+    return { id, ttl: 0 };
+  }
+}
