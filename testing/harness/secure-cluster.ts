@@ -1,7 +1,7 @@
 // Runs three members as the manual sets them up: from `kvctl cluster init`, at level 2, with mTLS on both ports
 // and authentication enabled. Tests of third-party programs use it.
 
-import { appendFile, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { appendFile, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePorts, nextHost } from "./addresses.ts";
@@ -9,6 +9,7 @@ import type { CertificateFiles } from "./certificates.ts";
 import { kvctl } from "./kvctl.ts";
 import { IS_PUBLISHED, Member } from "./member.ts";
 import { until } from "./until.ts";
+import { SMALL_LOG, wrapLog } from "./wrap-log.ts";
 
 const NAMES = ["a", "b", "c"];
 
@@ -41,7 +42,7 @@ export class SecureCluster implements AsyncDisposable {
     this.members = members;
   }
 
-  /** Starts a cluster, and waits until it is healthy and requires authentication. */
+  /** Starts a cluster, and waits until it is healthy, requires authentication and has wrapped its change log. */
   static async start(): Promise<SecureCluster> {
     const hosts = NAMES.map((name) => ({ name, host: nextHost() }));
     const [client, peer] = await freePorts(nextHost(), 2);
@@ -55,11 +56,15 @@ export class SecureCluster implements AsyncDisposable {
       const ports = [`--client-port=${client}`, `--peer-port=${peer}`];
       const list = hosts.map(({ name, host }) => `${name}=${host}`);
       await cluster.kvctl("cluster", "init", "--dir", dir, ...ports, ...list);
-      for (const member of members) await appendFile(configOf(member), "client-cert-user: true\n");
+      const settings = Object.entries({ "client-cert-user": true, ...SMALL_LOG }).map(
+        (pair) => `${pair.join(": ")}\n`,
+      );
+      for (const member of members) await appendFile(configOf(member), settings.join(""));
       await cluster.#startMembers(members);
       const passwordFile = join(dir, "root.password");
       await writeFile(passwordFile, "correct-horse");
       await cluster.kvctl("auth", "init", "--password-file", passwordFile);
+      await cluster.wrapLog();
     } catch (error) {
       await cluster[Symbol.asyncDispose]();
       throw error;
@@ -96,6 +101,16 @@ export class SecureCluster implements AsyncDisposable {
     const subject = password === undefined ? name : `${name}-host`;
     await this.kvctl("tls", "issue", "--dir", this.dir, "--client", subject);
     return this.#filesOf(subject);
+  }
+
+  /** Writes unrelated keys until the change log has wrapped. */
+  async wrapLog(): Promise<void> {
+    const { ca, cert, key } = this.root;
+    await wrapLog(this.endpoints[0]!, {
+      ca: await readFile(ca),
+      cert: await readFile(cert),
+      key: await readFile(key),
+    });
   }
 
   /** Waits until all members are healthy, and returns the leader. */

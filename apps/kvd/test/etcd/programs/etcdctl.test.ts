@@ -80,6 +80,7 @@ test.skipIf(ETCD_35 === "")(
       expect([waiter.output, candidate.output]).toStrictEqual(["", ""]);
     }
     await checkStep();
+    await cluster.wrapLog(); // the waiters' revisions are now older than every member's log
     await cluster.killLeader(checkStep);
     await cluster.rollingRestart(checkStep);
 

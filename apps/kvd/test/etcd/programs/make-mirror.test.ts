@@ -12,6 +12,7 @@ import { initialCluster, newMember, type Member } from "../../../../../testing/h
 import { isInstalled } from "../../../../../testing/harness/programs.ts";
 import { ServerProcess } from "../../../../../testing/harness/server-process.ts";
 import { until } from "../../../../../testing/harness/until.ts";
+import { SMALL_LOG, wrapLog } from "../../../../../testing/harness/wrap-log.ts";
 import { Client } from "../v3/client.ts";
 import type { Message, Method } from "../v3/messages.ts";
 
@@ -148,9 +149,11 @@ class Side implements AsyncDisposable {
 async function startSide(name: "etcd" | "kvd"): Promise<Side> {
   await using stack = new AsyncDisposableStack();
   const side = stack.use(new Side(await newMember(name, name === "etcd" ? [ETCD] : undefined)));
-  const flag = name === "etcd" ? "--unsafe-no-fsync" : "--feature-level=2";
-  await side.member.start([...initialCluster([side.member]), flag]);
+  const settings = name === "etcd" ? { "unsafe-no-fsync": true } : { "feature-level": 2, ...SMALL_LOG };
+  const flags = Object.entries(settings).map((pair) => `--${pair.join("=")}`);
+  await side.member.start([...initialCluster([side.member]), ...flags]);
   await until("the v3 API", () => side.etcdctl("get", "/"), WAIT);
+  if (name === "kvd") await wrapLog(side.member.clientUrl);
   stack.move();
   return side;
 }
