@@ -120,13 +120,13 @@ class KeyScope implements Scope {
     evidence.endBefore(event.groupFrom);
     if (prevNode === null || !this.#visitWrite(evidence, prevNode.modRevision ?? prevNode.modifiedIndex))
       return;
-    if (prevNode.version === undefined || this.#log.isLost(event)) this.#puts = null;
+    if (this.#log.isLost(event)) this.#puts = null;
     else this.#addPut(keyValueOfExtern(keyOfStorePath(node.key) ?? "", prevNode));
   }
 
   /** Returns the changes of the revision, given its tombstones. Null means that they are not known exactly. */
   rebuild(tombstones: readonly ChangedRange[]): KeyChange[] | null {
-    if (this.#puts === null) return null;
+    if (this.#puts === null || this.#revision <= this.#log.tombstones.unversionedThrough) return null;
     const changes = Array.from(this.#puts.values(), (kv): KeyChange => ({
       isDelete: false,
       kv,

@@ -328,6 +328,19 @@ test("knows nothing from before a restore, a snapshot without tombstones, or wri
   }
 });
 
+test("rebuilds no revision from before level 2", () => {
+  const store = member(60_000, 1);
+  store.set("/1/a", { ...FILE, value: "v" });
+  store.featureLevel = 2;
+  apply(store, put("/b"));
+  wrap(store);
+  const { flat } = restarted(store, 60_000);
+  const rebuilt = ["/a", "/b"].map(
+    (key, since) => finish(flat.findQuiet(boundsOf(one(key)), since)).lastChanges,
+  );
+  expect(rebuilt).toMatchObject([null, [{ kv: { key: "/b" } }]]);
+});
+
 test("a snapshot has a removed directory of any depth, in fields that older releases can skip", () => {
   const store = member(2 ** 28);
   store.leases.grantFlat("0000000000000001", 10, null, 0);
@@ -347,4 +360,19 @@ test("a snapshot has a removed directory of any depth, in fields that older rele
 test("a snapshot at level 0 has no field of its own", () => {
   const store = member(60_000, 0);
   expect(textOf(store.freezeWithLog())).toBe(textOf(store.freeze()));
+});
+
+test("rebuilds no put from a previous value that the log has dropped", () => {
+  const store = member(400_000);
+  apply(store, put("/a", "x".repeat(100_000)));
+  wrap(store);
+  const { revision } = apply(store, put("/a")).header;
+  const rebuilt = () => finish(store.flat.findQuiet(boundsOf(one("/a")), 0)).lastChanges;
+  expect(rebuilt()?.[0]?.kv.value).toHaveLength(100_000);
+
+  while (store.changes.droppedThrough < revision && store.changes.startIndex <= revision)
+    apply(store, put("/b"));
+
+  expect(store.changes.startIndex).toBeLessThanOrEqual(revision);
+  expect(rebuilt()).toBeNull();
 });

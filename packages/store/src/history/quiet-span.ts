@@ -98,6 +98,7 @@ export function* findQuietSpan(
     const { startIndex, tombstones } = log;
     if (startedAt + 1 < startIndex && attempt < ATTEMPTS_MAX) continue;
     if (evidence.through + 1 < startIndex) return evidence.assumeChanged();
+    if (evidence.writtenAt <= evidence.after && evidence.after < limit) return evidence; // no tombstone matters
     const evicted = tombstones.evicted(scope.names, evidence.after, startIndex);
     for (const { revision } of evicted)
       evidence.after = Math.max(evidence.after, Math.min(revision, evidence.writtenAt));

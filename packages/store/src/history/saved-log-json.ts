@@ -12,16 +12,26 @@ import type { SavedLog } from "./change-log.ts";
 import type { ChangedRange } from "./range-summary.ts";
 import type { TombstoneSummary } from "./tombstones.ts";
 
-/** Yields the fields, one tombstone or node at a time. Each field starts with a comma. */
+/** The tombstones that take about as long to encode as one event. */
+const ITEM_RANGES = 16;
+
+/** Yields the fields, one item at a time. Each field starts with a comma. */
 export function* savedLogToJson({
   tombstones,
   directories,
 }: SavedLog): Generator<readonly JsonPart[], void, void> {
   if (tombstones !== null) {
-    yield [`,"Tombstones":{"UnknownThrough":${tombstones.unknownThrough},"Ranges":[`];
-    for (const [at, { first, last, revision }] of tombstones.ranges.entries()) {
-      const rest = first === last ? [] : [',"Last":', { value: last }];
-      yield [`${at === 0 ? "" : ","}{"Revision":${revision},"First":`, { value: first }, ...rest, "}"];
+    const { unknownThrough, unversionedThrough = 0, ranges } = tombstones;
+    yield [
+      `,"Tombstones":{"UnknownThrough":${unknownThrough},"UnversionedThrough":${unversionedThrough},"Ranges":[`,
+    ];
+    for (let at = 0; at < ranges.length; at += ITEM_RANGES) {
+      const objects = ranges.slice(at, at + ITEM_RANGES).map(({ first, last, revision }) => ({
+        Revision: revision,
+        First: first,
+        Last: first === last ? undefined : last,
+      }));
+      yield [at === 0 ? "" : ",", JSON.stringify(objects).slice(1, -1)];
     }
     yield ["]}"];
   }
@@ -48,14 +58,15 @@ function partsOf(node: StoreNode, path: string): readonly JsonPart[] {
 
 export function readTombstones(reader: JsonReader): TombstoneSummary {
   const ranges: ChangedRange[] = [];
-  let unknownThrough = -1;
+  let [unknownThrough, unversionedThrough] = [-1, 0];
   reader.object((name) => {
     if (name === "UnknownThrough") unknownThrough = reader.integer();
+    else if (name === "UnversionedThrough") unversionedThrough = reader.integer();
     else if (name === "Ranges") reader.array(() => void ranges.push(readRange(reader)));
     else reader.skip();
   });
   if (unknownThrough < 0) throw reader.error("E_SHAPE", "expected a member UnknownThrough");
-  return { unknownThrough, ranges };
+  return { unknownThrough, unversionedThrough, ranges };
 }
 
 function readRange(reader: JsonReader): ChangedRange {

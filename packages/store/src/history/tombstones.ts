@@ -45,6 +45,8 @@ export type Names = readonly [from: string, to: string];
 export interface TombstoneSummary {
   /** Any key may have changed up to this revision. */
   readonly unknownThrough: number;
+  /** The last known revision from before feature level 2, whose files do not show which of them were written together. */
+  readonly unversionedThrough?: number;
   readonly ranges: readonly ChangedRange[];
 }
 
@@ -58,6 +60,7 @@ interface Batch {
 /** The tombstones of one change log. */
 export class Tombstones {
   unknownThrough: number;
+  unversionedThrough: number;
   /** The memory that evicting events releases. It omits the first and the last batch. */
   sizeBytes = 0;
   /** Covers everything before the first batch. */
@@ -66,7 +69,8 @@ export class Tombstones {
   #open: ChangedRange[] = [];
   #openBytes = 0;
 
-  constructor({ unknownThrough, ranges }: TombstoneSummary) {
+  constructor({ unknownThrough, unversionedThrough = 0, ranges }: TombstoneSummary) {
+    this.unversionedThrough = unversionedThrough;
     this.unknownThrough = unknownThrough;
     this.#summary = ranges;
   }
@@ -75,6 +79,7 @@ export class Tombstones {
   add(event: StoreEvent, removed: StoreNode | null): void {
     const { node, prevNode, groupThrough: revision } = event;
     const path = node.key;
+    if ((prevNode ?? node).version === undefined) this.unversionedThrough = revision;
     if (node.value === null && prevNode !== null) {
       if (event.isDirectoryRemoval()) this.#addDirectory(event, removed);
       else if (!prevNode.dir || !event.refresh) this.#addNode(path, prevNode.dir, revision);
@@ -114,7 +119,7 @@ export class Tombstones {
       ({ revision }) => revision < startIndex,
     );
     const ranges = summarize(this.#batches[at]?.summary ?? this.#summary, rest);
-    return { unknownThrough: this.unknownThrough, ranges };
+    return { unknownThrough: this.unknownThrough, unversionedThrough: this.unversionedThrough, ranges };
   }
 
   #addDirectory({ node, prevNode, groupThrough: revision }: StoreEvent, removed: StoreNode | null): void {
