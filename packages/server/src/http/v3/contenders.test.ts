@@ -103,6 +103,17 @@ describe.each(["/lock/lock", "/election/campaign"])("two calls of %s with one le
     },
   );
 
+  test("write nothing once the key has won, unless it is a new key", async () => {
+    const { server, post } = await member();
+    for (let count = 0; count < 2; count++) await post(path, { name: NAME, lease: 1 });
+    expect(server.v3.keys.get("job/1")?.version).toBe(1);
+
+    await post("/lock/unlock", { key: base64("job/1") });
+    await post("/kv/put", { key: base64("job/1"), lease: 1 }); // as a call on another member does
+    await post(path, { name: NAME, lease: 1 });
+    expect(server.v3.keys.get("job/1")?.version).toBe(2);
+  });
+
   test("keep their place until the retry is abandoned too", async () => {
     const { server, calls } = await twoCalls();
     await calls[0]!.abort();
@@ -186,4 +197,18 @@ test.each([
   const { post } = await member();
 
   expect(await post(path, request)).toMatchObject({ code: 2, message });
+});
+
+test("does not let a waiter win with a key that was deleted and created again", async () => {
+  const { server, post, until } = await member();
+  await post("/lock/lock", { name: NAME, lease: 1 });
+  const waiting = post("/lock/lock", { name: NAME, lease: 2 });
+  await until("job/2");
+  const key = base64("job/2");
+  vi.spyOn(server, "readBarrier").mockImplementationOnce(() => post("/kv/put", { key, lease: 2 }));
+
+  await post("/kv/deleterange", { key });
+
+  expect(await waiting).toMatchObject({ message: "mutex: session is expired" });
+  expect(server.v3.keys.get("job/2")?.version).toBe(1);
 });

@@ -4,6 +4,7 @@
 // A client that retries on another member has two calls for one key. The key belongs to the call that wrote it last, and
 // only that call removes it on failure. Otherwise the abandoned call would release the lock that the retry holds.
 
+import type { NodeView } from "@kv/store";
 import {
   CompareResult,
   CompareTarget,
@@ -43,7 +44,11 @@ export interface Contender {
 interface Claim {
   readonly kv: KeyValue;
   readonly isFirst: boolean;
+  readonly revision: number;
 }
+
+/** The files of the keys that have won in a call on this member. No call can remove them any more when it fails. */
+const wonFiles = new WeakSet<NodeView>();
 
 /** The contenders for one name, as one call sees them. */
 export class Contenders {
@@ -76,12 +81,12 @@ export class Contenders {
     call.reserve(WAITER_BYTES + 4 * this.#name.length);
     const lease = leaseId ?? (await grantLease(call, { id: null, ttl: DEFAULT_TTL }, deps)).lease.id;
     const key = `${this.#name}/${leaseNumberOf(lease).toString(16)}`;
-    const { kv, isFirst } = await this.#join(key, value, lease);
+    const { kv, isFirst, revision, joinedAt } = await this.#join(key, value, lease);
     const own = { key, rev: kv.createRevision, lease };
-    const wonAt = isFirst
-      ? kv.modRevision
-      : await this.#keepingPlace(kv, () => this.#win(own, kv.modRevision));
-    return wonAt === null ? null : { own, joinedAt: kv.modRevision, wonAt };
+    const wonAt = isFirst ? revision : await this.#keepingPlace(kv, () => this.#win(own, revision));
+    if (wonAt === null) return null;
+    if (deps.v3.keys.get(key)?.createRevision === own.rev) wonFiles.add(this.#fileOf(key));
+    return { own, joinedAt, wonAt };
   }
 
   /** Sets a contender's value, unless its key has been deleted. */
@@ -111,16 +116,32 @@ export class Contenders {
   }
 
   /** Creates the key or takes it over. An abandoned call may remove it between the two attempts. */
-  async #join(key: string, value: string | null, lease: string): Promise<Claim> {
+  async #join(key: string, value: string | null, lease: string): Promise<Claim & { joinedAt: number }> {
     const isAbsent = createdAt(key, 0);
     const exists = { ...isAbsent, result: CompareResult.GREATER };
     const put = putOp(key, value ?? "", lease);
     for (;;) {
+      const created = await this.#claim(isAbsent, put);
+      const joinedAt = created?.revision ?? this.#deps.local.store.index;
       const claim =
-        (await this.#claim(isAbsent, put)) ??
+        created ??
+        this.#stillWon(key, value) ??
         (await this.#claim(exists, value === null ? touchOp(key) : put));
-      if (claim !== null) return claim;
+      if (claim !== null) return { ...claim, joinedAt };
     }
+  }
+
+  /** Lets a holder repeat its call without a write, which observers would see. */
+  #stillWon(key: string, value: string | null): Claim | null {
+    const kv = this.#deps.v3.keys.get(key);
+    if (kv === null || (value ?? kv.value) !== kv.value || !wonFiles.has(this.#fileOf(key))) return null;
+    return { kv, isFirst: true, revision: this.#deps.local.store.index };
+  }
+
+  #fileOf(key: string): NodeView {
+    const file = this.#deps.local.store.peekNode(this.#deps.v3.keys.locate(key).path);
+    assert(file !== null, "an existing key has a file");
+    return file;
   }
 
   /** Writes the compared key. Returns null if the comparison fails. */
@@ -131,7 +152,7 @@ export class Contenders {
     if (!succeeded) return null;
     const [, kv, first] = responses.map(({ responseRange }) => responseRange?.kvs[0]);
     assert(kv !== undefined, "a contender's key exists after it has joined");
-    return { kv, isFirst: first?.createRevision === kv.createRevision };
+    return { kv, isFirst: first?.createRevision === kv.createRevision, revision: kv.modRevision };
   }
 
   /** Returns the revision at which the key is the oldest and belongs to this call, or null if it has been deleted. */
@@ -140,7 +161,7 @@ export class Contenders {
     const { kv, revision } = await this.read({ key: own.key });
     if (kv?.createRevision !== own.rev) return null;
     if (kv.modRevision === claimedAt) return revision;
-    return (await this.#claim(createdAt(own.key, own.rev), touchOp(own.key)))?.kv.modRevision ?? null;
+    return (await this.#claim(createdAt(own.key, own.rev), touchOp(own.key)))?.revision ?? null;
   }
 
   #deleteIf(compare: Compare): Promise<FlatTxnResponse> {
