@@ -1,5 +1,6 @@
+import { RaftNode } from "@kv/raft/node";
 import { Store, type Lease } from "@kv/store";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { kindOf, type Proposal } from "../entries/kinds.ts";
 import { decodeTxnRequest } from "../entries/txn/txn-codec.ts";
 import { newTxnRequest } from "../entries/txn/txn-request.ts";
@@ -22,6 +23,22 @@ test("a member ends a v3 lease within half a second after its TTL, whenever it w
     expect(server.leases.local.get(ID, null)).toBeNull();
   }
   expect(server.metrics().txns).toMatchObject({ expired: 10, revoked: 0 });
+});
+
+test("a member keeps a lease that becomes due while its renewal is in raft", async () => {
+  await using api = await TestApi.start(2);
+  await api.server.v3.grant(GRANT, null);
+  await api.advance(2_100);
+  using submit = vi.spyOn(RaftNode.prototype, "submit");
+  submit.mockImplementationOnce(function (this: RaftNode, data) {
+    queueMicrotask(() => api.clock.advance(300));
+    return this.submit(data);
+  });
+
+  await api.server.leases.renew(ID, null);
+  await api.advance(1_000);
+
+  expect(api.server.leases.local.get(ID, null)).not.toBeNull();
 });
 
 /** A leader that has just applied a grant. */

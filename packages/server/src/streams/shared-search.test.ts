@@ -115,3 +115,22 @@ test("streams that resume together share one search, but not its verdict", async
   expect(results).toEqual(["", "", "", "", "", "", "compacted", "gap"]);
   expect(lookups.mock.calls.length).toBeLessThanOrEqual(3);
 });
+
+test.each([-1, 0, 1])(
+  "every kind of reader gets a delete at offset %i from the start of the log, or its loss",
+  async (offset) => {
+    const member = newMember();
+    member.put(["/d/a", "/d/b"]);
+    wrap(member);
+    const revision = member.del("/d/a");
+    while (member.store.changes.startIndex + offset < revision) member.set("/noise");
+    expect(member.store.changes.startIndex + offset).toBe(revision);
+
+    for (const key of ["/d/a", prefix("/d/")])
+      for (const filters of [[], [WatchFilterType.NOPUT]])
+        expect(await resume(member, key, { startRevision: 3, filters })).toBe(
+          offset < 0 ? "compacted" : "-/d/a",
+        );
+    expect(await stream(member, ["/d"], 3)).toBe(offset < 0 ? "gap" : "changes /d/a");
+  },
+);

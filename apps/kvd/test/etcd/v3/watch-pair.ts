@@ -41,19 +41,28 @@ export class WatchPair {
   /** Canceling an unknown ID gets no response. */
   async cancel(id: bigint): Promise<void> {
     await this.settle();
-    this.#send({ cancel_request: { watch_id: id } });
-    if (!this.watches.has(id)) return;
-    await this.#control({ watch_id: id }, "canceled");
+    await this.#cancel(id);
     this.#compareEvents();
     this.watches.delete(id);
   }
 
   /** Compares all events so far. kvd gets one progress request, and no event may follow its response. */
   async settle(): Promise<void> {
+    // Like later releases of etcd, kvd reports no progress while a watch starts in the future.
+    for (const [id, request] of this.watches) {
+      if ((request["start_revision"] ?? 0) <= this.#pair.revision + 1) continue;
+      await this.#cancel(id);
+      this.watches.delete(id);
+    }
     this.#send(PROGRESS);
     const progress = await Promise.all([this.#etcdProgress(), this.#readUntil(1, isProgress)]);
     this.#pair.check("Watch", PROGRESS, progress);
     this.#compareEvents();
+  }
+
+  async #cancel(id: bigint): Promise<void> {
+    this.#send({ cancel_request: { watch_id: id } });
+    if (this.watches.has(id)) await this.#control({ watch_id: id }, "canceled");
   }
 
   #compareEvents(): void {

@@ -1,4 +1,5 @@
 import { expect, test, vi } from "vitest";
+import { bodyOf } from "../testing/fake-request.ts";
 import { put, V3Client } from "./client.test.support.ts";
 
 const ID = "0000000000000001";
@@ -71,4 +72,53 @@ test("a lagging member catches up before it judges another user's lease", async 
   expect(await v3.post("/lease/keepalive", { ID: 1 }, alice)).toMatchObject({
     error: { grpc_code: 7, http_status: "Forbidden" },
   });
+});
+
+test("a batch catches up for another user's lease, even if it also has the caller's own", async () => {
+  const { v3, root, alice } = await withLease([]);
+  const { server } = v3.api;
+  await v3.post("/lease/grant", { ID: 2, TTL: 60 }, alice);
+  vi.spyOn(server, "readBarrier").mockImplementationOnce(
+    async () => void (await v3.post("/kv/put", { key: "/secret", lease: 1 }, root)),
+  );
+
+  const response = await v3.handler(
+    v3.requestOf("/lease/keepalive", '{"ID":2}{"ID":1}', { authorization: alice }),
+  );
+
+  expect(await bodyOf(response)).toContain("permission denied");
+  expect(server.metrics().txns?.renewed).toBe(1);
+});
+
+test.each([false, true])(
+  "does not renew a lease that got its ID after the check (ID in use before: %s)",
+  async (isReused) => {
+    const { v3, alice } = await V3Client.withUsers();
+    const { server } = v3.api;
+    const grant = (owner: string) => server.v3.grant({ id: ID, ttl: 60, floor: 0 }, owner);
+    if (isReused) await grant("bob");
+    vi.spyOn(server.leases, "renew").mockImplementationOnce(async (id, user) => {
+      if (isReused) await server.leases.revoke(ID, null);
+      await grant("root");
+      return server.leases.renew(id, user);
+    });
+
+    await v3.post("/lease/keepalive", { ID: 1 }, alice);
+
+    expect(server.metrics().txns).toMatchObject({ granted: isReused ? 2 : 1, renewed: 0 });
+  },
+);
+
+test("the remembered check of a large lease's owner does not count for another user of the same role", async () => {
+  const { v3, root, alice } = await V3Client.withUsers();
+  await v3.admin("PUT /v2/auth/users/bob", { user: "bob", password: "secret", roles: ["alice"] });
+  const bob = await v3.login("bob");
+  await v3.post("/lease/grant", { ID: 1, TTL: 60 }, alice);
+  for (let start = 0; start < 600; start += 100) {
+    const appended = Array.from({ length: 100 }, (_, at) => `/exact/${String(start + at).padStart(20, "0")}`);
+    await v3.post("/kv/txn", { success: appended.map((key) => put(key, { lease: 1 })) }, root);
+  }
+
+  expect(await v3.post("/lease/keepalive", { ID: 1 }, alice)).toMatchObject({ status: 200 });
+  expect(await v3.post("/lease/keepalive", { ID: 1 }, bob)).toMatchObject({ status: 403 });
 });

@@ -1,5 +1,7 @@
 import type { ClientHttp2Session } from "node:http2";
 import { expect, test, vi } from "vitest";
+import { Authorizer } from "../../auth/authorizer.ts";
+import { rejection } from "../../errors/rejection.ts";
 import { encodeFrame } from "../../entries/v3/protobuf.ts";
 import { WATCH_REQUEST, type WatchRequest, type WatchResponse } from "../../entries/v3/watch-messages.ts";
 import { brief, create, prefix, PROGRESS, responseDecoder } from "../../streams/v3/watch.test.support.ts";
@@ -138,4 +140,15 @@ test("rejects a user's leaked watches but not another user's, and counts each wa
   leaking.stream.destroy();
   await until(async () => expect([await top(), metrics.v3Watches]).toEqual([2, 22]));
   expect(await first.exchange(Array.from({ length: 20 }, () => create("/alice/a")))).toContain("21 created");
+});
+
+test("lets a client resume if the member is too busy to verify its password again", async () => {
+  const { v3 } = await V3Client.withUsers();
+  const client = watch((await serve(v3)).dial(), { authorization: `Basic ${btoa("alice:secret")}` });
+  await client.exchange([create("/alice/a")]);
+  using _ = vi.spyOn(Authorizer.prototype, "identify").mockRejectedValue(rejection("overloaded", ""));
+
+  await client.exchange([PROGRESS], 0);
+
+  expect(await client.status).toBe("14 etcdserver: too many requests");
 });

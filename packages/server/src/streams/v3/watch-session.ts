@@ -304,7 +304,7 @@ export class WatchSession {
     const { after, through, lastChanges } = yield* reader.findQuiet(watch.feed, watch.cursor);
     if (watch.isRewound) return;
     const changes = after <= watch.cursor ? [] : lastChanges;
-    if (changes === null || (watch.request.prevKv && changes.some(({ kv }) => kv.version !== 1))) {
+    if (changes === null || (watch.request.prevKv && changes.some(({ kv }) => kv.createRevision !== after))) {
       yield this.#compact(watch, local.store.changes.startIndex);
       return;
     }
