@@ -79,7 +79,7 @@ export class Evidence implements QuietSpan {
 }
 
 /**
- * Returns the span from the last evicted change of a scope to its first change in the log. In doubt, or once it has
+ * Returns the span from the last evicted change of a scope to its first change in the log. If it is uncertain, or once it has
  * found an evicted change after the revision `limit`, it returns an empty span at the start of the log.
  */
 export function* findQuietSpan(

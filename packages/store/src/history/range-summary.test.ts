@@ -6,7 +6,7 @@ const scrambled = (n: number): string => (Math.imul(n, 0x9e3779b1) >>> 0).toStri
 function summaryOf(names: readonly string[]): ChangedRange[] {
   const all = names.map((first, at) => ({ first, last: first, revision: at + 1 }));
   let summary: ChangedRange[] = [];
-  for (let at = 0; at < all.length; at += 1_000) summary = summarize(summary, all.slice(at, at + 1_000));
+  for (let at = 0; at < all.length; at += 2_048) summary = summarize(summary, all.slice(at, at + 2_048));
   return summary;
 }
 
@@ -16,17 +16,18 @@ function revisionOf(summary: readonly ChangedRange[], name: string): number {
 }
 
 test("is exact while it has room, however often a name changes", () => {
-  const summary = summaryOf(
-    Array.from({ length: 3 * RANGES_MAX }, (_, at) => scrambled((at >> 1) % RANGES_MAX)),
-  );
-  expect(summary.filter(({ first, last }) => first === last)).toHaveLength(RANGES_MAX);
-  expect(revisionOf(summary, scrambled(0))).toBe(2 * RANGES_MAX + 2);
+  const room = RANGES_MAX / 2;
+  const summary = summaryOf(Array.from({ length: 3 * room }, (_, at) => scrambled((at >> 1) % room)));
+  expect(summary.filter(({ first, last }) => first === last)).toHaveLength(room);
+  expect(revisionOf(summary, scrambled(0))).toBe(2 * room + 2);
 });
 
 test.each<[string, (at: number) => string]>([
   ["contenders for one lock", (at) => `/app/locks/job/${scrambled(at)}`],
   ["locks with short unique names", (at) => `/l/${scrambled(at)}/1`],
   ["locks on both sides", (at) => `/app/${at % 2 === 0 ? "a" : "z"}/job-${at}/${scrambled(at)}`],
+  ["files on both sides", (at) => `/app/${at % 2 === 0 ? "cache" : "cron"}-${at}`],
+  ["one key among others", (at) => (at % 2 === 0 ? "/app/k" : `/app/k${scrambled(at)}`)],
   ["locks in the parent directory", (at) => `/app/${scrambled(at)}/1`],
   ["locks of a thousand tenants", (at) => `/tenant/${at % 1_000}/lock/${scrambled(at)}`],
 ])("covers every change, but no quiet directory, after %s", (_name, nameOf) => {

@@ -13,6 +13,9 @@ const CROWD = Math.floor(RANGES_MAX / 3);
 /** The distance between the positions at which a crowd is looked for. */
 const CROWD_STRIDE = 128;
 
+/** A group of this many new names in one directory merges before it is sorted. */
+const SIBLINGS = { min: 64, max: 256 };
+
 /** No name from `first` through `last` has changed after `revision`, unless another range says so. */
 export interface ChangedRange {
   readonly first: string;
@@ -22,9 +25,10 @@ export interface ChangedRange {
 
 /** Returns a summary of both lists, sorted by `first`. Its ranges may overlap. */
 export function summarize(summary: readonly ChangedRange[], added: readonly ChangedRange[]): ChangedRange[] {
-  const ranges = summary.concat(added); // overwritten below, which is faster than pushing
+  const fewer = summary.length + added.length > RANGES_MAX ? mergeSiblings(added) : added;
+  const ranges = summary.concat(fewer); // overwritten below, which is faster than pushing
   let [at, count] = [0, 0];
-  for (const range of added.toSorted((a, b) => (a.first < b.first ? -1 : 1))) {
+  for (const range of fewer.toSorted((a, b) => (a.first < b.first ? -1 : 1))) {
     for (const end = positionAfter(summary, range.first, at); at < end;) ranges[count++] = summary[at++]!;
     const previous = count === 0 ? null : ranges[count - 1]!;
     if (previous?.first !== range.first || previous.last !== range.last) ranges[count++] = range;
@@ -34,6 +38,29 @@ export function summarize(summary: readonly ChangedRange[], added: readonly Chan
   ranges.length = count;
   while (ranges.length > RANGES_MAX) mergeCrowd(ranges);
   return ranges;
+}
+
+/**
+ * Splits ranges by their first different character until the groups are small, and merges each group of many siblings.
+ * This spares a mass delete the sort.
+ */
+function mergeSiblings(ranges: readonly ChangedRange[]): readonly ChangedRange[] {
+  if (ranges.length < SIBLINGS.min) return ranges;
+  let { first: lowest, first: highest, revision } = ranges[0]!;
+  for (const range of ranges) {
+    if (range.first > highest) highest = range.first;
+    else if (range.first < lowest) lowest = range.first;
+    if (range.revision > revision) revision = range.revision;
+  }
+  const length = sharedLength(lowest, highest, 0);
+  if (ranges.length <= SIBLINGS.max) {
+    const areSiblings = ranges.every(({ first, last }) => first === last && !first.includes("/", length));
+    return areSiblings ? [{ first: lowest, last: highest, revision }] : ranges;
+  }
+  const groups: ChangedRange[][] = [];
+  for (const range of ranges)
+    (groups[range.first.length > length ? 1 + range.first.charCodeAt(length) : 0] ??= []).push(range);
+  return groups.flatMap((group, code) => (code === 0 ? group : mergeSiblings(group)));
 }
 
 /** Returns the first position from `start` on whose range begins after `name`. It is usually near. */

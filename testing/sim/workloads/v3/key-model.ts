@@ -60,8 +60,8 @@ export class KeyModel {
   /** In the order of revisions, and then of keys. */
   readonly changes: Change[] = [];
   readonly #log: EventLog;
-  /** The revisions that leave a member in doubt about the keys with a prefix: moves and recursive deletes. */
-  readonly #doubts: { readonly revision: number; readonly prefix: string }[] = [];
+  /** The revisions that leave a member uncertain about the keys with a prefix: moves and recursive deletes. */
+  readonly #inexact: { readonly revision: number; readonly prefix: string }[] = [];
   readonly #exactAfter: number;
 
   constructor(log: EventLog) {
@@ -75,7 +75,7 @@ export class KeyModel {
       if (!node.key.startsWith("/1/")) continue;
       const removed = prevNode?.dir ? [...paths].filter((path) => path.startsWith(`${node.key}/`)) : [];
       if (removed.length > 0 || isMove(event))
-        this.#doubts.push({ revision: groupThrough, prefix: keyOfStorePath(node.key)! });
+        this.#inexact.push({ revision: groupThrough, prefix: keyOfStorePath(node.key)! });
       for (const path of prevNode?.dir ? removed : [node.key]) {
         if (node.value === null) paths.delete(path);
         else paths.add(path);
@@ -104,7 +104,7 @@ export class KeyModel {
       this.changes.some(
         ({ key, revision }) => includes(range, key) && revision >= from && revision < startIndex,
       ) ||
-      this.#doubts.some(
+      this.#inexact.some(
         ({ prefix, revision }) =>
           (includes(range, prefix) || range.key.startsWith(`${prefix}/`)) &&
           revision >= from &&

@@ -30,7 +30,7 @@ const SESSION_OPTIONS = {
 
 const NOT_GRPC = { status: 505, headers: [], body: null };
 const TOO_MANY_STREAMS = grpcFailure(GrpcCode.ResourceExhausted, "etcdserver: too many requests");
-/** etcd's Go client ends its watches for good after RESOURCE_EXHAUSTED. After this, it tries the next member. */
+/** etcd's Go client ends its watches permanently after RESOURCE_EXHAUSTED. After this, it tries the next member. */
 const TOO_MANY_WATCH_STREAMS = grpcFailure(GrpcCode.Unavailable, "etcdserver: too many requests");
 const METADATA_TOO_LARGE = grpcFailure(GrpcCode.ResourceExhausted, "request metadata is too large");
 const NO_BYTES = Buffer.alloc(0);
