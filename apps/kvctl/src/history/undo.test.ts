@@ -3,6 +3,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Txn } from "@kv/client";
+import { Store } from "@kv/store";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { failure } from "../errors/kvctl-error.ts";
 import { TestMember } from "./member.test.support.ts";
@@ -380,7 +381,24 @@ test("history shows times, takes a limit, and offers no index that would undo no
   expect(await member.run("history", "/app", "--limit", 0)).toMatchObject({ exitCode: 1 });
 });
 
+test("restores a deleted directory from the change log after a restart from a snapshot", async () => {
+  await member.start({ snapshotCount: 2 });
+  await set({ "/app/a/b": "1" });
+  await member.client.keys.delete("/app/a", { recursive: true });
+  await set({ "/app/c": "1" });
+  await member.waitForSnapshot();
+  await member.start();
+  member.blocked = ["files"];
+
+  expect(await undo("/app/a")).toMatchObject({ exitCode: 0 });
+  expect((await member.client.keys.get("/app/a/b")).node.value).toBe("1");
+});
+
 test("history offers no index before a deleted directory whose contents it lacks", async () => {
+  // The snapshots of 1.2 have no deleted directories.
+  using _ = vi.spyOn(Store.prototype, "freezeWithLog").mockImplementation(function (this: Store) {
+    return this.freeze();
+  });
   await member.start({ snapshotCount: 2 });
   await set({ "/app/a/b": "1" });
   await member.client.keys.delete("/app/a", { recursive: true });
