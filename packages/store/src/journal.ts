@@ -14,6 +14,9 @@ import type { Tree } from "./tree.ts";
 import { QueuedWatcher, type Watcher } from "./watcher.ts";
 import { WatcherHub } from "./watcher-hub.ts";
 
+/** What watchers may queue in one burst, as a multiple of the history's limit. */
+const BURST = { ratio: 2, minBytes: 8 * 1024 * 1024 };
+
 /** The event history and the watchers of one store. */
 export class Journal {
   readonly changes: ChangeLog;
@@ -92,6 +95,7 @@ export class Journal {
   /** Implements `Store.limitHistory`. */
   limitHistory(limitBytes: number): void {
     this.#historyLimitBytes = limitBytes;
+    this.#hub.burstLimitBytes = Math.max(BURST.minBytes, limitBytes * BURST.ratio);
     this.#history.limit(limitBytes);
     this.changes.trim();
   }

@@ -17,7 +17,7 @@ export const DIRECTORY_BYTES = 400;
 export const LEASE_BYTES = 400;
 
 /** An event with two nodes, without the characters of their keys and values. */
-const EVENT_BYTES = 400;
+export const EVENT_BYTES = 400;
 
 /** Shorter strings count two bytes per UTF-16 unit without being inspected. */
 const INSPECTED_UNITS = 128;

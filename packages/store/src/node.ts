@@ -78,11 +78,13 @@ export function newChildMap(name: string, parent: StoreNode | null): ChildMap {
 }
 
 /**
- * Unlinks a removed node from its ancestors, so that it does not keep them in memory after their own removal. Its cost
- * stays the same, but `pathOf` no longer applies to it or its descendants.
+ * Unlinks the node that was removed from `path` from its ancestors, so that it does not keep them in memory after their
+ * own removal. Its cost and its `pathOf` stay the same.
  */
-export function detach(node: StoreNode): void {
-  node.parent = new StoreNode("", null, 0, "", new ChildMap(node.parent?.children?.pathLength));
+export function detach(node: StoreNode, path: string): void {
+  const name = path.slice(1, path.lastIndexOf("/"));
+  const root = name === "" ? null : new StoreNode("", null, 0, "", null);
+  node.parent = new StoreNode(name, root, 0, "", new ChildMap(node.parent?.children?.pathLength));
 }
 
 /** Returns the descendant at a relative path, or undefined if there is none. */
@@ -97,4 +99,18 @@ export function pathOf(node: StoreNode): string {
   let path = "";
   for (let at: StoreNode = node; at.parent !== null; at = at.parent) path = `/${at.name}${path}`;
   return path === "" ? "/" : path;
+}
+
+/** Returns the paths of files as ropes that share the paths of their directories. */
+export function pathsOf(files: Iterable<StoreNode>): string[] {
+  const prefixes = new Map<StoreNode | null, string>();
+  const prefixOf = (directory: StoreNode | null): string => {
+    const unknown: StoreNode[] = [];
+    let at = directory;
+    for (; at?.parent && !prefixes.has(at); at = at.parent) unknown.push(at);
+    let prefix = prefixes.get(at) ?? "/";
+    for (const next of unknown.toReversed()) prefixes.set(next, (prefix += `${next.name}/`));
+    return prefix;
+  };
+  return Array.from(files, ({ parent, name }) => (prefixes.get(parent) ?? prefixOf(parent)) + name);
 }

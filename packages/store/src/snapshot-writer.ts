@@ -11,6 +11,7 @@ import {
   type Stamped,
 } from "./flat/revisions.ts";
 import { eventToJsonParts, statsToJson, type JsonPart } from "./json.ts";
+import { StoreEvent } from "./event.ts";
 import type { HistoryState } from "./event-history.ts";
 import { EvictedKeys } from "./evicted-keys.ts";
 import type { SavedLog } from "./history/change-log.ts";
@@ -65,6 +66,8 @@ export interface FrozenParts {
   readonly history: HistoryState;
   /** @internal */
   readonly log?: SavedLog | undefined;
+  /** @internal */
+  readonly secretPath?: string | undefined;
   /** Returns the index from which the store's history is complete now. */
   readonly liveStartIndex?: () => number;
   readonly stats: StoreStats;
@@ -95,6 +98,7 @@ export class FrozenStore {
    */
   hasShortSlices: boolean = false;
   readonly #root: StoreNode;
+  readonly #secret: StoreNode | null;
   readonly #view: CowView;
   readonly #parts: FrozenParts;
   #evicted: EvictedKeys | null;
@@ -114,9 +118,10 @@ export class FrozenStore {
   constructor(tree: Tree, parts: FrozenParts) {
     this.index = parts.index;
     this.#root = tree.root;
+    this.#secret = parts.secretPath === undefined ? null : tree.look(parts.secretPath);
     this.#view = new CowView(tree, parts.index);
     this.#parts = parts;
-    this.#evicted = new EvictedKeys(parts.history);
+    this.#evicted = new EvictedKeys(parts.history, parts.log?.directories);
     this.#leases = [...tree.leases.leases.values()];
     this.#leaseClockMs = tree.leases.clockMs;
   }
@@ -195,7 +200,7 @@ export class FrozenStore {
       if (node === null) {
         out.raw(END_OF_DIRECTORY);
         frames.pop();
-      } else {
+      } else if (node !== this.#secret) {
         if (!frame.isEmpty) out.raw(COMMA);
         frame.isEmpty = false;
         if (node.name.length <= VALUE_CHUNK_UNITS) out.string(node.name);
@@ -243,7 +248,11 @@ export class FrozenStore {
     for (let slot = 0; slot < events.length; slot++) {
       const event = events[slot] ?? null;
       if (slot > 0) this.#out.raw(COMMA);
-      yield* this.#encodeItem(event === null ? ["null"] : eventToJsonParts(event));
+      yield* this.#encodeItem(
+        event === null
+          ? ["null"]
+          : eventToJsonParts(event.node.key === this.#parts.secretPath ? redacted(event) : event),
+      );
     }
     this.#out.text(`],"Size":${size},"Front":${front},"Back":${back},"Capacity":${events.length}}`);
     this.#out.text(`,"StartIndex":${startIndex},"LastIndex":${lastIndex}}}`);
@@ -320,6 +329,25 @@ export class FrozenStore {
     this.#items = 0;
     return this.#out.length < SLICE_BYTES ? null : this.#out.take(this.#reuseBuffer);
   }
+}
+
+function redacted({
+  action,
+  node,
+  prevNode,
+  etcdIndex,
+  refresh,
+  groupFrom,
+  groupThrough,
+}: StoreEvent): StoreEvent {
+  const options = { refresh, group: { from: groupFrom, through: groupThrough } };
+  return new StoreEvent(
+    action,
+    { ...node, value: node.value && "" },
+    prevNode && { ...prevNode, value: "" },
+    etcdIndex,
+    options,
+  );
 }
 
 function withSlash(path: Uint8Array): Uint8Array {

@@ -94,7 +94,7 @@ export class Store {
     this.changes = this.#journal.changes;
     this.leases = new Leases(
       () => this.rules.tree,
-      (action, files, floor) => this.#writer.removeLeased(action, files, floor),
+      (action, files, lease) => this.#writer.removeLeased(action, files, lease),
     );
   }
 
@@ -292,9 +292,19 @@ export class Store {
     return this.#freeze(undefined, this.featureLevel > 0 ? this.changes.save() : undefined);
   }
 
-  #freeze(skipTo: number | undefined, log: SavedLog | undefined): FrozenStore {
+  /**
+   * Like `freeze`, without the file at a clean path, and with empty values in its events.
+   *
+   * @internal
+   */
+  freezeWithout(secretPath: string): FrozenStore {
+    return this.#freeze(undefined, undefined, secretPath);
+  }
+
+  #freeze(skipTo: number | undefined, log: SavedLog | undefined, secretPath?: string): FrozenStore {
     return new FrozenStore(this.rules.tree, {
       log,
+      secretPath,
       index: skipTo ?? this.#journal.reachedIndex(),
       version: this.#version,
       featureLevel: this.featureLevel,

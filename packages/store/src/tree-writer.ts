@@ -3,10 +3,11 @@
 
 import { assert } from "./assert.ts";
 import type { Action, StoreEvent } from "./event.ts";
+import { advanceRevisions, writeFile } from "./file-writer.ts";
 import { GroupWriter } from "./flat/group-writer.ts";
 import { keyOfStorePath } from "./flat/key-mapping.ts";
 import { fileOf } from "./flat/key-walk.ts";
-import { keepRevisions, revisionsOf, stampWrite, type Revisions } from "./flat/revisions.ts";
+import { revisionsOf, type Revisions } from "./flat/revisions.ts";
 import { pathOf, type StoreNode } from "./node.ts";
 import { externOf, versionedExternOf, type NodeExtern, type Now } from "./node-extern.ts";
 import type {
@@ -20,7 +21,7 @@ import type {
 import { canonicalPath, inOrderName } from "./path.ts";
 import type { Rules } from "./preconditions.ts";
 import { NANOS_PER_SECOND, type UnixNanos } from "./timestamp.ts";
-import type { LeasedFile } from "./txn/leases.ts";
+import { isV3Lease, type Lease } from "./txn/lease-table.ts";
 import { planTransaction, type Step } from "./txn/planner.ts";
 import type { Transaction, TxnResult } from "./txn/transaction.ts";
 import type { Journal } from "./journal.ts";
@@ -55,15 +56,27 @@ export class TreeWriter {
     const value = refresh && old !== null ? old.value : options.value;
     const expiration = permanentIfAncient(options.expiration);
     this.#rules.stats.setsSuccess++;
-    if (old !== null && !dir) {
-      this.#rules.tree.replaceFile(old, value, expiration, index);
-      if (lease !== undefined) this.#rules.tree.leases.attach(old, lease);
-      return this.#journal.record("set", this.#written(old, path, prevNode, refresh), prevNode, refresh);
-    }
-    if (old !== null) this.#rules.tree.remove(old);
-    const node = this.#rules.tree.add(place, path, { dir, value, expiration }, index);
-    if (lease !== undefined) this.#rules.tree.leases.attach(node, lease);
-    return this.#journal.record("set", this.#written(node, path, null, false), prevNode, refresh);
+    const { tree } = this.#rules;
+    if (dir && old !== null) tree.remove(old);
+    const revision = this.#revision;
+    const node = dir
+      ? tree.add(place, path, { dir, value, expiration }, index)
+      : writeFile(
+          tree,
+          {
+            path,
+            file: old,
+            value,
+            expiration,
+            lease,
+            index,
+            revision,
+            previous: prevNode,
+            isUnchanged: refresh,
+          },
+          place,
+        );
+    return this.#journal.record("set", this.#shown(node, path), prevNode, refresh);
   }
 
   create(rawPath: string, options: CreateOptions): StoreEvent {
@@ -73,8 +86,9 @@ export class TreeWriter {
     const { dir, value } = options;
     const expiration = permanentIfAncient(options.expiration);
     const node = this.#rules.tree.add(place, path, { dir, value, expiration }, index);
+    if (!dir) advanceRevisions(node, { revision: this.#revision, previous: null, isUnchanged: false });
     this.#rules.stats.createSuccess++;
-    return this.#journal.record("create", this.#written(node, path, null, false), null, false);
+    return this.#journal.record("create", this.#shown(node, path), null, false);
   }
 
   update(rawPath: string, options: UpdateOptions): StoreEvent {
@@ -137,19 +151,18 @@ export class TreeWriter {
     return this.#remove("expire", node, path);
   }
 
-  /** Removes the files of a revoked or expired lease as one event group. */
-  removeLeased(action: "delete" | "expire", files: readonly LeasedFile[], floor: number | undefined): void {
-    if (floor !== undefined) {
+  /** Implements `RemoveFiles`. */
+  removeLeased(action: "delete" | "expire", files: StoreNode[], lease: Lease): readonly StoreNode[] {
+    if (isV3Lease(lease)) {
       const group = new GroupWriter(this.#rules, this.#journal, this.#now);
-      group.remove(
-        action,
-        files.map(({ node }) => node),
-        floor,
-      );
-      return group.finish();
+      const kept = group.remove(action, files, lease.floor);
+      files.length = 0; // the group releases each file with its event
+      group.finish();
+      return kept;
     }
     this.#rules.stats[action === "delete" ? "deleteSuccess" : "expireCount"] += files.length;
-    this.#journal.applyGroup(files, ({ node, path }) => this.#remove(action, node, path));
+    this.#journal.applyGroup(files, (node) => this.#remove(action, node, pathOf(node)));
+    return [];
   }
 
   /**
@@ -184,19 +197,28 @@ export class TreeWriter {
     const index = this.#rules.index + 1;
     const expiration = ttl === 0 ? null : permanentIfAncient(time + BigInt(ttl) * NANOS_PER_SECOND);
     const prevNode = old === null ? null : this.#shown(old, path);
-    if (old !== null) tree.replaceFile(old, value, expiration, index);
-    const node = old ?? tree.add(tree.locate(path, index), path, { dir: false, value, expiration }, index);
-    if (lease !== null) tree.leases.attach(node, lease);
+    const node = writeFile(tree, {
+      path,
+      file: old,
+      value,
+      expiration,
+      lease: lease ?? undefined,
+      index,
+      revision: this.#revision,
+      previous: prevNode ?? replaced,
+      isUnchanged: replaced?.isMove === true,
+    });
     stats[op === "set" ? "setsSuccess" : "createSuccess"]++;
-    const shown = this.#written(node, path, prevNode ?? replaced, replaced?.isMove === true);
-    this.#journal.record(op === "set" ? "set" : "create", shown, prevNode, false);
+    this.#journal.record(op === "set" ? "set" : "create", this.#shown(node, path), prevNode, false);
   }
 
   #overwrite(action: Action, node: StoreNode, path: string, options: UpdateOptions): StoreEvent {
     const prevNode = this.#shown(node, path);
     const index = this.#rules.index + 1;
     this.#rules.tree.write(node, options.refresh ? node.value : options.value, options.expiration, index);
-    const shown = this.#written(node, path, prevNode, options.refresh);
+    if (!node.isDirectory)
+      advanceRevisions(node, { revision: this.#revision, previous: prevNode, isUnchanged: options.refresh });
+    const shown = this.#shown(node, path);
     // For a directory, the event has the new index but the node keeps its old one.
     const shownNode = node.isDirectory ? { ...shown, modifiedIndex: index } : shown;
     return this.#journal.record(action, shownNode, prevNode, options.refresh);
@@ -207,21 +229,9 @@ export class TreeWriter {
     return this.#hasRevisions() ? versionedExternOf(node, path, this.#now) : externOf(node, path, this.#now);
   }
 
-  /**
-   * Like `#shown`, for a node that has just been written. It first advances the revisions of a file. A refresh keeps
-   * them unless it has detached a lease, which v3 clients see.
-   */
-  #written(
-    node: StoreNode,
-    path: string,
-    previous: (Partial<Revisions> & Pick<NodeExtern, "lease">) | null,
-    refresh: boolean,
-  ): NodeExtern {
-    if (node.children === null && this.#hasRevisions()) {
-      if (refresh && previous !== null && previous.lease === node.lease) keepRevisions(node, previous);
-      else stampWrite(node, previous, this.#journal.nextRevision);
-    }
-    return this.#shown(node, path);
+  /** See `Versioning.revision`. */
+  get #revision(): number | null {
+    return this.#hasRevisions() ? this.#journal.nextRevision : null;
   }
 
   #remove(action: Action, node: StoreNode, path: string): StoreEvent {

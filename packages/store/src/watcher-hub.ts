@@ -1,11 +1,12 @@
 // Dispatches events to watchers by looking up the event's key and each of its ancestors. Hot path.
 
-import { EtcdError } from "./errors.ts";
+import { ErrorCode, EtcdError } from "./errors.ts";
 import type { StoreEvent } from "./event.ts";
+import { EVENT_BYTES } from "./memory-cost.ts";
 import { descendantOf, type StoreNode } from "./node.ts";
 import { isBelow, isHiddenBelow } from "./path.ts";
 import { pathsBelow } from "./tree.ts";
-import type { QueuedWatcher, WatcherOwner } from "./watcher.ts";
+import { WATCHER_QUEUE_LIMIT, type QueuedWatcher, type WatcherOwner } from "./watcher.ts";
 
 /**
  * For longer keys, scan the watched paths instead. Each ancestor lookup costs time proportional to its
@@ -13,8 +14,14 @@ import type { QueuedWatcher, WatcherOwner } from "./watcher.ts";
  */
 const LONG_PATH = 4_096;
 
+/** An event's place in a queue, with the queue's spare capacity. */
+const QUEUE_SLOT_BYTES = 12;
+
 /** Indexes watchers by path. Each watcher receives each event at most once, in index order. */
 export class WatcherHub implements WatcherOwner {
+  burstBytes = 0;
+  /** Consumers cannot run during a mass delete, so the hub itself has to bound what it queues. */
+  burstLimitBytes: number = Number.POSITIVE_INFINITY;
   readonly #byPath = new Map<string, Set<QueuedWatcher>>();
   #count = 0;
   /** The watchers to wake when the current event group is complete. */
@@ -73,6 +80,9 @@ export class WatcherHub implements WatcherOwner {
   notify(event: StoreEvent, removedPaths: Iterable<string> | null): void {
     if (this.#count === 0) return;
     const ready = this.#offerEverywhere(event, removedPaths);
+    if (ready.length === 0) return;
+    this.burstBytes += EVENT_BYTES + event.node.key.length + ready.length * QUEUE_SLOT_BYTES;
+    if (this.burstBytes > this.burstLimitBytes) this.#failLongQueues(event, ready);
     if (event.groupFrom === event.groupThrough) wake(ready);
     else for (const watcher of ready) this.#deferred.add(watcher);
   }
@@ -85,7 +95,19 @@ export class WatcherHub implements WatcherOwner {
     wake(ready);
   }
 
-  #offerEverywhere(event: StoreEvent, removedPaths: Iterable<string> | null): readonly QueuedWatcher[] {
+  #failLongQueues({ groupThrough }: StoreEvent, ready: QueuedWatcher[]): void {
+    const cause = "the watch has more events than fit into memory";
+    const error = new EtcdError(ErrorCode.EventIndexCleared, cause, groupThrough);
+    for (const watcher of [...this.#byPath.values()].flatMap((set) => [...set])) {
+      if (watcher.liveCount <= WATCHER_QUEUE_LIMIT) continue;
+      watcher.fail(error);
+      watcher.discard();
+      ready.push(watcher);
+    }
+    this.burstBytes = 0;
+  }
+
+  #offerEverywhere(event: StoreEvent, removedPaths: Iterable<string> | null): QueuedWatcher[] {
     const ready: QueuedWatcher[] = [];
     if (removedPaths !== null) {
       for (const path of removedPaths) this.#offerRemoval(event, path, ready);
@@ -124,6 +146,7 @@ export class WatcherHub implements WatcherOwner {
 
 function offer(watcher: QueuedWatcher, event: StoreEvent, ready: QueuedWatcher[]): void {
   if (event.node.modifiedIndex < watcher.since) return;
+  if (watcher.onEvent !== null) return watcher.onEvent(event);
   watcher.offer(event);
   ready.push(watcher);
 }

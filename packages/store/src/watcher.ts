@@ -36,13 +36,20 @@ export interface Watcher {
   readonly isOver?: boolean;
   /** Estimated memory of the queued events. */
   readonly queuedBytes?: number;
-  /** Set if events after the queued ones were lost because the store was restored from a snapshot. */
+  /** Set if events after the queued ones were lost: to a snapshot, or to a burst far above the history's limit. */
   readonly error?: EtcdError | null;
   /**
    * Called synchronously during a write when an event is queued or the watch ends. It must not throw or write
    * to the store. It may take events, and close or start watches.
    */
   onReady: (() => void) | null;
+  /**
+   * If set, it receives live events in place of the queue, before their group is complete. It must not read or write
+   * the store.
+   *
+   * @internal
+   */
+  onEvent?: ((event: StoreEvent) => void) | null;
   /**
    * Reports whether the consumer can pass events on (true) or is blocked by backpressure (false). The first call
    * replaces `WATCHER_QUEUE_LIMIT` with limits in bytes: the queue may grow by 16 MiB while the consumer is blocked,
@@ -55,6 +62,8 @@ export interface Watcher {
 
 /** The registry from which a watcher removes itself when it ends. */
 export interface WatcherOwner {
+  /** The memory of the events that have been queued since a consumer last took one. */
+  burstBytes: number;
   remove(watcher: QueuedWatcher): void;
 }
 
@@ -67,6 +76,7 @@ export class QueuedWatcher implements Watcher {
   readonly since: number;
   readonly startIndex: number;
   onReady: (() => void) | null = null;
+  onEvent: ((event: StoreEvent) => void) | null = null;
   error: EtcdError | null = null;
   queuedBytes = 0;
   readonly #owner: WatcherOwner;
@@ -114,6 +124,7 @@ export class QueuedWatcher implements Watcher {
     const event = this.#queue[this.#taken];
     if (event === undefined) return null;
     this.#queue[this.#taken++] = undefined;
+    this.#owner.burstBytes = 0;
     const sizeBytes = sizeOf(event);
     this.queuedBytes -= sizeBytes;
     if (this.#backlog > 0) this.#backlog--;
@@ -134,6 +145,16 @@ export class QueuedWatcher implements Watcher {
 
   close(): void {
     this.onReady = null;
+    this.discard();
+  }
+
+  /** The number of queued events after the backlog. */
+  get liveCount(): number {
+    return this.#queue.length - this.#taken - this.#backlog;
+  }
+
+  /** Ends the watch and drops its queue. */
+  discard(): void {
     this.end();
     this.#queue = [];
     this.queuedBytes = 0;
@@ -158,8 +179,7 @@ export class QueuedWatcher implements Watcher {
   }
 
   #isFull(): boolean {
-    if (this.#isDraining === null)
-      return this.#queue.length - this.#taken - this.#backlog >= WATCHER_QUEUE_LIMIT;
+    if (this.#isDraining === null) return this.liveCount >= WATCHER_QUEUE_LIMIT;
     return this.#stalledBytes >= STALLED_LIMIT_BYTES || this.#liveBytes >= BURST_LIMIT_BYTES;
   }
 

@@ -30,6 +30,8 @@ export interface BackupOptions {
   readonly fileSystem: FileSystem;
   /** Fills the array with random bytes. Used to generate the new IDs. */
   readonly random: (bytes: Uint8Array<ArrayBuffer>) => Uint8Array;
+  /** Overwrites secrets in place before they are written. @internal */
+  readonly redact?: (snapshot: Uint8Array | null, entries: LogContent["entries"]) => void;
   /** Called before each step. */
   readonly onStep?: (step: "read" | "write snapshot" | "write log") => void;
 }
@@ -61,6 +63,7 @@ export async function backUp(places: BackupPaths, options: BackupOptions): Promi
   await checkTargetEmpty(places.target, fileSystem);
   options.onStep?.("read");
   const { snapshot, log } = await readSource(places.source, fileSystem);
+  options.redact?.(snapshot?.data ?? null, log.entries);
   const metadata = { nodeId: newId(options.random), clusterId: newId(options.random) };
   await makeDirectories(places.target, fileSystem);
   if (snapshot !== null) {

@@ -1,4 +1,4 @@
-// `auth init|enable|disable`.
+// `auth init|enable|disable|rotate-key`.
 
 import { ClientError, EtcdError } from "@kv/client";
 import type { Session } from "../connection/session.ts";
@@ -38,10 +38,22 @@ const disable = authCommand({
   },
 });
 
+const rotateKey = authCommand({
+  name: "rotate-key",
+  usage: "",
+  summary: "replace the key that signs v3 tokens; clients then log in again",
+  example: "kvctl auth rotate-key -u root",
+  read: noArguments,
+  run: async ({ client, signal }) => {
+    await client.request("POST", "/kv/auth/rotate-key", { idempotent: true, signal });
+    return ["Rotated the signing key. All v3 tokens are revoked."];
+  },
+});
+
 export const auth: CommandGroup = {
   name: "auth",
   summary: "set up, enable or disable authentication",
-  commands: [init, enable, disable],
+  commands: [init, enable, disable, rotateKey],
 };
 
 /** Patterns that match all keys. etcd 2.1 gave the guest role the second form. */

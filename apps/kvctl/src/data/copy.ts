@@ -2,6 +2,7 @@
 // but the warning about omitted v3 keys is always printed.
 
 import { existsSync } from "node:fs";
+import { redactTokenKey } from "@kv/server/internal/v3";
 import { WalError, backUp, nodeFileSystem, pathsOf } from "@kv/wal";
 import type { Call } from "../cli/command.ts";
 import { KvctlError } from "../errors/kvctl-error.ts";
@@ -22,6 +23,7 @@ export async function copyDataDir({ words, flags, printer }: Call): Promise<void
       {
         fileSystem: nodeFileSystem,
         random: (bytes) => crypto.getRandomValues(bytes),
+        redact: redactTokenKey,
         onStep: (step) => printer.hint(`${step} ...`),
       },
     );

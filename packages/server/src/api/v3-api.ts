@@ -14,6 +14,8 @@ import type { RequestContext } from "./server-api.ts";
 export interface V3Service {
   /** The local store's keys. */
   readonly keys: Pick<FlatKeys, "get" | "count" | "locate" | "groupsFrom" | "findQuiet" | "hasLostDelete">;
+  /** The heap that the store leaves for requests and their results. */
+  readonly spareHeapBytes: number;
   /**
    * Executes a transaction without writes on the local store, in slices. Await `Server.readBarrier` first for a
    * linearizable result.

@@ -39,7 +39,9 @@ export class TxnApplier {
     });
     const txn = this.#store.transact({ checks, reads: reads ?? [], writes, time });
     if (writes.length > 0) this.#counts[txn.failure === null ? "committed" : "rejected"]++;
-    return { txn, leases, revokedPaths };
+    const hasEvent = reads?.length === 1 && txn.writes.length === 1 && writes[0]?.op === "set";
+    const [event] = hasEvent ? this.#store.changes.from(txn.index) : [];
+    return { txn, leases, revokedPaths, event };
   }
 
   /** Applies a decoded V3 entry. `wantsResults` is true if a local client waits for it. */

@@ -5,7 +5,7 @@ import { ETCD_35, type Cluster } from "../cluster/cluster.ts";
 import { resultOf } from "../api/server-api.ts";
 import type { Applied, Proposal } from "../entries/kinds.ts";
 import type { TxnApplier } from "./txn-applier.ts";
-import { HASH_PATH, type Request, VERSION_PATH } from "../entries/v2/request.ts";
+import { HASH_PATH, putKindOf, type Request, VERSION_PATH } from "../entries/v2/request.ts";
 import { IndexTimes } from "../stats/index-times.ts";
 import type { Waiter } from "../propose/wait.ts";
 
@@ -87,14 +87,15 @@ export class V2Applier {
 
   #put(request: Request): StoreEvent | null {
     const { store, cluster } = this.#deps;
-    const { path, prevExist, prevValue, prevIndex, val: value, dir } = request;
+    const { path, prevValue, prevIndex, val: value, dir } = request;
     const expiration = expirationOf(request);
     const refresh = request.refresh === true;
-    if (prevExist === false) return store.create(path, { dir, value, unique: false, expiration });
-    if (prevIndex !== 0 || prevValue !== "") {
+    const kind = putKindOf(request);
+    if (kind === "create") return store.create(path, { dir, value, unique: false, expiration });
+    if (kind === "compareAndSwap") {
       return store.compareAndSwap(path, { prevValue, prevIndex, value, expiration, refresh });
     }
-    if (prevExist === true) {
+    if (kind === "update") {
       if (value === "" && this.#rejectsDirectoryUpdate(path))
         throw new EtcdError(ErrorCode.NotAFile, path, store.index);
       return store.update(path, { value, expiration, refresh });

@@ -20,6 +20,10 @@ export class AuditRecord {
   isFailed = false;
   /** The keys that the request writes or was denied. Null if it does not concern keys, so no prefix filters it. */
   keys: readonly string[] | null = null;
+  /** The number of keys, if `keys` may have only some of them. */
+  keyCount: number | null = null;
+  /** Whether the log records writes to a key. */
+  readonly isCovered: (key: string) => boolean;
   /** Those of `keys` that the request deletes. Null means all for a DELETE, and otherwise none. */
   deletes: readonly string[] | null = null;
   /** The store index after the request. Null selects the response's X-Etcd-Index. */
@@ -30,7 +34,8 @@ export class AuditRecord {
   reportDenial: (() => void) | null = null;
 
   /** Attaches the record to `request`. */
-  constructor(request: object, isRecorded: boolean) {
+  constructor(request: object, isRecorded: boolean, isCovered: (key: string) => boolean) {
+    this.isCovered = isCovered;
     this.isRecorded = isRecorded;
     (request as Annotated)[RECORD] = this;
   }

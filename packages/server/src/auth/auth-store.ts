@@ -8,39 +8,23 @@ import { randomBytes } from "node:crypto";
 import { compareText, ErrorCode, EtcdError } from "@kv/store";
 import { newRequest, type Request } from "../entries/v2/request.ts";
 import type { Server } from "../api/server-api.ts";
-import { AUTH_ENABLED_PATH } from "../entries/auth-paths.ts";
+import { AUTH_ENABLED_PATH, TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { AuthError } from "./auth-error.ts";
-import { RecordDecoder } from "./record-decoder.ts";
+import { AuthRecords, ROLES, USERS } from "./auth-records.ts";
 import type { Passwords } from "./passwords.ts";
 import {
   changedRole,
   checkPatterns,
   GUEST_ROLE_NAME,
   NEW_GUEST_ROLE,
-  ROOT_ROLE,
   ROOT_ROLE_NAME,
   roleJson,
-  roleSchema,
   type Role,
 } from "./role.ts";
 import { isTokenValid, signToken, type Token } from "./tokens.ts";
-import {
-  changedUser,
-  ROOT_USER_NAME,
-  userJson,
-  userSchema,
-  withRootRole,
-  type User,
-  type UserChange,
-} from "./user.ts";
+import { changedUser, ROOT_USER_NAME, userJson, withRootRole, type User, type UserChange } from "./user.ts";
 
 const ROOT = "/2";
-/** The store directory of the users. */
-export const USERS = "/2/users";
-const ROLES = "/2/roles";
-
-/** The key that signs tokens. It is outside /2, which a migration copies to other clusters. */
-const TOKEN_KEY_PATH = "/0/token_key";
 
 /** The directories as etcd requests them. The trailing slashes appear in the raft log. */
 const DIRECTORIES = [ROOT, "/2/users/", "/2/roles/"];
@@ -58,11 +42,9 @@ export type AuthServer = Pick<
  * Concurrent changes to a user or role are serialized across members. Changes reject with `EtcdError` 300 if
  * the proposal times out.
  */
-export class AuthStore {
+export class AuthStore extends AuthRecords {
   readonly #server: AuthServer;
   readonly #passwords: Passwords;
-  readonly #userDecoder = new RecordDecoder(userSchema);
-  readonly #roleDecoder = new RecordDecoder(roleSchema);
   /** Whether the directories are known to exist. etcd tries to create them once per start. */
   #hasDirectories = false;
   /** The store index at which the enabled flag was last read. */
@@ -72,6 +54,7 @@ export class AuthStore {
   #isSwitchedOn = false;
 
   constructor(server: AuthServer, passwords: Passwords) {
+    super(server);
     this.#server = server;
     this.#passwords = passwords;
   }
@@ -92,7 +75,7 @@ export class AuthStore {
     return (this.#server.featureLevel ?? 0) >= 2;
   }
 
-  /** Returns a token for a user whose password has been verified. The cluster's first login creates the key. */
+  /** Returns a token for a user whose password has been verified. A login creates the key if there is none. */
   async tokenFor(user: User): Promise<string> {
     let key: string | null;
     while ((key = this.#tokenKey()) === null) {
@@ -111,17 +94,6 @@ export class AuthStore {
   #tokenKey(): string | null {
     const secret = this.#server.peek(TOKEN_KEY_PATH);
     return secret === null ? null : `${this.#server.clusterId}/${secret}`;
-  }
-
-  /** Returns a user, or null if it is missing or unparsable. */
-  user(name: string): User | null {
-    const user = this.#read(USERS, name, this.#userDecoder);
-    return user === null ? null : withRootRole(user);
-  }
-
-  /** Returns a role, or null if it is missing or unparsable. */
-  role(name: string): Role | null {
-    return name === ROOT_ROLE_NAME ? ROOT_ROLE : this.#read(ROLES, name, this.#roleDecoder);
   }
 
   /** Lists the non-hidden users, sorted by name. */
@@ -226,15 +198,6 @@ export class AuthStore {
     checkIsNotRoot(name);
     const wasThere = await this.#delete(`${ROLES}/${name}`);
     if (!wasThere) throw new AuthError("E_AUTH_NOT_FOUND", `Role ${name} doesn't exist.`);
-  }
-
-  /**
-   * Reads a record. Credentials and role lists can contain any name, so a name with a slash is treated as
-   * missing to prevent path traversal.
-   */
-  #read<T>(directory: string, name: string, decoder: RecordDecoder<T>): T | null {
-    const text = name.includes("/") ? null : this.#server.peek(`${directory}/${name}`);
-    return text === null ? null : decoder.read(text);
   }
 
   #names(directory: string): string[] {

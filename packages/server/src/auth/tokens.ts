@@ -2,7 +2,7 @@
 //
 // A token is `NAME.INDEX.SIGNATURE`. Members keep no list of tokens, and a token does not expire. The signature covers
 // the user's password hash, whose salt is new for every password, so setting a password or deleting the user revokes
-// it. It also covers the cluster ID, because a restored cluster has the same key.
+// it. It also covers the cluster ID, because kv 1.2 restores a cluster with the same key.
 
 import { createHmac, timingSafeEqual } from "node:crypto";
 import { bytesToText, textToBytes } from "@kv/store";

@@ -1,6 +1,34 @@
 // What each kind of raft entry must define. kinds.ts lists the kinds.
 
+import type { Store, TxnCheck } from "@kv/store";
 import type { FeatureLevel } from "../config/feature-level.ts";
+import type { Branch } from "./changes.ts";
+import type { TxnOutcome, TxnRequest } from "./txn/txn-request.ts";
+import type { Request, RequestMethod } from "./v2/request.ts";
+import type { Result } from "./v2/result.ts";
+import type { V3Outcome, V3Request } from "./v3/v3-request.ts";
+
+/** A request that goes through the raft log. */
+export type Proposal = Request | TxnRequest | V3Request;
+
+interface Results extends Record<RequestMethod, Result> {
+  TXN: TxnOutcome;
+  V3: V3Outcome;
+}
+
+/** The result of an applied proposal. */
+export type Applied<P extends Proposal = Proposal> = Results[P["method"]];
+
+/** An entry to propose in place of a request, so that its client sees no difference. */
+export interface GuardedWrite<P extends Proposal = Proposal> {
+  readonly entry: P;
+  /**
+   * Returns the request's result, or null if a guard has failed and the request must be admitted again.
+   *
+   * @throws {EtcdError} if a v2 request has failed.
+   */
+  finish(outcome: Applied<P>): Applied | null;
+}
 
 /** The content of a TXN entry, without values. */
 export interface TxnSummary {
@@ -36,5 +64,11 @@ export interface EntryKind<R> {
   adjustTimes(request: R, clock: { adjustForClockSkew(instant: bigint): bigint }): void;
   /** Whether the request must pass the admission gate, which enforces quotas and the memory budget. */
   isBudgeted(request: R): boolean;
+  /** Returns each possible outcome of a budgeted request. There is at least one. */
+  branchesOf(request: R, store: Store): readonly Branch[];
+  /** Returns the owner of each lease that the request grants. */
+  grantOwnersOf(request: R): readonly (string | null)[];
+  /** Adds the admission gate's guards to a request near a limit. Returns null if it is proposed as it is. */
+  guard(request: R, guards: readonly TxnCheck[], store: Store): GuardedWrite | null;
   describe(request: R): RequestSummary;
 }

@@ -4,25 +4,13 @@
 // Hot path.
 
 import { RaftError } from "@kv/raft";
-import type { Result } from "./v2/result.ts";
-import type { EntryKind } from "./entry-kind.ts";
+import type { Applied, EntryKind, Proposal } from "./entry-kind.ts";
 import { TXN_KIND } from "./txn/txn-kind.ts";
-import type { TxnOutcome, TxnRequest } from "./txn/txn-request.ts";
 import type { Request, RequestMethod } from "./v2/request.ts";
 import { V2_KIND } from "./v2/v2-kind.ts";
 import { V3_KIND } from "./v3/v3-kind.ts";
-import type { V3Outcome, V3Request } from "./v3/v3-request.ts";
 
-/** A request that goes through the raft log. */
-export type Proposal = Request | TxnRequest | V3Request;
-
-interface Results extends Record<RequestMethod, Result> {
-  TXN: TxnOutcome;
-  V3: V3Outcome;
-}
-
-/** The result of an applied proposal. */
-export type Applied<P extends Proposal = Proposal> = Results[P["method"]];
+export type { Applied, Proposal };
 
 type ProposalWith<M> = M extends RequestMethod ? Request : Extract<Proposal, { method: M }>;
 

@@ -1,6 +1,6 @@
 // Estimates the memory that long values and paths need when they are printed. Hot path.
 
-import { DIRECTORY_BYTES, QUOTED_UNIT_MAX_BYTES, quoteJson, stringBytes } from "@kv/store";
+import { DIRECTORY_BYTES, FILE_BYTES, QUOTED_UNIT_MAX_BYTES, quoteJson, stringBytes } from "@kv/store";
 import { nextIteration, sliceEnd } from "../scheduling/time-slicing.ts";
 import type { Request } from "./v2/request.ts";
 
@@ -18,6 +18,11 @@ const ADDED_UNITS = Uint8Array.from(
   { length: 0x80 },
   (_, unit) => quoteJson(String.fromCharCode(unit)).length - 3,
 );
+
+/** Returns what the store counts for a file, or for a directory if `value` is null, without its path. */
+export function contentBytes(value: string | null): number {
+  return value === null ? DIRECTORY_BYTES : FILE_BYTES + stringBytes(value);
+}
 
 /** Returns by how much `valueBytes` exceeds what the store counts for a value. */
 export function escapeBytes(value: string, measured?: Request["measured"]): number {

@@ -45,6 +45,7 @@ import { leaderStatsHandler, selfStatsHandler, storeStatsHandler } from "./v2/st
 import type { Console } from "./ui/console.ts";
 import { isAlwaysServed, redirectBrowser, uiHandler } from "./ui/ui.ts";
 import { clientVersionHandler } from "./admin/version.ts";
+import { RequestBudget } from "./v3/request-budget.ts";
 import { methodTable } from "./v3/methods.ts";
 import { isV3Request, v3Router, v3Unavailable } from "./v3/router.ts";
 import { whenReady } from "./middleware/when-ready.ts";
@@ -150,10 +151,14 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     getFastPath: deps.getFastPath,
     consul: deps.consulApi === true ? { reserve } : undefined,
   };
-  const reads = server.localState && localReads(server.localState, streamMetrics);
+  const reads =
+    server.localState && localReads(server.localState, streamMetrics, streamMetrics.readerLimitBytes);
   const kv = tableRouter(routeTable(routeDeps, reads, consulRoutes), routeDeps);
   const { v3, leases } = server;
-  const v3Deps = v3 && leases && reads ? { ...routeDeps, ...reads, v3, leases, readers } : null;
+  const v3Deps =
+    v3 && leases && reads
+      ? { ...routeDeps, ...reads, v3, leases, readers, requests: new RequestBudget(v3) }
+      : null;
   const serveV3 = v3Router(v3Deps === null ? [] : methodTable(v3Deps), v3Deps);
   const checks = serverChecks(server);
   const exact = new Map<string, HttpHandler>([

@@ -8,6 +8,7 @@ import type { Clock } from "../runtime/clock.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
 import type { Logger } from "../runtime/logger.ts";
+import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { newRequest, type Request } from "../entries/v2/request.ts";
 import { backupFileName, encodeBackup, type BackupHeader } from "./backup-format.ts";
 import type { BackupStream } from "../api/maintenance-api.ts";
@@ -62,7 +63,7 @@ export class Backups {
         store.index,
       );
     this.#isRunning = true;
-    const frozen = store.freeze();
+    const frozen = store.freezeWithout(TOKEN_KEY_PATH);
     const header = { ...position(), index: frozen.index, time: this.#timestamp() };
     const pause = (): Promise<void> => new Promise((resolve) => clock.defer(resolve));
     const chunks = encodeBackup(header, frozen.encode({ pause }));

@@ -11,6 +11,7 @@ import { Store, StoreDataError } from "@kv/store";
 import { checkDataDirEmpty, nodeFileSystem, seedDataDir, type FileSystem } from "@kv/wal";
 import { systemClock, type Clock } from "../runtime/clock.ts";
 import { attributesPath, MEMBERS, NAMESPACES, REMOVED } from "../cluster/cluster.ts";
+import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { clusterVersionAt, levelInfo, MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
 import { attributesJson, clusterId, memberId, newMember, raftAttributesJson } from "../cluster/member.ts";
@@ -112,6 +113,8 @@ export async function restoreWith(
     level,
     initialClusterToken,
     names.map((one) => [one, peerUrlsByName.get(one)]),
+    // A backup of kv 1.2 has the signing key. Its kvctl keeps that key, and so restores another state.
+    ...(store.peekNode(TOKEN_KEY_PATH) === null ? [] : [TOKEN_KEY_PATH]),
   ];
   const token = isSingle ? `${clock.unixMs()}-${random(2 ** 47)}` : JSON.stringify(inputs);
   const memberNamed = (name: string) => {
@@ -126,7 +129,7 @@ export async function restoreWith(
   store.leases.replaceWithTtls(
     BigInt(isSingle ? Math.floor(clock.unixMs()) : Date.parse(header.time)) * NANOS_PER_MS,
   );
-  for (const path of [MEMBERS, REMOVED])
+  for (const path of [MEMBERS, REMOVED, TOKEN_KEY_PATH])
     if (store.peekNode(path) !== null) store.delete(path, { dir: true, recursive: true });
   for (const { id, name, peerUrls } of members) {
     put(`${MEMBERS}/${id}/raftAttributes`, raftAttributesJson(peerUrls));

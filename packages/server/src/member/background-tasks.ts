@@ -24,6 +24,9 @@ import { publish } from "./publish.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import { encodeSync } from "../entries/v2/request-codec.ts";
 import { ANNOUNCE_INTERVAL_MS, announceCluster } from "../start/auto.ts";
+import { AuthRecords } from "../auth/auth-records.ts";
+import { DirectorySweeper } from "../propose/directory-sweeper.ts";
+import type { LeaderLog } from "../propose/unapplied.ts";
 import { LeaseExpirer } from "../propose/lease-expirer.ts";
 import { LeaseTicker } from "../propose/lease-ticker.ts";
 import type { Member } from "../api/server-api.ts";
@@ -77,6 +80,7 @@ export class BackgroundTasks {
   readonly #monitor: VersionMonitor;
   readonly #leaseTicker: LeaseTicker;
   readonly #leaseExpirer: LeaseExpirer;
+  readonly #directorySweeper: DirectorySweeper;
   readonly #timer: PeriodicTimer;
   #isStopped = false;
   #isPurging = false;
@@ -102,13 +106,15 @@ export class BackgroundTasks {
     const now = (): number => clock.now();
     const leaderTerm = (): number | null => (stack.node.role === Role.Leader ? stack.node.term : null);
     this.#leaseTicker = new LeaseTicker({ now, leaderTerm });
-    this.#leaseExpirer = new LeaseExpirer({
-      now,
+    const log: LeaderLog = {
       leaderTerm,
-      leases: stack.store.leases,
       unapplied: () => stack.node.unappliedData(),
       submit: (data) => void stack.node.submit(data),
-    });
+    };
+    const { store } = stack;
+    this.#leaseExpirer = new LeaseExpirer({ ...log, now, leases: store.leases });
+    this.#directorySweeper = new DirectorySweeper({ ...log, clock, store, auth: new AuthRecords(store) });
+    store.leases.onDirectoryKept = (path, owner) => this.#directorySweeper.add(path, owner);
     stack.applier.txns.onLeaseStarted = (lease) => this.#leaseExpirer.started(lease);
     this.#timer = new PeriodicTimer(clock, stack.node.tickedAtMs, [
       [PERIOD_MS, () => this.#sweep()],
@@ -160,6 +166,7 @@ export class BackgroundTasks {
     stack.floorAgreement.tick();
     stack.proposals.sweep();
     stack.memory.tick();
+    this.#directorySweeper.sweep();
     if (!stack.leadership.isOwn) return;
     maintenance.tick();
     this.#leaseExpirer.sweep();

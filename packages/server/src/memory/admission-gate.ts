@@ -13,9 +13,8 @@
 // Hot path: `isNegligible`, `admit`, `reserve` and `release`, at most one call each per write.
 
 import { LEASE_BYTES, type EtcdError, type Store, type TxnCheck } from "@kv/store";
-import { isV2Request, type Proposal } from "../entries/kinds.ts";
-import type { TxnRequest } from "../entries/txn/txn-request.ts";
-import type { V3Request } from "../entries/v3/v3-request.ts";
+import type { Branch } from "../entries/changes.ts";
+import { isV2Request, kindOf, type Proposal } from "../entries/kinds.ts";
 import { assert } from "../errors/assert.ts";
 import { rejection } from "../errors/rejection.ts";
 import { ChurnMap } from "../runtime/churn-map.ts";
@@ -23,14 +22,8 @@ import type { Limit, MemoryBudget } from "./budget.ts";
 import { GrowthGuards } from "./growth-guards.ts";
 import { ClaimAllowance, isQueueClaim } from "./queue-claim.ts";
 import type { Quota, QuotaTable } from "./quota-table.ts";
-import {
-  changesOf,
-  escapeGrowth,
-  growthBound,
-  subtreeGrowth,
-  type Assumptions,
-  type Change,
-} from "./subtree-growth.ts";
+import { freedByRanges } from "./range-credit.ts";
+import { escapeGrowth, growthBound, subtreeGrowth, type Assumptions } from "./subtree-growth.ts";
 
 /** A write within these lengths adds a few KiB at most, including its parent directories. */
 const NEGLIGIBLE_UNITS = { path: 64, value: 512 };
@@ -46,7 +39,8 @@ interface Charge {
 
 /** An admitted request. */
 export interface Admission {
-  readonly changes: readonly Change[];
+  /** The request is charged for the one that grows most. */
+  readonly branches: readonly Branch[];
   readonly grantCount: number;
   readonly charges: readonly Charge[];
   /**
@@ -90,7 +84,7 @@ export class AdmissionGate {
     for (const charge of admission.charges) {
       const { limit, worstCase } = charge;
       if (worstCase === 0 || this.#usedWith(limit, limit.worstCase) + worstCase <= limit.limit) continue;
-      guards ??= new GrowthGuards(this.#store, admission.changes, isRetry);
+      guards ??= new GrowthGuards(this.#store, isRetry);
       const error = this.#admitMeasured(request, admission, charge, guards);
       if (error !== null) return error;
     }
@@ -135,22 +129,23 @@ export class AdmissionGate {
   }
 
   #worstCaseOf(request: Proposal): Admission {
-    const changes = changesOf(request, this.#store);
-    const boundBytes = growthBound(changes);
+    const kind = kindOf(request);
+    const branches = kind.branchesOf(request, this.#store);
+    let boundBytes = 0;
+    for (const { changes } of branches) boundBytes = Math.max(boundBytes, growthBound(changes));
     const charges: Charge[] = [];
     const hasQuotas = this.#table.refresh();
     if (hasQuotas) {
       const quotas: Quota[] = [];
-      for (const { op, path } of changes) if (op !== "delete") this.#table.covering(path, quotas);
+      for (const { changes } of branches)
+        for (const { op, path } of changes) if (op !== "delete") this.#table.covering(path, quotas);
       for (const limit of quotas) charges.push({ limit, worstCase: boundBytes, growth: null });
     }
-    let grantCount = 0;
-    if (!isV2Request(request)) {
-      for (const owner of grantOwnersOf(request)) {
-        grantCount++;
-        const limit = hasQuotas && owner !== null ? this.#table.find("leases", owner) : undefined;
-        if (limit !== undefined) charges.push({ limit, worstCase: 1, growth: null });
-      }
+    const owners = kind.grantOwnersOf(request);
+    const grantCount = owners.length;
+    for (const owner of owners) {
+      const limit = hasQuotas && owner !== null ? this.#table.find("leases", owner) : undefined;
+      if (limit !== undefined) charges.push({ limit, worstCase: 1, growth: null });
     }
     const memory = {
       limit: this.#budget.quota,
@@ -159,7 +154,7 @@ export class AdmissionGate {
     };
     // A push onto an empty array would allocate 17 slots.
     return {
-      changes,
+      branches,
       grantCount,
       charges: charges.length === 0 ? [memory] : [...charges, memory],
       guards: null,
@@ -174,15 +169,21 @@ export class AdmissionGate {
   ): EtcdError | null {
     const { limit } = charge;
     if (limit.kind === "memory") this.#store.reclaim();
-    const assumptions: Assumptions = { parents: [], overwritten: [], shrunk: [], deleted: [] };
-    const predicted = this.#measure(admission, limit, assumptions);
-    const freesBytes = assumptions.shrunk.length + assumptions.deleted.length > 0;
-    const hasAllowance = freesBytes && this.#used(limit) <= this.#claims.ceilingBytes(limit);
-    const growth = Math.max(0, guards.add(assumptions, predicted, hasAllowance));
+    let growth = 0;
+    for (const branch of admission.branches) {
+      const assumptions: Assumptions = { parents: [], overwritten: [], shrunk: [], deleted: [], freed: [] };
+      const predicted = this.#measure(admission, branch, limit, assumptions);
+      const freesBytes =
+        assumptions.shrunk.length + assumptions.deleted.length + assumptions.freed.length > 0;
+      const hasAllowance = freesBytes && this.#used(limit) <= this.#claims.ceilingBytes(limit);
+      growth = Math.max(growth, guards.add(branch.changes, assumptions, predicted, hasAllowance));
+    }
     assert(growth <= charge.worstCase, "the measured growth of a request is within its worst case");
     charge.growth = charge.worstCase = growth;
     if (growth === 0) return null;
-    const isClaim = limit.kind !== "leases" && isQueueClaim(request, admission.changes, this.#store.usage);
+    const isClaim =
+      limit.kind !== "leases" &&
+      admission.branches.every(({ changes }) => isQueueClaim(request, changes, this.#store.usage));
     const ceiling = isClaim ? this.#claims.ceilingBytes(limit) : limit.limit;
     const fitsWhenIdle = this.#used(limit) + growth <= ceiling;
     if (fitsWhenIdle) {
@@ -192,14 +193,17 @@ export class AdmissionGate {
     return this.#reject(limit, growth, fitsWhenIdle);
   }
 
-  #measure({ changes, grantCount }: Admission, limit: Limit, assumptions?: Assumptions): number {
+  #measure({ grantCount }: Admission, branch: Branch, limit: Limit, assumptions?: Assumptions): number {
     if (limit.kind === "leases") return 1;
     const { usage } = this.#store;
     // Above this ceiling, no later delete can make the request fit.
     const ceilingBytes = limit.limit + this.#used(limit);
-    const growthBytes = subtreeGrowth(usage, limit.path, changes, ceilingBytes, assumptions);
+    let growthBytes = subtreeGrowth(usage, limit.path, branch.changes, ceilingBytes, assumptions);
+    const freed = freedByRanges(this.#store, limit.path, branch);
+    for (const { sizeBytes } of freed) growthBytes -= sizeBytes;
+    if (assumptions !== undefined) assumptions.freed = freed;
     if (limit.kind === "bytes") return growthBytes;
-    return growthBytes + grantCount * LEASE_BYTES + escapeGrowth(usage, changes);
+    return growthBytes + grantCount * LEASE_BYTES + escapeGrowth(usage, branch.changes);
   }
 
   /** Completes `reserved` of every limit. */
@@ -207,7 +211,10 @@ export class AdmissionGate {
     for (const [id, admission] of this.#unmeasured) {
       for (const charge of admission.charges) {
         if (charge.growth !== null) continue;
-        charge.growth = Math.max(0, this.#measure(admission, charge.limit));
+        charge.growth = Math.max(
+          0,
+          ...admission.branches.map((branch) => this.#measure(admission, branch, charge.limit)),
+        );
         charge.limit.reserved += charge.growth;
       }
       this.#measured.set(id, admission);
@@ -244,10 +251,4 @@ export class AdmissionGate {
         : `the grant exceeds the quota of user ${limit.name}: ${use}`,
     );
   }
-}
-
-/** Returns the owner of each lease that a request grants. */
-function grantOwnersOf(request: TxnRequest | V3Request): (string | null)[] {
-  if (request.method === "V3") return request.grant === undefined ? [] : [request.user?.name ?? null];
-  return request.leaseOps.filter(({ op }) => op === "grant").map(({ owner }) => owner);
 }

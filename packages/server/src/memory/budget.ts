@@ -3,7 +3,7 @@
 // Each member enforces the smallest budget in the cluster, which protects followers with less memory and gives all
 // members the same history limit.
 
-import type { Store } from "@kv/store";
+import { FILE_BYTES, type Store } from "@kv/store";
 import type { Logger } from "../runtime/logger.ts";
 import { allocate, budgetBytes, MIN_LIMITS, retainedLimitBytes, type MemoryAreas } from "./allocation.ts";
 import type { ProcessLimits } from "./process-limits.ts";
@@ -98,6 +98,8 @@ export class MemoryBudget {
     this.#budgetBytes = sizeBytes;
     this.#limit = allocate(sizeBytes);
     this.quota.limit = this.#limit.keysBytes;
+    // The results of a transaction may be as large as one read of a full store.
+    store.flat.resultKeysMax = allocate(budgetBytes(limits, "single")).keysBytes / FILE_BYTES;
     store.limitHistory(this.#limit.historyBytes * EVENTS_RATIO);
     logger.info("memory budget", {
       ...this.#limit,

@@ -4,35 +4,35 @@
 // decide which of two requests frees a key's bytes. The checks are those of any transaction, which every release applies.
 
 import type { Store, TxnCheck } from "@kv/store";
+import type { Change } from "../entries/changes.ts";
 import { isRepeatableClaim } from "./queue-claim.ts";
-import { newNodeBytes, subtreeGrowth, type Assumptions, type Change } from "./subtree-growth.ts";
+import { newNodeBytes, subtreeGrowth, type Assumptions } from "./subtree-growth.ts";
 
 /** The checks of one request. */
 export class GrowthGuards {
   /** The `modifiedIndex` that each path must have, or null if it only has to exist. */
   readonly #indexes = new Map<string, number | null>();
   readonly #store: Store;
-  readonly #changes: readonly Change[];
   readonly #isRetry: boolean;
 
   /**
    * With `isRetry`, the guards require only that an overwritten file or a replaced directory exists. If they
    * required it to be unchanged, concurrent writers would keep failing each other's guards.
    */
-  constructor(store: Store, changes: readonly Change[], isRetry: boolean) {
+  constructor(store: Store, isRetry: boolean) {
     this.#store = store;
-    this.#changes = changes;
     this.#isRetry = isRetry;
   }
 
   /**
-   * Guards a prediction of `growthBytes`. Returns the growth that the checks guarantee, which may be larger.
+   * Guards the prediction for one branch. Returns the growth that the checks guarantee, which may be larger.
    *
    * A write that is guarded only by existence can undo a shrink whose bytes another write has spent. `hasAllowance`
    * must be false once the usage has grown too far, which ends that cycle.
    */
   add(
-    { parents, overwritten, shrunk, deleted }: Assumptions,
+    changes: readonly Change[],
+    { parents, overwritten, shrunk, deleted, freed }: Assumptions,
     growthBytes: number,
     hasAllowance: boolean,
   ): number {
@@ -44,13 +44,19 @@ export class GrowthGuards {
     // Guard only enough deleted keys to offset the bytes that the request adds. This keeps the checks smaller
     // than the writes.
     let spentBytes = growthBytes;
-    for (const { sizeBytes } of [...shrunk, ...deleted]) spentBytes += sizeBytes;
+    for (const { sizeBytes } of [...shrunk, ...deleted, ...freed]) spentBytes += sizeBytes;
     for (const { path, sizeBytes } of deleted) {
-      const refilledBytes = this.#isRetry && hasAllowance ? this.#refilledBytes(path, sizeBytes) : 0;
+      const refilledBytes = this.#isRetry && hasAllowance ? this.#refilledBytes(changes, path, sizeBytes) : 0;
       if (refilledBytes > 0 && refilledBytes >= Math.min(sizeBytes, spentBytes)) {
         this.#requireExistence(path);
         spentBytes -= Math.min(sizeBytes, refilledBytes);
-      } else spentBytes = this.#requireSubtree(path, spentBytes);
+      } else spentBytes = this.#requireSubtree(changes, path, spentBytes);
+    }
+    for (const { path, sizeBytes, isDirectory } of freed) {
+      if (spentBytes <= 0) break;
+      if (!isDirectory) spentBytes = this.#requireSubtree(changes, path, spentBytes);
+      // No check can require that a directory gets no other child.
+      else if (hasAllowance) spentBytes -= sizeBytes;
     }
     for (const { path, sizeBytes } of shrunk) {
       if (spentBytes <= 0 || !hasAllowance) break;
@@ -74,24 +80,24 @@ export class GrowthGuards {
    * Guards nodes at and below `path` until they cover `spentBytes`, and returns the rest. Each node needs its own check,
    * because a directory's index does not change with its children. The depth limit of keys bounds the recursion.
    */
-  #requireSubtree(path: string, spentBytes: number): number {
+  #requireSubtree(changes: readonly Change[], path: string, spentBytes: number): number {
     const { usage } = this.#store;
     const node = spentBytes > 0 ? usage.at(path) : null;
     // Deleting a queue claim earns no credit if its item can be claimed again. Claims may exceed a full
     // quota, so a client could otherwise gain space by claiming and deleting in a loop.
-    if (node === null || isRepeatableClaim(path, node.value, this.#changes, usage)) return spentBytes;
+    if (node === null || isRepeatableClaim(path, node.value, changes, usage)) return spentBytes;
     this.#requireUnchanged(path);
     let restBytes = spentBytes - newNodeBytes(path, node.value);
     for (const { name } of usage.children(path)) {
       if (restBytes <= 0) break;
-      restBytes = this.#requireSubtree(`${path}/${name}`, restBytes);
+      restBytes = this.#requireSubtree(changes, `${path}/${name}`, restBytes);
     }
     return restBytes;
   }
 
   /** Returns what the request writes into a directory that it deletes. */
-  #refilledBytes(path: string, sizeBytes: number): number {
-    return sizeBytes + subtreeGrowth(this.#store.usage, path, this.#changes, sizeBytes);
+  #refilledBytes(changes: readonly Change[], path: string, sizeBytes: number): number {
+    return sizeBytes + subtreeGrowth(this.#store.usage, path, changes, sizeBytes);
   }
 
   #requireExistence(path: string): void {

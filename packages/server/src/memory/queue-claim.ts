@@ -6,9 +6,10 @@
 
 import type { Store } from "@kv/store";
 import { claimedItem } from "../api/recipe-keys.ts";
+import type { Change } from "../entries/changes.ts";
 import { isV2Request, type Proposal } from "../entries/kinds.ts";
 import type { Limit } from "./budget.ts";
-import { isWithin, type Change } from "./subtree-growth.ts";
+import { isWithin } from "./subtree-growth.ts";
 
 /** Claims may add this fraction of the usage. */
 const ALLOWANCE_RATIO = 1 / 16;

@@ -2,7 +2,8 @@ import { Store } from "@kv/store";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { newTxnRequest } from "../entries/txn/txn-request.ts";
-import { changesOf, growthBound, subtreeGrowth } from "./subtree-growth.ts";
+import { kindOf } from "../entries/kinds.ts";
+import { growthBound, subtreeGrowth } from "./subtree-growth.ts";
 
 const ROOTS = ["/1", "/1/a", "/1/a/ab"];
 
@@ -26,10 +27,14 @@ test("predicts the exact growth of every transaction that succeeds", () => {
     for (const writes of all) {
       const request = newTxnRequest({ writes });
       const predicted = ROOTS.map(
-        (root) => sizeOf(root) + subtreeGrowth(store.usage, root, changesOf(request, store), Infinity),
+        (root) =>
+          sizeOf(root) +
+          subtreeGrowth(store.usage, root, kindOf(request).branchesOf(request, store)[0]!.changes, Infinity),
       );
       for (const [at, root] of ROOTS.entries())
-        expect(predicted[at]).toBeLessThanOrEqual(sizeOf(root) + growthBound(changesOf(request, store)));
+        expect(predicted[at]).toBeLessThanOrEqual(
+          sizeOf(root) + growthBound(kindOf(request).branchesOf(request, store)[0]!.changes),
+        );
       if (store.transact(request).failure !== null) continue;
       expect(ROOTS.map(sizeOf)).toEqual(predicted);
     }

@@ -1,30 +1,19 @@
 // Predicts by how many bytes a request would grow a subtree of the local store. Hot path.
 
-import { cleanPath, DIRECTORY_BYTES, FILE_BYTES, stringBytes, type Store } from "@kv/store";
-import { operationsOf, type FlatTxn } from "@kv/store/internal";
-import type { Proposal } from "../entries/kinds.ts";
-import type { Request } from "../entries/v2/request.ts";
-import { escapeBytes } from "../entries/write-cost.ts";
-
-/** Stands for the name of an in-order key. No key has index 0. */
-const IN_ORDER_SUFFIX = `/${"0".repeat(20)}`;
+import { DIRECTORY_BYTES, stringBytes, type Store } from "@kv/store";
+import type { Change } from "../entries/changes.ts";
+import { contentBytes, escapeBytes } from "../entries/write-cost.ts";
 
 /** Two bytes, doubled for the page space that a long name can leave unusable. */
 const PATH_UNIT_MAX_BYTES = 4;
 
 const SLASH = 0x2f;
 
-/**
- * A write to a clean store path. `update` needs an existing key, and `append` always creates one. `may-set` is in a
- * branch that may not be executed, so it earns no credit for a smaller value.
- */
-export interface Change {
-  readonly op: "set" | "may-set" | "update" | "append" | "delete";
+/** A node that a range delete removes, with its cost without its children. */
+export interface FreedNode {
   readonly path: string;
-  /** Null for a directory. */
-  readonly value: string | null;
-  /** See `escapeBytes`. */
-  readonly escapeBytes: number;
+  readonly sizeBytes: number;
+  readonly isDirectory: boolean;
 }
 
 /** The nodes whose current state lowers a prediction. */
@@ -35,41 +24,7 @@ export interface Assumptions {
   /** The overwritten files that become smaller, and the deleted subtrees, each with the bytes that it frees. */
   readonly shrunk: { readonly path: string; readonly sizeBytes: number }[];
   readonly deleted: { readonly path: string; readonly sizeBytes: number }[];
-}
-
-/** Returns the changes of a PUT, POST or transaction. A refresh has none. */
-export function changesOf(request: Proposal, store: Store): readonly Change[] {
-  if (request.method === "V3") return request.txn === undefined ? [] : flatChangesOf(request.txn, store);
-  if (request.method === "TXN") return request.writes.map(({ op, path, value }) => change(op, path, value));
-  const { path, val, prevExist, measured } = request;
-  const value = request.dir ? null : val;
-  if (request.method === "POST") return [change("append", path, value, measured)];
-  if (prevExist === false) return [change("set", path, value, measured)];
-  if (request.refresh === true) return [];
-  const isUpdate = prevExist === true || request.prevIndex !== 0 || request.prevValue !== "";
-  return [isUpdate ? change("update", path, val, measured) : change("set", path, value, measured)];
-}
-
-/** Counts the puts of both branches, and the larger of two that write one key. Deletes earn no credit. */
-function flatChangesOf(txn: FlatTxn, { flat }: Store): Change[] {
-  const changes = new Map<string, Change>();
-  const add = (path: string, value: string | null): void => {
-    const known = changes.get(path);
-    changes.set(path, {
-      op: "may-set",
-      path,
-      value: known !== undefined && contentBytes(known.value) >= contentBytes(value) ? known.value : value,
-      escapeBytes: Math.max(known?.escapeBytes ?? 0, escapeBytes(value ?? "")),
-    });
-  };
-  for (const { requestPut: put } of operationsOf(txn)) {
-    if (put === undefined || put.ignoreValue) continue;
-    const { path, movedPath } = flat.locate(put.key);
-    add(path, put.value);
-    // A move adds about as much as a directory with the new name of the file.
-    if (movedPath !== null) add(`${movedPath}/~value`, null);
-  }
-  return [...changes.values()];
+  freed: readonly FreedNode[];
 }
 
 /**
@@ -141,20 +96,6 @@ export function growthBound(changes: readonly Change[]): number {
   return sizeBytes;
 }
 
-function change(
-  op: Change["op"],
-  path: string,
-  value: string | null,
-  measured?: Request["measured"],
-): Change {
-  return {
-    op,
-    path: op === "append" ? cleanPath(path) + IN_ORDER_SUFFIX : cleanPath(path),
-    value,
-    escapeBytes: value === null ? 0 : escapeBytes(value, measured),
-  };
-}
-
 function surviving(usage: Store["usage"], deleted: readonly string[], path: string) {
   for (const gone of deleted) if (isWithin(path, gone)) return null;
   return usage.at(path);
@@ -174,11 +115,7 @@ export function newNodeBytes(path: string, value: string | null): number {
   return slash + stringBytes(path.slice(slash + 1)) + contentBytes(value);
 }
 
-function contentBytes(value: string | null): number {
-  return value === null ? DIRECTORY_BYTES : FILE_BYTES + stringBytes(value);
-}
-
-function parentOf(path: string): string {
+export function parentOf(path: string): string {
   return path.slice(0, path.lastIndexOf("/"));
 }
 

@@ -4,10 +4,12 @@
 // mechanism leaves alone, such as one that a previous leader has renewed. Hot path: `started`.
 
 import { LEASE_LIMITS, type Lease, type Store } from "@kv/store";
+import { isV3Lease } from "@kv/store/internal";
 import { SYNC_INTERVAL_MS } from "../config/config.ts";
-import { decodeEntry, kindOfEntry } from "../entries/kinds.ts";
+import type { Proposal } from "../entries/kinds.ts";
 import { encodeTxnRequest } from "../entries/txn/txn-codec.ts";
 import { newTxnRequest, type LeaseOp } from "../entries/txn/txn-request.ts";
+import { unappliedRequests, type LeaderLog } from "./unapplied.ts";
 
 /** The time after the TTL in which a renewal can still arrive. */
 const GRACE_MS = 200;
@@ -18,19 +20,10 @@ const PAUSE_MAX_MS = 500;
 /** An entry ends no further lease after this many leases and keys. */
 const ENTRY_ITEMS = 2_048;
 
-/** A leader with more unapplied entries is overloaded, and does not spend time on decoding them. */
-const UNAPPLIED_MAX = { count: 4_096, bytes: 4 * 1024 * 1024 };
-
-export interface LeaseExpirerDeps {
+export interface LeaseExpirerDeps extends LeaderLog {
   /** Monotonic milliseconds. */
   readonly now: () => number;
   readonly leases: Pick<Store["leases"], "all" | "clockMs" | "get" | "keyCountOf">;
-  /** See `LeaseTickerDeps`. */
-  readonly leaderTerm: () => number | null;
-  /** Returns the entries that may be applied before one that is submitted now, and have not been yet. */
-  readonly unapplied: () => readonly Uint8Array[];
-  /** Appends an entry in the current term, or never. */
-  readonly submit: (data: Uint8Array) => void;
 }
 
 /** The leader's own timers for leases. */
@@ -50,17 +43,18 @@ export class LeaseExpirer {
 
   /** Call it when a grant or a renewal is applied, which is after its client has sent it. */
   started(lease: Lease): void {
-    if (lease.floor !== undefined && this.#advance())
+    if (isV3Lease(lease) && this.#advance())
       this.#dueAtMs.set(lease, this.#runningMs + lease.ttl * 1_000 + GRACE_MS);
   }
 
   /** Proposes the end of the leases that are due. Call it periodically. */
   sweep(): void {
-    const { leases, unapplied, submit } = this.#deps;
+    const { leases, submit } = this.#deps;
     const due = this.#advance() ? this.#due() : [];
     // A revocation has no condition, so it must not follow a renewal whose client is about to be told that it succeeded.
-    const pending = due.length === 0 ? null : leasesIn(unapplied());
-    if (pending === null) return;
+    const requests = due.length === 0 ? null : unappliedRequests(this.#deps, 1);
+    if (requests === null) return;
+    const pending = leasesIn(requests);
     const leaseOps: LeaseOp[] = [];
     let count = 0;
     for (const { id } of due) {
@@ -95,15 +89,12 @@ export class LeaseExpirer {
   }
 }
 
-/** Returns the leases that these entries grant, renew or revoke, or null if there are too many entries. */
-function leasesIn(entries: readonly Uint8Array[]): Set<string | null> | null {
-  const sizeBytes = entries.reduce((sum, data) => sum + data.length, 0);
-  if (entries.length > UNAPPLIED_MAX.count || sizeBytes > UNAPPLIED_MAX.bytes) return null;
+/** Returns the leases that these requests grant, renew or revoke. */
+function leasesIn(requests: readonly Proposal[]): Set<string | null> {
   const ids = new Set<string | null>();
-  for (const data of entries) {
-    const request = kindOfEntry(data).level === 0 ? null : decodeEntry(data);
-    if (request?.method === "TXN") for (const { lease } of request.leaseOps) ids.add(lease);
-    else if (request?.method === "V3" && request.grant) ids.add(request.grant.id);
+  for (const request of requests) {
+    if (request.method === "TXN") for (const { lease } of request.leaseOps) ids.add(lease);
+    else if (request.method === "V3" && request.grant) ids.add(request.grant.id);
   }
   return ids;
 }

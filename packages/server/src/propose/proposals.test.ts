@@ -204,7 +204,7 @@ const pathsOf = (submitted: Uint8Array[]): unknown[] =>
 function fullMemory(): Pick<ProposalsDeps, "admission"> {
   const { store, gate, budget } = gateOf();
   budget.quota.limit = 0;
-  return { admission: { store, gate: () => gate, unixNanos: () => 0n } };
+  return { admission: { store, gate: () => gate } };
 }
 
 test("rejects key writes but allows cluster and auth writes when memory is full", async () => {

@@ -16,7 +16,7 @@
 //
 // Hot path: `propose`, one call per write.
 
-import { ErrorCode, EtcdError } from "@kv/store";
+import { ErrorCode, EtcdError, type Store } from "@kv/store";
 import type { SubmitOutcome } from "@kv/raft/node";
 import { cancelledError, isCancelled } from "./cancellation.ts";
 import type { IdGenerator } from "./id-generator.ts";
@@ -31,7 +31,6 @@ import { isV2Request, kindOf, type Applied, type Proposal } from "../entries/kin
 import { isClusterMetadata } from "../entries/v2/v2-kind.ts";
 import { rejection } from "../errors/rejection.ts";
 import type { Admission, AdmissionGate } from "../memory/admission-gate.ts";
-import { guardWrite, type GuardedWriteDeps } from "./guarded-write.ts";
 
 /** Maximum pending requests. It bounds memory, and further requests would time out anyway. */
 const PENDING_LIMIT = 65_536;
@@ -90,7 +89,7 @@ export interface ProposalsDeps {
   /** Returns etcd's timeout message for a request that started at `startMs`. */
   readonly timeoutCause: (startMs: number) => string;
   /** Enforces quotas and the memory budget. If omitted, every write is admitted. */
-  readonly admission?: GuardedWriteDeps & { readonly gate: () => AdmissionGate };
+  readonly admission?: { readonly store: Store; readonly gate: () => AdmissionGate };
   /** How far the local clock lags behind the clock that expires keys. Default: 0. */
   readonly clockBehindMs?: () => number;
 }
@@ -169,7 +168,7 @@ export class Proposals {
       return this.#register(request, own, caller, null);
     const admitted = admission.gate().admit(own, attempt > 1);
     if (admitted instanceof EtcdError) return Promise.reject(admitted);
-    const guarded = admitted.guards === null ? null : guardWrite(own, admitted.guards, admission);
+    const guarded = admitted.guards === null ? null : kind.guard(own, admitted.guards, admission.store);
     if (guarded === null) return this.#register(request, own, caller, admitted);
     return this.#register(request, guarded.entry, caller, admitted).then(
       (outcome) => guarded.finish(outcome) ?? this.#admitAgain(own, caller, attempt),

@@ -4,11 +4,16 @@
 import { LEASE_LIMITS } from "@kv/store";
 import {
   forEachTxn,
+  heldKeys,
   operationsOf,
   visitedKeys,
+  type Compare,
+  type DeleteRangeRequest,
   type FlatTxn,
   type FlatTxnResponse,
   type KeyRange,
+  type RangeRequest,
+  type RequestOp,
 } from "@kv/store/internal";
 import type { RequestContext } from "../api/server-api.ts";
 import type { V3Service } from "../api/v3-api.ts";
@@ -16,6 +21,8 @@ import { checkTxn, checkWriteSize, LEASE_TTL } from "../entries/v3/v3-limits.ts"
 import { newV3Request, type V3Grant, type V3Outcome, type V3Request } from "../entries/v3/v3-request.ts";
 import { assert } from "../errors/assert.ts";
 import { etcdV3Error, GrpcStatus, V3Error } from "../errors/v3-error.ts";
+import { retainedLimitBytes } from "../memory/allocation.ts";
+import { processLimits } from "../memory/process-limits.ts";
 import { nextIteration } from "../scheduling/time-slicing.ts";
 import { cancelledError, isCancelled } from "./cancellation.ts";
 import { leaseError } from "./lease-errors.ts";
@@ -27,6 +34,9 @@ import { awaitFeatureLevel, randomLeaseId, type TxnProposerDeps } from "./txn-pr
  */
 const VISITED_KEYS_MAX = 250_000;
 
+/** Counting more keys can take a slice of work. */
+export const QUICKLY_COUNTED_KEYS = 16_384;
+
 /** How often a read of the current revision starts again because the change log could not follow the writes. */
 const READ_ATTEMPTS_MAX = 4;
 
@@ -34,10 +44,16 @@ const READ_ATTEMPTS_MAX = 4;
 export class V3Proposer implements V3Service {
   readonly keys: V3Service["keys"];
   readonly #deps: TxnProposerDeps;
+  readonly #limits = processLimits();
 
   constructor(deps: TxnProposerDeps) {
     this.#deps = deps;
     this.keys = deps.store.flat;
+  }
+
+  get spareHeapBytes(): number {
+    const { treeBytes, historyBytes } = this.#deps.store;
+    return retainedLimitBytes(this.#limits, treeBytes + historyBytes);
   }
 
   async read(txn: FlatTxn, context?: RequestContext, pause?: () => Promise<void>): Promise<FlatTxnResponse> {
@@ -87,25 +103,44 @@ export class V3Proposer implements V3Service {
 
   /** Counting also sorts the large directories at the ends of each range, which applying would do without a pause. */
   *#checkCost(txn: FlatTxn): Generator<void, void, void> {
-    const ranges: [KeyRange, (count: number) => number][] = [];
+    const ranges: (Compare | RangeRequest | DeleteRangeRequest)[] = [];
     forEachTxn(txn, ({ compare, success, failure }) => {
-      for (const range of compare) ranges.push([range, (count) => count]);
-      for (const { requestRange: read, requestDeleteRange: deletion } of [...success, ...failure]) {
-        if (read !== undefined) ranges.push([read, (count) => visitedKeys(read, count)]);
-        // Overlapping deletes visit each key only once.
-        if (deletion !== undefined) ranges.push([deletion, () => 0]);
+      ranges.push(...compare);
+      for (const { requestRange, requestDeleteRange } of [...success, ...failure]) {
+        const range = requestRange ?? requestDeleteRange;
+        if (range !== undefined) ranges.push(range);
       }
     });
+    const results = new Map<KeyRange | undefined, number>();
     let [total, largest] = [0, 0];
-    for (const [range, costOf] of ranges) {
+    for (const range of ranges) {
       if (range.rangeEnd === "") continue;
-      const cost = costOf(yield* this.keys.count(range));
+      const count = yield* this.keys.count(range);
+      if (count > QUICKLY_COUNTED_KEYS && ranges.length > 1) yield;
+      if ("limit" in range) results.set(range, heldKeys(range, count));
+      else if ("prevKv" in range && range.prevKv) results.set(range, count);
+      // Overlapping deletes visit each key only once.
+      const cost = "limit" in range ? visitedKeys(range, count) : "prevKv" in range ? 0 : count;
       [total, largest] = [total + cost, Math.max(largest, cost)];
     }
-    if (total - largest <= VISITED_KEYS_MAX) return;
-    const text = `kv: the ranges of the transaction have ${total} keys; read them with separate requests`;
-    throw new V3Error(GrpcStatus.InvalidArgument, text);
+    if (total - largest > VISITED_KEYS_MAX) throw tooManyKeys(`${total}`);
+    if (results.size > 1 && resultKeysOf(txn, results) > this.#deps.store.flat.resultKeysMax)
+      throw tooManyKeys();
   }
+}
+
+/** Returns the keys in the results of the larger branch. */
+function resultKeysOf(txn: FlatTxn, results: ReadonlyMap<KeyRange | undefined, number>): number {
+  const countOf = ({ requestTxn, requestRange, requestDeleteRange }: RequestOp): number =>
+    requestTxn ? resultKeysOf(requestTxn, results) : (results.get(requestRange ?? requestDeleteRange) ?? 0);
+  return Math.max(
+    ...[txn.success, txn.failure].map((branch) => branch.reduce((sum, op) => sum + countOf(op), 0)),
+  );
+}
+
+function tooManyKeys(amount: string = "too many"): V3Error {
+  const text = `kv: the ranges of the transaction have ${amount} keys; read them with separate requests`;
+  return new V3Error(GrpcStatus.InvalidArgument, text);
 }
 
 /** Like `runSliced`, but stops when the caller has gone. */
@@ -129,6 +164,7 @@ function userOf(name: string | null): V3Request["user"] {
 function effectOf(outcome: V3Outcome): Exclude<V3Outcome, string> {
   if (typeof outcome !== "string") return outcome;
   assert(outcome !== "guard-failed", "a write whose guards fail is admitted again");
+  if (outcome === "result-too-large") throw tooManyKeys();
   throw etcdV3Error(outcome === "move-denied" ? "permission-denied" : outcome);
 }
 

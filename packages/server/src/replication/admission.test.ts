@@ -46,9 +46,13 @@ const txn = (...writes: TxnWrite[]) => newTxnRequest({ writes, time: EXPIRATION 
 const v2 = (method: Request["method"], key: string, length = 0, fields: Partial<Request> = {}): Request => {
   return { ...newRequest(method, `/1/app/${key}`), val: text(length), ...fields };
 };
-const v3 = (key: string, length: number) => {
+const v3 = (key: string, length: number, deletedFrom?: string) => {
   const requestPut = { ...PUT_REQUEST.empty(), key: `/app/${key}`, value: text(length) };
-  return newV3Request({ txn: { compare: [], success: [{ requestPut }], failure: [] } });
+  const deletes =
+    deletedFrom === undefined
+      ? []
+      : [{ requestDeleteRange: { key: `/app/${deletedFrom}`, rangeEnd: "\0", prevKv: true } }];
+  return newV3Request({ txn: { compare: [], success: [...deletes, { requestPut }], failure: [] } });
 };
 const leaseOp = (op: "grant" | "renew" | "revoke", lease = LEASE) =>
   newTxnRequest({ leaseOps: [{ op, lease, ttl: op === "grant" ? 60 : 0, owner: null }] });
@@ -69,7 +73,7 @@ function memberOf(id: number, cluster: { nowMs: number; hasLeader: boolean }) {
     term: () => 1,
     defer: queueMicrotask,
     timeoutCause: () => "timed out",
-    admission: { store, gate: () => gate, unixNanos: () => 0n },
+    admission: { store, gate: () => gate },
   });
   const options = { onVersion() {}, ownVersion: RELEASE.version, forgetsNewerVersions: false };
   const applier = new Applier(
@@ -412,4 +416,54 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
     for (const request of requests)
       expect(await outcomeOf(0, request)).toEqual(await outcomeOf(1_000_000, request));
   });
+});
+
+async function responsesOf(list: (() => Proposal)[], hasGuards: boolean): Promise<unknown[]> {
+  const { store, budget, outbox, proposals, applier } = memberOf(1, { nowMs: 0, hasLeader: true });
+  store.featureLevel = 2;
+  const responses: unknown[] = [];
+  for (const request of list) {
+    // With this worst case in flight, the gate measures every request, and finds that it fits.
+    const extraBytes = hasGuards ? budget.quota.limit : 0;
+    budget.quota.worstCase += extraBytes;
+    const response = proposals.propose(request()).catch((error: object) => ({ ...error }));
+    budget.quota.worstCase -= extraBytes;
+    applier.apply([{ type: EntryType.Normal, term: 1, index: applier.index + 1, data: outbox.pop()! }]);
+    responses.push(await response);
+  }
+  return [responses, [...store.changes.from(0)]];
+}
+
+test("random v2 and v3 writes have the same responses and events with guards as without", async () => {
+  const key = fc.constantFrom("a", "b", "a/c", "d/e");
+  const fields = fc.record(
+    {
+      prevExist: fc.boolean(),
+      prevValue: fc.constantFrom(text(1), text(900)),
+      dir: fc.boolean(),
+      refresh: fc.boolean(),
+      expiration: fc.constantFrom(EXPIRATION, 1n, -1n, -(2n ** 63n), 2n ** 63n - 1n),
+    },
+    { requiredKeys: [] },
+  );
+  const length = fc.constantFrom(0, 1, 900);
+  const requests = fc.oneof(
+    fc.tuple(key, length, fields).map((args) => () => v2("PUT", ...args)),
+    fc.tuple(key, length, fields).map(
+      ([name, size, { expiration = 0n }]) =>
+        () =>
+          v2("PUT", name, size, { expiration }),
+    ),
+    key.map((name) => () => v2("DELETE", name, 0, { recursive: true })),
+    fc.tuple(key, length).map((args) => () => v3(...args)),
+    fc.tuple(key, length).map(
+      ([name, size]) =>
+        () =>
+          v3(name, size, "a/"),
+    ),
+  );
+  const property = fc.asyncProperty(fc.array(requests, { minLength: 8 }), async (list) => {
+    expect(await responsesOf(list, true)).toEqual(await responsesOf(list, false));
+  });
+  await fc.assert(property, { numRuns: sampled(500) });
 });

@@ -150,7 +150,7 @@ export class RaftStack {
       leaderChecksTerm: () => this.transport.checksProposalTerm(this.leadership.leader),
       defer: (callback) => clock.defer(callback),
       timeoutCause: (startMs) => this.leadership.timeoutCause(startMs),
-      admission: { gate: () => this.memory.gate, store: this.store, unixNanos: () => clock.unixNanos() },
+      admission: { gate: () => this.memory.gate, store: this.store },
       clockBehindMs: () => (this.leadership.isOwn ? 0 : deps.stats.clockBehindMs),
     });
     this.membership = new ConfChangeProposer({

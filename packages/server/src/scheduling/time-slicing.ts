@@ -20,11 +20,14 @@ export function nextIteration(): Promise<void> {
   });
 }
 
-/** Runs one slice per event-loop iteration. */
-export async function runSliced<T>(slices: Generator<void, T, void>): Promise<T> {
+/** Awaits `pause` between slices. Default: one event-loop iteration. */
+export async function runSliced<T>(
+  slices: Generator<void, T, void>,
+  pause: () => Promise<void> = nextIteration,
+): Promise<T> {
   for (;;) {
     const step = slices.next();
     if (step.done === true) return step.value;
-    await nextIteration();
+    await pause();
   }
 }

@@ -20,7 +20,8 @@ import { compareNodeIds, encodeConfChange } from "@kv/raft/codec";
 import type { Store } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
 import { previousPeers, mayForceNewCluster } from "./checks/force-new-cluster.ts";
-import { storedMembers } from "../cluster/cluster.ts";
+import { attributesPath, storedMembers } from "../cluster/cluster.ts";
+import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { ConfChangeFold } from "../cluster/conf-change-fold.ts";
 import { encodeMemberContext, encodePromotionContext } from "../cluster/member.ts";
@@ -131,6 +132,10 @@ async function saveRaisedSnapshot(
     const message = "cannot force a new cluster from a member that was removed";
     throw new StartError("E_CLUSTER_CONFIG", message, { fields: { code: "force-removed-member" } });
   }
+  // Only a backup's new ID has no name. Whoever has read that backup knows the key in it.
+  const isBackup = store.peekNode(attributesPath(nodeId)) === null;
+  if (isBackup && store.peekNode(TOKEN_KEY_PATH) !== null)
+    store.delete(TOKEN_KEY_PATH, { dir: false, recursive: false });
   startEpoch(store, recoveredIndex(store.index, Number(now() / 1_000_000n), logger));
   const meta = {
     index: Math.max(hardState.commit, log.entries.at(-1)?.index ?? 0) + 1,

@@ -91,12 +91,16 @@ export class Feed extends FeedPosition {
     for (const watcher of this.#watchers) watcher.close();
   }
 
+  readonly #onEvent = (event: StoreEvent): void => {
+    if (this.filter.accepts?.(event) !== false) this.matched(event.groupFrom, event.groupThrough);
+  };
+
   #watch(path: string): void {
     const watcher = this.#store.watch(path, { recursive: this.filter.recursive, stream: true, since: 0 });
     this.#watchers.add(watcher);
+    watcher.onEvent = this.#onEvent;
     watcher.onReady = (): void => {
-      for (let event = watcher.take(); event !== null; event = watcher.take())
-        if (this.filter.accepts?.(event) !== false) this.matched(event.groupFrom, event.groupThrough);
+      for (let event = watcher.take(); event !== null; event = watcher.take()) this.#onEvent(event);
       if (!watcher.ended) return;
       // A snapshot has replaced the store, and any event since the previous state may have matched.
       this.#watchers.delete(watcher);

@@ -7,8 +7,8 @@ import { concerns, recordsOf, type HistoryRecord, type HistoryScope } from "./hi
 import { clientKey, textJson } from "./node-json.ts";
 import type { LocalReads } from "./read-body.ts";
 
-/** The events that one slice scans, and the bytes of events that it keeps. It ends with a whole group. */
-const SLICE = { events: 2_048, bytes: 65_536 };
+/** The events that one slice scans, and the bytes of events that it keeps. It splits only a large group. */
+const SLICE = { events: 2_048, bytes: 65_536, groupEvents: 512 };
 
 /** The memory of a copied timestamp. */
 const TIMESTAMP_BYTES = 48;
@@ -34,14 +34,14 @@ interface Slice {
 
 /** Sends the changes up to the index at its creation. */
 export class HistoryBody implements AsyncIterableIterator<string, undefined>, MemoryHolder {
-  readonly #pacer: LocalReads["pacer"];
+  readonly #pace: () => Promise<void>;
   readonly #log: ChangeLog;
   readonly #chunks: Iterator<string, undefined>;
   #timestamps: readonly Timestamp[] = [];
   #slice: Slice | null = null;
 
-  constructor({ local: { store }, pacer }: LocalReads, request: HistoryRequest) {
-    this.#pacer = pacer;
+  constructor({ local: { store }, pacer }: LocalReads, request: HistoryRequest, caller: string = "") {
+    this.#pace = () => pacer.wait(caller);
     this.#log = store.changes;
     this.#chunks = chunksOf(this.#parts(request, store.index));
   }
@@ -62,7 +62,7 @@ export class HistoryBody implements AsyncIterableIterator<string, undefined>, Me
 
   async next(): Promise<IteratorResult<string, undefined>> {
     for (;;) {
-      await this.#pacer.wait();
+      await this.#pace();
       const next = this.#chunks.next();
       if (next.value !== "") return next;
     }
@@ -125,13 +125,15 @@ export class HistoryBody implements AsyncIterableIterator<string, undefined>, Me
     const removals = new Map<StoreEvent, number>();
     let [count, sizeBytes, through] = [0, 0, last];
     for (const event of this.#log.from(from)) {
-      if (event.groupThrough > through) break;
+      if (event.etcdIndex > through) break;
       if (concerns(event, scope)) {
         records.push(recordsOf(this.#log, event, scope));
         sizeBytes += eventBytes(event);
         if (event.isDirectoryRemoval()) removals.set(event, this.#log.removedBytes(event));
       }
-      if (++count >= SLICE.events || sizeBytes >= SLICE.bytes) through = event.groupThrough;
+      if (++count >= SLICE.events || sizeBytes >= SLICE.bytes)
+        through =
+          event.groupThrough - event.groupFrom < SLICE.groupEvents ? event.groupThrough : event.etcdIndex;
     }
     return { from, through, records, eventBytes: sizeBytes, removals };
   }

@@ -3,7 +3,7 @@
 import { textToBytes } from "@kv/store";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { leaseBody } from "../http/kv/lease-body.ts";
+import { leaseChunks } from "../http/kv/lease-body.ts";
 import { Fixture } from "../http/testing/local-reads.test.support.ts";
 import { bodyOf } from "../http/testing/fake-request.ts";
 import { CHUNK_UNITS, nodeParts, PART_UNITS } from "./chunks.ts";
@@ -116,7 +116,7 @@ test("prints a long prefix that ends at Consul's separator once", async () => {
 test("prints the long keys of a lease", async () => {
   const property = fc.asyncProperty(paths, async (keys) => {
     let text = "";
-    for await (const chunk of leaseBody(
+    for (const chunk of leaseChunks(
       { id: "1" },
       keys.map((key) => `/1${key}`),
     ))

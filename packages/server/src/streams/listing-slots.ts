@@ -8,6 +8,9 @@ import { FairShare } from "../memory/fair-share.ts";
 /** If 16 slots are taken, each further caller still gets 4, so stalled readers delay only their own listings. */
 const SLOTS = { limit: 16, share: 4, reserve: 48 };
 
+/** A result takes one slot for each such part. The largest results still leave slots for other callers. */
+const WEIGHT = { slotBytes: 2 * 1024 * 1024, max: 32 };
+
 /** A listing whose reader takes nothing for this long is cancelled. */
 const UNREAD_MAX_MS = 60_000;
 
@@ -15,8 +18,8 @@ const UNREAD_MAX_MS = 60_000;
 export interface SlotHolder {
   /** Holders with the same caller share a queue. */
   readonly caller: string;
-  /** The number of slots that it takes. It needs only one to be free, so that it cannot starve. Default: 1. */
-  readonly weight?: number;
+  /** The memory of its result. It needs only one of its slots to be free, so that it cannot starve. Default: 0. */
+  readonly sizeBytes?: number;
   /** Called when a slot that `acquire` could not grant is granted. */
   granted(): void;
   /** Called if the reader has stalled. The holder must close its listing and `release` the slot. */
@@ -30,11 +33,20 @@ export class ListingSlots {
   /** The holders, each with the function that cancels its timeout. */
   readonly #active = new Map<SlotHolder, () => void>();
   readonly #taken = new FairShare(SLOTS);
+  readonly #bytes: FairShare;
+  /** The one holder whose result did not fit into `#bytes`. */
+  #oversized: SlotHolder | null = null;
   /** The queues that are not empty, by caller. */
   readonly #queues = new Map<string, Set<SlotHolder>>();
   #waitingCount = 0;
 
-  constructor(clock: LocalState["clock"], metrics: StreamMetrics) {
+  /** The results take at most `limitBytes`, besides one of any size. */
+  constructor(
+    clock: LocalState["clock"],
+    metrics: StreamMetrics,
+    limitBytes: number = Number.POSITIVE_INFINITY,
+  ) {
+    this.#bytes = new FairShare({ limit: limitBytes / 2, reserve: limitBytes / 2, share: limitBytes / 8 });
     this.#clock = clock;
     this.#metrics = metrics;
   }
@@ -42,7 +54,7 @@ export class ListingSlots {
   /** Returns true if the holder has a slot. Otherwise it is queued. */
   acquire(holder: SlotHolder): boolean {
     const { caller } = holder;
-    if (this.#active.has(holder) || this.#taken.allows(caller, 1)) this.#activate(holder);
+    if (this.#active.has(holder) || this.#fits(holder)) this.#activate(holder);
     else if (!this.isWaiting(holder)) {
       this.#queues.set(caller, (this.#queues.get(caller) ?? new Set<SlotHolder>()).add(holder));
       this.#waitingCount++;
@@ -65,22 +77,30 @@ export class ListingSlots {
     this.#dequeue(holder);
     this.#active.get(holder)?.();
     if (this.#active.delete(holder)) {
-      this.#taken.add(holder.caller, -(holder.weight ?? 1));
-      for (let freed = holder.weight ?? 1; freed > 0; freed--) this.#grantNext();
+      this.#taken.add(holder.caller, -weightOf(holder));
+      if (this.#oversized === holder) this.#oversized = null;
+      else this.#bytes.add(holder.caller, -(holder.sizeBytes ?? 0));
     }
+    while (this.#grantNext());
     this.#count();
   }
 
-  #grantNext(): void {
+  #fits({ caller, sizeBytes = 0 }: SlotHolder): boolean {
+    const hasMemory = sizeBytes === 0 || this.#oversized === null || this.#bytes.allows(caller, sizeBytes);
+    return hasMemory && this.#taken.allows(caller, 1);
+  }
+
+  #grantNext(): boolean {
     for (const [caller, queue] of this.#queues) {
       const [next] = queue;
-      if (next === undefined || !this.#taken.allows(caller, 1)) continue;
+      if (next === undefined || !this.#fits(next)) continue;
       this.#dequeue(next);
       if (this.#queues.delete(caller)) this.#queues.set(caller, queue);
       this.#activate(next);
       next.granted();
-      return;
+      return true;
     }
+    return false;
   }
 
   #dequeue(holder: SlotHolder): void {
@@ -90,7 +110,12 @@ export class ListingSlots {
   }
 
   #activate(holder: SlotHolder): void {
-    if (!this.#active.has(holder)) this.#taken.add(holder.caller, holder.weight ?? 1);
+    if (!this.#active.has(holder)) {
+      const { caller, sizeBytes = 0 } = holder;
+      this.#taken.add(caller, weightOf(holder));
+      if (sizeBytes === 0 || this.#bytes.allows(caller, sizeBytes)) this.#bytes.add(caller, sizeBytes);
+      else this.#oversized = holder;
+    }
     this.#active.get(holder)?.();
     this.#active.set(
       holder,
@@ -102,4 +127,8 @@ export class ListingSlots {
     this.#metrics.listings = this.#active.size;
     this.#metrics.listingsWaiting = this.#waitingCount;
   }
+}
+
+function weightOf({ sizeBytes = 0 }: SlotHolder): number {
+  return Math.min(Math.max(1, Math.ceil(sizeBytes / WEIGHT.slotBytes)), WEIGHT.max);
 }

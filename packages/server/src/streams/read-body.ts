@@ -16,9 +16,9 @@ export interface LocalReads {
   readonly pacer: Pacer;
 }
 
-/** Creates the limits for the readers of one client handler. */
-export function localReads(local: LocalState, metrics: StreamMetrics): LocalReads {
-  return { local, slots: new ListingSlots(local.clock, metrics), pacer: new Pacer() };
+/** Creates the limits for the readers of one client handler. `limitBytes` is that of `ListingSlots`. */
+export function localReads(local: LocalState, metrics: StreamMetrics, limitBytes?: number): LocalReads {
+  return { local, slots: new ListingSlots(local.clock, metrics, limitBytes), pacer: new Pacer() };
 }
 
 /** A read and its serialization. Both functions may be called again for a later index. */
@@ -36,7 +36,7 @@ export async function textBody(
   source: TextSource,
   signal: AbortSignal,
 ): Promise<{ readonly index: number; readonly body: string | ListingBody }> {
-  await pacer.wait();
+  await pacer.wait(source.caller);
   const whole = wholeText(source);
   if (whole !== null) return { index: store.index, body: whole };
   // Service discovery has its own queue, because guests behind one proxy or NAT count as one caller.

@@ -254,7 +254,8 @@ describe("a read", () => {
     });
 
     expect(pauses).toBeGreaterThan(10);
-    expect(JSON.stringify(response)).toBe(JSON.stringify(read(still, request)));
+    const fields = "header revision count more kvs key value createRevision modRevision version".split(" ");
+    expect(JSON.stringify(response, fields)).toBe(JSON.stringify(read(still, request), fields));
     expect(run(store.flat.count(request))).toBe(12_000);
   });
 

@@ -7,10 +7,11 @@ import { pathOf } from "../node.ts";
 import type { Now } from "../node-extern.ts";
 import type { Rules } from "../preconditions.ts";
 import { GroupWriter, targetOf } from "./group-writer.ts";
-import { keyValueOf, RevisionGroup } from "./key-changes.ts";
-import { boundsOf, countKeys, fileOf, sliceBudget, spansIn, type Bounds } from "./key-walk.ts";
+import { RevisionGroup } from "./key-changes.ts";
+import { keyValueOf } from "./key-values.ts";
+import { boundsOf, countKeys, fileOf, sliceBudget, spansIn, type Bounds, type Budget } from "./key-walk.ts";
 import { findQuietKeys, hasLostDelete, type QuietKeys } from "./quiet-keys.ts";
-import { readRange } from "./range-reader.ts";
+import { readRange, visitRange } from "./range-reader.ts";
 import type { FlatFailure, FlatTxn, FlatTxnResponse, KeyRange, KeyValue, ResponseOp } from "./requests.ts";
 import { chooseBranch, findFailure, operationsIn, type Branch } from "./txn-planner.ts";
 import { TxnWriter } from "./txn-writer.ts";
@@ -24,6 +25,8 @@ export interface ApplyOptions {
 
 /** A method that returns a generator yields after each slice of work, and the store may change in between. */
 export class FlatKeys {
+  /** A transaction reads no further range once its results have more keys than this. */
+  resultKeysMax: number = Number.POSITIVE_INFINITY;
   readonly #rules: Rules;
   readonly #journal: Journal;
   readonly #now: Now;
@@ -45,6 +48,11 @@ export class FlatKeys {
     return { path, movedPath: obstacle && pathOf(obstacle) };
   }
 
+  /** Visits the store path of each key in a range, without a pause, until `visit` returns false. */
+  visitPaths(range: KeyRange, visit: (path: string) => boolean): void {
+    visitRange(this.#rules, range, { file: (_, file) => visit(pathOf(file)) });
+  }
+
   *count(range: KeyRange): Generator<void, number, void> {
     if (range.rangeEnd === "") return fileOf(this.#rules, range.key) === null ? 0 : 1;
     for (; ; yield) {
@@ -62,9 +70,9 @@ export class FlatKeys {
     const branch = chooseBranch(this.#rules, txn);
     if (operationsIn(branch).some(({ requestRange }) => (requestRange?.revision ?? 0) > revision))
       return "future-revision";
-    const responses = yield* this.#readBranch(branch, revision);
-    return responses === null
-      ? "compacted"
+    const responses = yield* this.#readBranch(branch, revision, { left: this.resultKeysMax });
+    return typeof responses === "string"
+      ? responses
       : { header: { revision }, succeeded: branch.succeeded, responses };
   }
 
@@ -74,7 +82,11 @@ export class FlatKeys {
     const branch = chooseBranch(rules, txn);
     return (
       findFailure(rules, branch, mayAttach) ??
-      new TxnWriter(rules, new GroupWriter(rules, this.#journal, this.#now), wantsResults).execute(branch)
+      new TxnWriter(
+        rules,
+        new GroupWriter(rules, this.#journal, this.#now),
+        wantsResults ? this.resultKeysMax : -1,
+      ).execute(branch)
     );
   }
 
@@ -93,20 +105,26 @@ export class FlatKeys {
     return hasLostDelete(this.#rules, this.#journal.changes, bounds, since);
   }
 
-  *#readBranch({ steps }: Branch, revision: number): Generator<void, ResponseOp[] | null, void> {
+  *#readBranch(
+    { steps }: Branch,
+    revision: number,
+    keys: Budget,
+  ): Generator<void, ResponseOp[] | FlatFailure, void> {
     const responses: ResponseOp[] = [];
     for (const step of steps) {
       if ("steps" in step) {
-        const nested = yield* this.#readBranch(step, revision);
-        if (nested === null) return null;
+        const nested = yield* this.#readBranch(step, revision, keys);
+        if (typeof nested === "string") return nested;
         responses.push({
           responseTxn: { header: { revision: 0 }, succeeded: step.succeeded, responses: nested },
         });
       } else if (step.requestRange) {
+        if (keys.left < 0) return "result-too-large";
         const request = step.requestRange;
         const at = request.revision > 0 ? request.revision : revision;
         const responseRange = yield* readRange(this.#rules, this.#journal.changes, request, at, revision);
-        if (responseRange === "compacted") return null;
+        if (responseRange === "compacted") return responseRange;
+        keys.left -= responseRange.kvs.length;
         responses.push({ responseRange });
         if (steps.length > 1 && (request.rangeEnd !== "" || at < revision)) yield;
       } else assert(!step.requestPut && !step.requestDeleteRange, "a local read writes nothing");

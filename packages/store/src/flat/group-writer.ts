@@ -5,23 +5,23 @@
 
 import { assert } from "../assert.ts";
 import type { Action } from "../event.ts";
+import { writeFile } from "../file-writer.ts";
 import type { Journal } from "../journal.ts";
-import { pathOf, type StoreNode } from "../node.ts";
+import { pathOf, StoreNode } from "../node.ts";
 import { versionedExternOf, type NodeExtern, type Now } from "../node-extern.ts";
 import { isBelow } from "../path.ts";
 import type { Rules } from "../preconditions.ts";
 import type { Tree } from "../tree.ts";
 import { KEYS_ROOT, pathOfKey, VALUE_NAME } from "./key-mapping.ts";
 import type { PutRequest } from "./requests.ts";
-import { keepRevisions, revisionsOf, stampWrite } from "./revisions.ts";
+import { keepRevisions, revisionsOf } from "./revisions.ts";
 import { childCountOf } from "./slots.ts";
 
-/** An event that has not been recorded yet. */
-interface Pending {
+/** The event of a written file. A removed node no longer changes, so it stands for its own event. */
+interface Written {
   readonly action: Action;
   readonly node: StoreNode;
-  /** Null for a removal. */
-  readonly shown: NodeExtern | null;
+  readonly shown: NodeExtern;
   readonly prevNode: NodeExtern | null;
 }
 
@@ -69,7 +69,9 @@ export class GroupWriter {
   readonly #journal: Journal;
   readonly #now: Now;
   readonly #firstIndex: number;
-  readonly #pending: (Pending | null)[] = [];
+  readonly #pending: (Written | StoreNode | null)[] = [];
+  /** The action of all removals. */
+  #removal: Action = "delete";
 
   constructor(rules: Rules, journal: Journal, now: Now) {
     this.#rules = rules;
@@ -91,26 +93,36 @@ export class GroupWriter {
     const { tree, stats } = this.#rules;
     if (obstacle !== null) this.#move(obstacle, path);
     const prevNode = file === null ? null : versionedExternOf(file, path, this.#now);
-    assert((prevNode?.modRevision ?? 0) <= this.#firstIndex, "the revision of a key never decreases");
     const value = request.ignoreValue ? (file?.value ?? "") : request.value;
     const lease = request.ignoreLease ? file?.lease : (request.lease ?? undefined);
     const expiration = request.ignoreLease ? (file?.expiration ?? null) : null;
-    const index = this.#nextIndex;
-    if (file !== null) tree.replaceFile(file, value, expiration, index);
-    const node = file ?? tree.add(tree.locate(path, index), path, { dir: false, value, expiration }, index);
-    if (lease !== undefined) tree.leases.attach(node, lease);
-    stampWrite(node, prevNode, this.#firstIndex);
+    const node = writeFile(tree, {
+      path,
+      file,
+      value,
+      expiration,
+      lease,
+      index: this.#nextIndex,
+      revision: this.#firstIndex,
+      previous: prevNode,
+      isUnchanged: false,
+    });
     stats.setsSuccess++;
     this.#pending.push({ action: "set", node, shown: versionedExternOf(node, path, this.#now), prevNode });
   }
 
-  /** Removes nodes, and then the directories deeper than `floor` that they leave empty, each subtree by one event. */
-  remove(action: "delete" | "expire", nodes: readonly StoreNode[], floor: number): void {
+  /**
+   * Removes nodes, and then the directories deeper than `floor` that they leave empty, each subtree by one event.
+   * Returns the empty directories that remain.
+   */
+  remove(action: "delete" | "expire", nodes: readonly StoreNode[], floor: number): StoreNode[] {
+    this.#removal = action;
+    const kept: StoreNode[] = [];
     const emptied = new Set<StoreNode>();
     const emptiedChildren = new Map<StoreNode, number>();
     this.#rules.stats[action === "delete" ? "deleteSuccess" : "expireCount"] += nodes.length;
     for (const node of nodes) {
-      this.#removeNode(action, node);
+      this.#removeNode(node);
       let depth = -1;
       for (
         let at = node.parent;
@@ -118,13 +130,17 @@ export class GroupWriter {
         at = at.parent
       ) {
         depth = depth < 0 ? depthOf(at) : depth - 1;
-        if (depth <= floor) break;
+        if (depth <= floor) {
+          if (depth > 0) kept.push(at);
+          break;
+        }
         emptied.add(at);
         emptiedChildren.set(at.parent, (emptiedChildren.get(at.parent) ?? 0) + 1);
       }
     }
     for (const directory of emptied)
-      if (directory.parent !== null && !emptied.has(directory.parent)) this.#removeNode(action, directory);
+      if (directory.parent !== null && !emptied.has(directory.parent)) this.#removeNode(directory);
+    return kept;
   }
 
   /** Records the events, and gives the written keys and `results` their final revision. */
@@ -136,11 +152,12 @@ export class GroupWriter {
     let at = 0;
     this.#journal.applyGroup(pending, (event) => {
       assert(event !== null, "an event is recorded once");
-      const { action, node, shown, prevNode } = event;
-      // Recording copies a path, and the copies of a large group may not fit into the heap together.
+      // The events of a large group may not fit into the heap together, so the log evicts some while others are built.
       pending[at++] = null;
-      if (shown !== null) this.#journal.record(action, shown, prevNode, false);
-      else if (prevNode !== null) this.#journal.recordRemoval(action, node, prevNode.key, prevNode);
+      if (event instanceof StoreNode) {
+        const path = pathOf(event);
+        this.#journal.recordRemoval(this.#removal, event, path, versionedExternOf(event, path, this.#now));
+      } else this.#journal.record(event.action, event.shown, event.prevNode, false);
     });
     assert(this.#rules.index + 1 === this.#firstIndex + pending.length, "each event takes one index");
   }
@@ -155,8 +172,8 @@ export class GroupWriter {
     };
     for (const item of results) renumber(item);
     for (const event of this.#pending) {
-      renumber(event?.prevNode ?? null);
-      if (!event?.shown) continue;
+      if (event === null || event instanceof StoreNode) continue;
+      renumber(event.prevNode);
       const revisions = revisionsOf(event.node);
       renumber(event.shown);
       renumber(revisions);
@@ -171,18 +188,26 @@ export class GroupWriter {
     assert(file.children === null, "only a file moves");
     let path = `${pathOf(file)}/${VALUE_NAME}`;
     while (isBelow(targetPath, path)) path += `/${VALUE_NAME}`;
-    this.#removeNode("delete", file);
-    const index = this.#nextIndex;
-    const node = tree.add(tree.locate(path, index), path, { dir: false, value, expiration }, index);
-    if (lease !== undefined) tree.leases.attach(node, lease);
-    keepRevisions(node, revisionsOf(file));
+    this.#removeNode(file);
+    const node = writeFile(tree, {
+      path,
+      file: null,
+      value,
+      expiration,
+      lease,
+      index: this.#nextIndex,
+      revision: this.#firstIndex,
+      previous: { ...revisionsOf(file), lease },
+      isUnchanged: true,
+    });
     const shown = versionedExternOf(node, path, this.#now);
     this.#pending.push({ action: "create", node, shown, prevNode: null });
   }
 
-  #removeNode(action: Action, node: StoreNode): void {
-    const prevNode = versionedExternOf(node, pathOf(node), this.#now);
-    this.#rules.tree.remove(node);
-    this.#pending.push({ action, node, shown: null, prevNode });
+  #removeNode(node: StoreNode): void {
+    const { tree } = this.#rules;
+    // An emptied `~value` takes an index even if its parent has been removed with it.
+    if (node.name !== VALUE_NAME || tree.look(pathOf(node)) === node) tree.remove(node);
+    this.#pending.push(node);
   }
 }

@@ -9,15 +9,18 @@ import type { ChangeLog } from "../history/change-log.ts";
 import { StoreNode } from "../node.ts";
 import type { NodeExtern } from "../node-extern.ts";
 import { KEYS_ROOT, keyOfStorePath, RELATIVE_NAME, VALUE_NAME } from "./key-mapping.ts";
+import { keyValueOf } from "./key-values.ts";
 import { clip, includes, sliceBudget, walkKeys, type Bounds, type Visitor } from "./key-walk.ts";
 import type { KeyValue } from "./requests.ts";
-import { createRevisionOf, modRevisionOf, versionOf } from "./revisions.ts";
 import { valueFileOf } from "./slots.ts";
 
 /** The number of events between two pauses. */
 const SLICE_EVENTS = 2_048;
 
 const RELATIVE_ROOT = `${KEYS_ROOT}/${RELATIVE_NAME}`;
+
+/** The large groups of each `ChangeLog.generation`, by revision. */
+const largeGroups = new WeakMap<object, Map<number, WeakRef<RevisionGroup>>>();
 
 export interface KeyChange {
   readonly isDelete: boolean;
@@ -67,7 +70,7 @@ export class RevisionGroup {
         group = null;
       }
       if (group === null) return;
-      yield group;
+      yield sharedGroup(log, group);
       [first] = log.from(group.revision + 1);
     }
   }
@@ -172,6 +175,16 @@ export class RevisionGroup {
   }
 }
 
+/** Returns the copy of a large group that other readers hold, or else registers this one. */
+function sharedGroup(log: ChangeLog, group: RevisionGroup): RevisionGroup {
+  const groups = largeGroups.get(log.generation) ?? new Map<number, WeakRef<RevisionGroup>>();
+  const shared = groups.get(group.revision)?.deref();
+  if (shared !== undefined) return shared;
+  for (const revision of groups.keys()) if (revision < log.startIndex) groups.delete(revision);
+  largeGroups.set(log.generation, groups.set(group.revision, new WeakRef(group)));
+  return group;
+}
+
 /** Relates the changes of one key within a revision. */
 class GroupHistory {
   readonly #revision: number;
@@ -215,7 +228,7 @@ export function* walkRemoved(
   file: Visitor["file"],
 ): Generator<number, void, void> {
   const [ownKey, ownFile, prefix] = [keyOfStorePath(path) ?? "", valueFileOf(directory), keyPrefixOf(path)];
-  if (ownFile !== null && includes(bounds, ownKey)) file(ownKey, ownFile);
+  if (ownFile !== null && includes(bounds, ownKey)) file(ownKey, ownFile, "", ownKey);
   const position = prefix === "" ? "relative" : "inner";
   for (let from: string | null = bounds.from; from !== null;) {
     const rest = clip({ from, to: bounds.to }, prefix);
@@ -247,17 +260,6 @@ export function boundsBelow(storePath: string): Bounds[] {
 /** Returns the text with which all keys below a visible directory start. */
 export function keyPrefixOf(storePath: string): string {
   return storePath === RELATIVE_ROOT ? "" : (keyOfStorePath(`${storePath}/x`) ?? "").slice(0, -1);
-}
-
-export function keyValueOf(key: string, file: StoreNode): KeyValue {
-  return {
-    key,
-    value: file.value,
-    createRevision: createRevisionOf(file),
-    modRevision: modRevisionOf(file),
-    version: versionOf(file),
-    lease: file.lease ?? null,
-  };
 }
 
 export function keyValueOfExtern(key: string, node: NodeExtern): KeyValue {

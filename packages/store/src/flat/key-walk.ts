@@ -50,8 +50,8 @@ export interface Budget {
 }
 
 export interface Visitor {
-  /** Returns false to end the walk. */
-  file(key: string, file: StoreNode): boolean;
+  /** Returns false to end the walk. `key` is `prefix + name`. */
+  file(key: string, file: StoreNode, prefix: string, name: string): boolean;
   /** Called before the walk enters a directory of which it selects every key. Returns true to skip those keys. */
   subtree?(directory: StoreNode): boolean;
 }
@@ -139,7 +139,7 @@ export function walkKeys(spans: readonly Span[], budget: Budget, visitor: Visito
     if (isSubtree(slot)) enter(spanAt(span, slot.name));
     else {
       const file = valueFileOf(nodeOf(slot));
-      if (file !== null && !visitor.file(span.prefix + slot.name, file)) return null;
+      if (file !== null && !visitor.file(span.prefix + slot.name, file, span.prefix, slot.name)) return null;
     }
   }
   return null;

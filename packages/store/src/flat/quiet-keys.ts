@@ -15,14 +15,8 @@ import type { ChangedRange } from "../history/range-summary.ts";
 import { deletedKeyOf, namesOfKeys, type Names } from "../history/tombstones.ts";
 import type { StoreNode } from "../node.ts";
 import type { Rules } from "../preconditions.ts";
-import {
-  boundsTouchedBy,
-  deletionOf,
-  keyValueOf,
-  keyValueOfExtern,
-  walkRemoved,
-  type KeyChange,
-} from "./key-changes.ts";
+import { boundsTouchedBy, deletionOf, keyValueOfExtern, walkRemoved, type KeyChange } from "./key-changes.ts";
+import { keyValueOf } from "./key-values.ts";
 import { keyOfStorePath } from "./key-mapping.ts";
 import { fileOf, overlaps, sliceBudget, spansIn, walkKeys, type Bounds } from "./key-walk.ts";
 import type { KeyValue } from "./requests.ts";

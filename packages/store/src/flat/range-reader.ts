@@ -4,12 +4,10 @@
 // log, which gives the earlier state of all other keys.
 
 import { assert } from "../assert.ts";
-import { compareText } from "../byte-strings.ts";
 import type { ChangeLog } from "../history/change-log.ts";
-import type { StoreNode } from "../node.ts";
 import type { Rules } from "../preconditions.ts";
-import { SortedRuns } from "../sorted-runs.ts";
-import { keyValueOf, RevisionGroup } from "./key-changes.ts";
+import { RevisionGroup } from "./key-changes.ts";
+import { keyValueOf, resultKeyOf } from "./key-values.ts";
 import {
   boundsOf,
   countKeys,
@@ -22,17 +20,11 @@ import {
   type Visitor,
 } from "./key-walk.ts";
 import { findQuietKeys } from "./quiet-keys.ts";
-import {
-  SortOrder,
-  SortTarget,
-  type KeyRange,
-  type KeyValue,
-  type RangeRequest,
-  type RangeResponse,
-} from "./requests.ts";
+import type { KeyRange, KeyValue, RangeRequest, RangeResponse } from "./requests.ts";
 import { modRevisionOf } from "./revisions.ts";
+import { passes, Selection, shown } from "./selection.ts";
 
-/** The number of events that are followed, or of keys that are merged, between two pauses. */
+/** The number of events and changes that are followed between two pauses. */
 const SLICE_ITEMS = 2_048;
 
 /** Visits all keys of a range without a pause. */
@@ -42,7 +34,7 @@ export function visitRange(rules: Rules, range: KeyRange, visitor: Visitor): voi
     return;
   }
   const file = fileOf(rules, range.key);
-  if (file !== null) visitor.file(range.key, file);
+  if (file !== null) visitor.file(range.key, file, "", range.key);
 }
 
 /**
@@ -65,8 +57,9 @@ export function* readRange(
     return { header, kvs, more: false, count: kv === null ? 0 : 1 };
   }
   const bounds = boundsOf(request);
-  const past = new PastKeys(bounds, revision);
   const selection = new Selection(request);
+  const past = new PastKeys(bounds, revision, request.countOnly ? null : selection);
+  let position = 0;
   let count: number | null = null;
   for (let from: string | null = bounds.from; ; yield) {
     if (log !== null && !(yield* past.follow(rules, log))) return "compacted";
@@ -78,55 +71,64 @@ export function* readRange(
     }
     if (request.countOnly) return { header, kvs: [], more: false, count };
     const run: KeyValue[] = [];
-    const file = (key: string, node: StoreNode): boolean => {
-      if (modRevisionOf(node) <= revision) run.push(keyValueOf(key, node));
+    const file: Visitor["file"] = (_, node, prefix, name) => {
+      if (modRevisionOf(node) <= revision) run.push(resultKeyOf(prefix, name, node, position++));
       return selection.needsMore(run.length);
     };
     from = walkKeys(spansIn(rules, { from, to: bounds.to }), budget, { file });
-    selection.add(run, true);
+    selection.add(run.splice(0), true);
     if (from === null) break;
-  }
-  const earlier = [...past.keys.values()].filter((kv) => kv !== null);
-  for (let at = 0; at < earlier.length; at += SLICE_ITEMS) {
-    if (at > 0) yield;
-    selection.add(earlier.slice(at, at + SLICE_ITEMS), false);
+    yield* selection.trim();
   }
   const { kvs, more } = yield* selection.finish();
   assert(kvs.length + Number(more) <= count, "the count of a range includes every key that it returns");
   return { header, kvs, more, count };
 }
 
-/** The keys of a range that have changed since a revision. */
+/** Finds the earlier state of the keys in a range that have changed since a revision. */
 class PastKeys {
-  /** The state of each key at the revision, or null if it did not exist. */
-  readonly keys = new Map<string, KeyValue | null>();
   /** The number of keys created since the revision, less the number deleted. */
   growth = 0;
   readonly #bounds: Bounds;
+  readonly #revision: number;
+  /** Null if the read only counts. */
+  readonly #selection: Selection | null;
+  readonly #found: KeyValue[] = [];
   #through: number;
+  /** The events and changes since the last pause. */
+  #work = 0;
 
-  constructor(bounds: Bounds, revision: number) {
+  constructor(bounds: Bounds, revision: number, selection: Selection | null) {
     this.#bounds = bounds;
-    this.#through = revision;
+    this.#revision = this.#through = revision;
+    this.#selection = selection;
   }
 
   /** Follows the log to its end. Returns false if it lacks a change. */
   *follow(rules: Rules, log: ChangeLog): Generator<void, boolean, void> {
     while (this.#through < rules.index) {
-      if (this.#through + 1 < log.startIndex) {
+      const [from, { index }] = [this.#through + 1, rules];
+      if (from < log.startIndex) {
         if (yield* this.#skipEvicted(rules, log)) continue;
         return false;
       }
-      const groups: RevisionGroup[] = [];
-      for (const group of RevisionGroup.from(log, this.#through + 1)) {
-        groups.push(group);
-        if (group.revision - this.#through >= SLICE_ITEMS) break;
+      for (const group of RevisionGroup.from(log, from)) {
+        const outcome = yield* this.#add(group);
+        if (outcome === "lost") return false;
+        if (outcome === "paused" || this.#work >= SLICE_ITEMS) break;
       }
-      if (groups.length === 0) return false;
-      for (const group of groups) if (!(yield* this.#add(group))) return false;
-      if (this.#through < rules.index) yield;
+      if (this.#through < from) return false;
+      if (this.#through < index) yield* this.#pause();
     }
+    this.#selection?.add(this.#found.splice(0), false);
     return true;
+  }
+
+  *#pause(): Generator<void, void, void> {
+    this.#selection?.add(this.#found.splice(0), false);
+    this.#work = 0;
+    if (this.#selection !== null) yield* this.#selection.trim();
+    yield;
   }
 
   /** Moves into the log. Returns false if the range may have changed on the way. */
@@ -143,113 +145,26 @@ class PastKeys {
     return true;
   }
 
-  *#add(group: RevisionGroup): Generator<void, boolean, void> {
+  /** After `paused`, the log may have changed. */
+  *#add(group: RevisionGroup): Generator<void, "added" | "paused" | "lost", void> {
+    this.#work += group.revision - this.#through;
     this.#through = group.revision;
+    let outcome: "added" | "paused" = "added";
     for (const changes = group.changes(this.#bounds); ;) {
       const { done, value } = changes.next();
-      if (done === true) return value;
-      if (value === null) yield;
-      else {
-        const { kv, prevKv, isDelete } = value;
-        if (!this.keys.has(kv.key)) this.keys.set(kv.key, prevKv);
-        if (isDelete) this.growth--;
-        else if (kv.version === 1) this.growth++;
+      if (done === true) return value ? outcome : "lost";
+      if (value === null) {
+        outcome = "paused";
+        yield* this.#pause();
+        continue;
       }
+      const { kv, prevKv, isDelete } = value;
+      // Only a key's first change has a previous state that old.
+      if (this.#selection !== null && prevKv !== null && prevKv.modRevision <= this.#revision)
+        this.#found.push(prevKv);
+      if (isDelete) this.growth--;
+      else if (kv.version === 1) this.growth++;
+      this.#work++;
     }
   }
-}
-
-/** Filters, sorts and limits the keys of a range as etcd does. */
-class Selection {
-  readonly #request: RangeRequest;
-  readonly #limit: number;
-  /** Whether the limit applies in key order. As in etcd, that includes a sort target without a sort order. */
-  readonly #isLimitedByKey: boolean;
-  readonly #order: Order;
-  readonly #runs: KeyValue[][] = [];
-  #liveCount = 0;
-
-  constructor(request: RangeRequest) {
-    const { limit, sortOrder, sortTarget } = request;
-    const isAscending = sortOrder === SortOrder.ASCEND && sortTarget === SortTarget.KEY;
-    this.#request = request;
-    this.#limit = limit > 0 ? limit : Number.POSITIVE_INFINITY;
-    this.#isLimitedByKey = (sortOrder === SortOrder.NONE || isAscending) && !hasFilter(request);
-    this.#order = this.#isLimitedByKey && limit > 0 ? byKey : orderOf(request);
-  }
-
-  /** Reports whether a walk that has found `count` more keys has to continue. One extra key decides `more`. */
-  needsMore(count: number): boolean {
-    return !this.#isLimitedByKey || this.#liveCount + count <= this.#limit;
-  }
-
-  add(kvs: KeyValue[], isLive: boolean): void {
-    if (isLive) this.#liveCount += kvs.length;
-    const run = hasFilter(this.#request) ? kvs.filter((kv) => passes(kv, this.#request)) : kvs;
-    if (!isLive || this.#order !== byKey) run.sort(this.#order);
-    if (run.length > this.#limit + 1) run.length = this.#limit + 1;
-    this.#runs.push(run);
-  }
-
-  *finish(): Generator<void, Pick<RangeResponse, "kvs" | "more">, void> {
-    const kvs = this.#runs.length === 1 ? this.#runs[0]! : yield* this.#merge();
-    const order = orderOf(this.#request);
-    if (order !== this.#order) kvs.sort(order);
-    const more = kvs.length > this.#limit;
-    if (more) kvs.pop();
-    return { kvs: this.#request.keysOnly ? kvs.map((kv) => shown(kv, this.#request)) : kvs, more };
-  }
-
-  /** A key that changed after it was read is in two runs. */
-  *#merge(): Generator<void, KeyValue[], void> {
-    const runs = new SortedRuns(this.#order);
-    for (const run of this.#runs.splice(0)) runs.add(run);
-    const kvs: KeyValue[] = [];
-    for (let kv = runs.next(); kv !== null && kvs.length <= this.#limit; kv = runs.next())
-      if (kv.key !== kvs.at(-1)?.key && kvs.push(kv) % SLICE_ITEMS === 0) yield;
-    return kvs;
-  }
-}
-
-type Order = (a: KeyValue, b: KeyValue) => number;
-
-const byKey: Order = (a, b) => compareText(a.key, b.key);
-
-const ORDERS: Readonly<Record<number, Order>> = {
-  [SortTarget.VERSION]: (a, b) => a.version - b.version,
-  [SortTarget.CREATE]: (a, b) => a.createRevision - b.createRevision,
-  [SortTarget.MOD]: (a, b) => a.modRevision - b.modRevision,
-  [SortTarget.VALUE]: (a, b) => compareText(a.value, b.value),
-};
-
-/** Ties are in ascending key order. */
-function orderOf({ sortOrder, sortTarget }: RangeRequest): Order {
-  const order = ORDERS[sortTarget] ?? byKey;
-  if (sortOrder === SortOrder.DESCEND) return (a, b) => order(b, a) || byKey(a, b);
-  return order === byKey ? byKey : (a, b) => order(a, b) || byKey(a, b);
-}
-
-function hasFilter(request: RangeRequest): boolean {
-  const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
-  return minModRevision !== 0 || maxModRevision !== 0 || minCreateRevision !== 0 || maxCreateRevision !== 0;
-}
-
-function passes({ modRevision, createRevision }: KeyValue, request: RangeRequest): boolean {
-  const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
-  return (
-    modRevision >= minModRevision &&
-    createRevision >= minCreateRevision &&
-    (maxModRevision === 0 || modRevision <= maxModRevision) &&
-    (maxCreateRevision === 0 || createRevision <= maxCreateRevision)
-  );
-}
-
-function shown(kv: KeyValue, { keysOnly }: RangeRequest): KeyValue {
-  return keysOnly ? { ...kv, value: "" } : kv;
-}
-
-/** Returns the most keys that a read of a range with `count` keys visits. */
-export function visitedKeys(request: RangeRequest, count: number): number {
-  if (request.countOnly) return 0;
-  return new Selection(request).needsMore(count) ? count : request.limit + 1;
 }

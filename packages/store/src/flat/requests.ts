@@ -117,6 +117,8 @@ export interface FlatTxnResponse {
   readonly header: Header;
   readonly succeeded: boolean;
   readonly responses: readonly ResponseOp[];
+  /** Set if the writes were applied, but results were left out. */
+  readonly isPartial?: true;
 }
 
 /** Why a request had no effect. `move-denied` means that a put would have to move a file within its `floor`. */
@@ -125,6 +127,7 @@ export type FlatFailure =
   | "lease-not-found"
   | "compacted"
   | "future-revision"
+  | "result-too-large"
   | "move-denied";
 
 /** Calls `visit` for a transaction and for each one that is nested in either branch. */

@@ -4,8 +4,8 @@ import { assert } from "../assert.ts";
 import type { StoreNode } from "../node.ts";
 import type { Rules } from "../preconditions.ts";
 import { depthOf, targetOf, type GroupWriter, type Renumbered } from "./group-writer.ts";
-import { keyValueOf } from "./key-changes.ts";
 import { VALUE_NAME } from "./key-mapping.ts";
+import { keyValueOf, resultKeyOf } from "./key-values.ts";
 import { readRange, visitRange } from "./range-reader.ts";
 import type {
   DeleteRangeRequest,
@@ -31,21 +31,27 @@ const KEYS_DELETED_SINGLY_MAX = 128;
 export class TxnWriter {
   readonly #rules: Rules;
   readonly #group: GroupWriter;
-  readonly #wantsResults: boolean;
+  #keysLeft: number;
+  #isPartial = false;
   /** The headers and keys of the responses. */
   readonly #results: Renumbered[] = [];
 
-  /** Without `wantsResults`, it skips reads and previous values, which only the proposing member needs. */
-  constructor(rules: Rules, group: GroupWriter, wantsResults: boolean) {
+  /** Once its results have more than `keysMax` keys, it skips reads and previous values. -1 skips all. */
+  constructor(rules: Rules, group: GroupWriter, keysMax: number) {
     this.#rules = rules;
     this.#group = group;
-    this.#wantsResults = wantsResults;
+    this.#keysLeft = keysMax;
   }
 
   execute(branch: Branch): FlatTxnResponse {
     const responses = this.#responsesOf(branch);
     this.#group.finish(this.#results);
-    return { header: { revision: this.#rules.index }, succeeded: branch.succeeded, responses };
+    const response = { header: { revision: this.#rules.index }, succeeded: branch.succeeded, responses };
+    return this.#isPartial ? { ...response, isPartial: true } : response;
+  }
+
+  #mayCollect(): boolean {
+    return !(this.#isPartial ||= this.#keysLeft < 0);
   }
 
   #responsesOf({ steps }: Branch): ResponseOp[] {
@@ -56,7 +62,7 @@ export class TxnWriter {
       }
       if (step.requestPut) return { responsePut: this.#put(step.requestPut) };
       if (step.requestDeleteRange) return { responseDeleteRange: this.#delete(step.requestDeleteRange) };
-      return step.requestRange && this.#wantsResults ? { responseRange: this.#range(step.requestRange) } : {};
+      return step.requestRange && this.#mayCollect() ? { responseRange: this.#range(step.requestRange) } : {};
     });
   }
 
@@ -66,6 +72,7 @@ export class TxnWriter {
       const { done, value } = slices.next();
       if (done !== true) continue;
       assert(value !== "compacted", "a read of the current state needs no history");
+      this.#keysLeft -= value.kvs.length;
       this.#results.push(value.header);
       for (const kv of value.kvs) if (kv.modRevision === revision) this.#results.push(kv);
       return value;
@@ -75,16 +82,22 @@ export class TxnWriter {
   #put(request: PutRequest): PutResponse {
     const target = targetOf(this.#rules.tree, request.key);
     const prevKv =
-      request.prevKv && target.file !== null ? this.#previous(request.key, target.file) : undefined;
+      request.prevKv && target.file !== null
+        ? this.#previous(keyValueOf(request.key, target.file))
+        : undefined;
     this.#group.put(target, request);
     return { header: this.#header(), prevKv };
   }
 
   #delete(request: DeleteRangeRequest): DeleteRangeResponse {
     const prevKvs: KeyValue[] = [];
-    const wantsPrevious = request.prevKv && this.#wantsResults;
+    const wantsPrevious = request.prevKv && this.#mayCollect();
     if (wantsPrevious)
-      visitRange(this.#rules, request, { file: (key, node) => prevKvs.push(this.#previous(key, node)) > 0 });
+      visitRange(this.#rules, request, {
+        file: (_, node, prefix, name) =>
+          prevKvs.push(this.#previous(resultKeyOf(prefix, name, node, prevKvs.length))) > 0,
+      });
+    this.#keysLeft -= prevKvs.length;
     const { nodes, deleted } = this.#select(request);
     assert(!wantsPrevious || prevKvs.length === deleted, "the key counts of directories match their keys");
     this.#group.remove("delete", nodes, request.floor ?? 0);
@@ -114,8 +127,7 @@ export class TxnWriter {
     return { nodes, deleted };
   }
 
-  #previous(key: string, file: StoreNode): KeyValue {
-    const kv = keyValueOf(key, file);
+  #previous(kv: KeyValue): KeyValue {
     if (kv.modRevision > this.#rules.index) this.#results.push(kv);
     return kv;
   }

@@ -9,7 +9,7 @@
 
 import type { StoreEvent } from "../event.ts";
 import { HISTORY_CAPACITY, matches, type EventHistory } from "../event-history.ts";
-import { stringBytes } from "../memory-cost.ts";
+import { FILE_BYTES, stringBytes } from "../memory-cost.ts";
 import { descendantOf, detach, type NodeView, type StoreNode } from "../node.ts";
 import { pathsBelow } from "../tree.ts";
 import { subtreeBytes } from "../usage.ts";
@@ -54,6 +54,12 @@ export class ChangeLog {
   readonly listeners: Set<(event: StoreEvent | null) => void> = new Set();
   /** @internal */
   tombstones: Tombstones = new Tombstones({ unknownThrough: 0, ranges: [] });
+  /**
+   * Changes if a snapshot replaces the store, after which an index may denote another event.
+   *
+   * @internal
+   */
+  generation: object = {};
   #recent: EventHistory;
   #older = new PackedEvents();
   #timestamps = new Timestamps();
@@ -98,6 +104,16 @@ export class ChangeLog {
    */
   get untimedThrough(): number {
     return this.#untimedThrough;
+  }
+
+  /**
+   * Returns an upper bound of the files that the log's events after an index have changed.
+   *
+   * @internal
+   */
+  filesChangedAfter(index: number): number {
+    const eventCount = this.#recent.lastIndex - Math.max(index, this.#startIndex - 1);
+    return eventCount > 0 ? eventCount + Math.floor(this.#directoryBytes / FILE_BYTES) : 0;
   }
 
   /** Estimated memory of the log, including the v2 history. */
@@ -263,6 +279,7 @@ export class ChangeLog {
   restore(recent: EventHistory, isContinuation: boolean, saved: SavedLog | undefined): void {
     const previous = this.#recent;
     const [oldest] = recent.from(0);
+    this.generation = {};
     this.#recent = recent;
     recent.onEvict = this.#addOlder;
     // The snapshot skips SYNC entries, so its changes would get the time of a much later one.
@@ -368,7 +385,7 @@ export class ChangeLog {
 
   #addDirectory(event: StoreEvent, directory: StoreNode): void {
     if (this.#maybeAddRemoved(event, { kind: "directory", directory }, subtreeBytes(directory)))
-      detach(directory);
+      detach(directory, event.node.key);
     else this.#maybeAddPaths(event, directory);
   }
 

@@ -17,6 +17,9 @@ const REFERENCES = PAYLOAD + 1;
 
 const MIN_CAPACITY = 16;
 
+/** A reader holds all events of a group at a time, so the readers of a larger group share them. */
+const UNSHARED_GROUP_EVENTS = 512;
+
 /** An event whose values have been dropped. */
 export class LostEvent extends StoreEvent {}
 
@@ -75,12 +78,13 @@ export class PackedEvents {
     return this.#references[this.#slotOf(position) * REFERENCES + PAYLOAD] as Payload | null;
   }
 
-  /** Returns a copy of an event. */
+  /** Rebuilds an event. */
   at(position: number): StoreEvent {
     const slot = this.#slotOf(position);
     const n = slot * NUMBERS;
     const r = slot * REFERENCES;
-    const key = this.#references[r] as string;
+    const key = this.#references[r] as string | StoreEvent;
+    if (typeof key !== "string") return key;
     const payload = this.#references[r + PAYLOAD] as Payload | null;
     const values = payload?.content?.kind === "values" ? payload.content : null;
     const node = this.#unpackNode(key, n + 3, r + 3, values?.value);
@@ -89,10 +93,14 @@ export class PackedEvents {
       ? this.#unpackNode(key, n + 3 + NODE_NUMBERS, r + 3 + NODE_REFERENCES, values?.prevValue)
       : null;
     const Event = payload?.content === null && prevNode?.dir !== true ? LostEvent : StoreEvent;
-    return new Event(this.#references[r + 1] as Action, node, prevNode, node.modifiedIndex, {
+    const event = new Event(this.#references[r + 1] as Action, node, prevNode, node.modifiedIndex, {
       refresh: this.#references[r + 2] === true,
       group: { from: this.#numbers[n]!, through: this.#numbers[n + 1]! },
     });
+    // The event's cost covers these objects. They replace the key in its slot.
+    if (payload === null && event.groupThrough - event.groupFrom >= UNSHARED_GROUP_EVENTS)
+      this.#references[r] = event;
+    return event;
   }
 
   #unpackNode(key: string, n: number, r: number, largeValue: string | null | undefined): NodeExtern {

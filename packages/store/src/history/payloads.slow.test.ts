@@ -104,5 +104,7 @@ test("a kept directory does not retain its previous ancestors", () => {
   write(store, 1, () => "/a/b/c");
   const [event] = store.changes.from(remove(store, "/a/b"));
 
-  expect(store.changes.removedBy(event!)).toMatchObject({ parent: { parent: null, children: { size: 0 } } });
+  expect(store.changes.removedBy(event!)).toMatchObject({
+    parent: { parent: { parent: null, children: null }, children: { size: 0 } },
+  });
 });

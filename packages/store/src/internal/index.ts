@@ -9,6 +9,7 @@
 export { writeByteString } from "../byte-strings.ts";
 export type { FlatKeys } from "../flat/flat-keys.ts";
 export {
+  boundsBelow,
   boundsTouchedBy,
   isMove,
   keyPrefixOf,
@@ -16,10 +17,12 @@ export {
   type RevisionGroup,
 } from "../flat/key-changes.ts";
 export { homeOf, keyOfPath, keyOfStorePath, pathOfKey, VALUE_NAME } from "../flat/key-mapping.ts";
+export { RESULT_KEY_BYTES } from "../flat/key-values.ts";
 export { boundsOf, includes, type Bounds } from "../flat/key-walk.ts";
 export type { QuietKeys } from "../flat/quiet-keys.ts";
-export { visitedKeys } from "../flat/range-reader.ts";
 export * from "../flat/requests.ts";
+export { heldKeys, visitedKeys } from "../flat/selection.ts";
 export { findQuietPaths } from "../history/quiet-paths.ts";
 export type { QuietSpan, Search } from "../history/quiet-span.ts";
+export { isV3Lease } from "../txn/lease-table.ts";
 export { holds as holdsCheck } from "../txn/planner.ts";

@@ -16,12 +16,16 @@ export interface Lease {
   /** The user who may use the lease, or null if every caller may. */
   readonly owner: string | null;
   /**
-   * Set if the v3 API has granted the lease. Its end then also removes the directories that it empties, unless they
-   * are at most this deep.
+   * The end of a v3 lease removes the directories that it empties, unless they are at most this deep.
    *
    * @internal
    */
   readonly floor?: number;
+}
+
+/** Reports whether the v3 API has granted a lease. The data format marks that only by the presence of `floor`. */
+export function isV3Lease(lease: Lease | null | undefined): lease is Lease & { readonly floor: number } {
+  return lease?.floor !== undefined;
 }
 
 const NO_FILES: ReadonlySet<StoreNode> = new Set();

@@ -3,15 +3,12 @@
 // Deadlines refer to the lease clock, which is part of the replicated state and moves only in `advanceClock`. It
 // is paused while the cluster has no leader, and wall clocks never affect it.
 
-import { compareText, sortByText } from "../byte-strings.ts";
 import { keyOfStorePath } from "../flat/key-mapping.ts";
-import { pathOf, type StoreNode } from "../node.ts";
+import { pathOf, pathsOf, type StoreNode } from "../node.ts";
+import { sortByComputedText } from "../sorted-runs.ts";
 import { NANOS_PER_SECOND, type UnixNanos } from "../timestamp.ts";
 import type { Tree } from "../tree.ts";
-import type { Lease } from "./lease-table.ts";
-
-/** A path up to this length is built only once. */
-const KEPT_PATH_UNITS = 1_024;
+import { isV3Lease, type Lease } from "./lease-table.ts";
 
 /** The files that `pathsOf` skips or returns in about a millisecond. */
 const SLICE = { nodes: 32_768, paths: 1_024 } as const;
@@ -38,18 +35,13 @@ const EXPIRED_FILES_PER_TICK = 1_024;
  */
 export type LeaseFailure = "lease-not-found" | "lease-exists" | "too-many-leases" | "too-many-keys";
 
-/** A file and its full path. */
-export interface LeasedFile {
-  readonly node: StoreNode;
-  readonly path: string;
+/** Returns the most files that a lease may have. */
+export function keyLimitOf(lease: Lease | undefined): number {
+  return isV3Lease(lease) ? Number.POSITIVE_INFINITY : LEASE_LIMITS.keys;
 }
 
-/** Removes files as one event group. `floor` is that of their lease. */
-type RemoveFiles = (
-  action: "delete" | "expire",
-  files: readonly LeasedFile[],
-  floor: number | undefined,
-) => void;
+/** Removes a lease's files as one event group, and may empty their list. Returns the directories that `floor` has kept. */
+type RemoveFiles = (action: "delete" | "expire", files: StoreNode[], lease: Lease) => readonly StoreNode[];
 
 /** The longest TTL that a restore gives a file, in seconds. It keeps the expiration within 64-bit nanoseconds. */
 const RESTORED_TTL_MAX = 2 ** 31 - 1;
@@ -60,6 +52,12 @@ const RESTORED_TTL_MAX = 2 ** 31 - 1;
  * A `user` argument is compared with the lease's owner. Pass null for a caller that may use every lease.
  */
 export class Leases {
+  /**
+   * Called for each directory that the end of a v3 lease has emptied but not removed. It must not write.
+   *
+   * @internal
+   */
+  onDirectoryKept: ((path: string, owner: string | null) => void) | null = null;
   readonly #tree: () => Tree;
   readonly #removeFiles: RemoveFiles;
   #hasBacklog = false;
@@ -99,8 +97,7 @@ export class Leases {
   keysOf(id: string): readonly string[] {
     const files = this.#tree().leases.filesOf(id);
     // Only the v3 API can attach that many, and sorting them would block the event loop.
-    if (files.size > LEASE_LIMITS.keys) return Array.from(files, (node) => pathOf(node));
-    return this.#sortedFiles(id).map(({ path }) => path);
+    return pathsOf(files.size > LEASE_LIMITS.keys ? files : sortByComputedText(files, pathOf));
   }
 
   /**
@@ -206,47 +203,19 @@ export class Leases {
 
   /** Returns the number of removed files. */
   #end(lease: Lease, action: "delete" | "expire"): number {
-    const files = lease.floor === undefined ? this.#sortedFiles(lease.id) : this.#filesInKeyOrder(lease.id);
-    if (files.length > 0) this.#removeFiles(action, files, lease.floor);
-    this.#tree().leases.delete(lease);
-    return files.length;
-  }
-
-  /** Sorts by flat key, as etcd does. Hidden files have none, and come last. */
-  #filesInKeyOrder(id: string): readonly LeasedFile[] {
-    const files = Array.from(this.#tree().leases.filesOf(id), (node) => {
-      const path = pathOf(node);
-      return { node, path, key: keyOfStorePath(path) };
-    });
-    const [visible, hidden] = [
-      files.filter(({ key }) => key !== null),
-      files.filter(({ key }) => key === null),
-    ];
-    return [...sortByText(visible, ({ key }) => key ?? ""), ...sortByText(hidden, ({ path }) => path)];
-  }
-
-  /**
-   * Builds each path when it is needed. A new path shares the tree's names, but V8 copies them once it is read, and
-   * a copy of all of a lease's keys may not fit into the heap.
-   */
-  #sortedFiles(id: string): readonly LeasedFile[] {
-    return Array.from(this.#tree().leases.filesOf(id), (node) => new LazyFile(node)).toSorted((a, b) =>
-      a.node.parent === b.node.parent ? compareText(a.node.name, b.node.name) : compareText(a.path, b.path),
-    );
+    const table = this.#tree().leases;
+    const files = sortByComputedText(table.filesOf(lease.id), isV3Lease(lease) ? keyOrderOf : pathOf);
+    const fileCount = files.length;
+    const kept = fileCount > 0 ? this.#removeFiles(action, files, lease) : [];
+    table.delete(lease);
+    for (const directory of kept) this.onDirectoryKept?.(pathOf(directory), lease.owner);
+    return fileCount;
   }
 }
 
-class LazyFile implements LeasedFile {
-  readonly node: LeasedFile["node"];
-  readonly #shortPath: string | null;
-
-  constructor(node: LeasedFile["node"]) {
-    const path = pathOf(node);
-    this.node = node;
-    this.#shortPath = path.length <= KEPT_PATH_UNITS ? path : null;
-  }
-
-  get path(): string {
-    return this.#shortPath ?? pathOf(this.node);
-  }
+/** Sorts by flat key, as etcd does. Hidden files have none, and come last. */
+function keyOrderOf(file: StoreNode): string {
+  const path = pathOf(file);
+  const key = keyOfStorePath(path);
+  return key === null ? `1${path}` : `0${key}`;
 }

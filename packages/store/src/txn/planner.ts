@@ -8,7 +8,7 @@ import { soleFileOf } from "../flat/slots.ts";
 import type { NodeView, StoreNode } from "../node.ts";
 import { canonicalPath, inOrderName, isBelow } from "../path.ts";
 import type { Rules } from "../preconditions.ts";
-import { LEASE_LIMITS } from "./leases.ts";
+import { keyLimitOf } from "./leases.ts";
 import type { Transaction, TxnCheck, TxnFailure, TxnWrite } from "./transaction.ts";
 import { WriteSet } from "./write-set.ts";
 
@@ -119,17 +119,17 @@ function findLeaseOverflow({ tree }: Rules, steps: readonly Step[]): TxnFailure 
   let freed: ReadonlySet<StoreNode | null> | null = null;
   for (const [position, { write }] of steps.entries()) {
     if (write.op === "delete" || write.lease === null) continue;
-    if (tree.leases.leases.get(write.lease)?.floor !== undefined) continue; // a v3 lease has no limit
+    const limit = keyLimitOf(tree.leases.leases.get(write.lease));
     let count = counts.get(write.lease);
     if (count === undefined) {
       const files = tree.leases.filesOf(write.lease);
       count = files.size;
-      if (count + steps.length > LEASE_LIMITS.keys) {
+      if (count + steps.length > limit) {
         freed ??= new Set(steps.map(({ node }) => node));
         for (const file of files) if (isWithin(file, freed)) count--;
       }
     }
-    if (count >= LEASE_LIMITS.keys) return { part: "write", position, reason: "too-many-keys" };
+    if (count >= limit) return { part: "write", position, reason: "too-many-keys" };
     counts.set(write.lease, count + 1);
   }
   return null;

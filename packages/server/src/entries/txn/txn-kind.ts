@@ -1,10 +1,11 @@
 // The entry kind of transactions and lease operations. Hot path.
 
 import { LEASE_FENCE_PREFIX } from "../auth-paths.ts";
-import type { EntryKind } from "../entry-kind.ts";
+import { changeOf } from "../changes.ts";
+import type { EntryKind, GuardedWrite } from "../entry-kind.ts";
 import { isClusterMetadata } from "../v2/v2-kind.ts";
 import { decodeTxnRequest, encodeTxnRequest, isTxnEntry } from "./txn-codec.ts";
-import type { TxnRequest } from "./txn-request.ts";
+import { newTxnRequest, type TxnRequest } from "./txn-request.ts";
 
 /** The caller checks a request's limits before proposing it, and must not reuse the request. */
 export const TXN_KIND: EntryKind<TxnRequest> = {
@@ -21,6 +22,18 @@ export const TXN_KIND: EntryKind<TxnRequest> = {
     writes.some(
       ({ op, path }) => op !== "delete" && !isClusterMetadata(path) && !path.startsWith(LEASE_FENCE_PREFIX),
     ) || leaseOps.some(({ op }) => op === "grant"),
+  branchesOf: ({ writes }) => [{ changes: writes.map(({ op, path, value }) => changeOf(op, path, value)) }],
+  grantOwnersOf: ({ leaseOps }) => leaseOps.filter(({ op }) => op === "grant").map(({ owner }) => owner),
+  guard(request, guards): GuardedWrite<TxnRequest> | null {
+    if (guards.length === 0) return null;
+    return {
+      entry: newTxnRequest({ ...request, checks: [...request.checks, ...guards] }),
+      finish(outcome) {
+        const { failure } = outcome.txn;
+        return failure?.part === "check" && failure.position >= request.checks.length ? null : outcome;
+      },
+    };
+  },
   describe: ({ method, checks, leaseOps, writes }) => ({
     method,
     checkCount: checks.length,

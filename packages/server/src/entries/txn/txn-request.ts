@@ -1,7 +1,7 @@
 // The TXN request, which carries a transaction or lease operations through the raft log. It is not a `Request`,
 // because the v2 API and its implementations never see it.
 
-import type { Lease, LeaseFailure, Transaction, TxnResult } from "@kv/store";
+import type { Lease, LeaseFailure, StoreEvent, Transaction, TxnResult } from "@kv/store";
 
 /** The longest TTL of a key in a transaction, in seconds: 68 years. It keeps expirations within 64-bit nanoseconds. */
 export const KEY_TTL_MAX: number = 2 ** 31 - 1;
@@ -32,6 +32,8 @@ export interface TxnOutcome {
   readonly txn: TxnResult;
   /** One element per lease operation. */
   readonly leases: readonly (Lease | LeaseFailure)[];
+  /** The event of a successful transaction that reads and sets one key. */
+  readonly event?: StoreEvent | undefined;
   /** The files that a revocation deleted. */
   readonly revokedPaths?: readonly string[] | undefined;
 }

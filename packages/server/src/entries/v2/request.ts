@@ -89,6 +89,13 @@ export function newRequest(method: RequestMethod, path: string): Request {
   };
 }
 
+/** Returns the store operation of a PUT. */
+export function putKindOf(request: Request): "create" | "compareAndSwap" | "update" | "set" {
+  if (request.prevExist === false) return "create";
+  if (request.prevIndex !== 0 || request.prevValue !== "") return "compareAndSwap";
+  return request.prevExist === true ? "update" : "set";
+}
+
 /** Returns the store path of a clean key. */
 export function storePath(key: string): string {
   return key === "/" ? KEYS_NAMESPACE : KEYS_NAMESPACE + key;

@@ -1,9 +1,11 @@
 // The entry kind of etcd's v2 requests. Hot path.
 
 import { formatTimestamp } from "@kv/store";
+import { changeOf, type Change } from "../changes.ts";
 import type { EntryKind } from "../entry-kind.ts";
+import { guardPut } from "./guarded-put.ts";
 import { decodeRequest, encodeRequest } from "./request-codec.ts";
-import type { Request } from "./request.ts";
+import { putKindOf, type Request } from "./request.ts";
 import { validateRequest } from "./validate-request.ts";
 
 /** Takes every entry that no other kind matches, because only decoding can distinguish v2 from v3. */
@@ -20,6 +22,9 @@ export const V2_KIND: EntryKind<Request> = {
   // have its permissions revoked.
   isBudgeted: ({ method, path }) =>
     (method === "PUT" || method === "POST") && !isClusterMetadata(path) && !path.startsWith("/2"),
+  branchesOf: (request) => [{ changes: changesOf(request) }],
+  grantOwnersOf: () => [],
+  guard: guardPut,
   describe: ({ method, path, val, expiration }) => ({
     method,
     path,
@@ -27,6 +32,17 @@ export const V2_KIND: EntryKind<Request> = {
     expiration: expiration === 0n ? null : formatTimestamp(expiration),
   }),
 };
+
+/** A refresh has no changes. */
+function changesOf(request: Request): Change[] {
+  const { path, val, measured } = request;
+  const value = request.dir ? null : val;
+  if (request.method === "POST") return [changeOf("append", path, value, measured)];
+  const kind = putKindOf(request);
+  if (kind !== "create" && request.refresh === true) return [];
+  const isUpdate = kind === "update" || kind === "compareAndSwap";
+  return [isUpdate ? changeOf("update", path, val, measured) : changeOf("set", path, value, measured)];
+}
 
 /** Whether a store path is internal to the cluster, such as a member's attributes. */
 export function isClusterMetadata(path: string): boolean {

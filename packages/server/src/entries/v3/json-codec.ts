@@ -52,6 +52,8 @@ function* partsOf(schema: Schema, message: object): Generator<string, void, void
     for (const [at, item] of items.entries()) {
       yield at > 0 ? "," : `${separator}"${field.json}":${field.isRepeated ? "[" : ""}`;
       if (field.type === "message" && isObject(item)) yield* partsOf(field.schema(), item);
+      else if (field.type === "bytes" && typeof item === "string" && item.length > CHUNK_UNITS)
+        yield* base64Parts(item);
       else yield itemJson(field, item);
       separator = ",";
     }
@@ -67,7 +69,19 @@ function itemJson(field: Field, item: unknown): string {
   if (typeof item !== "string") return `"${String(item)}"`;
   if (field.type === "lease") return `"${leaseNumberOf(item)}"`;
   if (field.type === "string") return JSON.stringify(item.toWellFormed());
-  return `"${(item.isWellFormed() ? Buffer.from(item) : Buffer.from(textToBytes(item))).toString("base64")}"`;
+  return `"${bytesOf(item).toString("base64")}"`;
+}
+
+/** Keeps a long value off the heap while its reader waits. */
+function* base64Parts(text: string): Generator<string, void, void> {
+  const [bytes, step] = [bytesOf(text), (CHUNK_UNITS / 4) * 3];
+  yield '"';
+  for (let at = 0; at < bytes.length; at += step) yield bytes.toString("base64", at, at + step);
+  yield '"';
+}
+
+function bytesOf(text: string): Buffer {
+  return text.isWellFormed() ? Buffer.from(text) : Buffer.from(textToBytes(text));
 }
 
 /**

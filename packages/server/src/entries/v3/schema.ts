@@ -1,5 +1,7 @@
 // Describes the messages of etcd's v3 API as tables of fields. The protobuf and the JSON codec both read them.
 
+import { stringBytes } from "@kv/store";
+
 /**
  * How a field is represented:
  *
@@ -46,6 +48,10 @@ export const REPEATED: FieldOptions = { isRepeated: true };
 /** A character has the weight 1. */
 const SMALL_WEIGHT = 262_144;
 const FIELD_WEIGHT = 32;
+
+/** Three times the size of an object and of a property. */
+const MESSAGE_BYTES = 72;
+const FIELD_BYTES = 24;
 
 const DEFAULTS = {
   int: 0,
@@ -113,6 +119,19 @@ function weightLeft({ fields }: Schema, value: object, weight: number): number {
 function itemWeightLeft(field: Field, item: unknown, weight: number): number {
   const left = weight - FIELD_WEIGHT - (typeof item === "string" ? item.length : 0);
   return field.type === "message" && isObject(item) ? weightLeft(field.schema(), item, left) : left;
+}
+
+/** Estimates the heap of a decoded request, with the copies and results of its operations. Hot path. */
+export function heapBytesOf({ fields }: Schema, value: object): number {
+  let sizeBytes = MESSAGE_BYTES + fields.length * FIELD_BYTES;
+  for (const field of fields) {
+    const item = propertiesOf(value)[field.name];
+    if (typeof item === "string") sizeBytes += stringBytes(item);
+    else if (field.type === "message" && item !== undefined)
+      for (const nested of itemsOf(value, field))
+        if (isObject(nested)) sizeBytes += heapBytesOf(field.schema(), nested);
+  }
+  return sizeBytes;
 }
 
 /** Allows access to a message by the names of its fields. `Reflect.get` and `Reflect.set` have no inline caches. */

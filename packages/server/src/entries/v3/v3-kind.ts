@@ -3,12 +3,13 @@
 
 import { RaftError } from "@kv/raft";
 import { forEachTxn, operationsOf, pathOfKey } from "@kv/store/internal";
-import type { EntryKind, TxnSummary } from "../entry-kind.ts";
+import type { EntryKind, GuardedWrite, TxnSummary } from "../entry-kind.ts";
 import { hasMethod } from "../txn/txn-codec.ts";
 import { storePath } from "../v2/request.ts";
 import { ENTRY_TXN } from "./key-messages.ts";
 import { decodeMessage, encodeFrame } from "./protobuf.ts";
 import { message, REPEATED } from "./schema.ts";
+import { flatBranchesOf } from "./v3-branches.ts";
 import { newV3Request, type V3Body, type V3Grant, type V3Guard, type V3Request } from "./v3-request.ts";
 import { FRAME_HEADER_BYTES, WireError } from "./wire.ts";
 
@@ -50,6 +51,16 @@ export const V3_KIND: EntryKind<V3Request> = {
   adjustTimes: () => undefined,
   isBudgeted: ({ txn }) =>
     txn === undefined || operationsOf(txn).some(({ requestPut }) => requestPut !== undefined),
+  branchesOf: ({ txn }, store) => (txn === undefined ? [{ changes: [] }] : flatBranchesOf(txn, store)),
+  grantOwnersOf: ({ grant, user }) => (grant === undefined ? [] : [user?.name ?? null]),
+  guard(request, checks): GuardedWrite<V3Request> | null {
+    if (checks.length === 0) return null;
+    const guards = checks.map(({ path, modifiedIndex }) => ({ path, modifiedIndex: modifiedIndex ?? 0 }));
+    return {
+      entry: newV3Request({ ...request, guards }),
+      finish: (outcome) => (outcome === "guard-failed" ? null : outcome),
+    };
+  },
   describe: (request) => ({ method: request.method, ...summaryOf(request) }),
 };
 

@@ -41,7 +41,7 @@ type Outcome = "ok" | "denied" | "failed" | "unknown";
 const TEXT_MAX_UNITS = 1_024;
 const DETAILS_MAX_UNITS = 16_384;
 /** A lease of the v3 API can have any number of keys. */
-const KEYS_MAX = 4_096;
+export const KEYS_MAX = 4_096;
 const STREAM_RESPONSE: HttpResponse = { status: 200, headers: [], body: null };
 /** Matched here, so that heartbeats are also exempt while the member is not ready to route them. */
 const LEASE_RENEWAL = /^\/kv\/leases\/[^/]+\/renew$/;
@@ -53,7 +53,9 @@ export function withAuditLog(handler: HttpHandler, input: AuditLogOptions): Http
   const denials = summarizeUntil && new AuditRepeats(write, systemClock, summarizeUntil);
   // A write to an ancestor can delete the prefix, directly or by setting a TTL.
   const isCovered = (key: string): boolean =>
-    key === "/" || prefixes.some((prefix) => key.startsWith(prefix) || prefix.startsWith(`${key}/`));
+    prefixes.length === 0 ||
+    key === "/" ||
+    prefixes.some((prefix) => key.startsWith(prefix) || prefix.startsWith(`${key}/`));
   const isWanted = ({ isRecorded, keys }: AuditRecord, outcome: Outcome): boolean =>
     outcome === "denied"
       ? isRecorded || keys?.length !== 1 || keys[0] !== PROBE_KEY
@@ -62,7 +64,7 @@ export function withAuditLog(handler: HttpHandler, input: AuditLogOptions): Http
   return (request) => {
     const { method, remote } = request; // a closed socket no longer has an address
     const isRead = method === "GET" || method === "HEAD" || method === "OPTIONS";
-    const record = new AuditRecord(request, !isRead && !LEASE_RENEWAL.test(request.path));
+    const record = new AuditRecord(request, !isRead && !LEASE_RENEWAL.test(request.path), isCovered);
     const respond = (response: HttpResponse): HttpResponse => {
       const outcome = outcomeOf(record, response);
       if (!isWanted(record, outcome)) return response;
@@ -127,7 +129,7 @@ function outcomeOf({ isDenied, isUnknown, isFailed }: AuditRecord, response: Htt
 function fieldsOf(
   request: HttpRequest,
   { address, commonName }: HttpRequest["remote"],
-  { keys, deletes, index, details }: AuditRecord,
+  { keys, keyCount, deletes, index, details }: AuditRecord,
   outcome: Outcome,
   response: HttpResponse | null,
 ): string {
@@ -139,7 +141,8 @@ function fieldsOf(
   if (forwardedFor !== undefined) line += `,"forwardedFor":${quote(forwardedFor.slice(-TEXT_MAX_UNITS))}`;
   line += `,"operation":${quote(`${request.method} ${request.path}`)},"keys":${listOf(keys)}`;
   line += `,"deletes":${listOf(deletes ?? (request.method === "DELETE" ? keys : null))}`;
-  if (keys !== null && keys.length > KEYS_MAX) line += `,"keyCount":${keys.length}`;
+  if (keys !== null && (keyCount ?? keys.length) > Math.min(keys.length, KEYS_MAX))
+    line += `,"keyCount":${keyCount ?? keys.length}`;
   if (details !== null) {
     const json = JSON.stringify(details);
     line += `,"details":${json.length > DETAILS_MAX_UNITS ? '{"truncated":true}' : json}`;

@@ -10,7 +10,7 @@ import { requireFeatureLevel } from "../../config/feature-level.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
 import { leasedKey } from "../../streams/node-json.ts";
-import { auditedText } from "./audit-log.ts";
+import { auditedText, KEYS_MAX } from "./audit-log.ts";
 import type { Call, CallDeps } from "./call.ts";
 import type { Caller } from "./caller.ts";
 
@@ -25,6 +25,9 @@ const REMEMBERED_LEASES_MAX = 4_096;
 
 /** The keys that are copied for the audit log in about a millisecond. */
 const SLICE_KEYS = 1_024;
+
+/** The keys that a revocation in flight holds for the audit log. */
+const ESTIMATED_KEYS_MAX = 512;
 
 /** For each member, lease and set of write patterns, the store index up to which the lease's keys are permitted. */
 const checkedIndexes = new WeakMap<LocalLeases, Map<string, WeakMap<object, number>>>();
@@ -92,18 +95,35 @@ export async function revokeLease(
   const authorize = held === null ? undefined : () => void [...requireKeys(call, leases.local, held)];
   const record = auditOf(call.request);
   // If the outcome is unknown, the keys that this member knows of are the best estimate.
-  if (record !== undefined) await runSliced(auditDeletes(record, leases.local.keysOf(id)));
+  if (record !== undefined) {
+    const { local } = leases;
+    const paths = (local.keyCountOf(id) > ESTIMATED_KEYS_MAX && local.pathsOf?.(id, 0)) || local.keysOf(id);
+    await runSliced(auditDeletes(record, paths, ESTIMATED_KEYS_MAX));
+  }
   onPropose?.();
   const revoked = await leases.revoke(id, user, call.request, authorize);
   if (record !== undefined) record.index = revoked.index;
-  if (record !== undefined && revoked.paths) await runSliced(auditDeletes(record, revoked.paths));
+  if (record !== undefined && revoked.paths) await runSliced(auditDeletes(record, revoked.paths, KEYS_MAX));
   return revoked;
 }
 
-function* auditDeletes(record: AuditRecord, paths: readonly string[]): Generator<void, void, void> {
+/** Copies the first `count` keys, and the first one that decides whether the record is written. */
+function* auditDeletes(
+  record: AuditRecord,
+  paths: Iterable<string | null>,
+  count: number,
+): Generator<void, void, void> {
   const keys: string[] = [];
-  for (const path of paths) if (keys.push(auditedText(leasedKey(path))) % SLICE_KEYS === 0) yield;
+  let [keyCount, isCovered] = [0, false];
+  for (const path of paths) {
+    if (path === null || ++keyCount % SLICE_KEYS === 0) yield;
+    if (path === null || (isCovered && keyCount > count)) continue;
+    const key = auditedText(leasedKey(path));
+    isCovered ||= record.isCovered(key);
+    if (isCovered || keyCount <= count) keys.push(key);
+  }
   record.keys = record.deletes = keys;
+  record.keyCount = keyCount;
 }
 
 /** Reports whether a listing of a lease shows the file at a store path. */

@@ -138,7 +138,7 @@ export class Tracker {
     const isDue = (): boolean =>
       !signal.aborted && this.feed.lastMatch === this.#unscannedThrough && since < this.feed.lastMatch;
     while (isDue()) {
-      await pacer.wait();
+      await pacer.wait(""); // the queries of all callers share this scan
       if (isDue()) this.#scanSlice(local.store.changes, since);
     }
   }

@@ -180,7 +180,7 @@ class ConsulReader {
     checkReadable(reads.local);
     try {
       if (isRaw) {
-        await reads.pacer.wait();
+        await reads.pacer.wait(clientIdentity(call.request));
         const file = call.param.endsWith("/") ? null : readFile(store, storePath(call.param));
         return { index: store.index, body: file && (await valueBody(reads, file, call.request)) };
       }

@@ -2,6 +2,7 @@
 
 import { z } from "zod";
 import { checkReadable } from "../../api/local-state.ts";
+import { clientIdentity } from "../../runtime/client-identity.ts";
 import { HistoryBody } from "../../streams/history-body.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
 import { streamHeaders, type RouteCall } from "../routing/route-call.ts";
@@ -53,12 +54,16 @@ async function sendHistory(
     caller.require({ key, isWrite: false, recursive }),
   );
   checkReadable(reads.local);
-  const body = new HistoryBody(reads, {
-    path: storePath(key),
-    recursive,
-    includesHidden: hidden && identity.isRoot,
-    from,
-    nowMs: server.featureLevel === undefined ? null : Number(now() / NANOS_PER_MS),
-  });
+  const body = new HistoryBody(
+    reads,
+    {
+      path: storePath(key),
+      recursive,
+      includesHidden: hidden && identity.isRoot,
+      from,
+      nowMs: server.featureLevel === undefined ? null : Number(now() / NANOS_PER_MS),
+    },
+    clientIdentity(call.request),
+  );
   return { status: 200, headers: call.headers(JSON_LINES, reads.local.store.index), body };
 }

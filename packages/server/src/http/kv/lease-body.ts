@@ -2,30 +2,12 @@
 
 import { StringDecoder } from "node:string_decoder";
 import { textToBytes } from "@kv/store";
-import type { MemoryHolder } from "../../memory/memory-holder.ts";
-import { nextIteration } from "../../scheduling/time-slicing.ts";
-import { CHUNK_UNITS, chunksOf, escapedParts, PART_UNITS } from "../../streams/chunks.ts";
+import { chunksOf, escapedParts, PART_UNITS } from "../../streams/chunks.ts";
 import { leasedKey } from "../../streams/node-json.ts";
 
 /** Returns the JSON of `fields`, followed by `keys` and, if some are not valid UTF-8, `keysBase64`. */
-export function leaseBody(
-  fields: object,
-  paths: readonly string[],
-): string | (AsyncIterable<string> & MemoryHolder) {
-  const parts = leaseParts(fields, paths);
-  if (paths.reduce((sum, path) => sum + path.length, 0) <= CHUNK_UNITS) return [...parts].join("");
-  const body = {
-    // The response keeps the keys alive even if the lease expires.
-    buffer: paths,
-    async *[Symbol.asyncIterator]() {
-      for (const chunk of chunksOf(parts)) {
-        yield chunk;
-        await nextIteration();
-      }
-      body.buffer = [];
-    },
-  };
-  return body;
+export function leaseChunks(fields: object, paths: readonly string[]): IterableIterator<string, void> {
+  return chunksOf(leaseParts(fields, paths));
 }
 
 function* leaseParts(fields: object, paths: readonly string[]): Generator<string, void, void> {

@@ -1,13 +1,16 @@
 // Serves /kv/leases. Hot path: `renew`.
 
 import type { HttpResponse } from "@kv/rafthttp/http";
+import { RESULT_KEY_BYTES } from "@kv/store/internal";
 import { z } from "zod";
 import { audit } from "../../auth/audit-record.ts";
 import { requireFeatureLevel } from "../../config/feature-level.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
 import type { LeaseService, LeaseStatus } from "../../api/txn-api.ts";
 import type { UsageService } from "../../api/usage-api.ts";
-import { nextIteration } from "../../scheduling/time-slicing.ts";
+import { CHUNK_UNITS } from "../../streams/chunks.ts";
+import type { LocalReads } from "../../streams/read-body.ts";
+import { ResultBody, type ResultText } from "../../streams/result-body.ts";
 import type { RouteCall } from "../routing/route-call.ts";
 import {
   authorizeRenewal,
@@ -18,17 +21,17 @@ import {
 } from "../call/lease-access.ts";
 import { jsonBody, staleFlag } from "../routing/params.ts";
 import { route, type RouteDeps, type Route } from "../routing/route.ts";
-import { leaseBody } from "./lease-body.ts";
+import { leaseChunks } from "./lease-body.ts";
 import { requireUser } from "./usage.ts";
 
-/** The number of leases that a listing serializes per event-loop iteration, in about 2 ms. */
-const SLICE_LEASES = 2_048;
+/** The number of leases or keys that are serialized in about 2 ms. */
+const SLICE_ITEMS = 2_048;
 
 const grantBody = z.strictObject({ ttl: z.int().positive().describe("In seconds, at most 24 hours.") });
 const readQuery = z.strictObject({ stale: staleFlag });
 
 /** Returns the routes of leases. */
-export function leaseRoutes(deps: RouteDeps): Route[] {
+export function leaseRoutes(deps: RouteDeps, reads: LocalReads | undefined): Route[] {
   const { leases, usage } = deps.server;
   const isExternal = deps.server.externalLease !== undefined;
   return [
@@ -56,7 +59,7 @@ export function leaseRoutes(deps: RouteDeps): Route[] {
       responses: () => ({
         200: statusSchema().extend({ keys: z.array(z.string()), keysBase64: z.array(z.string()).optional() }),
       }),
-      handle: leases || isExternal ? (call, { query }) => show(call, deps, query.stale) : null,
+      handle: leases || isExternal ? (call, { query }) => show(call, deps, reads, query.stale) : null,
     }),
     route({
       method: "DELETE",
@@ -83,7 +86,7 @@ export function leaseRoutes(deps: RouteDeps): Route[] {
           leases: z.array(statusSchema().extend({ keyCount: z.int(), owner: z.string().optional() })),
         }),
       }),
-      handle: leases ? (call, { query }) => list(call, leases, deps, query.stale) : null,
+      handle: leases ? (call, { query }) => list(call, leases, deps, reads, query.stale) : null,
     }),
     route({
       method: "POST",
@@ -143,15 +146,41 @@ async function revokeAll(call: RouteCall, usage: UsageService, user: string): Pr
   return call.json({ revoked });
 }
 
-async function show(call: RouteCall, deps: RouteDeps, stale: boolean): Promise<HttpResponse> {
-  const { identity } = await call.prepareRead(stale);
+async function show(
+  call: RouteCall,
+  deps: RouteDeps,
+  reads: LocalReads | undefined,
+  stale: boolean,
+): Promise<HttpResponse> {
+  await call.prepareRead(stale);
   const { leases } = deps.server;
-  const { ttl, remaining, paths } = leases
-    ? localStatus(call, leases, deps)
-    : await externalStatus(call, deps);
-  const readable = paths.filter((path) => mayReadLeased(identity, path));
-  const fields = { id: call.param, ttl, remaining };
-  return { ...call.json(fields), body: leaseBody(fields, readable) };
+  const collect = async () => {
+    const { ttl, remaining, paths } = leases
+      ? localStatus(call, leases, deps)
+      : await externalStatus(call, deps);
+    const readable = paths.filter((path) => mayReadLeased(call.caller.identity, path));
+    return { chunks: leaseChunks({ id: call.param, ttl, remaining }, readable), buffer: readable };
+  };
+  const keyCount = leases?.local.keyCountOf(usableLease(call, leases.local, call.param, deps.server).id) ?? 0;
+  const body = await resultBody(call, reads, keyCount, collect);
+  return { ...call.json({}), body };
+}
+
+/** Returns a short result whole, and streams any other from a slot. */
+async function resultBody(
+  call: RouteCall,
+  reads: LocalReads | undefined,
+  itemCount: number,
+  collect: () => ResultText | Promise<ResultText>,
+): Promise<string | ResultBody> {
+  if (reads === undefined || itemCount <= SLICE_ITEMS) {
+    const { chunks, buffer = [] } = await collect();
+    const units = buffer.reduce((sum, text) => sum + text.length, 0);
+    if (reads === undefined || units <= CHUNK_UNITS) return [...chunks].join("");
+  }
+  return new ResultBody(reads, call.request, itemCount * RESULT_KEY_BYTES).open(() =>
+    call.wait(null).then(collect),
+  );
 }
 
 function localStatus(call: RouteCall, { local }: LeaseService, deps: RouteDeps): LeaseStatus {
@@ -169,11 +198,17 @@ async function list(
   call: RouteCall,
   { local }: LeaseService,
   deps: RouteDeps,
+  reads: LocalReads | undefined,
   stale: boolean,
 ): Promise<HttpResponse> {
   await call.prepareRead(stale);
   requireFeatureLevel(deps.server, 1);
-  // Collect in one step, so that the list is a consistent state. Serializing is the slow part.
+  const body = await resultBody(call, reads, local.all().length, () => collectLeases(local));
+  return { ...call.json({}), body };
+}
+
+/** Collects in one step, so that the list is a consistent state. Serializing is the slow part. */
+function collectLeases(local: LeaseService["local"]): ResultText {
   const leases = local.all().map((lease) => ({
     id: lease.id,
     ttl: lease.ttl,
@@ -181,12 +216,13 @@ async function list(
     keyCount: local.keyCountOf(lease.id),
     owner: lease.owner?.toWellFormed(),
   }));
-  const slices: string[] = [];
-  for (let start = 0; start < leases.length; start += SLICE_LEASES) {
-    if (start > 0) await nextIteration();
-    slices.push(JSON.stringify(leases.slice(start, start + SLICE_LEASES)).slice(1, -1));
+  function* chunks(): Generator<string, void, void> {
+    yield '{"leases":[';
+    for (let start = 0; start < leases.length; start += SLICE_ITEMS)
+      yield (start > 0 ? "," : "") + JSON.stringify(leases.slice(start, start + SLICE_ITEMS)).slice(1, -1);
+    yield "]}\n";
   }
-  return call.jsonText(`{"leases":[${slices.join(",")}]}`);
+  return { chunks: chunks() };
 }
 
 function leaseSchema(): z.ZodObject {

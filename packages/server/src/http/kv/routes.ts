@@ -12,6 +12,7 @@ import { rawRoutes } from "./raw.ts";
 import { route, type RouteDeps, type Route } from "../routing/route.ts";
 import { routeListRoute } from "../routing/route-list.ts";
 import { targetRoutes } from "./targets.ts";
+import { tokenKeyRoutes } from "./token-key.ts";
 import { txnRoutes } from "./txn.ts";
 import { quotaRoutes, usageRoutes } from "./usage.ts";
 import { streamRoutes } from "./stream-routes.ts";
@@ -43,6 +44,7 @@ export function routeTable(
     historyRoutes,
     otherRoutes,
     fileRoutes,
+    tokenKeyRoutes,
   ].flatMap((routesOf: Feature) => routesOf(deps, reads));
   const features = [...new Set(routes.flatMap(({ feature, handle }) => (handle && feature) ?? []))];
   // A gateway reports level 0, because released clients take level 1 to mean leases and a member's limits.

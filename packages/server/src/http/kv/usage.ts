@@ -4,7 +4,7 @@
 import { z } from "zod";
 import type { QuotaKind, QuotaStatus, UsageService } from "../../api/usage-api.ts";
 import { audit } from "../../auth/audit-record.ts";
-import { USERS } from "../../auth/auth-store.ts";
+import { USERS } from "../../auth/auth-records.ts";
 import { isPermitted, type Identity } from "../../auth/authorizer.ts";
 import type { KeyAccess } from "../../auth/role.ts";
 import { clientRowsSchema } from "../../usage/client-rows.ts";

@@ -5,6 +5,7 @@ import { ErrorCode, EtcdError, type NodeExtern } from "@kv/store";
 import type { Server } from "../../api/server-api.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { closeRead, walkNodes } from "../../streams/node-walk.ts";
+import { clientIdentity } from "../../runtime/client-identity.ts";
 import { Pacer } from "../../streams/pacer.ts";
 import type { RouteCall } from "../routing/route-call.ts";
 import { cleanKey, storePath } from "../routing/coding.ts";
@@ -44,7 +45,7 @@ export class KeyReader {
     const key = cleanKey(rawKey || "/");
     const { recursive, sorted = false } = visitor;
     caller.require({ key, isWrite: false, recursive });
-    await this.#pacer.wait();
+    await this.#pacer.wait(clientIdentity(request));
     const get = Object.assign(newRequest("GET", storePath(key)), { recursive, sorted });
     const { event, listing } = await this.#server.do(get);
     const read = event ?? listing;
@@ -54,7 +55,7 @@ export class KeyReader {
         return listing?.retainedBytes ?? 0;
       },
     };
-    const walking = this.#walk(walkNodes(read), visitor, request.signal).finally(() => closeRead(read));
+    const walking = this.#walk(walkNodes(read), visitor, request).finally(() => closeRead(read));
     await this.#readers.during(request, holder, walking);
     return "slices" in read ? read.index : read.etcdIndex;
   }
@@ -68,14 +69,18 @@ export class KeyReader {
     }
   }
 
-  async #walk(nodes: Iterable<NodeExtern | null>, visitor: NodeVisitor, signal: AbortSignal): Promise<void> {
+  async #walk(
+    nodes: Iterable<NodeExtern | null>,
+    visitor: NodeVisitor,
+    request: RouteCall["request"],
+  ): Promise<void> {
     let count = 0;
     for (const node of nodes) {
       if (node !== null) visitor.node(node, count++ === 0);
       else if (visitor.isDone?.() === true) return;
       else {
-        await this.#pacer.wait();
-        signal.throwIfAborted();
+        await this.#pacer.wait(clientIdentity(request));
+        request.signal.throwIfAborted();
       }
     }
   }

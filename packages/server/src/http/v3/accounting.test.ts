@@ -100,13 +100,14 @@ test("a full quota rejects growth in either branch and a move, but no delete or 
   const v3 = await V3Client.start();
   await v3.post("/kv/txn", { success: ["/q/a", "/q/b", "/q/b/c", "/q/d"].map((key) => put(key)) });
   await v3.api.send("PUT /kv/quotas/bytes/q", { limit: 1 });
+  const compare = [{ key: "/absent" }];
   for (const txn of [
     { success: [put("/q/a", { value: "longer" })] },
     { success: [put("/q/a/child")] },
     { success: [put("/q/")] },
     { success: [put("/q")] },
-    { failure: [{ request_txn: { failure: [put("/q/new")] } }] },
-    { success: [put("/q/new")], failure: [{ request_delete_range: { key: "/q/d" } }] },
+    { compare, failure: [{ request_txn: { compare, failure: [put("/q/new")] } }] },
+    { compare, success: [put("/q/new")], failure: [{ request_delete_range: { key: "/q/d" } }] },
   ])
     expect(await v3.post("/kv/txn", txn)).toMatchObject(OVER_QUOTA);
 
@@ -140,4 +141,15 @@ test("a lease quota counts concurrent grants, and those that Lock makes", async 
   expect(await v3.post("/lock/lock", { name: btoa("/alice/lock") }, alice)).toMatchObject(OVER_QUOTA);
   await v3.post("/lease/revoke", { ID: 1 }, alice);
   expect(await v3.post("/lease/grant", { TTL: 60 }, alice)).toMatchObject(OK);
+});
+
+test("the end of a lease leaves only the directories that its owner may not write", async () => {
+  const { v3, alice } = await V3Client.withUsers();
+  await v3.setRole("alice", ["/*"], ["/alice/*", "/config/prod/alice/*"]);
+  await v3.post("/lease/grant", { ID: 1, TTL: 60 }, alice);
+  const keys = ["/alice/job/1", "/config/prod/alice/job/1"];
+  await v3.post("/kv/txn", { success: keys.map((key) => put(key, { lease: 1 })) }, alice);
+  await v3.post("/lease/revoke", { ID: 1 }, alice);
+  await v3.api.advance(500);
+  expect(["/1", "/1/config/prod"].map((path) => v3.api.server.names(path))).toEqual([["config"], []]);
 });

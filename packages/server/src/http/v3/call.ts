@@ -2,6 +2,7 @@
 // router closes it when the response has ended.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
+import { RESULT_KEY_BYTES } from "@kv/store/internal";
 import { auditOf } from "../../auth/audit-record.ts";
 import type { Identity } from "../../auth/authorizer.ts";
 import { parseToken } from "../../auth/tokens.ts";
@@ -15,10 +16,6 @@ import type { SlotHolder } from "../../streams/listing-slots.ts";
 import { Call, type Access } from "../call/call.ts";
 import type { Format } from "./format.ts";
 import type { V3Deps } from "./method.ts";
-
-/** The keys of a result that count as one listing slot, about 2 MB. The largest results still leave slots for others. */
-const SLOT_KEYS = 16_384;
-const WEIGHT_MAX = 32;
 
 /** The IDs of the latest header, as text and as numbers. */
 let lastIds = { clusterId: "", id: "", cluster: 0n, member: 0n };
@@ -41,6 +38,7 @@ export class V3Call extends Call {
   onStalled: (() => void) | null = null;
   readonly #deps: V3Deps;
   #slot: SlotHolder | null = null;
+  #releaseInput: (() => void) | null = null;
   #releases: (() => void)[] | null = null;
   /** Ends the wait for a slot or in `park`. */
   #interrupt: (() => void) | null = null;
@@ -94,22 +92,31 @@ export class V3Call extends Call {
     if (record !== undefined) record.isRecorded = true;
   }
 
-  /** Waits for a listing slot, which limits the large results that are in memory at a time. Idempotent. */
-  takeSlot(keyCount: number = 1): Promise<void> {
+  /** Waits for a listing slot, which limits the large results that are in memory at a time. It keeps one that is large enough. */
+  takeSlot(keyCount: number = 0): Promise<void> {
     return this.wait(this.holdSlot(keyCount));
   }
 
   /** Like `takeSlot`, for a response that is already authorized. */
-  async holdSlot(keyCount: number = 1): Promise<void> {
-    if (this.#slot !== null) return;
+  async holdSlot(keyCount: number = 0): Promise<void> {
+    const sizeBytes = keyCount * RESULT_KEY_BYTES;
+    if ((this.#slot?.sizeBytes ?? -1) >= sizeBytes) return;
+    this.releaseSlot();
     const { request } = this;
     const acquire: Subscribe = (granted) => {
-      const weight = Math.min(Math.ceil(keyCount / SLOT_KEYS), WEIGHT_MAX);
-      this.#slot = { caller: clientIdentity(request), weight, granted, timedOut: () => this.onStalled?.() };
+      this.#slot = {
+        caller: clientIdentity(request),
+        sizeBytes,
+        granted,
+        timedOut: () => this.onStalled?.(),
+      };
       if (this.#deps.slots.acquire(this.#slot)) granted();
     };
     await this.#until(acquire, () => (isCancelled(request) ? cancelledError() : stopped()));
   }
+
+  /** Waits for the caller's turn to do a slice of work. */
+  readonly pace = (): Promise<void> => this.#deps.pacer.wait(clientIdentity(this.request));
 
   /** Notes that the client has read a part of the response. */
   touch(): void {
@@ -129,6 +136,14 @@ export class V3Call extends Call {
     this.onClose(release);
   }
 
+  /** Counts the decoded messages in place of the previous ones. @throws {V3Error} If they do not fit. */
+  holdInput(sizeBytes: number): void {
+    this.#releaseInput?.();
+    this.#releaseInput = null;
+    if (sizeBytes > 0 && !this.#isClosed)
+      this.#releaseInput = this.#deps.requests.hold(clientIdentity(this.request), sizeBytes);
+  }
+
   /** Waits without a time limit, and therefore without a slot. @throws {V3Error} If the call is aborted. */
   park(subscribe: Subscribe): Promise<void> {
     this.releaseSlot();
@@ -146,6 +161,7 @@ export class V3Call extends Call {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#interrupt?.();
+    this.holdInput(0);
     this.releaseSlot();
     if (this.#releases !== null) for (const release of this.#releases) release();
   }

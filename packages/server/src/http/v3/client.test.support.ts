@@ -10,6 +10,7 @@ import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { startedServer } from "../testing/started-server.ts";
 import type { StreamMethod, UnaryMethod } from "./method.ts";
 import { methodTable } from "./methods.ts";
+import { RequestBudget } from "./request-budget.ts";
 
 /** A parsed response, with its HTTP status. */
 // oxlint-disable-next-line typescript/no-explicit-any -- tests read arbitrary fields
@@ -85,7 +86,14 @@ export async function declaredMethods(): Promise<[string, UnaryMethod | StreamMe
   const { v3, leases, localState } = server;
   const deps = routeDepsOf(server);
   const readers = { reserve: () => null, mayReserve: () => false };
-  const table = methodTable({ ...deps, ...localReads(localState, deps.streamMetrics), v3, leases, readers });
+  const table = methodTable({
+    ...deps,
+    ...localReads(localState, deps.streamMetrics),
+    v3,
+    leases,
+    readers,
+    requests: new RequestBudget(v3),
+  });
   return table.flatMap((method) => ("hint" in method ? [] : [[method.name, method]]));
 }
 

@@ -2,6 +2,7 @@
 // conclude that it has expired, and that its holder's lock is free.
 
 import type { Lease } from "@kv/store";
+import { isV3Lease } from "@kv/store/internal";
 import { isPermitted } from "../../auth/authorizer.ts";
 import { etcdV3Error } from "../../errors/v3-error.ts";
 import { leasedKey } from "../../streams/node-json.ts";
@@ -22,8 +23,7 @@ export function isOwnLease({ caller }: V3Call, id: string | null, { leases }: V3
  */
 export function visibleLease(call: V3Call, id: string | null, deps: V3Deps): Lease | null {
   const lease = deps.leases.local.get(id ?? "", null);
-  if (lease === null || isOwnLease(call, id, deps) || (lease.floor !== undefined && !call.isGuest))
-    return lease;
+  if (lease === null || isOwnLease(call, id, deps) || (isV3Lease(lease) && !call.isGuest)) return lease;
   throw etcdV3Error("permission-denied");
 }
 

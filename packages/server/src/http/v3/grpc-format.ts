@@ -14,8 +14,8 @@ import type { Format } from "./format.ts";
 const HEADERS: HttpHeaders = [["content-type", GRPC_TYPE]];
 const OK: HttpHeaders = [["grpc-status", "0"]];
 
-/** The most messages of a stream that are decoded without a pause. */
-const BATCH_MESSAGES = 512;
+/** The input of a stream that is decoded at a time. It holds at most 512 renewals. */
+const BATCH_BYTES = 3_584;
 
 export const GRPC_FORMAT: Format = {
   async readOne(request, schema, limitBytes = MESSAGE_MAX_BYTES) {
@@ -55,13 +55,13 @@ async function* batchesOf<T extends object>(
 ): AsyncGenerator<T[], void, void> {
   const frames = new FrameReader();
   for await (const chunk of request.chunks) {
-    const messages = frames.push(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length));
-    checkFrameLength(frames.wantedBytes);
-    for (let at = 0; at < messages.length; at += BATCH_MESSAGES) {
-      if (at > 0) await nextIteration();
-      yield messages
-        .slice(at, at + BATCH_MESSAGES)
-        .map((bytes) => decodeMessage(schema, bytes, REQUEST_LIMITS));
+    const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
+    for (let at = 0; at < bytes.length;) {
+      const messages = frames.push(bytes.subarray(at, (at += BATCH_BYTES)));
+      checkFrameLength(frames.wantedBytes);
+      if (messages.length === 0) continue;
+      yield messages.map((message) => decodeMessage(schema, message, REQUEST_LIMITS));
+      if (at < bytes.length) await nextIteration();
     }
   }
 }

@@ -12,24 +12,32 @@ import type { V3Deps } from "./method.ts";
 
 type Batch = readonly { readonly id: string | null }[];
 
+/** A renewal takes about 1 KB until it is applied. Beyond the total, each call continues with a few at a time. */
+const IN_FLIGHT = { total: 4_096, perCall: 16 };
+
 /** A lease that does not exist has the TTL 0. */
 interface Renewal {
   readonly id: string | null;
   readonly ttl: number;
 }
 
-/** Yields the results of each batch of requests. */
+/** Yields the results of the requests. `inFlight` counts the renewals of all calls. */
 export async function* keepAlive(
   call: V3Call,
   batches: AsyncIterable<Batch>,
+  inFlight: { count: number },
   deps: V3Deps,
 ): AsyncGenerator<readonly Renewal[], void, void> {
   for await (const batch of call.requiresLeader ? whileLed(call, batches, deps) : batches) {
     const { users, denials } = await authorizeBatch(call, batch, deps);
     // A denial ends the stream, but must not make the client's other leases expire.
     const permitted = batch.filter(({ id }) => !denials.has(id));
-    if (permitted.length > 0)
-      yield await Promise.all(permitted.map(({ id }) => renew(call, id, users.get(id) ?? null, deps)));
+    while (permitted.length > 0) {
+      const part = permitted.splice(0, Math.max(IN_FLIGHT.perCall, IN_FLIGHT.total - inFlight.count));
+      inFlight.count += part.length;
+      const renewals = part.map(({ id }) => renew(call, id, users.get(id) ?? null, deps));
+      yield await Promise.all(renewals).finally(() => (inFlight.count -= part.length));
+    }
     for (const error of denials.values()) throw error;
   }
 }

@@ -1,21 +1,21 @@
 // Streams a response that is too large to encode in one step, and reports what it keeps alive meanwhile.
 
 import { stringBytes } from "@kv/store";
-import type { KeyValue } from "@kv/store/internal";
+import { RESULT_KEY_BYTES, type KeyValue } from "@kv/store/internal";
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import type { V3Call } from "./call.ts";
 import type { V3Deps } from "./method.ts";
 
-/** A `KeyValue` with its slot in a list and the unflattened string of its key. */
-const KEY_VALUE_BYTES = 120;
-
 /** One key is sampled for each such part of the values, and for each 1/64 of them at most. */
 const SAMPLE_MIN_BYTES = 65_536;
 const SAMPLES_MAX = 64;
 
-/** For this long, the previous values of a write fit into the budget whatever their size. Nothing else has them. */
+/** For this long, the previous values of a write may use the heap that the store has not taken again. */
 const WRITE_GRACE_MS = 10_000;
+
+/** The number of open responses that have each sample. Responses to the same read share their values. */
+const sharers = new Map<string, number>();
 
 type Chunk = Uint8Array | string;
 
@@ -43,7 +43,8 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
     let offset = 0;
     for (const kv of kvs)
       for (offset += kv.value.length; offset >= sampleBytes; offset -= sampleBytes) samples.push(kv);
-    this.#held = { chunks, fixedBytes: keyUnits + kvs.length * KEY_VALUE_BYTES, sampleBytes, samples };
+    this.#held = { chunks, fixedBytes: keyUnits + kvs.length * RESULT_KEY_BYTES, sampleBytes, samples };
+    countSharers(samples, 1);
     if (call.isWrite)
       this.#cancelGrace = deps.local.clock.after(WRITE_GRACE_MS, () => (this.#cancelGrace = null));
     call.onStalled = () => {
@@ -51,6 +52,7 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
       call.close();
     };
     call.onClose(() => {
+      countSharers(this.#held?.samples ?? [], -1);
       this.#held = null;
       this.#cancelGrace?.();
     });
@@ -61,22 +63,22 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
   }
 
   get retainedBytes(): number {
-    return this.#cancelGrace === null ? this.#replacedBytes : 0;
+    return Math.max(0, this.#replacedBytes - (this.#cancelGrace === null ? 0 : this.#deps.v3.spareHeapBytes));
   }
 
   get #replacedBytes(): number {
     const { sampleBytes = 0, samples = [] } = this.#held ?? {};
     let sizeBytes = 0;
-    for (const { key, value, modRevision } of samples)
-      if (this.#deps.v3.keys.get(key)?.modRevision !== modRevision)
-        sizeBytes += (sampleBytes * stringBytes(value)) / value.length;
+    for (const kv of samples)
+      if (this.#deps.v3.keys.get(kv.key)?.modRevision !== kv.modRevision)
+        sizeBytes += (sampleBytes * stringBytes(kv.value)) / kv.value.length / sharers.get(idOf(kv))!;
     return sizeBytes;
   }
 
   async next(): Promise<IteratorResult<Chunk, undefined>> {
     if (this.#held !== null) await this.#call.holdSlot();
     for (;;) {
-      await this.#deps.pacer.wait();
+      await this.#call.pace();
       if (this.#isStalled)
         throw new V3Error(GrpcStatus.Unavailable, "kv: the client did not read the response");
       this.#call.touch();
@@ -89,4 +91,16 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
   [Symbol.asyncIterator](): this {
     return this;
   }
+}
+
+function countSharers(samples: readonly KeyValue[], change: 1 | -1): void {
+  for (const id of new Set(samples.map(idOf))) {
+    const count = (sharers.get(id) ?? 0) + change;
+    if (count > 0) sharers.set(id, count);
+    else sharers.delete(id);
+  }
+}
+
+function idOf({ key, modRevision }: KeyValue): string {
+  return `${modRevision} ${key.slice(-256)}`;
 }

@@ -1,11 +1,12 @@
 // The Lease service. Its leases are those of /kv/leases.
 
-import { keyOfStorePath } from "@kv/store/internal";
+import { keyOfPath } from "@kv/store/internal";
 import { audit } from "../../auth/audit-record.ts";
 import { leaseFloorOf } from "../../auth/key-ranges.ts";
 import { HEADER, HEADER_ONLY, type WithHeader } from "../../entries/v3/key-messages.ts";
 import { message, REPEATED } from "../../entries/v3/schema.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
+import { leasedKey } from "../../streams/node-json.ts";
 import { mayReadLeased, revokeLease } from "../call/lease-access.ts";
 import type { V3Call } from "./call.ts";
 import { authorizeInspection, isOwnLease, leaseFailureOf, visibleLease } from "./foreign-leases.ts";
@@ -27,6 +28,9 @@ interface TimeToLiveResponse extends LeaseResponse {
   readonly keys: readonly string[];
 }
 
+/** The keys that are checked in about a millisecond. */
+const SLICE_KEYS = 1_024;
+
 const ID = { json: "ID" };
 const TTL = { json: "TTL" };
 
@@ -36,6 +40,7 @@ const ID_ONLY = message<WithId>({ id: [1, "lease", ID] });
 
 export function leaseMethods(deps: V3Deps): Method[] {
   const { leases } = deps;
+  const inFlight = { count: 0 };
   return [
     unary({
       name: "/etcdserverpb.Lease/LeaseGrant",
@@ -73,7 +78,7 @@ export function leaseMethods(deps: V3Deps): Method[] {
       response: LEASE_RESPONSE,
       respondsToEach: true,
       async *open(call, batches) {
-        for await (const renewals of keepAlive(call, batches, deps)) {
+        for await (const renewals of keepAlive(call, batches, inFlight, deps)) {
           const encoded = renewals.map((renewal) =>
             call.format.encode(LEASE_RESPONSE, { header: call.header(), ...renewal }),
           );
@@ -96,18 +101,18 @@ export function leaseMethods(deps: V3Deps): Method[] {
       }),
       async handle(call, { id, keys }) {
         await call.readBarrier();
-        const isLarge =
-          keys && leases.local.keyCountOf(visibleLease(call, id, deps)?.id ?? "") > UNSLOTTED_KEYS_MAX;
-        if (isLarge) await call.takeSlot();
+        const keyCount = keys ? leases.local.keyCountOf(visibleLease(call, id, deps)?.id ?? "") : 0;
+        if (keyCount > UNSLOTTED_KEYS_MAX) await call.takeSlot(keyCount);
         const lease = visibleLease(call, id, deps);
         if (lease === null) return { header: call.header(), id, ttl: -1 };
-        if (!isOwnLease(call, id, deps)) await runSliced(authorizeInspection(call, lease.id, keys, deps));
+        if (!isOwnLease(call, id, deps))
+          await runSliced(authorizeInspection(call, lease.id, keys, deps), call.pace);
         return {
           header: call.header(),
           id,
           ttl: leases.local.remainingSeconds(lease),
           grantedTtl: lease.ttl,
-          keys: keys ? await runSliced(readableKeys(call, lease.id, deps)) : [],
+          keys: keys ? await runSliced(readableKeys(call, lease.id, deps), call.pace) : [],
         };
       },
     }),
@@ -122,6 +127,8 @@ export function leaseMethods(deps: V3Deps): Method[] {
       }),
       async handle(call) {
         await call.readBarrier();
+        const count = leases.local.all().length;
+        if (count > UNSLOTTED_KEYS_MAX) await call.takeSlot(count);
         return { header: call.header(), leases: leases.local.all() };
       },
     }),
@@ -150,11 +157,16 @@ export async function grantLease(
 
 /** Lists the keys in no particular order, as etcd does. */
 function* readableKeys({ caller }: V3Call, id: string, { leases }: V3Deps): Generator<void, string[], void> {
-  const keys = new Set<string>(); // a key that is written between two slices appears again
-  for (const path of leases.local.pathsOf?.(id, 0) ?? leases.local.keysOf(id)) {
-    if (path === null) yield;
-    const key = path !== null && mayReadLeased(caller.identity, path) ? keyOfStorePath(path) : null;
-    if (key !== null) keys.add(key);
+  const paths: string[] = [];
+  for (const [at, path] of leases.local.keysOf(id).entries()) {
+    if (at % SLICE_KEYS === SLICE_KEYS - 1) yield;
+    if (mayReadLeased(caller.identity, path) && keyOfPath(leasedKey(path)) !== null) paths.push(path);
   }
-  return [...keys];
+  // Each key is built when it is encoded, because a copy of all of them may not fit into the heap.
+  return new Proxy(paths, {
+    get(target, name) {
+      const item: unknown = Reflect.get(target, name);
+      return typeof item === "string" ? keyOfPath(leasedKey(item)) : item;
+    },
+  });
 }

@@ -9,11 +9,13 @@ import type { LocalReads } from "../../streams/read-body.ts";
 import type { Access, CallDeps } from "../call/call.ts";
 import type { ReaderBudget } from "../call/reader-budget.ts";
 import type { V3Call } from "./call.ts";
+import type { RequestBudget } from "./request-budget.ts";
 
 /** Dependencies of the v3 methods. */
 export interface V3Deps extends CallDeps, LocalReads {
   readonly v3: V3Service;
   readonly leases: LeaseService;
+  readonly requests: RequestBudget;
   readonly readers: Pick<ReaderBudget, "reserve" | "mayReserve">;
 }
 

@@ -4,7 +4,7 @@
 import { NONE } from "@kv/raft";
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { audit, auditOf } from "../../auth/audit-record.ts";
-import { isLarge } from "../../entries/v3/schema.ts";
+import { heapBytesOf, isLarge, type Schema } from "../../entries/v3/schema.ts";
 import { WireError } from "../../entries/v3/wire.ts";
 import { REJECTION_HEADER } from "../../errors/rejection-header.ts";
 import { withRejection } from "../../errors/rejection.ts";
@@ -29,6 +29,9 @@ const NEEDS_UPGRADE =
 const NOT_A_MEMBER = "kv: a gateway serves only etcd's v2 API: for etcdctl set ETCDCTL_API=2";
 
 const UNPRIVILEGED_MAX_BYTES = 8_000;
+
+/** The cost of a call covers this much decoded input. A gRPC batch of renewals is never rejected. */
+const FREE_INPUT_BYTES = { unary: 8_192, batch: 65_536 };
 
 /** The errors of an open stream that a new call with a new login may not have. */
 const RESUMABLE_ERRORS: ReadonlySet<string | null> = new Set(["invalid-token", "too-many-requests"]);
@@ -82,12 +85,16 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
     if (call.requiresLeader && deps.server.leader === NONE) throw etcdV3Error("no-leader");
     if (deps.authorizer.isEnabled) await admit(method, call);
     if ("open" in method) {
-      const body = method.open(call, authorized(call, await format.readAll(request, method.request)));
+      const body = method.open(
+        call,
+        authorized(call, method.request, await format.readAll(request, method.request)),
+      );
       const needsStatus = method.respondsToEach === true && format !== GRPC_FORMAT;
       stream = streamed(needsStatus ? await started(body) : body, call, deps, method.isResumed);
       return stream;
     }
     const input = await readRequest(method, call);
+    call.holdInput(heapBytesOf(method.request, input) - FREE_INPUT_BYTES.unary);
     if (deps.authorizer.isEnabled) await admit(method, call); // permissions may have been revoked during the upload
     const response = await method.handle(call, input);
     if (isLarge(method.response, response)) {
@@ -129,8 +136,18 @@ async function readRequest({ access, request: schema }: UnaryMethod, call: V3Cal
 }
 
 /** Authorizes a call again whenever it has waited for the client's next messages. */
-async function* authorized<T>(call: V3Call, batches: AsyncIterable<T>): AsyncGenerator<T, void, void> {
-  for await (const batch of batches) yield await call.wait(batch);
+async function* authorized(
+  call: V3Call,
+  schema: Schema,
+  batches: AsyncIterable<readonly object[]>,
+): AsyncGenerator<readonly object[], void, void> {
+  for await (const batch of batches) {
+    call.holdInput(
+      batch.reduce<number>((sum, one) => sum + heapBytesOf(schema, one), -FREE_INPUT_BYTES.batch),
+    );
+    yield await call.wait(batch);
+    call.holdInput(0);
+  }
 }
 
 /** Waits for the first chunk of a body, and throws if that fails. */

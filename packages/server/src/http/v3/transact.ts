@@ -1,8 +1,17 @@
 // Executes a transaction for a caller. Every method that reads or writes keys uses it. Hot path.
 
-import { mayWrite, operationsOf, visitedKeys, type FlatTxn, type FlatTxnResponse } from "@kv/store/internal";
-import { auditOf } from "../../auth/audit-record.ts";
+import {
+  heldKeys,
+  mayWrite,
+  operationsOf,
+  visitedKeys,
+  type FlatTxn,
+  type FlatTxnResponse,
+} from "@kv/store/internal";
+import { audit, auditOf } from "../../auth/audit-record.ts";
 import { checkTxn } from "../../entries/v3/v3-limits.ts";
+import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
+import { QUICKLY_COUNTED_KEYS } from "../../propose/v3-proposer.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
 import { authorizeAttach, leaseUserOf } from "../call/lease-access.ts";
 import type { V3Call } from "./call.ts";
@@ -12,6 +21,11 @@ import type { V3Deps } from "./method.ts";
 
 /** A transaction whose reads may collect more keys than this needs a listing slot. */
 export const UNSLOTTED_KEYS_MAX = 256;
+
+const PARTIAL_RESULT = "kv: the transaction was applied, but its results do not fit into memory";
+
+/** A result keeps its slot if it has grown by no more than this. */
+const GROWTH_RATIO = 1.5;
 
 /** As in etcd, a transaction without writes is linearizable unless all its reads are serializable. */
 export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promise<FlatTxnResponse> {
@@ -24,9 +38,7 @@ export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promis
   let confined = txn;
   call.authorize((caller) => void (confined = authorizeTxn(caller, txn)));
   const isRanged = operations.some((op) => (op.requestRange ?? op.requestDeleteRange)?.rangeEnd);
-  // Even if counting needs no pause, a long call such as Observe is authorized again for each read of its range.
-  const keyCount = isRanged ? await call.wait(runSliced(resultKeys(txn, deps))) : 0;
-  if (keyCount > UNSLOTTED_KEYS_MAX) await call.takeSlot(keyCount);
+  if (isRanged) await admitResult(call, txn, deps);
   const leases = call.caller.identity.isRoot ? [] : operations.flatMap((op) => op.requestPut?.lease ?? []);
   if (leases.length > 0) await authorizeAttach(call, deps.leases, new Set(leases));
   if (isWrite) {
@@ -38,6 +50,8 @@ export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promis
         call.isDetached ? undefined : call.request,
       );
       auditResult?.(response);
+      if (response.isPartial) audit(call.request, { isUnknown: true });
+      if (response.isPartial) throw new V3Error(GrpcStatus.Internal, PARTIAL_RESULT);
       return response;
     } catch (error) {
       throw leaseFailureOf(error, call, leases, deps);
@@ -45,15 +59,37 @@ export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promis
   }
   const isStale = operations.length > 0 && operations.every(({ requestRange }) => requestRange?.serializable);
   if (!isStale) await call.readBarrier();
-  return deps.v3.read(txn, call.request, () => deps.pacer.wait());
+  return deps.v3.read(txn, call.request, call.pace);
 }
 
-/** Returns the most keys that a transaction collects for its response. */
-function* resultKeys(txn: FlatTxn, { v3 }: V3Deps): Generator<void, number, void> {
-  let count = 0;
-  for (const { requestRange: read, requestDeleteRange: deletion } of operationsOf(txn)) {
-    if (read !== undefined) count += visitedKeys(read, yield* v3.keys.count(read));
-    else if (deletion?.prevKv === true) count += yield* v3.keys.count(deletion);
+/** Takes a slot for a large result. Ranges can grow during the wait, so it counts them again. */
+async function admitResult(call: V3Call, txn: FlatTxn, deps: V3Deps): Promise<void> {
+  for (let admittedCount = UNSLOTTED_KEYS_MAX; ;) {
+    // Even if counting needs no pause, a long call such as Observe is authorized again for each read of its range.
+    const keyCount = await call.wait(runSliced(resultKeys(txn, deps), call.pace));
+    if (keyCount <= admittedCount) return;
+    const { index } = deps.local.store;
+    await call.takeSlot(keyCount);
+    if (deps.local.store.index === index) return;
+    admittedCount = keyCount * GROWTH_RATIO;
   }
-  return count;
+}
+
+/** Returns the most keys that a transaction holds for its response. */
+function* resultKeys(txn: FlatTxn, { v3, local }: V3Deps): Generator<void, number, void> {
+  const operations = operationsOf(txn);
+  const putCount = operations.filter(({ requestPut }) => requestPut !== undefined).length;
+  let total = 0;
+  for (const { requestRange: read, requestDeleteRange: deletion } of operations) {
+    const range = read ?? (deletion?.prevKv === true ? deletion : null);
+    if (range === null) continue;
+    const count = range.rangeEnd === "" ? 1 : putCount + (yield* v3.keys.count(range));
+    if (count > QUICKLY_COUNTED_KEYS && operations.length > 1) yield;
+    const isPast = read !== undefined && read.revision > 0 && read.rangeEnd !== "";
+    const deletedCount = isPast ? local.store.changes.filesChangedAfter(read.revision) : 0;
+    // A read that holds few keys still needs a slot if it visits many.
+    const work = read ? Math.min(visitedKeys(read, count + deletedCount), UNSLOTTED_KEYS_MAX + 1) : 0;
+    total += read ? Math.max(heldKeys(read, count + deletedCount), work) : count;
+  }
+  return total;
 }

@@ -3,6 +3,7 @@
 import type { StoreEvent } from "@kv/store";
 import type { LocalState } from "../../api/local-state.ts";
 import type { V3Service } from "../../api/v3-api.ts";
+import { TOKEN_KEY_PATH } from "../../entries/auth-paths.ts";
 import type { StreamMetrics } from "../metrics.ts";
 import { StreamScheduler } from "../stream-scheduler.ts";
 import { RangeFeeds } from "./range-feeds.ts";
@@ -55,7 +56,7 @@ export class WatchHub {
       feeds.replaced(this.#seenIndex, local.store.index);
     } else feeds.written(event);
     this.#seenIndex = local.store.index;
-    if (event === null || event.node.key.startsWith(AUTH_PREFIX))
+    if (event === null || event.node.key.startsWith(AUTH_PREFIX) || event.node.key === TOKEN_KEY_PATH)
       for (const call of this.#calls) call.reauthorize();
   };
 }

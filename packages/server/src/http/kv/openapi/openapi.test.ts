@@ -75,6 +75,7 @@ test("every JSON response matches its schema and has no undescribed field", asyn
     "GET /kv/features",
     "GET /kv/openapi.json",
     "POST /kv/backup/record",
+    "POST /kv/auth/rotate-key",
     "POST /kv/verify",
     "GET /kv/members",
   ])

@@ -1,0 +1,76 @@
+// The limits that keep requests and their results within the heap.
+
+import { RESULT_KEY_BYTES, type FlatKeys } from "@kv/store/internal";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { ListingSlots } from "../../streams/listing-slots.ts";
+import { put, V3Client } from "./client.test.support.ts";
+
+const ALL = { key: "/d/", range_end: "/d0" };
+const LEASE = "0000000000000001";
+
+async function filled(count: number, prefixes: string[] = []): Promise<V3Client> {
+  const v3 = await V3Client.start(prefixes);
+  await v3.post("/lease/grant", { ID: 1, TTL: 600 });
+  for (let start = 0; start < count; start += 100)
+    await v3.post("/kv/txn", {
+      success: Array.from({ length: 100 }, (_, at) => put(`/d/${start + at}`, { lease: 1 })),
+    });
+  return v3;
+}
+
+test("a read's slot counts the keys that it may hold, also if they have been deleted", async () => {
+  const v3 = await filled(3_000);
+  const acquire = vi.spyOn(ListingSlots.prototype, "acquire");
+  onTestFinished(() => acquire.mockRestore());
+  const slottedKeys = () => (acquire.mock.calls.splice(0)[0]?.[0].sizeBytes ?? 0) / RESULT_KEY_BYTES;
+  const { etcdIndex: revision } = v3.api.server;
+  const keys = Array.from({ length: 3_000 }, (_, at) => `/d/${at}`);
+
+  expect((await v3.post("/lease/timetolive", { ID: 1, keys: true }))["keys"].map(atob)).toEqual(keys);
+  expect(slottedKeys()).toBe(3_000);
+  expect((await v3.api.send(`GET /kv/leases/${LEASE}`))[1]["keys"]).toEqual(keys);
+  expect(slottedKeys()).toBe(3_000);
+  const { prev_kvs: kvs } = await v3.post("/kv/deleterange", { ...ALL, prev_kv: true });
+  expect(kvs.map(({ key }: { key: string }) => atob(key))).toEqual(keys.toSorted());
+  expect(slottedKeys()).toBe(3_000);
+  expect((await v3.post("/kv/range", { ...ALL, revision }))["kvs"]).toEqual(kvs);
+  expect(slottedKeys()).toBeGreaterThanOrEqual(3_000);
+  expect((await v3.post("/kv/range", { ...ALL, revision, limit: 100 }))["kvs"]).toEqual(kvs.slice(0, 100));
+  expect(slottedKeys()).toBe(0);
+});
+
+test("a transaction whose results cannot fit gets an error, which says if it was applied", async () => {
+  const v3 = await filled(100);
+  const keys = v3.api.server.v3.keys as FlatKeys;
+  keys.resultKeysMax = 250;
+  const reads = (length: number, fields = {}) =>
+    Array.from({ length }, () => ({ request_range: { ...ALL, ...fields } }));
+  const tooMany = { code: 3, message: expect.stringContaining("too many keys") };
+  const { etcdIndex: revision } = v3.api.server;
+
+  expect(await v3.post("/kv/txn", { success: reads(2), failure: reads(2) })).toMatchObject({
+    succeeded: true,
+  });
+  expect(await v3.post("/kv/txn", { success: [put("/x"), ...reads(3)] })).toMatchObject(tooMany);
+  expect(keys.get("/x")).toBeNull();
+  await v3.post("/kv/deleterange", ALL);
+  expect(await v3.post("/kv/txn", { success: reads(4, { revision }) })).toMatchObject(tooMany);
+  const success = [put("/d/a"), put("/d/b"), put("/d/c"), ...reads(100), put("/x")];
+  expect((await v3.post("/kv/txn", { success }))["message"]).toContain("was applied");
+  expect(keys.get("/x")).not.toBeNull();
+});
+
+test("decoded requests that exceed the spare heap are rejected until others have ended", async () => {
+  const v3 = await V3Client.start();
+  vi.spyOn(v3.api.server.v3, "spareHeapBytes", "get").mockReturnValue(1_000_000);
+  const send = async () => (await v3.post("/kv/put", { key: "/a", value: "x".repeat(1_200_000) }))["code"];
+  expect(await Promise.all([send(), send()])).toEqual([undefined, 8]);
+  expect(await send()).toBeUndefined();
+});
+
+test("the audit log records a large revocation whose only audited key comes last", async () => {
+  const v3 = await filled(4_200, ["/z"]);
+  await v3.post("/kv/put", { key: "/z", lease: 1 });
+  await v3.post("/lease/revoke", { ID: 1 });
+  expect(v3.records.at(-1)).toMatchObject({ keyCount: 4_201, keys: { length: 4_096 } });
+});

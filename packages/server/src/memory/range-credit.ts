@@ -1,0 +1,58 @@
+// Finds the files and directories that the range deletes of a v3 transaction would remove from a subtree.
+
+import { compareText, type Store } from "@kv/store";
+import { boundsBelow, boundsOf, keyOfStorePath, type KeyRange } from "@kv/store/internal";
+import type { Branch } from "../entries/changes.ts";
+import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
+import { growthBound, isWithin, newNodeBytes, parentOf, type FreedNode } from "./subtree-growth.ts";
+
+/** The most keys that are visited for one branch, which is three times what the largest request has to offset. */
+const VISITED_KEYS_MAX = 49_152;
+
+/** Lists removed nodes, each directory after its children, until they offset the most that the branch can add. */
+export function freedByRanges(
+  store: Store,
+  root: string,
+  { changes, deletedRanges = [] }: Branch,
+): FreedNode[] {
+  const freed: FreedNode[] = [];
+  if (deletedRanges.length === 0) return freed;
+  /** The nodes that earn no credit, or no more: what the branch writes, with its directories. */
+  const seen = new Set<string>();
+  for (const { path } of changes)
+    for (let at = path; at !== "" && !seen.has(at); at = parentOf(at)) seen.add(at);
+  const removedChildren = new Map<string, number>();
+  let [wantedBytes, visitedCount] = [growthBound(changes), 0];
+  const needsMore = (): boolean => wantedBytes > 0 && visitedCount < VISITED_KEYS_MAX;
+  const remove = (file: string, floor: number): boolean => {
+    visitedCount++;
+    for (let [path, depth] = [file, file.split("/").length - 2]; isWithin(path, root) && !seen.has(path);) {
+      const value = store.usage.at(path)?.value ?? null;
+      const sizeBytes = newNodeBytes(path, value);
+      seen.add(path);
+      freed.push({ path, sizeBytes, isDirectory: value === null });
+      wantedBytes -= sizeBytes;
+      path = parentOf(path);
+      const count = (removedChildren.get(path) ?? 0) + 1;
+      removedChildren.set(path, count);
+      if (--depth <= floor || store.peekNode(path)?.children?.size !== count) break;
+    }
+    return needsMore();
+  };
+  for (const range of deletedRanges)
+    for (const part of partsWithin(range, root))
+      if (needsMore()) store.flat.visitPaths(part, (path) => remove(path, range.floor ?? 0));
+  return freed;
+}
+
+/** Returns the parts of a range that may have keys at or below a store path. */
+function partsWithin(range: KeyRange, root: string): KeyRange[] {
+  if (range.rangeEnd === "" || isWithin(KEYS_NAMESPACE, root)) return [range];
+  const [{ from, to }, ownKey] = [boundsOf(range), keyOfStorePath(root)];
+  if (ownKey === null) return [];
+  return [boundsOf({ key: ownKey, rangeEnd: "" }), ...boundsBelow(root)].flatMap((limits) => {
+    const key = compareText(from, limits.from) > 0 ? from : limits.from;
+    const end = to === null || (limits.to !== null && compareText(limits.to, to) < 0) ? limits.to : to;
+    return end === null || compareText(key, end) < 0 ? { key, rangeEnd: end ?? "\0" } : [];
+  });
+}

@@ -1,0 +1,76 @@
+// The body of a large result that is collected in one step. It holds a listing slot from before that step to its end.
+
+import type { HttpRequest } from "@kv/rafthttp/http";
+import type { MemoryHolder } from "../memory/memory-holder.ts";
+import { clientIdentity } from "../runtime/client-identity.ts";
+import { withResolvers } from "../runtime/with-resolvers.ts";
+import type { SlotHolder } from "./listing-slots.ts";
+import type { LocalReads } from "./read-body.ts";
+
+/** The text of a result, and the strings that it keeps alive. */
+export interface ResultText {
+  readonly chunks: IterableIterator<string, void>;
+  readonly buffer?: readonly string[];
+}
+
+/** A response body. Call `open` first. */
+export class ResultBody implements AsyncIterableIterator<string, undefined>, SlotHolder, MemoryHolder {
+  readonly caller: string;
+  readonly sizeBytes: number;
+  readonly #reads: LocalReads;
+  readonly #signal: AbortSignal;
+  readonly #slot: PromiseWithResolvers<void> = withResolvers();
+  #text: ResultText | null = null;
+
+  constructor(reads: LocalReads, request: HttpRequest, sizeBytes: number) {
+    this.#reads = reads;
+    this.#signal = request.signal;
+    this.caller = clientIdentity(request);
+    this.sizeBytes = sizeBytes;
+  }
+
+  /** Waits for a slot, and then collects the result. @throws The error of `collect`, or the reason of an abort. */
+  async open(collect: () => Promise<ResultText>): Promise<this> {
+    try {
+      this.#signal.addEventListener("abort", () => this.granted(), { once: true });
+      if (!this.#reads.slots.acquire(this) && !this.#signal.aborted) await this.#slot.promise;
+      await this.#reads.pacer.wait(this.caller);
+      this.#signal.throwIfAborted();
+      this.#text = await collect();
+      return this;
+    } catch (error) {
+      await this.return();
+      throw error;
+    }
+  }
+
+  get buffer(): readonly string[] | null {
+    return this.#text?.buffer ?? null;
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  async next(): Promise<IteratorResult<string, undefined>> {
+    await this.#reads.pacer.wait(this.caller);
+    if (this.#text === null) throw new Error("the client did not read its response for 60 s");
+    this.#reads.slots.touch(this);
+    const step = this.#text.chunks.next();
+    return step.done === true ? this.return() : step;
+  }
+
+  return(): Promise<IteratorResult<string, undefined>> {
+    this.#text = null;
+    this.#reads.slots.release(this);
+    return Promise.resolve({ done: true, value: undefined });
+  }
+
+  granted(): void {
+    this.#slot.resolve();
+  }
+
+  timedOut(): void {
+    void this.return();
+  }
+}
