@@ -21,6 +21,7 @@ import {
   type HttpResponse,
 } from "./http.ts";
 import type { WarningLimiter } from "./log.ts";
+import { isOtherLog, LOG_ID_HEADER, LOG_ID_MISMATCH, logIdHeader, reportHandshake } from "./log-id.ts";
 import { MergedSnapshotReader } from "./merged-snapshot.ts";
 import type { Peer } from "./peer.ts";
 import type { Remote } from "./remote.ts";
@@ -62,7 +63,7 @@ async function post(context: HandlerContext, request: HttpRequest): Promise<Http
   const headers: HttpHeaders = [["X-Etcd-Cluster-ID", context.clusterId], OWN_CAPABILITY];
   const rejection = checkSender(context, request, headers);
   if (rejection !== null) return rejection;
-  observeSender(context.directory, request);
+  observeSender(context, request);
   const receive = request.path === "/raft" ? receiveMessage : receiveMergedSnapshot;
   return receive(context, request, headers);
 }
@@ -157,6 +158,7 @@ function openStream(context: HandlerContext, request: HttpRequest): HttpResponse
     ["X-Server-Version", context.versions.server],
     ["X-Etcd-Cluster-ID", context.clusterId],
     OWN_CAPABILITY,
+    ...Object.entries(logIdHeader(context.receiver)),
   ];
   const rejection = checkSender(context, request, headers);
   if (rejection !== null) return rejection;
@@ -178,20 +180,28 @@ function openStream(context: HandlerContext, request: HttpRequest): HttpResponse
   const dialect = protocolOf(request.header(CAPABILITY_HEADER));
   const process = request.header(PROCESS_HEADER) ?? "";
   const maxFeatureLevel = maxFeatureLevelOf(request.header(CAPABILITY_HEADER));
-  peer.dialled({ process, dialect, maxFeatureLevel, address: request.remote.address });
+  peer.dialled({
+    process,
+    dialect,
+    maxFeatureLevel,
+    logId: request.header(LOG_ID_HEADER),
+    address: request.remote.address,
+  });
   return { status: 200, headers, body: peer.attach(kind, dialect, request.signal) };
 }
 
 // Records the sender's protocol. If a POST does not identify its sender, only the streams reveal the
 // protocol.
-function observeSender(directory: PeerDirectory, request: HttpRequest): void {
+function observeSender({ directory, receiver }: HandlerContext, request: HttpRequest): void {
   const from = readNodeId(request.header("x-server-from") ?? "");
   if (from === null) return;
   const sender = directory.peer(from) ?? directory.remote(from);
   sender?.observe(protocolOf(request.header(CAPABILITY_HEADER)));
+  if (directory.peer(from)?.isNewPoster(request.header(PROCESS_HEADER) ?? "") === true)
+    reportHandshake(receiver, from, (name) => request.header(name));
 }
 
-// Checks the sender's version and then its cluster ID. Returns the error response, or null if both pass.
+// Checks the sender's version, its cluster ID and its log ID. Returns the error response, or null if all pass.
 function checkSender(
   context: HandlerContext,
   request: HttpRequest,
@@ -227,7 +237,8 @@ function checkSender(
     });
     return errorResponse(412, "cluster ID mismatch", headers);
   }
-  return null;
+  if (!isOtherLog(context.receiver, request.header(LOG_ID_HEADER))) return null;
+  return errorResponse(412, LOG_ID_MISMATCH, headers);
 }
 
 function readNodeId(text: string): NodeId | null {

@@ -15,6 +15,7 @@ import { MessageEncoder } from "./frames-message.ts";
 import { MsgappV2Encoder } from "./frames-msgappv2.ts";
 import { PeerStreams } from "./peer-streams.ts";
 import { WarningLimiter } from "./log.ts";
+import { isOtherLog, LOG_ID_MISMATCH } from "./log-id.ts";
 import { PeerStatus } from "./peer-status.ts";
 import { Pipeline } from "./pipeline.ts";
 import { Prober } from "./probing.ts";
@@ -35,6 +36,7 @@ interface Dialler {
   readonly process: string;
   readonly dialect: PeerProtocol;
   readonly maxFeatureLevel: number;
+  readonly logId?: string | undefined;
   readonly address: string;
 }
 
@@ -60,6 +62,9 @@ export class Peer {
   #droppedCount = 0;
   #checksProposalTerm = true;
   #maxFeatureLevel = 0;
+  /** The log ID of the latest stream request, and the process ID of the latest POST. */
+  #logId: string | undefined;
+  #poster: string | null = null;
   #isStopped = false;
 
   /** @throws {TransportError} E_URL */
@@ -134,8 +139,16 @@ export class Peer {
     return this.#checksProposalTerm;
   }
 
+  /** Records the process ID of a POST, and reports whether it differs from that of the previous one. */
+  isNewPoster(process: string): boolean {
+    const isNew = process !== this.#poster;
+    this.#poster = process;
+    return isNew;
+  }
+
   /** Records the sender of a stream request, and warns if two processes run as this peer. */
-  dialled({ process, dialect, maxFeatureLevel, address }: Dialler): void {
+  dialled({ process, dialect, maxFeatureLevel, logId, address }: Dialler): void {
+    this.#logId = logId;
     this.#maxFeatureLevel = maxFeatureLevel;
     this.#checksProposalTerm = process !== "" || dialect !== "kv";
     const otherAddress = this.#processes.observe(process, address);
@@ -162,6 +175,11 @@ export class Peer {
 
   /** Queues a message on the best available channel, or drops it and reports the loss. Hot path. */
   send(message: Message): void {
+    // This member may have learned its log ID since it accepted the streams.
+    if (isOtherLog(this.#context.receiver, this.#logId)) {
+      this.#msgappWriter?.end(LOG_ID_MISMATCH);
+      this.#messageWriter?.end(LOG_ID_MISMATCH);
+    }
     const channel = this.#channelOf(message);
     if (!isKnownToEtcd2(message.type) && !this.canReceivePreVote) {
       this.#droppedCount++;

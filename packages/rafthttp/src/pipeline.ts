@@ -8,6 +8,7 @@ import { IdleTimeout } from "./clock.ts";
 import type { TransportContext } from "./context.ts";
 import { reasonOf, TransportError } from "./errors.ts";
 import type { WarningLimiter } from "./log.ts";
+import { logIdHeader } from "./log-id.ts";
 import type { PeerStatus } from "./peer-status.ts";
 import { reportLost } from "./receiver.ts";
 import { readText } from "./response-text.ts";
@@ -126,6 +127,7 @@ export class Pipeline {
       method: "POST",
       headers: {
         ...this.#context.headers,
+        ...logIdHeader(this.#context.receiver),
         "content-type": "application/protobuf",
         "content-length": String(sizeBytes),
       },

@@ -40,6 +40,14 @@ export interface RaftReceiver {
    * Reports that a peer rejected this member as removed. The member must stop. May be called more than once.
    */
   removedByCluster(): void;
+  /** Returns this member's log ID, or null while it is unknown. See log-id.ts. @internal */
+  logId?(): string | null;
+  /**
+   * Reports how a peer's log ID compares, before the first message of a stream or of another process's POSTs.
+   *
+   * @internal
+   */
+  readonly handshake?: (id: NodeId, result: "same" | "different" | "unknown" | "etcd") => void;
 }
 
 /** The local member. */

@@ -12,6 +12,7 @@ import { isLinkHeartbeat, type FrameDecoder, type StreamKind } from "./frames.ts
 import { MessageDecoder } from "./frames-message.ts";
 import { MsgappV2Decoder } from "./frames-msgappv2.ts";
 import type { WarningLimiter } from "./log.ts";
+import { isOtherLog, LOG_ID_HEADER, LOG_ID_MISMATCH, logIdHeader, reportHandshake } from "./log-id.ts";
 import type { PeerStatus } from "./peer-status.ts";
 import { deliver } from "./receiver.ts";
 import type { UrlPicker } from "./url-picker.ts";
@@ -83,7 +84,7 @@ export class StreamReader {
         origin,
         path: `/raft/stream/${this.#kind}/${id}`,
         method: "GET",
-        headers: { ...headers, "x-raft-to": this.#source.id },
+        headers: { ...headers, ...logIdHeader(this.#context.receiver), "x-raft-to": this.#source.id },
         headersTimeout: 0, // StreamCall enforces the read timeout
         bodyTimeout: 0,
       },
@@ -132,6 +133,7 @@ class StreamCall implements Dispatcher.DispatchHandler {
   #statusCode = 0;
   /** Whether the response carries our cluster ID. */
   #isOfCluster = false;
+  #logId: string | string[] | undefined;
   readonly #errorBody: Uint8Array[] = [];
   #errorBodyBytes = 0;
   readonly #readTimeout: IdleTimeout;
@@ -185,10 +187,20 @@ class StreamCall implements Dispatcher.DispatchHandler {
     const dialect = protocolOf(headers[CAPABILITY_HEADER]);
     if (statusCode === 200) this.#source.capabilities.opened(this, dialect);
     else this.#source.capabilities.observe(dialect);
+    this.#logId = headers[LOG_ID_HEADER];
+    if (this.#abortIfOtherLog() || statusCode === 200)
+      reportHandshake(this.#context.receiver, this.#source.id, (name) => headers[name]);
+  }
+
+  /** This member may learn its log ID while the stream is open. */
+  #abortIfOtherLog(): boolean {
+    const isOther = isOtherLog(this.#context.receiver, this.#logId);
+    if (isOther) this.abort(new TransportError("E_STATUS", LOG_ID_MISMATCH));
+    return isOther;
   }
 
   onResponseData(_controller: Dispatcher.DispatchController, chunk: Uint8Array): void {
-    if (this.#abortedBy !== null) return;
+    if (this.#abortedBy !== null || this.#abortIfOtherLog()) return;
     this.#readTimeout.touch();
     if (this.#statusCode !== 200) {
       this.#errorBodyBytes += chunk.length;

@@ -15,7 +15,7 @@ import {
 import type { OpenedStorage } from "@kv/wal";
 import { BootstrapGuard } from "./bootstrap-guard.ts";
 import type { Identity } from "./identity.ts";
-import { checkEachLeader } from "./log-divergence.ts";
+import { divergenceGuard } from "./log-divergence.ts";
 import type { Settings } from "./options.ts";
 import { peerHandler } from "./peer-api.ts";
 import { PeerDirectory } from "./peer-directory.ts";
@@ -47,14 +47,35 @@ export async function connect<Command, Result>(
   const { address, tls, logger, dir } = settings;
   const { id, nodeId, clusterId, bootstrap } = identity;
   let replica: ReplicaDriver<Command, Result>;
-  // The transport calls its receiver only after I/O, by which time `replica` is set.
+  let isRunning = false;
+  let logId: string | null = null;
+  const firstNonce = (): number | null =>
+    stored.firstNonce ?? (isRunning ? replica.firstNonce : null) ?? null;
+  const deliver = (message: Message): void => (guard ?? replica.node).step(message);
+  const divergence = divergenceGuard({
+    identity,
+    logger,
+    replica: () => replica,
+    firstNonce,
+    query: (peer, subject) => peers.query(peer, subject),
+    deliver,
+    isStopped: () => isStopped,
+    onError: (error) => failure.abort(error),
+  });
+  // Except for `logId`, the transport calls its receiver only after I/O, by which time `replica` is set.
   const transport: HttpTransport = new HttpTransport(
     { id: nodeId, clusterId, peerUrls: [address], tls, ...PROTOCOL },
     {
-      receiver: receiverFor(
-        () => replica,
-        (message) => (guard ?? replica.node).step(message),
-      ),
+      receiver: {
+        ...receiverFor(
+          () => replica,
+          (message) => {
+            if (!divergence.holds(message)) deliver(message);
+          },
+        ),
+        logId: () => (logId ??= firstNonce()?.toString(16) ?? null),
+        handshake: divergence.handshake,
+      },
       stats: NO_STATS,
       clock: transportClock,
       logger,
@@ -113,17 +134,10 @@ export async function connect<Command, Result>(
     await transport.close();
     throw error;
   }
+  isRunning = true;
   replica.node.on("leader", ({ lead }) => {
     if (lead !== NONE) guard?.onLeader();
-  });
-  checkEachLeader({
-    id,
-    firstNonce: stored.firstNonce,
-    node: replica.node,
-    memory: storage.memory,
-    peers,
-    isStopped: () => isStopped,
-    onFatal: (error) => failure.abort(error),
+    if (lead !== NONE && lead !== nodeId) divergence.compareWith(lead);
   });
   if (!isRestored) {
     // Listen for the error instead of `stopped`, whose later rejection must stay unhandled.

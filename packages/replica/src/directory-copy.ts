@@ -4,6 +4,7 @@
 import { ConfChangeType, EntryType, NONE } from "@kv/raft";
 import { decodeConfChange } from "@kv/raft/codec";
 import type { StoredMembership } from "@kv/raft/replica";
+import { isOutvoted } from "@kv/server/internal";
 import type { OpenedStorage } from "@kv/wal";
 import { StartError } from "./errors.ts";
 import type { Identity } from "./identity.ts";
@@ -24,7 +25,7 @@ export function isNewlyForced({ log }: OpenedStorage): boolean {
 
 /**
  * Checks that no other process runs as this member, at its configured URL or at one that it or a peer has stored.
- * Also checks that the reachable members share this member's log history. The caller must not serve its own
+ * Also checks that most members do not have another log history. The caller must not serve its own
  * status yet.
  *
  * @throws {StartError} E_CLUSTER
@@ -35,14 +36,17 @@ export async function checkRunningMembers(
   { members, firstNonce }: StoredMembership,
 ): Promise<void> {
   const options = { tls: settings.tls, timeoutMs: STATUS_TIMEOUT_MS };
-  const visited = new Set<string>();
+  const [visited, differing] = [new Set<string>(), new Set<string>()];
   const visit = async (url: string | undefined): Promise<void> => {
     if (url === undefined || visited.has(url)) return;
     visited.add(url);
     const status = await fetchStatus(url, nodeId, options).catch(() => null); // members may be down
     if (status?.clusterId !== clusterId) return;
     const divergence = divergenceError(id, firstNonce, status);
-    if (divergence !== null) throw divergence;
+    if (divergence !== null) {
+      if (isOutvoted(differing.add(status.id).size, members.length)) throw divergence;
+      return;
+    }
     const own = status.members.find((member) => member.id === id);
     if (own !== undefined && own.nodeId !== nodeId) return; // this member was replaced, and stops as removed
     if (status.id !== id) return visit(own?.address);

@@ -2,15 +2,14 @@
 // create the cluster again under the same IDs. Raft compares only indexes and terms, which can then match by chance.
 
 import { setTimeout as delay } from "node:timers/promises";
-import { NONE, type MemoryStorage, type NodeId } from "@kv/raft";
-import type { RaftNode } from "@kv/raft/node";
-import { readMembership } from "@kv/raft/replica";
+import type { Message } from "@kv/raft";
+import type { ReplicaDriver } from "@kv/raft/replica";
+import { DivergenceGuard, type Comparison } from "@kv/server/internal";
 import { StartError } from "./errors.ts";
-import type { PeerStatus } from "./peer-api.ts";
+import type { Identity } from "./identity.ts";
+import type { Settings } from "./options.ts";
+import { isServing, type PeerStatus } from "./peer-api.ts";
 import type { PeerDirectory } from "./peer-directory.ts";
-
-/** A new leader may not respond, or know its nonce, at first. An older version never reports one. */
-const LEADER_POLL = { attempts: 30, intervalMs: 1_000 };
 
 /** Returns an error if both members know their cluster's first nonce, and the nonces differ. */
 export function divergenceError(id: string, firstNonce: number | null, peer: PeerStatus): StartError | null {
@@ -18,38 +17,47 @@ export function divergenceError(id: string, firstNonce: number | null, peer: Pee
   return new StartError(
     "E_CLUSTER",
     `${id} and ${peer.id} have unrelated raft logs, because members with empty directories ` +
-      "created the cluster again: stop all members, and force a new cluster from the directory to keep",
+      "created the cluster again: replace this member, or stop all members and force a new cluster from the directory to keep",
   );
 }
 
-export interface LeaderCheckDeps {
-  readonly id: string;
-  /** The nonce that was stored at startup, if any. */
-  readonly firstNonce: number | null;
-  readonly node: RaftNode;
-  readonly memory: MemoryStorage;
-  readonly peers: Pick<PeerDirectory, "query">;
+export interface DivergenceDeps {
+  readonly identity: Identity;
+  readonly logger: Settings["logger"];
+  readonly replica: () => ReplicaDriver<never, unknown>;
+  /** This member's log ID. */
+  readonly firstNonce: () => number | null;
+  readonly query: PeerDirectory["query"];
+  readonly deliver: (message: Message) => void;
   readonly isStopped: () => boolean;
-  readonly onFatal: (error: unknown) => void;
+  readonly onError: (error: unknown) => void;
 }
 
-/** Compares this member with each new leader. Raft continues meanwhile, so the check does not delay a failover. */
-export function checkEachLeader(deps: LeaderCheckDeps): void {
-  const { id, node, memory, peers, isStopped, onFatal } = deps;
-  let { firstNonce } = deps;
-  const check = async (leader: NodeId): Promise<void> => {
-    // A member without a nonce has no history that could differ.
-    firstNonce ??= (await readMembership(memory)).firstNonce;
-    if (firstNonce === null) return;
-    for (let i = 0; i < LEADER_POLL.attempts && node.leader === leader && !isStopped(); i++) {
-      const status = await peers.query(leader, node.id);
-      const error = status && divergenceError(id, firstNonce, status);
-      if (error !== null) throw error;
-      if (status?.firstNonce === firstNonce) return;
-      await delay(LEADER_POLL.intervalMs, undefined, { ref: false });
-    }
-  };
-  node.on("leader", ({ lead }) => {
-    if (lead !== NONE && lead !== node.id) check(lead).catch(onFatal);
+interface NonceComparison extends Comparison {
+  readonly peer: string;
+  readonly error: StartError | null;
+}
+
+/** Applies kvd's policy to the first nonce. */
+export function divergenceGuard(deps: DivergenceDeps): DivergenceGuard<NonceComparison> {
+  const { identity, logger, replica, firstNonce, query, onError } = deps;
+  const warned = new Set<string>();
+  return new DivergenceGuard({
+    ...deps,
+    peers: () => replica().members.flatMap(({ nodeId }) => (nodeId === identity.nodeId ? [] : nodeId)),
+    async compare(nodeId) {
+      const status = firstNonce() === null ? null : await query(nodeId, identity.nodeId);
+      if (status === null) return null;
+      const error = divergenceError(identity.id, firstNonce(), status);
+      return { differs: error !== null, isServing: status.isServing, peer: status.id, error };
+    },
+    isServing: () => isServing(replica()),
+    sleep: (delayMs) => delay(delayMs, undefined, { ref: false }),
+    onDifference({ peer, error }, isStale) {
+      if (isStale) return onError(error);
+      if (!warned.has(peer))
+        logger.warn("a peer has an unrelated raft log", { code: "peer-log-differs", peer });
+      warned.add(peer);
+    },
   });
 }

@@ -6,7 +6,7 @@
 import * as http from "node:http";
 import * as https from "node:https";
 import { json } from "node:stream/consumers";
-import { RaftError, type MemoryStorage, type NodeId } from "@kv/raft";
+import { NONE, RaftError, type MemoryStorage, type NodeId } from "@kv/raft";
 import { readMembership, type MemberRecord, type ReplicaDriver } from "@kv/raft/replica";
 import {
   checkServerIdentity,
@@ -40,6 +40,8 @@ export interface PeerStatus {
   readonly members: readonly MemberRecord[];
   /** See `StoredMembership.firstNonce`. Also null if the query has no raft ID. */
   readonly firstNonce: number | null;
+  /** Whether the peer is in contact with a quorum. False for an older version. */
+  readonly isServing: boolean;
 }
 
 /** A request to join. */
@@ -64,6 +66,7 @@ const STATUS = z.object({
   isRemoved: z.boolean(),
   members: z.array(MEMBER).default([]),
   firstNonce: z.number().nullable().default(null),
+  isServing: z.boolean().default(false),
 });
 const JOIN_REQUEST = z.object({ clusterId: NODE_ID, member: MEMBER, format: z.int().default(1) });
 const JOIN_RESPONSE = z.object({ outcome: z.enum(["added", "rejected", "retry"]), reason: z.string() });
@@ -96,7 +99,16 @@ export function peerHandler({
       .map((member) => member.id);
     const isRemoved =
       caller !== undefined && (replica.isRemoved(caller) || stored?.removed.has(caller) === true);
-    return { cluster, clusterId, id, started, isRemoved, members, firstNonce: stored?.firstNonce ?? null };
+    return {
+      cluster,
+      clusterId,
+      id,
+      started,
+      isRemoved,
+      members,
+      firstNonce: stored?.firstNonce ?? null,
+      isServing: isServing(replica),
+    };
   };
   const join = async (request: HttpRequest): Promise<JoinResponse> => {
     const body = await readJoinRequest(request);
@@ -134,6 +146,11 @@ export function peerHandler({
     }
     return raftHandler(request);
   };
+}
+
+/** A voter without a quorum loses its leader after an election timeout. A learner does not. */
+export function isServing({ node }: ReplicaDriver<never, unknown>): boolean {
+  return node.leader !== NONE && node.appliedConfState.voters.includes(node.id);
 }
 
 /** How to reach a peer. */

@@ -187,18 +187,37 @@ test("a running member stops if its leader belongs to a cluster that was created
   // The others cannot query the survivor until the relay listens at its address.
   const listen = { host: "127.0.0.1", port: Number(new URL(hidden).port) };
   const a = await site.start("a", members, { ...options, listen });
-  const failures = [a.replica.stopped.catch(String)];
+  const stopped = a.replica.stopped.catch(String);
   const b = await site.start("b", members, options);
   const c = await site.start("c", members, options);
-  failures.push(b.replica.stopped.catch(String), c.replica.stopped.catch(String));
   for (let i = 0; i < 30; i++) await b.replica.propose("second cluster", PATIENT);
 
   const relay = createServer((socket) => pipeline(socket, connect(listen), socket, () => {}));
   relay.listen(Number(new URL(members.a).port), listen.host);
-  const failure = await Promise.race(failures);
+  const failure = await stopped;
   relay.close();
 
   expect(failure).toContain("have unrelated raft logs");
+  expect(await linesOf(c)).toContain("second cluster");
+});
+
+test("a stale member with the longer log is not elected if it starts first, and stops once it is outvoted", async () => {
+  const site = new Site();
+  const members = await site.addresses(["a", "b", "c"]);
+  const { a } = await site.startAll(members);
+  for (let i = 0; i < 25; i++) await a.replica.propose("first cluster", PATIENT);
+  await site.stopAll();
+  site.wipe("b");
+  site.wipe("c");
+  for (const { replica } of [await site.start("b", members), await site.start("c", members)])
+    await replica.propose("second cluster", PATIENT);
+  await site.stopAll();
+
+  const stopped = (await site.start("a", members)).replica.stopped.catch(String);
+  const healthy = [await site.start("b", members), await site.start("c", members)];
+
+  expect(await stopped).toContain("have unrelated raft logs");
+  for (const member of healthy) expect(await linesOf(member)).toEqual(["second cluster", "second cluster"]);
 });
 
 test("a single member that lost its WAL does not start with an empty state", async () => {

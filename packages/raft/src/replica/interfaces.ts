@@ -124,6 +124,8 @@ export interface ReplicaDriver<Command, Result> extends Replica<Command, Result>
   addMember(member: MemberRecord, options?: WaitOptions): Promise<void>;
   /** Whether a member has ever run. If so, it must not start with empty storage. */
   hasStarted(nodeId: NodeId): boolean;
+  /** See `StoredMembership.firstNonce`. This one covers the applied entries. @internal */
+  readonly firstNonce?: number | null | undefined;
   /** Whether a member was removed. The transport must reject its messages. */
   isRemoved(nodeId: NodeId): boolean;
   /** Reports that a peer rejected this member as removed, which stops the replica. */

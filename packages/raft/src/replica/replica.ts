@@ -155,6 +155,10 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
     return this.#changes.remove(id, options);
   }
 
+  get firstNonce(): number | null | undefined {
+    return this.#state.sessions.firstNonce;
+  }
+
   hasStarted(nodeId: NodeId): boolean {
     return this.#state.sessions.byMember.has(nodeId);
   }

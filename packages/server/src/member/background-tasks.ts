@@ -70,6 +70,8 @@ export interface BackgroundTasksDeps {
   readonly fileReach?: FileReach | undefined;
   /** See `pendingInitialLevel`. */
   readonly initialLevel: () => number;
+  /** See `DivergenceCheck`. */
+  readonly learnLogId: () => void;
   /** Called when the first proposal since the start has been applied. */
   readonly onPublished: () => void;
 }
@@ -126,6 +128,7 @@ export class BackgroundTasks {
       [SYNC_INTERVAL_MS, () => void this.#updateReach()],
       [REPUBLISH_INTERVAL_MS, () => this.#correctAttributes()],
       [ANNOUNCE_INTERVAL_MS, () => this.#maybeAnnounce()],
+      [PERIOD_MS, deps.learnLogId],
       [HEALTH_INTERVAL_MS, () => health.run("poll", this.#timer.takeLongestDelayMs())],
     ]);
     health.run("start");

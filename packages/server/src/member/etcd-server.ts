@@ -28,7 +28,7 @@ import type { ServerMetrics } from "../stats/metrics.ts";
 import { memberStatus } from "../cluster/member-status.ts";
 import { statusPoller } from "../cluster/status-poller.ts";
 import { shownToClients } from "../cluster/placeholder-urls.ts";
-import { DivergenceCheck, digestLog } from "../start/checks/log-divergence.ts";
+import { DivergenceCheck } from "../start/checks/log-divergence.ts";
 import { pendingInitialLevel } from "../start/initial-level.ts";
 import { JoinCoordinator } from "../start/join-coordinator.ts";
 import { Reconfigurer } from "./reconfigurer.ts";
@@ -145,16 +145,17 @@ export class EtcdServer implements Server, AsyncDisposable {
     const random = deps.random ?? ((n) => randomInt(n));
     const isCancelled = (): boolean => this.#shutdown.isClosing;
     this.#probeContext = { id: this.id, clusterId: this.clusterId, config, clock, isCancelled };
-    const digest = () => digestLog(started.memory);
     this.#divergence = new DivergenceCheck({
       ...this.#probeContext,
       clock,
       logger,
-      isRestart: started.isRestart,
-      digest,
-      leader: () => this.leader,
+      config,
+      random,
+      started,
+      isEtcd: (id) => this.#stack.transport.dialect(id) === "etcd2",
+      isHealthy: () => this.isHealthy(),
       members: () => this.members().filter(({ id }) => !this.#stack.isRemoved(id)),
-      deliver: (vote) => this.#stack.node.step(vote),
+      deliver: (message) => this.#stack.inbox.receive(message),
       onFatal: abort,
     });
     this.#stack = new RaftStack(config, started, {
@@ -166,7 +167,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       readCount: () => this.#counts.reads + this.#counts.recursiveReads,
       startFirstContact: (stack, deliver) =>
         startFirstContact(started, stack, { config, clock, logger, deliver, onFatal: abort }),
-      holdsVote: (message) => this.#divergence.holds(message),
+      divergence: this.#divergence,
       events: {
         onFatal: (error) => this.#shutdown.fatal(error),
         onHashRequest: () => this.#maintenance.verifier.hashRequested(),
@@ -252,7 +253,7 @@ export class EtcdServer implements Server, AsyncDisposable {
         enforcesQuotas: true,
       }),
       clients: () => ({ id: this.id, clients: usage.clients.report() }),
-      past: digest,
+      past: () => this.#divergence.report(),
       loggedMembers: () => this.#stack.loggedMembers(),
       joins: new JoinCoordinator({ server: this, config, clock, logger, stack: this.#stack, initialLevel }),
       auditLog: deps.auditLog,
@@ -277,10 +278,9 @@ export class EtcdServer implements Server, AsyncDisposable {
       maintenance: this.#maintenance,
       fileReach: this.#fileReach,
       initialLevel,
+      learnLogId: () => this.#divergence.learnLogId(),
       onPublished: () => this.#readiness.becomeReady(),
     });
-    // Runs concurrently with raft, because peers that restart together do not respond until they have started.
-    if (started.isRestart) void this.#divergence.run();
     void detectSplitBrain(started.previousPeers ?? [], this.#probeContext, logger);
     if (knowsNoMembers(started)) void this.#discoverMembers();
   }
@@ -473,8 +473,7 @@ export class EtcdServer implements Server, AsyncDisposable {
     this.#lifecycle.leaderChanged(this.id, { previous: this.leader, leader, term });
     if (leader === NONE) return;
     this.#counts.leaderChanges++;
-    this.#clock.defer(() => void this.#divergence.run());
-    if (leader !== this.id) return;
+    if (leader !== this.id) return this.#divergence.guard.compareWith(leader);
     this.#stats.becameLeader();
     // This callback runs inside raft's loop, where nothing can be proposed.
     this.#clock.defer(() => this.#tasks.becameLeader());

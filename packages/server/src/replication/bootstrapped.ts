@@ -29,6 +29,14 @@ export interface Bootstrapped extends StartPlan {
    * @internal
    */
   readonly initialLevel?: number;
+  /**
+   * The file of start/checks/log-id.ts. Absent without a data directory.
+   *
+   * @internal
+   */
+  readonly logId?:
+    | { readonly stored: string | null; save(record: { member: string; logId: string }): Promise<void> }
+    | undefined;
   /** The members that --force-new-cluster has just dropped. */
   readonly previousPeers?: readonly Member[];
   /** Set if the member has not published since it started without data. */

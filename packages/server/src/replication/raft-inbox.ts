@@ -20,7 +20,7 @@ type Parts = Pick<
   | "snapshots"
 >;
 
-type Deps = Pick<RaftStackDeps, "clock" | "events" | "holdsVote">;
+type Deps = Pick<RaftStackDeps, "clock" | "events" | "divergence">;
 
 /** The receiving side of one raft stack. */
 export class RaftInbox {
@@ -43,6 +43,7 @@ export class RaftInbox {
   /** Returns the callbacks for the transport. */
   receiver(): RaftReceiver {
     const stack = this.#stack;
+    const { guard, logId } = this.#deps.divergence;
     const forwarded = forwardedProposals({
       proposals: stack.proposals,
       membership: stack.membership,
@@ -52,8 +53,10 @@ export class RaftInbox {
     return {
       ...forwarded,
       process: (message) => {
-        if (stack.firstContact?.holds(message) !== true) this.step(message);
+        if (!guard.holds(message)) this.receive(message);
       },
+      logId: () => logId.value,
+      handshake: guard.handshake,
       isRemoved: (id) => stack.isRemoved(id),
       reportUnreachable: (id) => stack.node.reportUnreachable(id),
       reportSnapshot: (id, delivered) => stack.node.reportSnapshot(id, delivered),
@@ -68,6 +71,11 @@ export class RaftInbox {
     };
   }
 
+  /** Takes a message from a peer whose raft log has been compared. */
+  receive(message: Message): void {
+    if (this.#stack.firstContact?.holds(message) !== true) this.step(message);
+  }
+
   /** Passes a message from a checked sender to raft. */
   step(message: Message): void {
     const stack = this.#stack;
@@ -76,6 +84,6 @@ export class RaftInbox {
       this.#preVoteFallback.voteRequested(message.from);
     // Raft treats a dropped append as lost, and the leader sends the entries again.
     if (message.type === MessageType.App && stack.snapshots.mustDelayEntries(message.entries)) return;
-    if (!this.#deps.holdsVote(message)) stack.node.step(message);
+    stack.node.step(message);
   }
 }

@@ -1,7 +1,7 @@
 // What a raft stack needs from the server, and the events that it reports back.
 
 import type { Message, NodeId } from "@kv/raft";
-import type { HttpRequest } from "@kv/rafthttp";
+import type { HttpRequest, RaftReceiver } from "@kv/rafthttp";
 import type { Clock } from "../runtime/clock.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { Stats } from "../stats/stats.ts";
@@ -49,7 +49,10 @@ export interface RaftStackDeps {
     stack: Pick<RaftStack, "cluster" | "loggedMembers">,
     deliver: (message: Message) => void,
   ) => SenderCheck | null;
-  /** Returns true for a vote that raft must not count yet, because the voter's raft log may differ. Hot path. */
-  readonly holdsVote: (message: Message) => boolean;
+  /** Keeps out peers whose raft log differs. See start/checks/log-divergence.ts. */
+  readonly divergence: {
+    readonly logId: { readonly value: string | null; settle(): Promise<void> };
+    readonly guard: Pick<SenderCheck, "holds"> & Required<Pick<RaftReceiver, "handshake">>;
+  };
   readonly events: RaftStackEvents;
 }

@@ -74,6 +74,7 @@ export class RaftStack {
   readonly floorAgreement: FloorAgreement;
   readonly formatGuard: FormatGuard;
   readonly replay: Replay;
+  readonly inbox: RaftInbox;
   readonly disk: TimedSaves;
   /** Null if the member has published before this start. */
   readonly firstContact: SenderCheck | null;
@@ -87,7 +88,6 @@ export class RaftStack {
   readonly #config: Pick<ServerConfig, "electionMs">;
   readonly #peers: Peers;
   readonly #preVoteFallback: PreVoteFallback;
-  readonly #inbox: RaftInbox;
   #nextRestore: PromiseWithResolvers<void> = withResolvers();
 
   constructor(config: ServerConfig, started: Bootstrapped, deps: RaftStackDeps) {
@@ -218,12 +218,12 @@ export class RaftStack {
       setCompat: (compat) => this.node.setCompat(compat),
       defer: (callback) => clock.defer(callback),
     });
-    this.#inbox = new RaftInbox(this, this.#preVoteFallback, deps);
+    this.inbox = new RaftInbox(this, this.#preVoteFallback, deps);
     const { stats, rootLogger } = deps;
     this.transport = openTransport(config, {
       id: this.id,
       cluster: this.cluster,
-      receiver: this.#inbox.receiver(),
+      receiver: this.inbox.receiver(),
       stats,
       clock,
       rootLogger,
@@ -244,7 +244,7 @@ export class RaftStack {
       fetchStatus: (url) =>
         fetchStatus(url, { timeoutMs, ...dialOptions(config), clusterId: started.clusterId }),
     });
-    this.firstContact = deps.startFirstContact(this, (message) => this.#inbox.step(message));
+    this.firstContact = deps.startFirstContact(this, (message) => this.inbox.step(message));
     const machine = stateMachine(this, {
       clock,
       yieldLoop: () => this.#yieldLoop(),
@@ -267,7 +267,7 @@ export class RaftStack {
    */
   get hasOwnState(): boolean {
     const { index } = this.applier;
-    return this.replay.isDone && index > 0 && index >= this.#inbox.leaderCommit && !this.#isAlone;
+    return this.replay.isDone && index > 0 && index >= this.inbox.leaderCommit && !this.#isAlone;
   }
 
   /** Returns the estimated memory of the raft log entries that are in memory. Takes time linear in their number. */
@@ -321,6 +321,7 @@ export class RaftStack {
    */
   async close(): Promise<void> {
     await this.firstContact?.stop();
+    await this.#deps.divergence.logId.settle();
     await this.snapshots.settle();
     await this.node.stop();
     await this.transport.close();

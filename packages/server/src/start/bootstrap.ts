@@ -24,6 +24,7 @@ import { checkDataDir, watchWalDir } from "./checks/data-dir.ts";
 import { firstStartFile } from "./checks/first-contact.ts";
 import type { StartPlan, Bootstrapped } from "../replication/bootstrapped.ts";
 import { updateForceMarker } from "./checks/force-new-cluster.ts";
+import { openLogId } from "./checks/log-id.ts";
 import { checkRestored } from "./checks/restored.ts";
 import { systemClock, type Clock } from "../runtime/clock.ts";
 import { NAMESPACES } from "../cluster/cluster.ts";
@@ -93,6 +94,7 @@ export async function bootstrap(config: ServerConfig, deps: BootstrapDeps): Prom
     // With `auto`, a founding member that is slower than the others joins too.
     if (mode !== "join") await recordInitialLevel(context, plan.clusterId);
     const initialLevel = await readInitialLevel(context, plan.clusterId);
+    const logId = await openLogId(context, null);
     const metadata = { nodeId: plan.id, clusterId: plan.clusterId };
     const { stable } = await createStorage(context.paths, { ...options, metadata });
     const firstStart = await continueFirstStart(context).catch(async (error: unknown) => {
@@ -101,7 +103,7 @@ export async function bootstrap(config: ServerConfig, deps: BootstrapDeps): Prom
     });
     await updateForceMarker(context);
     const storage = diskStorage(stable, fsyncDurations, await watchWalDir(context));
-    return { ...plan, ...emptyState(deps.now), storage, firstStart, initialLevel };
+    return { ...plan, ...emptyState(deps.now), storage, firstStart, initialLevel, logId };
   } catch (error) {
     throw error instanceof WalError ? asStartError(error) : error;
   }
@@ -151,6 +153,7 @@ async function restart(
       isRestart: plan === null,
       firstStart: await continueFirstStart(context),
       format: opened.log.format,
+      logId: await openLogId(context, metadata.nodeId),
       initialLevel: await readInitialLevel(context, metadata.clusterId),
     };
   } catch (error) {

@@ -1,5 +1,5 @@
 // Holds each peer's raft messages until that peer has passed a check. kvd and `@kv/replica` use it while a member
-// that started without data cannot yet tell whether it has run before. kvd also holds votes until it has compared logs.
+// that started without data cannot yet tell whether it has run before. They also use it until they have compared logs.
 
 import type { Message, NodeId } from "@kv/raft";
 
@@ -42,6 +42,16 @@ export class MessageGate {
     this.#held.set(message.from, [message]);
     this.#checkSender(message).catch(this.#deps.onError);
     return true;
+  }
+
+  /** Whether a sender's check is in progress. */
+  isHolding(sender: NodeId): boolean {
+    return this.#held.has(sender);
+  }
+
+  /** Makes a sender's next message start another check. */
+  forget(sender: NodeId): void {
+    this.#checkedTerms.delete(sender);
   }
 
   /** Ends the checks and delivers the held messages, unless the gate is closed. */

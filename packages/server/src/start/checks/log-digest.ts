@@ -1,0 +1,64 @@
+// Samples the committed entries of a raft log, to compare it with that of a peer.
+//
+// Payloads cannot match by coincidence, because each starts with a unique request ID. Conf changes are skipped: each
+// member writes the first ones itself, with the names that it was given for its peers.
+
+import { createHash } from "node:crypto";
+import { EntryType, type Entry, type MemoryStorage } from "@kv/raft";
+import type { LogDigest } from "../../cluster/peer-reports.ts";
+
+/**
+ * The log's first entries are all sampled, because a new or restored cluster has no others; after that, one per
+ * interval. A restored log can start at any index.
+ */
+const DENSE_SAMPLE_COUNT = 64;
+const SAMPLE_INTERVAL = 512;
+const HASH_LENGTH = 16;
+/** A request starts with its ID; the rest can be megabytes. */
+const HEAD_BYTES = 256;
+
+/**
+ * Samples the committed requests that are still in memory. Uses the storage's commit index: raft's can be
+ * higher while the storage still holds an old leader's entries, until the new leader's are saved.
+ */
+export function digestLog(log: MemoryStorage): LogDigest {
+  const digest: Record<string, string> = {};
+  const last = Math.min(log.initialState().hardState.commit, log.lastIndex());
+  let index = log.firstIndex();
+  const denseEnd = index + DENSE_SAMPLE_COUNT - 1;
+  while (index <= last) {
+    const entry = entryAt(log, index);
+    if (entry?.type === EntryType.Normal)
+      digest[index] = `${entry.term}:${hashOf(entry.data?.subarray(0, HEAD_BYTES) ?? "")}`;
+    index = index < denseEnd ? index + 1 : (Math.floor(index / SAMPLE_INTERVAL) + 1) * SAMPLE_INTERVAL;
+  }
+  return digest;
+}
+
+/** The lowest index that both digests contain with different values, or null. */
+export function firstDifference(own: LogDigest, other: LogDigest): number | null {
+  const indexes = Object.keys(own).map(Number);
+  return (
+    indexes.toSorted((a, b) => a - b).find((index) => (other[index] ?? own[index]) !== own[index]) ?? null
+  );
+}
+
+/** Hashes the first request of a cluster. Returns null unless the log has it, and it is committed. */
+export function hashFirstRequest(log: MemoryStorage): string | null {
+  if (log.firstIndex() !== 1) return null;
+  const { commit } = log.initialState().hardState;
+  for (let index = 1; index <= Math.min(commit, log.lastIndex()); index++) {
+    const entry = entryAt(log, index);
+    if (entry?.type === EntryType.Normal && entry.data?.length) return hashOf(entry.data);
+  }
+  return null;
+}
+
+export function hashOf(data: Uint8Array | string): string {
+  return createHash("sha256").update(data).digest("hex").slice(0, HASH_LENGTH);
+}
+
+function entryAt(log: MemoryStorage, index: number): Entry | undefined {
+  const entries = log.entries(index, index + 1, Number.POSITIVE_INFINITY);
+  return typeof entries === "object" && "length" in entries ? entries[0] : undefined;
+}

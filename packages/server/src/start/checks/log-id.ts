@@ -1,0 +1,79 @@
+// The random ID of a cluster's raft log, which each member stores in member/log-id. It needs no entry of its own, so it
+// also works alongside etcd and older releases. A member gets it in one of three ways:
+//
+// - If it has the start of the log, the ID is a hash of the first request, which has a random request ID or a time.
+// - Otherwise it adopts the ID of its peers.
+// - If no member has either, as after a restore or an upgrade, the member with the lowest ID draws one.
+
+import { compareNodeIds, type NodeId } from "@kv/raft";
+import { z } from "zod";
+import type { Bootstrapped } from "../../replication/bootstrapped.ts";
+import type { StartContext } from "../bootstrap.ts";
+import { StateFile } from "../state-file.ts";
+import { hashFirstRequest, hashOf } from "./log-digest.ts";
+
+/** Matches an ID, as opposed to the other values of `LogId.report`. */
+export const LOG_ID: RegExp = /^[0-9a-f]{16}$/;
+
+/** Reads the stored ID. A member without a WAL discards it, as does one whose directory had another owner. */
+export async function openLogId(
+  context: StartContext,
+  member: NodeId | null,
+): Promise<Bootstrapped["logId"]> {
+  const file = new StateFile(
+    context,
+    "log-id",
+    z.object({ member: z.string(), logId: z.string().regex(LOG_ID) }),
+  );
+  const stored = await file.read();
+  if (stored !== null && stored.member !== member) await file.remove();
+  return { stored: stored?.member === member ? stored.logId : null, save: (record) => file.write(record) };
+}
+
+/** One member's knowledge of the ID. */
+export class LogId {
+  readonly #started: Pick<Bootstrapped, "id" | "memory" | "logId">;
+  #value: string | null;
+  #saved: Promise<void> | null;
+
+  constructor(started: Pick<Bootstrapped, "id" | "memory" | "logId">) {
+    this.#started = started;
+    this.#value = started.logId?.stored ?? null;
+    this.#saved = this.#value === null ? null : Promise.resolve();
+  }
+
+  /** Null while it is unknown. Hot path. */
+  get value(): string | null {
+    return (this.#value ??= hashFirstRequest(this.#started.memory));
+  }
+
+  /** The ID, `pending` while the member's own log may still give it, or `none`. */
+  get report(): string {
+    return this.value ?? (this.#started.memory.firstIndex() === 1 ? "pending" : "none");
+  }
+
+  /** Stores the first ID that it is given. An ID that is not from the member's own log takes effect only then. */
+  save(logId: string): Promise<void> {
+    return (this.#saved ??= (async () => {
+      await this.#started.logId?.save({ member: this.#started.id, logId });
+      this.#value = logId;
+    })());
+  }
+
+  /** Resolves when no write is in progress. The caller of `save` reports a failure. */
+  async settle(): Promise<void> {
+    await Promise.allSettled([this.#saved ?? Promise.resolve()]);
+  }
+}
+
+/** Returns the ID for a member that has none, given the `LogId.report` of each peer, or null if it has to wait. */
+export function chooseLogId(
+  own: NodeId,
+  reports: ReadonlyMap<NodeId, string | undefined>,
+  random: (n: number) => number,
+): string | null {
+  const [known, another] = new Set([...reports.values()].filter((report) => LOG_ID.test(report ?? "")));
+  if (known !== undefined) return another === undefined ? known : null;
+  const mayDraw = [...reports].every(([peer, report]) => report === "none" && compareNodeIds(own, peer) < 0);
+  return mayDraw ? hashOf(`${random(2 ** 32)} ${random(2 ** 32)}`) : null;
+}
