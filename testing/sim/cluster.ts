@@ -98,12 +98,12 @@ export class SimCluster {
     this.skew.maxMs = Math.max(this.skew.maxMs, offsetMs);
   }
 
-  /** Powers all machines off permanently. */
-  destroy(): void {
+  /** Powers all machines off permanently, except for `spared`. */
+  destroy(spared?: Machine): void {
     this.#isDestroyed = true;
     for (const machine of this.machines) {
       machine.isDisabled = true;
-      machine.crash(true, Number.POSITIVE_INFINITY);
+      if (machine !== spared) machine.crash(true, Number.POSITIVE_INFINITY);
     }
   }
 

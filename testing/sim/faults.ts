@@ -98,6 +98,8 @@ export class Faults {
         return cluster.operator.update(fault.target);
       case "loseDisk":
         return this.#loseDisk(machine, fault);
+      case "recreate":
+        return this.#recoveries.recreate(machine, fault);
       case "startUnadded":
         return cluster.operator.startUnadded(fault.durationMs);
       case "backup":

@@ -38,6 +38,7 @@ export function drawLifecycle(
   seed: number,
 ): { shape: Shape; plan: Action[] } {
   if (seed % 32 === 15) return drawAgreement(random, usual);
+  if (seed % 32 === 0) return drawStaleDisk(random, usual);
   const state = random.pick<Shape["state"]>(["new", "new", "existing", "auto", "auto", "auto"]);
   const delayMs = state === "auto" ? AUTO_BOOTSTRAP_MS : 0;
   const shape: Shape = {
@@ -101,6 +102,27 @@ function drawAgreement(random: RandomStream, usual: Shape): { shape: Shape; plan
     ...faults.map((fault, i) => ({ atMs: atMs + i, fault })),
     ...drawPlan(random, shape).filter((action) => "operation" in action),
   ].toSorted((a, b) => a.atMs - b.atMs);
+  return { shape, plan: steps.map((step, number) => ({ ...step, number })) };
+}
+
+/** Draws a cluster that is created again, while ordinary faults continue. Its predecessor has the longer raft log. */
+function drawStaleDisk(random: RandomStream, usual: Shape): { shape: Shape; plan: Action[] } {
+  const shape: Shape = { ...usual, planEndMs: 20_000 };
+  const [atMs, returnAfterMs] = [random.between(5_000, 9_000), random.between(2_000, 4_000)];
+  const fault: Fault = {
+    kind: "recreate",
+    target: drawTarget(random),
+    isSuspended: random.chance(0.5),
+    returnAfterMs,
+    durationMs: 6_000,
+  };
+  const stall: Fault = { kind: "pause", target: "leader", durationMs: random.pick([1, 3_000]) };
+  const ordinary = drawPlan(random, shape).filter(
+    (action) => !("fault" in action) || (isTolerable(action.fault, shape, 1) && random.chance(0.5)),
+  );
+  const steps = [...ordinary, { atMs, fault }, { atMs: atMs + returnAfterMs - 1, fault: stall }].toSorted(
+    (a, b) => a.atMs - b.atMs,
+  );
   return { shape, plan: steps.map((step, number) => ({ ...step, number })) };
 }
 

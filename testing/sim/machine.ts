@@ -5,7 +5,7 @@ import { MessageType, type NodeId } from "@kv/raft";
 import { decodeMessage } from "@kv/raft/codec";
 import type { HttpHandler } from "@kv/rafthttp";
 import type { ServerOptions } from "../../packages/server/src/config/config.ts";
-import { reasonOf, StartError } from "../../packages/server/src/errors/fatal-errors.ts";
+import { ClusterDataError, reasonOf, StartError } from "../../packages/server/src/errors/fatal-errors.ts";
 import type { LogFields, Logger } from "../../packages/server/src/runtime/logger.ts";
 import { createServer, type EtcdServer } from "../../packages/server/src/server.ts";
 import { LOGGED } from "./coverage.ts";
@@ -60,6 +60,8 @@ export class Machine implements Host {
   readonly lostIds = new Set<NodeId>();
   /** Whether the machine has neither data nor a member to start as, until the operator adds it. */
   isStray = false;
+  /** Whether the machine belongs to a previous cluster, so that its member must stop. */
+  isStale = false;
   /** Whether the supervisor is turned off. */
   isDisabled = false;
   /** Whether the member starts with --force-new-cluster. After that start, it is restarted without the flag. */
@@ -205,6 +207,7 @@ export class Machine implements Host {
     const isReplacedId =
       error instanceof StartError && [...this.lostIds].some((id) => id === error.fields["member"]);
     if (this.disk.hasFailed) this.#world.count("stoppedByFullDisk");
+    else if (this.isStale && error instanceof ClusterDataError) this.#world.count("staleMemberStopped");
     else if (this.isStray && error instanceof StartError) this.#world.count("strayRejected");
     else if (isJoin || isReplacedId) this.#world.count("joinRetried");
     else if (!this.isRemoved)

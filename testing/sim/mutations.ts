@@ -55,20 +55,20 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "deedb372",
     name: "the divergence check stops a previous leader whose uncommitted entries are being replaced",
+    edits: [["server/src/start/checks/log-digest.ts", "log.initialState().hardState.commit", "Infinity"]],
+    seed: 694,
+  },
+  {
+    commit: "2b36515b",
+    name: "a member accepts a peer with another log ID",
     edits: [
       [
-        "server/src/member/etcd-server.ts",
-        "digestLog(started.memory)",
-        "digestLog(started.memory, this.raftStatus().commit)",
+        "server/src/start/checks/log-id.ts",
+        "(this.#value ??= hashFirstRequest(this.#started.memory))",
+        "null",
       ],
-      [
-        "server/src/start/checks/log-divergence.ts",
-        "digestLog(log: MemoryStorage)",
-        "digestLog(log: MemoryStorage, commit: number)",
-      ],
-      ["server/src/start/checks/log-divergence.ts", "log.initialState().hardState.commit", "commit"],
     ],
-    seed: 694,
+    seed: 32,
   },
   {
     commit: "3e9d138b",
@@ -133,13 +133,19 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "a02eeb05",
     name: "a key loses its revisions when it moves to ~value",
-    edits: [["store/src/flat/group-writer.ts", "keepRevisions(node, revisionsOf(file));", ""]],
+    edits: [["store/src/flat/group-writer.ts", "{ ...revisionsOf(file), lease }", "null"]],
     seed: 8,
   },
   {
     commit: "a02eeb05",
     name: "a v2 write resets a key's version",
-    edits: [["store/src/tree-writer.ts", "stampWrite(node, previous,", "stampWrite(node, null,"]],
+    edits: [
+      [
+        "store/src/tree-writer.ts",
+        "previous: prevNode,\n            isUnchanged: refresh",
+        "previous: null, isUnchanged: refresh",
+      ],
+    ],
     seed: 3,
   },
   {
@@ -157,7 +163,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "577af3f5",
     name: "a refresh detaches a lease without a revision",
-    edits: [["store/src/tree-writer.ts", " && previous.lease === node.lease", ""]],
+    edits: [["store/src/file-writer.ts", " && previous.lease === file.lease", ""]],
     seed: 124,
   },
   {

@@ -72,6 +72,17 @@ type SimpleFault =
       readonly replaceAfterMs: number;
       readonly crashAt: number;
     }
+  /**
+   * The cluster is created again with the same flags. Later the target's previous machine, which was off or suspended,
+   * takes its address back for `durationMs`.
+   */
+  | {
+      readonly kind: "recreate";
+      readonly target: Target;
+      readonly isSuspended: boolean;
+      readonly returnAfterMs: number;
+      readonly durationMs: number;
+    }
   /** A machine that was never added runs with the state `new` and a list of all machines. */
   | { readonly kind: "startUnadded"; readonly durationMs: number }
   /** All disks are lost. Backup number `backup`, modulo their count, is restored on the target or on all founders. */

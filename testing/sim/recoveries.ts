@@ -92,8 +92,33 @@ export class Recoveries {
     this.#startEmpty(cluster, [machine]);
   }
 
-  #nextGeneration(source: Source): SimCluster {
-    this.cluster.destroy();
+  /** Implements the fault `recreate`. The previous cluster's checks notice if its member applies another's entry. */
+  recreate(stale: Machine, { isSuspended, returnAfterMs, durationMs }: Fault & { kind: "recreate" }): void {
+    const position = this.cluster.founders.indexOf(stale);
+    if (position < 0 || !stale.hasData) return;
+    stale.isStale = true;
+    stale.listener?.process.pause(returnAfterMs + 1);
+    const cluster = this.#nextGeneration({ level: 0, tokens: [] }, isSuspended ? stale : undefined);
+    const current = cluster.founders[position]!;
+    const swap = (from: Machine, to: Machine): void => {
+      [from.isDisabled, to.isDisabled] = [true, false];
+      from.crash(true, Number.POSITIVE_INFINITY);
+      cluster.network.hosts.set(to.address, to);
+      to.startAfter(0);
+    };
+    for (const machine of cluster.founders) this.#start(cluster, machine);
+    this.#world.after(returnAfterMs, () => {
+      // A member without data cannot tell which of two clusters is its own.
+      if (!cluster.founders.every(({ hasData }) => hasData))
+        return stale.crash(true, Number.POSITIVE_INFINITY);
+      this.#world.count("staleDiskReturned");
+      swap(current, stale);
+      this.#world.after(durationMs, () => swap(stale, current));
+    });
+  }
+
+  #nextGeneration(source: Source, spared?: Machine): SimCluster {
+    this.cluster.destroy(spared);
     this.cluster = new SimCluster(this.#world, this.cluster.shape, this.cluster);
     for (const machine of this.cluster.founders) machine.isDisabled = true;
     if (source.level === 0) this.indexEpoch = this.cluster.generation;

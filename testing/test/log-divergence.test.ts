@@ -88,3 +88,55 @@ test("a restarted member counts the vote of a peer that it cannot query", () =>
 
     await until(() => b.read() === "kept");
   }));
+
+const SHORT_LOG = { snapshotCount: 10, snapshotCatchUpEntries: 5 };
+
+test.each(
+  SEEDS.slice(0, 3).flatMap((seed) => ["off", "paused", "upgraded"].map((state) => [state, seed] as const)),
+)("a stale member that was %s exits although the logs have no index in common (seed %i)", (state, seed) =>
+  scenario(async ({ a, b, c, run, sleep, until }) => {
+    const options = { ...listing("new", [a, b, c]), ...SHORT_LOG };
+    await run([a, b, c], options);
+    for (let i = 0; i < 200; i++) await a.write("old");
+    await sleep(2_000);
+    if (state === "upgraded") {
+      for (const host of [a, b, c]) await host.killAndRemove("member/log-id");
+      await run([a, b, c], options);
+      await sleep(3_000);
+    }
+    const { server: previous, listener } = a;
+    if (state === "paused") listener!.process.pause(20_000);
+    else a.kill();
+    const resumed = sleep(19_990);
+    b.wipe();
+    c.wipe();
+    await run([b, c], options);
+    await b.write("new");
+    await resumed;
+
+    (b.server!.leader === b.server!.id ? b : c).listener!.process.pause(5_000);
+    if (state !== "paused") a.start(options);
+    await until(() => a.error !== null);
+
+    expect(a.error).toMatchObject({ fields: { code: "log-divergence", peerLogId: expect.any(String) } });
+    expect([previous!.peek("/1/key"), b.read(), c.read()]).toEqual(["old", "new", "new"]);
+    await until(() => b.isVoter && c.isVoter);
+  }, seed),
+);
+
+test("members that lack the log ID adopt that of a peer that was down, instead of drawing another", () =>
+  scenario(async ({ a, b, c, run, sleep }) => {
+    const options = { ...listing("new", [a, b, c]), ...SHORT_LOG };
+    await run([a, b, c], options);
+    await sleep(15_000);
+    for (const down of [a, b, c]) {
+      const others = [a, b, c].filter((host) => host !== down);
+      down.kill();
+      for (const host of others) await host.killAndRemove("member/log-id");
+      await run(others, options);
+      await sleep(5_000);
+      await run([a, b, c], options);
+      await sleep(3_000);
+    }
+    expect([a.error, b.error, c.error]).toEqual([null, null, null]);
+  }));

@@ -66,6 +66,12 @@ class ScriptedHost implements Host {
     this.disk = new SimDisk(this.#network.world, this.#random);
   }
 
+  /** Removes a file from the data directory. */
+  killAndRemove(name: string): Promise<void> {
+    this.kill();
+    return this.disk.mount(new SimProcess(this.#network.world, this)).remove(`/data/${name}`);
+  }
+
   hasLogged(text: string): boolean {
     return this.lines.some((line) => line.includes(text));
   }
