@@ -92,7 +92,9 @@ test("a restarted member counts the vote of a peer that it cannot query", () =>
 const SHORT_LOG = { snapshotCount: 10, snapshotCatchUpEntries: 5 };
 
 test.each(
-  SEEDS.slice(0, 3).flatMap((seed) => ["off", "paused", "upgraded"].map((state) => [state, seed] as const)),
+  SEEDS.slice(0, 3).flatMap((seed) =>
+    ["off", "paused", "upgraded", "without a log ID"].map((state) => [state, seed] as const),
+  ),
 )("a stale member that was %s exits although the logs have no index in common (seed %i)", (state, seed) =>
   scenario(async ({ a, b, c, run, sleep, until }) => {
     const options = { ...listing("new", [a, b, c]), ...SHORT_LOG };
@@ -106,6 +108,7 @@ test.each(
     }
     const { server: previous, listener } = a;
     if (state === "paused") listener!.process.pause(20_000);
+    else if (state === "without a log ID") await a.killAndRemove("member/log-id");
     else a.kill();
     const resumed = sleep(19_990);
     b.wipe();
@@ -118,7 +121,7 @@ test.each(
     if (state !== "paused") a.start(options);
     await until(() => a.error !== null);
 
-    expect(a.error).toMatchObject({ fields: { code: "log-divergence", peerLogId: expect.any(String) } });
+    expect(a.error).toMatchObject({ fields: { code: "log-divergence" } });
     expect([previous!.peek("/1/key"), b.read(), c.read()]).toEqual(["old", "new", "new"]);
     await until(() => b.isVoter && c.isVoter);
   }, seed),

@@ -92,7 +92,7 @@ export class LeaseTable {
 
   /** Attaches a file. While a snapshot is loaded, the lease itself is added later. */
   attach(node: StoreNode, id: string): void {
-    node.lease = id;
+    node.lease = this.#leases.get(id)?.id ?? id; // each request has its own copy of the ID
     const files = this.#files.get(id);
     if (files === undefined) this.#files.set(id, new Set([node]));
     else files.add(node);

@@ -12,6 +12,7 @@ const [A, B, C, ...OTHERS] = ["a", "b", "c", "d", "e"].map(parseNodeId) as [
 ];
 const SAME = { differs: false, isServing: false };
 const DIFFERENT = { differs: true, isServing: false };
+const UNPROVEN = { ...DIFFERENT, isUnproven: true };
 const SERVING = { differs: true, isServing: true };
 
 /** The guard of the member A. Its peers, from B on, respond with `responses`. */
@@ -40,6 +41,7 @@ function guardOf(responses: (Comparison | null | Promise<Comparison>)[], isServi
 test.each([
   [[DIFFERENT, DIFFERENT], false, "stops"],
   [[DIFFERENT, DIFFERENT], true, "stops"],
+  [[UNPROVEN, UNPROVEN], false, "continues"],
   [[DIFFERENT], false, "continues"],
   [[DIFFERENT, null], false, "continues"],
   [[DIFFERENT, DIFFERENT, null, null], false, "continues"],
@@ -97,6 +99,18 @@ test("each connection is compared, even in the same term, and a difference lasts
     send(index);
   }
   expect(seen.received).toEqual([0, 0, 2, 2]);
+});
+
+test("an unproven difference ends by itself", async () => {
+  const responses = [UNPROVEN, SAME];
+  const { guard, seen, send } = guardOf(responses);
+  guard.handshake(B, "unknown");
+  send(1);
+  await nextTurn();
+  responses[0] = SAME;
+  await nextTurn().then(nextTurn);
+  send(2);
+  expect(seen.received).toEqual([2]);
 });
 
 test("the response of a previous process does not release the messages of the next", async () => {

@@ -17,6 +17,8 @@ const SERVING_ROUNDS_MIN = 40;
 /** The result of a query to one peer. */
 export interface Comparison {
   readonly differs: boolean;
+  /** Such a difference ends with the next comparison that lacks it, and only a working cluster prevails by it. */
+  readonly isUnproven?: boolean;
   /** Whether the peer reports that its cluster has a quorum. */
   readonly isServing: boolean;
 }
@@ -40,7 +42,7 @@ export interface DivergenceGuardDeps<C extends Comparison> {
 interface Connection<C> {
   readonly hasSameLogId: boolean;
   isPassed: boolean;
-  /** It outlasts later comparisons, because the logs may by then have no entry in common. */
+  /** A proven one outlasts later comparisons, because the logs may by then have no entry in common. */
   difference: C | null;
 }
 
@@ -108,8 +110,10 @@ export class DivergenceGuard<C extends Comparison> {
     const comparison = await this.#deps.compare(peer);
     if (comparison?.differs === true) this.#decide();
     if (comparison === null || connection === undefined) return comparison;
-    if (comparison.differs) connection.difference = comparison;
-    else connection.isPassed = true;
+    if (connection.difference?.isUnproven === true) connection.difference = null;
+    if (!comparison.differs) connection.isPassed = true;
+    else if (connection.difference === null || comparison.isUnproven !== true)
+      connection.difference = comparison;
     return connection.difference ?? comparison;
   }
 
@@ -124,19 +128,17 @@ export class DivergenceGuard<C extends Comparison> {
   /** Compares with all peers for as long as one differs. Without a majority, a cluster that works prevails. */
   async #countPeers(): Promise<void> {
     const { peers, isServing, isStopped, sleep, onDifference } = this.#deps;
-    for (
-      let [servingRounds, hasDifference] = [0, true];
-      hasDifference && !isStopped();
-      await sleep(ROUND_INTERVAL_MS)
-    ) {
+    let servingRounds = 0;
+    for (let hasDifference = true; hasDifference && !isStopped(); await sleep(ROUND_INTERVAL_MS)) {
       const comparisons = await Promise.all(peers().map((peer) => this.#compare(peer)));
       if (isStopped()) return;
       const differing = comparisons.flatMap((one) => (one?.differs === true ? [one] : []));
+      const provenCount = differing.filter(({ isUnproven }) => isUnproven !== true).length;
       const agreeingCount = 1 + comparisons.filter((one) => one?.differs === false).length;
       const isOutworked =
         differing.length >= agreeingCount && differing.some((one) => one.isServing) && !isServing();
       servingRounds = isOutworked ? servingRounds + 1 : 0;
-      if (isOutvoted(differing.length, 1 + comparisons.length) || servingRounds >= SERVING_ROUNDS_MIN)
+      if (isOutvoted(provenCount, 1 + comparisons.length) || servingRounds >= SERVING_ROUNDS_MIN)
         return onDifference(differing[0]!, true);
       for (const one of differing) onDifference(one, false);
       hasDifference = differing.length > 0;

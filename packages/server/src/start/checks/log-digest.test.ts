@@ -91,3 +91,9 @@ test("the first request names a log only once it is committed, and only while th
   log.compact(1);
   expect(hashFirstRequest(log)).toBeNull();
 });
+
+test("logs without a common index differ if a later entry has an earlier term", () => {
+  expect(firstDifference({ 10: "9:a" }, { 900: "2:b", logId: "none" })).toBe(900);
+  expect(firstDifference({ 900: "2:b" }, { 10: "9:a" })).toBe(900);
+  expect(firstDifference({ 10: "9:a" }, { 900: "9:b", 901: "10:c", logId: "1" })).toBeNull();
+});

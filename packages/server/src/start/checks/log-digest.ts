@@ -6,6 +6,7 @@
 import { createHash } from "node:crypto";
 import { EntryType, type Entry, type MemoryStorage } from "@kv/raft";
 import type { LogDigest } from "../../cluster/peer-reports.ts";
+import { timeOf } from "../../entries/sync-time.ts";
 
 /**
  * The log's first entries are all sampled, because a new or restored cluster has no others; after that, one per
@@ -13,6 +14,8 @@ import type { LogDigest } from "../../cluster/peer-reports.ts";
  */
 const DENSE_SAMPLE_COUNT = 64;
 const SAMPLE_INTERVAL = 512;
+/** Bounds the search for a SYNC entry. */
+const SYNC_DISTANCE_MAX = 16_384;
 const HASH_LENGTH = 16;
 /** A request starts with its ID; the rest can be megabytes. */
 const HEAD_BYTES = 256;
@@ -35,12 +38,29 @@ export function digestLog(log: MemoryStorage): LogDigest {
   return digest;
 }
 
-/** The lowest index that both digests contain with different values, or null. */
+/** The lowest index that both digests contain with different values, or at which their terms contradict each other. */
 export function firstDifference(own: LogDigest, other: LogDigest): number | null {
-  const indexes = Object.keys(own).map(Number);
-  return (
-    indexes.toSorted((a, b) => a - b).find((index) => (other[index] ?? own[index]) !== own[index]) ?? null
-  );
+  const indexes = Object.keys({ ...own, ...other })
+    .map(Number)
+    .filter(Number.isInteger)
+    .toSorted((a, b) => a - b);
+  const termAt = (index = -1): number => Number.parseInt(own[index] ?? other[index] ?? "0", 10);
+  // Within one log, terms never decrease.
+  const differs = (index: number, at: number): boolean =>
+    (own[index] ?? other[index]) !== (other[index] ?? own[index]) || termAt(index) < termAt(indexes[at - 1]);
+  return indexes.find(differs) ?? null;
+}
+
+/** Returns the index and the leader's time of the last committed SYNC entry, or nothing if it is not in memory. */
+export function lastSyncOf(log: MemoryStorage): readonly [index: number, unixMs: number] | readonly [] {
+  const { commit } = log.initialState().hardState;
+  const last = Math.min(commit, log.lastIndex());
+  for (let index = last; index >= Math.max(log.firstIndex(), last - SYNC_DISTANCE_MAX); index--) {
+    const entry = entryAt(log, index);
+    const unixMs = entry && timeOf(entry);
+    if (unixMs) return [index, unixMs];
+  }
+  return [];
 }
 
 /** Hashes the first request of a cluster. Returns null unless the log has it, and it is committed. */

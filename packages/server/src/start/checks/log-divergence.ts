@@ -14,7 +14,7 @@ import type { Clock } from "../../runtime/clock.ts";
 import type { Logger } from "../../runtime/logger.ts";
 import { waitLogger } from "../waiting.ts";
 import { DivergenceGuard, type Comparison } from "./divergence-guard.ts";
-import { digestLog, firstDifference } from "./log-digest.ts";
+import { digestLog, firstDifference, lastSyncOf } from "./log-digest.ts";
 import { chooseLogId, LOG_ID, LogId } from "./log-id.ts";
 
 const LEARN_INTERVAL_MS = 1_000;
@@ -78,6 +78,7 @@ export class DivergenceCheck {
       ...digestLog(started.memory),
       member: started.id,
       logId: this.logId.report,
+      lastSync: lastSyncOf(started.memory).join(),
       healthy: String(isHealthy()),
     };
   }
@@ -123,11 +124,31 @@ export class DivergenceCheck {
     const { digest = null } = await probePeer(member, "digest", { ...slowLinkOptions(config), clusterId });
     if (digest === null) return null;
     const report = digestSchema.safeParse(parseJsonObject(digest)).data ?? {}; // a later release may differ
-    const { logId = "", healthy, member: responder = peer } = report;
-    const raftIndex = firstDifference(digestLog(started.memory), report);
-    const ownLogId = this.logId.value ?? logId;
-    const differs = raftIndex !== null || (LOG_ID.test(logId) && logId !== ownLogId);
-    const fields = raftIndex === null ? { peer, logId: ownLogId, peerLogId: logId } : { peer, raftIndex };
-    return { differs, isServing: healthy === "true", logId: responder === peer ? logId : "", fields };
+    const { logId = "", healthy, lastSync = "", member: responder = peer } = report;
+    const [own, ownLogId] = [digestLog(started.memory), this.logId.value];
+    const raftIndex = firstDifference(own, report);
+    const hasLogIds = ownLogId !== null && LOG_ID.test(logId);
+    const isProven = raftIndex !== null || hasLogIds || Object.keys(own).some((index) => index in report);
+    const isServing = healthy === "true";
+    return {
+      differs: isProven
+        ? raftIndex !== null || (hasLogIds && logId !== ownLogId)
+        : this.#isAnachronism(lastSync, isServing),
+      isUnproven: !isProven,
+      isServing,
+      logId: responder === peer ? logId : "",
+      fields: raftIndex === null ? { peer, logId: this.logId.report, peerLogId: logId } : { peer, raftIndex },
+    };
+  }
+
+  /**
+   * Whether the longer of two logs ends at an earlier time, and has no quorum. That is how a disk from before log IDs
+   * appears to its cluster's successor. It is no proof, because the leader's clock may have stepped back.
+   */
+  #isAnachronism(lastSync: string, isPeerServing: boolean): boolean {
+    const [index = Number.NaN, unixMs = Number.NaN] = lastSyncOf(this.#context.started.memory);
+    const [peerIndex = Number.NaN, peerMs = Number.NaN] = lastSync.split(",").map(Number);
+    if (peerIndex > index) return peerMs < unixMs && !isPeerServing;
+    return unixMs < peerMs && !this.#context.isHealthy();
   }
 }
