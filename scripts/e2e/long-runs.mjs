@@ -25,7 +25,7 @@ const SAMPLED = [
   "apps/kvd/test/process/restarts.test.ts",
 ];
 
-// The two lanes run concurrently, and a weight is a suite's minutes out of 60. The soak test is mostly idle, so it
+// The two lanes run concurrently, and a weight is a suite's share of its lane. The soak test is mostly idle, so it
 // overlaps with the simulator that needs the most CPU time.
 const LANES = [
   {
@@ -53,6 +53,12 @@ const LANES = [
         weight: 11,
         command: `KV_CASES=long ${vitest("process/memory")}`,
         graceMs: 11 * 60_000,
+      },
+      {
+        name: "largest-requests",
+        weight: 12,
+        command: `KV_CASES=long ${vitest("process/largest-requests.test.ts")}`,
+        graceMs: 20 * 60_000,
       },
       { name: "crash", weight: 6, command: `KV_CRASH_CYCLES=5000 ${vitest("process/crash.test.ts")}` },
       {

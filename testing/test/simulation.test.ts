@@ -10,6 +10,8 @@ test.each([
   { seed: 178, bug: "a member that had not published ignored peers that were added while it was down" },
   { seed: 18_393, bug: "a member could not join if the first peer had an outdated member list" },
   { seed: 597, bug: "a member exited if its delayed snapshot met the restore of the leader's" },
+  { seed: 320, bug: "the first snapshot discarded the entry that gives the log ID" },
+  { seed: 4_672, bug: "a follower took its first snapshot before it had stored a commit index" },
   { seed: 124, bug: "a refresh detached a lease without a v3 revision" },
   {
     seed: 41,

@@ -647,3 +647,43 @@ class HangingServer {
     await once(this.#server, "close");
   }
 }
+
+describe("members with different log IDs", () => {
+  test("reject each other's POSTs and streams, without reporting a removal", async () => {
+    await using a = withLogId(await TestMember.start("a"), "1");
+    await using b = withLogId(await TestMember.start("b"), "2");
+    b.receiver.removed.add(A);
+    a.transport.addPeer(B, [b.url]);
+    a.transport.send([snapshot(A, B)]);
+
+    await a.events.until(/^snapshot b lost/);
+    await a.events.until(/^handshake b different/, 2);
+    expect(b.events.count(/^412 /)).toBe(3);
+    expect(a.events.count(/^removed by cluster/)).toBe(0);
+  });
+
+  test("exchange nothing on the streams that were opened before one of them knew its ID", async () => {
+    await using a = withLogId(await TestMember.start("a"), "1");
+    await using b = withLogId(await TestMember.start("b"), null);
+    a.transport.addPeer(B, [b.url]);
+    b.transport.addPeer(A, [a.url]);
+    for (const { events } of [a, b]) await events.until(/^handshake . unknown/, 2);
+    a.transport.send([snapshot(A, B)]);
+    await b.events.until(/^process 7/);
+    expect(b.events.count(/^handshake a unknown/)).toBe(3);
+
+    withLogId(b, "2");
+    a.transport.send([heartbeat(A, B, 7)]);
+    b.transport.send([heartbeat(B, A, 7)]);
+
+    await a.events.until(/^412 POST|^process 8/);
+    await b.events.until(/^timer 100$|^process 8/);
+    expect([a, b].map(({ events }) => events.count(/^process 8/))).toEqual([0, 0]);
+  });
+});
+
+function withLogId(member: TestMember, logId: string | null): TestMember {
+  const handshake = (id: NodeId, result: string) => member.events.add(`handshake ${id} ${result}`);
+  Object.assign(member.receiver, { logId: () => logId, handshake });
+  return member;
+}

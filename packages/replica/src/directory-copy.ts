@@ -25,7 +25,7 @@ export function isNewlyForced({ log }: OpenedStorage): boolean {
 
 /**
  * Checks that no other process runs as this member, at its configured URL or at one that it or a peer has stored.
- * Also checks that most members do not have another log history. The caller must not serve its own
+ * Also checks that most voters do not have another log history. The caller must not serve its own
  * status yet.
  *
  * @throws {StartError} E_CLUSTER
@@ -37,6 +37,7 @@ export async function checkRunningMembers(
 ): Promise<void> {
   const options = { tls: settings.tls, timeoutMs: STATUS_TIMEOUT_MS };
   const [visited, differing] = [new Set<string>(), new Set<string>()];
+  const voters = members.filter(({ isLearner }) => !isLearner).map((member) => member.id);
   const visit = async (url: string | undefined): Promise<void> => {
     if (url === undefined || visited.has(url)) return;
     visited.add(url);
@@ -44,7 +45,8 @@ export async function checkRunningMembers(
     if (status?.clusterId !== clusterId) return;
     const divergence = divergenceError(id, firstNonce, status);
     if (divergence !== null) {
-      if (isOutvoted(differing.add(status.id).size, members.length)) throw divergence;
+      if (voters.includes(status.id) && isOutvoted(differing.add(status.id).size, voters.length))
+        throw divergence;
       return;
     }
     const own = status.members.find((member) => member.id === id);

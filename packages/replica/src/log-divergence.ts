@@ -44,6 +44,8 @@ export function divergenceGuard(deps: DivergenceDeps): DivergenceGuard<NonceComp
   const warned = new Set<string>();
   return new DivergenceGuard({
     ...deps,
+    id: identity.nodeId,
+    learners: () => replica().node.appliedConfState.learners,
     peers: () => replica().members.flatMap(({ nodeId }) => (nodeId === identity.nodeId ? [] : nodeId)),
     async compare(nodeId) {
       const status = firstNonce() === null ? null : await query(nodeId, identity.nodeId);

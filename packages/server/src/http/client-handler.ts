@@ -152,7 +152,8 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     consul: deps.consulApi === true ? { reserve } : undefined,
   };
   const reads =
-    server.localState && localReads(server.localState, streamMetrics, streamMetrics.readerLimitBytes);
+    server.localState &&
+    localReads(server.localState, streamMetrics, streamMetrics.readerLimitBytes, server.v3);
   const kv = tableRouter(routeTable(routeDeps, reads, consulRoutes), routeDeps);
   const { v3, leases } = server;
   const v3Deps =

@@ -152,6 +152,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       config,
       random,
       started,
+      learners: () => this.learners(),
       isEtcd: (id) => this.#stack.transport.dialect(id) === "etcd2",
       isHealthy: () => this.isHealthy(),
       members: () => this.members().filter(({ id }) => !this.#stack.isRemoved(id)),

@@ -52,6 +52,7 @@ export interface RaftStackDeps {
   /** Keeps out peers whose raft log differs. See start/checks/log-divergence.ts. */
   readonly divergence: {
     readonly logId: { readonly value: string | null; settle(): Promise<void> };
+    learnLogId(snapshotIndex: number): void;
     readonly guard: Pick<SenderCheck, "holds"> & Required<Pick<RaftReceiver, "handshake">>;
   };
   readonly events: RaftStackEvents;

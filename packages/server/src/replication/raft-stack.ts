@@ -189,7 +189,10 @@ export class RaftStack {
         snapshotCount: config.snapshotCount,
         catchUpEntries: config.snapshotCatchUpEntries,
         logger,
-        freeze: () => this.store.freezeWithLog(),
+        freeze: () => {
+          deps.divergence.learnLogId(this.applier.index);
+          return this.store.freezeWithLog();
+        },
         featureLevel: () => this.cluster.featureLevel,
         confState: () => this.node.appliedConfState,
         save: (index, confState, state, keep) =>

@@ -2,6 +2,7 @@
 // retains overwritten values until the reader has finished.
 
 import type { LocalState } from "../api/local-state.ts";
+import type { V3Service } from "../api/v3-api.ts";
 import type { StreamMetrics } from "./metrics.ts";
 import { FairShare } from "../memory/fair-share.ts";
 
@@ -13,6 +14,8 @@ const WEIGHT = { slotBytes: 2 * 1024 * 1024, max: 32 };
 
 /** A listing whose reader takes nothing for this long is cancelled. */
 const UNREAD_MAX_MS = 60_000;
+
+export type SpareHeap = Pick<V3Service, "spareHeapBytes">;
 
 /** The owner of a listing. */
 export interface SlotHolder {
@@ -40,13 +43,20 @@ export class ListingSlots {
   readonly #queues = new Map<string, Set<SlotHolder>>();
   #waitingCount = 0;
 
-  /** The results take at most `limitBytes`, besides one of any size. */
+  /** The results take at most `limitBytes`, or more if the heap is spare, besides one of any size. */
   constructor(
     clock: LocalState["clock"],
     metrics: StreamMetrics,
     limitBytes: number = Number.POSITIVE_INFINITY,
+    heap?: SpareHeap,
   ) {
-    this.#bytes = new FairShare({ limit: limitBytes / 2, reserve: limitBytes / 2, share: limitBytes / 8 });
+    this.#bytes = new FairShare({
+      get limit() {
+        return Math.max(limitBytes, heap?.spareHeapBytes ?? 0) / 2;
+      },
+      reserve: limitBytes / 2,
+      share: limitBytes / 8,
+    });
     this.#clock = clock;
     this.#metrics = metrics;
   }

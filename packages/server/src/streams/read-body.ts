@@ -3,7 +3,7 @@
 import { textToBytes, type Listing, type StoreEvent } from "@kv/store";
 import { byteChunks, CHUNK_UNITS, chunksOf } from "./chunks.ts";
 import { ListingBody } from "./listing-body.ts";
-import { ListingSlots } from "./listing-slots.ts";
+import { ListingSlots, type SpareHeap } from "./listing-slots.ts";
 import type { LocalState } from "../api/local-state.ts";
 import { closeRead } from "./node-walk.ts";
 import type { StreamMetrics } from "./metrics.ts";
@@ -16,9 +16,14 @@ export interface LocalReads {
   readonly pacer: Pacer;
 }
 
-/** Creates the limits for the readers of one client handler. `limitBytes` is that of `ListingSlots`. */
-export function localReads(local: LocalState, metrics: StreamMetrics, limitBytes?: number): LocalReads {
-  return { local, slots: new ListingSlots(local.clock, metrics, limitBytes), pacer: new Pacer() };
+/** Creates the limits for the readers of one client handler. The limits are those of `ListingSlots`. */
+export function localReads(
+  local: LocalState,
+  metrics: StreamMetrics,
+  limitBytes?: number,
+  heap?: SpareHeap,
+): LocalReads {
+  return { local, slots: new ListingSlots(local.clock, metrics, limitBytes, heap), pacer: new Pacer() };
 }
 
 /** A read and its serialization. Both functions may be called again for a later index. */

@@ -45,3 +45,13 @@ test("all results but one fit into the limit, and every read gets its slot", () 
   });
   fc.assert(property);
 });
+
+test("a slow reader delays another user's large read only if the heap cannot hold both", () => {
+  const granted = [0, 10_000].map((spareHeapBytes) => {
+    const slots = new ListingSlots(new ManualClock(), new StreamMetrics(), 1_000, { spareHeapBytes });
+    return ["a", "b"].filter((caller) =>
+      slots.acquire({ caller, sizeBytes: 5_000, granted() {}, timedOut() {} }),
+    );
+  });
+  expect(granted).toEqual([["a"], ["a", "b"]]);
+});

@@ -93,13 +93,16 @@ export class V3Call extends Call {
   }
 
   /** Waits for a listing slot, which limits the large results that are in memory at a time. It keeps one that is large enough. */
-  takeSlot(keyCount: number = 0): Promise<void> {
-    return this.wait(this.holdSlot(keyCount));
+  takeSlot(keyCount: number): Promise<void> {
+    return this.wait(this.#acquireSlot(keyCount * RESULT_KEY_BYTES));
   }
 
-  /** Like `takeSlot`, for a response that is already authorized. */
-  async holdSlot(keyCount: number = 0): Promise<void> {
-    const sizeBytes = keyCount * RESULT_KEY_BYTES;
+  /** Like `takeSlot`, for a response that is already authorized. It keeps any slot. */
+  async holdSlot(sizeBytes: number): Promise<void> {
+    if (this.#slot === null) await this.#acquireSlot(sizeBytes);
+  }
+
+  async #acquireSlot(sizeBytes: number): Promise<void> {
     if ((this.#slot?.sizeBytes ?? -1) >= sizeBytes) return;
     this.releaseSlot();
     const { request } = this;

@@ -74,3 +74,13 @@ test("the audit log records a large revocation whose only audited key comes last
   await v3.post("/lease/revoke", { ID: 1 });
   expect(v3.records.at(-1)).toMatchObject({ keyCount: 4_201, keys: { length: 4_096 } });
 });
+
+test("a listing of a lease is authorized again after it has waited for its slot", async () => {
+  const v3 = await filled(2_100);
+  const acquire = vi.spyOn(ListingSlots.prototype, "acquire").mockImplementation((holder) => {
+    void v3.api.enableAuth().then(() => holder.granted());
+    return false;
+  });
+  onTestFinished(() => acquire.mockRestore());
+  expect(await v3.api.send(`GET /kv/leases/${LEASE}`)).toMatchObject([200, { keys: [] }]);
+});

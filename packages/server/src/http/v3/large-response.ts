@@ -29,6 +29,8 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
     readonly sampleBytes: number;
     readonly samples: readonly KeyValue[];
   } | null;
+  /** A value is encoded whole, so the largest one decides how much the response buffers. */
+  readonly #largestUnits: number;
   #isStalled = false;
   #cancelGrace: (() => void) | null = null;
 
@@ -44,6 +46,7 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
     for (const kv of kvs)
       for (offset += kv.value.length; offset >= sampleBytes; offset -= sampleBytes) samples.push(kv);
     this.#held = { chunks, fixedBytes: keyUnits + kvs.length * RESULT_KEY_BYTES, sampleBytes, samples };
+    this.#largestUnits = samples.reduce((largest, { value }) => Math.max(largest, value.length), 0);
     countSharers(samples, 1);
     if (call.isWrite)
       this.#cancelGrace = deps.local.clock.after(WRITE_GRACE_MS, () => (this.#cancelGrace = null));
@@ -76,7 +79,7 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
   }
 
   async next(): Promise<IteratorResult<Chunk, undefined>> {
-    if (this.#held !== null) await this.#call.holdSlot();
+    if (this.#held !== null) await this.#call.holdSlot(this.#largestUnits);
     for (;;) {
       await this.#call.pace();
       if (this.#isStalled)

@@ -16,12 +16,18 @@ const UNPROVEN = { ...DIFFERENT, isUnproven: true };
 const SERVING = { differs: true, isServing: true };
 
 /** The guard of the member A. Its peers, from B on, respond with `responses`. */
-function guardOf(responses: (Comparison | null | Promise<Comparison>)[], isServing = false) {
+function guardOf(
+  responses: (Comparison | null | Promise<Comparison>)[],
+  isServing = false,
+  learners: NodeId[] = [],
+) {
   const peers = [B, C, ...OTHERS].slice(0, responses.length);
   const seen = { received: [] as number[], rounds: 0, isStopped: false };
   onTestFinished(() => void (seen.isStopped = true));
   const deliver = ({ index }: Message) => void seen.received.push(index);
   const guard = new DivergenceGuard({
+    id: A,
+    learners: () => learners,
     peers: () => peers,
     compare: async (peer) => responses[peers.indexOf(peer)] ?? null,
     isServing: () => isServing,
@@ -74,6 +80,19 @@ test.each([
       send(3, type);
       expect(seen.received).toEqual([1, 2, 3]);
     }
+  },
+);
+
+test.each([
+  [[B, C], false],
+  [[A, C], true],
+])(
+  "the learners %j have no vote, so a member that differs from all stops: %s",
+  async (learners, isStopped) => {
+    const { guard, seen } = guardOf([DIFFERENT, DIFFERENT], false, learners);
+    guard.handshake(B, "different");
+    await nextTurn();
+    expect(seen.isStopped).toBe(isStopped);
   },
 );
 

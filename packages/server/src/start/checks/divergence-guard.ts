@@ -24,6 +24,9 @@ export interface Comparison {
 }
 
 export interface DivergenceGuardDeps<C extends Comparison> {
+  readonly id: NodeId;
+  /** The members that do not count in the decision. */
+  readonly learners: () => readonly NodeId[];
   /** The other members. */
   readonly peers: () => readonly NodeId[];
   /** Resolves with null if the peer does not respond, or has nothing to compare. */
@@ -46,9 +49,9 @@ interface Connection<C> {
   difference: C | null;
 }
 
-/** Reports whether the peers that differ are a majority of the members, so that this member is the stale one. */
-export function isOutvoted(differingCount: number, memberCount: number): boolean {
-  return differingCount > memberCount / 2;
+/** Reports whether the voters that differ are a majority, so that this member is the stale one. */
+export function isOutvoted(differingCount: number, voterCount: number): boolean {
+  return differingCount > voterCount / 2;
 }
 
 /** The guard of one member. */
@@ -127,21 +130,28 @@ export class DivergenceGuard<C extends Comparison> {
 
   /** Compares with all peers for as long as one differs. Without a majority, a cluster that works prevails. */
   async #countPeers(): Promise<void> {
-    const { peers, isServing, isStopped, sleep, onDifference } = this.#deps;
+    const { id, peers, learners, isServing, isStopped, sleep, onDifference } = this.#deps;
     let servingRounds = 0;
     for (let hasDifference = true; hasDifference && !isStopped(); await sleep(ROUND_INTERVAL_MS)) {
-      const comparisons = await Promise.all(peers().map((peer) => this.#compare(peer)));
+      const ids = peers();
+      const results = await Promise.all(ids.map((peer) => this.#compare(peer)));
       if (isStopped()) return;
-      const differing = comparisons.flatMap((one) => (one?.differs === true ? [one] : []));
+      const voters = results.filter((_, at) => !learners().includes(ids[at]!));
+      const ownVote = Number(!learners().includes(id));
+      const differing = voters.filter(differs);
       const provenCount = differing.filter(({ isUnproven }) => isUnproven !== true).length;
-      const agreeingCount = 1 + comparisons.filter((one) => one?.differs === false).length;
+      const agreeingCount = ownVote + voters.filter((one) => one?.differs === false).length;
       const isOutworked =
         differing.length >= agreeingCount && differing.some((one) => one.isServing) && !isServing();
       servingRounds = isOutworked ? servingRounds + 1 : 0;
-      if (isOutvoted(provenCount, 1 + comparisons.length) || servingRounds >= SERVING_ROUNDS_MIN)
+      if (isOutvoted(provenCount, ownVote + voters.length) || servingRounds >= SERVING_ROUNDS_MIN)
         return onDifference(differing[0]!, true);
-      for (const one of differing) onDifference(one, false);
-      hasDifference = differing.length > 0;
+      for (const one of results.filter(differs)) onDifference(one, false);
+      hasDifference = results.some(differs);
     }
   }
+}
+
+function differs<C extends Comparison>(comparison: C | null): comparison is C {
+  return comparison?.differs === true;
 }

@@ -88,6 +88,7 @@ test("the first request names a log only once it is committed, and only while th
   expect(hashFirstRequest(startedWith("a"))).toBe(hashFirstRequest(startedWith("b")));
   expect(hashFirstRequest(logOf(9, 0, String))).toBeNull();
   expect(hashFirstRequest(logOf(9, 3, () => ""))).toBeNull();
+  expect(hashFirstRequest(logOf(9, 0, String), 1)).toBe(hashFirstRequest(log));
   log.compact(1);
   expect(hashFirstRequest(log)).toBeNull();
 });

@@ -64,10 +64,11 @@ export function lastSyncOf(log: MemoryStorage): readonly [index: number, unixMs:
 }
 
 /** Hashes the first request of a cluster. Returns null unless the log has it, and it is committed. */
-export function hashFirstRequest(log: MemoryStorage): string | null {
+export function hashFirstRequest(log: MemoryStorage, appliedIndex: number = 0): string | null {
   if (log.firstIndex() !== 1) return null;
   const { commit } = log.initialState().hardState;
-  for (let index = 1; index <= Math.min(commit, log.lastIndex()); index++) {
+  // A follower applies entries before it has stored their commit index.
+  for (let index = 1; index <= Math.min(Math.max(commit, appliedIndex), log.lastIndex()); index++) {
     const entry = entryAt(log, index);
     if (entry?.type === EntryType.Normal && entry.data?.length) return hashOf(entry.data);
   }

@@ -28,6 +28,7 @@ export interface DivergenceContext extends ProbeContext {
   readonly random: (n: number) => number;
   readonly started: Pick<Bootstrapped, "id" | "memory" | "logId">;
   readonly members: () => readonly Member[];
+  readonly learners: () => readonly NodeId[];
   readonly isEtcd: (peer: NodeId) => boolean;
   /** Whether this member is ready, and has recently applied an entry. */
   readonly isHealthy: () => boolean;
@@ -38,7 +39,7 @@ export interface DivergenceContext extends ProbeContext {
 }
 
 interface LogComparison extends Comparison {
-  /** The peer's `LogId.report`. It is empty for an older release, or if another member has responded. */
+  /** The peer's `LogId.report`. It is empty for an older release. */
   readonly logId: string;
   readonly fields: Readonly<Record<string, string | number>>;
 }
@@ -55,6 +56,8 @@ export class DivergenceCheck {
     this.#context = context;
     this.logId = new LogId(context.started);
     this.guard = new DivergenceGuard({
+      id: context.id,
+      learners: context.learners,
       peers: () => this.#peers(),
       compare: (peer) => this.#compare(peer),
       isServing: context.isHealthy,
@@ -83,12 +86,13 @@ export class DivergenceCheck {
     };
   }
 
-  /** Finds and stores the log ID, unless that is done. Call it periodically. */
-  learnLogId(): void {
-    const { clock, started } = this.#context;
+  /** Finds and stores the log ID, unless that is done. Call it periodically, and with the index of each new snapshot. */
+  learnLogId(snapshotIndex: number = 0): void {
+    const { clock, started, isHealthy } = this.#context;
+    this.logId.findThrough(snapshotIndex);
+    if (clock.now() < this.#learnAtMs || (this.logId.value === null && !isHealthy())) return;
     // Until the first snapshot, the WAL has the ID.
-    if (clock.now() < this.#learnAtMs || started.memory.snapshot().meta.index === 0) return;
-    if (this.logId.value === null && !this.#context.isHealthy()) return;
+    if (snapshotIndex === 0 && started.memory.snapshot().meta.index === 0) return;
     this.#learnAtMs = Number.POSITIVE_INFINITY;
     this.#learn().catch(this.#context.onFatal);
   }
@@ -99,7 +103,7 @@ export class DivergenceCheck {
     else if (!this.#context.isCancelled()) await this.logId.save(logId);
   }
 
-  /** Only a healthy member knows the current members, and that it follows their log. */
+  /** Only healthy members count, because they know the current membership and follow its log. */
   async #logIdFromPeers(): Promise<string | null> {
     const { id, isHealthy, random } = this.#context;
     if (this.logId.report !== "none") return null;
@@ -107,7 +111,7 @@ export class DivergenceCheck {
     const comparisons = await Promise.all(peers.map((peer) => this.#compare(peer)));
     if (!isHealthy() || peers.join() !== this.#peers().join()) return null;
     const reports = comparisons.map(
-      (one, at) => [peers[at]!, one?.differs ? undefined : one?.logId] as const,
+      (one, at) => [peers[at]!, one?.isServing && !one.differs ? one.logId : undefined] as const,
     );
     return chooseLogId(id, new Map(reports), random);
   }
@@ -116,7 +120,7 @@ export class DivergenceCheck {
     return this.#context.members().flatMap(({ id }) => (id === this.#context.id ? [] : id));
   }
 
-  /** Another cluster, which may have taken over the peer's URL, does not count. */
+  /** Another cluster or member, which may have taken over the peer's URL, does not count. */
   async #compare(peer: NodeId): Promise<LogComparison | null> {
     const { config, clusterId, members, started, isEtcd } = this.#context;
     const member = members().find(({ id }) => id === peer);
@@ -125,6 +129,7 @@ export class DivergenceCheck {
     if (digest === null) return null;
     const report = digestSchema.safeParse(parseJsonObject(digest)).data ?? {}; // a later release may differ
     const { logId = "", healthy, lastSync = "", member: responder = peer } = report;
+    if (responder !== peer) return null;
     const [own, ownLogId] = [digestLog(started.memory), this.logId.value];
     const raftIndex = firstDifference(own, report);
     const hasLogIds = ownLogId !== null && LOG_ID.test(logId);
@@ -136,7 +141,7 @@ export class DivergenceCheck {
         : this.#isAnachronism(lastSync, isServing),
       isUnproven: !isProven,
       isServing,
-      logId: responder === peer ? logId : "",
+      logId,
       fields: raftIndex === null ? { peer, logId: this.logId.report, peerLogId: logId } : { peer, raftIndex },
     };
   }

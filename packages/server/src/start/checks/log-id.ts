@@ -17,7 +17,7 @@ export const LOG_ID: RegExp = /^[0-9a-f]{16}$/;
 
 /** Reads the stored ID. A member without a WAL discards it, as does one whose directory had another owner. */
 export async function openLogId(
-  context: StartContext,
+  context: Pick<StartContext, "fileSystem" | "paths">,
   member: NodeId | null,
 ): Promise<Bootstrapped["logId"]> {
   const file = new StateFile(
@@ -45,6 +45,11 @@ export class LogId {
   /** Null while it is unknown. Hot path. */
   get value(): string | null {
     return (this.#value ??= hashFirstRequest(this.#started.memory));
+  }
+
+  /** Looks for the ID among the applied entries, before a snapshot discards them. */
+  findThrough(appliedIndex: number): void {
+    this.#value ??= hashFirstRequest(this.#started.memory, appliedIndex);
   }
 
   /** The ID, `pending` while the member's own log may still give it, or `none`. */
