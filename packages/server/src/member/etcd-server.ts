@@ -153,6 +153,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       random,
       started,
       learners: () => this.learners(),
+      leader: () => this.leader,
       isEtcd: (id) => this.#stack.transport.dialect(id) === "etcd2",
       isHealthy: () => this.isHealthy(),
       members: () => this.members().filter(({ id }) => !this.#stack.isRemoved(id)),

@@ -1,7 +1,7 @@
 import { EntryType, MemoryStorage, Message, MessageType, NONE, parseNodeId, RawNode } from "@kv/raft";
 import type { Entry } from "@kv/raft";
 import { expect, test } from "vitest";
-import { digestLog, firstDifference, hashFirstRequest } from "./log-digest.ts";
+import { digestLog, firstDifference, hashFirstRequest, isAnachronism } from "./log-digest.ts";
 
 function logOf(length: number, commit: number, text: (index: number) => string): MemoryStorage {
   const log = new MemoryStorage();
@@ -97,4 +97,21 @@ test("logs without a common index differ if a later entry has an earlier term", 
   expect(firstDifference({ 10: "9:a" }, { 900: "2:b", logId: "none" })).toBe(900);
   expect(firstDifference({ 900: "2:b" }, { 10: "9:a" })).toBe(900);
   expect(firstDifference({ 10: "9:a" }, { 900: "9:b", 901: "10:c", logId: "1" })).toBeNull();
+});
+
+test.each([
+  [{ syncMs: 4 }, {}, true],
+  [{ syncMs: 6 }, { isServing: true, hasLogId: true }, false],
+  [{ syncMs: 4, isServing: true }, {}, false],
+  [{ syncMs: Number.NaN }, {}, false],
+  [{ syncMs: Number.NaN }, { hasLogId: true }, true],
+  [{ syncMs: null }, { hasLogId: true }, false],
+  [{ syncMs: null }, { isServing: true }, true],
+])("a longer log with %o, against a shorter one with %o, is an anachronism: %s", (long, short, expected) => {
+  const end = { commit: 10, syncMs: 5, hasLogId: false, isServing: false };
+  const [a, b] = [
+    { ...end, commit: 900, ...long },
+    { ...end, ...short },
+  ];
+  expect([isAnachronism(a, b), isAnachronism(b, a)]).toEqual([expected, expected]);
 });

@@ -51,16 +51,39 @@ export function firstDifference(own: LogDigest, other: LogDigest): number | null
   return indexes.find(differs) ?? null;
 }
 
-/** Returns the index and the leader's time of the last committed SYNC entry, or nothing if it is not in memory. */
-export function lastSyncOf(log: MemoryStorage): readonly [index: number, unixMs: number] | readonly [] {
+/** Returns the leader's time in the last committed SYNC entry, or NaN if that is not in memory. */
+export function lastSyncMs(log: MemoryStorage): number {
   const { commit } = log.initialState().hardState;
   const last = Math.min(commit, log.lastIndex());
   for (let index = last; index >= Math.max(log.firstIndex(), last - SYNC_DISTANCE_MAX); index--) {
     const entry = entryAt(log, index);
     const unixMs = entry && timeOf(entry);
-    if (unixMs) return [index, unixMs];
+    if (unixMs) return unixMs;
   }
-  return [];
+  return Number.NaN;
+}
+
+/** What a member reports about the end of its committed log. */
+export interface LogEnd {
+  readonly commit: number;
+  /** See `lastSyncMs`. Null for an older release, which reports only its samples. */
+  readonly syncMs: number | null;
+  readonly hasLogId: boolean;
+  readonly isServing: boolean;
+}
+
+/**
+ * Reports whether, of two logs without a common entry, the longer one appears to be from an earlier cluster. That is no
+ * proof: a member can lag, and a clock can step back.
+ */
+export function isAnachronism(a: LogEnd, b: LogEnd): boolean {
+  const [longer, shorter] = a.commit > b.commit ? [a, b] : [b, a];
+  if (longer.isServing || a.commit === b.commit || shorter.syncMs === null) return false;
+  // A member that has a quorum does not need the other one.
+  if (longer.syncMs === null) return shorter.isServing;
+  return Number.isNaN(longer.syncMs + shorter.syncMs)
+    ? shorter.hasLogId || shorter.isServing
+    : longer.syncMs < shorter.syncMs;
 }
 
 /** Hashes the first request of a cluster. Returns null unless the log has it, and it is committed. */

@@ -53,6 +53,7 @@ test("a member adopts a log ID only from a healthy peer of its cluster whose log
         clientUrls: [],
       },
     ],
+    leader: () => B,
     learners: () => [],
     random: () => 0,
     isEtcd: () => false,

@@ -14,7 +14,7 @@ import type { Clock } from "../../runtime/clock.ts";
 import type { Logger } from "../../runtime/logger.ts";
 import { waitLogger } from "../waiting.ts";
 import { DivergenceGuard, type Comparison } from "./divergence-guard.ts";
-import { digestLog, firstDifference, lastSyncOf } from "./log-digest.ts";
+import { digestLog, firstDifference, isAnachronism, lastSyncMs, type LogEnd } from "./log-digest.ts";
 import { chooseLogId, LOG_ID, LogId } from "./log-id.ts";
 
 const LEARN_INTERVAL_MS = 1_000;
@@ -29,6 +29,8 @@ export interface DivergenceContext extends ProbeContext {
   readonly started: Pick<Bootstrapped, "id" | "memory" | "logId">;
   readonly members: () => readonly Member[];
   readonly learners: () => readonly NodeId[];
+  /** The current leader, or `NONE`. */
+  readonly leader: () => NodeId;
   readonly isEtcd: (peer: NodeId) => boolean;
   /** Whether this member is ready, and has recently applied an entry. */
   readonly isHealthy: () => boolean;
@@ -81,7 +83,8 @@ export class DivergenceCheck {
       ...digestLog(started.memory),
       member: started.id,
       logId: this.logId.report,
-      lastSync: lastSyncOf(started.memory).join(),
+      commit: String(started.memory.initialState().hardState.commit),
+      syncMs: String(lastSyncMs(started.memory)),
       healthy: String(isHealthy()),
     };
   }
@@ -122,13 +125,13 @@ export class DivergenceCheck {
 
   /** Another cluster or member, which may have taken over the peer's URL, does not count. */
   async #compare(peer: NodeId): Promise<LogComparison | null> {
-    const { config, clusterId, members, started, isEtcd } = this.#context;
-    const member = members().find(({ id }) => id === peer);
+    const { config, clusterId, members, started, isEtcd, leader } = this.#context;
+    const member = members().find((one) => one.id === peer);
     if (member === undefined || isEtcd(peer)) return null;
     const { digest = null } = await probePeer(member, "digest", { ...slowLinkOptions(config), clusterId });
     if (digest === null) return null;
     const report = digestSchema.safeParse(parseJsonObject(digest)).data ?? {}; // a later release may differ
-    const { logId = "", healthy, lastSync = "", member: responder = peer } = report;
+    const { logId = "", healthy, member: responder = peer } = report;
     if (responder !== peer) return null;
     const [own, ownLogId] = [digestLog(started.memory), this.logId.value];
     const raftIndex = firstDifference(own, report);
@@ -138,22 +141,22 @@ export class DivergenceCheck {
     return {
       differs: isProven
         ? raftIndex !== null || (hasLogIds && logId !== ownLogId)
-        : this.#isAnachronism(lastSync, isServing),
+        : isAnachronism(logEndOf(this.report(), false), logEndOf(report, leader() === peer)),
       isUnproven: !isProven,
       isServing,
       logId,
       fields: raftIndex === null ? { peer, logId: this.logId.report, peerLogId: logId } : { peer, raftIndex },
     };
   }
+}
 
-  /**
-   * Whether the longer of two logs ends at an earlier time, and has no quorum. That is how a disk from before log IDs
-   * appears to its cluster's successor. It is no proof, because the leader's clock may have stepped back.
-   */
-  #isAnachronism(lastSync: string, isPeerServing: boolean): boolean {
-    const [index = Number.NaN, unixMs = Number.NaN] = lastSyncOf(this.#context.started.memory);
-    const [peerIndex = Number.NaN, peerMs = Number.NaN] = lastSync.split(",").map(Number);
-    if (peerIndex > index) return peerMs < unixMs && !isPeerServing;
-    return unixMs < peerMs && !this.#context.isHealthy();
-  }
+/** Reads a response to GET /kv/past. An older release does not report whether it is healthy, so the leader counts as healthy. */
+function logEndOf(report: LogDigest, isLeader: boolean): LogEnd {
+  const { commit, syncMs, logId = "", healthy } = report;
+  return {
+    commit: Number(commit ?? Math.max(0, ...Object.keys(report).map(Number))),
+    syncMs: syncMs === undefined ? null : Number(syncMs),
+    hasLogId: LOG_ID.test(logId),
+    isServing: healthy === undefined ? isLeader : healthy === "true",
+  };
 }
