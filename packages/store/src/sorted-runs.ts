@@ -40,31 +40,38 @@ interface Run<T> {
   taken: number;
 }
 
-/** A run of `sortByComputedText` ends at this many items or UTF-16 units. */
-const RUN_LIMITS = { items: 8_192, units: 2 * 1024 * 1024 };
+const RUN_ITEMS = 4_096;
+
+/** A longer text is computed again for each comparison. */
+const KEPT_TEXT_UNITS = 512;
 
 /** Sorts by a unique text that is computed for each item. It holds only a few texts at a time. */
-export function sortByComputedText<T>(items: Iterable<T>, textOf: (item: T) => string): T[] {
-  const heap = new MinHeap<{ rest: T[]; text: string }>((a, b) => compareText(a.text, b.text) < 0);
-  let [run, units] = [[] as { item: T; text: string }[], 0];
-  const sortRun = (): T[] => sortByText(run, ({ text }) => text).map(({ item }) => item);
-  const addRun = (): void => heap.add({ rest: sortRun().toReversed(), text: run[0]!.text });
-  for (const item of items) {
-    if (run.length === RUN_LIMITS.items || (units >= RUN_LIMITS.units && run.length >= heap.items.length)) {
-      addRun();
-      [run, units] = [[], 0];
-    }
-    const text = textOf(item);
-    run.push({ item, text });
-    units += text.length;
+export function sortByComputedText<T>(items: Iterable<T>, compute: (item: T) => string): T[] {
+  const keyed = (item: T): Keyed<T> => {
+    const text = compute(item);
+    return { item, text: text.length <= KEPT_TEXT_UNITS ? text : null };
+  };
+  const textOf = ({ item, text }: Keyed<T>): string => text ?? compute(item);
+  const heap = new MinHeap<{ next: Keyed<T>; rest: T[] }>(
+    (a, b) => compareText(textOf(a.next), textOf(b.next)) < 0,
+  );
+  const sorted = [...items];
+  for (let start = 0; start < sorted.length; start += RUN_ITEMS) {
+    const run = sortByText(sorted.slice(start, start + RUN_ITEMS).map(keyed), textOf).map(({ item }) => item);
+    if (run.length === sorted.length) return run;
+    const rest = run.toReversed();
+    heap.add({ next: keyed(rest.pop()!), rest });
   }
-  if (heap.items.length === 0) return sortRun();
-  addRun();
-  const sorted: T[] = [];
-  for (let top = heap.items[0]; top !== undefined; top = heap.items[0]) {
-    sorted.push(top.rest.pop()!);
-    if (top.rest.length === 0) heap.removeAt(0);
-    else heap.settle({ rest: top.rest, text: textOf(top.rest.at(-1)!) }, 0);
+  for (let at = 0; at < sorted.length; at++) {
+    const { next, rest } = heap.items[0]!;
+    sorted[at] = next.item;
+    if (rest.length === 0) heap.removeAt(0);
+    else heap.settle({ next: keyed(rest.pop()!), rest }, 0);
   }
   return sorted;
+}
+
+interface Keyed<T> {
+  readonly item: T;
+  readonly text: string | null;
 }

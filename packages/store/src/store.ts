@@ -94,7 +94,8 @@ export class Store {
     this.changes = this.#journal.changes;
     this.leases = new Leases(
       () => this.rules.tree,
-      (action, files, lease) => this.#writer.removeLeased(action, files, lease),
+      (action, files) => this.#writer.removeLeased(action, files),
+      (action, files, floor) => this.#writer.removeV3Leased(action, files, floor),
     );
   }
 

@@ -21,7 +21,7 @@ import type {
 import { canonicalPath, inOrderName } from "./path.ts";
 import type { Rules } from "./preconditions.ts";
 import { NANOS_PER_SECOND, type UnixNanos } from "./timestamp.ts";
-import { isV3Lease, type Lease } from "./txn/lease-table.ts";
+import type { LeasedFile } from "./txn/leases.ts";
 import { planTransaction, type Step } from "./txn/planner.ts";
 import type { Transaction, TxnResult } from "./txn/transaction.ts";
 import type { Journal } from "./journal.ts";
@@ -152,17 +152,18 @@ export class TreeWriter {
   }
 
   /** Implements `RemoveFiles`. */
-  removeLeased(action: "delete" | "expire", files: StoreNode[], lease: Lease): readonly StoreNode[] {
-    if (isV3Lease(lease)) {
-      const group = new GroupWriter(this.#rules, this.#journal, this.#now);
-      const kept = group.remove(action, files, lease.floor);
-      files.length = 0; // the group releases each file with its event
-      group.finish();
-      return kept;
-    }
+  removeLeased(action: "delete" | "expire", files: readonly LeasedFile[]): void {
     this.#rules.stats[action === "delete" ? "deleteSuccess" : "expireCount"] += files.length;
-    this.#journal.applyGroup(files, (node) => this.#remove(action, node, pathOf(node)));
-    return [];
+    this.#journal.applyGroup(files, ({ node, path }) => this.#remove(action, node, path));
+  }
+
+  /** Implements `RemoveV3Files`. */
+  removeV3Leased(action: "delete" | "expire", files: StoreNode[], floor: number): readonly StoreNode[] {
+    const group = new GroupWriter(this.#rules, this.#journal, this.#now);
+    const kept = group.remove(action, files, floor);
+    files.length = 0; // the group releases each file with its event
+    group.finish();
+    return kept;
   }
 
   /**

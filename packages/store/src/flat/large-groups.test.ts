@@ -1,6 +1,5 @@
 // Revisions with very many events.
 
-import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { compareText } from "../byte-strings.ts";
 import { sortByComputedText } from "../sorted-runs.ts";
@@ -18,16 +17,10 @@ function leased(count: number, keyOf = (n: number) => `/d/${(n * 7_919) % count}
   return store;
 }
 
-test("sorting in runs gives byte order", () => {
-  const names = fc.uniqueArray(
-    fc.string({ unit: fc.constantFrom("a", "/", "\udcff", "😀", "\uffff"), maxLength: 3 }),
-    { minLength: 6 },
-  );
-  const padding = "\0".repeat(800_000);
-  const property = fc.property(names, (list) => {
-    expect(sortByComputedText(list, (name) => name + padding)).toEqual(list.toSorted(compareText));
-  });
-  fc.assert(property, { numRuns: 10 });
+test.each([0, 4_096, 4_097, 9_000])("sorting %i texts in runs gives byte order", (length) => {
+  const starts = ["a", "/", "\udcff", "😀", "\uffff"];
+  const texts = Array.from({ length }, (_, n) => `${starts[n % 5]}${(n * 7_919) % length}`.padEnd(n % 600));
+  expect(sortByComputedText(texts, String)).toEqual(texts.toSorted(compareText));
 });
 
 test("the end of a large lease deletes its keys in order, and pages of the previous revision stay exact", () => {

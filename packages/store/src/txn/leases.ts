@@ -3,12 +3,16 @@
 // Deadlines refer to the lease clock, which is part of the replicated state and moves only in `advanceClock`. It
 // is paused while the cluster has no leader, and wall clocks never affect it.
 
+import { compareText } from "../byte-strings.ts";
 import { keyOfStorePath } from "../flat/key-mapping.ts";
 import { pathOf, pathsOf, type StoreNode } from "../node.ts";
 import { sortByComputedText } from "../sorted-runs.ts";
 import { NANOS_PER_SECOND, type UnixNanos } from "../timestamp.ts";
 import type { Tree } from "../tree.ts";
 import { isV3Lease, type Lease } from "./lease-table.ts";
+
+/** A path up to this length is built only once. */
+const KEPT_PATH_UNITS = 1_024;
 
 /** The files that `pathsOf` skips or returns in about a millisecond. */
 const SLICE = { nodes: 32_768, paths: 1_024 } as const;
@@ -40,8 +44,21 @@ export function keyLimitOf(lease: Lease | undefined): number {
   return isV3Lease(lease) ? Number.POSITIVE_INFINITY : LEASE_LIMITS.keys;
 }
 
-/** Removes a lease's files as one event group, and may empty their list. Returns the directories that `floor` has kept. */
-type RemoveFiles = (action: "delete" | "expire", files: StoreNode[], lease: Lease) => readonly StoreNode[];
+/** A file and its full path. */
+export interface LeasedFile {
+  readonly node: StoreNode;
+  readonly path: string;
+}
+
+/** Removes files as one event group. `floor` is that of their lease. */
+type RemoveFiles = (
+  action: "delete" | "expire",
+  files: readonly LeasedFile[],
+  floor: number | undefined,
+) => void;
+
+/** Like `RemoveFiles`, for any number of files. It empties their list, and returns the directories that `floor` has kept. */
+type RemoveV3Files = (action: "delete" | "expire", files: StoreNode[], floor: number) => readonly StoreNode[];
 
 /** The longest TTL that a restore gives a file, in seconds. It keeps the expiration within 64-bit nanoseconds. */
 const RESTORED_TTL_MAX = 2 ** 31 - 1;
@@ -60,10 +77,12 @@ export class Leases {
   onDirectoryKept: ((path: string, owner: string | null) => void) | null = null;
   readonly #tree: () => Tree;
   readonly #removeFiles: RemoveFiles;
+  readonly #removeV3Files: RemoveV3Files | undefined;
   #hasBacklog = false;
 
   /** @internal */
-  constructor(tree: () => Tree, removeFiles: RemoveFiles) {
+  constructor(tree: () => Tree, removeFiles: RemoveFiles, removeV3Files?: RemoveV3Files) {
+    this.#removeV3Files = removeV3Files;
     this.#tree = tree;
     this.#removeFiles = removeFiles;
   }
@@ -97,7 +116,8 @@ export class Leases {
   keysOf(id: string): readonly string[] {
     const files = this.#tree().leases.filesOf(id);
     // Only the v3 API can attach that many, and sorting them would block the event loop.
-    return pathsOf(files.size > LEASE_LIMITS.keys ? files : sortByComputedText(files, pathOf));
+    if (files.size > LEASE_LIMITS.keys) return pathsOf(files);
+    return this.#sortedFiles(id).map(({ path }) => path);
   }
 
   /**
@@ -204,12 +224,39 @@ export class Leases {
   /** Returns the number of removed files. */
   #end(lease: Lease, action: "delete" | "expire"): number {
     const table = this.#tree().leases;
-    const files = sortByComputedText(table.filesOf(lease.id), isV3Lease(lease) ? keyOrderOf : pathOf);
-    const fileCount = files.length;
-    const kept = fileCount > 0 ? this.#removeFiles(action, files, lease) : [];
+    const fileCount = table.filesOf(lease.id).size;
+    if (isV3Lease(lease) && this.#removeV3Files !== undefined) {
+      const files = sortByComputedText(table.filesOf(lease.id), keyOrderOf);
+      for (const directory of this.#removeV3Files(action, files, lease.floor))
+        this.onDirectoryKept?.(pathOf(directory), lease.owner);
+    } else if (fileCount > 0) this.#removeFiles(action, this.#sortedFiles(lease.id), lease.floor);
     table.delete(lease);
-    for (const directory of kept) this.onDirectoryKept?.(pathOf(directory), lease.owner);
     return fileCount;
+  }
+
+  /**
+   * Builds each path when it is needed. A new path shares the tree's names, but V8 copies them once it is read, and
+   * a copy of all of a lease's keys may not fit into the heap.
+   */
+  #sortedFiles(id: string): readonly LeasedFile[] {
+    return Array.from(this.#tree().leases.filesOf(id), (node) => new LazyFile(node)).toSorted((a, b) =>
+      a.node.parent === b.node.parent ? compareText(a.node.name, b.node.name) : compareText(a.path, b.path),
+    );
+  }
+}
+
+class LazyFile implements LeasedFile {
+  readonly node: LeasedFile["node"];
+  readonly #shortPath: string | null;
+
+  constructor(node: LeasedFile["node"]) {
+    const path = pathOf(node);
+    this.node = node;
+    this.#shortPath = path.length <= KEPT_PATH_UNITS ? path : null;
+  }
+
+  get path(): string {
+    return this.#shortPath ?? pathOf(this.node);
   }
 }
 
