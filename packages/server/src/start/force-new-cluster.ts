@@ -132,7 +132,7 @@ async function saveRaisedSnapshot(
     const message = "cannot force a new cluster from a member that was removed";
     throw new StartError("E_CLUSTER_CONFIG", message, { fields: { code: "force-removed-member" } });
   }
-  // Only a backup's new ID has no name. Whoever has read that backup knows the key in it.
+  // Only a backup's new ID has no name. Every reader of that backup knows the key in it.
   const isBackup = store.peekNode(attributesPath(nodeId)) === null;
   if (isBackup && store.peekNode(TOKEN_KEY_PATH) !== null)
     store.delete(TOKEN_KEY_PATH, { dir: false, recursive: false });

@@ -38,7 +38,7 @@ export class V3Call extends Call {
   onStalled: (() => void) | null = null;
   readonly #deps: V3Deps;
   #slot: SlotHolder | null = null;
-  #releaseInput: (() => void) | null = null;
+  #input: { readonly batch: unknown[]; readonly release: () => void } | null = null;
   #releases: (() => void)[] | null = null;
   /** Ends the wait for a slot or in `park`. */
   #interrupt: (() => void) | null = null;
@@ -139,12 +139,18 @@ export class V3Call extends Call {
     this.onClose(release);
   }
 
-  /** Counts the decoded messages in place of the previous ones. @throws {V3Error} If they do not fit. */
-  holdInput(sizeBytes: number): void {
-    this.#releaseInput?.();
-    this.#releaseInput = null;
-    if (sizeBytes > 0 && !this.#isClosed)
-      this.#releaseInput = this.#deps.requests.hold(clientIdentity(this.request), sizeBytes);
+  /** Counts decoded messages until `releaseInput`. @throws {V3Error} If they do not fit. */
+  holdInput(sizeBytes: number, batch: unknown[] = []): void {
+    if (sizeBytes <= 0 || this.#isClosed) return;
+    this.releaseInput();
+    this.#input = { batch, release: this.#deps.requests.hold(clientIdentity(this.request), sizeBytes) };
+  }
+
+  /** Also empties a counted batch, because the generators that have passed it on still refer to it. */
+  releaseInput(): void {
+    this.#input?.release();
+    this.#input?.batch.splice(0);
+    this.#input = null;
   }
 
   /** Waits without a time limit, and therefore without a slot. @throws {V3Error} If the call is aborted. */
@@ -164,7 +170,7 @@ export class V3Call extends Call {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#interrupt?.();
-    this.holdInput(0);
+    this.releaseInput();
     this.releaseSlot();
     if (this.#releases !== null) for (const release of this.#releases) release();
   }

@@ -8,8 +8,15 @@ import type { V3Error } from "../../errors/v3-error.ts";
 export interface Format {
   /** Reads the only message of a request. `limitBytes` lowers the limit of its size. */
   readOne<T extends object>(request: HttpRequest, schema: Schema<T>, limitBytes?: number): Promise<T>;
-  /** Reads a stream of messages. Await it before the response starts. */
-  readAll<T extends object>(request: HttpRequest, schema: Schema<T>): Promise<AsyncIterable<readonly T[]>>;
+  /**
+   * Reads a stream of messages. Await it before the response starts. Each batch passes through `admit` as soon as it
+   * is decoded, so that the caller can count its memory.
+   */
+  readAll<T extends object>(
+    request: HttpRequest,
+    schema: Schema<T>,
+    admit: (batch: T[]) => readonly T[],
+  ): Promise<AsyncIterable<readonly T[]>>;
   /** Returns the value of a gRPC metadata key. */
   metadata(request: HttpRequest, name: string): string | undefined;
   /** Encodes a message for which `isLarge` is false. */

@@ -33,7 +33,7 @@ export const GRPC_FORMAT: Format = {
     if (frameLength(frame) !== frame.length) throw new WireError("expected exactly one message");
     return decodeMessage(schema, frame.subarray(FRAME_HEADER_BYTES), REQUEST_LIMITS);
   },
-  readAll: (request, schema) => Promise.resolve(batchesOf(request, schema)),
+  readAll: (request, schema, admit) => Promise.resolve(batchesOf(request, schema, admit)),
   // Node joins repeated fields. python3-etcd3 sends its token twice, and etcd takes the first.
   metadata: (request, name) => request.header(name)?.split(",", 1)[0],
   encode: encodeFrame,
@@ -52,7 +52,8 @@ export const GRPC_FORMAT: Format = {
 async function* batchesOf<T extends object>(
   request: HttpRequest,
   schema: Schema<T>,
-): AsyncGenerator<T[], void, void> {
+  admit: (batch: T[]) => readonly T[],
+): AsyncGenerator<readonly T[], void, void> {
   const frames = new FrameReader();
   for await (const chunk of request.chunks) {
     const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
@@ -60,7 +61,7 @@ async function* batchesOf<T extends object>(
       const messages = frames.push(bytes.subarray(at, (at += BATCH_BYTES)));
       checkFrameLength(frames.wantedBytes);
       if (messages.length === 0) continue;
-      yield messages.map((message) => decodeMessage(schema, message, REQUEST_LIMITS));
+      yield admit(messages.map((message) => decodeMessage(schema, message, REQUEST_LIMITS)));
       if (at < bytes.length) await nextIteration();
     }
   }

@@ -23,7 +23,7 @@ function jsonFormat(before: string, after: string, failureJson: (error: V3Error)
   return {
     readOne: async (request, schema, limitBytes) =>
       (await readMessages(request, schema, limitBytes))[0] ?? schema.empty(),
-    readAll: async (request, schema) => oneBatch(await readMessages(request, schema)),
+    readAll: async (request, schema, admit) => oneBatch(admit(await readMessages(request, schema))),
     metadata: (request, name) => request.header(`grpc-metadata-${name}`),
     encode: (schema, message) => before + jsonOf(schema, message) + after,
     chunks: (schema, message) => jsonChunks(schema, message, before, after),

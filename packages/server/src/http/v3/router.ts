@@ -4,7 +4,7 @@
 import { NONE } from "@kv/raft";
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { audit, auditOf } from "../../auth/audit-record.ts";
-import { heapBytesOf, isLarge, type Schema } from "../../entries/v3/schema.ts";
+import { heapBytesOf, isLarge } from "../../entries/v3/schema.ts";
 import { WireError } from "../../entries/v3/wire.ts";
 import { REJECTION_HEADER } from "../../errors/rejection-header.ts";
 import { withRejection } from "../../errors/rejection.ts";
@@ -85,10 +85,7 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
     if (call.requiresLeader && deps.server.leader === NONE) throw etcdV3Error("no-leader");
     if (deps.authorizer.isEnabled) await admit(method, call);
     if ("open" in method) {
-      const body = method.open(
-        call,
-        authorized(call, method.request, await format.readAll(request, method.request)),
-      );
+      const body = method.open(call, authorized(call, await readBatches(method, call)));
       const needsStatus = method.respondsToEach === true && format !== GRPC_FORMAT;
       stream = streamed(needsStatus ? await started(body) : body, call, deps, method.isResumed);
       return stream;
@@ -135,18 +132,25 @@ async function readRequest({ access, request: schema }: UnaryMethod, call: V3Cal
   });
 }
 
-/** Authorizes a call again whenever it has waited for the client's next messages. */
-async function* authorized(
+/** Counts each batch as soon as it is decoded. */
+function readBatches(
+  { request: schema }: StreamMethod,
   call: V3Call,
-  schema: Schema,
-  batches: AsyncIterable<readonly object[]>,
-): AsyncGenerator<readonly object[], void, void> {
-  for await (const batch of batches) {
+): Promise<AsyncIterable<readonly object[]>> {
+  return call.format.readAll(call.request, schema, (batch) => {
     call.holdInput(
       batch.reduce<number>((sum, one) => sum + heapBytesOf(schema, one), -FREE_INPUT_BYTES.batch),
+      batch,
     );
+    return batch;
+  });
+}
+
+/** Authorizes a call again whenever it has waited for the client's next messages. */
+async function* authorized<T>(call: V3Call, batches: AsyncIterable<T>): AsyncGenerator<T, void, void> {
+  for await (const batch of batches) {
     yield await call.wait(batch);
-    call.holdInput(0);
+    call.releaseInput();
   }
 }
 
