@@ -10,7 +10,8 @@ import { runSuites } from "./budgeted-suites.mjs";
 
 const SEED = Number(process.env.KV_SEED ?? 0);
 const seeds = (count) => `--from ${1 + count * SEED} --seeds ${count}`;
-const vitest = (file) => `pnpm exec vitest run --maxWorkers=2 --reporter=verbose apps/kvd/test/${file}`;
+const vitest = (file, folder = "apps/kvd/test") =>
+  `pnpm exec vitest run --maxWorkers=2 --reporter=verbose ${folder}/${file}`;
 /** Runs every case of some test files, and fails if they skip a test. */
 const whole = (...files) => `KV_CASES=long KV_REQUIRE_PEERS=1 pnpm --silent test:suite ${files.join(" ")}`;
 const raft = (script) => `pnpm --filter @kv/raft run ${script}`;
@@ -57,7 +58,7 @@ const LANES = [
       {
         name: "largest-requests",
         weight: 12,
-        command: `KV_CASES=long ${vitest("process/largest-requests.test.ts")}`,
+        command: `KV_CASES=long ${vitest("largest-requests.test.ts", "testing/test")}`,
         graceMs: 20 * 60_000,
       },
       { name: "crash", weight: 6, command: `KV_CRASH_CYCLES=5000 ${vitest("process/crash.test.ts")}` },

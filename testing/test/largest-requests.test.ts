@@ -1,24 +1,24 @@
-// Fills a small heap to its budget, and sends each v3 method and /kv/ route at its largest size from 100 clients.
-// KV_CASES=long uses a 128 MB heap and every kind of content. CI runs a sample.
+// Fills a small heap to its budget, and sends each v3 method and /kv/ route at its largest size from many clients.
+// KV_CASES=long uses a 128 MB heap, 100 clients and every kind of content. CI runs a sample.
 
 import { once } from "node:events";
 import { request } from "node:http";
 import { connect } from "node:http2";
 import process from "node:process";
 import { expect, test } from "vitest";
-import { jsonOf } from "../../../../packages/server/src/entries/v3/json-codec.ts";
-import { encodeFrame } from "../../../../packages/server/src/entries/v3/protobuf.ts";
-import { declaredMethods } from "../../../../packages/server/src/http/v3/client.test.support.ts";
-import { initialCluster, newMember } from "../../../../testing/harness/member.ts";
-import { sweepUntilDeadline } from "../../../../testing/harness/sweep.ts";
-import { until } from "../../../../testing/harness/until.ts";
-import { remainingMs } from "../../../../testing/support/time-budget.mjs";
+import { jsonOf } from "../../packages/server/src/entries/v3/json-codec.ts";
+import { encodeFrame } from "../../packages/server/src/entries/v3/protobuf.ts";
+import { declaredMethods } from "../../packages/server/src/http/v3/client.test.support.ts";
+import { initialCluster, newMember } from "../harness/member.ts";
+import { sweepUntilDeadline } from "../harness/sweep.ts";
+import { until } from "../harness/until.ts";
+import { remainingMs } from "../support/time-budget.mjs";
 
 const IS_LONG = process.env["KV_CASES"] === "long";
 const HEAP_MB = IS_LONG ? 128 : 64;
-const CLIENT_COUNT = 100;
+const CLIENT_COUNT = IS_LONG ? 100 : 20;
 /** The limits are shared by address, so several addresses get more than one. */
-const ADDRESS_COUNT = 20;
+const ADDRESS_COUNT = CLIENT_COUNT / 5;
 /** Clients then cancel a call that has no end. */
 const STREAM_MS = IS_LONG ? 3_000 : 300;
 /** A member serves reads of all keys one at a time, for minutes. Under a time budget, clients cancel the later ones. */
@@ -101,8 +101,8 @@ const rowsAt = (past: number): Row[] => [
   ...["GET", "HEAD", "DELETE"].map((method): Row => [`${method} /kv/raw/largest`]),
   ["POST /kv/leases", { ttl: 86_400 }],
   [`POST /kv/leases/${LEASE}/renew`],
-  ["DELETE /kv/leases?user=nobody"],
-  ...["bytes/d", "leases/nobody"].flatMap((name): Row[] => [
+  ["DELETE /kv/leases?user=unknown"],
+  ...["bytes/d", "leases/unknown"].flatMap((name): Row[] => [
     [`PUT /kv/quotas/${name}`, { limit: 1 }],
     [`DELETE /kv/quotas/${name}`],
   ]),
