@@ -67,8 +67,9 @@ export const MUTATIONS: readonly Mutation[] = [
         "(this.#value ??= hashFirstRequest(this.#started.memory))",
         "null",
       ],
+      ["server/src/start/checks/log-divergence.ts", ": isAnachronism(", ": false && isAnachronism("],
     ],
-    seed: 32,
+    seed: 160,
   },
   {
     commit: "3e9d138b",
