@@ -24,7 +24,7 @@ const STREAM_MS = IS_LONG ? 3_000 : 300;
 /** A member serves reads of all keys one at a time, for minutes. Under a time budget, clients cancel the later ones. */
 const WAIT_MS = IS_LONG ? Math.max(STREAM_MS, Math.floor(remainingMs() / 200)) : STREAM_MS;
 
-const METHODS = new Map((await declaredMethods()).map(([name, method]) => [name.split("/")[2]!, method]));
+const METHODS = new Map((await declaredMethods()).map(([name, method]) => [name.split("/")[2], method]));
 
 const binary = (length: number): string => "\udcff\u0001".repeat(length / 2);
 const times = <T>(length: number, item: (at: number) => T): T[] =>
@@ -223,7 +223,7 @@ test.each(Object.entries(CONTENTS).slice(0, IS_LONG ? undefined : 1))(
     const { revision } = await countAll();
     expect(await send("DeleteRange", { key: "/d/k20", rangeEnd: "/d/k21" })).toBe("ok");
     const rows = rowsAt(revision);
-    const calls = [...rows, ...REMOVALS].map(([call]) => call.split("?")[0]!);
+    const calls = [...rows, ...REMOVALS].map(([call]) => call.split("?")[0]);
     const routes = Object.entries<object>((await json("/kv/openapi.json")).paths).flatMap(([path, verbs]) =>
       Object.keys(verbs).map((verb) => `${verb.toUpperCase()} ${path.replaceAll(/\{\w+\}/g, "[^/]+")}`),
     );
