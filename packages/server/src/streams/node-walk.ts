@@ -57,11 +57,13 @@ function* walkListing(listing: Listing): Generator<WalkedNode | null, void, void
     enter: (name, fields, ttl) => void directories.push(add(name, fields, ttl, true)),
     leave: () => void directories.pop(),
   });
-  while (slices.next().done !== true) {
-    yield* nodes.splice(0);
-    yield null;
+  for (let isLast = false; !isLast;) {
+    isLast = slices.next().done === true;
+    // V8 copies a key once it is read, so a paused reader must not keep the nodes that it has sent.
+    nodes.reverse();
+    while (nodes.length > 0) yield nodes.pop()!;
+    if (!isLast) yield null;
   }
-  yield* nodes;
 }
 
 /** Returns the pieces of a child's key. Short names share a piece, because each piece is serialized separately. */

@@ -11,6 +11,9 @@ import type { V3Deps } from "./method.ts";
 const SAMPLE_MIN_BYTES = 65_536;
 const SAMPLES_MAX = 64;
 
+/** A result shares a longer key with the tree, so the rest of that key counts like a value. */
+const OWN_KEY_UNITS = 128;
+
 /** For this long, the previous values of a write may use the heap that the store has not taken again. */
 const WRITE_GRACE_MS = 10_000;
 
@@ -37,14 +40,16 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
   constructor(call: V3Call, chunks: Iterator<Chunk | null, void>, kvs: readonly KeyValue[], deps: V3Deps) {
     this.#call = call;
     this.#deps = deps;
-    let [keyUnits, valueUnits] = [0, 0];
-    for (const { key, value } of kvs)
-      [keyUnits, valueUnits] = [keyUnits + key.length, valueUnits + value.length];
-    const sampleBytes = Math.max(SAMPLE_MIN_BYTES, valueUnits / SAMPLES_MAX);
+    let [keyUnits, sharedUnits] = [0, 0];
+    for (const kv of kvs) {
+      keyUnits += Math.min(kv.key.length, OWN_KEY_UNITS);
+      sharedUnits += sharedUnitsOf(kv);
+    }
+    const sampleBytes = Math.max(SAMPLE_MIN_BYTES, sharedUnits / SAMPLES_MAX);
     const samples: KeyValue[] = [];
     let offset = 0;
     for (const kv of kvs)
-      for (offset += kv.value.length; offset >= sampleBytes; offset -= sampleBytes) samples.push(kv);
+      for (offset += sharedUnitsOf(kv); offset >= sampleBytes; offset -= sampleBytes) samples.push(kv);
     this.#held = { chunks, fixedBytes: keyUnits + kvs.length * RESULT_KEY_BYTES, sampleBytes, samples };
     this.#largestUnits = samples.reduce((largest, { value }) => Math.max(largest, value.length), 0);
     countSharers(samples, 1);
@@ -74,7 +79,7 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
     let sizeBytes = 0;
     for (const kv of samples)
       if (this.#deps.v3.keys.get(kv.key)?.modRevision !== kv.modRevision)
-        sizeBytes += (sampleBytes * stringBytes(kv.value)) / kv.value.length / sharers.get(idOf(kv))!;
+        sizeBytes += (sampleBytes * bytesPerUnit(kv)) / sharers.get(idOf(kv))!;
     return sizeBytes;
   }
 
@@ -102,6 +107,15 @@ function countSharers(samples: readonly KeyValue[], change: 1 | -1): void {
     if (count > 0) sharers.set(id, count);
     else sharers.delete(id);
   }
+}
+
+function sharedUnitsOf({ key, value }: KeyValue): number {
+  return value.length + Math.max(0, key.length - OWN_KEY_UNITS);
+}
+
+function bytesPerUnit({ key, value }: KeyValue): number {
+  const text = key.length - OWN_KEY_UNITS > value.length ? key : value;
+  return stringBytes(text) / text.length;
 }
 
 function idOf({ key, modRevision }: KeyValue): string {
