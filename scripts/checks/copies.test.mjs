@@ -37,9 +37,16 @@ test.each([
     pattern: /const PROBE_INTERVAL_MS = .*|const PROBES_MAX = .*|setKeepAlive\(true, PROBE_INTERVAL_MS.*/g,
     places: ["apps/kvctl", "packages/client", "packages/server"],
   },
+  {
+    name: "isV3Contender",
+    pattern: /^export function isV3Contender[^]*?^\}/gm,
+    places: ["apps/console", "packages/server"],
+  },
 ])("the copies of $name are equal", ({ pattern, places }) => {
   const [first, ...others] = places.map((place) =>
-    globSync("src/**/{tls-identity,connector,http-transport,bind,limits}.ts", { cwd: join(ROOT, place) })
+    globSync("src/**/{tls-identity,connector,http-transport,bind,limits,ownership,recipe-keys}.ts", {
+      cwd: join(ROOT, place),
+    })
       .flatMap((file) => readFileSync(join(ROOT, place, file), "utf8").match(pattern) ?? [])
       .toSorted(),
   );

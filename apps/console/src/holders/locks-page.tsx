@@ -13,7 +13,7 @@ import { linkTo } from "../route.ts";
 import { ApiError, Code } from "../session/api.ts";
 import { mayWrite } from "../session/me.ts";
 import { ListingHeader, Remaining, useListing, type HeldKey } from "./listing.tsx";
-import { DELETION_EFFECTS, labelOf } from "./ownership.ts";
+import { DELETION_EFFECTS, isV3Contender, labelOf } from "./ownership.ts";
 import { PREVIEW_UNITS } from "../keys/directories.ts";
 import { visible, visibleKey } from "../parts/whitespace.ts";
 
@@ -80,10 +80,12 @@ function LockTable(props: {
           <tr key={held.key}>
             <td>{at === 0 ? <span class="holder">Holder</span> : `Waiter ${at}`}</td>
             <td>
-              <Label value={held.value} />
+              <Label held={held} />
             </td>
             <td class="figure">
-              <a href={linkTo("keys", held.key)}>{visible(nameOf(held.key).replace(/^0+(?=\d)/, ""))}</a>
+              <a href={linkTo("keys", held.key)}>
+                {isV3(held) ? held.createdIndex : visible(nameOf(held.key).replace(/^0+(?=\d)/, ""))}
+              </a>
             </td>
             <td class="figure">{ageOf(held.createdIndex) ?? "–"}</td>
             <Remaining of={held} atMs={atMs} />
@@ -113,8 +115,13 @@ function LockTable(props: {
   );
 }
 
-function Label({ value }: { readonly value: string }) {
-  const label = labelOf(value);
+function isV3({ key, lease }: HeldKey): boolean {
+  return lease !== null && isV3Contender({ key, lease });
+}
+
+function Label({ held }: { readonly held: HeldKey }) {
+  const { value } = held;
+  const label = isV3(held) ? value : labelOf(value);
   if (label === "") return <span class="soft">none</span>;
   return <code class="side">{visible(value.length < PREVIEW_UNITS ? label : `${label}…`)}</code>;
 }

@@ -34,7 +34,7 @@ export function DeleteValueDialog(props: { readonly value: StoredValue; readonly
 }
 
 function Effects({ value }: { readonly value: StoredValue }) {
-  const ownership = ownershipOf(value.key, value.text, expiryOf(value) !== null);
+  const ownership = ownershipOf(value.key, value.text, expiryOf(value));
   if (ownership === null) return <p>Clients see the deletion immediately. You can undo it for 30 seconds.</p>;
   if (ownership === "claim")
     return <p>This key claims a queue item. {DELETION_EFFECTS.claim} This cannot be undone.</p>;

@@ -77,7 +77,7 @@ export async function deleteValue(value: StoredValue): Promise<void> {
     return now;
   });
   const text = report("Deleted", value.key);
-  if (ownershipOf(value.key, value.text, expiryOf(deleted) !== null) !== null) notify(text);
+  if (ownershipOf(value.key, value.text, expiryOf(deleted)) !== null) notify(text);
   else offerUndo(text, value.key, () => restore(deleted, null));
 }
 
@@ -98,8 +98,7 @@ async function write(
   expiry: Expiry,
   current: StoredValue | null,
 ): Promise<number> {
-  if (current === null && ownershipOf(key, value, expiry !== null) !== null)
-    throw new ApiError(0, 0, NOT_RESTORED);
+  if (current === null && ownershipOf(key, value, expiry) !== null) throw new ApiError(0, 0, NOT_RESTORED);
   if (expiry === null || typeof expiry === "number") {
     const condition = current === null ? { prevExist: "false" } : unchanged(current);
     return put(key, { value, ...condition, ...withTtl(expiry) });

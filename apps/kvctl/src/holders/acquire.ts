@@ -1,17 +1,25 @@
 // Connects and acquires the lock of `kvctl lock` within --wait, and distinguishes a held lock from an outage.
 
-import { lock, systemClock, tryLock } from "@kv/client";
-import type { Client, Lock, LockOptions } from "@kv/client";
+import { EtcdErrorCode, lock, systemClock, tryLock } from "@kv/client";
+import type { Client, Lock, LockOptions, Node } from "@kv/client";
+import { isCode } from "@kv/client/internal";
+import { isLockKey } from "@kv/server/internal/history";
+import { pathOfKey, VALUE_NAME } from "@kv/store/internal";
 import { isTemporary, nullOnFailure } from "../errors/format-error.ts";
 import type { Call } from "../cli/command.ts";
 import { pause, retryOutages, untilAborted } from "../connection/outage.ts";
 import type { Session } from "../connection/session.ts";
 import { argumentError, failure } from "../errors/kvctl-error.ts";
+import { onOneLine } from "../io/escape.ts";
+import { shellWord } from "../io/shell-quote.ts";
+import { rootOf } from "../tree/key-path.ts";
 
 /** A healthy cluster responds within this time. */
 const RESPONSE_MS = 1_000;
 /** The last part of --wait, up to RESPONSE_MS, is reserved for deleting the waiter's key, which would block others. */
 const CLEANUP_FRACTION = 0.2;
+/** How many keys of a directory are checked for a v3 contender. */
+const SAMPLE_KEYS = 100;
 const IN_ORDER_KEY = /\/\d+$/;
 
 type Options = LockOptions & { readonly signal: AbortSignal };
@@ -21,6 +29,7 @@ export class Acquisition implements AsyncDisposable {
   readonly #call: Call;
   readonly #directory: string;
   #session: Session | null = null;
+  #v3Check: Promise<unknown> | null = null;
   /** The error to report if the wait times out now, or null if another holder has the lock. */
   #problem: Error | null = noResponse();
 
@@ -39,6 +48,7 @@ export class Acquisition implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    await this.#v3Check;
     await this.#session?.[Symbol.asyncDispose]();
   }
 
@@ -88,10 +98,25 @@ export class Acquisition implements AsyncDisposable {
 
   async #try(options: Options): Promise<Lock | null> {
     const client = await this.#connect(options.signal);
+    // The warning must neither delay nor fail the acquisition.
+    this.#v3Check ??= this.#maybeWarnOfV3Lock(client, options.signal).catch(() => null);
     const held = await tryLock(client, this.#directory, options);
     this.#problem = null;
     if (held === null) await rejectForeignKeys(client, this.#directory, options.signal);
     return held;
+  }
+
+  /** Warns if v3 programs use the same name for another directory, as with a name without a leading slash. */
+  async #maybeWarnOfV3Lock({ keys }: Client, interrupt: AbortSignal): Promise<void> {
+    const path = pathOfKey(`${this.#directory}/x`).slice(0, -"/x".length);
+    if (path === rootOf(this.#directory)) return;
+    const signal = AbortSignal.any([interrupt, AbortSignal.timeout(RESPONSE_MS)]);
+    const listing = keys.list(`${path}/`, { limit: SAMPLE_KEYS, values: false, signal });
+    if ((await findNode(listing, isLockKey)) === undefined) return;
+    const [name, shared] = [this.#directory, path].map((word) => onOneLine(shellWord(word)));
+    this.#call.printer.warn(
+      `etcdctl lock ${name} is in use, and is a different lock; to share it, lock ${shared}`,
+    );
   }
 
   /** Checks the cluster shortly before the timeout, because the recipe retries an outage silently. */
@@ -117,11 +142,32 @@ function noResponse(): Error {
 /** The recipe takes every key for a contender, so an ordinary permanent key would block the lock forever. */
 async function rejectForeignKeys(client: Client, directory: string, signal: AbortSignal): Promise<void> {
   const listing = await client.keys.get(`${directory}/`, { signal }).catch(nullOnFailure);
-  const foreign = listing?.node.nodes?.find(
-    ({ key, dir, expiration }) => !dir && expiration === null && !IN_ORDER_KEY.test(key),
+  const suspect = listing?.node.nodes?.find(isForeign);
+  if (suspect === undefined) return;
+  // A v2 read does not show leases, so it decides only if the server or a proxy lacks listings.
+  const foreign = await findNode(
+    client.keys.list(`${directory}/`, { values: false, signal }),
+    isForeign,
+  ).catch((error: unknown) =>
+    isTemporary(error) || isCode(error, EtcdErrorCode.KeyNotFound)
+      ? undefined
+      : (nullOnFailure(error) ?? suspect),
   );
   if (foreign !== undefined)
     throw argumentError(
       `${JSON.stringify(foreign.key)} is not a lock entry; give the lock a directory of its own`,
     );
+}
+
+async function findNode(
+  nodes: AsyncIterable<Node>,
+  matches: (node: Node) => boolean,
+): Promise<Node | undefined> {
+  for await (const node of nodes) if (matches(node)) return node;
+  return undefined;
+}
+
+function isForeign(node: Node): boolean {
+  const isEntry = node.expiration !== null || IN_ORDER_KEY.test(node.key) || isLockKey(node);
+  return !node.dir && !isEntry && !node.key.endsWith(`/${VALUE_NAME}`);
 }

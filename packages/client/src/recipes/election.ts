@@ -13,6 +13,7 @@ import { LockLine, byAge, creationIndex, oldestFirst } from "./lock-line.ts";
 import { lock } from "./lock.ts";
 import type { Lock, LockOptions } from "./lock.ts";
 import { isOrphaned } from "./orphaned-key.ts";
+import { inV3Order, mayBeV3Contender } from "./v3-contenders.ts";
 
 /** The leader of an election. */
 export interface Leader {
@@ -51,11 +52,11 @@ export async function leader(
   options: RequestOptions = {},
 ): Promise<Leader | null> {
   const line = new LockLine(client, directory);
-  const { entries } = await retry(client, options.signal, () => line.read(options)).catch(
-    (error: unknown) => {
-      throw withGrantHint(error, client, directory, "read");
-    },
-  );
+  const { entries } = await retry(client, options.signal, async () =>
+    inV3Order(client, directory, await line.read(options), options),
+  ).catch((error: unknown) => {
+    throw withGrantHint(error, client, directory, "read");
+  });
   return leaderOf(client, directory, entries, options);
 }
 
@@ -86,7 +87,7 @@ async function* eachLeader(
     if (last && change.type === "event" && isWaiter(change.node, last)) continue;
     // An event does not show which key is now lowest, so read the directory again.
     const now =
-      change.type === "state"
+      change.type === "state" && change.node?.nodes?.some(mayBeV3Contender) !== true
         ? await leaderOf(client, directory, oldestFirst(change.node?.nodes ?? []), options)
         : await leader(client, directory, options);
     // Compare the value too, because a server restored from backup reuses in-order keys.
@@ -150,7 +151,7 @@ async function leaderOf(
   if (lowest === undefined || (await isOrphaned(client, lowest, options))) return null;
   const label = lowest.value ?? "";
   return {
-    value: label.slice(label.indexOf("/") + 1),
+    value: "isV3" in lowest ? label : label.slice(label.indexOf("/") + 1),
     fencingIndex: creationIndex(lowest),
     key: lowest.key,
   };

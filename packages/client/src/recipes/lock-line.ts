@@ -181,9 +181,9 @@ function isCopy(node: Node): boolean {
   return node.lease === undefined && creationIndex(node) !== node.createdIndex;
 }
 
-/** Returns the files among `nodes` in creation order. */
+/** Returns the files among `nodes` in creation order, except `~value`, which is the directory's own v3 key. */
 export function oldestFirst(nodes: readonly Node[]): readonly Node[] {
-  return nodes.filter(({ dir }) => !dir).toSorted(byAge);
+  return nodes.filter(({ key, dir }) => !dir && !key.endsWith("/~value")).toSorted(byAge);
 }
 
 /**
@@ -201,7 +201,9 @@ export function byAge(a: InOrderKey, b: InOrderKey): number {
  * Returns the original creation index of an in-order key, which is its name. `createdIndex` is unreliable
  * because copying keys, for example to a gateway and back, assigns new indexes in any order.
  */
-export function creationIndex({ key, createdIndex }: InOrderKey): number {
+export function creationIndex(entry: InOrderKey): number {
+  const { key, createdIndex } = entry;
+  if ("isV3" in entry) return createdIndex; // The name is a lease ID. See v3-contenders.ts.
   const name = key.slice(key.lastIndexOf("/") + 1);
   return /^\d+$/.test(name) ? Number(name) : createdIndex;
 }

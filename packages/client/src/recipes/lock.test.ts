@@ -307,7 +307,7 @@ describe("election", () => {
 
     await time.run(leader(client, "/election", { timeoutMs: 7_777 }));
     await time.run(next.next());
-    time.after(1_000, () => server.put("/election/1", "id/a"));
+    time.after(1_000, () => server.put("/election/00000000000000000001", "id/a"));
     const { value } = await time.run(next.next());
 
     expect(value).toMatchObject({ value: "a" });
@@ -316,13 +316,16 @@ describe("election", () => {
 
   test("reports a new leader that reuses the previous key, as after a restore", async () => {
     const { time, server, connect } = simulate(1, NO_FAULTS);
-    server.put("/election/1", "id/a");
+    server.put("/election/00000000000000000001", "id/a");
     const next = leaders(connect(), "/election");
     await time.run(next.next());
 
-    time.after(1_000, () => server.put("/election/1", "other/b"));
+    time.after(1_000, () => server.put("/election/00000000000000000001", "other/b"));
 
-    expect((await time.run(next.next())).value).toMatchObject({ value: "b", key: "/election/1" });
+    expect((await time.run(next.next())).value).toMatchObject({
+      value: "b",
+      key: "/election/00000000000000000001",
+    });
   });
 
   test("elects the first candidate, then the next one when the first resigns", async () => {

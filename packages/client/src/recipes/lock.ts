@@ -39,6 +39,7 @@ import type { Remove } from "./reaper.ts";
 import { expireOrphans } from "./orphaned-key.ts";
 import { maySpanRecovery, recoveryDetector } from "./recovery-detector.ts";
 import { randomUuid } from "./uuid.ts";
+import { inV3Order } from "./v3-contenders.ts";
 
 /** Options for {@link lock}. */
 export interface LockOptions {
@@ -294,8 +295,8 @@ async function waitUntilFirst(
   const line = new LockLine(client, directory);
   let awaitedIndex: number | undefined;
   for (let isQuiet = false; ;) {
-    const { entries, etcdIndex } = await retry(client, options.signal, () =>
-      line.read(options, own.key, isQuiet),
+    const { entries, etcdIndex, isEstimate } = await retry(client, options.signal, async () =>
+      inV3Order(client, directory, await line.read(options, own.key, isQuiet), options),
     );
     const duplicates = entries.filter(({ key, value }) => key !== own.key && value === own.value);
     for (const { key } of duplicates) await removeEntry(client, { key, value: own.value }, options);
@@ -303,6 +304,9 @@ async function waitUntilFirst(
     // Compare the value too, because a cluster restored from backup reuses in-order keys.
     const position = entries.findIndex(({ key, value }) => key === own.key && value === own.value);
     if (position === 0) {
+      // The waiter rejoins, which puts it after that contender for certain.
+      if (isEstimate === true)
+        throw new ClientError("E_LOST", `${own.key} is lost: a v3 contender may be older`);
       if (entries[0]?.createdIndex === own.createdIndex) return etcdIndex;
       throw new ClientError("E_LOST", `${own.key} is lost: ${RECREATED}`);
     }
@@ -324,7 +328,8 @@ async function checkStillFirst(
   key: string,
   options: RequestOptions,
 ): Promise<number> {
-  const { entries, etcdIndex } = await new LockLine(client, directory).readAll(options);
+  const line = await new LockLine(client, directory).readAll(options);
+  const { entries, etcdIndex } = await inV3Order(client, directory, line, options);
   if (entries[0]?.key === key) return etcdIndex;
   // The key must be deleted, because the lock's transaction check passes for as long as it exists.
   throw new InvalidKeyError("the key is no longer first in line");

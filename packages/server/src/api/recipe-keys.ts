@@ -1,5 +1,5 @@
-// Recognizes the keys of @kv/client's locks and queues. The layouts are a protocol between clients and the server, which
-// docs/reference/recipe-keys.md specifies.
+// Recognizes the keys of @kv/client's locks and queues, and of v3 locks. The layouts are a protocol between clients and
+// the server, which docs/reference/recipe-keys.md specifies.
 
 import type { NodeExtern } from "@kv/store";
 
@@ -13,10 +13,18 @@ const NUMERIC_NAME = /\/(\d+)$/;
 const CLAIM_SUFFIX = /\/claims\/([^/]+)$/;
 const CLAIM_VALUE_MAX_UNITS = 64;
 
-/** Reports whether a node is the key of a lock's holder or waiter. */
-export function isLockKey({ key, value, expiration, lease }: NodeExtern): boolean {
-  const expires = expiration !== null || lease !== undefined;
-  return expires && LOCK_VALUE.test(value ?? "") && IN_ORDER_NAME.test(key);
+/** Reports whether a node is the key of a holder or waiter, in a lock or an election of either layout. */
+export function isLockKey(
+  node: Pick<NodeExtern, "key" | "value" | "lease"> & { readonly expiration: unknown },
+): boolean {
+  const { key, value, expiration, lease } = node;
+  const expires = (expiration ?? lease) !== undefined;
+  return (expires && LOCK_VALUE.test(value ?? "") && IN_ORDER_NAME.test(key)) || isV3Contender(node);
+}
+
+/** Reports whether a key is named after its lease in signed hexadecimal, as in a v3 lock or election. */
+export function isV3Contender({ key, lease = "" }: { key: string; lease?: string | undefined }): boolean {
+  return /^[\da-f]+$/.test(lease) && key.endsWith(`/${BigInt.asIntN(64, BigInt(`0x${lease}`)).toString(16)}`);
 }
 
 /** Reports whether a key is named like the items that a queue appends. */
@@ -24,7 +32,7 @@ export function isQueueItem(key: string): boolean {
   return APPENDED_ITEM.test(key);
 }
 
-/** Orders a lock's keys, holder first: imported ones, whose name exceeds their index, and then by name. */
+/** Orders a lock's keys, holder first: imported ones, whose name exceeds their index, and then by token. */
 export function byLockOrder(a: NodeExtern, b: NodeExtern): number {
   const [tokenA, tokenB] = [tokenOf(a), tokenOf(b)];
   return Number(tokenB > b.createdIndex) - Number(tokenA > a.createdIndex) || tokenA - tokenB;
@@ -36,6 +44,6 @@ export function claimedItem(path: string, value: string | null): string | null {
   return path.replace(CLAIM_SUFFIX, "/items/$1");
 }
 
-function tokenOf({ key, createdIndex }: NodeExtern): number {
-  return Number(NUMERIC_NAME.exec(key)?.[1] ?? createdIndex);
+function tokenOf({ key, createdIndex, createRevision }: NodeExtern): number {
+  return createRevision ?? Number(NUMERIC_NAME.exec(key)?.[1] ?? createdIndex);
 }

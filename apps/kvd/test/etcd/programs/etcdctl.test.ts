@@ -3,6 +3,8 @@
 import { dirname, join } from "node:path";
 import process from "node:process";
 import { expect, test } from "vitest";
+import { startKvctl } from "../../../../../testing/harness/holders.ts";
+import { startSingle } from "../../../../../testing/harness/member.ts";
 import { outputOf } from "../../../../../testing/harness/programs.ts";
 import { SecureCluster } from "../../../../../testing/harness/secure-cluster.ts";
 import { ServerProcess } from "../../../../../testing/harness/server-process.ts";
@@ -101,3 +103,46 @@ test.skipIf(ETCD_35 === "")(
     expect(statuses.filter(({ Status }) => Status.leader === Status.header.member_id)).toHaveLength(1);
   },
 );
+
+const untilHolds = (program: ServerProcess) => until("the lock", () => program.output || null, SLOW);
+
+test.skipIf(ETCD_35 === "").each([
+  [["lock", "/job"], "/job"],
+  [["elect", "job", "http://a"], "/~relative/job"],
+])("etcdctl %j and kvctl lock %s exclude each other", async (args, directory) => {
+  await using member = await startSingle(["--initial-feature-level=2"]);
+  const endpoints = `--endpoints=${member.clientUrl}`;
+  const run = (...words: string[]) => outputOf(ETCDCTL, [endpoints, ...words]);
+  const contend = () => new ServerProcess(args, { command: [ETCDCTL, endpoints] });
+  const untilKeys = (count: number) =>
+    until(
+      `${count} keys`,
+      async () => JSON.parse(await run("get", "--prefix", "", "-w=json")).count === count || null,
+      SLOW,
+    );
+
+  await using first = contend();
+  const [key = ""] = (await untilHolds(first)).split("\n");
+  const second = startKvctl(
+    member.clientUrl,
+    "lock",
+    "--ttl=600",
+    directory,
+    "--",
+    "sh",
+    "-c",
+    "echo held; sleep 600",
+  );
+  await untilKeys(2);
+  await run("put", "--ignore-lease", key, "proclaimed");
+  await using third = contend();
+  await untilKeys(3);
+  expect([second.output, third.output]).toStrictEqual(["", ""]);
+
+  first.signal("SIGINT");
+  await untilHolds(second);
+  await untilKeys(2);
+  expect(third.output).toBe("");
+  second.signal("SIGTERM");
+  await untilHolds(third);
+});

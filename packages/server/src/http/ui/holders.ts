@@ -2,7 +2,8 @@
 // pages, because a heartbeat changes a key's remaining time without a watch event.
 
 import type { NodeExtern } from "@kv/store";
-import { byLockOrder, isLockKey } from "../../api/recipe-keys.ts";
+import { keyOfStorePath, VALUE_NAME } from "@kv/store/internal";
+import { byLockOrder, isLockKey, isV3Contender } from "../../api/recipe-keys.ts";
 import type { Server } from "../../api/server-api.ts";
 import { clientKey } from "../../streams/node-json.ts";
 import type { RouteCall } from "../routing/route-call.ts";
@@ -49,7 +50,9 @@ export async function listInstances(
     recursive: true,
     sorted: true,
     node(node) {
-      if (node.dir || isLockKey(node) || !matches(node)) return;
+      // A v3 service that names its key after its lease looks like a candidate in an election.
+      const isLock = isV3Contender(node) ? node.value === "" : isLockKey(node);
+      if (node.dir || isLock || !matches(node)) return;
       if (node.key.length > KEY_UNITS_MAX) {
         tooLongCount++;
         return;
@@ -104,13 +107,21 @@ async function readLock(
   await reader.visitExisting(call, [key], {
     recursive: false,
     node(node) {
-      if (node.dir) return;
+      if (node.dir || node.key.endsWith(`/${VALUE_NAME}`)) return;
       keyCount++;
       if (node.key.length > KEY_UNITS_MAX) return;
-      if (nodes.push(node) > 4 * LOCK_KEYS_MAX) nodes = oldest();
+      if (nodes.push(withPosition(node, server)) > 4 * LOCK_KEYS_MAX) nodes = oldest();
     },
   });
   return { key, keyCount, keys: oldest().map((node) => rowOf(node, call, server)) };
+}
+
+/** Adds the create revision of a v3 contender, because a Proclaim resets its createdIndex. */
+function withPosition(node: NodeExtern, { v3 }: Server): NodeExtern {
+  const key = isV3Contender(node) ? keyOfStorePath(node.key) : null;
+  if (key === null) return node;
+  const createRevision = v3?.keys.get(key)?.createRevision ?? node.createdIndex;
+  return { ...node, createdIndex: createRevision, createRevision };
 }
 
 function filterOf({ text }: PageQuery): (node: NodeExtern) => boolean {

@@ -7,6 +7,7 @@ import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
 import { MemoryServer } from "../testing/memory-server.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
+import { startedServer } from "../testing/started-server.ts";
 
 const PAGE = "<!doctype html>";
 const files = new Map([
@@ -188,6 +189,27 @@ test("pages and filters the instances of several directories", async () => {
     ],
   });
   expect(await json("/ui/api/instances?key=/&text=b.ex")).toMatchObject({ instances: [{ key: "/s/web/b" }] });
+});
+
+test("lists v3 contenders by create revision, without the lock's own value", async () => {
+  await using member = await startedServer(2);
+  handler = checkedHandler(member, { logger: silentLogger, console: { isReadOnly: false, load } });
+  const v3 = async (path: string, body: object) =>
+    bodyOf(await handler(fakeRequest("POST", `/v3/${path}`, { body: JSON.stringify(body) })));
+  await v3("kv/put", { key: btoa("/job") });
+  for (const lease of [-31, 0x999, 1]) {
+    await v3("lease/grant", { ID: lease, TTL: 600 });
+    await v3("kv/put", { key: btoa(`/job/${lease.toString(16)}`), lease });
+  }
+  await v3("kv/put", { key: btoa("/job/-1f"), value: btoa("proclaimed"), lease: -31 });
+  await v3("kv/put", { key: btoa("/web/2"), lease: 1 });
+
+  expect(await json("/ui/api/locks?key=/")).toMatchObject({
+    locks: [{ keyCount: 3, keys: [{ key: "/job/-1f" }, { key: "/job/999" }, { key: "/job/1" }] }],
+  });
+  expect(await json("/ui/api/instances?key=/job")).toMatchObject({
+    instances: [{ key: "/job/-1f" }, { key: "/job/~value" }],
+  });
 });
 
 test("lists each lock once, with its keys in the order in which clients acquire it", async () => {

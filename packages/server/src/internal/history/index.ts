@@ -6,6 +6,6 @@
  */
 
 export { runMarkOf, VERSION_KEY, type RunMark } from "../../api/apply-runs.ts";
-export { isQueueItem } from "../../api/recipe-keys.ts";
+export { isLockKey, isQueueItem } from "../../api/recipe-keys.ts";
 export { concerns, recordsOf, type HistoryRecord } from "../../streams/history-records.ts";
 export { timeOf } from "../../entries/sync-time.ts";
