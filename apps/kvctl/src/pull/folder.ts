@@ -8,6 +8,8 @@ import { dirname, join } from "node:path";
 import { nodeFileSystem } from "@kv/wal";
 import { codeOf } from "../errors/kvctl-error.ts";
 import { parentsOf } from "../tree/key-path.ts";
+import { onOneLine } from "../io/escape.ts";
+import { nameSome } from "../io/pluralize.ts";
 import { MANIFEST_NAME, readManifest } from "./manifest.ts";
 import type { Manifest } from "./manifest.ts";
 import { makeDirectory, permissionsOf } from "./permissions.ts";
@@ -87,6 +89,10 @@ export class Folder {
       ({ mayHaveAcl, permissions: { mode } }) => mayHaveAcl && ((mode >> 3) & ~mode & 0o7) !== 0,
     );
     if (!areAclsKept && isAffected) warn("the replaced files lose any ACL, because GNU ls is not available");
+    if (staging.ownerChanges.length > 0) {
+      const names = nameSome(staging.ownerChanges.map(onOneLine));
+      warn(`cannot keep the owner or group of ${names}; the previous owner still has read permission`);
+    }
 
     const created = [...new Set([...previous.created, ...plan.creations])];
     const both = [...new Set([...owned, ...files])];

@@ -17,6 +17,8 @@ export interface Permissions {
   readonly mode?: number | undefined;
   readonly uid?: number | undefined;
   readonly gid?: number | undefined;
+  /** Set if the IDs are those of a replaced file, instead of the user's choice. */
+  readonly isInherited?: boolean;
 }
 
 /** Resolves `USER[:GROUP]`, where each part is a name or a numeric ID. */
@@ -40,22 +42,48 @@ async function idOf(kind: "user" | "group", name: string): Promise<number> {
 /** Returns the permissions of a file that takes the place of `previous`. */
 export function permissionsOf(previous: Stats | null, given: Permissions): Permissions & { mode: number } {
   if (previous?.isFile() !== true) return { ...given, mode: given.mode ?? DEFAULT_MODE };
-  return { uid: previous.uid, gid: previous.gid, mode: given.mode ?? previous.mode & 0o7777 };
+  return {
+    uid: previous.uid,
+    gid: previous.gid,
+    mode: given.mode ?? previous.mode & 0o7777,
+    isInherited: true,
+  };
 }
 
 /**
  * Sets the owner of a new entry, and adds the mode bits that it lacks. It makes no call that is unnecessary, because
- * some file systems support neither. `target` is the path for the error message.
+ * some file systems support neither. `target` is the path for the error message. Returns false if it could not
+ * keep an inherited owner or group, whose users can still read the file.
  */
-export async function setPermissions(entry: FileHandle, wanted: Permissions, target: string): Promise<void> {
+export async function setPermissions(
+  entry: FileHandle,
+  wanted: Permissions,
+  target: string,
+): Promise<boolean> {
   const actual = await entry.stat();
   const { uid = actual.uid, gid = actual.gid, mode = 0 } = wanted;
+  let isOwnerKept = true;
   if (uid !== actual.uid || gid !== actual.gid)
-    await entry.chown(uid, gid).catch((error: unknown) => {
+    await entry.chown(uid, gid).catch(async (error: unknown) => {
+      isOwnerKept = false;
+      if (wanted.isInherited === true && (await keepReaders(entry, uid, gid, mode))) return;
       const problem = `cannot give ${target} the owner and group ${uid}:${gid}: ${systemReason(error)}`;
       throw argumentError(`${problem}; run pull as root, or as that user`);
     });
-  if ((actual.mode & mode) !== mode) await entry.chmod(actual.mode | mode);
+  const bits = isOwnerKept ? mode : mode & 0o777; // setuid and setgid would apply to other IDs
+  if ((actual.mode & bits) !== bits) await entry.chmod(actual.mode | bits);
+  return isOwnerKept;
+}
+
+/** Keeps at least the group, if possible. Returns whether `uid` can read the file, and no group gains or loses that. */
+async function keepReaders(file: FileHandle, uid: number, gid: number, mode: number): Promise<boolean> {
+  await file.chown(-1, gid).catch(() => null);
+  const actual = await file.stat();
+  const [canGroupRead, canOthersRead] = [(mode & 0o040) !== 0, (mode & 0o004) !== 0];
+  if (actual.gid !== gid && canGroupRead !== canOthersRead) return false;
+  if (uid === 0 || uid === actual.uid || (canGroupRead && canOthersRead)) return true;
+  const groups = (await helperOutput(["id", "-G", "--", String(uid)])).split(/\s/);
+  return groups.includes(String(actual.gid)) ? canGroupRead : canOthersRead;
 }
 
 /** Creates a missing directory and its parents, which every user who may read new files can list. */

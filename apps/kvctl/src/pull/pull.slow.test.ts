@@ -172,7 +172,36 @@ describe.runIf(process.getuid?.() === 0)("as root", () => {
     expect(["sub/a", "sub/new", "sub/new/b"].map(ownerOf)).toStrictEqual(["0:8", "0:8", "0:8"]);
   });
 
-  test("changes no file if it cannot keep an owner", async () => {
+  test.each([
+    ["7:8", "6755", "0:0"],
+    ["0:8", "600", "0:0"],
+    ["1:1", "640", "0:1"], // the user daemon is in the group daemon
+    ["7:1", "640", "7:1"],
+    ["0:8", "640", "0:8"],
+  ])(
+    "without permission to change owners, a file of %s with mode %s belongs to %s",
+    async (before, mode, after) => {
+      await pull({ a: "1" });
+      fs.chownSync(at("a"), Number(before[0]), Number(before[2]));
+      fs.chmodSync(at("a"), mode);
+      vi.spyOn(await fileHandles(), "chown").mockImplementation(async function (this: FileHandle, uid, gid) {
+        if (uid > 0 || gid !== 1) throw new Error("EPERM: operation not permitted");
+        fs.fchownSync(this.fd, uid, gid);
+      });
+
+      const { exitCode, stderr } = await pull({ a: "2" });
+
+      expect([exitCode, read("a")]).toStrictEqual(before === after ? [1, "1"] : [0, "2"]);
+      expect(stderr).toContain(before === after ? "cannot give" : "cannot keep the owner or group of a;");
+      expect([ownerOf("a"), (fs.statSync(at("a")).mode & 0o7777).toString(8)]).toStrictEqual([
+        after,
+        mode.slice(-3),
+      ]);
+      expect(await pull({ a: read("a"), b: "1" }, "--owner=0:8")).toMatchObject({ exitCode: 1 });
+    },
+  );
+
+  test("changes no file if an owner would lose access", async () => {
     await pull({ a: "1", b: "1" });
     fs.chownSync(at("b"), 7, 8);
     vi.spyOn(await fileHandles(), "chown").mockRejectedValue(new Error("EPERM: operation not permitted"));

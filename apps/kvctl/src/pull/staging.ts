@@ -27,6 +27,8 @@ interface StagedFile {
 
 /** The temporary files of one update. Disposal removes those that remain. */
 export class Staging implements AsyncDisposable {
+  /** The names of the written files that could not keep their owner or group. */
+  readonly ownerChanges: string[] = [];
   readonly #folder: string;
   readonly #prefix: string;
   /** The temporary path of each relative name. */
@@ -77,7 +79,7 @@ export class Staging implements AsyncDisposable {
         for (const { name, file, path, content, permissions } of batch) {
           await this.#checkCase(name);
           await file.writeFile(content);
-          await setPermissions(file, permissions, path);
+          if (!(await setPermissions(file, permissions, path))) this.ownerChanges.push(name);
           await file.sync();
         }
       } finally {
