@@ -82,7 +82,7 @@ test.each<[string, FileFormat, string, Keys]>([
     "types a list item only if a number keeps its text",
     "yaml",
     "a: [True, NULL, 0x1F, 0o17, +1, -.5, 1., 1e3, !!int '2', !!str 3, 1_0, .]",
-    { "/a": '[true,null,"0x1F","0o17","+1","-.5","1.",1e3,2,"3","1_0","."]' },
+    { "/a": '[true,null,"0x1F","0o17","+1",-0.5,"1.",1e3,2,"3","1_0","."]' },
   ],
   [
     "converts a list item that is tagged as a number",
@@ -228,18 +228,33 @@ describe("text that looks like a number", () => {
     )
     .filter((text) => /\d/.test(text));
 
-  test("keeps its text in every position and input format", async () => {
+  test("keeps its digits in every position and input format", async () => {
     const property = fc.asyncProperty(numeric, async (text) => {
-      const item = isJson(text) ? text : `"${text}"`;
+      const number = /^-?\./.test(text) ? text.replace(".", "0.") : text;
+      const item = isJson(number) ? number : `"${text}"`;
       const keys = { "/a": text, "/b": `[${item},[${item}],{"c":[${item}]}]` };
       expect(await parse(fileOf(text), "yaml")).toEqual(keys);
-      expect(await parse(`{"a":${item},"b":${keys["/b"]}}`, "json")).toEqual(keys);
+      expect(await parse(`{"a":${item},"b":${keys["/b"]}}`, "json")).toEqual({
+        ...keys,
+        "/a": isJson(number) ? number : text,
+      });
       const asKeys = Object.values(await parse(fileOf(text), "yaml", { lists: "keys" }));
       expect(asKeys.filter((value) => value !== null)).toEqual([text, text, text, text]);
       expect(await parse(`a=${text}`, "env")).toEqual({ "/a": text });
       expect(await parse(`{"key":"/a","value":"${text}"}`, "jsonl")).toEqual({ "/a": text });
     });
     await fc.assert(property);
+  });
+
+  test("causes one warning if a list holds it as a string although it has no quotes", async () => {
+    await parse("a: 0x10\nb: [.5, 1.10, '0x10', !!str 007, !!int 0x10, 1.2.3, .]", "yaml");
+    await parse("a: [0x10]", "yaml", { lists: "keys" });
+    expect(warnings).toEqual([]);
+
+    await parse("a: [0x10, {mode: 0440}]\nb: [+49, 1., 0o17]", "yaml");
+    expect(warnings).toEqual([
+      expect.stringContaining("0x10 (line 1), 0440 (line 1), +49 (line 2) and 2 more"),
+    ]);
   });
 
   test("survives an export with any options", async () => {

@@ -10,13 +10,19 @@ const JSON_NUMBER = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][-+]?\d+)?$/;
 
 /**
  * Returns the JSON for an unquoted scalar. A number that JSON would spell differently, such as `0440` or `+49`, becomes
- * a string, unless the file tags it as a number.
+ * a string, unless the file tags it as a number or it only lacks the zero of `0.5`.
  */
 export function plainToJson(text: string, tag: string | undefined): string {
   if (NULL.test(text)) return "null";
   if (/^(?:true|True|TRUE|false|False|FALSE)$/.test(text)) return text.toLowerCase();
   if (tag !== undefined && /:(?:int|float)$/.test(tag)) return numberToJson(text);
-  return JSON_NUMBER.test(text) ? text : JSON.stringify(text);
+  const number = text.replace(/(?<=^-?)\./, "0.");
+  return JSON_NUMBER.test(number) ? number : JSON.stringify(text);
+}
+
+/** Reports whether YAML reads an unquoted scalar as a finite number. */
+export function isNumber(text: string): boolean {
+  return !numberToJson(text).startsWith('"');
 }
 
 function numberToJson(text: string): string {

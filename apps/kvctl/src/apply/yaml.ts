@@ -9,7 +9,7 @@ import { onOneLine } from "../io/escape.ts";
 import type { ParseOptions } from "./file-flags.ts";
 import { expandReferences } from "./references.ts";
 import { DEPTH_MAX, Tree, itemName } from "./tree.ts";
-import { NON_FINITE, NULL, plainToJson } from "./yaml-scalars.ts";
+import { isNumber, NON_FINITE, NULL, plainToJson } from "./yaml-scalars.ts";
 import { nameSome } from "../io/pluralize.ts";
 
 /** The most nodes and characters after alias expansion, which can grow exponentially. */
@@ -139,6 +139,7 @@ function treeOf(document: Document, { lineCounter, warn, size, lists, variables 
     return value;
   };
 
+  const keptAsText = new Set<string>();
   const jsonOf = (node: unknown, depth: number): string => {
     const nested = (item: unknown): string => jsonOf(resolve(item, depth + 1), depth + 1);
     if (isSeq(node)) return `[${node.items.map(nested).join(",")}]`;
@@ -150,7 +151,10 @@ function treeOf(document: Document, { lineCounter, warn, size, lists, variables 
     if (!isTyped(node)) return JSON.stringify(scalar);
     if (NON_FINITE.test(scalar))
       warn(`line ${lineOf(node)}: JSON has no ${scalar}, so the list holds it as a string`);
-    return plainToJson(scalar, isScalar(node) ? node.tag : undefined);
+    const json = plainToJson(scalar, isScalar(node) ? node.tag : undefined);
+    // Name the file's text, because the value of a variable may be a secret.
+    if (json.startsWith('"') && isNumber(scalar)) keptAsText.add(`${textOf(node)} (line ${lineOf(node)})`);
+    return json;
   };
 
   const tree = new Tree();
@@ -176,6 +180,10 @@ function treeOf(document: Document, { lineCounter, warn, size, lists, variables 
   const { contents } = document;
   if (!isMap(contents)) throw fail(contents, 'expected a mapping of the form "key: value"');
   addAll(contents, "", 1);
+  if (keptAsText.size > 0)
+    warn(
+      `${nameSome([...keptAsText].map(onOneLine))}: a list holds such a number as a string; quote it, or write it as a JSON number`,
+    );
   if (paths.length > 0)
     warn(
       `${nameSome(paths.map(onOneLine))}: a name with / is stored and exported as nested keys; to keep it, quote its mapping as one value`,

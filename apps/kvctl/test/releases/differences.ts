@@ -6,9 +6,15 @@ export interface Difference {
   readonly cases: readonly string[];
 }
 
+const BARE_FRACTION: Difference = {
+  reason: "Correction: .5 in a list is a number, as in 1.1.0.",
+  cases: ["apply/yaml list items in other notations"],
+};
+
 /** The differences from each release's recording. */
 export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   "1.0.0": [
+    BARE_FRACTION,
     {
       reason: "An export keeps bytes that are not UTF-8, which 1.0.0 replaced with U+FFFD.",
       cases: ["export/jsonl: binary"],
@@ -56,4 +62,5 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       cases: ["export/json: booleans and numbers", "export/json: lists", "export/json: TTLs"],
     },
   ],
+  "1.2.0": [BARE_FRACTION],
 };
