@@ -23,17 +23,21 @@ const HEAD_BYTES = 256;
 /**
  * Samples the committed requests that are still in memory. Uses the storage's commit index: raft's can be
  * higher while the storage still holds an old leader's entries, until the new leader's are saved.
+ * Also samples the indexes of `other`, a peer's digest.
  */
-export function digestLog(log: MemoryStorage): LogDigest {
+export function digestLog(log: MemoryStorage, other: LogDigest = {}): LogDigest {
   const digest: Record<string, string> = {};
-  const last = Math.min(log.initialState().hardState.commit, log.lastIndex());
-  let index = log.firstIndex();
-  const denseEnd = index + DENSE_SAMPLE_COUNT - 1;
-  while (index <= last) {
-    const entry = entryAt(log, index);
+  const [first, last] = [log.firstIndex(), Math.min(log.initialState().hardState.commit, log.lastIndex())];
+  const indexes = new Set(Object.keys(other).map(Number).filter(Number.isInteger));
+  const denseEnd = first + DENSE_SAMPLE_COUNT - 1;
+  for (let index = first; index <= last;) {
+    indexes.add(index);
+    index = index < denseEnd ? index + 1 : (Math.floor(index / SAMPLE_INTERVAL) + 1) * SAMPLE_INTERVAL;
+  }
+  for (const index of indexes) {
+    const entry = index >= first && index <= last ? entryAt(log, index) : undefined;
     if (entry?.type === EntryType.Normal)
       digest[index] = `${entry.term}:${hashOf(entry.data?.subarray(0, HEAD_BYTES) ?? "")}`;
-    index = index < denseEnd ? index + 1 : (Math.floor(index / SAMPLE_INTERVAL) + 1) * SAMPLE_INTERVAL;
   }
   return digest;
 }

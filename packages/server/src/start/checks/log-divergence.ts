@@ -13,11 +13,14 @@ import type { Bootstrapped } from "../../replication/bootstrapped.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import type { Logger } from "../../runtime/logger.ts";
 import { waitLogger } from "../waiting.ts";
-import { DivergenceGuard, type Comparison } from "./divergence-guard.ts";
+import { DivergenceGuard, isOutvoted, type Comparison } from "./divergence-guard.ts";
 import { digestLog, firstDifference, isAnachronism, lastSyncMs, type LogEnd } from "./log-digest.ts";
 import { chooseLogId, LOG_ID, LogId } from "./log-id.ts";
 
 const LEARN_INTERVAL_MS = 1_000;
+
+/** How long `#checkAgainstVoters` waits for a voter that does not respond, which may be starting or paused. */
+const VOTER_TIMEOUT_MS = 10_000;
 
 const digestSchema: z.ZodType<LogDigest> = z.record(z.string(), z.string());
 
@@ -43,6 +46,8 @@ export interface DivergenceContext extends ProbeContext {
 interface LogComparison extends Comparison {
   /** The peer's `LogId.report`. It is empty for an older release. */
   readonly logId: string;
+  /** The peer's commit index. For an older release, it is the index of its last sample. */
+  readonly commit: number;
   readonly fields: Readonly<Record<string, string | number>>;
 }
 
@@ -51,6 +56,8 @@ export class DivergenceCheck {
   readonly logId: LogId;
   readonly guard: DivergenceGuard<LogComparison>;
   readonly #context: DivergenceContext;
+  /** For each peer in `#checkAgainstVoters`, the end of the wait for voters. */
+  readonly #deadlinesMs = new Map<NodeId, number>();
   #learnAtMs = 0;
 
   constructor(context: DivergenceContext) {
@@ -61,7 +68,7 @@ export class DivergenceCheck {
       id: context.id,
       learners: context.learners,
       peers: () => this.#peers(),
-      compare: (peer) => this.#compare(peer),
+      compare: async (peer) => this.#checkAgainstVoters(peer, await this.#compare(peer)),
       isServing: context.isHealthy,
       isStopped: context.isCancelled,
       sleep: (delayMs) => new Promise((resolve) => void context.clock.after(delayMs, resolve)),
@@ -123,6 +130,33 @@ export class DivergenceCheck {
     return this.#context.members().flatMap(({ id }) => (id === this.#context.id ? [] : id));
   }
 
+  /**
+   * Treats an older release's longer log as different while most voters have not committed as much. Without a common
+   * entry, nothing else distinguishes a stale disk from a peer that is ahead. Those voters can elect a leader without it.
+   */
+  async #checkAgainstVoters(peer: NodeId, result: LogComparison | null): Promise<LogComparison | null> {
+    const { id, started, clock, leader, learners, isEtcd } = this.#context;
+    const isSuspect =
+      result?.isUnproven === true &&
+      result.logId === "" &&
+      result.commit > started.memory.initialState().hardState.commit &&
+      leader() !== peer &&
+      this.logId.report !== "pending"; // a member without data has nothing to lose
+    if (!isSuspect) {
+      this.#deadlinesMs.delete(peer);
+      return result;
+    }
+    const voters = [id, ...this.#peers()].filter((voter) => !learners().includes(voter));
+    const queried = voters.filter((voter) => voter !== id && voter !== peer && !isEtcd(voter));
+    const others = await Promise.all(queried.map((voter) => this.#compare(voter)));
+    const shorter = others.filter((one) => one?.logId && !one.differs && one.commit < result.commit);
+    const shorterCount = Number(voters.includes(id)) + shorter.length;
+    if (isOutvoted(shorterCount, voters.length) || !this.#deadlinesMs.has(peer))
+      this.#deadlinesMs.set(peer, clock.now() + VOTER_TIMEOUT_MS);
+    const awaited = others.filter((one) => one === null && clock.now() < this.#deadlinesMs.get(peer)!);
+    return { ...result, differs: result.differs || isOutvoted(shorterCount + awaited.length, voters.length) };
+  }
+
   /** Another cluster or member, which may have taken over the peer's URL, does not count. */
   async #compare(peer: NodeId): Promise<LogComparison | null> {
     const { config, clusterId, members, started, isEtcd, leader } = this.#context;
@@ -133,18 +167,19 @@ export class DivergenceCheck {
     const report = digestSchema.safeParse(parseJsonObject(digest)).data ?? {}; // a later release may differ
     const { logId = "", healthy, member: responder = peer } = report;
     if (responder !== peer) return null;
-    const [own, ownLogId] = [digestLog(started.memory), this.logId.value];
+    const [own, ownLogId] = [digestLog(started.memory, report), this.logId.value];
     const raftIndex = firstDifference(own, report);
     const hasLogIds = ownLogId !== null && LOG_ID.test(logId);
     const isProven = raftIndex !== null || hasLogIds || Object.keys(own).some((index) => index in report);
-    const isServing = healthy === "true";
+    const end = logEndOf(report, leader() === peer);
     return {
       differs: isProven
         ? raftIndex !== null || (hasLogIds && logId !== ownLogId)
-        : isAnachronism(logEndOf(this.report(), false), logEndOf(report, leader() === peer)),
+        : isAnachronism(logEndOf(this.report(), false), end),
       isUnproven: !isProven,
-      isServing,
+      isServing: healthy === "true",
       logId,
+      commit: end.commit,
       fields: raftIndex === null ? { peer, logId: this.logId.report, peerLogId: logId } : { peer, raftIndex },
     };
   }
