@@ -5,7 +5,7 @@ import { v2RequestIn } from "./summary.ts";
 
 /** A SYNC entry is smaller than this, so larger entries need no decoding to find the time. */
 const SYNC_BYTES_MAX = 128;
-/** Most other small entries lack this byte of the method. */
+/** The Y of "SYNC". Most other small entries lack this byte, and need no decoding either. */
 const LETTER_Y = 0x59;
 const NANOS_PER_MS = 1_000_000n;
 

@@ -39,7 +39,7 @@ interface Charge {
 
 /** An admitted request. */
 export interface Admission {
-  /** The request is charged for the one that grows most. */
+  /** The request is charged for the branch that grows most. */
   readonly branches: readonly Branch[];
   readonly grantCount: number;
   readonly charges: readonly Charge[];

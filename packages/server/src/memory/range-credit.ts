@@ -17,7 +17,7 @@ export function freedByRanges(
 ): FreedNode[] {
   const freed: FreedNode[] = [];
   if (deletedRanges.length === 0) return freed;
-  /** The nodes that earn no credit, or no more: what the branch writes, with its directories. */
+  /** The paths that earn no credit: those that the branch writes, their ancestors, and those already counted. */
   const seen = new Set<string>();
   for (const { path } of changes)
     for (let at = path; at !== "" && !seen.has(at); at = parentOf(at)) seen.add(at);

@@ -1,4 +1,4 @@
-// Lets the leader see what precedes an entry of its own. An entry that cannot carry a condition is safe only then.
+// Decodes the leader's unapplied entries, so that it can check for conflicts before it proposes an unconditional entry.
 
 import { decodeEntry, kindOfEntry, type Proposal } from "../entries/kinds.ts";
 

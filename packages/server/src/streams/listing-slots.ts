@@ -43,7 +43,7 @@ export class ListingSlots {
   readonly #queues = new Map<string, Set<SlotHolder>>();
   #waitingCount = 0;
 
-  /** The results take at most `limitBytes`, or more if the heap is spare, besides one of any size. */
+  /** One result may have any size. The others share `limitBytes`, or more if the store leaves enough heap. */
   constructor(
     clock: LocalState["clock"],
     metrics: StreamMetrics,

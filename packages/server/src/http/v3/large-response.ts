@@ -14,7 +14,7 @@ const SAMPLES_MAX = 64;
 /** A result shares a longer key with the tree, so the rest of that key counts like a value. */
 const OWN_KEY_UNITS = 128;
 
-/** For this long, the previous values of a write may use the heap that the store has not taken again. */
+/** For this long, the previous values of a write may use the spare heap without counting as retained. */
 const WRITE_GRACE_MS = 10_000;
 
 /** The number of open responses that have each sample. Responses to the same read share their values. */

@@ -50,9 +50,9 @@ export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promis
         call.isDetached ? undefined : call.request,
       );
       auditResult?.(response);
-      if (response.isPartial) audit(call.request, { isUnknown: true });
-      if (response.isPartial) throw new V3Error(GrpcStatus.Internal, PARTIAL_RESULT);
-      return response;
+      if (!response.isPartial) return response;
+      audit(call.request, { isUnknown: true });
+      throw new V3Error(GrpcStatus.Internal, PARTIAL_RESULT);
     } catch (error) {
       throw leaseFailureOf(error, call, leases, deps);
     }

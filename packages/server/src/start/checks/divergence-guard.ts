@@ -17,7 +17,7 @@ const SERVING_ROUNDS_MIN = 40;
 /** The result of a query to one peer. */
 export interface Comparison {
   readonly differs: boolean;
-  /** Such a difference ends with the next comparison that lacks it, and only a working cluster prevails by it. */
+  /** Whether `differs` is a heuristic. The next comparison replaces it, and it never counts towards a majority. */
   readonly isUnproven?: boolean;
   /** Whether the peer reports that its cluster has a quorum. */
   readonly isServing: boolean;
@@ -45,7 +45,7 @@ export interface DivergenceGuardDeps<C extends Comparison> {
 interface Connection<C> {
   readonly hasSameLogId: boolean;
   isPassed: boolean;
-  /** A proven one outlasts later comparisons, because the logs may by then have no entry in common. */
+  /** A proven difference outlasts later comparisons, because the logs may by then have no entry in common. */
   difference: C | null;
 }
 
@@ -128,7 +128,7 @@ export class DivergenceGuard<C extends Comparison> {
       .finally(() => (this.#isDeciding = false));
   }
 
-  /** Compares with all peers for as long as one differs. Without a majority, a cluster that works prevails. */
+  /** Compares with all peers for as long as one differs. Without a majority, the side that has no quorum stops. */
   async #countPeers(): Promise<void> {
     const { id, peers, learners, isServing, isStopped, sleep, onDifference } = this.#deps;
     let servingRounds = 0;
@@ -141,9 +141,9 @@ export class DivergenceGuard<C extends Comparison> {
       const differing = voters.filter(differs);
       const provenCount = differing.filter(({ isUnproven }) => isUnproven !== true).length;
       const agreeingCount = ownVote + voters.filter((one) => one?.differs === false).length;
-      const isOutworked =
+      const isLosing =
         differing.length >= agreeingCount && differing.some((one) => one.isServing) && !isServing();
-      servingRounds = isOutworked ? servingRounds + 1 : 0;
+      servingRounds = isLosing ? servingRounds + 1 : 0;
       if (isOutvoted(provenCount, ownVote + voters.length) || servingRounds >= SERVING_ROUNDS_MIN)
         return onDifference(differing[0]!, true);
       for (const one of results.filter(differs)) onDifference(one, false);
