@@ -7,10 +7,11 @@ import type { Entry } from "../dump/format.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { readFiles } from "./layers.ts";
+import { atLivePaths, withMovesUp } from "./moved-entries.ts";
 import { planChanges } from "./plan.ts";
 import { reconcile } from "./reconcile.ts";
 import { nameSome } from "../io/pluralize.ts";
-import { isHidden } from "../tree/key-path.ts";
+import { isHidden, rootOf } from "../tree/key-path.ts";
 import { showsHiddenKeys, VERSION_KEY, versionValue } from "../tree/version-key.ts";
 
 /** Runs `kvctl apply`. */
@@ -38,11 +39,16 @@ export async function applyFile(call: Call, directory: string): Promise<void> {
   const replaces = (key: string): boolean => tree.isInList(key);
 
   await using session = await call.connect({ lists: true, writes: true });
+  const followsMoves = (await session.client.features({ signal: session.signal })).level >= 2;
   await reconcile(call, session, {
     directory,
     hiddenKeys: hidden,
     createsEmpty: true,
-    plan: (live) => planChanges(asInFile(live, entries), entries, { prune, replaces }),
+    plan: (live) => {
+      const wanted = followsMoves ? atLivePaths(rootOf(directory), entries.values(), live) : entries;
+      const changes = planChanges(asInFile(live, wanted), wanted, { prune, replaces });
+      return wanted.size === entries.size ? changes : withMovesUp(changes, entries, live);
+    },
   });
 }
 

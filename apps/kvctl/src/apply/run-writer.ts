@@ -15,6 +15,7 @@ import { onOneLine } from "../io/escape.ts";
 import { TXN_LIMITS } from "../tree/batches.ts";
 import type { Batch } from "../tree/batches.ts";
 import { isHidden } from "../tree/key-path.ts";
+import { moveUp } from "../tree/moved-key.ts";
 import { showsHiddenKeys, VERSION_KEY, versionValue } from "../tree/version-key.ts";
 import { readKeys } from "./live-keys.ts";
 import type { Target } from "./live-keys.ts";
@@ -192,27 +193,14 @@ function addTo(txn: Txn, root: string, { key, before, after, isReplaced, move }:
   if (after !== null) txn.set(move === "down" ? root + key : path, after.value ?? "", expiry);
 }
 
-/** Replaces a directory with its `~value` file. Returns false if the file stays, where it is still the same v3 key. */
-async function moveUp({ client, signal }: Target, from: string, key: string): Promise<boolean> {
-  const [file] = await client.keys.getMany([from], { stale: false, signal });
-  if (typeof file?.value !== "string") return false;
-  const { value, lease, ttl } = file;
-  // The directory has the value only if it holds nothing else.
-  const txn = client.txn().check(file).check({ key, value }).delete(key, { recursive: true });
-  txn.set(key, value, lease === undefined ? { ttl: ttl === null ? undefined : Math.max(1, ttl) } : { lease });
-  try {
-    return (await txn.commit({ signal })).ok;
-  } catch (error) {
-    if (isCode(error, EtcdErrorCode.LeaseNotFound, EtcdErrorCode.LimitExceeded)) return false;
-    throw error;
-  }
-}
-
 /** Writes through /v2. Returns false if a directory was kept because it has hidden or new keys. */
 async function writeOne(target: Target, { key, before, after, isReplaced, move }: Change): Promise<boolean> {
   const { client, signal, root } = target;
   const path = pathOf(root, key, before);
-  if (move === "up") return moveUp(target, path, root + key);
+  if (move === "up") {
+    const [file] = await client.keys.getMany([path], { stale: false, signal });
+    return (await moveUp(target, file, root + key)) !== null;
+  }
   if (move === "down") throw failure(`${onOneLine(path)} is too large to move to ${onOneLine(root + key)}`);
   if (after !== null) {
     const condition = before === null ? { prevExist: false } : { prevIndex: before.modifiedIndex };

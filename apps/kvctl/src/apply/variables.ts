@@ -40,7 +40,7 @@ export function toVariables(entries: Iterable<Pick<Entry, "key" | "value">>): Va
   const variables = new Map<string, Variable>();
   for (const { key, value } of entries) {
     if (value === null) continue;
-    const name = key.slice(1).replaceAll(/\W|^(?=\d)/gu, "_");
+    const name = variableName(key);
     const other = variables.get(name);
     if (other !== undefined)
       throw argumentError(`${onOneLine(other.key)} and ${onOneLine(key)} both map to the variable ${name}`);
@@ -49,6 +49,11 @@ export function toVariables(entries: Iterable<Pick<Entry, "key" | "value">>): Va
     variables.set(name, { name, key, value });
   }
   return [...variables.values()];
+}
+
+/** Returns the name of a relative key's variable. */
+export function variableName(key: string): string {
+  return key.slice(1).replaceAll(/\W|^(?=\d)/gu, "_");
 }
 
 /** Reports whether a variable can make a shell, the loader or a language runtime run other code. */

@@ -3,13 +3,15 @@
 import { EtcdErrorCode } from "@kv/client";
 import { isCode } from "@kv/client/internal";
 import { FILE_FLAGS } from "../apply/file-flags.ts";
+import { atLivePaths } from "../apply/moved-entries.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { exportSubtree } from "../dump/export-subtree.ts";
 import type { Entry } from "../dump/format.ts";
 import type { Call, Command } from "../cli/command.ts";
 import { printDifference } from "../dump/difference.ts";
-import { parentsOf } from "../tree/key-path.ts";
+import { parentsOf, rootOf } from "../tree/key-path.ts";
+import { hasMoves, VALUE_SUFFIX } from "../tree/moved-key.ts";
 
 export const diff: Command = {
   name: "diff",
@@ -63,7 +65,21 @@ export const diff: Command = {
       printer.warn(
         `${key || "."}: the values may differ in non-UTF-8 bytes, which the server does not return`,
       );
-    return printDifferences([...before, ...hidden], after, call) ? ExitCode.Different : ExitCode.Success;
+    const followsMoves =
+      [...before, ...after].some(({ key }) => key.endsWith(VALUE_SUFFIX)) && (await hasMoves(session));
+    const align = (entries: readonly Entry[], other: readonly Entry[]): readonly Entry[] =>
+      followsMoves
+        ? [
+            ...atLivePaths(
+              rootOf(left),
+              entries,
+              other.map((entry) => [entry.key, entry]),
+            ).values(),
+          ]
+        : entries;
+    return printDifferences(align([...before, ...hidden], after), align(after, before), call)
+      ? ExitCode.Different
+      : ExitCode.Success;
   },
 };
 

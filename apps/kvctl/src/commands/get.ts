@@ -3,9 +3,12 @@
 import { EtcdErrorCode } from "@kv/client";
 import type { Client, ReadOptions } from "@kv/client";
 import { isCode } from "@kv/client/internal";
+import { canMove } from "@kv/store/internal";
 import { KvctlError, argumentError, failure } from "../errors/kvctl-error.ts";
+import { rootOf } from "../tree/key-path.ts";
+import { hasMoves, locate, VALUE_SUFFIX } from "../tree/moved-key.ts";
 import { REPLACEMENT_CHARACTER } from "../tree/read-tree.ts";
-import { explainMissing, findV3Path } from "../tree/v3-path.ts";
+import { explainMissing } from "../tree/v3-path.ts";
 import { keyArgument } from "../cli/arguments.ts";
 import type { Command } from "../cli/command.ts";
 
@@ -28,7 +31,7 @@ export const get: Command = {
       throw argumentError("--raw cannot be combined with --output");
     if (isRaw) call.printer.keepPromptsOffStdout();
     await using session = await call.connect();
-    const result = await session.client.keys
+    let result = await session.client.keys
       .get(key, {
         recursive: false,
         sorted: call.flags.has("sort"),
@@ -36,21 +39,21 @@ export const get: Command = {
         signal: session.signal,
       })
       .catch((error: unknown) => explainMissing(session, key, error));
+    const options = { stale: !call.flags.has("quorum"), signal: session.signal };
     if (result.node.dir) {
-      const hasValue = result.node.nodes?.some((child) => child.key.endsWith("/~value")) === true;
-      const note = hasValue ? await findV3Path(session, result.node.key, "/~value") : null;
-      throw new KvctlError(
-        "E_ARGUMENT",
-        `${result.node.key}: is a directory${note === null ? "" : `\n${note}`}`,
-      );
+      const home = result.node.key;
+      const hasValue = result.node.nodes?.some((child) => child.key.endsWith(VALUE_SUFFIX)) === true;
+      const isMoved = hasValue && canMove(home) && (await hasMoves(session));
+      const file = isMoved ? (await locate(session, rootOf(key), options.stale))?.file : null;
+      if (!file) throw new KvctlError("E_ARGUMENT", `${home}: is a directory`);
+      if (isRaw) return call.printer.bytes(bytesOf(file.value ?? ""));
+      result = { ...result, node: { ...file, key: home, value: file.value?.toWellFormed() ?? "" } };
     }
     const value = result.node.value ?? "";
     // The v2 API, which every server has, alters only bytes that are not UTF-8.
     const isExact = !value.includes(REPLACEMENT_CHARACTER);
-    if (isRaw) {
-      const options = { stale: !call.flags.has("quorum"), signal: session.signal };
+    if (isRaw)
       return call.printer.bytes(isExact ? Buffer.from(value) : await readBytes(session.client, key, options));
-    }
     call.printer.result(result, call.globals.output);
     // Saving this output would produce a corrupt copy, as it does with etcdctl.
     if (!isExact) {
@@ -70,6 +73,10 @@ async function readBytes(client: Client, key: string, options: ReadOptions): Pro
   });
   const value = reads[0]?.value ?? null;
   if (value === null) throw failure(`${key} was deleted while it was read`);
+  return bytesOf(value);
+}
+
+function bytesOf(value: string): Buffer {
   // The client represents each such byte as a lone surrogate, whose low byte is all that latin1 keeps.
   const parts = value.split(/([\udc80-\udcff]+)/u);
   return Buffer.concat(parts.map((part, at) => Buffer.from(part, at % 2 === 0 ? "utf8" : "latin1")));

@@ -4,6 +4,7 @@ import { EtcdErrorCode } from "@kv/client";
 import type { Client, KeyResult, RequestOptions, Value } from "@kv/client";
 import { parseSeconds } from "../flags/flags.ts";
 import { argumentError, failure } from "../errors/kvctl-error.ts";
+import type { Conditions } from "../tree/moved-key.ts";
 import { ownerFlag } from "../cli/arguments.ts";
 import type { Call, Command, CommandGroup } from "../cli/command.ts";
 import { createRetrier } from "../dump/bulk.ts";
@@ -137,10 +138,8 @@ export const lease: CommandGroup = {
 };
 
 /** The options of {@link setWithLease}. */
-export interface LeasedSetOptions {
+export interface LeasedSetOptions extends Conditions {
   readonly lease: string;
-  readonly prevValue: string | undefined;
-  readonly prevIndex: number | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -149,10 +148,11 @@ export async function setWithLease(
   client: Client,
   key: string,
   value: Value,
-  { lease: id, prevValue, prevIndex, signal }: LeasedSetOptions,
+  { lease: id, prevValue, prevIndex, prevExist, signal }: LeasedSetOptions,
 ): Promise<KeyResult> {
   const txn = client.txn().set(key, value, { lease: id });
-  if ((prevValue ?? prevIndex) !== undefined) txn.check({ key, value: prevValue, modifiedIndex: prevIndex });
+  if ((prevValue ?? prevIndex ?? prevExist) !== undefined)
+    txn.check({ key, exists: prevExist, value: prevValue, modifiedIndex: prevIndex });
   const {
     writes: [written],
     index,

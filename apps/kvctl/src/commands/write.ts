@@ -2,6 +2,7 @@
 
 import type { Client, KeyResult, Value, WriteOptions } from "@kv/client";
 import { argumentError } from "../errors/kvctl-error.ts";
+import { writeKey } from "../tree/moved-key.ts";
 import { checkLeaseId, setWithLease } from "./lease.ts";
 import { TTL_FLAG, compareFlags, keyArgument, ttlFlag, valueArgument } from "../cli/arguments.ts";
 import type { Call, Command } from "../cli/command.ts";
@@ -19,11 +20,16 @@ export const set = valueCommand({
     const conditions = compareFlags(call, { value: "swap-with-value", index: "swap-with-index" });
     const lease = call.flags.text("lease");
     if (lease === undefined)
-      return ({ keys }, key, value, options) => keys.set(key, value, { ...options, ...conditions });
+      return (client, key, value, options) =>
+        writeKey({ client, signal: options.signal }, key, conditions, (path, expected) =>
+          client.keys.set(path, value, { ...options, ...expected }),
+        );
     if (ttlFlag(call) !== undefined) throw argumentError("--lease cannot be used with --ttl");
     checkLeaseId(lease);
     return (client, key, value, { signal }) =>
-      setWithLease(client, key, value, { ...conditions, lease, signal });
+      writeKey({ client, signal }, key, conditions, (path, expected) =>
+        setWithLease(client, path, value, { ...expected, lease, signal }),
+      );
   },
 });
 
@@ -43,10 +49,8 @@ export const update = valueCommand({
   summary: "update a key; fail if it does not exist",
   example: "kvctl update /config/color blue",
   flags: [],
-  prepare:
-    () =>
-    ({ keys }, ...write) =>
-      keys.update(...write),
+  prepare: () => (client, key, value, options) =>
+    writeKey({ client, signal: options.signal }, key, {}, (path) => client.keys.update(path, value, options)),
 });
 
 export const mkdir = directoryCommand("mkdir", "create a directory; fail if it exists", "mkdir");

@@ -1,10 +1,13 @@
 // Reads the directories of `exec`, with the hidden keys that --hidden names, and within --wait.
 
 import { systemClock } from "@kv/client";
+import { canMove, homeOf } from "@kv/store/internal";
+import { loadsCode, variableName } from "../apply/variables.ts";
 import type { Call } from "../cli/command.ts";
 import { failureLine, retryOutages, untilAborted } from "../connection/outage.ts";
 import { argumentError, failure } from "../errors/kvctl-error.ts";
 import { isHidden, isWithin, rootOf } from "../tree/key-path.ts";
+import { hasMoves } from "../tree/moved-key.ts";
 import { readDirectories } from "../tree/read-directories.ts";
 import type { DirectoryState } from "../tree/read-directories.ts";
 import { hasHiddenKeys, hiddenKeysIn } from "../tree/version-key.ts";
@@ -52,5 +55,19 @@ async function readOnce(
   for (const directory of hidden.length === 0 ? directories : [])
     if (await hasHiddenKeys(session.client, directory, { stale: false, signal: session.signal }))
       call.printer.warn(`${hiddenKeysIn(`in ${directory}`)}; to pass one to the command, use --hidden KEY`);
-  return states;
+  if (keys.every((key) => homeOf(key) === key) || !(await hasMoves(session))) return states;
+  return states.map((state) => withOwnNames(state, call.flags.texts("allow-env")));
+}
+
+/** Adds each moved key under its own name too, unless that variable is taken or would be rejected. */
+function withOwnNames({ files, etcdIndex }: DirectoryState, allowed: readonly string[]): DirectoryState {
+  const taken = new Set(Array.from(files.keys(), variableName));
+  const named = new Map(files);
+  for (const [key, value] of files) {
+    const name = variableName(homeOf(key));
+    if (taken.has(name) || !canMove(key) || (loadsCode({ name, value }) && !allowed.includes(name))) continue;
+    taken.add(name);
+    named.set(homeOf(key), value);
+  }
+  return { files: named, etcdIndex };
 }

@@ -240,7 +240,7 @@ test("errors name the path of a v3 key, but only at level 2", async () => {
     exitCode: 4,
     stderr: expect.stringMatching(/^Error: {2}100/),
   });
-  expect((await member.run("get", "/a")).stderr).toContain("'/a/~value'");
+  expect((await member.run("get", "/a")).stdout).toBe("2\n");
   expect((await member.run("get", "bar")).stderr).not.toContain("v3");
 
   await using older = await new TestMember().start();

@@ -11,22 +11,18 @@ import { shellWord } from "../io/shell-quote.ts";
 import { rootOf } from "./key-path.ts";
 
 /** Returns a sentence that names the path of a v3 key, or null if the key is its own path. */
-export function v3PathNote(key: string, suffix = ""): string | null {
-  const path = v3PathOf(key, suffix);
+export function v3PathNote(key: string): string | null {
+  const path = v3PathOf(key);
   return path && `The v3 key ${onOneLine(shellWord(key))} has the path ${onOneLine(shellWord(path))}`;
 }
 
 /** Like `v3PathNote`, but only if the cluster serves the v3 API and the path exists. */
-export async function findV3Path(
-  { client, signal }: Session,
-  key: string,
-  suffix = "",
-): Promise<string | null> {
-  const path = v3PathOf(key, suffix);
+async function findV3Path({ client, signal }: Session, key: string): Promise<string | null> {
+  const path = v3PathOf(key);
   try {
     if (path === null || (await client.features({ signal })).level < 2) return null;
     const { reads } = await client.txn().get(path).commit({ stale: true, signal });
-    return reads[0] ? v3PathNote(key, suffix) : null;
+    return reads[0] ? v3PathNote(key) : null;
   } catch (error) {
     return isDeadline(error) ? null : nullOnFailure(error);
   }
@@ -39,7 +35,7 @@ export async function explainMissing(session: Session, key: string, error: unkno
   throw note === null ? error : failure(`${bareMessage(error)}\n${note}`, error);
 }
 
-function v3PathOf(key: string, suffix: string): string | null {
-  const path = pathOfKey(key) + suffix;
+function v3PathOf(key: string): string | null {
+  const path = pathOfKey(key);
   return rootOf(key) === "" || path === rootOf(key) ? null : path;
 }

@@ -25,7 +25,7 @@ const ATTEMPTS_MAX = 16;
 const TAG = /(W\/)?"([^"]*)"/g;
 
 /** The errors with which the store reports that a v2 condition does not hold. */
-const MISMATCHES: ReadonlySet<number> = new Set([
+export const MISMATCHES: ReadonlySet<number> = new Set([
   ErrorCode.KeyNotFound,
   ErrorCode.CompareFailed,
   ErrorCode.KeyExists,
@@ -113,6 +113,22 @@ function translate({ match, noneMatch }: Conditions, request: Request): boolean 
   else if (match === ANY && (!isPut || request.val !== "")) request.prevExist = isPut ? true : null;
   else return false;
   return true;
+}
+
+/** Like `pinVersion`, for a key that moves. A move changes the index, so each tag since the last write is current. */
+export function pinMoved(
+  conditions: Conditions,
+  request: Request,
+  file: { readonly modRevision: number; readonly modifiedIndex: number } | null,
+  index: number,
+): void {
+  const tags = [conditions.noneMatch, conditions.match].flatMap((set): number[] =>
+    set instanceof Set ? [...set] : [],
+  );
+  const current = file && tags.find((tag) => tag >= file.modRevision && tag <= file.modifiedIndex);
+  pinVersion(conditions, request, current ?? file?.modifiedIndex, index);
+  request.prevIndex = 0;
+  if (tags.length > 0 || !translate(conditions, request)) request.prevIndex = file?.modifiedIndex ?? 0;
 }
 
 /** Evaluates the conditions on the key's current version, and makes the request depend on that version. */

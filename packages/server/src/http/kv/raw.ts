@@ -21,6 +21,7 @@ import { flatCopy } from "../encoding/flat-string.ts";
 import type { RouteCall } from "../routing/route-call.ts";
 import { cleanKey, storePath } from "../routing/coding.ts";
 import { compareFailed, CONDITION_HEADERS, conditionsOf, etagOf, writeIf } from "./conditions.ts";
+import { valuePathOf, writeMoved, type Written } from "./moved-key.ts";
 import { authorizeAttach, leaseUserOf } from "../call/lease-access.ts";
 import { integer, invalidField, NON_ASCII, staleFlag, type BodyFormat } from "../routing/params.ts";
 import { BINARY, readFile, VALUE_HEADERS } from "../routing/raw-value.ts";
@@ -55,6 +56,7 @@ const FAST_VALUE_UNITS = 4_096;
 type FastPath = NonNullable<HttpResponse["again"]>;
 
 interface GetDeps extends LocalReads {
+  readonly server: RouteDeps["server"];
   readonly clusterId: string;
   readonly isMember: boolean;
   readonly again: FastPath | null;
@@ -70,7 +72,7 @@ export function rawRoutes(deps: RouteDeps, reads: LocalReads | undefined): Route
   // A gateway has no fast path under /kv/, because that would bypass its cutover gate.
   const isMember = isWritable && server.featureLevel !== undefined;
   const again = isMember && deps.getFastPath === true ? staleFastPath(deps) : null;
-  const getDeps = reads && { ...reads, clusterId: server.clusterId, isMember, again };
+  const getDeps = reads && { ...reads, server, clusterId: server.clusterId, isMember, again };
   const handle = getDeps
     ? (call: RouteCall, { query }: { query: { stale: boolean } }) => get(call, query.stale, getDeps)
     : null;
@@ -128,7 +130,7 @@ async function get(call: RouteCall, stale: boolean, reads: GetDeps): Promise<Htt
   const conditions = conditionsOf(call.request, clusterId);
   await call.prepareRead(stale, (caller) => caller.require({ key, isWrite: false, recursive: false }));
   if (!reads.isMember) checkReadable(reads.local);
-  const file = readFile(reads.local.store, storePath(key));
+  const file = readFile(reads.local.store, valuePathOf(reads.server, storePath(key)));
   const { modifiedIndex } = file.node;
   if (conditions?.match?.has(modifiedIndex) === false) throw compareFailed(key, file.etcdIndex);
   const headers = [...call.headers(VALUE_HEADERS, file.etcdIndex), etagOf(clusterId, modifiedIndex)];
@@ -177,8 +179,10 @@ async function put(
   else request.val = latin1.length > SLICE_UNITS ? latin1 : flatCopy(latin1);
   if (latin1.length > SLICE_UNITS) await measureInSlices(request);
   if (ttl !== undefined) request.expiration = now() + BigInt(ttl) * 1_000_000_000n;
-  const { isCreated, modifiedIndex } = await writeIf(call, request, server, () =>
-    lease === undefined ? execute(call, request, server) : attach(call, request, lease, server),
+  const write = (): Promise<Written> =>
+    lease === undefined ? execute(call, request, server) : attach(call, request, lease, server);
+  const { isCreated, modifiedIndex } = await writeIf(call, request, server, write).catch((error: unknown) =>
+    writeMoved(call, request, server, error, write),
   );
   const headers = call.headers([etagOf(server.clusterId, modifiedIndex)], modifiedIndex);
   return { status: isCreated ? 201 : 204, headers, body: null };
@@ -186,7 +190,9 @@ async function put(
 
 async function remove(call: RouteCall, { server }: RouteDeps): Promise<HttpResponse> {
   const request = newRequest("DELETE", storePath(keyOf(call)));
-  const done = await writeIf(call, request, server, () => execute(call, request, server));
+  const done = await writeIf(call, request, server, () => execute(call, request, server)).catch(
+    (error: unknown) => writeMoved(call, request, server, error),
+  );
   return { status: 204, headers: call.headers([], done.modifiedIndex), body: null };
 }
 
@@ -196,11 +202,6 @@ async function decodeValue(request: Request, latin1: string): Promise<void> {
   const isSlow = bytes.length > SLICE_UNITS && !isUtf8(bytes);
   request.val = isSlow ? await runSliced(textInSlices(bytes)) : bytesToText(bytes);
   if (bytes.length > SLICE_UNITS) request.encodedTexts = new Map([[request.val, bytes]]);
-}
-
-interface Written {
-  readonly isCreated: boolean;
-  readonly modifiedIndex: number;
 }
 
 async function execute(call: RouteCall, request: Request, server: RouteDeps["server"]): Promise<Written> {
