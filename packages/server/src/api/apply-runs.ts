@@ -1,8 +1,32 @@
-// The marks by which `kvctl apply`, `rollback` and `undo` join several writes into one change. They are a protocol
-// between kvctl and the history, which docs/reference/history.md specifies.
+// The marks by which `kvctl apply`, `import`, `rollback` and `undo` join several writes into one change. They are a
+// protocol between kvctl and the history, which docs/reference/history.md specifies.
 
 /** The relative key that every run swaps in its directory. */
 export const VERSION_KEY = "/_apply";
+
+/** The relative key in which a running import lists its writes. It has a TTL. */
+export const IMPORT_KEY = "/_kvctl-import";
+
+/** The relative key in which an unfinished undo names its change. It has a TTL. */
+export const UNDO_KEY = "/_kvctl-undo";
+
+/** The most indexes that one mark of an import lists. */
+export const IMPORT_INDEXES_MAX = 256;
+
+const IMPORT_MARK = new RegExp(String.raw`^\d{1,16}(?: \d{1,16}){0,${IMPORT_INDEXES_MAX}}$`);
+
+/** Reports whether kvctl keeps a key for its own use. */
+export function isMarkKey(key: string): boolean {
+  return key.endsWith(VERSION_KEY) || key.endsWith(IMPORT_KEY) || key.endsWith(UNDO_KEY);
+}
+
+/** Returns the indexes in an import's mark, or null for another node. That of its first write identifies the import. */
+export function importMarkOf(node: { readonly key: string; readonly value: string | null }): number[] | null {
+  const { key, value } = node;
+  return key.endsWith(IMPORT_KEY) && value !== null && IMPORT_MARK.test(value)
+    ? value.split(" ").map(Number)
+    : null;
+}
 
 /**
  * The first word of the version key's value during a run of several steps. `step` joins its own transaction to the run,

@@ -2,7 +2,7 @@
 
 import type { Store } from "@kv/store";
 import { AUTH_ENABLED_PATH } from "../entries/auth-paths.ts";
-import { coversPath } from "./permissions.ts";
+import { coversPath } from "./key-patterns.ts";
 import { RecordDecoder } from "./record-decoder.ts";
 import { GUEST_ROLE_NAME, ROOT_ROLE, ROOT_ROLE_NAME, roleSchema, type Role } from "./role.ts";
 import { userSchema, withRootRole, type User } from "./user.ts";

@@ -12,7 +12,7 @@ import { whyNotCertificateUser } from "./certificate-user.ts";
 import { parseCredentials, type Credentials } from "./credentials.ts";
 import type { AuthFailureLog } from "./failure-log.ts";
 import type { Passwords } from "./passwords.ts";
-import { coversPath } from "./permissions.ts";
+import { coversPath } from "./key-patterns.ts";
 import { allows, GUEST_ROLE_NAME, ROOT_ROLE, ROOT_ROLE_NAME, type KeyAccess, type Role } from "./role.ts";
 import type { Token } from "./tokens.ts";
 import type { User } from "./user.ts";

@@ -8,7 +8,7 @@
 import { bytesToText, compareText, textToBytes } from "@kv/store";
 import { boundsOf, includes, keyOfPath, pathOfKey, type KeyRange } from "@kv/store/internal";
 import type { Identity } from "./authorizer.ts";
-import { coversPath } from "./permissions.ts";
+import { coversPath } from "./key-patterns.ts";
 
 /** The floor of a segment that no pattern covers. */
 const DENIED = Number.POSITIVE_INFINITY;

@@ -1,6 +1,7 @@
 import { assert, property, string, constantFrom, array, boolean } from "fast-check";
 import { describe, expect, test } from "vitest";
-import { covers, grant, revoke, type Permissions } from "./permissions.ts";
+import { covers } from "./key-patterns.ts";
+import { grant, revoke, type Permissions } from "./permissions.ts";
 
 describe("patterns", () => {
   test.each([

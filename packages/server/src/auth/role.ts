@@ -4,8 +4,8 @@ import { quoteJson } from "@kv/store";
 import { z } from "zod";
 import { AuthError } from "./auth-error.ts";
 import { goObject, goText } from "./go-json.ts";
+import { covers } from "./key-patterns.ts";
 import {
-  covers,
   grant,
   hasEmptyPattern,
   permissionsJson,

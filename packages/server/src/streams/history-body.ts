@@ -18,6 +18,8 @@ export interface HistoryRequest extends HistoryScope {
   readonly from: number;
   /** The member's clock, for the changes after the leader's last timestamp. A gateway has no times. */
   readonly nowMs: number | null;
+  /** With a filter: the patterns of the keys that the reader may both read and write. */
+  readonly writable?: readonly string[] | undefined;
 }
 
 type Timestamp = HistoryRecord & { readonly type: "time" };
@@ -83,7 +85,8 @@ export class HistoryBody implements AsyncIterableIterator<string, undefined>, Me
       Math.max(startIndex, Math.min(request.from, first?.groupFrom ?? Infinity) - 1),
     );
     if (request.from <= through + 1) this.#timestamps = this.#copyTimestamps(start, through);
-    yield `${JSON.stringify({ index: through, startIndex, hidden: request.includesHidden })}\n`;
+    const { includesHidden: hidden, writable } = request;
+    yield `${JSON.stringify({ index: through, startIndex, hidden, writable })}\n`;
     for (const record of withTimes(this.#records(request, start, through), this.#timestamps)) {
       if (record === null) yield null;
       else yield* recordParts(record);
@@ -186,6 +189,9 @@ function* recordParts(record: HistoryRecord): Generator<string, void, void> {
   } else if (record.type === "run") {
     const { through, key, mark } = record;
     yield `{"type":"run","through":${through},${textJson("key", clientKey(key))},"mark":"${mark}"}\n`;
+  } else if (record.type === "import") {
+    const { through, key, indexes } = record;
+    yield `{"type":"import","through":${through},${textJson("key", clientKey(key))},"indexes":[${indexes.join()}]}\n`;
   } else if (record.type === "time") {
     yield `${JSON.stringify({ type: "time", index: record.index, time: timeText(record.unixMs) })}\n`;
   } else yield `${JSON.stringify(record)}\n`;

@@ -3,7 +3,7 @@
 
 import type { Action, ChangeLog, NodeExtern, NodeView, StoreEvent } from "@kv/store";
 import { homeOf, isMove, VALUE_NAME } from "@kv/store/internal";
-import { runMarkOf, VERSION_KEY, type RunMark } from "../api/apply-runs.ts";
+import { importMarkOf, isMarkKey, runMarkOf, VERSION_KEY, type RunMark } from "../api/apply-runs.ts";
 
 /** The keys whose history is read. */
 export interface HistoryScope {
@@ -12,6 +12,15 @@ export interface HistoryScope {
   readonly recursive: boolean;
   /** Whether hidden keys have records with their names and values. Otherwise they are only counted. */
   readonly includesHidden: boolean;
+  /** Set if the reader may read only some of the keys. */
+  readonly filter?: KeyFilter | undefined;
+}
+
+/** Selects store paths. */
+export interface KeyFilter {
+  readonly includes: (path: string) => boolean;
+  /** Whether the filter may include a path below a directory. */
+  readonly leadsInto: (directory: string) => boolean;
 }
 
 /** One item of a history. `through` is the last index of the event's transaction or ended lease. */
@@ -36,17 +45,24 @@ export type HistoryRecord<Node = NodeExtern> =
   | { readonly type: "removed"; readonly node: Node }
   /** A permanent hidden key was changed or removed. */
   | { readonly type: "hidden"; readonly index: number; readonly through: number }
-  | { readonly type: "run"; readonly through: number; readonly key: string; readonly mark: RunMark };
+  | { readonly type: "run"; readonly through: number; readonly key: string; readonly mark: RunMark }
+  /** The mark's own transaction and those that end at `indexes` belong to one import. */
+  | {
+      readonly type: "import";
+      readonly through: number;
+      readonly key: string;
+      readonly indexes: readonly number[];
+    };
 
 /** Reports whether `recordsOf` may yield anything for an event. It is much cheaper. */
 export function concerns({ node: { key } }: StoreEvent, { path }: HistoryScope): boolean {
-  return key.startsWith(path) || path.startsWith(key) || key.endsWith(VERSION_KEY);
+  return key.startsWith(path) || path.startsWith(key) || isMarkKey(key);
 }
 
 /** Returns an event's records. They stay valid if the log evicts the event while they are iterated. */
 export function recordsOf(log: ChangeLog, event: StoreEvent, scope: HistoryScope): Iterable<HistoryRecord> {
   const { action, etcdIndex: index, groupThrough: through } = event;
-  const { path, recursive, includesHidden } = scope;
+  const { path, recursive, includesHidden, filter } = scope;
   const { node, prevNode } = isBeforeMove(event, path) ? renamed(event, path) : event;
   const { key } = node;
   // Skip heartbeats, but not the refresh that gives a permanent key a TTL.
@@ -54,10 +70,15 @@ export function recordsOf(log: ChangeLog, event: StoreEvent, scope: HistoryScope
   const isDescendant = recursive && isBelow(key, path);
   const isHidden = isDescendant && !includesHidden && key.includes("/_", path.length);
   const records: HistoryRecord[] = [];
+  const isReadable =
+    filter === undefined || filter.includes(key) || (event.isDirectoryRemoval() && filter.leadsInto(key));
   if (isHidden) {
-    if (!key.endsWith(VERSION_KEY) && !expires(prevNode ?? node))
-      records.push({ type: "hidden", index, through });
-  } else if (key === path || isDescendant || (event.isDirectoryRemoval() && isBelow(path, key))) {
+    const isPermanent = !expires(prevNode ?? node) || (node.value !== null && !expires(node));
+    if (isReadable && isPermanent && !isMarkKey(key)) records.push({ type: "hidden", index, through });
+  } else if (
+    isReadable &&
+    (key === path || isDescendant || (event.isDirectoryRemoval() && isBelow(path, key)))
+  ) {
     if (log.isLost(event)) return [{ type: "start", index: through }];
     const directory = event.isDirectoryRemoval() ? log.removedBy(event) : null;
     const lacksContents = event.isDirectoryRemoval() && directory === null;
@@ -69,6 +90,9 @@ export function recordsOf(log: ChangeLog, event: StoreEvent, scope: HistoryScope
   const mark = key.endsWith(VERSION_KEY) ? runMarkOf(node.value) : null;
   if (mark !== null && overlaps(key.slice(0, -VERSION_KEY.length), scope))
     records.push({ type: "run", through, key, mark });
+  const indexes = importMarkOf(node);
+  if (indexes !== null && overlaps(key.slice(0, key.lastIndexOf("/")), scope))
+    records.push({ type: "import", through, key, indexes });
   return records;
 }
 
@@ -87,7 +111,7 @@ function renamed({ node, prevNode }: StoreEvent, key: string): Pick<StoreEvent, 
 /** The last result of `writesOutside` for each reader, so that a group is scanned only once. */
 const scannedGroups = new WeakMap<HistoryScope, { readonly through: number; readonly result: boolean }>();
 
-/** Reports whether an event's group wrote a key outside the scope, apart from version keys, moves and emptied parents. */
+/** Reports whether an event's group wrote a key outside the scope, apart from marks, moves and emptied parents. */
 function writesOutside(log: ChangeLog, event: StoreEvent, scope: HistoryScope): boolean {
   const known = scannedGroups.get(scope);
   if (known?.through === event.groupThrough) return known.result;
@@ -95,16 +119,20 @@ function writesOutside(log: ChangeLog, event: StoreEvent, scope: HistoryScope): 
   for (const other of log.from(event.groupFrom)) {
     const { node, prevNode, groupThrough } = other;
     if (groupThrough > event.groupThrough || (result && !isMove(other))) break;
-    const isEmptied = prevNode?.dir === true && prevNode.version === 0 && isBelow(scope.path, node.key);
-    const isWithin = node.key === scope.path || isBelow(node.key, scope.path);
-    result = !isWithin && !isEmptied && !isMove(other) && !node.key.endsWith(VERSION_KEY);
+    const isParent = isBelow(scope.path, node.key) || scope.filter?.leadsInto(node.key) === true;
+    const isEmptied = prevNode?.dir === true && prevNode.version === 0 && isParent;
+    const isWithin =
+      (node.key === scope.path || isBelow(node.key, scope.path)) &&
+      scope.filter?.includes(node.key) !== false;
+    result = !isWithin && !isEmptied && !isMove(other) && !isMarkKey(node.key);
   }
   scannedGroups.set(scope, { through: event.groupThrough, result });
   return result;
 }
 
 /** Reports whether a directory has keys of the scope. */
-function overlaps(directory: string, { path, recursive, includesHidden }: HistoryScope): boolean {
+function overlaps(directory: string, { path, recursive, includesHidden, filter }: HistoryScope): boolean {
+  if (filter?.leadsInto(directory) === false) return false;
   if (directory === path || isBelow(path, directory)) return true;
   return recursive && isBelow(directory, path) && (includesHidden || !directory.includes("/_", path.length));
 }
@@ -112,7 +140,7 @@ function overlaps(directory: string, { path, recursive, includesHidden }: Histor
 function* removalRecords(
   change: HistoryRecord & { readonly type: "change" },
   directory: NodeView,
-  { path, recursive, includesHidden }: HistoryScope,
+  { path, recursive, includesHidden, filter }: HistoryScope,
 ): Generator<HistoryRecord, void, void> {
   const { index, through, node } = change;
   const isAncestor = node.key.length < path.length;
@@ -124,7 +152,7 @@ function* removalRecords(
   if (top === undefined) return;
   yield change;
   const topPath = isAncestor ? path : node.key;
-  if (isAncestor) yield { type: "removed", node: externOf(top, path) };
+  if (isAncestor && filter?.includes(path) !== false) yield { type: "removed", node: externOf(top, path) };
   const open =
     recursive && top.children !== null ? [{ path: topPath, children: top.children.entries() }] : [];
   for (let parent = open.at(-1); parent !== undefined; parent = open.at(-1)) {
@@ -135,10 +163,12 @@ function* removalRecords(
     }
     const [name, child] = next.value;
     const removed = externOf(child, `${parent.path}/${name}`);
+    if (child.children !== null && filter?.leadsInto(removed.key) !== false)
+      open.push({ path: removed.key, children: child.children.entries() });
+    if (filter?.includes(removed.key) === false) continue;
     if (includesHidden || !removed.key.includes("/_", path.length)) yield { type: "removed", node: removed };
     else if (!removed.dir && !expires(removed) && `/${name}` !== VERSION_KEY)
       yield { type: "hidden", index, through };
-    if (child.children !== null) open.push({ path: removed.key, children: child.children.entries() });
   }
 }
 

@@ -2,8 +2,13 @@
 
 import { z } from "zod";
 import { checkReadable } from "../../api/local-state.ts";
+import { isPermitted, type Identity } from "../../auth/authorizer.ts";
+import { covers } from "../../auth/key-patterns.ts";
+import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 import { HistoryBody } from "../../streams/history-body.ts";
+import type { KeyFilter } from "../../streams/history-records.ts";
+import { clientKey } from "../../streams/node-json.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
 import { streamHeaders, type RouteCall } from "../routing/route-call.ts";
 import { cleanKey, storePath } from "../routing/coding.ts";
@@ -17,6 +22,7 @@ const NANOS_PER_MS = 1_000_000n;
 const historyQuery = z.strictObject({
   recursive: recursiveFlag,
   hidden: flag.describe("Name the hidden keys if the caller is root. Otherwise they are only counted."),
+  readable: flag.describe("Omit the keys that the caller may not read, instead of denying the request."),
   from: integer.default(1).describe("The first index to send. Default: the oldest one."),
 });
 
@@ -45,13 +51,13 @@ export function historyRoutes(deps: RouteDeps, reads: LocalReads | undefined): R
 
 async function sendHistory(
   call: RouteCall,
-  { recursive, hidden, from }: z.infer<typeof historyQuery>,
+  { recursive, hidden, readable, from }: z.infer<typeof historyQuery>,
   { server, now }: RouteDeps,
   reads: LocalReads,
 ): Promise<HttpResponse> {
   const key = cleanKey(call.param || "/");
   const { identity } = await call.prepareRead(false, (caller) =>
-    caller.require({ key, isWrite: false, recursive }),
+    readable ? caller.requireAny("read") : caller.require({ key, isWrite: false, recursive }),
   );
   checkReadable(reads.local);
   const body = new HistoryBody(
@@ -60,10 +66,32 @@ async function sendHistory(
       path: storePath(key),
       recursive,
       includesHidden: hidden && identity.isRoot,
+      ...(readable && !identity.isRoot && { filter: filterOf(identity), writable: writableBy(identity) }),
       from,
       nowMs: server.featureLevel === undefined ? null : Number(now() / NANOS_PER_MS),
     },
     clientIdentity(call.request),
   );
   return { status: 200, headers: call.headers(JSON_LINES, reads.local.store.index), body };
+}
+
+function filterOf(identity: Identity): KeyFilter {
+  const includes = (path: string): boolean =>
+    isPermitted(identity, { key: clientKey(path), isWrite: false, recursive: false });
+  const paths = identity.read.map((pattern) => KEYS_NAMESPACE + pattern);
+  return {
+    includes,
+    leadsInto: (directory) => includes(directory) || paths.some((path) => path.startsWith(`${directory}/`)),
+  };
+}
+
+/** Returns the patterns of the keys that an identity may both read and write. */
+function writableBy({ read, write }: Identity): string[] {
+  return [...new Set([...patternsWithin(read, write), ...patternsWithin(write, read)])];
+}
+
+function patternsWithin(patterns: readonly string[], outer: readonly string[]): string[] {
+  return patterns.filter((pattern) =>
+    outer.some((other) => covers(other, pattern.replace(/\*$/, ""), { recursive: pattern.endsWith("*") })),
+  );
 }

@@ -5,7 +5,17 @@
  * @module
  */
 
-export { runMarkOf, VERSION_KEY, type RunMark } from "../../api/apply-runs.ts";
-export { isLockKey, isQueueItem } from "../../api/recipe-keys.ts";
+export {
+  IMPORT_INDEXES_MAX,
+  IMPORT_KEY,
+  importMarkOf,
+  isMarkKey,
+  runMarkOf,
+  UNDO_KEY,
+  VERSION_KEY,
+  type RunMark,
+} from "../../api/apply-runs.ts";
+export { claimedItem, isLockKey, isQueueItem } from "../../api/recipe-keys.ts";
+export { coversPath } from "../../auth/key-patterns.ts";
 export { concerns, recordsOf, type HistoryRecord } from "../../streams/history-records.ts";
 export { timeOf } from "../../entries/sync-time.ts";
