@@ -6,6 +6,11 @@ import { failure } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { isHidden, parentsOf } from "../tree/key-path.ts";
 
+/** An entry that `undo` attaches to a lease again. */
+export interface LeasedEntry extends Entry {
+  readonly lease?: string | undefined;
+}
+
 /** One write. It creates, replaces or deletes a file, or creates or deletes an empty directory. */
 export interface Change {
   /** The path relative to the directory. */
@@ -13,7 +18,7 @@ export interface Change {
   /** The node that the write expects to find, or null if the key must not exist. */
   readonly before: Node | null;
   /** Null for a deletion. */
-  readonly after: Entry | null;
+  readonly after: LeasedEntry | null;
   /** Whether the write deletes a node to make way for one of the other kind, file or directory. */
   readonly isReplaced?: boolean;
   /** Set if the file `before` moves to `key` and keeps its lease: down to a `~value`, or up to replace its directory. */
@@ -26,8 +31,8 @@ export interface PlanOptions {
   readonly replaces?: (key: string) => boolean;
   /** Whether to prune directories that already look empty. Default: false. */
   readonly prunesEmpty?: boolean;
-  /** Whether to prune hidden keys too. Default: false. */
-  readonly prunesHidden?: boolean;
+  /** Whether to prune hidden and expiring keys too, and to compare leases. Default: false. */
+  readonly isExact?: boolean;
   /** Selects keys that are never pruned, in addition to hidden and expiring ones. */
   readonly keeps?: (key: string) => boolean;
 }
@@ -50,8 +55,8 @@ export function expires(node: Node | undefined): boolean {
  */
 export function planChanges(
   live: ReadonlyMap<string, Node>,
-  wanted: ReadonlyMap<string, Entry>,
-  { prune, replaces, prunesEmpty = false, prunesHidden = false, keeps }: PlanOptions,
+  wanted: ReadonlyMap<string, LeasedEntry>,
+  { prune, replaces, prunesEmpty = false, isExact = false, keeps }: PlanOptions,
 ): Change[] {
   const isPruned = (key: string): boolean => prune || replaces?.(key) === true;
   const first: Change[] = [];
@@ -62,7 +67,7 @@ export function planChanges(
   const isExpiring = (key: string): boolean =>
     [...parentsOf(key), key].some((path) => expires(live.get(path)));
   const isSpared = (key: string): boolean =>
-    (!prunesHidden && isHidden(key)) || keeps?.(key) === true || isExpiring(key);
+    keeps?.(key) === true || (!isExact && (isHidden(key) || isExpiring(key)));
   const occupied = new Set([...live.keys()].filter(isSpared).flatMap((key) => [...parentsOf(key), key]));
   const replacedDirectories = new Set<string>();
 
@@ -77,7 +82,7 @@ export function planChanges(
       else first.push({ key, before, after: null, isReplaced });
       before = null;
     }
-    if (before === null ? filled.has(key) : matches(before, after)) continue;
+    if (before === null ? filled.has(key) : matches(before, after, isExact)) continue;
     if (before !== null && replaces?.(key) === true && isExpiring(key))
       throw failure(
         `${onOneLine(before.key)} has a TTL or lease, and a list item would overwrite it; remove it, or register it under a name that the list does not use`,
@@ -100,6 +105,8 @@ export function planChanges(
   return [...first, ...sets, ...deletions, ...last];
 }
 
-function matches(node: Node, { value, ttl }: Entry): boolean {
-  return node.dir || (node.value === value && expires(node) === (ttl !== null));
+function matches(node: Node, { value, ttl, lease }: LeasedEntry, isExact: boolean): boolean {
+  const hasSameExpiry =
+    expires(node) === ((ttl ?? lease) !== undefined) && (!isExact || node.lease === lease);
+  return node.dir || (node.value === value && hasSameExpiry);
 }

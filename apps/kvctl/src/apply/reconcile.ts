@@ -18,6 +18,7 @@ import type { Target } from "./live-keys.ts";
 import { expires, isDirectory } from "./plan.ts";
 import type { Change } from "./plan.ts";
 import { isOutOfSpace, RunWriter } from "./run-writer.ts";
+import type { SkipListener } from "./run-writer.ts";
 import { rootOf } from "../tree/key-path.ts";
 import { hasListings } from "../tree/read-tree.ts";
 
@@ -53,7 +54,17 @@ export interface Goal {
   readonly onWrite?: () => void;
   /** Runs between an attempt's read and its writes, unless an earlier attempt has written. */
   readonly beforeFirstWrite?: () => Promise<void>;
+  /** Runs before the writes of an attempt that takes several steps. */
+  readonly beforeSteps?: (session: Connection) => Promise<void>;
+  /** Runs once the directory matches. */
+  readonly afterWrites?: (session: Connection) => Promise<void>;
+  /** If set, the run omits a file that another client writes meanwhile, and continues. */
+  readonly onSkip?: SkipListener;
+  /** Returns whether another attempt can avoid the error of a write. */
+  readonly recovers?: (error: unknown, session: Connection) => Promise<boolean>;
 }
+
+type Connection = Pick<Session, "client" | "signal">;
 
 /** Returns the changes that `reconcile` would write now. */
 export async function previewChanges({ client, signal }: Session, goal: Goal): Promise<Change[]> {
@@ -63,11 +74,7 @@ export async function previewChanges({ client, signal }: Session, goal: Goal): P
 }
 
 /** Prints and writes the changes, as --dry-run and --batches allow. */
-export async function reconcile(
-  call: Call,
-  { client, signal }: Pick<Session, "client" | "signal">,
-  goal: Goal,
-): Promise<void> {
+export async function reconcile(call: Call, { client, signal }: Connection, goal: Goal): Promise<void> {
   const { flags, printer } = call;
   const { level, features } = await client.features({ signal });
   // Only etcd knows how large a gateway's transaction may be, so --batches writes single keys there.
@@ -84,7 +91,7 @@ export async function reconcile(
     count += changes.length;
     goal.onWrite?.();
   };
-  const writer = new RunWriter(target, goal.only === undefined, report);
+  const writer = new RunWriter(target, goal.only === undefined, report, goal.onSkip);
   let { plan } = goal;
 
   /** Returns false if another attempt is needed. */
@@ -106,10 +113,12 @@ export async function reconcile(
       return true;
     }
     if (changes.length > 0 && count === 0) await goal.beforeFirstWrite?.();
+    if (batches.length > 1) await goal.beforeSteps?.(target);
     try {
       if (changes.length > 0 && !(await writer.write(batches, obstacle === null, goal.marksOneStep)))
         return false;
     } catch (error) {
+      if ((await goal.recovers?.(error, target)) === true) return false;
       if (level < 1 && hasTxn && isCode(error, EtcdErrorCode.LimitExceeded)) {
         if (!allowsSteps)
           throw failure(`${error.etcdCause}; pass --batches to write in several steps`, error);
@@ -124,12 +133,18 @@ export async function reconcile(
       return false;
     }
     if (isOnlyCreation) report(changes);
+    await goal.afterWrites?.(target);
     printer.note(count === 0 ? "no changes" : `applied ${pluralize(count, "change")}`);
     return true;
   };
 
   try {
-    for (let attempts = 0; attempts < ATTEMPTS_MAX; attempts++) if (await attempt()) return;
+    for (let attempts = 0; attempts < ATTEMPTS_MAX; attempts++) {
+      const countBefore = count;
+      if (await attempt()) return;
+      // A run that yields to other clients has less to do after each write.
+      if (goal.onSkip !== undefined && count > countBefore) attempts = 0;
+    }
     throw failure(
       `other clients changed ${onOneLine(root + (goal.only ?? "") || "/")} during each of ${ATTEMPTS_MAX} attempts`,
     );
@@ -150,7 +165,8 @@ export function printChange({ key, before, after, move }: Change, call: Call): v
     );
     if (value === after?.value) return;
   }
-  printDifference(removed, after ?? undefined, call, { marksTtls: true });
+  const added = after?.lease === undefined ? after : { ...after, ttl: 1 };
+  printDifference(removed, added ?? undefined, call, { marksTtls: true });
 }
 
 function readLive(target: Target, { only, hiddenKeys }: Goal): Promise<Map<string, Node> | null> {
@@ -163,7 +179,8 @@ function costOf(change: Change, root: string): TxnCost | null {
   const path = root + change.key;
   const bytes =
     Buffer.byteLength(JSON.stringify([path, path + (change.move ? path : ""), change.after?.value])) +
-    CHANGE_OVERHEAD_BYTES;
+    CHANGE_OVERHEAD_BYTES +
+    2 * (change.after?.lease?.length ?? 0);
   const writes = change.move === undefined ? 1 : 2;
   return { writes, bytes, recursiveDeletes: Number(change.isReplaced === true) };
 }

@@ -10,6 +10,7 @@ import type { Node, Txn } from "@kv/client";
 import { isCode } from "@kv/client/internal";
 import { runMarkOf } from "@kv/server/internal/history";
 import type { RunMark } from "@kv/server/internal/history";
+import { homeOf } from "@kv/store/internal";
 import { failure } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { TXN_LIMITS } from "../tree/batches.ts";
@@ -33,12 +34,16 @@ export function isOutOfSpace(error: unknown): boolean {
   return error instanceof EtcdError && (error.rejection === "quota" || error.rejection === "memory");
 }
 
+/** Receives a change that a run omits. Without a cause, another client has written the key. */
+export type SkipListener = (change: Change, cause?: string) => void;
+
 /** The writes of one command, across its attempts. */
 export class RunWriter {
   /** Whether to omit a swap of the version key that does not fit, so that a run can free space. */
   isFull = false;
   readonly #target: Target;
   readonly #report: (changes: readonly Change[]) => void;
+  readonly #onSkip: SkipListener | undefined;
   readonly #usesVersion: boolean;
   /** The version key's modified index as last read or written, or null if it does not exist. */
   #versionIndex: number | null = null;
@@ -49,7 +54,13 @@ export class RunWriter {
   #hasSingleFiles = false;
 
   /** A change of one key needs no version key, and so no permission for it. */
-  constructor(target: Target, usesVersion: boolean, report: (changes: readonly Change[]) => void) {
+  constructor(
+    target: Target,
+    usesVersion: boolean,
+    report: (changes: readonly Change[]) => void,
+    onSkip?: SkipListener,
+  ) {
+    this.#onSkip = onSkip;
     this.#target = target;
     this.#usesVersion = usesVersion;
     this.#report = report;
@@ -91,7 +102,8 @@ export class RunWriter {
       }
       return await this.#writeSteps(batches, isAtomic);
     } catch (error) {
-      if (isConflict(error)) return false;
+      const isMoved = isCode(error, EtcdErrorCode.NotDirectory, EtcdErrorCode.NotFile);
+      if (isConflict(error) || (isMoved && this.#onSkip !== undefined)) return false;
       throw error;
     }
   }
@@ -122,7 +134,7 @@ export class RunWriter {
   async #writeBatch({ items, isTxn }: Batch<Change>, mark: RunMark | null): Promise<boolean> {
     if (!isTxn) {
       this.#hasSingleFiles ||= !items.every(isDirectory);
-      for (const change of items) if (await writeOne(this.#target, change)) this.#report([change]);
+      for (const change of items) if (await this.#writeOne(change)) this.#report([change]);
       return true;
     }
     const isWritten = await this.#commit(items, mark, this.#usesVersion).catch((error: unknown) => {
@@ -130,7 +142,43 @@ export class RunWriter {
       throw error;
     });
     if (isWritten) this.#report(items);
-    return isWritten;
+    const rest = isWritten ? items : await this.#skipConflicts(items);
+    if (rest.length === items.length) return isWritten;
+    return rest.length === 0 || this.#writeBatch({ items: rest, isTxn }, mark);
+  }
+
+  async #writeOne(change: Change): Promise<boolean> {
+    try {
+      return await writeOne(this.#target, change);
+    } catch (error) {
+      if (change.after?.lease !== undefined && isCode(error, EtcdErrorCode.LimitExceeded))
+        this.#onSkip?.(change, "it is too large to be written with a lease");
+      else if (!isConflict(error) || (await this.#skipConflicts([change])).length > 0) throw error;
+      return false;
+    }
+  }
+
+  /**
+   * Returns the changes without the files that another client has written. Comparing the whole directory again would
+   * take so long that a busy client could interfere with every attempt.
+   */
+  async #skipConflicts(changes: Change[]): Promise<Change[]> {
+    const onSkip = this.#onSkip;
+    if (onSkip === undefined) return changes;
+    const files = changes.filter((change) => !isDirectory(change) && change.isReplaced !== true);
+    const nodes = await readKeys(this.#target, [
+      ...files.map(({ key }) => key),
+      ...(this.#usesVersion ? [VERSION_KEY] : []),
+    ]);
+    if ((nodes.get(VERSION_KEY)?.modifiedIndex ?? null) !== this.#versionIndex) return changes;
+    const written = files.filter(({ key, before }) => {
+      const node = nodes.get(key);
+      // The key may only have moved, which the next attempt finds out.
+      if (node === undefined ? key !== homeOf(key) : node.dir) return false;
+      return node?.modifiedIndex !== before?.modifiedIndex;
+    });
+    for (const change of written) onSkip(change);
+    return changes.filter((change) => !written.includes(change));
   }
 
   async #commit(changes: readonly Change[], mark: RunMark | null, swapsVersion: boolean): Promise<boolean> {
@@ -189,7 +237,7 @@ function addTo(txn: Txn, root: string, { key, before, after, isReplaced, move }:
   txn.check(before ?? { key: path, exists: false });
   // Only a recursive delete may precede a write below the same key. The check ensures that it is a file.
   if (after === null || move === "down") txn.delete(path, { recursive: isReplaced });
-  const expiry = move === "down" ? { lease: before?.lease } : { ttl: after?.ttl ?? undefined };
+  const expiry = { lease: after?.lease, ttl: after?.ttl ?? undefined };
   if (after !== null) txn.set(move === "down" ? root + key : path, after.value ?? "", expiry);
 }
 
@@ -208,6 +256,7 @@ async function writeOne(target: Target, { key, before, after, isReplaced, move }
       ...condition,
       dir: after.value === null || undefined,
       ttl: after.ttl ?? undefined,
+      lease: after.lease,
       signal,
     };
     await client.keys.set(path, after.value ?? "", options);

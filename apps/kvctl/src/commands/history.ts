@@ -21,26 +21,41 @@ const YES: Flag = { name: "yes", kind: "boolean", help: "skip the confirmation p
 
 export const undo: Command = {
   name: "undo",
-  usage: "KEY",
-  summary: "revert the last change of a key or directory; prompts for confirmation",
+  usage: "[KEY]",
+  summary: "list the recent changes, or revert one; prompts for confirmation",
+  details:
+    "Without KEY or --change, it lists the changes. With KEY alone, it reverts the last change of that key or directory.",
   example: "kvctl undo /config",
   hasJson: true,
   literalCount: 0,
   flags: [
     YES,
     DRY_RUN,
-    { name: "change", kind: "integer", help: "revert the change at this index instead of the last one" },
+    {
+      name: "change",
+      kind: "integer",
+      help: "revert the change at this index; with KEY, only that part of it",
+    },
     { name: "queues", kind: "boolean", help: "with --change: also restore and delete the items of queues" },
     { name: "redo", kind: "integer", help: "with --change: write again what was undone after this index" },
-    { name: "to", kind: "text", help: "not supported; use --change, or kvctl rollback --to" },
+    { name: "to", kind: "text", help: "revert all changes of KEY after this index or time, like rollback" },
+    { name: "since", kind: "text", help: "list the changes up to this age, such as 2h" },
+    { name: "limit", kind: "integer", help: "list at most N changes (default: 20)" },
   ],
   run: async (call) => {
-    if (call.flags.has("to"))
-      throw argumentError("undo has no --to; use kvctl rollback --to, or --change to revert one change");
+    const { flags, words } = call;
+    if (words.length > 1 || words[0] === "")
+      throw argumentError("expected one directory or key, or none to list the changes");
     for (const name of ["queues", "redo"])
-      if (call.flags.has(name) && !call.flags.has("change"))
-        throw argumentError(`--${name} requires --change`);
-    if (call.words.length !== 1 || call.words[0] === "") throw argumentError("expected one directory or key");
+      if (flags.has(name) && !flags.has("change")) throw argumentError(`--${name} requires --change`);
+    for (const name of ["since", "limit"])
+      if (flags.has(name) && (words.length > 0 || flags.has("change")))
+        throw argumentError(`--${name} applies to the list; omit the key and --change`);
+    if (flags.has("to")) {
+      if (words.length === 0 || flags.has("change"))
+        throw argumentError("--to requires a directory or key, and cannot be used with --change");
+      return (await import("../history/rollback.ts")).rollBack(call, "undo");
+    }
     await (await import("../history/undo.ts")).undo(call);
   },
 };

@@ -4,13 +4,15 @@ import { readFileSync } from "node:fs";
 import { basename } from "node:path";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
+import { bareMessage, nullOnFailure } from "../errors/format-error.ts";
 import { Progress } from "../io/progress.ts";
 import { queueWarning } from "./in-order-keys.ts";
 import { parseDump } from "./etcd04.ts";
 import type { Entry } from "./format.ts";
 import { decodeText } from "../io/text-file.ts";
 import { IMPORT_RETRY_TIMEOUT_MS } from "./bulk.ts";
-import { shouldBatch, writeEntries } from "./write.ts";
+import { ImportMarks } from "./import-marks.ts";
+import { writeEntries } from "./write.ts";
 import { checkAtomic, writeAtomically } from "./write-atomic.ts";
 import type { Call } from "../cli/command.ts";
 
@@ -92,10 +94,16 @@ async function write(
   let writtenCount = 0;
   const root = words[0] ?? "/";
   await using session = await connect();
-  const index = await writeEntries(session.client, entries, {
+  const { client } = session;
+  // A proxy may serve only /v2. The first write reports any other problem.
+  const server = entries.length > 1 ? await client.features().catch(nullOnFailure) : null;
+  await using marks =
+    server?.features.includes("history") === true ? new ImportMarks(client, root, entries) : undefined;
+  const index = await writeEntries(client, entries, {
     root,
     concurrency,
-    isBatched: await shouldBatch(session.client, entries),
+    isBatched: (server?.level ?? 0) >= 1,
+    marks,
     retryTimeoutMs: IMPORT_RETRY_TIMEOUT_MS,
     onWritten: (entry) => {
       onWritten(entry);
@@ -103,6 +111,8 @@ async function write(
     },
   });
   progress.end();
+  if (marks !== undefined && marks.error !== null)
+    printer.warn(`kvctl undo will see this import as several changes: ${bareMessage(marks.error)}`);
   const warning = queueWarning(entries, root, index);
   if (warning !== null) printer.note(warning);
 }

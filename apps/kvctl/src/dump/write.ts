@@ -8,10 +8,14 @@ import { failure } from "../errors/kvctl-error.ts";
 import { TXN_LIMITS, splitIntoBatches } from "../tree/batches.ts";
 import { createRetrier, forEachConcurrently } from "./bulk.ts";
 import type { Entry } from "./format.ts";
+import type { ImportMarks } from "./import-marks.ts";
 import { writeAtomically } from "./write-atomic.ts";
-import { isTemporary, nullOnFailure } from "../errors/format-error.ts";
+import { isTemporary } from "../errors/format-error.ts";
 import type { TxnCost } from "../tree/batches.ts";
 import { parentOf, trimSlashes } from "../tree/key-path.ts";
+
+/** The server's limits on a transaction, less what a mark needs. */
+const BATCH_LIMITS = { ...TXN_LIMITS, writes: TXN_LIMITS.writes - 1 };
 
 export interface WriteEntriesOptions {
   /**
@@ -30,6 +34,8 @@ export interface WriteEntriesOptions {
    * password.
    */
   readonly guest?: Client;
+  /** Joins the writes in the history. */
+  readonly marks?: ImportMarks | undefined;
   readonly onWritten: (entry: Entry) => void;
 }
 
@@ -43,7 +49,7 @@ export interface WriteEntriesOptions {
 export async function writeEntries(
   client: Client,
   entries: readonly Entry[],
-  { root, concurrency, isBatched = false, retryTimeoutMs = 0, guest, onWritten }: WriteEntriesOptions,
+  { root, concurrency, isBatched = false, retryTimeoutMs = 0, guest, marks, onWritten }: WriteEntriesOptions,
 ): Promise<number> {
   const startMs = performance.now();
   const retry = createRetrier(retryTimeoutMs);
@@ -52,6 +58,10 @@ export async function writeEntries(
   const parents = new Set(isBatched ? entries.map(({ key }) => dirname(above + key)) : []);
   const created = new Set<string>();
   const implicit: Entry[] = [];
+  const join = async (writtenAt: number, written: readonly Entry[]): Promise<void> => {
+    const sizeBytes = written.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);
+    if (marks?.add(writtenAt, sizeBytes) === true) await marks.flush(retry);
+  };
   for (const entry of entries) {
     if (entry.value !== null) continue;
     const path = above + entry.key;
@@ -62,34 +72,47 @@ export async function writeEntries(
       continue;
     }
     // The root always exists and is read-only.
-    if (path !== "" && (await retry(() => writeDirectory(client, pathOf(entry.key), entry.ttl))))
-      created.add(path);
+    const result =
+      path === "" ? null : await retry(() => writeDirectory(client, pathOf(entry.key), entry.ttl));
+    if (result?.action === "set") created.add(path);
+    if (result !== null) await join(result.node.modifiedIndex, []);
     onWritten(entry);
   }
   const set = guestFirstSetter(client, guest);
   let index = 0;
   const files = entries.filter(({ value }) => value !== null);
-  await forEachConcurrently(
-    isBatched ? splitIntoBatches(files, costOf).map(({ items }) => items) : files.map((file) => [file]),
-    concurrency,
-    async (batch) => {
-      if (batch.length > 1) {
-        try {
-          const committed = await retry(() => writeAtomically(client, batch, { root, idempotent: true }));
-          index = Math.max(index, committed);
-          return batch.forEach((entry) => onWritten(entry));
-        } catch (error) {
-          // Single writes have fewer limits, and otherwise report the key that is at fault.
-          if (!isRejection(error)) throw error;
-        }
-      }
-      for (const entry of batch) {
-        const { node } = await retry(() => set(pathOf(entry.key), entry.value ?? "", entry.ttl));
-        index = Math.max(index, node.modifiedIndex);
-        onWritten(entry);
-      }
-    },
-  );
+  /** Returns false if the server rejects the transaction. */
+  const commit = async (batch: readonly Entry[], mark: Entry | undefined): Promise<boolean> => {
+    try {
+      const writes = mark === undefined ? batch : [...batch, mark];
+      const committed = await retry(() => writeAtomically(client, writes, { root, idempotent: true }));
+      index = Math.max(index, committed);
+      if (mark === undefined) await join(committed, batch);
+      return true;
+    } catch (error) {
+      if (!isRejection(error)) throw error;
+      return mark !== undefined && commit(batch, undefined);
+    }
+  };
+  const write = async (batch: readonly Entry[]): Promise<void> => {
+    if (batch.length > 1 && (await commit(batch, marks?.inTransaction())))
+      return batch.forEach((entry) => onWritten(entry));
+    // Single writes have fewer limits, and otherwise report the key that is at fault.
+    for (const entry of batch) {
+      const { node } = await retry(() => set(pathOf(entry.key), entry.value ?? "", entry.ttl));
+      index = Math.max(index, node.modifiedIndex);
+      onWritten(entry);
+      await join(node.modifiedIndex, [entry]);
+    }
+  };
+  const batches = isBatched
+    ? splitIntoBatches(files, costOf, BATCH_LIMITS).map(({ items }) => items)
+    : files.map((file) => [file]);
+  // The marks name the index of the first write.
+  if (marks !== undefined) await write(batches.shift() ?? []);
+  await marks?.flush(retry);
+  await forEachConcurrently(batches, concurrency, write);
+  await marks?.flush(retry);
   for (const entry of implicit) onWritten(entry);
   // A key written after its directory expired recreates the directory without a TTL, making it permanent.
   const lastedSeconds = (performance.now() - startMs) / 1_000 + CLOCK_SKEW_SECONDS;
@@ -98,13 +121,6 @@ export async function writeEntries(
       await retry(() => restoreDirectoryTtl(client, pathOf(key), ttl));
   }
   return index;
-}
-
-/** Reports whether the entries fill more than one batch, and the server accepts transactions with writes. */
-export async function shouldBatch(client: Client, entries: readonly Entry[]): Promise<boolean> {
-  if (entries.length <= TXN_LIMITS.writes) return false;
-  // A proxy may serve only /v2. The first write reports any other problem.
-  return ((await client.features().catch(nullOnFailure))?.level ?? 0) >= 1;
 }
 
 /** JSON takes up to six bytes per UTF-16 unit, and the rest covers the root and the field names. */
@@ -156,16 +172,14 @@ async function restoreDirectoryTtl(client: Client, path: string, ttl: number): P
   }
 }
 
-/** Returns false if the directory already existed. */
-async function writeDirectory(client: Client, path: string, ttl: number | null): Promise<boolean> {
+/** Returns the `set` of a new directory, the `update` of an existing one, or null if it needed no write. */
+async function writeDirectory(client: Client, path: string, ttl: number | null): Promise<KeyResult | null> {
   try {
     // unlike an update, this replaces a key
-    await client.keys.setDir(path, { ttl: ttl ?? undefined, idempotent: true });
-    return true;
+    return await client.keys.setDir(path, { ttl: ttl ?? undefined, idempotent: true });
   } catch (error) {
     if (!isCode(error, EtcdErrorCode.NotFile)) throw error;
-    if (ttl !== null || (await mayHaveTtl(client, path))) await setDirectoryTtl(client, path, ttl);
-    return false;
+    return ttl !== null || (await mayHaveTtl(client, path)) ? setDirectoryTtl(client, path, ttl) : null;
   }
 }
 
@@ -183,9 +197,9 @@ async function mayHaveTtl({ keys }: Client, path: string): Promise<boolean> {
  * Sets or removes the TTL of an existing directory. Callers must avoid no-op updates: etcd 3.5 rejects every
  * directory update with a 5xx error, and loses other writes if it replays one from a 3.4 WAL.
  */
-async function setDirectoryTtl({ keys }: Client, path: string, ttl: number | null): Promise<void> {
+async function setDirectoryTtl({ keys }: Client, path: string, ttl: number | null): Promise<KeyResult> {
   try {
-    await keys.updateDir(path, { ttl: ttl ?? undefined, idempotent: true });
+    return await keys.updateDir(path, { ttl: ttl ?? undefined, idempotent: true });
   } catch (cause) {
     if (!isRejectedUpdate(cause)) throw cause;
     const hint = "if its other keys are not needed, remove the directory and retry";

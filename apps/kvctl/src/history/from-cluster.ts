@@ -25,10 +25,14 @@ import type { Timeline } from "./timeline.ts";
 
 /** How long after the first member the others may report the reach of their logs, and still be sorted by it. */
 const PROBE_GRACE_MS = 250;
+/** The status with which a server of kv 1.2 rejects the `readable` parameter. */
+const BAD_REQUEST = 400;
 const LAST = Number.MAX_SAFE_INTEGER;
 
 /** Receives one source's history, and decides whether it needs another. */
 export interface Collector extends HistoryVisitor {
+  /** Runs after the last revision, and before `shortfall`. */
+  readonly finish?: () => Promise<void>;
   /** Returns what the history lacks, or null if it suffices. */
   readonly shortfall: () => string | null;
 }
@@ -45,6 +49,8 @@ export class ClusterSources implements AsyncDisposable {
   readonly hasMoves: boolean;
   /** Whether a change log names hidden keys, as it does on request for root. */
   namesHidden = false;
+  /** The patterns of the keys that the user may read and write, once a filtered change log has been opened. */
+  writable: readonly string[] = ["*"];
   /** How far the cluster's clock is ahead of this machine's, once a change log has been opened. */
   clockOffsetMs = 0;
   readonly #call: Call;
@@ -82,7 +88,11 @@ export class ClusterSources implements AsyncDisposable {
         throw failure(
           "this server does not offer its history; on a member, run kvctl history or kvctl rollback with --data-dir",
         );
-      const root = await readRoot(session, subtree.root);
+      // A filtered history needs no permission for its root.
+      const root =
+        subtree.isFiltered === true
+          ? { key: subtree.root, index: 0, node: null }
+          : await readRoot(session, subtree.root);
       return new ClusterSources(call, session, subtree, root, { features, level });
     } catch (error) {
       await session[Symbol.asyncDispose]();
@@ -129,7 +139,7 @@ export class ClusterSources implements AsyncDisposable {
     const state = hasLogs ? await this.#try(() => stateFromWatch(session, root, moment)) : undefined;
     if (state !== undefined) return state;
     this.#reason = reason ?? this.#reason;
-    const backup = this.#isMember ? "pass --backup FILE alone to use a backup's state" : null;
+    const backup = this.#isMember ? "pass --backup FILE without --at or --to to use a backup's state" : null;
     const advice = ["index" in moment ? null : "choose an index from kvctl history", this.advice ?? backup];
     throw this.#exhausted(advice.filter((text) => text !== null).join(", or ") || null);
   }
@@ -146,6 +156,7 @@ export class ClusterSources implements AsyncDisposable {
       this.#try(async () => {
         const collector = create(kind);
         await read(collector);
+        await collector.finish?.();
         collectors.push(collector);
         this.#reason = collector.shortfall();
         return this.#reason === null;
@@ -182,14 +193,19 @@ export class ClusterSources implements AsyncDisposable {
   /** Yields the members' change logs, longest first. */
   async *#logs(): AsyncGenerator<MemberLog, void, void> {
     const { session, root } = this;
+    const { includesHidden, isFiltered = false, onlyCompares = false } = this.#subtree;
     // On a gateway, a directory vanishes with its last key, without an event.
-    const isRecursive = root.node?.dir ?? !this.#isMember;
-    const { includesHidden } = this.#subtree;
+    const isRecursive = root.node?.dir ?? (isFiltered || !this.#isMember);
     const offsets: number[] = [];
     const open = async (endpoint: string): Promise<MemberLog & { readonly startIndex: number }> => {
-      const log = { session, endpoint, root, isRecursive, includesHidden };
+      const log = { session, endpoint, root, isRecursive, includesHidden, isFiltered, onlyCompares };
       const sentAtMs = Date.now();
-      const { startIndex, hidden, time } = await readHead(log);
+      const { startIndex, hidden, writable, time } = await readHead(log).catch((error: unknown) => {
+        if (!isFiltered || !(error instanceof EtcdError) || error.status !== BAD_REQUEST) throw error;
+        log.isFiltered = false;
+        return readHead(log).catch(explainUnfiltered);
+      });
+      this.writable = writable ?? this.writable;
       this.namesHidden = hidden;
       // The member has read its clock while the request was in flight.
       const memberMs = time === null ? sentAtMs : Date.parse(time);
@@ -264,6 +280,11 @@ export class ClusterSources implements AsyncDisposable {
       this.#call.printer.warn(`a member could not be read: ${bareMessage(this.#outage)}`);
     return failure(advice === null ? this.#reason : `${this.#reason}; ${advice}`);
   }
+}
+
+function explainUnfiltered(error: unknown): never {
+  if (!isCode(error, EtcdErrorCode.Unauthorized)) throw error;
+  throw new OutOfReach("a server of kv 1.2 needs the path of a directory that you may read", "", error);
 }
 
 /** An older server responds with error 605, and a proxy that blocks the route with a page of its own. */

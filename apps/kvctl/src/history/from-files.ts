@@ -5,13 +5,12 @@
 
 import type { Entry } from "@kv/raft";
 import type { StoredState } from "@kv/server/stored";
-import { concerns, recordsOf, timeOf } from "@kv/server/internal/history";
+import { concerns, isMarkKey, recordsOf, timeOf } from "@kv/server/internal/history";
 import type { HistoryRecord } from "@kv/server/internal/history";
 import type { Store } from "@kv/store";
 import { homeOf } from "@kv/store/internal";
 import type { LogScan } from "@kv/wal";
 import { parentOf } from "../tree/key-path.ts";
-import { VERSION_KEY } from "../tree/version-key.ts";
 import { failure } from "../errors/kvctl-error.ts";
 import type { Timestamp } from "./clock.ts";
 import { formatTime } from "./moment.ts";
@@ -27,7 +26,7 @@ import { searchWal } from "./wal-times.ts";
 const NAMESPACE = "/1";
 
 const OLDER_SOURCE = "add --backup with a backup from before that moment, or try another member";
-const OTHER_SOURCE = "try another member's --data-dir, or --backup alone";
+const OTHER_SOURCE = "try another member's --data-dir, or --backup alone, without --at or --to";
 
 /** Visits the revisions among the last 1,000 events, which a backup includes. */
 export async function historyFromBackup(
@@ -52,7 +51,8 @@ export async function stateFromBackup(
   const { index, time, clusterId } = backup.header;
   if (moment !== null && ("index" in moment ? moment.index !== index : moment.unixMs !== Date.parse(time)))
     throw failure(
-      `the backup holds only the state at index ${index} (${time}); add --data-dir for other moments`,
+      `the backup holds only the state at index ${index} (${time}); omit --at or --to to use that state. ` +
+        "Other moments need a --data-dir whose WAL continues this backup",
     );
   return pastStateOf(await backup.load(), subtree, clusterId);
 }
@@ -246,7 +246,7 @@ function pastStateOf(
   for (const { path, value, expiration, isHidden } of store.peekNode(top) === null ? [] : store.walk(top)) {
     const expires = expiration !== null || store.peekNode(path)?.lease !== undefined;
     if (includesHidden || !isHidden) nodes.set(path.slice(top.length), { value, expires });
-    else if (!path.endsWith(VERSION_KEY)) hiddenCount++;
+    else if (!isMarkKey(path)) hiddenCount++;
   }
   return { index: store.index, clusterId, nodes, hiddenCount };
 }

@@ -6,6 +6,7 @@ import type { Node } from "@kv/client";
 import { keyPath, nodeOf, readLines } from "@kv/client/internal";
 import type { WireNode } from "@kv/client/internal";
 import type { HistoryRecord } from "@kv/server/internal/history";
+import { bytesToText } from "@kv/store";
 import type { Session } from "../connection/session.ts";
 import { failure } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
@@ -26,6 +27,8 @@ interface Line extends Pick<WireNode, "key" | "keyBase64"> {
   readonly index: number;
   readonly startIndex: number;
   readonly hidden: boolean;
+  readonly writable?: readonly string[];
+  readonly indexes: readonly number[];
   readonly through: number;
   readonly time: string | null;
   readonly action: Extract<LogRecord, { type: "change" }>["action"];
@@ -44,6 +47,8 @@ export interface MemberLog {
   /** Whether to read the root's descendants from the start. A permission for one key does not allow it. */
   readonly isRecursive: boolean;
   readonly includesHidden: boolean;
+  readonly isFiltered: boolean;
+  readonly onlyCompares: boolean;
 }
 
 interface Records {
@@ -55,7 +60,9 @@ interface Records {
 }
 
 /** Returns the index after which the member's log is complete, whether it names hidden keys, and the member's clock. */
-export async function readHead(log: MemberLog): Promise<Pick<Line, "startIndex" | "hidden" | "time">> {
+export async function readHead(
+  log: MemberLog,
+): Promise<Pick<Line, "startIndex" | "hidden" | "writable" | "time">> {
   const lines: Line[] = [];
   for await (const chunk of linesOf(log, Number.MAX_SAFE_INTEGER)) lines.push(...chunk);
   if (typeof lines[0]?.startIndex !== "number") throw incomplete(log);
@@ -64,8 +71,8 @@ export async function readHead(log: MemberLog): Promise<Pick<Line, "startIndex" 
 
 /** Visits the revisions that the member remembers. */
 export async function historyFromLog(log: MemberLog, visitor: HistoryVisitor): Promise<void> {
-  const { records, nowMs } = await readRecords(log, 1);
   const builder = new RevisionBuilder(visitor);
+  const { records, nowMs } = await readRecords(log, 1, builder);
   for (const record of records) builder.add(record);
   builder.end(nowMs);
 }
@@ -150,20 +157,24 @@ function indexAt({ records, index, nowMs }: Records, unixMs: number): number {
   return from.position;
 }
 
-/** Reads the records from an index on. If the root turns out to have been a directory, it includes the descendants. */
-async function readRecords(log: MemberLog, from: number): Promise<Records> {
+/**
+ * Reads the records from an index on. If the root turns out to have been a directory, it includes the descendants. A
+ * recursive read never starts over, so it passes its records to `builder` instead of keeping them.
+ */
+async function readRecords(log: MemberLog, from: number, builder?: RevisionBuilder): Promise<Records> {
   const records: LogRecord[] = [];
   let index = 0;
   let end: Line | undefined;
   for await (const lines of linesOf(log, from))
     for (const line of lines) {
-      const record = recordOf(line);
+      const record = recordOf(line, log.onlyCompares);
       if (line.type === undefined) index = line.index;
       if (line.type === "end") end = line;
       if (record === null) continue;
       if (!log.isRecursive && showsDirectory(record, log.root.key))
-        return readRecords({ ...log, isRecursive: true }, from);
-      records.push(record);
+        return readRecords({ ...log, isRecursive: true }, from, builder);
+      if (builder !== undefined && log.isRecursive) builder.add(record);
+      else records.push(record);
     }
   if (end === undefined) throw incomplete(log);
   return { records, index, nowMs: end.time === null ? null : Date.parse(end.time) };
@@ -178,7 +189,10 @@ function showsDirectory(record: LogRecord, root: string): boolean {
 async function* linesOf(log: MemberLog, from: number): AsyncGenerator<Line[], void, void> {
   const { session, endpoint, root, isRecursive, includesHidden } = log;
   const path = `/kv/history${keyPath(root.key || "/")}?recursive=${isRecursive}&hidden=${includesHidden}&from=${from}`;
-  const chunks = session.client.download(path, { endpoint, signal: session.signal });
+  const chunks = session.client.download(log.isFiltered ? `${path}&readable=true` : path, {
+    endpoint,
+    signal: session.signal,
+  });
   for await (const lines of readLines(chunks, constants.MAX_STRING_LENGTH))
     yield lines.map((line): Line => {
       try {
@@ -190,24 +204,51 @@ async function* linesOf(log: MemberLog, from: number): AsyncGenerator<Line[], vo
 }
 
 /** Returns null for the first and the last line, and for kinds of line that a later release adds. */
-function recordOf(line: Line): LogRecord | null {
+function recordOf(line: Line, onlyCompares: boolean): LogRecord | null {
   const { type, index, through } = line;
   if (type === "start") return { type, index };
   if (type === "hidden") return { type, index, through };
   if (type === "time") return { type, index, unixMs: line.time === null ? null : Date.parse(line.time) };
-  if (type === "removed") return { type, node: decode(line.node) };
-  if (type === "run") {
+  if (type === "removed") return { type, node: decode(line.node, onlyCompares) };
+  if (type === "run" || type === "import") {
     const { key } = decode({ ...line, dir: false, createdIndex: 0, modifiedIndex: 0 });
-    return { type, through, key, mark: line.mark };
+    return type === "run"
+      ? { type, through, key, mark: line.mark }
+      : { type, through, key, indexes: line.indexes };
   }
   if (type !== "change") return null;
   const { action, lacksContents = false, isShared = false } = line;
-  const prevNode = line.prevNode === undefined ? null : decode(line.prevNode);
-  return { type, index, through, action, node: decode(line.node), prevNode, lacksContents, isShared };
+  const prevNode = line.prevNode === undefined ? null : decode(line.prevNode, onlyCompares);
+  return {
+    type,
+    index,
+    through,
+    action,
+    node: decode(line.node, onlyCompares),
+    prevNode,
+    lacksContents,
+    isShared,
+  };
 }
 
-function decode(wire: WireNode): Node {
-  return nodeOf({ ...wire, dir: wire.dir ?? false }, "");
+/** Decodes a binary value itself, because the client's portable decoder is too slow for a whole change log. */
+function decode(wire: WireNode, onlyCompares = false): Node {
+  const {
+    key,
+    keyBase64,
+    valueBase64,
+    dir = false,
+    ttl,
+    expiration,
+    lease,
+    createdIndex,
+    modifiedIndex,
+  } = wire;
+  let { value } = wire;
+  // No text has a lone surrogate, so none equals the marked base64.
+  if (valueBase64 !== undefined)
+    value = onlyCompares ? `\ud800${valueBase64}` : bytesToText(Buffer.from(valueBase64, "base64"));
+  return nodeOf({ key, keyBase64, value, dir, ttl, expiration, lease, createdIndex, modifiedIndex }, "");
 }
 
 function incomplete({ endpoint }: MemberLog): Error {

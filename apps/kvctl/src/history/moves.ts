@@ -3,12 +3,11 @@
 
 import type { Node } from "@kv/client";
 import { homeOf, VALUE_NAME } from "@kv/store/internal";
-import { expires } from "../apply/plan.ts";
 import type { Change } from "../apply/plan.ts";
 import { isWithin, parentsOf } from "../tree/key-path.ts";
-import type { NetChange } from "./left-alone.ts";
+import { fileOf } from "./net-changes.ts";
+import type { NetChange } from "./net-changes.ts";
 import { inExportOrder } from "./past.ts";
-import type { Version } from "./past.ts";
 
 const SUFFIX = `/${VALUE_NAME}`;
 
@@ -22,24 +21,18 @@ export function homeWithin(path: string, root: string): string {
 }
 
 /** Joins the changes of each key that involve a `~value` file into one change at the key's own path. */
-export function joinMoves(changes: ReadonlyMap<string, NetChange>, root: string): Map<string, NetChange> {
-  const joined = new Map(changes);
+export function joinMoves(changes: Map<string, NetChange>, root: string): void {
   for (const [path, { before, after }] of changes) {
     const home = homeWithin(path, root);
     if (home === path || (fileOf(before) ?? fileOf(after)) === null) continue;
-    const other = joined.get(home);
-    joined.delete(path);
+    const other = changes.get(home);
+    changes.delete(path);
     const change = {
       before: fileOf(before) ?? fileOf(other?.before),
       after: fileOf(after) ?? fileOf(other?.after),
     };
-    joined.set(home, change);
+    changes.set(home, change);
   }
-  return joined;
-}
-
-function fileOf(version: Version | null | undefined): Version | null {
-  return typeof version?.value === "string" ? version : null;
 }
 
 /** What `planWithMoves` needs to know. Keys are relative to `directory`. */
@@ -61,7 +54,7 @@ export function planWithMoves(
   options: MoveOptions,
   plan: (live: Live, values: Values) => Change[],
 ): Change[] {
-  const stays = (node: Node): boolean => expires(node) || options.keeps(node);
+  const { keeps } = options;
   const directories = new Set<string>();
   const homes = new Set<string>();
   for (const [key, value] of values) {
@@ -76,7 +69,7 @@ export function planWithMoves(
   for (const [key, node] of current) {
     // The client that refreshes a TTL uses the v2 API, and would lose its key.
     if (node.dir || !directories.has(key) || node.expiration !== null) continue;
-    if (!homes.has(homeOf(key)) && !stays(node)) continue;
+    if (!homes.has(homeOf(key)) && !keeps(node)) continue;
     let path = key;
     for (; directories.has(path); path += SUFFIX) {
       live.set(path, plainNode(node.key, null));
@@ -89,7 +82,7 @@ export function planWithMoves(
   const occupied = new Set(directories);
   for (const [key, node] of live)
     for (const parent of parentsOf(key))
-      if (stays(node) || (!node.dir && homeOf(key) === homeOf(parent))) occupied.add(parent);
+      if (keeps(node) || (!node.dir && homeOf(key) === homeOf(parent))) occupied.add(parent);
   for (const [key, value] of values) {
     let path = key;
     if (value !== null) for (; occupied.has(path); path += SUFFIX) wanted.set(path, null);
@@ -99,7 +92,7 @@ export function planWithMoves(
   const changes = plan(live, inExportOrder(wanted));
   const written = new Map(changes.map(({ key, after }) => [key, after]));
   const down = Array.from(moved, ([key, before]): Change => {
-    const after = written.get(key) ?? { key, value: before.value, ttl: null };
+    const after = written.get(key) ?? { key, value: before.value, ttl: null, lease: before.lease };
     return { key, before, after, isReplaced: true, move: "down" };
   });
   const remaining = new Map(Array.from(live, ([key, { dir, value }]) => [key, dir ? null : value]));

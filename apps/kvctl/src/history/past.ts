@@ -1,19 +1,19 @@
 // The types that all sources of history share.
 
 import type { Node } from "@kv/client";
+import { claimedItem, isLockKey } from "@kv/server/internal/history";
 import { compareText } from "@kv/store";
 import type { NodeExtern } from "@kv/store";
 import { parentsOf } from "../tree/key-path.ts";
 import type { Entry } from "../dump/format.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
 import { failure, KvctlError } from "../errors/kvctl-error.ts";
+import type { Lifetime } from "./undo-cases.ts";
 
 /** The content of a key at one time. */
-export interface Version {
+export interface Version extends Lifetime {
   /** Null for a directory. */
   readonly value: string | null;
-  /** Whether the key has a TTL or a lease. */
-  readonly expires: boolean;
 }
 
 /** One applied write or expiration. A version is null if the key did not exist. */
@@ -54,6 +54,8 @@ export interface Revision {
 
 /** Receives a history, oldest revision first. */
 export interface HistoryVisitor {
+  /** Whether to visit the revisions that have only a `hiddenCount`. Default: false. */
+  readonly wantsUnnamed?: boolean;
   /** Called first, and after each gap: all changes after this store index follow. */
   readonly onStart: (index: number) => void;
   /** `unixMs` is null if the time is unknown. */
@@ -65,6 +67,10 @@ export interface Subtree {
   /** A clean key without a trailing slash: "" for the root. */
   readonly root: string;
   readonly includesHidden: boolean;
+  /** Whether to omit the keys that the user may not read, instead of failing. Default: false. */
+  readonly isFiltered?: boolean;
+  /** Whether the command only compares values, so that binary ones can stay in base64. Default: false. */
+  readonly onlyCompares?: boolean;
 }
 
 /** A subtree at a past store index. */
@@ -93,8 +99,15 @@ export class OutOfReach extends KvctlError {
 }
 
 /** Returns the content of a node from a server or from a replay. */
-export function versionOf({ dir, value, expiration, lease }: Node | NodeExtern): Version {
-  return { value: dir ? null : (value ?? ""), expires: expiration !== null || lease !== undefined };
+export function versionOf(node: Node | NodeExtern): Version {
+  const { key, dir, expiration, lease } = node;
+  const value = dir ? null : (node.value ?? "");
+  if (expiration === null && lease === undefined) return { value, expires: false };
+  const isOwned = isLockKey(node) || claimedItem(key, value) !== null;
+  if (expiration === null) return { value, expires: true, isOwned, lease };
+  const expiresAtMs =
+    typeof expiration === "string" ? Date.parse(expiration) : Number(expiration / 1_000_000n);
+  return { value, expires: true, isOwned, expiresAtMs };
 }
 
 /** Sorts by key and depth first, by making the separator the lowest character. */

@@ -5,26 +5,26 @@ import { printDifference } from "../dump/difference.ts";
 import { contentField } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
-import { onOneLine } from "../io/escape.ts";
-import { shellWord } from "../io/shell-quote.ts";
 import { v3PathNote } from "../tree/v3-path.ts";
 import { ClusterSources } from "./from-cluster.ts";
-import { isRestorable, netChanges } from "./left-alone.ts";
+import { isRestorable, netChanges } from "./net-changes.ts";
 import { formatTime } from "./moment.ts";
 import type { HistoryVisitor, Revision, Version } from "./past.ts";
 import { RecentRevisions } from "./recent-revisions.ts";
-import { hasFileSource, readFileHistory, subtreeOf } from "./sources.ts";
+import { commandLine } from "./restore.ts";
+import { fileFlags, hasFileSource, readFileHistory, subtreeOf } from "./sources.ts";
 
 /** Runs `kvctl history`. */
 export async function printHistory(call: Call): Promise<void> {
   const limit = call.flags.integer("limit");
   if (limit !== undefined && limit < 1) throw argumentError("--limit must be at least 1");
   await (hasFileSource(call) ? printFromFiles(call, limit) : printFromCluster(call, limit));
-  const key = onOneLine(shellWord(subtreeOf(call).root || "/"));
-  if (call.globals.output !== "json")
-    call.printer.hint(
-      `To revert the last change, run kvctl undo ${key}; to go further back, kvctl rollback ${key} --to INDEX.`,
-    );
+  if (call.globals.output === "json") return;
+  const { root } = subtreeOf(call);
+  const back = commandLine("rollback", root, ["--to", "INDEX", ...fileFlags(call)]);
+  call.printer.hint(
+    `To revert the last change, run ${commandLine("undo", root, [])}; to go further back, ${back}`,
+  );
 }
 
 async function printFromFiles(call: Call, limit: number | undefined): Promise<void> {

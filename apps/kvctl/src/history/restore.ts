@@ -4,39 +4,27 @@
 import { EtcdError, EtcdErrorCode } from "@kv/client";
 import type { Node } from "@kv/client";
 import { isQueueItem } from "@kv/server/internal/history";
-import { expires, planChanges } from "../apply/plan.ts";
+import { expires } from "../apply/plan.ts";
 import type { Change } from "../apply/plan.ts";
-import { reconcile } from "../apply/reconcile.ts";
+import { previewChanges, printChange, reconcile } from "../apply/reconcile.ts";
 import type { Goal } from "../apply/reconcile.ts";
 import type { Call } from "../cli/command.ts";
 import type { Session } from "../connection/session.ts";
-import type { Entry } from "../dump/format.ts";
 import { isOutcomeUnknown } from "../errors/format-error.ts";
-import { failure } from "../errors/kvctl-error.ts";
+import { failure, KvctlError } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { nameSome, pluralize } from "../io/pluralize.ts";
 import { shellWord } from "../io/shell-quote.ts";
 import { trapTermination } from "../process/signals.ts";
-import { isHidden, isWithin, parentOf, parentsOf } from "../tree/key-path.ts";
+import { parentOf } from "../tree/key-path.ts";
 import { VERSION_KEY } from "../tree/version-key.ts";
-import { planWithMoves } from "./moves.ts";
 import { fileAbove, readRoot } from "./present.ts";
 
 const IN_ORDER_KEY = /\/\d{20}$/;
 
-/** The past state of some keys of a subtree. All keys are absolute. */
+/** The subtree that a command writes. */
 export interface Restoration {
   readonly root: string;
-  /** The value of each key that existed, or null for a directory. Parents come first. */
-  readonly values: ReadonlyMap<string, string | null>;
-  /** Selects the live keys that stay although `values` lacks them. */
-  readonly keeps: (key: string, node: Node, hasMoves: boolean) => boolean;
-  /** The keys that were files, including those that `values` lacks. */
-  readonly files: ReadonlySet<string>;
-  /** The hidden keys to delete. */
-  readonly hiddenDeletions: readonly string[];
-  /** The command that also restores the items of queues. */
-  readonly queuesCommand: string;
   /** Returns the lines that say how to continue and how to go back, if the writes after `undoIndex` stop halfway. */
   readonly adviceAfter: (undoIndex: number) => readonly string[];
 }
@@ -51,91 +39,72 @@ export interface Probe {
   readonly obstacle?: string | undefined;
 }
 
-/** Returns the goal of a restoration. Its plan prints each warning once. */
-export function goalOf(
-  call: Call,
-  restoration: Restoration,
-  { kind: current, hasMoves = false, obstacle }: Omit<Probe, "index">,
-  removesRoot = false,
-): Goal {
-  const { root, values, files, hiddenDeletions } = restoration;
-  const keeps = (node: Node): boolean =>
-    !isWithin(node.key, root) || restoration.keeps(node.key, node, hasMoves);
+/**
+ * Returns the directory in which a root gets its past `values`, by absolute key. A file, or a directory without keys,
+ * is restored within its parent, whose other keys are kept.
+ */
+export function placementOf(
+  root: string,
+  values: ReadonlyMap<string, string | null>,
+  { kind, obstacle }: Probe,
+  isInParent: boolean,
+): Pick<Goal, "directory" | "only"> {
   const past = values.get(root);
-  // A file, or a directory without keys, is restored within its parent, whose other keys are kept.
-  const isSingle =
-    removesRoot ||
-    obstacle !== undefined ||
-    current === "file" ||
-    typeof past === "string" ||
-    (hasMoves && files.has(root)) ||
-    (current === "missing" && values.size === 1 && past === null);
-  const directory = isSingle ? parentOf(obstacle ?? root) : root;
-  const relative = (key: string): string => key.slice(directory.length);
-  const isOneFile =
-    isSingle &&
+  const isEmptyDirectory = kind === "missing" && values.size === 1 && past === null;
+  if (
+    !isInParent &&
     obstacle === undefined &&
-    current !== "directory" &&
+    kind !== "file" &&
+    typeof past !== "string" &&
+    !isEmptyDirectory
+  )
+    return { directory: root };
+  const directory = parentOf(obstacle ?? root);
+  const isOneFile =
+    obstacle === undefined &&
+    kind !== "directory" &&
     past !== null &&
     values.size === Number(values.has(root));
-  const includesQueues = call.flags.has("queues");
-  const warned = new Set<string>();
-  const warn = (text: string): void => {
-    if (!warned.has(text)) call.printer.warn(text);
-    warned.add(text);
-  };
+  return { directory, only: isOneFile ? root.slice(directory.length) : undefined };
+}
 
-  const plan = (live: ReadonlyMap<string, Node>, placed: Restoration["values"]): Change[] => {
-    const wanted = new Map<string, Entry>();
-    const items: string[] = [];
-    for (const [key, value] of placed) {
-      const absolute = directory + key;
-      if (key === "" || key === VERSION_KEY) continue;
-      if (expires(live.get(key)))
-        warn(`${onOneLine(absolute)} is not restored, because it now has a TTL or lease`);
-      if ([...parentsOf(key), key].some((path) => expires(live.get(path)))) continue;
-      if (includesQueues || !isQueueItem(absolute)) wanted.set(key, { key, value, ttl: null });
-      else if (live.get(key)?.value !== value) items.push(absolute);
-    }
-    const kept = new Set<string>();
-    for (const [key, node] of live) {
-      if (keeps(node)) kept.add(key);
-      else if (!includesQueues && isQueueItem(node.key) && !expires(node)) {
-        kept.add(key);
-        if (!values.has(node.key)) items.push(node.key);
-      }
-    }
-    const prunesHidden = hiddenDeletions.length > 0;
-    const changes = planChanges(live, wanted, {
-      prune: true,
-      prunesEmpty: true,
-      prunesHidden,
-      keeps: (key) => kept.has(key),
-    });
-    if (items.length > 0) {
-      const queues = nameSome([...new Set(items.map((key) => onOneLine(parentOf(parentOf(key)) || "/")))]);
-      warn(
-        `${pluralize(items.length, "item")} of the queue ${queues} left alone, so that no job is lost or repeated; ` +
-          `to restore them too, run ${restoration.queuesCommand}`,
-      );
-    }
-    const ordered = changes.filter(({ key }) => IN_ORDER_KEY.test(key) && !isQueueItem(directory + key));
-    if (ordered.length > 0)
-      warn(
-        `this changes ${pluralize(ordered.length, "in-order key")}; if they form a queue, jobs can be lost or repeated`,
-      );
-    return changes;
+/** `command` also restores the items. */
+export function queueWarning(items: readonly string[], command: string): string {
+  const queues = nameSome([...new Set(items.map((key) => onOneLine(parentOf(parentOf(key)) || "/")))]);
+  return (
+    `${pluralize(items.length, "item")} of the queue ${queues} left alone, so that no job is lost or repeated; ` +
+    `to restore them too, run ${command}`
+  );
+}
+
+export function inOrderWarning(changes: readonly Change[], directory: string): string | null {
+  const { length } = changes.filter(({ key }) => IN_ORDER_KEY.test(key) && !isQueueItem(directory + key));
+  return length === 0
+    ? null
+    : `this changes ${pluralize(length, "in-order key")}; if they form a queue, jobs can be lost or repeated`;
+}
+
+/**
+ * Prints the changes and asks whether to write them, unless --yes or --dry-run is set. Returns whether it has.
+ *
+ * @throws {KvctlError} if the user declines, or there is no terminal
+ */
+export async function confirmChanges(call: Call, goals: readonly Goal[]): Promise<boolean> {
+  if (call.flags.has("yes") || call.flags.has("dry-run")) return false;
+  // The session closes first, so that time spent at the prompt does not count against it.
+  const preview = async (): Promise<{ changes: Change[]; endpoint: string }> => {
+    await using session = await call.connect({ lists: true });
+    const plans: Change[][] = [];
+    for (const goal of goals) plans.push(await previewChanges(session, goal));
+    return { changes: plans.flat(), endpoint: session.client.endpoints[0] ?? "" };
   };
-  const placed = new Map(Array.from(values, ([key, value]) => [relative(key), value]));
-  return {
-    directory,
-    only: isOneFile ? relative(root) : undefined,
-    hiddenKeys: [...values.keys(), ...hiddenDeletions]
-      .map(relative)
-      .filter((key) => isHidden(key) && key !== VERSION_KEY),
-    plan: (live) =>
-      hasMoves ? planWithMoves(live, placed, { directory, keeps, files }, plan) : plan(live, placed),
-  };
+  const { changes, endpoint } = await preview();
+  for (const change of changes) printChange(change, call);
+  const confirm = call.confirm();
+  if (confirm === null) throw new KvctlError("E_ARGUMENT", "nothing was changed; confirm with --yes");
+  if (!(await confirm(`At ${endpoint}: Undo it with ${pluralize(changes.length, "change")}? [y/N] `)))
+    throw new KvctlError("E_COMMAND", "nothing was changed");
+  return true;
 }
 
 /**
@@ -176,8 +145,9 @@ export async function restore(
 }
 
 /** Formats a kvctl command for a shell. */
-export function commandLine(name: string, root: string, flags: readonly string[]): string {
-  return onOneLine(["kvctl", name, root || "/", ...flags].map(shellWord).join(" "));
+export function commandLine(name: string, root: string | undefined, flags: readonly string[]): string {
+  const path = root === undefined ? [] : [root || "/"];
+  return onOneLine(["kvctl", name, ...path, ...flags].map(shellWord).join(" "));
 }
 
 /**

@@ -1,12 +1,13 @@
-// Joins the records of a history into revisions: one for each write, transaction, ended lease or run of `apply`.
+// Joins the records of a history into revisions: one for each write, transaction, ended lease or run of `apply` or
+// `import`.
 //
 // A run's mark follows the changes that it joins, so revisions wait in a buffer before the visitor gets them.
 
 import type { Node } from "@kv/client";
-import { VERSION_KEY } from "@kv/server/internal/history";
+import { importMarkOf } from "@kv/server/internal/history";
 import type { HistoryRecord, RunMark } from "@kv/server/internal/history";
 import type { NodeExtern } from "@kv/store";
-import { isWithin } from "../tree/key-path.ts";
+import { isWithin, parentOf } from "../tree/key-path.ts";
 import { isRemoval, versionOf } from "./past.ts";
 import type { HistoryVisitor, KeyChange, Revision, Version } from "./past.ts";
 
@@ -46,7 +47,7 @@ export class RevisionBuilder {
   #start = 0;
   /** The contents of the latest removal. */
   #contents = new Map<string, Version>();
-  /** By directory. */
+  /** By directory. The key of an import also has its first index. */
   readonly #runs = new Map<string, Run>();
 
   /** `namespace` precedes each key of the records. */
@@ -60,9 +61,15 @@ export class RevisionBuilder {
     else if (record.type === "time") this.#stamp(record.unixMs);
     else if (record.type === "removed") this.#addRemoved(record.node);
     else if (record.through <= this.#start) return; // the rest of a transaction that has a gap
-    else if (record.type === "run") this.#join(record);
+    else if (record.type === "run") this.#joinRun(record);
+    else if (record.type === "import") this.#joinImport(record);
     else if (record.type === "hidden") this.#draftOf(record).hiddenCount++;
-    else this.#addChange(record);
+    else {
+      this.#addChange(record);
+      // A member of kv 1.2 shows an import's mark only as a hidden key.
+      const indexes = importMarkOf(record.node);
+      if (indexes !== null) this.#joinImport({ key: record.node.key, through: record.through, indexes });
+    }
   }
 
   /** Flushes the buffer. Changes after the last timestamp get the time `unixMs`. */
@@ -95,7 +102,8 @@ export class RevisionBuilder {
       this.#sizeBytes -= draft.sizeBytes;
       if (draft.runDirectory !== undefined)
         for (const [directory, run] of this.#runs) if (run.draft === draft) this.#runs.delete(directory);
-      if (draft.changes.length > 0) this.#visitor.onRevision(draft, draft.unixMs ?? null);
+      if (draft.changes.length > 0 || this.#visitor.wantsUnnamed === true)
+        this.#visitor.onRevision(draft, draft.unixMs ?? null);
     }
   }
 
@@ -133,21 +141,39 @@ export class RevisionBuilder {
     this.#grow(draft, CHANGE_BYTES + (node.value?.length ?? 0));
   }
 
-  /** Moves the steps since the previous mark into their run, and the run to the last one's place. */
-  #join({ key, mark, through }: AnyRecord & { readonly type: "run" }): void {
-    const directory = key.slice(this.#namespace.length, -VERSION_KEY.length);
+  #joinImport({ key, through, indexes }: Omit<AnyRecord & { readonly type: "import" }, "type">): void {
+    const directory = parentOf(key.slice(this.#namespace.length));
+    const [first = 0, ...later] = indexes;
+    const run = this.#runs.get(first + directory) ?? {
+      through,
+      draft: { ...newDraft(through, 0), runDirectory: directory, isPartial: first <= this.#start },
+    };
+    const steps = new Set([through, ...indexes]);
+    const oldest = Math.min(through, ...(this.#runs.has(first + directory) ? later : indexes));
+    this.#gather(run.draft, oldest, ({ index }) => steps.has(index));
+    this.#runs.set(first + directory, run);
+  }
+
+  #joinRun({ key, mark, through }: AnyRecord & { readonly type: "run" }): void {
+    const directory = parentOf(key.slice(this.#namespace.length));
     const known = mark !== "start" ? this.#runs.get(directory) : undefined;
     const run = known ?? {
       through: mark !== "start" ? this.#start : through - 1,
       draft: { ...newDraft(through, 0), runDirectory: directory, isPartial: mark !== "start" },
     };
-    const { draft } = run;
+    this.#gather(run.draft, run.through + 1, (other) => other.index === through || isSingleStep(other, mark));
+    run.through = through;
+    this.#runs.set(directory, run);
+  }
+
+  /** Moves the selected steps from the index `from` on into their run, and the run to the last one's place. */
+  #gather(draft: Draft, from: number, selects: (step: Draft) => boolean): void {
     const isStep = (other: Draft): boolean =>
-      other.index > run.through &&
+      other.index >= from &&
       other.runDirectory === undefined &&
-      other.changes.every((change) => isWithin(change.key, directory)) &&
-      (other.index === through || isSingleStep(other, mark));
-    const oldest = draft.index === 0 ? run.through + 1 : draft.index;
+      selects(other) &&
+      other.changes.every(({ key }) => isWithin(key, draft.runDirectory ?? ""));
+    const oldest = Math.min(from, draft.index || from);
     const tail = this.#drafts.splice(this.#drafts.findLastIndex(({ index }) => index < oldest) + 1);
     const others: Draft[] = [];
     for (const other of tail) {
@@ -157,8 +183,6 @@ export class RevisionBuilder {
     if (draft.index > 0)
       others.splice(others.findLastIndex(({ index }) => index < draft.index) + 1, 0, draft);
     for (const other of others) this.#drafts.push(other);
-    run.through = through;
-    this.#runs.set(directory, run);
   }
 }
 
@@ -187,9 +211,8 @@ function newDraft(undoIndex: number, index: number): Draft {
 }
 
 function absorb(run: Draft, step: Draft): void {
-  if (run.index === 0) run.undoIndex = step.undoIndex;
-  run.index = step.index;
-  run.unixMs = step.unixMs;
+  if (run.index === 0 || step.undoIndex < run.undoIndex) run.undoIndex = step.undoIndex;
+  if (step.index > run.index) [run.index, run.unixMs] = [step.index, step.unixMs];
   run.isShared ||= step.isShared;
   run.hiddenCount += step.hiddenCount;
   run.sizeBytes += step.sizeBytes;

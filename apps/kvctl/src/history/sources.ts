@@ -26,6 +26,13 @@ export function hasFileSource({ flags }: Call): boolean {
   return flags.has("data-dir") || flags.has("backup");
 }
 
+/** Returns the flags that select the same files in a printed command. */
+export function fileFlags({ flags }: Call): string[] {
+  return ["data-dir", "wal-dir", "backup"].flatMap((name) =>
+    flags.has(name) ? `--${name}=${flags.text(name)}` : [],
+  );
+}
+
 /** Visits every revision of the subtree that --data-dir and --backup have. */
 export function readFileHistory(call: Call, visitor: HistoryVisitor): Promise<void> {
   const subtree = subtreeOf(call);

@@ -185,7 +185,9 @@ async function checkContinues(wal: Wal, backup: Backup): Promise<void> {
 }
 
 function unusableBackup(problem: string): Error {
-  return failure(`${problem}; pass another backup, or --backup without --data-dir`);
+  return failure(
+    `${problem}; pass another backup, or omit --data-dir and any --at or --to to use this backup's state`,
+  );
 }
 
 function scan({ walDir, fileSystem }: Wal, { position }: Base, visitor: LogVisitor): Promise<LogScan> {

@@ -199,24 +199,18 @@ describe.each([
     expect(await valueOf("/app/c")).toBeUndefined();
   });
 
-  test("skips the changes that a rollback leaves alone, and writes that changed nothing", async () => {
+  test("passes over the ordinary life of expiring keys, and writes that changed nothing", async () => {
     const { keys } = member.client;
     await set({ "/app/a": "1" });
     await set({ "/app/a": "2" });
     await set({ "/app/a": "2" });
-    await keys.set("/app/_hidden", "1");
     await keys.set("/app/lock", "1", { ttl: 600 });
     await keys.delete("/app/lock");
-    await keys.set("/app/promoted", "1", { ttl: 600 });
-    await keys.set("/app/promoted", "2");
-    await keys.set("/app/demoted", "1");
-    await keys.refresh("/app/demoted", 600);
     for (const name of ["live", "gone"]) {
       await keys.setDir(`/app/${name}`, { ttl: 600 });
       for (const value of "12") await keys.set(`/app/${name}/x`, value);
     }
     await keys.delete("/app/gone", { recursive: true });
-    await member.client.txn().append("/app/jobs/items", "job").commit();
 
     expect(await undo()).toMatchObject({ exitCode: 0, stdout: '- /a "2"\n+ /a "1"\n' });
     for (const key of ["/app/lock", "/app/gone/x"])
@@ -258,16 +252,16 @@ test("prints the difference and asks first, or requires --yes", async () => {
 test.each([
   ["writes", () => set({ "/app/a": "3" }), "3"],
   ["deletes", () => member.client.keys.delete("/app/a"), undefined],
-])("fails if another client %s the key during the prompt", async (_name, interfere, value) => {
+])("leaves a key alone that another client %s during the prompt", async (_name, interfere, value) => {
   await set({ "/app/a": "1", "/app/b": "1" });
   await set({ "/app/a": "2", "/app/b": "2" });
   member.confirm = () => interfere().then(() => true);
 
   expect(await member.run("undo", "/app")).toMatchObject({
-    exitCode: 4,
-    stderr: expect.stringContaining("meanwhile"),
+    exitCode: 0,
+    stderr: expect.stringContaining("/app/a is left alone"),
   });
-  expect([await valueOf("/app/a"), await valueOf("/app/b")]).toEqual([value, "2"]);
+  expect([await valueOf("/app/a"), await valueOf("/app/b")]).toEqual([value, "1"]);
 });
 
 test("keeps the writes that another client made between the batches of an apply", async () => {
@@ -305,10 +299,10 @@ test("escapes control characters in the difference, and gives no advice if it ha
 
 test("leaves a hidden key alone that has changed again", async () => {
   await set({ "/app/a": "1", "/app/_b": "1" });
-  await set({ "/app/a": "2", "/app/_b": "2" });
+  const index = await set({ "/app/a": "2", "/app/_b": "2" });
   await set({ "/app/_b": "3" });
 
-  expect((await undo()).stderr).toContain("/app/_b is left alone");
+  expect((await undo("/app", `--change=${index}`)).stderr).toContain("/app/_b is left alone");
   expect([await valueOf("/app/a"), await valueOf("/app/_b")]).toEqual(["1", "3"]);
 });
 
@@ -464,25 +458,26 @@ describe("rollback", () => {
     );
   });
 
-  test("asks on a terminal before it empties the directory", async () => {
+  test("warns instead of asking before it empties the directory, and its advice works", async () => {
     await set({ "/app/a": "1", "/app/b": "1" });
-    const good = await set({ "/app/a": "2" });
-    await set({ "/app/a": "3" });
-    const confirm = (member.confirm = vi
-      .fn<(question: string) => Promise<boolean>>()
-      .mockResolvedValue(false));
+    const before = await exported();
+    member.confirm = () => Promise.resolve(false);
 
-    expect(await member.run("rollback", "/app", "--to", 1)).toMatchObject({ exitCode: 1, stdout: "" });
-    expect(await member.run("rollback", "/app", "--to", good)).toMatchObject({ exitCode: 0 });
-    expect(await member.run("rollback", "/app", "--to", 1, "--yes")).toMatchObject({ exitCode: 0 });
-    expect(confirm.mock.calls).toEqual([[expect.stringMatching(/as in 1m\)\. Delete 2 keys\?/)]]);
+    const { stderr } = await member.run("rollback", "/app", "--to", 1);
+
+    expect(stderr).toMatch(/as in 1m\), so the rollback empties it\napplied 2 changes/);
+    await runPrinted(stderr, "go back, run:");
+    await set({ "/app/a": "2" });
+    const { stdout } = await member.run("history", "/app", "--limit", 1);
+    await undo("/app", .../undo with (.*)\)/.exec(stdout)![1]!.split(" "));
+    expect(await exported()).toBe(before);
   });
 
-  test("deletes no key that was created during the prompt, and rejects a time in the future", async () => {
+  test("as undo --to, deletes no key that was created during the prompt, and rejects a time in the future", async () => {
     await set({ "/app/a": "1" });
     member.confirm = () => set({ "/app/late": "1" }).then(() => true);
 
-    expect((await member.run("rollback", "/app", "--to", 1)).stderr).toContain("created /app/late meanwhile");
+    expect((await member.run("undo", "/app", "--to", 1)).stderr).toContain("written /app/late meanwhile");
     expect([await valueOf("/app/a"), await valueOf("/app/late")]).toEqual(["1", "1"]);
     await vi.waitUntil(async () => (await member.run("export", "/app", "--at", "0s")).exitCode === 0, {
       timeout: 20_000,
@@ -606,6 +601,28 @@ test.each([
   }
 });
 
+test("repeating an interrupted undo continues it, also after another client's write", async () => {
+  await apply(numbered(300, "1"), "--batches");
+  await apply(numbered(300, "2"), "--batches");
+  await interruptedUndo();
+  await set({ "/app/status": "mine" });
+  await interruptedUndo();
+
+  expect((await undo()).stderr).toMatch(/continuing[^]*applied 46 changes/);
+  expect(await exported()).not.toContain('"2"');
+  expect([await valueOf("/app/status"), await valueOf("/app/_kvctl-undo")]).toEqual(["mine", undefined]);
+});
+
+test("an import at level 0 is one change", async () => {
+  await member[Symbol.asyncDispose]();
+  member = await new TestMember().start({ featureLevel: 0 });
+  const file = join(member.dataDir, "..", "keys.json");
+  writeFileSync(file, JSON.stringify(filled("k", 270, "1").map(([key, value]) => ({ key, value }))));
+  await member.run("import", "--file", file);
+
+  expect((await undo("/app", "--dry-run")).stderr).toContain("270 changes");
+});
+
 test("continuing keeps a value that another client wrote again between the undo's batches", async () => {
   await apply(numbered(300, "1"), "--batches");
   await apply(numbered(300, "2"), "--batches");
@@ -626,7 +643,8 @@ test("the command for a queue's items reverts only those of the change", async (
 });
 
 test.each([
-  [["--to", "1"], 1, "kvctl rollback"],
+  [["--to", "1", "--change", "1"], 1, "cannot be used with --change"],
+  [["--since", "1h"], 1, "applies to the list"],
   [["--queues"], 1, "requires --change"],
   [["--redo", "1"], 1, "requires --change"],
   [["--change", "999"], 4, "no change at index 999"],
@@ -645,7 +663,7 @@ test("escapes key names in warnings and errors", async () => {
   );
   const good = await set({ [key]: "1" });
   member.confirm = () => set({ [key]: "2" }).then(() => true);
-  expect((await member.run("undo", "/app")).stderr).toContain(`changed ${escaped} meanwhile`);
+  expect((await member.run("undo", "/app")).stderr).toContain(`${escaped} is left alone`);
   const { node } = await member.client.keys.set(key, "3", { ttl: 600 });
   expect((await member.run("rollback", "/app", "--to", good)).stderr).toContain(`${escaped} is not restored`);
   expect((await member.run("rollback", key, "--to", node.modifiedIndex)).stderr).toContain(

@@ -2,13 +2,10 @@
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { boundsOf } from "@kv/store/internal";
-import type { KeyValue, RequestOp } from "@kv/store/internal";
 import { expect, test } from "vitest";
 import { temporaryDirectory } from "../data/data.test.support.ts";
-import { TestMember } from "./member.test.support.ts";
+import { del, put, TestMember, V3Member, YEARS } from "./member.test.support.ts";
 
-const ALL = { key: "\0", rangeEnd: "\0" };
 const BINARY = "\udcff\0\n\udc80";
 const AWKWARD = [
   "foo",
@@ -22,68 +19,6 @@ const AWKWARD = [
   `/a/${BINARY}`,
   BINARY,
 ];
-const YEARS = 9_000_000_000;
-
-class V3Member extends TestMember {
-  override start(options: Parameters<TestMember["start"]>[0] = {}): Promise<this> {
-    return super.start({ featureLevel: 2 as never, ...options });
-  }
-
-  async commit(...success: RequestOp[]): Promise<number> {
-    return (await this.server.v3.commit({ compare: [], success, failure: [] }, null)).header.revision;
-  }
-
-  async grant(): Promise<string> {
-    return (await this.server.v3.grant({ id: null, ttl: YEARS, floor: 0 }, null)).lease.id;
-  }
-
-  async keys(revision = 0): Promise<readonly KeyValue[]> {
-    const numbers = { limit: 0, revision, sortOrder: 0, sortTarget: 0 };
-    const filters = { minModRevision: 0, maxModRevision: 0, minCreateRevision: 0, maxCreateRevision: 0 };
-    const flags = { serializable: false, keysOnly: false, countOnly: false };
-    const success = [{ requestRange: { ...ALL, ...numbers, ...filters, ...flags } }];
-    const { responses } = await this.server.v3.read({ compare: [], success, failure: [] });
-    return responses[0]!.responseRange!.kvs;
-  }
-
-  async values(): Promise<Record<string, string>> {
-    return Object.fromEntries((await this.keys()).map(({ key, value }) => [key, value]));
-  }
-
-  /** Runs a command, and checks that a v3 watcher sees one ordinary event for each key that changes, and no other. */
-  async revert(...argv: (string | number)[]): Promise<string> {
-    const [index, before] = [await this.index(), await this.keys()];
-    const { exitCode, stderr } = await this.run(...argv, "--yes");
-    expect(exitCode, stderr).toBe(0);
-    const after = await this.keys();
-    const old = new Map(before.map((kv) => [kv.key, kv]));
-    const expected = before
-      .filter(({ key }) => !after.some((kv) => kv.key === key))
-      .map(({ key }) => `DELETE ${key}`);
-    for (const kv of after) {
-      const { value, createRevision = kv.modRevision, version = 0 } = old.get(kv.key) ?? {};
-      if (value === kv.value) expect(kv).toEqual(old.get(kv.key));
-      else {
-        expect(kv).toMatchObject({ createRevision, version: version + 1 });
-        expected.push(`PUT ${kv.key}`);
-      }
-    }
-    const events = [...this.server.v3.keys.groupsFrom(index + 1)]
-      .flatMap((group) => [...group.changes(boundsOf(ALL))])
-      .flatMap((change) => (change === null ? [] : `${change.isDelete ? "DELETE" : "PUT"} ${change.kv.key}`));
-    expect(events.toSorted()).toEqual(expected.toSorted());
-    expect(await this.keys(index)).toEqual(before);
-    return stderr;
-  }
-}
-
-function put(key: string, value: string, lease: string | null = null): RequestOp {
-  return { requestPut: { key, value, lease, prevKv: false, ignoreValue: false, ignoreLease: false } };
-}
-
-function del(key: string, rangeEnd = ""): RequestOp {
-  return { requestDeleteRange: { key, rangeEnd, prevKv: false } };
-}
 
 test.each([
   ["/x/config/", "/x/config", 3],

@@ -176,6 +176,11 @@ async function readFromTerminal(prompt: string, show: (text: string) => void): P
 
 /** Prompts on stderr. Only "y" and "yes" confirm; EOF and Ctrl-C decline. */
 export async function confirmOnTerminal(question: string): Promise<boolean> {
+  return /^y(?:es)?$/i.test(await askOnTerminal(question));
+}
+
+/** Prompts on stderr, and returns the trimmed line. It is empty after EOF or Ctrl-C. */
+export async function askOnTerminal(question: string): Promise<string> {
   const { createInterface } = await import("node:readline/promises");
   using terminal = openTerminal();
   const output = new (process.getBuiltinModule("node:tty").WriteStream)(STDERR);
@@ -183,9 +188,9 @@ export async function confirmOnTerminal(question: string): Promise<boolean> {
   const closed = new AbortController();
   lines.once("close", () => closed.abort());
   try {
-    return /^y(?:es)?$/i.test((await lines.question(question, { signal: closed.signal })).trim());
+    return (await lines.question(question, { signal: closed.signal })).trim();
   } catch (error) {
-    if (closed.signal.aborted) return false;
+    if (closed.signal.aborted) return "";
     throw error;
   } finally {
     lines.close();

@@ -31,6 +31,13 @@ export function isWithin(key: string, root: string): boolean {
   return key === root || key.startsWith(`${root}/`);
 }
 
+/** Returns the deepest path that is at or above all keys. */
+export function commonPath(keys: readonly string[]): string {
+  let path = keys[0] ?? "";
+  for (const key of keys) while (path !== "" && !isWithin(key, path)) path = parentOf(path);
+  return path;
+}
+
 /** Reports whether listings omit a relative key. */
 export function isHidden(key: string): boolean {
   return key.includes("/_");

@@ -1,0 +1,59 @@
+// Lets a repeated `undo PATH` continue an interrupted one. Otherwise it would take the partial undo for the last change,
+// and revert that. While an undo of several steps runs, a hidden key next to its version key names its change.
+
+import { EtcdErrorCode } from "@kv/client";
+import { isCode } from "@kv/client/internal";
+import { runMarkOf, UNDO_KEY, VERSION_KEY } from "@kv/server/internal/history";
+import { isOutOfSpace } from "../apply/run-writer.ts";
+import type { Session } from "../connection/session.ts";
+
+/** With a TTL, the key is not a change of its own, and does not stay forever. */
+const TTL_SECONDS = 7 * 86_400;
+
+type Connection = Pick<Session, "client" | "signal">;
+
+/** Returns the index of the change whose undo was interrupted in `directory`, if there is one. */
+export async function readUnfinished(
+  { client, signal }: Connection,
+  directory: string,
+): Promise<number | undefined> {
+  try {
+    const [undo, version] = await client.keys.getMany([directory + UNDO_KEY, directory + VERSION_KEY], {
+      stale: false,
+      signal,
+    });
+    const isUnfinished = runMarkOf(version?.value ?? null) !== null && /^\d+$/.test(undo?.value ?? "");
+    return isUnfinished ? Number(undo?.value) : undefined;
+  } catch (error) {
+    if (isCode(error, EtcdErrorCode.Unauthorized)) return undefined;
+    throw error;
+  }
+}
+
+/** Returns false if the key does not fit. The undo may be what frees the space. */
+export async function markUnfinished(
+  { client, signal }: Connection,
+  directory: string,
+  index: number,
+): Promise<boolean> {
+  try {
+    await client.keys.set(directory + UNDO_KEY, String(index), {
+      ttl: TTL_SECONDS,
+      idempotent: true,
+      signal,
+    });
+    return true;
+  } catch (error) {
+    if (isOutOfSpace(error)) return false;
+    throw error;
+  }
+}
+
+export async function markFinished({ client, signal }: Connection, directory: string): Promise<void> {
+  try {
+    const [mark] = await client.keys.getMany([directory + UNDO_KEY], { stale: false, signal });
+    if (mark) await client.keys.delete(mark.key, { signal });
+  } catch (error) {
+    if (!isCode(error, EtcdErrorCode.KeyNotFound)) throw error;
+  }
+}
