@@ -4,7 +4,6 @@
 import { useSignal } from "@preact/signals";
 import { Fragment } from "preact";
 import { useEffect, useMemo } from "preact/hooks";
-import { isAtOrBelow, parentOf, shellWord } from "../keys/path.ts";
 import { readNodes } from "../keys/value.ts";
 import { describeError } from "../keys/writes.ts";
 import type { EventNode, KeyEvent } from "../live/messages.ts";
@@ -18,6 +17,7 @@ import type { Change } from "./feed.ts";
 import { messageOf } from "./history.ts";
 import { Patch } from "./patch.tsx";
 import {
+  isAppendedItem,
   isNeeded,
   obstacleTo,
   obstacleToMove,
@@ -79,7 +79,8 @@ export function ChangeDialog({ change, onClose }: { readonly change: Change; rea
       return null;
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
-      if (error.code === Code.TooLarge) return `${error.message}. Nothing was written. Use kvctl undo DIR.`;
+      if (error.code === Code.TooLarge)
+        return `${error.message}. Nothing was written. Use kvctl undo --change ${change.index}.`;
       if (!CONFLICTS.has(error.code)) return describeError(error);
       chosenSide.value = offer?.side ?? null;
       await load(gone);
@@ -225,26 +226,19 @@ function effectOf({ steps }: Offer): string {
 
 function Obstacle({ offer, transaction, onSide }: OfferProps & { readonly transaction: Transaction }) {
   const { event, events, size } = transaction;
-  const isComplete = events.length === size;
-  const hasAdvice = event.action !== "expire" && (size !== 1 || (event.prevNode ?? event.node).dir === true);
+  const hasItems = events.some(({ node }) => isAppendedItem(node.key ?? ""));
+  const command = `kvctl undo --change ${event.node.modifiedIndex}${hasItems ? " --queues" : ""}`;
+  const hasAdvice =
+    event.action !== "expire" && (size !== 1 || hasItems || (event.prevNode ?? event.node).dir === true);
   return (
     <>
       {offer.obstacle !== obstacleToWhole(transaction) && <SideChoice offer={offer} onSide={onSide} />}
       <p class="warning">{offer.obstacle}</p>
       {hasAdvice && (
         <p class="note">
-          Run <code>kvctl undo {isComplete ? shellWord(commonPath(events) || "/") : "DIR"}</code> as a user
-          who may write all of the keys{!isComplete && ", with a directory that contains them"}. If this is
-          not the last change there, use <code>kvctl rollback</code>.
+          Run <code>{command}</code> as a user who may write all of the keys.
         </p>
       )}
     </>
   );
-}
-
-/** Returns the deepest path that is at or above every key. */
-function commonPath(events: readonly KeyEvent[]): string {
-  let path = events[0]?.node.key ?? "";
-  for (const { node } of events) while (!isAtOrBelow(node.key ?? "", path)) path = parentOf(path);
-  return path;
 }

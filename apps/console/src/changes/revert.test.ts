@@ -14,7 +14,8 @@ const reverting = (...events: KeyEvent[]) =>
   );
 
 test.each([
-  ["a deletion within the TTL", "delete", node, 5, false],
+  ["a deletion within the TTL", "delete", node, 5, true],
+  ["the removal of a TTL that has not passed", "set", { ...node, value: "2" }, 5, false],
   ["a deletion after the TTL", "delete", node, 11, true],
   ["the removal of a TTL that has since passed", "set", { ...node, value: "2" }, 11, true],
   ["an update that set a new TTL", "set", { ...expiring, value: "2" }, 11, false],
@@ -36,6 +37,12 @@ test("one key that cannot be restored blocks its whole transaction", () => {
 
   expect(obstacleTo(reverting(item), 0)).toBeNull();
   expect(obstacleTo(reverting(item, claim), 0)).toMatch(/two clients/);
+});
+
+test("leaves an item that a queue has appended alone", () => {
+  const item = deletion({ ...node, key: `/q/items/${"1".repeat(20)}`, value: "job" });
+
+  expect(obstacleTo(reverting(item), 0)).toMatch(/lost or repeated/);
 });
 
 test("rejects values that fit a transaction only one at a time", () => {

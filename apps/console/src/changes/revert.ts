@@ -10,8 +10,16 @@ import { count } from "../parts/format.ts";
 import { notify } from "../parts/notice.ts";
 import { ApiError, Code, requestJson } from "../session/api.ts";
 import { keyField, valueField } from "../session/wire.ts";
+import { undoObstacle, type Lifetime, type UndoObstacle } from "./undo-cases.ts";
 
 const TXN_BODY_MAX_BYTES = 1_048_576;
+
+const OBSTACLES: Readonly<Record<UndoObstacle, string>> = {
+  owned: "The key belongs to a lock, election or queue claim. To release it, delete the key.",
+  queue: "The key is a queue item, whose job would be lost or repeated.",
+  lease: "The value's lease has ended, so it cannot be restored.",
+  ttl: "The value had a TTL and its owner may be gone, so it cannot be restored.",
+};
 
 /** One of the two versions of a change. */
 export type Side = "before" | "after";
@@ -66,13 +74,23 @@ function obstacleToStep(step: Step, nowMs: number): string | null {
   if (event.action === "expire") return "An expiry cannot be reverted.";
   if (!isNeeded(step)) return null;
   if (current?.dir === true) return "A directory has replaced the key.";
-  if (target !== undefined && isOwned(target)) return NOT_RESTORED;
-  if (current !== undefined && isOwned(current))
-    return "The key belongs to a lock, election or queue claim. To release it, delete the key.";
-  // If the key still has a TTL, the restore keeps that one.
-  return target !== undefined && (ttlLeft(target, nowMs) ?? 1) <= 0 && current?.expiration === undefined
-    ? "The value's TTL has expired, so it cannot be restored."
-    : null;
+  // The server rejects a write with a lease that has ended.
+  const facts = { isQueueItem: isAppendedItem(step.key), isLeaseAlive: true, nowMs };
+  const obstacle = undoObstacle(lifetimeOf(current, nowMs), lifetimeOf(target, nowMs), facts);
+  if (obstacle === "owned" && target !== undefined && isOwned(target)) return NOT_RESTORED;
+  return obstacle && OBSTACLES[obstacle];
+}
+
+/** Reports whether a key is named like the items that a queue appends. */
+export function isAppendedItem(key: string): boolean {
+  return isQueueItem(key) && /\/\d{20}$/.test(key);
+}
+
+function lifetimeOf(node: EventNode | undefined, nowMs: number): Lifetime | null {
+  if (node === undefined) return null;
+  const [{ lease }, ttl] = [node, ttlLeft(node, nowMs)];
+  const expiresAtMs = ttl === null ? undefined : nowMs + 1_000 * ttl;
+  return { expires: (ttl ?? lease) !== undefined, lease, expiresAtMs, isOwned: isOwned(node) };
 }
 
 /** Returns what a step does besides the value, which the user must know before confirming, or null. */

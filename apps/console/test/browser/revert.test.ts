@@ -195,7 +195,7 @@ describe.skipIf(path === null)("console revert", () => {
         await call(`/kv/leases/${String(lease)}`, "DELETE");
       } else await setAll({ ...others, [key]: "2" });
       await open(key.slice(1), others === null ? "deleted" : "changed");
-      await dialog.getByText("kvctl undo DIR").waitFor();
+      await dialog.getByText(/^kvctl undo --change \d+$/).waitFor();
       await expectNoRevert(reason);
     },
   );
@@ -209,7 +209,7 @@ describe.skipIf(path === null)("console revert", () => {
     );
     await limited.goto(`${server.clientUrl}/ui/#/changes/team/a`);
     await limited.getByRole("button", { name: "Details" }).click();
-    await limited.getByText("kvctl undo /team", { exact: true }).waitFor();
+    await limited.getByText(/^kvctl undo --change \d+$/).waitFor();
     expect(await limited.getByRole("button", { name: "Revert" }).count()).toBe(0);
 
     await limited.getByLabel("Write only /team/a/x").check();
