@@ -15,6 +15,8 @@ const RUN_LENGTH = 4_096;
  */
 const INDEXED_PER_RUN = RUN_LENGTH / 16;
 
+const POINTER_BYTES = 8;
+
 const NON_ASCII = /[\u0080-\uffff]/;
 
 /** An iterator that returns each child once. */
@@ -70,6 +72,11 @@ export class FlatRange extends NameRange {
   override sortKey({ name, children }: StoreNode): string {
     return children === null ? name : `${name}/`;
   }
+}
+
+/** Returns the memory in which `childrenAt` keeps `count` children. A page keeps only a part of each run. */
+export function collectedBytes(count: number, pageCount: number): number {
+  return POINTER_BYTES * Math.min(count, Math.min(pageCount, RUN_LENGTH) * Math.ceil(count / RUN_LENGTH));
 }
 
 /** Collects the children that `directory` had in `view`, in byte order if `sorted`. Yields after each run. */

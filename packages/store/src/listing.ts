@@ -3,7 +3,8 @@
 
 import { assert } from "./assert.ts";
 import type { ChildMap } from "./child-map.ts";
-import { childrenAt, FlatRange, NameRange, type Children } from "./cow-children.ts";
+import { childrenAt, collectedBytes, FlatRange, NameRange, type Children } from "./cow-children.ts";
+import { DIRECTORY_BYTES } from "./memory-cost.ts";
 import { secondsUntil, type Now } from "./node-extern.ts";
 import type { StoreNode } from "./node.ts";
 import { CowView, type NodeFields } from "./cow-view.ts";
@@ -106,6 +107,18 @@ export class Listing {
   /** Estimated memory of the overwritten and removed data that the listing keeps alive. */
   get retainedBytes(): number {
     return this.#view.retainedBytes();
+  }
+
+  /**
+   * An estimate of the memory that the walk needs, because it collects the children of each directory that it is in.
+   *
+   * @internal
+   */
+  get walkBytes(): number {
+    const { size = 0, totalFiles = 0, totalBytes = 0 } = this.#directory.children ?? {};
+    const { recursive, page } = this.#options;
+    const count = recursive ? Math.max(totalFiles, Math.ceil(totalBytes / DIRECTORY_BYTES)) : size;
+    return collectedBytes(count, page?.count ?? count);
   }
 
   /** Releases the listing. It is safe to call this twice. */

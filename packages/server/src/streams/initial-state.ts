@@ -46,6 +46,11 @@ export class InitialState {
     return this.#listings.length > 0;
   }
 
+  /** The listings are walked one at a time. */
+  get walkBytes(): number {
+    return Math.max(0, ...this.#listings.map(({ walkBytes }) => walkBytes));
+  }
+
   /** Whether the state can be serialized in one step. */
   get isSmall(): boolean {
     return !this.isLarge && this.#copiedUnits <= 2 * COPIED_MAX_UNITS;

@@ -44,7 +44,7 @@ export class ListingBody implements AsyncIterableIterator<Chunk, undefined>, Slo
    */
   async open(store: LocalState["store"], first: StoreEvent | Listing, signal: AbortSignal): Promise<number> {
     let result = first;
-    if (result instanceof Listing && !this.#slots.acquire(this)) {
+    if (result instanceof Listing && !this.#slots.acquire(this, result.walkBytes)) {
       result.close();
       signal.addEventListener("abort", () => this.#slot.resolve(), { once: true });
       if (!signal.aborted) await this.#slot.promise;

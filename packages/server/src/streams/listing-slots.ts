@@ -37,6 +37,8 @@ export class ListingSlots {
   readonly #active = new Map<SlotHolder, () => void>();
   readonly #taken = new FairShare(SLOTS);
   readonly #bytes: FairShare;
+  /** What each active or waiting holder needs of `#bytes`. */
+  readonly #sizes = new Map<SlotHolder, number>();
   /** The one holder whose result did not fit into `#bytes`. */
   #oversized: SlotHolder | null = null;
   /** The queues that are not empty, by caller. */
@@ -61,9 +63,10 @@ export class ListingSlots {
     this.#metrics = metrics;
   }
 
-  /** Returns true if the holder has a slot. Otherwise it is queued. */
-  acquire(holder: SlotHolder): boolean {
-    const { caller } = holder;
+  /** Returns true if the holder has a slot. Otherwise it is queued. `walkBytes` is the memory of its listings. */
+  acquire(holder: SlotHolder, walkBytes: number = 0): boolean {
+    const { caller, sizeBytes = 0 } = holder;
+    if (!this.#sizes.has(holder)) this.#sizes.set(holder, sizeBytes + walkBytes);
     if (this.#active.has(holder) || this.#fits(holder)) this.#activate(holder);
     else if (!this.isWaiting(holder)) {
       this.#queues.set(caller, (this.#queues.get(caller) ?? new Set<SlotHolder>()).add(holder));
@@ -89,13 +92,15 @@ export class ListingSlots {
     if (this.#active.delete(holder)) {
       this.#taken.add(holder.caller, -weightOf(holder));
       if (this.#oversized === holder) this.#oversized = null;
-      else this.#bytes.add(holder.caller, -(holder.sizeBytes ?? 0));
+      else this.#bytes.add(holder.caller, -this.#sizes.get(holder)!);
     }
+    this.#sizes.delete(holder);
     while (this.#grantNext());
     this.#count();
   }
 
-  #fits({ caller, sizeBytes = 0 }: SlotHolder): boolean {
+  #fits(holder: SlotHolder): boolean {
+    const [{ caller }, sizeBytes] = [holder, this.#sizes.get(holder)!];
     const hasMemory = sizeBytes === 0 || this.#oversized === null || this.#bytes.allows(caller, sizeBytes);
     return hasMemory && this.#taken.allows(caller, 1);
   }
@@ -121,7 +126,7 @@ export class ListingSlots {
 
   #activate(holder: SlotHolder): void {
     if (!this.#active.has(holder)) {
-      const { caller, sizeBytes = 0 } = holder;
+      const [{ caller }, sizeBytes] = [holder, this.#sizes.get(holder)!];
       this.#taken.add(caller, weightOf(holder));
       if (sizeBytes === 0 || this.#bytes.allows(caller, sizeBytes)) this.#bytes.add(caller, sizeBytes);
       else this.#oversized = holder;

@@ -274,7 +274,7 @@ export class WatchStream
     const { index } = local.store;
     if (slots.isWaiting(this)) return this.#takeKeepalive();
     const state = new InitialState(local.store, this.#feed.filter);
-    if (state.isLarge && !slots.acquire(this)) {
+    if (state.isLarge && !slots.acquire(this, state.walkBytes)) {
       this.#context.batches.work += TRANSFER_WORK;
       state.close();
       this.#position = "reset";
