@@ -622,7 +622,7 @@ describe("files", () => {
     const { exitCode } = await run(["--no-sync", "--endpoints", server.url, "import", "--file", path]);
 
     expect(exitCode).toBe(0);
-    expect(server.seen.slice(2)).toEqual([
+    expect(server.seen.slice(3)).toEqual([
       "PUT /v2/keys/s/a",
       "GET /v2/keys/s?quorum=true",
       ...expected.map((method) => `${method} /v2/keys/s?dir=true&prevExist=true`),
@@ -641,10 +641,11 @@ describe("files", () => {
     const argv = ["--no-sync", "--endpoints", server.url, "import", "-c", "1", "--file"];
     const path = file("export", JSON.stringify(lines));
 
-    absent.set(2, '{"message":"no leader"}').set(3, "<html>a proxy reaches no member</html>");
+    // The first request is for the server's features.
+    absent.set(3, '{"message":"no leader"}').set(4, "<html>a proxy reaches no member</html>");
     expect(await run([...argv, path])).toEqual({ exitCode: 0, stdout: "", stderr: "imported 4 of 4 keys\n" });
 
-    absent.set(count + 1, '{"message":"no leader"}');
+    absent.set(count + 2, '{"message":"no leader"}');
     expect(await run([...argv, path])).toMatchObject({ exitCode: 4 });
   });
 

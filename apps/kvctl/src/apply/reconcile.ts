@@ -4,6 +4,7 @@
 import { EtcdErrorCode } from "@kv/client";
 import type { Node } from "@kv/client";
 import { isCode } from "@kv/client/internal";
+import { textToBytes } from "@kv/store";
 import { withDeniedDirectory } from "../errors/format-error.ts";
 import type { Call } from "../cli/command.ts";
 import { printDifference } from "../dump/difference.ts";
@@ -177,12 +178,17 @@ function costOf(change: Change, root: string): TxnCost | null {
   // A transaction can neither create an empty directory nor delete a directory only if it is empty.
   if (isDirectory(change)) return null;
   const path = root + change.key;
-  const bytes =
-    Buffer.byteLength(JSON.stringify([path, path + (change.move ? path : ""), change.after?.value])) +
-    CHANGE_OVERHEAD_BYTES +
-    2 * (change.after?.lease?.length ?? 0);
+  const texts = [path, path, change.move && path, change.after?.value, change.after?.lease];
+  const bytes = texts.reduce((sum, text) => sum + jsonBytes(text ?? ""), CHANGE_OVERHEAD_BYTES);
   const writes = change.move === undefined ? 1 : 2;
   return { writes, bytes, recursiveDeletes: Number(change.isReplaced === true) };
+}
+
+/** Text that is not valid UTF-8 is sent in base64. */
+function jsonBytes(text: string): number {
+  return text.isWellFormed()
+    ? Buffer.byteLength(JSON.stringify(text))
+    : 4 * Math.ceil(textToBytes(text).length / 3);
 }
 
 /** Returns why the values cannot be written in one transaction, or null if they can. */

@@ -18,6 +18,7 @@ import type { Batch } from "../tree/batches.ts";
 import { isHidden } from "../tree/key-path.ts";
 import { moveUp } from "../tree/moved-key.ts";
 import { showsHiddenKeys, VERSION_KEY, versionValue } from "../tree/version-key.ts";
+import { createLeased } from "./leased-create.ts";
 import { readKeys } from "./live-keys.ts";
 import type { Target } from "./live-keys.ts";
 import { isDirectory } from "./plan.ts";
@@ -151,9 +152,14 @@ export class RunWriter {
     try {
       return await writeOne(this.#target, change);
     } catch (error) {
-      if (change.after?.lease !== undefined && isCode(error, EtcdErrorCode.LimitExceeded))
-        this.#onSkip?.(change, "it is too large to be written with a lease");
-      else if (!isConflict(error) || (await this.#skipConflicts([change])).length > 0) throw error;
+      if (change.after?.lease !== undefined && isCode(error, EtcdErrorCode.LimitExceeded)) {
+        const isCreated = await createLeased(this.#target, change);
+        if (isCreated === true) return true;
+        this.#onSkip?.(
+          change,
+          isCreated === null ? "it is too large to be written with its lease" : undefined,
+        );
+      } else if (!isConflict(error) || (await this.#skipConflicts([change])).length > 0) throw error;
       return false;
     }
   }

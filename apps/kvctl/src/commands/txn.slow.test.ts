@@ -184,7 +184,8 @@ describe("a large import", () => {
       { key: "/large", value: "v".repeat(1_100_000) },
     ];
     const { stderr } = await runWithFile(lines, "import", "--debug", "/to/");
-    expect(stderr.match(/-X (?:PUT|POST)/g)).toHaveLength(7);
+    // Two of the requests are marks for the history.
+    expect(stderr.match(/-X (?:PUT|POST)/g)).toHaveLength(9);
     expect(stderr).toContain("imported 605 of 605 keys");
     const expected = lines.map((line) => `${JSON.stringify(line)}\n`).join("");
     expect(withoutSeconds((await run("export", "/to")).stdout)).toBe(withoutSeconds(expected));

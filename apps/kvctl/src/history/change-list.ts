@@ -14,11 +14,14 @@ import type { RecentChange, RecentChanges } from "./recent-changes.ts";
 
 const DEFAULT_LIMIT = 20;
 
+/** Keys that were written this often count among the latest changes only in the first few rows. */
+const HEARTBEAT = { writeCount: 5, shownCount: 3 };
+
 /**
- * Without --since, a source suffices if it reaches this far back, or has as much as a full change log. A member's files
+ * Without --since, a source suffices if it reaches this far back, or has as much as a small change log. A member's files
  * take much longer to read, but its change log is short after a restart.
  */
-const ENOUGH = { ageMs: 15 * 60_000, sizeBytes: 8 * 1024 * 1024 };
+const ENOUGH = { ageMs: 15 * 60_000, sizeBytes: 2 * 1024 * 1024 };
 
 /** Prints the list, and returns the index of the change that the user picks, if any. */
 export async function pickChange(call: Call): Promise<number | undefined> {
@@ -89,9 +92,12 @@ async function printList(call: Call, isNumbered: boolean): Promise<number[]> {
 
 /** Fills half of the list with the latest changes, and the rest with the largest ones, so that no traffic buries those. */
 function select(changes: readonly RecentChange[], limit: number): RecentChange[] {
-  const latest = changes.slice(0, Math.ceil(limit / 2));
+  const latest = changes
+    .filter(({ writeCount }, at) => at < HEARTBEAT.shownCount || writeCount < HEARTBEAT.writeCount)
+    .slice(0, Math.ceil(limit / 2));
+  const taken = new Set(latest);
   const largest = changes
-    .slice(latest.length)
+    .filter((change) => !taken.has(change))
     .toSorted((a, b) => b.weight - a.weight || a.writeCount - b.writeCount);
   return [...latest, ...largest.slice(0, limit - latest.length)].toSorted(
     (a, b) => b.revision.index - a.revision.index,

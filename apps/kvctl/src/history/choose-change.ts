@@ -67,7 +67,8 @@ export async function lastChange(call: Call, sources: ClusterSources, word: stri
     },
   });
   const directory = node?.dir === true ? (recent.runDirectory ?? root) : undefined;
-  const unfinished = directory === undefined ? undefined : await readUnfinished(sources.session, directory);
+  const unfinished =
+    directory === undefined ? undefined : await readUnfinished(sources.session, directory, root);
   if (unfinished !== undefined) {
     printer.note(`continuing the interrupted undo of the change at index ${unfinished}`);
     return changeAt(sources, unfinished);

@@ -40,6 +40,8 @@ export interface Collector extends HistoryVisitor {
 /** The kinds of source, from the least to the most complete. */
 export type SourceKind = "watch" | "log" | "files";
 
+type OpenLog = MemberLog & { readonly startIndex: number; readonly imports: boolean };
+
 /** The sources of one subtree. */
 export class ClusterSources implements AsyncDisposable {
   readonly session: Session;
@@ -49,6 +51,8 @@ export class ClusterSources implements AsyncDisposable {
   readonly hasMoves: boolean;
   /** Whether a change log names hidden keys, as it does on request for root. */
   namesHidden = false;
+  /** Whether the last change log that was read shows an import as one change. */
+  joinsImports = true;
   /** The patterns of the keys that the user may read and write, once a filtered change log has been opened. */
   writable: readonly string[] = ["*"];
   /** How far the cluster's clock is ahead of this machine's, once a change log has been opened. */
@@ -190,17 +194,23 @@ export class ClusterSources implements AsyncDisposable {
     return this.session[Symbol.asyncDispose]();
   }
 
-  /** Yields the members' change logs, longest first. */
+  /** Yields the members' change logs, longest first. Those that omit the marks of imports come last. */
   async *#logs(): AsyncGenerator<MemberLog, void, void> {
     const { session, root } = this;
     const { includesHidden, isFiltered = false, onlyCompares = false } = this.#subtree;
     // On a gateway, a directory vanishes with its last key, without an event.
     const isRecursive = root.node?.dir ?? (isFiltered || !this.#isMember);
     const offsets: number[] = [];
-    const open = async (endpoint: string): Promise<MemberLog & { readonly startIndex: number }> => {
+    const open = async (endpoint: string): Promise<OpenLog> => {
       const log = { session, endpoint, root, isRecursive, includesHidden, isFiltered, onlyCompares };
       const sentAtMs = Date.now();
-      const { startIndex, hidden, writable, time } = await readHead(log).catch((error: unknown) => {
+      const {
+        startIndex,
+        hidden,
+        imports = hidden,
+        writable,
+        time,
+      } = await readHead(log).catch((error: unknown) => {
         if (!isFiltered || !(error instanceof EtcdError) || error.status !== BAD_REQUEST) throw error;
         log.isFiltered = false;
         return readHead(log).catch(explainUnfiltered);
@@ -214,9 +224,13 @@ export class ClusterSources implements AsyncDisposable {
       const sorted = offsets.toSorted((a, b) => a - b);
       const [low, high] = [sorted[(sorted.length - 1) >> 1]!, sorted[sorted.length >> 1]!];
       this.clockOffsetMs = Math.abs(low) < Math.abs(high) ? low : high;
-      return { ...log, startIndex };
+      return { ...log, startIndex, imports };
     };
-    yield* this.#probe(open, ({ startIndex }) => startIndex);
+    const rankOf = ({ startIndex, imports }: OpenLog): number => startIndex + (imports ? 0 : LAST / 2);
+    for await (const log of this.#probe(open, rankOf)) {
+      this.joinsImports = log.imports;
+      yield log;
+    }
   }
 
   /** Yields the members' files, longest first. */

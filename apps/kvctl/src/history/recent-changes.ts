@@ -1,7 +1,7 @@
 // Collects the changes from which `undo` or its user chooses. It passes over only writes that changed nothing and the
 // ordinary life of expiring keys.
 
-import { isQueueItem } from "@kv/server/internal/history";
+import { isQueueItem, isV3Contender } from "@kv/server/internal/history";
 import { isWithin, parentOf, parentsOf } from "../tree/key-path.ts";
 import { CandidateReader, effectsOf, verbOf } from "./candidate.ts";
 import type { Candidate } from "./candidate.ts";
@@ -54,7 +54,7 @@ export class RecentChanges implements Collector {
   start = 0;
   /** The first known time after `start`. */
   startMs: number | null = null;
-  /** The approximate size of the history after `start`. */
+  /** The approximate size of the history. */
   sizeBytes = 0;
   /** The index of the last change that was passed over. */
   passedIndex = 0;
@@ -75,7 +75,7 @@ export class RecentChanges implements Collector {
   }
 
   readonly onStart = (index: number): void => {
-    [this.start, this.startMs, this.sizeBytes] = [index, null, 0];
+    [this.start, this.startMs] = [index, null];
   };
 
   readonly onRevision = (revision: Revision, unixMs: number | null): void => {
@@ -156,7 +156,10 @@ function countsAsChange({ revision, changes, lacking }: Candidate): boolean | { 
     const { before, after } = change;
     if (isSameVersion(before, after) || isRoutine(change)) continue;
     if (before?.expires !== true || after !== null) return true;
-    if (before.isOwned === false) owners.add((lease = before.lease) ?? key);
+    if (before.value === null || before.isOwned === undefined) continue; // in a directory with a TTL
+    owners.add(before.lease ?? key);
+    // A candidate of a v3 election looks like a service that is registered under its lease's ID.
+    if (!before.isOwned || (before.value !== "" && isV3Contender({ ...before, key }))) ({ lease } = before);
   }
   return owners.size > 1 || (lease !== undefined && { ifAlive: lease });
 }

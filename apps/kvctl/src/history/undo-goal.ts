@@ -114,7 +114,7 @@ export async function undoGoal(
       return true;
     },
     beforeSteps: async (session) => {
-      if (!(await markUnfinished(session, directory, indexOf(chosen))))
+      if (!(await markUnfinished(session, directory, root, indexOf(chosen))))
         printer.note(
           "space is short; if this undo is interrupted, continue it with the command that it prints",
         );

@@ -201,6 +201,14 @@ test.each<[string, () => Promise<unknown>]>([
   ["1 item of the queue", () => member.client.txn().append("/app/jobs/items", "job").commit()],
   ["a directory's TTL", () => member.client.keys.updateDir("/app/dir", { ttl: 600 })],
   ["2 keys with a TTL or lease", () => member.commit(del("/app/ttl", "/app/ttm"))],
+  [
+    "1 key of a lock, election",
+    async () => {
+      const lease = await member.grant();
+      const key = `/app/${lease.replace(/^0+/, "")}`;
+      for (const operation of [put(key, "address", lease), del(key)]) await member.commit(operation);
+    },
+  ],
 ])("fails with '%s' instead of reverting an older change", async (reason, mistake) => {
   for (const key of names("/app/ttl", 2)) await member.client.keys.set(key, "", { ttl: 600 });
   await fill(["/app/dir/a", "/app/port"]);
@@ -275,4 +283,36 @@ test("a mark joins no write outside its directory", async () => {
   await undo("/");
 
   expect(await member.values()).toEqual({ "/theirs": "good" });
+});
+
+test("heartbeats of many keys do not bury the change of one", async () => {
+  for (const key of names("/old/", 3)) await fill(names(key, 5));
+  await fill(["/db"]);
+  for (const value of "12345")
+    await Promise.all(names("/nodes/", 6).map((key) => member.commit(put(key, value))));
+
+  expect((await member.run("undo", "--limit", 7)).stdout).toContain("created /db");
+});
+
+test("restores values that grow in base64, also with a lease", async () => {
+  const lease = await member.grant();
+  for (const key of names("/app/", 3)) await member.commit(put(key, "\udcff".padEnd(400_000)));
+  await member.commit(put("/app/leased", "\udcff".padEnd(1_100_000), lease));
+  const state = async () =>
+    (await member.keys()).map((kv) => [kv.key, kv.value[0], kv.value.length, kv.lease]);
+  const before = await state();
+  await member.commit(del("/app/", "/app0"));
+
+  expect((await undo("/app")).stderr).toContain("applied 4 changes");
+  expect(await state()).toEqual(before);
+});
+
+test("names the command that restores a directory after a stray TTL", async () => {
+  await fill(["/app/a"]);
+  await member.client.keys.updateDir("/app", { ttl: 1 });
+  await vi.waitUntil(async () => (await member.keys()).length === 0, { timeout: 20_000 });
+
+  await follow((await undo("/app")).stderr, "if it has expired", "--yes");
+
+  expect(await member.values()).toEqual({ "/app/a": "good" });
 });

@@ -91,6 +91,20 @@ async function prepare(call: Call, word: string | undefined, index: number | und
       `the change covers more than ${name}; its other keys are left alone; ` +
         `to revert all of it, run${path === undefined ? " as root" : ""}: ${commandFor(chosen)}`,
     );
+  if (
+    !sources.joinsImports &&
+    revision.runDirectory === undefined &&
+    revision.changes.every(({ action }) => action === "set")
+  )
+    printer.warn(
+      "if this change is one step of an import, run kvctl as root; a server of kv 1.2 shows the other steps only to root",
+    );
+  for (const [key, { before, after }] of changes)
+    if (before?.value === null && !before.expires && after?.value === null && after.expires)
+      printer.warn(
+        `the change gave the directory ${onOneLine(key)} a TTL; if it has expired, run: ` +
+          commandLine("undo", key, ["--to", String(revision.undoIndex)]),
+      );
   if (revision.hiddenCount > 0)
     printer.warn(
       `${pluralize(revision.hiddenCount, "hidden key")} left alone; to restore hidden keys, run as root: ${command()}`,

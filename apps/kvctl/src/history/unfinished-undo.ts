@@ -8,22 +8,23 @@ import { isOutOfSpace } from "../apply/run-writer.ts";
 import type { Session } from "../connection/session.ts";
 
 /** With a TTL, the key is not a change of its own, and does not stay forever. */
-const TTL_SECONDS = 7 * 86_400;
+const TTL_SECONDS = 86_400;
 
 type Connection = Pick<Session, "client" | "signal">;
 
-/** Returns the index of the change whose undo was interrupted in `directory`, if there is one. */
+/** Returns the index of the change whose undo of `root` was interrupted. `directory` is that of its run. */
 export async function readUnfinished(
   { client, signal }: Connection,
   directory: string,
+  root: string,
 ): Promise<number | undefined> {
   try {
     const [undo, version] = await client.keys.getMany([directory + UNDO_KEY, directory + VERSION_KEY], {
       stale: false,
       signal,
     });
-    const isUnfinished = runMarkOf(version?.value ?? null) !== null && /^\d+$/.test(undo?.value ?? "");
-    return isUnfinished ? Number(undo?.value) : undefined;
+    const index = Number.parseInt(undo?.value ?? "", 10);
+    return runMarkOf(version?.value ?? null) !== null && undo?.value === index + root ? index : undefined;
   } catch (error) {
     if (isCode(error, EtcdErrorCode.Unauthorized)) return undefined;
     throw error;
@@ -34,10 +35,11 @@ export async function readUnfinished(
 export async function markUnfinished(
   { client, signal }: Connection,
   directory: string,
+  root: string,
   index: number,
 ): Promise<boolean> {
   try {
-    await client.keys.set(directory + UNDO_KEY, String(index), {
+    await client.keys.set(directory + UNDO_KEY, index + root, {
       ttl: TTL_SECONDS,
       idempotent: true,
       signal,

@@ -86,7 +86,7 @@ export class HistoryBody implements AsyncIterableIterator<string, undefined>, Me
     );
     if (request.from <= through + 1) this.#timestamps = this.#copyTimestamps(start, through);
     const { includesHidden: hidden, writable } = request;
-    yield `${JSON.stringify({ index: through, startIndex, hidden, writable })}\n`;
+    yield `${JSON.stringify({ index: through, startIndex, hidden, imports: true, writable })}\n`;
     for (const record of withTimes(this.#records(request, start, through), this.#timestamps)) {
       if (record === null) yield null;
       else yield* recordParts(record);
