@@ -246,7 +246,7 @@ function decode(wire: WireNode, onlyCompares = false): Node {
     modifiedIndex,
   } = wire;
   let { value } = wire;
-  // No text has a lone surrogate, so none equals the marked base64.
+  // No text has an unpaired surrogate, so none equals the marked base64.
   if (valueBase64 !== undefined)
     value = onlyCompares ? `\ud800${valueBase64}` : bytesToText(Buffer.from(valueBase64, "base64"));
   return nodeOf({ key, keyBase64, value, dir, ttl, expiration, lease, createdIndex, modifiedIndex }, "");

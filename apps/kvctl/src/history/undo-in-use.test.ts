@@ -316,3 +316,20 @@ test("names the command that restores a directory after a stray TTL", async () =
 
   expect(await member.values()).toEqual({ "/app/a": "good" });
 });
+
+test.each([4, 40])("of %i leased keys, exactly those with a live lease return", async (count) => {
+  const leases = await Promise.all(names("", count).map(() => member.grant()));
+  await member.commit(...leases.map((lease, at) => put(`/app/${100 + at}`, "", lease)));
+  await member.commit(del("/app/", "/app0"));
+  await member.client.request("DELETE", `/kv/leases/${leases.pop()}`);
+
+  await undo("/app");
+
+  expect((await member.keys()).map(({ lease }) => lease)).toEqual(leases);
+});
+
+test("a caller that may read nothing gets no list", async () => {
+  await restrictGuests([], ["/*"]);
+
+  expect(await member.run("undo")).toMatchObject({ exitCode: 4, stdout: "" });
+});

@@ -10,7 +10,7 @@ import { NamedChange } from "./named-change.ts";
 import { inExportOrder, versionOf } from "./past.ts";
 import type { HistoryVisitor, KeyChange, Revision } from "./past.ts";
 import { RecentChanges } from "./recent-changes.ts";
-import { knownReasons, planUndo } from "./undo-plan.ts";
+import { knownReasons, planUndo, redoOf } from "./undo-plan.ts";
 
 const [ALIVE, ENDED] = ["00000000000000aa", "00000000000000bb"];
 const LOCK = "/a/aa";
@@ -223,4 +223,12 @@ test("the last change is the last one outside the ordinary life of leased keys, 
     },
   );
   await fc.assert(property, { numRuns: 1_000, seed: 1 });
+});
+
+test("a redo has exactly the keys that were undone after its index", () => {
+  const laterWrites = new Map([1, 2, 3].map((index) => [`/${index}`, { index, mayBeUndo: true }]));
+  const change = { before: null, after: { value: "", expires: false } };
+  const changes = new Map(["/never", ...laterWrites.keys()].map((key) => [key, change]));
+
+  expect([0, 1, 2, 3].map((start) => redoOf(changes, laterWrites, start).size)).toEqual([3, 2, 1, 0]);
 });

@@ -689,3 +689,13 @@ test("at level 0, going back includes the single writes that no mark has joined"
   expect(await runPrinted(stderr, "go back, run:")).toContain("applied 3 changes");
   expect(await exported()).toBe(after);
 });
+
+test("an interrupted undo is not continued after a later apply", async () => {
+  await apply(numbered(200, "1"), "--batches");
+  await interruptedUndo();
+  const before = await exported();
+  await apply({ a: "1" });
+
+  expect((await undo()).stderr).not.toContain("continuing");
+  expect(await exported()).toBe(before);
+});

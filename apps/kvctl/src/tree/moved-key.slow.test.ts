@@ -226,3 +226,34 @@ test("below level 2, ~value is an ordinary name", async () => {
     expect((await member.run(...argv)).exitCode).not.toBe(0);
   expect((await fetch(`${member.client.endpoints[0]}/kv/raw/a`)).status).toBe(403);
 });
+
+/** Runs `interfere` between the member's decision and its next proposal through a service. */
+function beforeCommit(
+  service: { commit?: (...args: never[]) => Promise<unknown> },
+  interfere: () => Promise<unknown>,
+): void {
+  const commit = service.commit!.bind(service);
+  service.commit = async (...args) => {
+    service.commit = commit;
+    await interfere();
+    return commit(...args);
+  };
+}
+
+test.each([
+  ["PUT", "txn", "child", 204],
+  ["PUT", "txn", "~value", 412],
+  ["DELETE", "v3", "~value", 412],
+] as const)(
+  "a conditional %s keeps a write that precedes its %s entry: %s",
+  async (method, service, name, status) => {
+    await using member = await new Member().start();
+    const unlock = await member.lock();
+    await unlock();
+    const tag = (await member.raw("HEAD")).headers.get("etag");
+    beforeCommit(member.server[service], () => member.client.keys.set(`${KEY}/${name}`, "theirs"));
+
+    expect((await member.raw(method, null, { "if-match": tag })).status).toBe(status);
+    expect(member.server.peek(`/1${KEY}/${name}`)).toBe("theirs");
+  },
+);

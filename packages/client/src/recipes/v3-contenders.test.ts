@@ -100,3 +100,15 @@ test("a client with a prefix reads the v3 leader, and ignores the value of the e
   await using held = await tryLock(client, "/e", TTL);
   expect(held).not.toBeNull();
 });
+
+test("the leader is that of one revision, even if it resigns between the two reads", async () => {
+  const { client, elect } = await start();
+  const first = await elect("31");
+  await first.proclaim();
+  vi.spyOn(client, "request").mockImplementationOnce(async (...args) => {
+    await first.resign();
+    return client.request(...args);
+  });
+
+  expect(await leader(client, "/e")).toMatchObject({ fencingIndex: first.revision });
+});

@@ -1,8 +1,10 @@
 // How long reads share the event loop and the memory for their results.
 
+import { Store } from "@kv/store";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { ManualClock } from "../testing/manual-clock.ts";
+import { ListingBody } from "./listing-body.ts";
 import { ListingSlots, type SlotHolder } from "./listing-slots.ts";
 import { StreamMetrics } from "./metrics.ts";
 import { Pacer } from "./pacer.ts";
@@ -55,3 +57,23 @@ test("a slow reader delays another user's large read only if the heap cannot hol
   });
   expect(granted).toEqual([["a"], ["a", "b"]]);
 });
+
+test.each(["/1/d", "/1"])(
+  "listings of %s wait if the children that they collect do not fit",
+  async (path) => {
+    const store = new Store({ now: () => 0n, namespaces: ["/1"] });
+    for (let at = 0; at < 2_000; at++)
+      store.set(`/1/d/${at}`, { dir: false, value: "", expiration: null, refresh: false });
+    const metrics = new StreamMetrics();
+    const slots = new ListingSlots(new ManualClock(), metrics, 40_000);
+    const read = () => store.read(path, { recursive: path === "/1", sorted: true });
+    const listings = ["a", "b", "c", "d"].map(async (caller) => {
+      const body = new ListingBody(slots, { caller, read, chunks: () => ["chunk"].values() });
+      await body.open(store, read(), new AbortController().signal);
+      await body.return();
+    });
+
+    expect([metrics.listings, metrics.listingsWaiting]).toEqual([2, 2]);
+    await Promise.all(listings);
+  },
+);
