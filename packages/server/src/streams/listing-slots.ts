@@ -63,10 +63,10 @@ export class ListingSlots {
     this.#metrics = metrics;
   }
 
-  /** Returns true if the holder has a slot. Otherwise it is queued. `walkBytes` is the memory of its listings. */
-  acquire(holder: SlotHolder, walkBytes: number = 0): boolean {
+  /** Returns true if the holder has a slot. Otherwise it is queued. `extraBytes` needs memory but no more slots. */
+  acquire(holder: SlotHolder, extraBytes: number = 0): boolean {
     const { caller, sizeBytes = 0 } = holder;
-    if (!this.#sizes.has(holder)) this.#sizes.set(holder, sizeBytes + walkBytes);
+    if (!this.#sizes.has(holder)) this.#sizes.set(holder, sizeBytes + extraBytes);
     if (this.#active.has(holder) || this.#fits(holder)) this.#activate(holder);
     else if (!this.isWaiting(holder)) {
       this.#queues.set(caller, (this.#queues.get(caller) ?? new Set<SlotHolder>()).add(holder));

@@ -19,7 +19,7 @@ export class ResultBody implements AsyncIterableIterator<string, undefined>, Slo
   readonly sizeBytes: number;
   readonly #reads: LocalReads;
   readonly #signal: AbortSignal;
-  readonly #slot: PromiseWithResolvers<void> = withResolvers();
+  #slot: PromiseWithResolvers<void> = withResolvers();
   #text: ResultText | null = null;
 
   constructor(reads: LocalReads, request: HttpRequest, sizeBytes: number) {
@@ -33,15 +33,25 @@ export class ResultBody implements AsyncIterableIterator<string, undefined>, Slo
   async open(collect: () => Promise<ResultText>): Promise<this> {
     try {
       this.#signal.addEventListener("abort", () => this.granted(), { once: true });
-      if (!this.#reads.slots.acquire(this) && !this.#signal.aborted) await this.#slot.promise;
-      await this.#reads.pacer.wait(this.caller);
-      this.#signal.throwIfAborted();
-      this.#text = await collect();
+      const textBytes = await this.#collect(collect, 0);
+      // The length of the keys shows only now. The reader budget would drop results that exceed their slots.
+      if (textBytes > this.sizeBytes) await this.#collect(collect, textBytes);
       return this;
     } catch (error) {
       await this.return();
       throw error;
     }
+  }
+
+  /** Returns the length of the result's buffer. */
+  async #collect(collect: () => Promise<ResultText>, extraBytes: number): Promise<number> {
+    await this.return();
+    this.#slot = withResolvers();
+    if (!this.#reads.slots.acquire(this, extraBytes) && !this.#signal.aborted) await this.#slot.promise;
+    await this.#reads.pacer.wait(this.caller);
+    this.#signal.throwIfAborted();
+    this.#text = await collect();
+    return this.buffer?.reduce((sum, text) => sum + text.length, 0) ?? 0;
   }
 
   get buffer(): readonly string[] | null {

@@ -17,6 +17,9 @@ import { Call, type Access } from "../call/call.ts";
 import type { Format } from "./format.ts";
 import type { V3Deps } from "./method.ts";
 
+/** The allowance for the text of a result's key. With less, the reader budget would drop admitted results of long keys. */
+const KEY_TEXT_BYTES = 80;
+
 /** The IDs of the latest header, as text and as numbers. */
 let lastIds = { clusterId: "", id: "", cluster: 0n, member: 0n };
 
@@ -94,7 +97,7 @@ export class V3Call extends Call {
 
   /** Waits for a listing slot, which limits the large results that are in memory at a time. It keeps one that is large enough. */
   takeSlot(keyCount: number): Promise<void> {
-    return this.wait(this.#acquireSlot(keyCount * RESULT_KEY_BYTES));
+    return this.wait(this.#acquireSlot(keyCount * RESULT_KEY_BYTES, keyCount * KEY_TEXT_BYTES));
   }
 
   /** Like `takeSlot`, for a response that is already authorized. It keeps any slot. */
@@ -102,7 +105,7 @@ export class V3Call extends Call {
     if (this.#slot === null) await this.#acquireSlot(sizeBytes);
   }
 
-  async #acquireSlot(sizeBytes: number): Promise<void> {
+  async #acquireSlot(sizeBytes: number, textBytes = 0): Promise<void> {
     if ((this.#slot?.sizeBytes ?? -1) >= sizeBytes) return;
     this.releaseSlot();
     const { request } = this;
@@ -113,7 +116,7 @@ export class V3Call extends Call {
         granted,
         timedOut: () => this.onStalled?.(),
       };
-      if (this.#deps.slots.acquire(this.#slot)) granted();
+      if (this.#deps.slots.acquire(this.#slot, textBytes)) granted();
     };
     await this.#until(acquire, () => (isCancelled(request) ? cancelledError() : stopped()));
   }
