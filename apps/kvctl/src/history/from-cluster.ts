@@ -226,7 +226,6 @@ export class ClusterSources implements AsyncDisposable {
       this.clockOffsetMs = Math.abs(low) < Math.abs(high) ? low : high;
       return { ...log, startIndex, imports };
     };
-    const rankOf = ({ startIndex, imports }: OpenLog): number => startIndex + (imports ? 0 : LAST / 2);
     for await (const log of this.#probe(open, rankOf)) {
       this.joinsImports = log.imports;
       yield log;
@@ -294,6 +293,10 @@ export class ClusterSources implements AsyncDisposable {
       this.#call.printer.warn(`a member could not be read: ${bareMessage(this.#outage)}`);
     return failure(advice === null ? this.#reason : `${this.#reason}; ${advice}`);
   }
+}
+
+function rankOf({ startIndex, imports }: OpenLog): number {
+  return startIndex + (imports ? 0 : LAST / 2);
 }
 
 function explainUnfiltered(error: unknown): never {

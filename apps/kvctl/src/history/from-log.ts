@@ -234,22 +234,15 @@ function recordOf(line: Line, onlyCompares: boolean): LogRecord | null {
 
 /** Decodes a binary value itself, because the client's portable decoder is too slow for a whole change log. */
 function decode(wire: WireNode, onlyCompares = false): Node {
-  const {
-    key,
-    keyBase64,
-    valueBase64,
-    dir = false,
-    ttl,
-    expiration,
-    lease,
-    createdIndex,
-    modifiedIndex,
-  } = wire;
+  const { key, keyBase64, valueBase64, ttl, expiration, lease, createdIndex, modifiedIndex } = wire;
   let { value } = wire;
   // No text has an unpaired surrogate, so none equals the marked base64.
   if (valueBase64 !== undefined)
     value = onlyCompares ? `\ud800${valueBase64}` : bytesToText(Buffer.from(valueBase64, "base64"));
-  return nodeOf({ key, keyBase64, value, dir, ttl, expiration, lease, createdIndex, modifiedIndex }, "");
+  return nodeOf(
+    { key, keyBase64, value, dir: wire.dir ?? false, ttl, expiration, lease, createdIndex, modifiedIndex },
+    "",
+  );
 }
 
 function incomplete({ endpoint }: MemberLog): Error {
