@@ -17,8 +17,11 @@ import { Call, type Access } from "../call/call.ts";
 import type { Format } from "./format.ts";
 import type { V3Deps } from "./method.ts";
 
-/** The allowance for the text of a result's key. With less, the reader budget would drop admitted results of long keys. */
-const KEY_TEXT_BYTES = 80;
+/**
+ * The most text of a key that a result's slot and the reader budget count. A result shares a longer key with the tree,
+ * so the rest of that key counts like a value.
+ */
+export const OWN_KEY_UNITS = 128;
 
 /** The IDs of the latest header, as text and as numbers. */
 let lastIds = { clusterId: "", id: "", cluster: 0n, member: 0n };
@@ -97,7 +100,7 @@ export class V3Call extends Call {
 
   /** Waits for a listing slot, which limits the large results that are in memory at a time. It keeps one that is large enough. */
   takeSlot(keyCount: number): Promise<void> {
-    return this.wait(this.#acquireSlot(keyCount * RESULT_KEY_BYTES, keyCount * KEY_TEXT_BYTES));
+    return this.wait(this.#acquireSlot(keyCount * RESULT_KEY_BYTES, keyCount * OWN_KEY_UNITS));
   }
 
   /** Like `takeSlot`, for a response that is already authorized. It keeps any slot. */

@@ -2,7 +2,9 @@
 
 import { RESULT_KEY_BYTES, type FlatKeys } from "@kv/store/internal";
 import { expect, onTestFinished, test, vi } from "vitest";
+import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import { ListingSlots } from "../../streams/listing-slots.ts";
+import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { put, V3Client } from "./client.test.support.ts";
 
 const ALL = { key: "/d/", range_end: "/d0" };
@@ -83,4 +85,49 @@ test("a listing of a lease is authorized again after it has waited for its slot"
   });
   onTestFinished(() => acquire.mockRestore());
   expect(await v3.api.send(`GET /kv/leases/${LEASE}`)).toMatchObject([200, { keys: [] }]);
+});
+
+async function filledWithLongKeys(count: number): Promise<V3Client> {
+  const v3 = await filled(0);
+  for (let start = 0; start < count; start += 100)
+    await v3.post("/kv/txn", {
+      success: Array.from({ length: 100 }, (_, at) =>
+        put(`/d/${1_000 + start + at}`.padEnd(4_000, "x"), { lease: 1 }),
+      ),
+    });
+  return v3;
+}
+
+const READ_ALL = JSON.stringify({ key: btoa(ALL.key), range_end: btoa(ALL.range_end) });
+
+test.each([
+  ["POST", "/v3/kv/range", READ_ALL],
+  ["GET", `/kv/leases/${LEASE}`, ""],
+])("the slot of %s %s covers what its long keys hold", async (method, url, body) => {
+  const v3 = await filledWithLongKeys(400);
+  using acquire = vi.spyOn(ListingSlots.prototype, "acquire");
+
+  const response = await v3.handler(fakeRequest(method, url, { body }));
+
+  const { resultBytes = 0, buffer } = response.body as MemoryHolder;
+  const heldBytes = resultBytes + [buffer ?? []].flat().join("").length;
+  const [{ sizeBytes = 0 }, extraBytes = 0] = acquire.mock.lastCall!;
+  expect(heldBytes).toBeGreaterThan(400 * RESULT_KEY_BYTES);
+  expect(sizeBytes + extraBytes).toBeGreaterThanOrEqual(heldBytes);
+  await bodyOf(response);
+});
+
+test("an estimate of a response's memory looks up few long keys, and still notices their deletion", async () => {
+  const v3 = await filledWithLongKeys(400);
+  const response = await v3.handler(v3.requestOf("/kv/range", READ_ALL));
+  const holder = response.body as MemoryHolder;
+  using get = vi.spyOn(v3.api.server.v3.keys, "get");
+
+  expect([holder.retainedBytes, get.mock.calls.length]).toEqual([0, 2]);
+  await v3.post("/kv/deleterange", { key: "/d/1200", range_end: "/d0" });
+  const estimates = Array.from({ length: 12 }, () => holder.retainedBytes! / (400 * 4_000));
+  expect(estimates.at(-1)).toBeCloseTo(0.5, 1);
+  await v3.post("/kv/deleterange", ALL);
+  expect(holder.retainedBytes! / (400 * 4_000)).toBeCloseTo(0.95, 1);
+  await bodyOf(response);
 });

@@ -4,15 +4,15 @@ import { stringBytes } from "@kv/store";
 import { RESULT_KEY_BYTES, type KeyValue } from "@kv/store/internal";
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
-import type { V3Call } from "./call.ts";
+import { OWN_KEY_UNITS, type V3Call } from "./call.ts";
 import type { V3Deps } from "./method.ts";
 
 /** One key is sampled for each such part of the values, and for each 1/64 of them at most. */
 const SAMPLE_MIN_BYTES = 65_536;
 const SAMPLES_MAX = 64;
 
-/** A result shares a longer key with the tree, so the rest of that key counts like a value. */
-const OWN_KEY_UNITS = 128;
+/** A lookup takes time by its key's length. One estimate looks up unchanged samples only up to this total length. */
+const LOOKUP_UNITS_MAX = 4_096;
 
 /** For this long, the previous values of a write may use the spare heap without counting as retained. */
 const WRITE_GRACE_MS = 10_000;
@@ -30,7 +30,9 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
     readonly chunks: Iterator<Chunk | null, void>;
     readonly fixedBytes: number;
     readonly sampleBytes: number;
-    readonly samples: readonly KeyValue[];
+    /** The samples that were in the store at their last lookup, least recent first, and the others. */
+    readonly current: KeyValue[];
+    readonly replaced: KeyValue[];
   } | null;
   /** A value is encoded whole, so the largest one decides how much the response buffers. */
   readonly #largestUnits: number;
@@ -50,7 +52,8 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
     let offset = 0;
     for (const kv of kvs)
       for (offset += sharedUnitsOf(kv); offset >= sampleBytes; offset -= sampleBytes) samples.push(kv);
-    this.#held = { chunks, fixedBytes: keyUnits + kvs.length * RESULT_KEY_BYTES, sampleBytes, samples };
+    const fixedBytes = keyUnits + kvs.length * RESULT_KEY_BYTES;
+    this.#held = { chunks, fixedBytes, sampleBytes, current: samples, replaced: [] };
     this.#largestUnits = samples.reduce((largest, { value }) => Math.max(largest, value.length), 0);
     countSharers(samples, 1);
     if (call.isWrite)
@@ -60,7 +63,7 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
       call.close();
     };
     call.onClose(() => {
-      countSharers(this.#held?.samples ?? [], -1);
+      if (this.#held !== null) countSharers([...this.#held.current, ...this.#held.replaced], -1);
       this.#held = null;
       this.#cancelGrace?.();
     });
@@ -75,11 +78,16 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
   }
 
   get #replacedBytes(): number {
-    const { sampleBytes = 0, samples = [] } = this.#held ?? {};
+    if (this.#held === null) return 0;
+    const { sampleBytes, current, replaced } = this.#held;
+    for (let left = current.length, units = 0; left > 0 && units < LOOKUP_UNITS_MAX; left--) {
+      const kv = current.shift()!;
+      const isCurrent = this.#deps.v3.keys.get(kv.key)?.modRevision === kv.modRevision;
+      (isCurrent ? current : replaced).push(kv);
+      if (isCurrent) units += kv.key.length;
+    }
     let sizeBytes = 0;
-    for (const kv of samples)
-      if (this.#deps.v3.keys.get(kv.key)?.modRevision !== kv.modRevision)
-        sizeBytes += (sampleBytes * bytesPerUnit(kv)) / sharers.get(idOf(kv))!;
+    for (const kv of replaced) sizeBytes += (sampleBytes * bytesPerUnit(kv)) / sharers.get(idOf(kv))!;
     return sizeBytes;
   }
 
