@@ -40,7 +40,7 @@ test.each([
   {
     name: "isV3Contender",
     pattern: /^export function isV3Contender[^]*?^\}/gm,
-    places: ["apps/console", "packages/server"],
+    places: ["apps/console", "packages/store"],
   },
   {
     name: "undo's cases",
@@ -50,7 +50,7 @@ test.each([
 ])("the copies of $name are equal", ({ pattern, places }) => {
   const [first, ...others] = places.map((place) =>
     globSync(
-      "src/**/{tls-identity,connector,http-transport,bind,limits,ownership,recipe-keys,undo-cases}.ts",
+      "src/**/{tls-identity,connector,http-transport,bind,limits,ownership,contender-keys,undo-cases}.ts",
       {
         cwd: join(ROOT, place),
       },

@@ -1,7 +1,8 @@
 // Collects the changes from which `undo` or its user chooses. It passes over only writes that changed nothing and the
 // ordinary life of expiring keys.
 
-import { isQueueItem, isV3Contender } from "@kv/server/internal/history";
+import { isQueueItem } from "@kv/server/internal/history";
+import { isV3Contender } from "@kv/store/internal";
 import { isWithin, parentOf, parentsOf } from "../tree/key-path.ts";
 import { CandidateReader, effectsOf, verbOf } from "./candidate.ts";
 import type { Candidate } from "./candidate.ts";

@@ -257,3 +257,14 @@ test.each([
     expect(member.server.peek(`/1${KEY}/${name}`)).toBe("theirs");
   },
 );
+
+test("recognizes a lock whose lease has a negative ID", async () => {
+  await using member = await new Member().start();
+  const lease = "ffffffffffffffff";
+  await member.server.v3.grant({ id: lease, ttl: 600, floor: 0 }, null);
+  await member.client.keys.delete(KEY);
+  await member.client.txn().set(`${KEY}/-1`, "", { lease }).commit();
+
+  expect((await member.raw("PUT", "new")).status).toBe(201);
+  expect(await (await member.raw("GET")).text()).toBe("new");
+});

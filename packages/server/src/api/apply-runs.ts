@@ -13,6 +13,9 @@ export const UNDO_KEY = "/_kvctl-undo";
 /** The most indexes that one mark of an import lists. */
 export const IMPORT_INDEXES_MAX = 256;
 
+/** As the first index of an import's mark, this joins the listed writes to the directory's run instead. */
+export const CURRENT_RUN = 0;
+
 const IMPORT_MARK = new RegExp(String.raw`^\d{1,16}(?: \d{1,16}){0,${IMPORT_INDEXES_MAX}}$`);
 
 /** Reports whether kvctl keeps a key for its own use. */

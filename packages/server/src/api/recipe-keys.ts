@@ -2,6 +2,7 @@
 // the server, which docs/reference/recipe-keys.md specifies.
 
 import type { NodeExtern } from "@kv/store";
+import { isV3Contender } from "@kv/store/internal";
 
 /** The value of a key of a lock or an election: `UUID/LABEL`. */
 const LOCK_VALUE = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}\//;
@@ -20,11 +21,6 @@ export function isLockKey(
   const { key, value, expiration, lease } = node;
   const expires = (expiration ?? lease) !== undefined;
   return (expires && LOCK_VALUE.test(value ?? "") && IN_ORDER_NAME.test(key)) || isV3Contender(node);
-}
-
-/** Reports whether a key is named after its lease in signed hexadecimal, as in a v3 lock or election. */
-export function isV3Contender({ key, lease = "" }: { key: string; lease?: string | undefined }): boolean {
-  return /^[\da-f]+$/.test(lease) && key.endsWith(`/${BigInt.asIntN(64, BigInt(`0x${lease}`)).toString(16)}`);
 }
 
 /** Reports whether a key is named like the items that a queue appends. */

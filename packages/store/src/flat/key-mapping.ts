@@ -69,14 +69,6 @@ export function canMove(path: string): boolean {
   return path.length > 1 && keyOfPath(path) !== null;
 }
 
-/** Reports whether a file is empty and named after its lease, as the key of a v3 lock is. */
-export function isV3LockKey(
-  path: string,
-  { value, lease }: { value: string | null; lease?: string | undefined },
-): boolean {
-  return value === "" && path.slice(path.lastIndexOf("/") + 1).padStart(16, "0") === lease;
-}
-
 /** Returns the name of a key's component. */
 export function nameOf(component: string, position: Position, isLast: boolean): string {
   return isEscapable(component, 0, position, isLast) ? `~${component}` : component;

@@ -33,7 +33,7 @@ export function valuePathOf({ featureLevel = 0, localState }: Member, home: stri
 }
 
 function isLock(children: ReadonlyMap<string, NodeView>): boolean {
-  for (const [name, node] of children) if (!isV3LockKey(name, node)) return false;
+  for (const [name, node] of children) if (!isV3LockKey(`/${name}`, node)) return false;
   return children.size > 0;
 }
 

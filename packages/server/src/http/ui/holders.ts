@@ -2,8 +2,8 @@
 // pages, because a heartbeat changes a key's remaining time without a watch event.
 
 import type { NodeExtern } from "@kv/store";
-import { keyOfStorePath, VALUE_NAME } from "@kv/store/internal";
-import { byLockOrder, isLockKey, isV3Contender } from "../../api/recipe-keys.ts";
+import { isV3Contender, keyOfStorePath, VALUE_NAME } from "@kv/store/internal";
+import { byLockOrder, isLockKey } from "../../api/recipe-keys.ts";
 import type { Server } from "../../api/server-api.ts";
 import { clientKey } from "../../streams/node-json.ts";
 import type { RouteCall } from "../routing/route-call.ts";

@@ -6,6 +6,7 @@
  */
 
 export {
+  CURRENT_RUN,
   IMPORT_INDEXES_MAX,
   IMPORT_KEY,
   importMarkOf,
@@ -15,7 +16,7 @@ export {
   VERSION_KEY,
   type RunMark,
 } from "../../api/apply-runs.ts";
-export { claimedItem, isLockKey, isQueueItem, isV3Contender } from "../../api/recipe-keys.ts";
+export { claimedItem, isLockKey, isQueueItem } from "../../api/recipe-keys.ts";
 export { coversPath } from "../../auth/key-patterns.ts";
 export { concerns, recordsOf, type HistoryRecord } from "../../streams/history-records.ts";
 export { timeOf } from "../../entries/sync-time.ts";
