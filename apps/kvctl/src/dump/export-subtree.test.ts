@@ -1,10 +1,13 @@
 import { once } from "node:events";
+import { writeFileSync } from "node:fs";
 import { createServer, request } from "node:http";
 import type { ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
+import { join } from "node:path";
 import { startTestServer } from "@kv/client/testing";
 import type { TestServer } from "@kv/client/testing";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { temporaryDirectory } from "../data/data.test.support.ts";
 import { kvctl } from "../run-program.test.support.ts";
 
 type Fault = (response: ServerResponse) => void;
@@ -86,4 +89,19 @@ test.each([
     stdout: expect.stringContaining('"/web"'),
     stderr: expect.stringMatching(/^Warning: .* lease/),
   });
+});
+
+test.each([
+  [502, 1, false],
+  [502, Infinity, true],
+  [403, Infinity, false],
+])("after status %i from /kv/features for %d requests, import warns: %s", async (code, count, warns) => {
+  using directory = temporaryDirectory();
+  const file = join(directory.path, "keys.json");
+  writeFileSync(file, JSON.stringify(["/a", "/b"].map((key) => ({ key, value: "" }))));
+  const argv = ["import", "/imported", "--file", file];
+
+  const { stderr } = await throughProxy(argv, "/kv/features", status(code), count);
+
+  expect(stderr).toMatch(warns ? /^Warning: .* as several changes/ : /^imported 2 of 2/);
 });

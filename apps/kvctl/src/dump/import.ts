@@ -2,10 +2,12 @@
 
 import { readFileSync } from "node:fs";
 import { basename } from "node:path";
+import type { Client, Features } from "@kv/client";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
-import { bareMessage, nullOnFailure } from "../errors/format-error.ts";
+import { bareMessage, isTemporary, nullOnFailure } from "../errors/format-error.ts";
 import { Progress } from "../io/progress.ts";
+import { repeatRead } from "../tree/read-tree.ts";
 import { queueWarning } from "./in-order-keys.ts";
 import { parseDump } from "./etcd04.ts";
 import type { Entry } from "./format.ts";
@@ -95,8 +97,7 @@ async function write(
   const root = words[0] ?? "/";
   await using session = await connect();
   const { client } = session;
-  // A proxy may serve only /v2. The first write reports any other problem.
-  const server = entries.length > 1 ? await client.features().catch(nullOnFailure) : null;
+  const { server, error } = entries.length > 1 ? await probeFeatures(client) : {};
   await using marks =
     server?.features.includes("history") === true ? new ImportMarks(client, root, entries) : undefined;
   const index = await writeEntries(client, entries, {
@@ -111,8 +112,19 @@ async function write(
     },
   });
   progress.end();
-  if (marks !== undefined && marks.error !== null)
-    printer.warn(`kvctl undo will see this import as several changes: ${bareMessage(marks.error)}`);
+  const markError = error ?? marks?.error ?? null;
+  if (markError !== null)
+    printer.warn(`kvctl undo may see this import as several changes: ${bareMessage(markError)}`);
   const warning = queueWarning(entries, root, index);
   if (warning !== null) printer.note(warning);
+}
+
+/** A failure does not stop the import, because a proxy may serve only /v2. Only a temporary failure is returned. */
+async function probeFeatures(client: Client): Promise<{ server?: Features; error?: Error }> {
+  try {
+    return { server: await repeatRead(() => client.features()) };
+  } catch (error) {
+    nullOnFailure(error);
+    return isTemporary(error) ? { error } : {};
+  }
 }
