@@ -40,6 +40,15 @@ export interface Collector extends HistoryVisitor {
 /** The kinds of source, from the least to the most complete. */
 export type SourceKind = "watch" | "log" | "files";
 
+/** A reader's result, undefined to try the next source, or null to skip the other sources of its kind. */
+type Outcome<T> = Promise<T | null | undefined>;
+
+interface Readers<T> {
+  readonly log: (log: MemberLog) => Outcome<T>;
+  readonly files: (timeline: Timeline) => Outcome<T>;
+  readonly watch: () => Outcome<T>;
+}
+
 type OpenLog = MemberLog & { readonly startIndex: number; readonly imports: boolean };
 
 /** The sources of one subtree. */
@@ -128,21 +137,22 @@ export class ClusterSources implements AsyncDisposable {
     const present = hasLogs ? await readPresent(session, root) : null;
     const onClusterClock = (): Moment =>
       "isAge" in moment ? { unixMs: moment.unixMs + this.clockOffsetMs } : moment;
-    for await (const log of this.#logs()) {
-      if (present === null) break;
-      const state = await this.#try(() => stateFromLog(log, present.nodes, onClusterClock()));
-      if (state !== undefined) return state;
-    }
-    if (!hasLogs) this.#reason = "--hidden needs a member's snapshot and WAL";
-    for await (const timeline of this.#timelines()) {
-      const state = await this.#try(() => stateFromWal(timeline, this.#subtree, onClusterClock()));
-      if (state !== undefined) return { ...state, clusterId: null };
-    }
-    // A watch stream can also establish that a directory was empty when it was deleted.
-    const reason = this.#reason;
-    const state = hasLogs ? await this.#try(() => stateFromWatch(session, root, moment)) : undefined;
+    const state = await this.#search<PastState>(["log", "files", "watch"], {
+      log: async (log) => present && stateFromLog(log, present.nodes, onClusterClock()),
+      files: async (timeline) => ({
+        ...(await stateFromWal(timeline, this.#subtree, onClusterClock())),
+        clusterId: null,
+      }),
+      // A watch stream can also establish that a directory was empty when it was deleted.
+      watch: async () => {
+        const reason = this.#reason;
+        const watched = hasLogs ? await this.#try(() => stateFromWatch(session, root, moment)) : undefined;
+        this.#reason = reason ?? this.#reason;
+        return watched;
+      },
+    });
     if (state !== undefined) return state;
-    this.#reason = reason ?? this.#reason;
+    if (!hasLogs) this.#reason ??= "--hidden needs a member's snapshot and WAL";
     const backup = this.#isMember ? "pass --backup FILE without --at or --to to use a backup's state" : null;
     const advice = ["index" in moment ? null : "choose an index from kvctl history", this.advice ?? backup];
     throw this.#exhausted(advice.filter((text) => text !== null).join(", or ") || null);
@@ -155,36 +165,34 @@ export class ClusterSources implements AsyncDisposable {
    */
   async collect<T extends Collector>(create: (kind: SourceKind) => T, usesWatch: boolean): Promise<T[]> {
     const collectors: T[] = [];
-    /** Returns undefined if the source failed. */
-    const suffices = (kind: SourceKind, read: (visitor: T) => Promise<void>): Promise<boolean | undefined> =>
-      this.#try(async () => {
-        const collector = create(kind);
-        await read(collector);
-        await collector.finish?.();
-        collectors.push(collector);
-        this.#reason = collector.shortfall();
-        return this.#reason === null;
-      });
-    for await (const log of this.#logs())
-      if ((await suffices("log", (visitor) => historyFromLog(log, visitor))) === true) return collectors;
-    if (usesWatch && this.#hasOlderServer)
-      if ((await suffices("watch", (visitor) => historyFromWatch(this.session, this.root, visitor))) === true)
-        return collectors;
-    for await (const timeline of this.#timelines()) {
-      const openedAtMs = Date.now() + this.clockOffsetMs;
-      let hasGap = false;
-      // Each pass replays twice as many snapshots' entries, so that a recent change needs only recent files.
-      for (let count = 1; count < 2 * timeline.bases.length; count *= 2) {
-        const recent = { ...timeline, bases: timeline.bases.slice(-count) };
-        const isDone = await suffices("files", async (visitor) => {
-          hasGap = await historyFromWal(recent, this.#subtree, visitor, openedAtMs);
-        });
-        if (isDone === true) return collectors;
-        hasGap ||= isDone === undefined;
-        if (hasGap) break;
-      }
-      if (!hasGap) break; // the other members' files are shorter
-    }
+    const visit = async (kind: SourceKind, read: (visitor: T) => Promise<void>): Outcome<true> => {
+      const collector = create(kind);
+      await read(collector);
+      await collector.finish?.();
+      collectors.push(collector);
+      this.#reason = collector.shortfall();
+      return this.#reason === null || undefined;
+    };
+    await this.#search(["log", "watch", "files"], {
+      log: (log) => visit("log", (visitor) => historyFromLog(log, visitor)),
+      watch: async () =>
+        usesWatch && this.#hasOlderServer
+          ? visit("watch", (visitor) => historyFromWatch(this.session, this.root, visitor))
+          : undefined,
+      files: async (timeline) => {
+        const openedAtMs = Date.now() + this.clockOffsetMs;
+        let hasGap = false;
+        // Each pass replays twice as many snapshots' entries, so that a recent change needs only recent files.
+        for (let count = 1; count < 2 * timeline.bases.length; count *= 2) {
+          const recent = { ...timeline, bases: timeline.bases.slice(-count) };
+          const suffices = await visit("files", async (visitor) => {
+            hasGap = await historyFromWal(recent, this.#subtree, visitor, openedAtMs);
+          });
+          if (suffices === true || hasGap) return suffices;
+        }
+        return null; // the other members' files are shorter
+      },
+    });
     if (collectors.length > 0) return collectors;
     this.#reason ??= this.#hasOlderServer ? "this command needs a server of kv 1.2 or later" : null;
     throw this.#exhausted(usesWatch ? null : "use kvctl history and kvctl rollback");
@@ -192,6 +200,23 @@ export class ClusterSources implements AsyncDisposable {
 
   [Symbol.asyncDispose](): PromiseLike<void> {
     return this.session[Symbol.asyncDispose]();
+  }
+
+  /** Reads one source after another, in the order of `kinds`, and returns the first result. */
+  async #search<T>(kinds: readonly SourceKind[], readers: Readers<T>): Promise<T | undefined> {
+    for (const kind of kinds)
+      for await (const read of this.#sources(kind, readers)) {
+        const result = await this.#try(read);
+        if (result === null) break;
+        if (result !== undefined) return result;
+      }
+    return undefined;
+  }
+
+  async *#sources<T>(kind: SourceKind, readers: Readers<T>): AsyncGenerator<() => Outcome<T>> {
+    if (kind === "watch") yield readers.watch;
+    else if (kind === "log") for await (const log of this.#logs()) yield () => readers.log(log);
+    else for await (const timeline of this.#timelines()) yield () => readers.files(timeline);
   }
 
   /** Yields the members' change logs, longest first. Those that omit the marks of imports come last. */
