@@ -11,6 +11,7 @@ import { isCode } from "@kv/client/internal";
 import { runMarkOf } from "@kv/server/internal/history";
 import type { RunMark } from "@kv/server/internal/history";
 import { homeOf } from "@kv/store/internal";
+import { joinToRun } from "../dump/import-marks.ts";
 import { failure } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { TXN_LIMITS } from "../tree/batches.ts";
@@ -152,16 +153,20 @@ export class RunWriter {
     try {
       return await writeOne(this.#target, change);
     } catch (error) {
-      if (change.after?.lease !== undefined && isCode(error, EtcdErrorCode.LimitExceeded)) {
-        const isCreated = await createLeased(this.#target, change);
-        if (isCreated === true) return true;
-        this.#onSkip?.(
-          change,
-          isCreated === null ? "it is too large to be written with its lease" : undefined,
-        );
-      } else if (!isConflict(error) || (await this.#skipConflicts([change])).length > 0) throw error;
+      if (change.after?.lease !== undefined && isCode(error, EtcdErrorCode.LimitExceeded))
+        return this.#createLeased(change);
+      if (!isConflict(error) || (await this.#skipConflicts([change])).length > 0) throw error;
       return false;
     }
+  }
+
+  /** The history does not show that a v3 write was conditional, so a mark joins it to the run by its index. */
+  async #createLeased(change: Change): Promise<boolean> {
+    const result = await createLeased(this.#target, change);
+    if (result === "exists") this.#onSkip?.(change);
+    else if (result === "impossible") this.#onSkip?.(change, "it is too large to be written with its lease");
+    else if (this.#isMarked) await joinToRun(this.#target, result);
+    return typeof result === "number";
   }
 
   /**

@@ -2,7 +2,8 @@
 // by their indexes, so concurrent imports need no lock and are not confused with each other.
 
 import type { Client } from "@kv/client";
-import { IMPORT_INDEXES_MAX, IMPORT_KEY } from "@kv/server/internal/history";
+import { CURRENT_RUN, IMPORT_INDEXES_MAX, IMPORT_KEY } from "@kv/server/internal/history";
+import type { Target } from "../apply/live-keys.ts";
 import { nullOnFailure } from "../errors/format-error.ts";
 import { TXN_LIMITS } from "../tree/batches.ts";
 import { commonPath, parentOf, rootOf } from "../tree/key-path.ts";
@@ -10,6 +11,13 @@ import type { Entry } from "./format.ts";
 
 /** The mark of a killed import expires after this time. */
 const MARK_TTL_SECONDS = 60;
+
+/** Joins the write at `index` to the run that is marked in `root`. If the mark cannot be removed, it expires. */
+export async function joinToRun({ client, signal, root }: Target, index: number): Promise<void> {
+  const options = { ttl: MARK_TTL_SECONDS, idempotent: true, signal };
+  await client.keys.set(root + IMPORT_KEY, `${CURRENT_RUN} ${index}`, options);
+  await client.keys.delete(root + IMPORT_KEY, { signal }).catch(nullOnFailure);
+}
 
 /** The marks of one import. */
 export class ImportMarks {

@@ -13,7 +13,7 @@ import { v3PathNote } from "../tree/v3-path.ts";
 import { effectsOf, hasPrefix, indexOf, shortfallOf, summaryOf } from "./candidate.ts";
 import type { Candidate, Chosen } from "./candidate.ts";
 import { ClusterSources } from "./from-cluster.ts";
-import { liveLeases } from "./live-leases.ts";
+import { liveLeases, liveLeasesOfAnyOwner } from "./live-leases.ts";
 import { NamedChange } from "./named-change.ts";
 import { readPresent } from "./present.ts";
 import { RecentChanges } from "./recent-changes.ts";
@@ -105,8 +105,11 @@ export async function collectRecent(
   options: Pick<RecentOptions, "expiring" | "shortfallOf">,
 ): Promise<RecentChanges> {
   const { session, root, hasMoves } = sources;
-  const liveLeasesOf = (ids: ReadonlySet<string>): Promise<Set<string>> =>
-    liveLeases(session, ids, sources.namesHidden);
+  const liveLeasesOf = async (ids: ReadonlySet<string>): Promise<Set<string>> => {
+    const usable = await liveLeases(session, ids, sources.namesHidden);
+    const others = hasMoves && !sources.namesHidden ? [...ids].filter((id) => !usable.has(id)) : [];
+    return new Set([...usable, ...(await liveLeasesOfAnyOwner(session, others))]);
+  };
   const all = await sources.collect(
     () => new RecentChanges({ ...options, root: root.key, hasMoves, liveLeasesOf }),
     false,

@@ -4,7 +4,7 @@
 // A run's mark follows the changes that it joins, so revisions wait in a buffer before the visitor gets them.
 
 import type { Node } from "@kv/client";
-import { importMarkOf } from "@kv/server/internal/history";
+import { CURRENT_RUN, importMarkOf } from "@kv/server/internal/history";
 import type { HistoryRecord, RunMark } from "@kv/server/internal/history";
 import type { NodeExtern } from "@kv/store";
 import { isWithin, parentOf } from "../tree/key-path.ts";
@@ -144,14 +144,15 @@ export class RevisionBuilder {
   #joinImport({ key, through, indexes }: Omit<AnyRecord & { readonly type: "import" }, "type">): void {
     const directory = parentOf(key.slice(this.#namespace.length));
     const [first = 0, ...later] = indexes;
-    const run = this.#runs.get(first + directory) ?? {
+    const name = first === CURRENT_RUN ? directory : first + directory;
+    const run = this.#runs.get(name) ?? {
       through,
       draft: { ...newDraft(through, 0), runDirectory: directory, isPartial: first <= this.#start },
     };
     const steps = new Set([through, ...indexes]);
-    const oldest = Math.min(through, ...(this.#runs.has(first + directory) ? later : indexes));
+    const oldest = Math.min(through, ...(this.#runs.has(name) ? later : indexes));
     this.#gather(run.draft, oldest, ({ index }) => steps.has(index));
-    this.#runs.set(first + directory, run);
+    this.#runs.set(name, run);
   }
 
   #joinRun({ key, mark, through }: AnyRecord & { readonly type: "run" }): void {

@@ -4,7 +4,9 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Txn } from "@kv/client";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { startRouter } from "../../../../testing/support/request-router.mjs";
 import { askOnTerminal } from "../io/stdin.ts";
+import { kvctl } from "../run-program.test.support.ts";
 import { del, put, V3Member } from "./member.test.support.ts";
 
 vi.mock("../io/stdin.ts", { spy: true });
@@ -222,6 +224,47 @@ test.each<[string, () => Promise<unknown>]>([
   });
 });
 
+const grantToOther = {
+  v3: async () => (await member.server.v3.grant({ id: null, ttl: 600, floor: 0 }, "other")).lease.id,
+  kv: async () => (await member.server.leases.grant(600, "other")).id,
+};
+
+test.each([
+  ["v3", ["-u", "team:secret"]],
+  ["kv", ["-u", "team:secret"]],
+  ["v3", []],
+] as const)("stops at a deleted key until another user's %s lease ends, with %j", async (api, user) => {
+  const lease = await grantToOther[api]();
+  await fill(["/app/leased"], lease);
+  await fill(["/app/port"]);
+  await member.commit(del("/app/leased"));
+  await member.client.auth.createRole("team", { read: ["/app/*"], write: ["/app/*"] });
+  await member.client.auth.createUser("team", { password: "secret", roles: ["team"] });
+  await restrictGuests(["/app/*"], ["/app/*"]);
+
+  expect(await undo("/app", ...user)).toMatchObject({
+    exitCode: 4,
+    stderr: expect.stringContaining("belongs to another user"),
+  });
+  await member.server.leases.revoke(lease, null);
+  expect((await undo("/app", ...user)).stderr).toMatch(/passing over[^]*applied 1 change/);
+});
+
+test("a restricted user passes over a revocation also if a proxy blocks the v3 API", async () => {
+  const lease = await member.grant();
+  await fill(["/app/leased"], lease);
+  await fill(["/app/port"]);
+  await member.server.leases.revoke(lease, null);
+  await restrictGuests(["/app/*"], ["/app/*"]);
+  await using proxy = await startRouter(({ url }) =>
+    url.pathname.startsWith("/v3/") ? null : member.client.endpoints[0]!,
+  );
+
+  const { stderr } = await kvctl(["--no-sync", "--endpoints", proxy.url, "undo", "/app", "--yes"]);
+
+  expect(stderr).toMatch(/passing over[^]*applied 1 change/);
+});
+
 test("finishes although a client writes before each batch, and a lease ends", async () => {
   const [keys, lease] = [names("/app/", 200).toSorted(), await member.grant()];
   await fill(keys);
@@ -305,6 +348,9 @@ test("restores values that grow in base64, also with a lease", async () => {
 
   expect((await undo("/app")).stderr).toContain("applied 4 changes");
   expect(await state()).toEqual(before);
+  expect(await member.client.keys.find("/app/_kvctl-import")).toBeNull();
+  await undo("/app");
+  expect(await state()).toEqual([]);
 });
 
 test("names the command that restores a directory after a stray TTL", async () => {

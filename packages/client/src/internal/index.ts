@@ -6,7 +6,7 @@
  */
 
 export { isCode } from "../errors.ts";
-export { isRetryable, isTimeout } from "../transport/retry.ts";
+export { isBlocked, isRetryable, isTimeout } from "../transport/retry.ts";
 export { nodeOf, type WireNode } from "../kv/coding.ts";
 export { readLines } from "../kv/request.ts";
 export { keyPath } from "../percent-encoding.ts";
