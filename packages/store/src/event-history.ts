@@ -13,6 +13,9 @@ import { isBelow, isHiddenBelow } from "./path.ts";
 /** The maximum number of events in the history. */
 export const HISTORY_CAPACITY = 1_000;
 
+/** The events of a member's snapshot take at most this much memory. An event has two values, and JSON expands them. */
+export const SNAPSHOT_HISTORY_BYTES: number = 32 * 1024 * 1024;
+
 /** The ring buffer as it is stored in snapshots. `events` has one element per slot. */
 export interface HistoryState {
   readonly events: readonly (StoreEvent | null)[];
@@ -46,7 +49,8 @@ export class EventHistory {
   #startIndex: number;
   #lastIndex: number;
 
-  constructor(state: HistoryState = emptyHistory()) {
+  /** `costs` has the cost of each slot, if it is known. Computing it scans the values. */
+  constructor(state: HistoryState = emptyHistory(), costs?: Float64Array) {
     this.#events = [...state.events];
     this.#size = state.size;
     this.#front = state.front;
@@ -57,7 +61,7 @@ export class EventHistory {
     for (let offset = 0; offset < this.#size; offset++) {
       const slot = (this.#front + offset) % this.#events.length;
       const event = this.#events[slot] ?? null;
-      if (event !== null) this.#eventBytes += this.#eventCosts[slot] = eventBytes(event);
+      if (event !== null) this.#eventBytes += this.#eventCosts[slot] = costs?.[slot] ?? eventBytes(event);
     }
   }
 
@@ -102,6 +106,14 @@ export class EventHistory {
       startIndex: this.#startIndex,
       lastIndex: this.#lastIndex,
     };
+  }
+
+  /** Returns this history if it fits into `limitBytes`, or else a copy without its oldest events. */
+  newest(limitBytes: number): EventHistory {
+    if (this.#eventBytes <= limitBytes) return this;
+    const copy = new EventHistory(this.state(), this.#eventCosts);
+    copy.limit(limitBytes);
+    return copy;
   }
 
   /** Appends an event, evicting the oldest if the ring is full. */

@@ -7,11 +7,11 @@
 
 import { assert } from "./assert.ts";
 import { StoreEvent } from "./event.ts";
-import { EventHistory } from "./event-history.ts";
+import { EventHistory, SNAPSHOT_HISTORY_BYTES } from "./event-history.ts";
 import { FlatKeys } from "./flat/flat-keys.ts";
 import { REVISIONS_LEVEL } from "./flat/revisions.ts";
-import { FrozenStore } from "./snapshot-writer.ts";
-import type { ChangeLog, SavedLog } from "./history/change-log.ts";
+import { FrozenStore, type FrozenParts } from "./snapshot-writer.ts";
+import type { ChangeLog } from "./history/change-log.ts";
 import type { StoreImage } from "./image.ts";
 import { isLarge, Listing, type Page } from "./listing.ts";
 import { addNamespaces, namespacePaths } from "./namespaces.ts";
@@ -281,16 +281,20 @@ export class Store {
    * @param skipTo Shows the store as after {@link Store.skipTo}. Discard such a view if the store is written.
    */
   freeze(skipTo?: number): FrozenStore {
-    return this.#freeze(skipTo, undefined);
+    const history = skipTo === undefined ? this.#journal.history : EventHistory.after(skipTo);
+    return this.#freeze(history, { index: skipTo ?? this.#journal.reachedIndex() });
   }
 
   /**
-   * Like `freeze`, for a snapshot from which a member continues. At feature level 0, a snapshot stays equal to etcd's.
+   * Like `freeze`, for a snapshot from which a member continues. At feature level 0, a snapshot stays equal to etcd's. From
+   * level 2 on, it has only the newest events that fit into `historyBytes` of memory.
    *
    * @internal
    */
-  freezeWithLog(): FrozenStore {
-    return this.#freeze(undefined, this.featureLevel > 0 ? this.changes.save() : undefined);
+  freezeWithLog(historyBytes: number = SNAPSHOT_HISTORY_BYTES): FrozenStore {
+    const { featureLevel } = this;
+    const history = this.#journal.history.newest(featureLevel >= REVISIONS_LEVEL ? historyBytes : Infinity);
+    return this.#freeze(history, { log: featureLevel > 0 ? this.changes.save(history) : undefined });
   }
 
   /**
@@ -299,19 +303,18 @@ export class Store {
    * @internal
    */
   freezeWithout(secretPath: string): FrozenStore {
-    return this.#freeze(undefined, undefined, secretPath);
+    return this.#freeze(this.#journal.history, { secretPath });
   }
 
-  #freeze(skipTo: number | undefined, log: SavedLog | undefined, secretPath?: string): FrozenStore {
+  #freeze(history: EventHistory, parts: Partial<FrozenParts>): FrozenStore {
     return new FrozenStore(this.rules.tree, {
-      log,
-      secretPath,
-      index: skipTo ?? this.#journal.reachedIndex(),
+      index: this.#journal.reachedIndex(),
       version: this.#version,
       featureLevel: this.featureLevel,
-      history: (skipTo === undefined ? this.#journal.history : EventHistory.after(skipTo)).state(),
+      history: history.state(),
       liveStartIndex: () => this.#journal.history.startIndex,
       stats: { ...this.rules.stats },
+      ...parts,
     });
   }
 

@@ -246,18 +246,18 @@ export class ChangeLog {
   }
 
   /**
-   * Returns what `restore` needs besides the v2 history. Later writes do not change it.
+   * Returns what `restore` needs besides `history`, which is the v2 history or its end. Later writes do not change it.
    *
    * @internal
    */
-  save(): SavedLog {
+  save(history: EventHistory): SavedLog {
     const directories = [...this.#recentPayloads].flatMap(([{ etcdIndex, node }, { content }]) =>
-      content?.kind === "directory"
+      content?.kind === "directory" && etcdIndex >= history.startIndex
         ? [[etcdIndex, { path: node.key, directory: content.directory }] as const]
         : [],
     );
     return {
-      tombstones: this.tombstones.summaryBefore(startOf(this.#recent)),
+      tombstones: this.tombstones.summaryBefore(startOf(history)),
       directories: new Map(directories),
     };
   }

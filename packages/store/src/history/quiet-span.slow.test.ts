@@ -147,7 +147,7 @@ class Pair {
     for (const [write, variant] of steps) {
       const follower = variant % 7 === 0 ? restarted(this.small, 60_000) : null;
       this.write(write, variant);
-      follower?.recover(bytesOf(this.small.freezeWithLog()));
+      follower?.recover(bytesOf(this.small.freezeWithLog(variant % 3 === 0 ? 10_000 : undefined)));
       this.small = follower ?? this.small;
     }
   }
