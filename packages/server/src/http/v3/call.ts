@@ -127,7 +127,7 @@ export class V3Call extends Call {
   /** Waits for the caller's turn to do a slice of work. */
   readonly pace = (): Promise<void> => this.#deps.pacer.wait(clientIdentity(this.request));
 
-  /** Notes that the client has read a part of the response. */
+  /** Restarts the time in which the client must read a part of the response. */
   touch(): void {
     if (this.#slot !== null) this.#deps.slots.touch(this.#slot);
   }

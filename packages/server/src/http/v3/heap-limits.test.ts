@@ -131,3 +131,18 @@ test("an estimate of a response's memory looks up few long keys, and still notic
   expect(holder.retainedBytes! / (400 * 4_000)).toBeCloseTo(0.95, 1);
   await bodyOf(response);
 });
+
+test.each([
+  [59_000, '"count":"400"'],
+  [61_000, "did not read"],
+])("the time of a slow read does not count against a client that waits %i ms", async (delayMs, outcome) => {
+  const v3 = await filledWithLongKeys(400);
+  const { clock, server } = v3.api;
+  const read = server.v3.read.bind(server.v3);
+  vi.spyOn(server.v3, "read").mockImplementation((...args) => (clock.advance(30_000), read(...args)));
+  const response = await v3.handler(v3.requestOf("/kv/range", READ_ALL));
+
+  clock.advance(delayMs);
+
+  expect((await bodyOf(response).catch(String)).slice(-200)).toContain(outcome);
+});

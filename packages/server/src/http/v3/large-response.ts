@@ -58,6 +58,7 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
     countSharers(samples, 1);
     if (call.isWrite)
       this.#cancelGrace = deps.local.clock.after(WRITE_GRACE_MS, () => (this.#cancelGrace = null));
+    call.touch(); // the time that the read has taken does not count against the client
     call.onStalled = () => {
       this.#isStalled = true;
       call.close();
