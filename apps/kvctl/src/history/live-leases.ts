@@ -29,7 +29,7 @@ export async function liveLeases(
   return alive;
 }
 
-/** Returns those of the leases that are alive, whoever owns them. Only the v3 API tells that from a missing lease. */
+/** Returns those of the leases that are alive, including those of other users, which /kv/ reports as missing. */
 export async function liveLeasesOfAnyOwner(
   { client, signal }: Pick<Session, "client" | "signal">,
   ids: Iterable<string>,
