@@ -49,8 +49,7 @@ export class EventHistory {
   #startIndex: number;
   #lastIndex: number;
 
-  /** `costs` has the cost of each slot, if it is known. Computing it scans the values. */
-  constructor(state: HistoryState = emptyHistory(), costs?: Float64Array) {
+  constructor(state: HistoryState = emptyHistory()) {
     this.#events = [...state.events];
     this.#size = state.size;
     this.#front = state.front;
@@ -61,7 +60,7 @@ export class EventHistory {
     for (let offset = 0; offset < this.#size; offset++) {
       const slot = (this.#front + offset) % this.#events.length;
       const event = this.#events[slot] ?? null;
-      if (event !== null) this.#eventBytes += this.#eventCosts[slot] = costs?.[slot] ?? eventBytes(event);
+      if (event !== null) this.#eventBytes += this.#eventCosts[slot] = eventBytes(event);
     }
   }
 
@@ -108,10 +107,18 @@ export class EventHistory {
     };
   }
 
-  /** Returns this history if it fits into `limitBytes`, or else a copy without its oldest events. */
+  /**
+   * Returns this history if it fits into `limitBytes`, or else a copy without its oldest events.
+   *
+   * @internal
+   */
   newest(limitBytes: number): EventHistory {
     if (this.#eventBytes <= limitBytes) return this;
-    const copy = new EventHistory(this.state(), this.#eventCosts);
+    // Copy the costs, because the constructor would scan all values to compute them.
+    const copy = new EventHistory({ ...this.state(), size: 0 });
+    copy.#size = this.#size;
+    copy.#eventBytes = this.#eventBytes;
+    copy.#eventCosts.set(this.#eventCosts);
     copy.limit(limitBytes);
     return copy;
   }
