@@ -3,7 +3,7 @@
 
 import type { Client } from "@kv/client";
 import { CURRENT_RUN, IMPORT_INDEXES_MAX, IMPORT_KEY } from "@kv/server/internal/history";
-import type { Target } from "../apply/live-keys.ts";
+import type { Session } from "../connection/session.ts";
 import { nullOnFailure } from "../errors/format-error.ts";
 import { TXN_LIMITS } from "../tree/batches.ts";
 import { commonPath, parentOf, rootOf } from "../tree/key-path.ts";
@@ -13,7 +13,10 @@ import type { Entry } from "./format.ts";
 const MARK_TTL_SECONDS = 60;
 
 /** Joins the write at `index` to the run that is marked in `root`. If the mark cannot be removed, it expires. */
-export async function joinToRun({ client, signal, root }: Target, index: number): Promise<void> {
+export async function joinToRun(
+  { client, signal, root }: Pick<Session, "client" | "signal"> & { readonly root: string },
+  index: number,
+): Promise<void> {
   const options = { ttl: MARK_TTL_SECONDS, idempotent: true, signal };
   await client.keys.set(root + IMPORT_KEY, `${CURRENT_RUN} ${index}`, options);
   await client.keys.delete(root + IMPORT_KEY, { signal }).catch(nullOnFailure);
