@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { ConnectionLimit } from "@kv/server";
-import { connectionLimitBytes, processLimits } from "@kv/server/internal/memory";
+import { connectionHeapBytes, connectionLimitBytes, processLimits } from "@kv/server/internal/memory";
 import { connectionMemory, connectionsWithin, followStoreMemory, shortageOf } from "./fd-limit.ts";
 
 test.each([
@@ -46,7 +46,9 @@ test("the memory for connections follows the store's", () => {
 
   vi.advanceTimersByTime(1_000);
 
-  expect(setMemoryLimit.mock.calls).toEqual([[connectionLimitBytes(processLimits(), 6e8)]]);
+  expect(setMemoryLimit.mock.calls).toEqual([
+    [connectionLimitBytes(processLimits(), 6e8), connectionHeapBytes(processLimits(), 4e8)],
+  ]);
 });
 
 const fieldsAt = (used: number, open: number) =>

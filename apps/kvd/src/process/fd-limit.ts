@@ -6,7 +6,7 @@ import { getHeapStatistics } from "node:v8";
 import { systemClock, WarningLimiter } from "@kv/rafthttp";
 import { ConnectionLimit } from "@kv/server";
 import type { ErrorFields, ServerMetrics } from "@kv/server";
-import { connectionLimitBytes, processLimits } from "@kv/server/internal/memory";
+import { connectionHeapBytes, connectionLimitBytes, processLimits } from "@kv/server/internal/memory";
 import type { EngineName } from "../config/types.ts";
 import type { Logger } from "../log/logger.ts";
 
@@ -16,7 +16,7 @@ const RESERVED_SHARE = 0.1;
 /** The share that clients get even if the limit is very low. */
 const CLIENTS_SHARE_MIN = 0.25;
 
-/** The heap budget per client. An idle watcher uses 8 KiB, and a busy client uses more. */
+/** The heap budget per HTTP/1.1 client. An idle watcher uses 8 KiB, and a busy client uses more. */
 const CLIENT_BYTES = 16_384;
 const HEAP_SHARE = 0.5;
 
@@ -79,10 +79,11 @@ interface Serving {
 export function connectionMemory(
   limits: ReturnType<typeof processLimits>,
   { engine, upstream }: Serving,
-): { readonly limitBytes: number; readonly plainBytes: number; readonly tlsBytes: number } {
+): Readonly<Record<"limitBytes" | "heapLimitBytes" | "plainBytes" | "tlsBytes", number>> {
   const upstreamBytes = upstream === undefined ? 0 : UPSTREAM_BYTES[upstream];
   return {
     limitBytes: connectionLimitBytes(limits, upstream === undefined ? 0 : null),
+    heapLimitBytes: connectionHeapBytes(limits, 0),
     plainBytes: PLAIN_BYTES[engine] + upstreamBytes,
     tlsBytes: TLS_BYTES + upstreamBytes,
   };
@@ -121,7 +122,11 @@ export function followStoreMemory(
 ): void {
   setInterval(() => {
     const { keysBytes = 0, historyBytes = 0, raftLogBytes = 0 } = metrics().memory?.used ?? {};
-    clients.setMemoryLimit(connectionLimitBytes(processLimits(), keysBytes + historyBytes + raftLogBytes));
+    const [limits, storeBytes] = [processLimits(), keysBytes + historyBytes];
+    clients.setMemoryLimit(
+      connectionLimitBytes(limits, storeBytes + raftLogBytes),
+      connectionHeapBytes(limits, storeBytes),
+    );
   }, MEMORY_INTERVAL_MS).unref();
 }
 

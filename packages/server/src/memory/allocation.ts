@@ -45,6 +45,9 @@ const KEYS_RATIO = 0.8;
 const HISTORY_RATIO = 0.2;
 const READERS_RATIO = 0.3;
 
+/** The fraction of the heap that the store leaves which gRPC connections may take. */
+const CONNECTIONS_HEAP_RATIO = 0.5;
+
 /**
  * What connections leave to the store. A full store whose large values are rewritten takes `fullRatio` times its budget.
  * A small member always keeps that much. A large one keeps room to grow, so that an unused budget costs no connections.
@@ -101,6 +104,12 @@ export function connectionLimitBytes(limits: ProcessLimits, usedBytes: number | 
     usedBytes === null ? 0 : Math.max(STORE_RESERVE.minBytes, usedBytes * STORE_RESERVE.growthRatio);
   const freeBytes = limits.residentBytes - BASE_RESIDENT_BYTES - Math.min(fullBytes, grownBytes);
   return Math.floor(Math.max(MIN_CONNECTIONS_BYTES, freeBytes));
+}
+
+/** Returns the heap for gRPC connections, while the keys and the history take `usedBytes`. */
+export function connectionHeapBytes(limits: ProcessLimits, usedBytes: number): number {
+  const freeBytes = limits.heapBytes - BASE_HEAP_BYTES - usedBytes;
+  return Math.floor(Math.max(MIN_BUDGET_BYTES, freeBytes * CONNECTIONS_HEAP_RATIO));
 }
 
 /** Returns the size of WAL segments. A restart reads whole segments into memory, so they must fit the budget too. */

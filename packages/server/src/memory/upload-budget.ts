@@ -137,5 +137,8 @@ const BACKLOG_LIMITS = { limit: BACKLOG_BYTES, reserve: BACKLOG_BYTES / 2, share
  */
 export const uploadBacklog: FairShare = new FairShare(BACKLOG_LIMITS);
 
+/** A gRPC client may send a large message without waiting for the handler while `uploadBacklog` stays below this. */
+export const EAGER_BACKLOG_BYTES: number = BACKLOG_BYTES / 8;
+
 /** Counts large request heads. It is separate, because watches hold theirs indefinitely and must not block uploads. */
 export const headBacklog: FairShare = new FairShare(BACKLOG_LIMITS);

@@ -316,28 +316,40 @@ export class FrameReader {
     return this.#wantedBytes;
   }
 
-  /** Adds a chunk and returns the messages that are now complete. */
+  /** Adds a chunk and returns the messages that are now complete. @throws {WireError} If one is compressed. */
   push(chunk: Buffer): readonly Buffer[] {
+    return this.pushFrames(chunk).map((frame) => frame.subarray(FRAME_HEADER_BYTES, frameLength(frame)));
+  }
+
+  /** Like `push`, but returns the messages with their headers, and accepts compressed ones. */
+  pushFrames(chunk: Buffer): readonly Buffer[] {
     this.#chunks.push(chunk);
     this.#sizeBytes += chunk.length;
     if (this.#sizeBytes < this.#wantedBytes) return [];
     let rest = this.#chunks.length === 1 ? chunk : Buffer.concat(this.#chunks, this.#sizeBytes);
-    const messages: Buffer[] = [];
+    const frames: Buffer[] = [];
     for (;;) {
-      const end = (this.#wantedBytes = frameLength(rest));
+      const end = (this.#wantedBytes = declaredLength(rest));
       if (rest.length < end) break;
-      messages.push(rest.subarray(FRAME_HEADER_BYTES, end));
+      frames.push(rest.subarray(0, end));
       rest = rest.subarray(end);
     }
     this.#chunks = rest.length === 0 ? [] : [rest];
     this.#sizeBytes = rest.length;
-    return messages;
+    return frames;
   }
 }
 
 /** Returns the length of the frame that starts the buffer, or of its header if that is incomplete. */
+export function declaredLength(buffer: Buffer): number {
+  return buffer.length < FRAME_HEADER_BYTES
+    ? FRAME_HEADER_BYTES
+    : FRAME_HEADER_BYTES + buffer.readUInt32BE(1);
+}
+
+/** Like `declaredLength`. @throws {WireError} If the message is compressed. */
 export function frameLength(buffer: Buffer): number {
-  if (buffer.length < FRAME_HEADER_BYTES) return FRAME_HEADER_BYTES;
-  if (buffer[0] !== 0) throw new WireError("the message is compressed");
-  return FRAME_HEADER_BYTES + buffer.readUInt32BE(1);
+  if (buffer.length >= FRAME_HEADER_BYTES && buffer[0] !== 0)
+    throw new WireError("the message is compressed");
+  return declaredLength(buffer);
 }

@@ -40,12 +40,21 @@ export interface ConnectionMemory {
   readonly limitBytes: number;
   readonly plainBytes: number;
   readonly tlsBytes: number;
+  /** The heap that `charge` may count. The limit on the number of connections covers only HTTP/1.1. Default: no limit. */
+  readonly heapLimitBytes?: number;
+}
+
+/** What a protocol adds to the cost of a connection. */
+export interface ConnectionCost {
+  readonly residentBytes: number;
+  readonly heapBytes: number;
 }
 
 const UNLIMITED_MEMORY: ConnectionMemory = { limitBytes: Infinity, plainBytes: 0, tlsBytes: 0 };
 
 interface Connection {
   costBytes: number;
+  heapBytes: number;
   /** The TCP socket, and after a handshake the TLS socket. */
   socket: Socket;
   state: ConnectionState;
@@ -64,6 +73,7 @@ export class ConnectionEvictor {
   /** Connections without an engine's state. A TLS socket does not expose its TCP socket, so its key is `tupleOf`. */
   readonly #unattached = new ChurnMap<Socket | string, Connection>();
   #usedBytes = 0;
+  #usedHeapBytes = 0;
   /** The cost of a connection to the most expensive listener. */
   #largestCostBytes = 0;
 
@@ -83,9 +93,9 @@ export class ConnectionEvictor {
     return Math.min(this.#max, this.size + Math.floor(freeBytes / this.#largestCostBytes));
   }
 
-  /** Changes the memory limit, and closes connections until the others fit. */
-  setMemoryLimit(limitBytes: number): void {
-    this.#memory = { ...this.#memory, limitBytes };
+  /** Changes the memory limits, and closes connections until the others fit. */
+  setMemoryLimit(limitBytes: number, heapLimitBytes: number = Infinity): void {
+    this.#memory = { ...this.#memory, limitBytes, heapLimitBytes };
     const shed = (): void => {
       if (!this.#makeRoom(0, 0)) setImmediate(shed);
     };
@@ -101,7 +111,7 @@ export class ConnectionEvictor {
       this.#makeRoom(1, costBytes);
       this.#usedBytes += costBytes;
       const state = { activity: "unused", isNew: true, usedAtMs: performance.now() } as const;
-      const connection = { costBytes, socket, state, address: undefined, position: this.size };
+      const connection = { costBytes, heapBytes: 0, socket, state, address: undefined, position: this.size };
       const key = server instanceof TlsServer ? tupleOf(socket) : socket;
       this.#connections.push(connection);
       this.#unattached.set(key, connection);
@@ -123,11 +133,13 @@ export class ConnectionEvictor {
   }
 
   /** Adds to the cost of an attached connection. The search is short for one that has just been accepted. */
-  charge(socket: Socket, sizeBytes: number): void {
+  charge(socket: Socket, { residentBytes, heapBytes }: ConnectionCost): void {
     const connection = this.#connections.findLast((open) => open.socket === socket);
     if (connection === undefined) return;
-    connection.costBytes += sizeBytes;
-    this.#usedBytes += sizeBytes;
+    connection.costBytes += residentBytes;
+    connection.heapBytes += heapBytes;
+    this.#usedBytes += residentBytes;
+    this.#usedHeapBytes += heapBytes;
     this.#makeRoom(0, 0);
   }
 
@@ -142,15 +154,16 @@ export class ConnectionEvictor {
   /** Evicts until `count` more connections with `sizeBytes` fit. Returns false if that takes another step. */
   #makeRoom(count: number, sizeBytes: number): boolean {
     for (let i = 0; i < EVICTIONS_PER_STEP; i++) {
-      if (this.size + count <= this.#max && this.#usedBytes + sizeBytes <= this.#memory.limitBytes)
-        return true;
-      this.#evict();
+      const { limitBytes, heapLimitBytes = Infinity } = this.#memory;
+      if (this.size + count > this.#max || this.#usedBytes + sizeBytes > limitBytes)
+        this.#evict(this.#connections);
+      else if (this.#usedHeapBytes <= heapLimitBytes) return true;
+      else this.#evict(this.#connections.filter(({ heapBytes }) => heapBytes > 0));
     }
     return false;
   }
 
-  #evict(): void {
-    const all = this.#connections;
+  #evict(all: readonly Connection[]): void {
     const sample =
       all.length <= SAMPLE_SIZE
         ? all
@@ -161,7 +174,7 @@ export class ConnectionEvictor {
       code: "client-connections-rejected",
       address: addressOf(victim),
       user: verifiedUser(victim.socket)?.slice(0, 100) ?? "",
-      max: this.capacity,
+      max: all === this.#connections ? this.capacity : all.length,
     });
     this.#remove(victim);
     victim.socket.destroy();
@@ -173,6 +186,7 @@ export class ConnectionEvictor {
     if (last !== connection) this.#connections[(last.position = connection.position)] = last;
     connection.position = -1;
     this.#usedBytes -= connection.costBytes;
+    this.#usedHeapBytes -= connection.heapBytes;
   }
 }
 

@@ -4,7 +4,8 @@
 
 import type { Server, Socket } from "node:net";
 import type { Logger } from "../../runtime/logger.ts";
-import { ConnectionEvictor, type ConnectionMemory, type ConnectionState } from "./connection-evictor.ts";
+import { ConnectionEvictor } from "./connection-evictor.ts";
+import type { ConnectionCost, ConnectionMemory, ConnectionState } from "./connection-evictor.ts";
 
 /** A connection limit shared by all listeners of one kind. */
 export class ConnectionLimit {
@@ -31,8 +32,8 @@ export class ConnectionLimit {
   }
 
   /** @internal Adds to the memory that an evicting limit counts for a connection. */
-  charge(socket: Socket, sizeBytes: number): void {
-    this.#evictor?.charge(socket, sizeBytes);
+  charge(socket: Socket, cost: ConnectionCost): void {
+    this.#evictor?.charge(socket, cost);
   }
 
   /** @internal Counts the open connections of each address. Only an evicting limit knows them. */
@@ -40,9 +41,9 @@ export class ConnectionLimit {
     return this.#evictor?.openByAddress() ?? [];
   }
 
-  /** @internal Changes the memory limit of an evicting limit. */
-  setMemoryLimit(limitBytes: number): void {
-    this.#evictor?.setMemoryLimit(limitBytes);
+  /** @internal Changes the memory limits of an evicting limit. */
+  setMemoryLimit(limitBytes: number, heapLimitBytes?: number): void {
+    this.#evictor?.setMemoryLimit(limitBytes, heapLimitBytes);
   }
 
   /** @internal The effective limit, which is below `max` if memory runs out first. */

@@ -10,7 +10,7 @@ import { rejection } from "../../errors/rejection.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 
 /** Smaller bodies never wait, so that uploads never delay lock renewals and other small writes. */
-const LARGE_BODY_BYTES = 65_536;
+export const LARGE_BODY_BYTES = 65_536;
 
 /** Reports whether the request declares a large body, or one of unknown length. */
 export function mayBeLarge(request: HttpRequest): boolean {

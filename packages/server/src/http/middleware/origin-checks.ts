@@ -47,7 +47,10 @@ function deny(request: HttpRequest, response: HttpResponse): HttpResponse {
  * certificate.
  */
 function isKnownHost(request: HttpRequest, known: ReadonlySet<string>): boolean {
-  const host = nameOf(request.header("host") ?? "");
+  const header = request.header("host") ?? "";
+  // etcd's Go client 3.5.0 sends its endpoint list instead of a host. No URL has such a host.
+  if (header.startsWith("#initially=")) return true;
+  const host = nameOf(header);
   return host === "" || known.has(host) || isIP(host) !== 0 || request.isSecure === true;
 }
 

@@ -4,12 +4,13 @@ import { HttpBodyError, type HttpHeaders, type HttpRequest } from "@kv/rafthttp/
 import { decodeMessage, encodeFrame, frameChunks } from "../../entries/v3/protobuf.ts";
 import type { Schema } from "../../entries/v3/schema.ts";
 import { MESSAGE_MAX_BYTES, REQUEST_LIMITS } from "../../entries/v3/v3-limits.ts";
-import { FRAME_HEADER_BYTES, frameLength, FrameReader, WireError } from "../../entries/v3/wire.ts";
+import { declaredLength, FRAME_HEADER_BYTES, FrameReader, WireError } from "../../entries/v3/wire.ts";
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import { nextIteration } from "../../scheduling/time-slicing.ts";
 import { GRPC_TYPE, grpcFailure, statusFields } from "../engine/http2/grpc-status.ts";
 import { isGrpcCall } from "../engine/http2/stream-request.ts";
 import type { Format } from "./format.ts";
+import { decompress } from "./grpc-compression.ts";
 
 const HEADERS: HttpHeaders = [["content-type", GRPC_TYPE]];
 const OK: HttpHeaders = [["grpc-status", "0"]];
@@ -21,21 +22,23 @@ export const GRPC_FORMAT: Format = {
   async readOne(request, schema, limitBytes = MESSAGE_MAX_BYTES) {
     let body: Uint8Array;
     try {
-      body = await request.body(FRAME_HEADER_BYTES + limitBytes);
+      const reading = request.body(FRAME_HEADER_BYTES + limitBytes);
+      body = reading instanceof Promise ? await reading : reading;
     } catch (error) {
       const isTooLarge = error instanceof HttpBodyError && error.code === "too_large";
       throw isTooLarge && isGrpcCall(request)
         ? tooLarge(request.output.input.declaredBytes, limitBytes)
         : error;
     }
-    const frame = Buffer.from(body.buffer, body.byteOffset, body.length);
-    checkFrameLength(frameLength(frame));
-    if (frameLength(frame) !== frame.length) throw new WireError("expected exactly one message");
-    return decodeMessage(schema, frame.subarray(FRAME_HEADER_BYTES), REQUEST_LIMITS);
+    const frame = Buffer.isBuffer(body) ? body : Buffer.from(body.buffer, body.byteOffset, body.length);
+    checkFrameLength(declaredLength(frame));
+    if (declaredLength(frame) !== frame.length) throw new WireError("expected exactly one message");
+    const content = contentOf(request, frame, limitBytes);
+    return decodeMessage(schema, content instanceof Promise ? await content : content, REQUEST_LIMITS);
   },
   readAll: (request, schema, admit) => Promise.resolve(batchesOf(request, schema, admit)),
-  // Node joins repeated fields. python3-etcd3 sends its token twice, and etcd takes the first.
-  metadata: (request, name) => request.header(name)?.split(",", 1)[0],
+  // python3-etcd3 sends its token twice, and etcd takes the first.
+  metadata: (request, name) => request.header(name),
   encode: encodeFrame,
   chunks: frameChunks,
   lastChunk: () => null,
@@ -54,17 +57,26 @@ async function* batchesOf<T extends object>(
   schema: Schema<T>,
   admit: (batch: T[]) => readonly T[],
 ): AsyncGenerator<readonly T[], void, void> {
-  const frames = new FrameReader();
+  const reader = new FrameReader();
+  const decode = (message: Buffer): T => decodeMessage(schema, message, REQUEST_LIMITS);
   for await (const chunk of request.chunks) {
     const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
     for (let at = 0; at < bytes.length;) {
-      const messages = frames.push(bytes.subarray(at, (at += BATCH_BYTES)));
-      checkFrameLength(frames.wantedBytes);
-      if (messages.length === 0) continue;
-      yield admit(messages.map((message) => decodeMessage(schema, message, REQUEST_LIMITS)));
+      const frames = reader.pushFrames(bytes.subarray(at, (at += BATCH_BYTES)));
+      checkFrameLength(reader.wantedBytes);
+      if (frames.length === 0) continue;
+      if (frames.every((frame) => frame[0] === 0))
+        yield admit(frames.map((frame) => decode(frame.subarray(FRAME_HEADER_BYTES))));
+      else
+        for (const frame of frames) yield admit([decode(await contentOf(request, frame, MESSAGE_MAX_BYTES))]);
       if (at < bytes.length) await nextIteration();
     }
   }
+}
+
+function contentOf(request: HttpRequest, frame: Buffer, limitBytes: number): Buffer | Promise<Buffer> {
+  const message = frame.subarray(FRAME_HEADER_BYTES);
+  return frame[0] === 0 ? message : decompress(request, frame[0]!, message, limitBytes);
 }
 
 function checkFrameLength(frameBytes: number): void {

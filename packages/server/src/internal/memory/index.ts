@@ -6,5 +6,5 @@
  * @module
  */
 
-export { connectionLimitBytes } from "../../memory/allocation.ts";
+export { connectionHeapBytes, connectionLimitBytes } from "../../memory/allocation.ts";
 export { processLimits } from "../../memory/process-limits.ts";

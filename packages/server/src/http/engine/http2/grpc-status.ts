@@ -1,6 +1,7 @@
-// gRPC errors that are sent without a method's handler.
+// The header blocks of gRPC responses, and the errors that are sent without a method's handler.
 
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
+import { encodeHeaders } from "./protocol/hpack.ts";
 
 /** The content type of gRPC, which may have a suffix such as `+proto`. */
 export const GRPC_TYPE = "application/grpc";
@@ -8,6 +9,7 @@ export const GRPC_TYPE = "application/grpc";
 /** The status codes that the transport uses. */
 export const GrpcCode = {
   Unknown: 2,
+  DeadlineExceeded: 4,
   PermissionDenied: 7,
   ResourceExhausted: 8,
   Unimplemented: 12,
@@ -23,6 +25,23 @@ const CODE_OF_STATUS: ReadonlyMap<number, number> = new Map([
 ]);
 
 const MESSAGE_MAX_UNITS = 512;
+
+/** Successful calls share their lists of headers and trailers, so the latest of each is kept with its encoding. */
+let lastHeaders = { fields: [] as HttpHeaders, block: encodeHeaders([[":status", "200"]]) };
+let lastTrailers = { fields: [] as HttpHeaders, block: encodeHeaders([]) };
+
+/** Encodes the headers of a response, whose status is always 200 in gRPC. Hot path. */
+export function headerBlockOf(fields: HttpHeaders): Uint8Array {
+  if (fields !== lastHeaders.fields)
+    lastHeaders = { fields, block: encodeHeaders([[":status", "200"], ...fields]) };
+  return lastHeaders.block;
+}
+
+/** Encodes the trailers of a response. Hot path. */
+export function trailerBlockOf(fields: HttpHeaders): Uint8Array {
+  if (fields !== lastTrailers.fields) lastTrailers = { fields, block: encodeHeaders(fields) };
+  return lastTrailers.block;
+}
 
 /** Returns the trailers of a failed call. */
 export function statusFields(code: number, message: string): HttpHeaders {

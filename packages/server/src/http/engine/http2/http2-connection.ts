@@ -1,39 +1,38 @@
-// Serves gRPC on a connection of the kv engine, with node:http2. Hot path.
+// Serves gRPC on a connection of the kv engine. Hot path.
 //
-// The session does not own the socket. It reads from a pipe that this connection fills as admission allows, so that a
-// flood of frames of any kind waits in the client's TCP buffer and not in this process.
+// Input is parsed as admission allows, and the socket is paused meanwhile, so that a flood of frames of any kind waits
+// in the client's TCP buffer and not in this process. Calls start after their slice of input has been parsed. Most of
+// them then have their whole message, and one that the same slice resets never runs.
 
-import { performServerHandshake, type IncomingHttpHeaders } from "node:http2";
-import type { ServerHttp2Session, ServerHttp2Stream } from "node:http2";
+import { randomBytes } from "node:crypto";
 import type { Socket } from "node:net";
-import { Duplex } from "node:stream";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
 import { TaskQueue, type Task } from "../../../scheduling/scheduler.ts";
 import type { Activity } from "../connection-evictor.ts";
 import type { Expiring } from "../kv/deadlines.ts";
-import type { ConnectionContext } from "../kv/kv-connection.ts";
 import type { Http2Server, Http2Transport } from "../kv/http2-preface.ts";
+import type { ConnectionContext } from "../kv/kv-connection.ts";
 import { HEAD_TIME_MAX_MS, LINGER_MS } from "../limits.ts";
 import { parseTarget } from "../target.ts";
-import { GRPC_TYPE, GrpcCode, grpcFailure } from "./grpc-status.ts";
-import * as limits from "./limits.ts";
-import { SessionOutput } from "./session-output.ts";
-import { respondOnly, StreamExchange, type StreamOwner } from "./stream-exchange.ts";
+import { GRPC_TYPE, GrpcCode, grpcFailure, headerBlockOf } from "./grpc-status.ts";
+import { FLUSH_MAX_MS, FREE_STREAMS, SESSION_COST, STREAM_COST, streamBudget } from "./limits.ts";
+import type { FrameWriter } from "./protocol/frame-writer.ts";
+import { FrameType, type ConnectionError } from "./protocol/frames.ts";
+import { encodeHeaders } from "./protocol/hpack.ts";
+import { METADATA_MAX_BYTES } from "./protocol/limits.ts";
+import { Session, type SessionListener } from "./protocol/session.ts";
+import type { Stream } from "./protocol/stream.ts";
+import { StreamExchange, type StreamOwner } from "./stream-exchange.ts";
+import type { StreamInput } from "./stream-input.ts";
 
-const SESSION_OPTIONS = {
-  settings: { maxConcurrentStreams: limits.STREAMS_MAX, maxHeaderListSize: limits.METADATA_MAX_BYTES },
-  maxSessionMemory: limits.SESSION_MEMORY_MB,
-  // A client that cancels all its calls is no attacker. Node.js 20 ignores these, and sends GOAWAY after 1,000 resets.
-  streamResetBurst: limits.STREAMS_MAX,
-  streamResetRate: limits.STREAMS_MAX,
-};
-
-const NOT_GRPC = { status: 505, headers: [], body: null };
-const TOO_MANY_STREAMS = grpcFailure(GrpcCode.ResourceExhausted, "etcdserver: too many requests");
+const NOT_GRPC = encodeHeaders([[":status", "505"]]);
+const TOO_MANY_STREAMS = failure(GrpcCode.ResourceExhausted, "etcdserver: too many requests");
 /** etcd's Go client ends its watches permanently after RESOURCE_EXHAUSTED. After this, it tries the next member. */
-const TOO_MANY_WATCH_STREAMS = grpcFailure(GrpcCode.Unavailable, "etcdserver: too many requests");
-const METADATA_TOO_LARGE = grpcFailure(GrpcCode.ResourceExhausted, "request metadata is too large");
-const NO_BYTES = Buffer.alloc(0);
+const TOO_MANY_WATCH_STREAMS = failure(GrpcCode.Unavailable, "etcdserver: too many requests");
+const METADATA_TOO_LARGE = failure(GrpcCode.ResourceExhausted, "request metadata is too large");
+
+/** `STREAM_COST` covers this much metadata. */
+const FREE_METADATA_BYTES = 1_024;
 
 /** The settings of every released gateway: no push, and a window of 8 MiB. */
 const GATEWAY_SETTINGS = Buffer.from("000200000000000400800000", "hex");
@@ -44,75 +43,68 @@ const GATEWAY_SETTINGS = Buffer.from("000200000000000400800000", "hex");
  */
 export function grpcTransport(servesV3: () => boolean): Http2Transport {
   return {
-    sessionBytes: limits.SESSION_BYTES,
     accepts: (settings) => !settings.equals(GATEWAY_SETTINGS) || servesV3(),
     open: (socket, context) => new Http2Connection(socket, context),
   };
 }
 
-class Http2Connection implements Http2Server, StreamOwner, Expiring {
+class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expiring {
   readonly socket: Socket;
   readonly context: ConnectionContext;
+  readonly writer: FrameWriter;
   isNew = true;
-  readonly #output: SessionOutput;
-  readonly #pipe: Duplex;
-  readonly #session: ServerHttp2Session;
-  readonly #exchanges = new Set<StreamExchange>();
-  /** Calls that wait for admission, to start or to continue with more input. */
+  pendingCount = 0;
+  readonly #session: Session;
+  /** The calls that the current slice of input has opened, and the requests that it has added to. */
+  #opened: StreamExchange[] = [];
+  #received: StreamInput[] = [];
+  /** Calls that wait for admission. */
   readonly #tasks = new TaskQueue({ order: "fifo" });
-  /** Input that waits for admission, or for the session to read. The socket is paused meanwhile. */
-  #input: Buffer = NO_BYTES;
+  /** The calls that are not over. A call that is reset counts until its handler returns. */
+  #callCount = 0;
+  /** The size of the calls that the connection limit covers, in units of `STREAM_COST`, and its maximum so far. */
+  #freeUnits = 0;
+  #chargedUnits = 0;
   #isQueued = false;
-  #isPipeFull = false;
-  /** Whether the connection is closed at its deadline. */
-  #isOverdue = false;
-  #isFlushDue = false;
+  #isPaused = false;
+  /** What the deadline is for. At the first the client gets a ping, and at the others it is disconnected. */
+  #awaited: "ping" | "reply" | "flush" | "close" | null = null;
+  #pingPayload: Buffer | null = null;
 
   constructor(socket: Socket, context: ConnectionContext) {
     this.socket = socket;
     this.context = context;
-    this.#output = new SessionOutput(socket);
-    this.#pipe = new Duplex({
-      readableHighWaterMark: limits.INPUT_SLICE_BYTES,
-      read: () => {
-        this.#isPipeFull = false;
-        this.#enqueue();
-      },
-      writev: (chunks, done) => this.#output.write(chunks, done),
-    });
-    this.#session = performServerHandshake(this.#pipe, SESSION_OPTIONS);
-    this.#session.setLocalWindowSize(limits.CONNECTION_WINDOW_BYTES);
-    this.#session.on("stream", (stream, fields) => this.#onStream(stream, fields));
-    this.#session.on("error", () => undefined); // a protocol error, which GOAWAY reports to the client
-    this.#pipe.once("finish", () => this.#end()).once("close", () => this.#end());
+    this.#session = new Session(socket, context.batcher, this);
+    this.writer = this.#session.writer;
     socket.once("close", () => {
-      this.#input = NO_BYTES;
-      this.#session.destroy();
-      this.#pipe.destroy();
+      this.#session.end();
       context.deadlines.clear(this);
     });
+    context.limit?.charge(socket, SESSION_COST);
   }
 
   get activity(): Activity {
-    const [oldest] = this.#exchanges;
-    if (oldest === undefined) return this.isNew ? "unused" : "idle";
-    return oldest.isStreaming ? "reading" : "busy";
+    if (this.#callCount === 0) return this.isNew ? "unused" : "idle";
+    const [oldest] = this.#session.streams;
+    const exchange = oldest?.[1].listener;
+    return exchange instanceof StreamExchange && exchange.isStreaming ? "reading" : "busy";
   }
 
   read(chunk: Buffer): void {
-    if (this.socket.writableEnded) return;
-    this.#input = this.#input.length === 0 ? chunk : Buffer.concat([this.#input, chunk]);
-    if (!this.#isQueued && !this.#isPipeFull && this.context.admission.mayServe()) this.#feed();
+    this.#session.append(chunk);
+    if (this.#awaited === null) this.#await("ping", HEAD_TIME_MAX_MS);
+    while (!this.#isQueued && this.#session.canParse && this.context.admission.mayServe()) this.#parse();
     this.#enqueue();
   }
 
   drain(): void {
-    this.#session.close();
+    this.#session.drain();
   }
 
   close(): void {
-    this.#session.close();
-    for (const exchange of this.#exchanges) exchange.close();
+    this.drain();
+    for (const [, { listener }] of this.#session.streams)
+      if (listener instanceof StreamExchange) listener.close();
   }
 
   /**
@@ -120,34 +112,67 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
    * a frame or of a request's headers, or without reading the output before the ping.
    */
   expire(): void {
-    if (this.#isOverdue) this.socket.destroy();
-    else this.#ping(HEAD_TIME_MAX_MS);
+    if (this.#awaited === "ping") this.#ping("reply", HEAD_TIME_MAX_MS);
+    else this.socket.destroy();
+  }
+
+  onPingReply(payload: Buffer): void {
+    if (this.#pingPayload?.equals(payload) !== true) return;
+    this.#awaited = this.#pingPayload = null;
+    this.context.deadlines.clear(this);
+  }
+
+  onStream(stream: Stream): void {
+    const { headers } = stream;
+    this.isNew = false;
+    if (headers.sizeBytes > METADATA_MAX_BYTES) return stream.end(METADATA_TOO_LARGE);
+    const target = parseTarget(headers.get(":path") ?? "");
+    const isGrpc = headers.get(":method") === "POST" && headers.get("content-type")?.startsWith(GRPC_TYPE);
+    if (target === null || isGrpc !== true) return stream.end(NOT_GRPC);
+    const costBytes = this.#callCount < FREE_STREAMS ? 0 : STREAM_COST.residentBytes + headers.sizeBytes;
+    if (costBytes === 0) this.#chargeFreeCall(stream);
+    else if (!streamBudget.allows(clientIdentity(this.socket), costBytes)) {
+      this.context.warnings.warn("rejected a gRPC call at the stream limit", {
+        code: "grpc-streams-rejected",
+        from: this.socket.remoteAddress ?? "",
+      });
+      const isWatch = target.path === "/etcdserverpb.Watch/Watch";
+      return stream.end(isWatch ? TOO_MANY_WATCH_STREAMS : TOO_MANY_STREAMS);
+    }
+    this.#callCount++;
+    this.#opened.push(new StreamExchange(stream, target, costBytes, this));
+  }
+
+  onInput(input: StreamInput): void {
+    this.#received.push(input);
+  }
+
+  onWritten(): void {
+    if (this.#isPaused) this.#enqueue();
   }
 
   onDropped(): void {
-    if (this.socket.writableLength === 0 || this.#isFlushDue) return;
-    this.#isFlushDue = true;
-    this.#ping(limits.FLUSH_MAX_MS);
+    const isPinged = this.#awaited === "flush" || this.#awaited === "close";
+    if (this.socket.writableLength > 0 && !isPinged) this.#ping("flush", FLUSH_MAX_MS);
   }
 
-  /** Many concurrent calls share their writes anyway, and waiting would delay the trailers of earlier ones. */
-  onSmallResponse(): void {
-    if (this.#exchanges.size <= limits.FREE_STREAMS) this.#output.expectTrailers();
+  onFinished(stream: Stream, isFree: boolean): void {
+    this.#callCount--;
+    if (isFree) this.#freeUnits -= unitsOf(stream);
   }
 
-  onFinished(exchange: StreamExchange): void {
-    this.#exchanges.delete(exchange);
-  }
-
-  #ping(limitMs: number): void {
-    this.#isOverdue = true;
-    this.context.deadlines.set(this, limitMs);
-    if (this.#session.destroyed) return;
-    this.#session.ping((error) => {
-      if (error !== null) return;
-      this.#isOverdue = this.#isFlushDue = false;
-      this.context.deadlines.clear(this);
-    });
+  /** Gives the client time to read the session's last frames, because closing with unread input resets the connection. */
+  onEnd(error: ConnectionError | null): void {
+    if (error !== null)
+      this.context.warnings.warn("closed a gRPC connection after invalid or excessive HTTP/2 frames", {
+        code: "grpc-connection-closed",
+        from: this.socket.remoteAddress ?? "",
+        reason: error.message,
+      });
+    if (this.socket.destroyed) return;
+    this.#isPaused = false;
+    this.socket.resume().end();
+    this.#await("close", this.socket.writableLength === 0 ? LINGER_MS : FLUSH_MAX_MS);
   }
 
   admit(task: Task): void {
@@ -155,9 +180,14 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
     this.#enqueue();
   }
 
+  /** Queues the connection if it has work, and pauses the socket while input waits. */
   #enqueue(): void {
-    if (this.#input.length > 0) this.socket.pause();
-    if (this.#isQueued || (this.#tasks.isEmpty && (this.#input.length === 0 || this.#isPipeFull))) return;
+    if (this.#isPaused !== this.#session.hasInput) {
+      this.#isPaused = !this.#isPaused;
+      if (this.#isPaused) this.socket.pause();
+      else this.socket.resume();
+    }
+    if (this.#isQueued || (this.#tasks.isEmpty && !this.#session.canParse)) return;
     this.#isQueued = true;
     this.context.admission.enqueue(this.#step, this.isNew);
   }
@@ -165,54 +195,55 @@ class Http2Connection implements Http2Server, StreamOwner, Expiring {
   /** Runs one task, or else parses more input. A connection thus gets the same share with any number of streams. */
   readonly #step = (): void => {
     const task = this.#tasks.take();
-    if (task === undefined) this.#feed();
+    if (task === undefined) this.#parse();
     else task();
     this.#isQueued = false;
     this.#enqueue();
   };
 
-  #feed(): void {
-    if (this.#input.length === 0) return;
-    const slice = this.#input.subarray(0, limits.INPUT_SLICE_BYTES);
-    this.#input = slice.length === this.#input.length ? NO_BYTES : this.#input.subarray(slice.length);
-    if (!this.context.deadlines.has(this)) this.context.deadlines.set(this, HEAD_TIME_MAX_MS);
-    this.#isPipeFull = !this.#pipe.push(slice);
-    if (this.#input.length === 0) this.socket.resume();
-  }
-
-  #onStream(stream: ServerHttp2Stream, fields: IncomingHttpHeaders): void {
-    stream.on("error", () => undefined); // a reset; the close event that follows does the cleanup
-    if (stream.closed || stream.destroyed) return;
-    this.isNew = false;
-    const target = parseTarget(fields[":path"] ?? "");
-    const isGrpc = fields[":method"] === "POST" && fields["content-type"]?.startsWith(GRPC_TYPE) === true;
-    if (target === null || !isGrpc) return respondOnly(stream, NOT_GRPC);
-    let metadataBytes = 0;
-    for (const name in fields) metadataBytes += name.length + String(fields[name]).length;
-    // Node enforces the setting only after the client has acknowledged it.
-    if (metadataBytes > limits.METADATA_MAX_BYTES) return respondOnly(stream, METADATA_TOO_LARGE);
-    const costBytes = this.#exchanges.size < limits.FREE_STREAMS ? 0 : limits.STREAM_BYTES + metadataBytes;
-    const caller = clientIdentity(this.socket);
-    if (costBytes > 0 && !limits.streamBudget.allows(caller, costBytes)) {
-      this.context.warnings.warn("rejected a gRPC call at the stream limit", {
-        code: "grpc-streams-rejected",
-        from: this.socket.remoteAddress ?? "",
-      });
-      const isWatch = fields[":path"] === "/etcdserverpb.Watch/Watch";
-      return respondOnly(stream, isWatch ? TOO_MANY_WATCH_STREAMS : TOO_MANY_STREAMS);
+  #parse(): void {
+    this.#session.parse();
+    const opened = this.#opened;
+    const received = this.#received;
+    if (opened.length > 0) this.#opened = [];
+    if (received.length > 0) this.#received = [];
+    for (let at = 0; at < opened.length; at++) {
+      const exchange = opened[at]!;
+      // The slice's admission covers its first call.
+      if (at === 0 || exchange.destroyed || (!this.#isQueued && this.context.admission.mayServe()))
+        exchange.serve();
+      else this.admit(() => exchange.serve());
     }
-    const exchange = new StreamExchange(stream, { fields, target, costBytes }, this);
-    this.#exchanges.add(exchange);
-    this.admit(() => void exchange.serve());
+    for (const input of received) input.settle();
   }
 
-  /** Gives the client time to read the session's last frames, because closing with unread input resets the connection. */
-  #end(): void {
-    if (this.socket.destroyed || this.socket.writableEnded) return;
-    this.#input = NO_BYTES;
-    this.#output.flush();
-    this.socket.resume().end();
-    this.#isOverdue = true;
-    this.context.deadlines.set(this, this.socket.writableLength === 0 ? LINGER_MS : limits.FLUSH_MAX_MS);
+  /** The charge never falls, because an update searches the open connections. */
+  #chargeFreeCall(stream: Stream): void {
+    const addedUnits = (this.#freeUnits += unitsOf(stream)) - this.#chargedUnits;
+    if (addedUnits <= 0) return;
+    this.#chargedUnits = this.#freeUnits;
+    this.context.limit?.charge(this.socket, {
+      residentBytes: addedUnits * STREAM_COST.residentBytes,
+      heapBytes: addedUnits * STREAM_COST.heapBytes,
+    });
   }
+
+  #ping(awaited: "reply" | "flush", limitMs: number): void {
+    this.#await(awaited, limitMs);
+    this.#pingPayload = randomBytes(8); // a client cannot reply without reading it
+    this.writer.frame(FrameType.Ping, 0, 0, this.#pingPayload);
+  }
+
+  #await(awaited: "ping" | "reply" | "flush" | "close", limitMs: number): void {
+    this.#awaited = awaited;
+    this.context.deadlines.set(this, limitMs);
+  }
+}
+
+function unitsOf({ headers }: Stream): number {
+  return 1 + Math.ceil(Math.max(0, headers.sizeBytes - FREE_METADATA_BYTES) / STREAM_COST.heapBytes);
+}
+
+function failure(code: number, message: string): Uint8Array {
+  return headerBlockOf(grpcFailure(code, message).headers);
 }

@@ -21,7 +21,14 @@ import { BODY_STEP_MS, HEAD_TIME_MAX_MS } from "../limits.ts";
 import { listenNode } from "../node/node.ts";
 import { grpcTransport } from "./http2-connection.ts";
 import { call, echo, listen, message, ok, roundTrip, unary, until } from "./grpc-listener.test.support.ts";
-import { FLUSH_MAX_MS, FREE_RESPONSE_BYTES, FREE_STREAMS, SESSION_BYTES, streamBudget } from "./limits.ts";
+import {
+  FLUSH_MAX_MS,
+  FREE_RESPONSE_BYTES,
+  FREE_STREAMS,
+  SESSION_COST,
+  STREAM_COST,
+  streamBudget,
+} from "./limits.ts";
 import { isGrpcCall } from "./stream-request.ts";
 
 const CALMED = `reset ${constants.NGHTTP2_ENHANCE_YOUR_CALM}`;
@@ -145,8 +152,11 @@ test("starts one call of a connection for each admission", async () => {
   expect((await results).map(({ status }) => status)).toEqual(["0", "0"]);
 });
 
-test("counts sessions in the connection limit, and evicts an idle one before one with a watch", async () => {
-  const memory = { limitBytes: 2.5 * SESSION_BYTES, plainBytes: 1, tlsBytes: 1 };
+test.each([
+  { limitBytes: 2.9 * (SESSION_COST.residentBytes + STREAM_COST.residentBytes) },
+  { limitBytes: Infinity, heapLimitBytes: 2.9 * (SESSION_COST.heapBytes + STREAM_COST.heapBytes) },
+])("counts sessions in the limit %j, and evicts an idle one before one with a watch", async (limits) => {
+  const memory = { ...limits, plainBytes: 1, tlsBytes: 1 };
   const { dial } = await listen(echo, { limit: ConnectionLimit.evicting(100, silentLogger, memory) });
   const [watching, idle] = [dial(), dial()];
   await openStream(watching);
@@ -165,8 +175,7 @@ test("rejects oversized metadata, and keeps the connection", async () => {
   const send = async (size: number) =>
     (await unary(session, "/a", message(1), { token: "x".repeat(size) })).status;
 
-  expect(await send(20_000)).toBe("8"); // before the client has the settings
-  expect(await send(20_000)).toBe(CALMED);
+  expect(await send(20_000)).toBe("8");
   expect(await send(8_000)).toBe("0");
 });
 
@@ -197,12 +206,18 @@ test("counts a streamed message until it is complete, and rejects one that does 
 test("counts the overhead of tiny frames that the handler has not read", async () => {
   const { listener } = await listen(async ({ signal }) => (await once(signal, "abort"), ok(null)));
   await using connection = await RawConnection.open(listener.url);
-  using _ = fill(uploadBacklog, "127.0.0.1", 300_000);
-
-  connection.send(START + frame(HEADERS, END_HEADERS, 1, CALL) + frame(DATA, 0, 1, "x").repeat(5_000));
-
+  using _ = fill(uploadBacklog, "127.0.0.1", 30_000);
   const reset = frame(RST_STREAM, 0, 1, "\0\0\0\x0b");
-  expect(await connection.until(reset)).toContain(reset);
+
+  // Frames that arrive together are joined.
+  await sendAll(
+    connection,
+    START + frame(HEADERS, END_HEADERS, 1, CALL) + frame(DATA, 0, 1, "x").repeat(5_000),
+  );
+  expect(connection.received).not.toContain(reset);
+  for (let i = 0; i < 200; i++) await sendAll(connection, frame(DATA, 0, 1, "x"));
+
+  expect(connection.received).toContain(reset);
 });
 
 test("counts the input that arrives together with the headers", async () => {

@@ -1,81 +1,85 @@
 // Serves one HTTP/2 stream: calls the handler, and writes its response with flow control. Hot path.
 
-import { constants, type IncomingHttpHeaders, type ServerHttp2Stream } from "node:http2";
 import type { Socket } from "node:net";
-import { HttpBodyError, ListenerClosingError, type HttpHeaders, type HttpResponse } from "@kv/rafthttp/http";
+import { HttpBodyError, ListenerClosingError, type HttpResponse } from "@kv/rafthttp/http";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
 import { INTERNAL_ERROR } from "../error-pages.ts";
 import type { Expiring } from "../kv/deadlines.ts";
-import type { ConnectionContext } from "../kv/kv-connection.ts";
 import { BODY_STEP_MS } from "../limits.ts";
-import { discard, isStream, sizeOf, stopSource } from "../response-body.ts";
+import { discard, isStream, stopSource, type Chunks, type StreamBody } from "../response-body.ts";
 import type { Target } from "../target.ts";
-import { fromHttpError, GrpcCode, statusFields } from "./grpc-status.ts";
-import { FREE_RESPONSE_BYTES, OUTPUT_CHUNK_BYTES, streamBudget } from "./limits.ts";
-import { StreamInput } from "./stream-input.ts";
+import {
+  fromHttpError,
+  GRPC_TYPE,
+  GrpcCode,
+  headerBlockOf,
+  statusFields,
+  trailerBlockOf,
+} from "./grpc-status.ts";
+import { parseTimeout } from "./grpc-timeout.ts";
+import { FREE_RESPONSE_BYTES, streamBudget } from "./limits.ts";
+import type { FrameWriter } from "./protocol/frame-writer.ts";
+import { Http2Code } from "./protocol/frames.ts";
+import { OUTPUT_CHUNK_BYTES } from "./protocol/limits.ts";
+import type { Stream, StreamListener } from "./protocol/stream.ts";
+import { StreamInput, type InputOwner } from "./stream-input.ts";
 import { StreamRequest } from "./stream-request.ts";
 
-const STOPPING = statusFields(GrpcCode.Unavailable, "etcdserver: server stopped");
+const STOPPING = trailerBlockOf(statusFields(GrpcCode.Unavailable, "etcdserver: server stopped"));
 
-/** etcd sends no date either. */
-const RESPONSE_OPTIONS = { waitForTrailers: true, sendDate: false };
+const TIMEOUT_FIELDS = statusFields(GrpcCode.DeadlineExceeded, "context deadline exceeded");
+const TIMEOUT_TRAILERS = trailerBlockOf(TIMEOUT_FIELDS);
+const TIMEOUT_RESPONSE = headerBlockOf([["content-type", GRPC_TYPE], ...TIMEOUT_FIELDS]);
 
 /** The connection of a stream. */
-export interface StreamOwner {
+export interface StreamOwner extends InputOwner {
   readonly socket: Socket;
-  readonly context: ConnectionContext;
+  readonly writer: FrameWriter;
+  /** The number of calls that wait for their handler's response. */
+  pendingCount: number;
   /** Runs `task` when the scheduler has time for this connection. */
   admit(task: () => void): void;
   /** Called if a stream is dropped because the client does not read it. */
   onDropped(): void;
-  /** Called when a small message has been submitted that only its trailers follow. */
-  onSmallResponse(): void;
   /** Called once, when the stream has closed and the handler has returned. */
-  onFinished(exchange: StreamExchange): void;
+  onFinished(stream: Stream, isFree: boolean): void;
 }
 
 /** One gRPC call and its response. */
-export class StreamExchange implements Expiring {
+export class StreamExchange implements StreamListener, Expiring {
   readonly input: StreamInput;
-  bytesWritten = 0;
   onChange: (() => void) | null = null;
-  /** The size of the part of the body that is being written. All of it is alive until its last chunk is sent. */
-  #partBytes = 0;
-  readonly #stream: ServerHttp2Stream;
+  readonly #stream: Stream;
   readonly #owner: StreamOwner;
   readonly #request: StreamRequest;
   readonly #costBytes: number;
-  #caller: string;
+  #caller = "";
+  /** The `performance.now()` at which the call's `grpc-timeout` ends, or null if it has none. */
+  #timeoutAtMs: number | null = null;
+  #hasDeadline = false;
   #controller: AbortController | null = null;
   #abortReason: HttpBodyError | null = null;
   #source: AsyncIterator<Uint8Array | string> | null = null;
-  #trailers: HttpResponse["trailers"];
   #onWritten: (() => void) | null = null;
-  #isComplete = false;
+  /** The size of the parts of the body so far, including the one that is being sent. */
+  #bodyBytes = 0;
+  /** `ended` means that the trailers are decided. They may still wait behind the body. */
+  #phase: "handling" | "responding" | "ended" = "handling";
   /** The stream and the handler. A call that is reset keeps its cost while the handler still works on it. */
   #openCount = 2;
 
   /** `costBytes` counts in `streamBudget` until the call is over. */
-  constructor(
-    stream: ServerHttp2Stream,
-    head: { readonly fields: IncomingHttpHeaders; readonly target: Target; readonly costBytes: number },
-    owner: StreamOwner,
-  ) {
+  constructor(stream: Stream, target: Target, costBytes: number, owner: StreamOwner) {
     this.#stream = stream;
     this.#owner = owner;
-    this.#costBytes = head.costBytes;
-    this.#caller = clientIdentity(owner.socket);
-    streamBudget.add(this.#caller, head.costBytes);
-    this.#request = new StreamRequest(head.fields, head.target, owner.socket, this);
-    this.input = new StreamInput(stream, this.#request, owner, () =>
-      this.#reset(constants.NGHTTP2_ENHANCE_YOUR_CALM),
-    );
-    // Node treats a reset without an error code like the end of the request.
-    stream.on("aborted", () => process.nextTick(() => stream.destroy()));
-    stream.on("close", () => {
-      this.#stop();
-      this.#release();
-    });
+    this.#costBytes = costBytes;
+    if (costBytes > 0) streamBudget.add((this.#caller = clientIdentity(owner.socket)), costBytes);
+    this.#request = new StreamRequest(stream.headers, target, owner.socket, this);
+    this.input = new StreamInput(stream, this.#request, owner);
+    stream.listener = this;
+    owner.pendingCount++;
+    const timeout = stream.headers.get("grpc-timeout");
+    if (timeout !== undefined) this.#setTimeout(timeout);
   }
 
   /** Whether the response is a stream, such as a watch. */
@@ -95,131 +99,180 @@ export class StreamExchange implements Expiring {
     return this.#request.remote.address;
   }
 
+  /** The size of the part of the body that is being sent. All of it is alive until its last byte is sent. */
   get writableLength(): number {
-    return Math.max(this.#partBytes, this.#stream.writableLength);
+    return this.#stream.output?.length ?? 0;
+  }
+
+  /** Advances in large steps, so that a client cannot keep a response alive by reading a few bytes at a time. */
+  get bytesWritten(): number {
+    const unsentBytes = this.#stream.output === null ? 0 : this.writableLength - this.#stream.sentBytes;
+    return this.#bodyBytes - unsentBytes + (unsentBytes % OUTPUT_CHUNK_BYTES);
   }
 
   get destroyed(): boolean {
-    return this.#stream.destroyed || this.#stream.closed;
+    return this.#stream.isClosed;
+  }
+
+  admitted(): Promise<void> {
+    return new Promise((resolve) => this.#owner.admit(resolve));
   }
 
   /** Drops a client that does not read. With this code, etcd's clients resume a watch but do not repeat a write. */
   destroy(): void {
-    this.#reset(constants.NGHTTP2_INTERNAL_ERROR);
+    this.#stream.close(Http2Code.Internal);
     this.#owner.onDropped();
   }
 
+  /** Ends a call at its `grpc-timeout`, or drops a small response that the client gives no window for. */
   expire(): void {
-    this.destroy();
+    if (this.#phase === "ended" && this.writableLength <= FREE_RESPONSE_BYTES) return this.destroy();
+    if (this.#stream.output !== null) return this.#stream.close(Http2Code.Cancel);
+    this.#abort(new HttpBodyError("aborted", "the call has timed out"));
+    this.#end(this.#phase === "handling" ? TIMEOUT_RESPONSE : TIMEOUT_TRAILERS);
   }
 
   /** Signals that the listener is closing. A pending response is still sent, but a stream ends. */
   close(): void {
-    if (this.#isComplete) return;
+    if (this.#phase === "ended") return;
     this.#abort(new ListenerClosingError());
-    if (this.#source === null) return;
-    this.#stopSource();
-    this.#trailers = () => STOPPING;
-    if (this.writableLength === 0) this.#stream.end(); // otherwise `#send` ends it after the current message
+    if (this.#source !== null) this.#end(STOPPING);
   }
 
-  /** Runs the handler and sends its response. Never rejects. */
-  async serve(): Promise<void> {
-    if (this.destroyed) return this.#release();
-    const response = await this.#handle();
-    this.#request.releaseBody();
+  /** Runs the handler and sends its response. */
+  serve(): void {
+    if (this.#timeoutAtMs !== null && this.#timeoutAtMs <= performance.now() && !this.destroyed)
+      this.expire();
+    if (this.destroyed) return this.#onReturned();
+    let response;
+    try {
+      response = this.#owner.context.handler(this.#request);
+    } catch (error) {
+      return this.#onFailure(error);
+    }
+    if (response instanceof Promise) void response.then(this.#respond.bind(this), this.#onFailure.bind(this));
+    else this.#respond(response);
+  }
+
+  onInput(chunk: Buffer | null): void {
+    this.input.push(chunk);
+  }
+
+  onWritten(): void {
+    this.#onWritten?.();
+    this.#onWritten = null;
+  }
+
+  onClosed(): void {
+    if (this.#phase !== "ended") this.#abort(new HttpBodyError("aborted", "client went away"));
+    this.#stop();
+    if (this.#hasDeadline) this.#owner.context.deadlines.clear(this);
+    this.onWritten();
+    this.onChange?.();
+    this.onChange = null; // it refers to the response, and a task queue may retain this object
+    this.#release();
+  }
+
+  #setTimeout(text: string): void {
+    const timeoutMs = parseTimeout(text);
+    if (timeoutMs === null) {
+      const fields = { code: "grpc-timeout-invalid", from: this.remoteAddress };
+      return this.#owner.context.warnings.warn("ignored a malformed grpc-timeout header", fields);
+    }
+    this.#timeoutAtMs = performance.now() + timeoutMs;
+    this.#setDeadline(timeoutMs);
+  }
+
+  #setDeadline(delayMs: number): void {
+    this.#hasDeadline = true;
+    this.#owner.context.deadlines.set(this, delayMs);
+  }
+
+  #onFailure(error: unknown): void {
+    if (error instanceof HttpBodyError)
+      return this.#respond({ status: 400, headers: [], body: error.message });
+    const fields = { code: "request-failed", error: String(error) };
+    this.#owner.context.logger.error("request handler failed", fields);
+    this.#respond(INTERNAL_ERROR);
+  }
+
+  #respond(response: HttpResponse): void {
+    const { writer, context, pendingCount } = this.#owner;
+    this.#onReturned();
+    if (this.destroyed || response.status !== 200) discard(response);
+    if (this.destroyed) return;
+    // A lone client gets its response immediately.
+    const isAlone = !context.batcher.countResponse() && pendingCount === 1;
+    if (isAlone) writer.expectFlush();
+    try {
+      this.#send(response.status === 200 ? response : fromHttpError(response));
+    } catch (error) {
+      this.#fail(error);
+    }
+    if (isAlone) writer.flush();
+    if (this.#costBytes === 0 || this.destroyed) return;
     // The handler has verified the user, who may not be the one of the connection's previous request.
     streamBudget.add(this.#caller, -this.#costBytes);
     streamBudget.add((this.#caller = clientIdentity(this.#request)), this.#costBytes);
+  }
+
+  #onReturned(): void {
+    this.#owner.pendingCount--;
+    this.#request.releaseBody();
     this.#release();
+  }
+
+  #send({ headers, body, trailers }: HttpResponse): void {
+    if (body === null && trailers === undefined) return this.#end(headerBlockOf(headers));
+    this.#phase = "responding";
+    this.#stream.respond(headerBlockOf(headers));
+    if (typeof body === "string" || body instanceof Uint8Array) this.#write(body);
+    else if (body !== null) return void this.#sendParts(body, trailers);
+    this.#end(trailerBlockOf(trailers?.() ?? []));
+  }
+
+  /** Takes the next part only when the client's windows have let the previous one through. Never rejects. */
+  async #sendParts(body: Chunks | StreamBody, trailers: HttpResponse["trailers"]): Promise<void> {
     try {
-      if (this.destroyed || response.status !== 200) discard(response);
-      if (!this.destroyed) await this.#send(response.status === 200 ? response : fromHttpError(response));
+      if (isStream(body)) {
+        this.#source = body[Symbol.asyncIterator]();
+        if (this.#owner.context.isClosing) this.close();
+        while (this.#source !== null) {
+          const { done, value } = await this.#source.next();
+          if (done === true) this.#source = null;
+          else if (!this.#write(value)) await this.#untilWritten();
+        }
+      } else for (const part of body) if (!this.#write(part)) await this.#untilWritten();
+      if (this.#phase !== "ended" && !this.destroyed) this.#end(trailerBlockOf(trailers?.() ?? []));
     } catch (error) {
       // A source is expected to fail after its call has been aborted.
       if (this.#abortReason === null) this.#fail(error);
-      else if (!this.#stream.writableEnded) this.#reset(constants.NGHTTP2_INTERNAL_ERROR);
+      else if (this.#phase !== "ended") this.#stream.close(Http2Code.Internal);
     }
   }
 
-  async #handle(): Promise<HttpResponse> {
-    const { handler, logger } = this.#owner.context;
-    try {
-      return await handler(this.#request);
-    } catch (error) {
-      if (error instanceof HttpBodyError) return { status: 400, headers: [], body: error.message };
-      logger.error("request handler failed", { code: "request-failed", error: String(error) });
-      return INTERNAL_ERROR;
-    }
-  }
-
-  async #send(response: HttpResponse): Promise<void> {
-    const stream = this.#stream;
-    const { headers, body, trailers } = response;
-    const { deadlines, isClosing } = this.#owner.context;
-    if (body === null && trailers === undefined) {
-      this.#complete();
-      respondOnly(stream, response);
-      return;
-    }
-    if (isStream(body)) this.#source = body[Symbol.asyncIterator]();
-    this.#trailers = trailers;
-    stream.respond(fieldsOf(headers), RESPONSE_OPTIONS);
-    stream.on("wantTrailers", () => this.#sendTrailers());
-    if (isStream(body)) {
-      if (isClosing) this.close();
-      while (this.#source !== null) {
-        const { done, value } = await this.#source.next();
-        if (done === true) this.#source = null;
-        else await this.#write(value);
-      }
-    } else if (body !== null) {
-      const parts = typeof body === "string" || body instanceof Uint8Array ? [body] : body;
-      if (sizeOf(parts) > FREE_RESPONSE_BYTES) for (const part of parts) await this.#write(part);
-      else {
-        for (const part of parts) stream.write(part);
-        this.#owner.onSmallResponse();
-      }
-    }
-    if (this.destroyed) return;
-    deadlines.set(this, BODY_STEP_MS);
-    if (!stream.writableEnded) stream.end();
-  }
-
-  /** Resolves when the client's flow-control window has let all of `part` through, or the stream has closed. */
-  async #write(part: Uint8Array | string): Promise<void> {
+  #write(part: Uint8Array | string): boolean {
+    if (this.#phase === "ended") return true;
     const bytes = typeof part === "string" ? Buffer.from(part) : part;
-    const stream = this.#stream;
-    const isReported = this.isStreaming && bytes.length > FREE_RESPONSE_BYTES;
-    this.#partBytes = bytes.length;
+    this.#bodyBytes += bytes.length;
+    return this.#stream.write(bytes);
+  }
+
+  async #untilWritten(): Promise<void> {
+    const isReported = this.isStreaming && this.writableLength > FREE_RESPONSE_BYTES;
+    const written = new Promise<void>((resolve) => (this.#onWritten = resolve));
     if (isReported) this.onChange?.();
-    for (let at = 0; at < bytes.length && !this.destroyed; at += OUTPUT_CHUNK_BYTES) {
-      const chunk = bytes.subarray(at, at + OUTPUT_CHUNK_BYTES);
-      this.bytesWritten += chunk.length;
-      await new Promise<void>((resolve) => {
-        this.#onWritten = resolve;
-        stream.write(chunk, () => resolve());
-      });
-    }
-    this.#partBytes = 0;
+    await written;
     if (isReported) this.onChange?.();
   }
 
-  #sendTrailers(): void {
+  #end(block: Uint8Array): void {
+    this.#phase = "ended";
+    this.#stream.end(block);
     if (this.destroyed) return;
-    try {
-      this.#stream.sendTrailers(fieldsOf(this.#trailers?.() ?? []));
-    } catch (error) {
-      this.#fail(error);
-      return;
-    }
-    this.#complete();
-    closeAfterResponse(this.#stream);
-  }
-
-  #complete(): void {
-    this.#isComplete = true;
-    this.input.close();
+    this.#stop();
+    // The reader budget watches the progress of larger output.
+    if (this.writableLength <= FREE_RESPONSE_BYTES) this.#setDeadline(BODY_STEP_MS);
   }
 
   #fail(error: unknown): void {
@@ -227,23 +280,13 @@ export class StreamExchange implements Expiring {
       code: "stream-aborted",
       error: String(error),
     });
-    this.#reset(constants.NGHTTP2_INTERNAL_ERROR);
-  }
-
-  #reset(code: number): void {
-    this.#stream.close(code);
-    // The input may be under construction, or inside Node's parser.
-    process.nextTick(() => this.#stream.destroy());
+    this.#stream.close(Http2Code.Internal);
   }
 
   #stop(): void {
-    if (!this.#isComplete) this.#abort(new HttpBodyError("aborted", "client went away"));
-    this.#stopSource();
+    if (this.#source !== null) stopSource(this.#source);
+    this.#source = null;
     this.input.close();
-    this.#owner.context.deadlines.clear(this);
-    this.#onWritten?.();
-    this.onChange?.();
-    this.onChange = null; // it refers to the response, and a task queue may retain this object
   }
 
   #abort(reason: HttpBodyError): void {
@@ -251,34 +294,10 @@ export class StreamExchange implements Expiring {
     this.#controller?.abort(reason);
   }
 
-  #stopSource(): void {
-    if (this.#source !== null) stopSource(this.#source);
-    this.#source = null;
-  }
-
   #release(): void {
     if (--this.#openCount > 0) return;
     this.#request.releaseBody();
     streamBudget.add(this.#caller, -this.#costBytes);
-    this.#owner.onFinished(this);
+    this.#owner.onFinished(this.#stream, this.#costBytes === 0);
   }
-}
-
-/** Sends a response that has only headers, and closes the stream. */
-export function respondOnly(stream: ServerHttp2Stream, { status, headers }: HttpResponse): void {
-  stream.respond({ ...fieldsOf(headers), ":status": status }, { endStream: true });
-  closeAfterResponse(stream);
-}
-
-/** Frees a stream whose client may never end its request. Node submits trailers in an earlier immediate. */
-function closeAfterResponse(stream: ServerHttp2Stream): void {
-  if (stream.readableEnded) return;
-  stream.resume();
-  setImmediate(() => stream.close());
-}
-
-function fieldsOf(headers: HttpHeaders): Record<string, string> {
-  const fields: Record<string, string> = {};
-  for (const [name, value] of headers) fields[name] = value;
-  return fields;
 }

@@ -3,14 +3,15 @@
 // HTTP/2's flow control limits the unread bytes of a stream, but neither the number of streams that have some nor the
 // number of buffers that hold them. So each chunk counts in the upload backlog until its message is complete.
 
-import type { ServerHttp2Stream } from "node:http2";
 import { HttpBodyError, type HttpRequest } from "@kv/rafthttp/http";
-import { uploadBacklog } from "../../../memory/upload-budget.ts";
+import { EAGER_BACKLOG_BYTES, uploadBacklog } from "../../../memory/upload-budget.ts";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
-import type { Deadlines, Expiring } from "../kv/deadlines.ts";
-import { BODY_STEP_BYTES, BODY_STEP_MS } from "../limits.ts";
-import { INPUT_SLICE_BYTES } from "./limits.ts";
-import type { StreamOwner } from "./stream-exchange.ts";
+import type { Expiring } from "../kv/deadlines.ts";
+import type { ConnectionContext } from "../kv/kv-connection.ts";
+import { BODY_STEP_BYTES, BODY_STEP_MS, BUDGETED_BODY_BYTES } from "../limits.ts";
+import { LARGE_BODY_BYTES } from "../upload.ts";
+import { DEFAULT_WINDOW_BYTES, Http2Code } from "./protocol/frames.ts";
+import type { Stream } from "./protocol/stream.ts";
 
 /** A flag byte and a 32-bit length precede each message. */
 const PREFIX_BYTES = 5;
@@ -18,21 +19,28 @@ const PREFIX_BYTES = 5;
 /** The heap that a buffer takes in addition to its bytes. */
 const CHUNK_OVERHEAD_BYTES = 256;
 
-/** `STREAM_BYTES` covers this much, so a small request is never rejected. */
-const FREE_INPUT_BYTES = INPUT_SLICE_BYTES + 8 * CHUNK_OVERHEAD_BYTES;
+/** `STREAM_COST` covers this much, so a small request is never rejected. */
+const FREE_INPUT_BYTES = BUDGETED_BODY_BYTES + 8 * CHUNK_OVERHEAD_BYTES;
 
-/** The request body of one stream. */
+/** The connection of a request. */
+export interface InputOwner {
+  readonly context: ConnectionContext;
+  /** Asks for a call of `settle` after the current slice of input. */
+  onInput(input: StreamInput): void;
+}
+
+/** The request body of one stream. The stream is reset if the input stalls or does not fit into the backlog. */
 export class StreamInput implements Expiring {
-  readonly #stream: ServerHttp2Stream;
+  readonly #stream: Stream;
   readonly #request: HttpRequest;
-  readonly #owner: StreamOwner;
-  readonly #deadlines: Deadlines;
-  readonly #reject: () => void;
+  readonly #owner: InputOwner;
+  /** The unread input. The last `#freshCount` chunks are not counted yet. */
+  #chunks: Buffer[] = [];
+  #freshCount = 0;
+  #isSettled = true;
   #wake: (() => void) | null = null;
-  #isEnded = false;
-  /** The unread input that arrived together with the headers. For most unary calls, that is all of it. */
-  #early: Buffer | null = null;
   #isClosed = false;
+  #hasDeadline = false;
   #stepBytes = 0;
   /** The position in the current message: the bytes of its prefix so far, and the payload that is still missing. */
   #prefixBytes = 0;
@@ -40,26 +48,12 @@ export class StreamInput implements Expiring {
   /** The cost of the chunks that have not been read, and of all chunks that are still needed. */
   #unreadBytes = 0;
   #heldBytes = 0;
-  #lastBuffer: ArrayBufferLike | null = null;
   #caller = "";
 
-  /** `reject` must close the stream. It is called if the input stalls or does not fit into the backlog. */
-  constructor(stream: ServerHttp2Stream, request: HttpRequest, owner: StreamOwner, reject: () => void) {
+  constructor(stream: Stream, request: HttpRequest, owner: InputOwner) {
     this.#stream = stream;
     this.#request = request;
     this.#owner = owner;
-    this.#deadlines = owner.context.deadlines;
-    this.#reject = reject;
-    this.#early = this.#takeBuffered();
-    if (this.#early !== null) this.#count(this.#early);
-    // No event reports a chunk that is only buffered.
-    const push = stream.push.bind(stream);
-    stream.push = (chunk: Buffer | null): boolean => {
-      if (chunk === null) this.#end();
-      else if (!this.#isClosed) this.#count(chunk);
-      return push(chunk);
-    };
-    stream.on("end", () => this.#end());
   }
 
   /** The length that the message of a unary call declares, once its prefix has been read. */
@@ -67,12 +61,46 @@ export class StreamInput implements Expiring {
     return this.#missingBytes;
   }
 
-  /** Returns the whole input if it has arrived and is shorter than `limitBytes`, or else null. */
+  /** Adds a view of the connection's input, or notes the end of the request if `chunk` is null. */
+  push(chunk: Buffer | null): void {
+    if (this.#isClosed) return;
+    if (chunk !== null) {
+      this.#chunks.push(chunk);
+      this.#freshCount++;
+    }
+    if (this.#isSettled) this.#owner.onInput(this);
+    this.#isSettled = false;
+  }
+
+  /** Counts the new chunks that the handler has not taken, and wakes it. A view keeps its whole buffer alive. */
+  settle(): void {
+    this.#isSettled = true;
+    if (this.#freshCount > 0) {
+      let fresh = this.#chunks.splice(-this.#freshCount);
+      this.#freshCount = 0;
+      let costBytes = costOf(fresh);
+      const sizeBytes = sizeOf(fresh);
+      if (costBytes > 2 * sizeBytes && this.#heldBytes + costBytes > FREE_INPUT_BYTES) {
+        fresh = [copyOf(fresh, sizeBytes)];
+        costBytes = CHUNK_OVERHEAD_BYTES + sizeBytes;
+      }
+      for (const chunk of fresh) this.#chunks.push(chunk);
+      this.#unreadBytes += costBytes;
+      this.#hold(this.#heldBytes + costBytes);
+    }
+    this.#wake?.();
+  }
+
+  /** Returns the whole input if it has arrived, has at most `limitBytes` and needs no upload budget, or else null. */
   takeWhole(limitBytes: number): Buffer | null {
-    const sizeBytes = (this.#early?.length ?? 0) + this.#stream.readableLength;
-    if (!this.#isEnded || this.#isClosed || sizeBytes >= limitBytes) return null;
-    this.#hold(this.#heldBytes - sizeBytes);
-    return this.#takeBuffered();
+    if (!this.#stream.isInputEnded || this.#isClosed) return null;
+    const sizeBytes = sizeOf(this.#chunks);
+    if (sizeBytes > limitBytes || sizeBytes >= LARGE_BODY_BYTES) return null;
+    const addedBytes = sizeBytes > FREE_INPUT_BYTES ? sizeBytes - this.#heldBytes : 0;
+    if (addedBytes > 0 && !uploadBacklog.allows(clientIdentity(this.#request), addedBytes)) return null;
+    this.#hold(sizeBytes);
+    this.#freshCount = 0;
+    return joined(this.#chunks.splice(0));
   }
 
   /**
@@ -83,76 +111,78 @@ export class StreamInput implements Expiring {
    */
   async *chunks(isUnary: boolean): AsyncGenerator<Uint8Array> {
     for (;;) {
+      if (!this.#isSettled) this.settle();
       if (this.#isClosed) throw new HttpBodyError("aborted", "the stream has closed");
-      const chunk = this.#takeBuffered();
-      if (chunk !== null) {
-        const readBytes = this.#unreadBytes;
-        this.#unreadBytes = 0;
-        this.#stepBytes += chunk.length;
-        if (isUnary) {
-          this.#readPrefix(chunk, 0);
-          this.#hold(this.#heldBytes - chunk.length);
-        } else if (this.#endsMessage(chunk)) this.#hold(this.#prefixBytes === 0 ? 0 : readBytes);
-        yield chunk;
-      } else if (this.#isEnded) {
-        this.#deadlines.clear(this);
-        return;
-      } else await this.#untilInput(isUnary || this.#prefixBytes > 0);
+      if (this.#chunks.length > 0) {
+        if (isUnary) yield* this.#takeUnary();
+        else yield this.#takeMessages();
+      } else if (this.#stream.isInputEnded) return this.#clearDeadline();
+      else await this.#untilInput(isUnary || this.#prefixBytes > 0);
     }
   }
 
   /** Rejects a message that arrives too slowly, unless the delay is the handler's. */
   expire(): void {
-    if (this.#wake !== null && this.#stepBytes < BODY_STEP_BYTES) this.#reject();
-    else if (this.#wake !== null) this.#awaitStep();
+    this.#hasDeadline = false;
+    if (this.#wake === null) return;
+    if (this.#stepBytes < BODY_STEP_BYTES) this.#stream.close(Http2Code.EnhanceYourCalm);
+    else this.#awaitStep();
   }
 
   /** Fails a pending read and releases the input. It is idempotent. */
   close(): void {
     this.#isClosed = true;
-    this.#early = null;
+    this.#chunks.length = this.#freshCount = 0;
     this.#hold(0);
-    this.#deadlines.clear(this);
+    this.#clearDeadline();
     this.#wake?.();
   }
 
-  #end(): void {
-    this.#isEnded = true;
-    this.#wake?.();
+  /** Opens the window for the whole message if the backlog can reserve that, which saves a round trip per 64 KiB. */
+  #takeUnary(): Buffer[] {
+    const hadPrefix = this.#prefixBytes === PREFIX_BYTES;
+    const chunks = this.#take();
+    for (const chunk of chunks) this.#readPrefix(chunk, 0);
+    this.#hold(this.#heldBytes - sizeOf(chunks));
+    const sizeBytes = hadPrefix || this.#prefixBytes < PREFIX_BYTES ? 0 : this.#missingBytes;
+    if (sizeBytes > DEFAULT_WINDOW_BYTES && uploadBacklog.total + sizeBytes <= EAGER_BACKLOG_BYTES) {
+      this.#hold(this.#heldBytes + sizeBytes);
+      this.#stream.openWindow(sizeBytes + DEFAULT_WINDOW_BYTES, sizeBytes);
+    }
+    return chunks;
+  }
+
+  #takeMessages(): Buffer {
+    const readBytes = this.#unreadBytes;
+    const chunk = joined(this.#take());
+    if (this.#endsMessage(chunk)) this.#hold(this.#prefixBytes === 0 ? 0 : readBytes);
+    return chunk;
+  }
+
+  #take(): Buffer[] {
+    const chunks = this.#chunks.splice(0);
+    this.#unreadBytes = 0;
+    this.#stepBytes += sizeOf(chunks);
+    this.#stream.openWindow(DEFAULT_WINDOW_BYTES, DEFAULT_WINDOW_BYTES / 2);
+    return chunks;
   }
 
   async #untilInput(isDue: boolean): Promise<void> {
-    if (!isDue) this.#deadlines.clear(this);
-    else if (!this.#deadlines.has(this)) this.#awaitStep();
+    if (!isDue) this.#clearDeadline();
+    else if (!this.#hasDeadline) this.#awaitStep();
     await new Promise<void>((resolve) => (this.#wake = resolve));
     this.#wake = null;
-    await new Promise<void>((resolve) => this.#owner.admit(resolve));
   }
 
   #awaitStep(): void {
     this.#stepBytes = 0;
-    this.#deadlines.set(this, BODY_STEP_MS);
+    this.#hasDeadline = true;
+    this.#owner.context.deadlines.set(this, BODY_STEP_MS);
   }
 
-  /** `read(size)` would raise the high-water mark to that size, and the buffer could then double with each call. */
-  #takeBuffered(): Buffer | null {
-    const chunks: Buffer[] = this.#early === null ? [] : [this.#early];
-    this.#early = null;
-    do {
-      const chunk: unknown = this.#stream.read();
-      if (!Buffer.isBuffer(chunk)) break;
-      chunks.push(chunk);
-    } while (this.#stream.readableLength > 0);
-    return chunks.length > 1 ? Buffer.concat(chunks) : (chunks[0] ?? null);
-  }
-
-  /** Counts the whole buffer that a chunk is a view of. */
-  #count({ buffer }: Buffer): void {
-    const costBytes = CHUNK_OVERHEAD_BYTES + (buffer === this.#lastBuffer ? 0 : buffer.byteLength);
-    this.#lastBuffer = buffer;
-    this.#unreadBytes += costBytes;
-    this.#hold(this.#heldBytes + costBytes);
-    this.#wake?.();
+  #clearDeadline(): void {
+    if (this.#hasDeadline) this.#owner.context.deadlines.clear(this);
+    this.#hasDeadline = false;
   }
 
   #hold(sizeBytes: number): void {
@@ -162,7 +192,8 @@ export class StreamInput implements Expiring {
     if (addedBytes === 0) return;
     if (countedBytes === 0) this.#caller = clientIdentity(this.#request);
     uploadBacklog.add(this.#caller, addedBytes);
-    if (addedBytes > 0 && !uploadBacklog.allows(this.#caller, 0)) this.#reject();
+    if (addedBytes > 0 && !uploadBacklog.allows(this.#caller, 0))
+      this.#stream.close(Http2Code.EnhanceYourCalm);
   }
 
   /** Advances the position in the current message. Returns whether a message ends within `chunk`. */
@@ -179,7 +210,7 @@ export class StreamInput implements Expiring {
       this.#prefixBytes = 0;
       hasEnded = true;
     }
-    if (hasEnded) this.#deadlines.clear(this);
+    if (hasEnded) this.#clearDeadline();
     return hasEnded;
   }
 
@@ -190,4 +221,33 @@ export class StreamInput implements Expiring {
       if (this.#prefixBytes++ > 0) this.#missingBytes = this.#missingBytes * 256 + chunk.readUInt8(at);
     return at;
   }
+}
+
+function sizeOf(chunks: readonly Buffer[]): number {
+  let sizeBytes = 0;
+  for (const { length } of chunks) sizeBytes += length;
+  return sizeBytes;
+}
+
+/** Counts the whole buffers that the chunks are views of. */
+function costOf(chunks: readonly Buffer[]): number {
+  let costBytes = 0;
+  let previous: ArrayBufferLike | null = null;
+  for (const { buffer } of chunks) {
+    costBytes += CHUNK_OVERHEAD_BYTES + (buffer === previous ? 0 : buffer.byteLength);
+    previous = buffer;
+  }
+  return costBytes;
+}
+
+function joined(chunks: readonly Buffer[]): Buffer {
+  return chunks.length === 1 ? chunks[0]! : copyOf(chunks, sizeOf(chunks));
+}
+
+/** Unlike `Buffer.concat`, it never returns a slice of the buffer pool, which would keep the whole pool alive. */
+function copyOf(chunks: readonly Buffer[], sizeBytes: number): Buffer {
+  const copy = Buffer.allocUnsafeSlow(sizeBytes);
+  let at = 0;
+  for (const chunk of chunks) at += chunk.copy(copy, at);
+  return copy;
 }

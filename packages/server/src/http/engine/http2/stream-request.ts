@@ -1,20 +1,21 @@
 // The HttpRequest of an HTTP/2 stream. Hot path.
 
-import type { IncomingHttpHeaders } from "node:http2";
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import type { HttpHeaders, HttpRequest } from "@kv/rafthttp/http";
 import type { ReaderOutput } from "../response-body.ts";
 import { Upload } from "../upload.ts";
-import { BUDGETED_BODY_BYTES } from "../limits.ts";
 import { remoteOf } from "../remote.ts";
 import type { Target } from "../target.ts";
+import type { HeaderList } from "./protocol/header-list.ts";
 import type { StreamInput } from "./stream-input.ts";
 
 /** The stream of a request. */
 interface RequestStream extends ReaderOutput {
   readonly input: StreamInput;
   readonly signal: AbortSignal;
+  /** Resolves when the scheduler has time for this connection. Await it before each expensive step. */
+  admitted(): Promise<void>;
 }
 
 /** A gRPC call, as handlers and middleware see it. */
@@ -28,10 +29,10 @@ export class StreamRequest implements HttpRequest {
   readonly socket: Socket;
   /** What `ReaderBudget` samples and drops, in place of the connection. */
   readonly output: RequestStream;
-  readonly #fields: IncomingHttpHeaders;
+  readonly #fields: HeaderList;
   #releaseUpload: (() => void) | null = null;
 
-  constructor(fields: IncomingHttpHeaders, target: Target, socket: Socket, stream: RequestStream) {
+  constructor(fields: HeaderList, target: Target, socket: Socket, stream: RequestStream) {
     this.path = target.path;
     this.rawPath = target.rawPath;
     this.query = target.query;
@@ -42,19 +43,19 @@ export class StreamRequest implements HttpRequest {
   }
 
   header(name: string): string | undefined {
-    const value = name === "host" ? (this.#fields[":authority"] ?? this.#fields.host) : this.#fields[name];
-    return Array.isArray(value) ? value[0] : value;
+    return (name === "host" ? this.#fields.get(":authority") : undefined) ?? this.#fields.get(name);
   }
 
   get headers(): HttpHeaders {
-    const names = Object.keys(this.#fields).filter((name) => !name.startsWith(":"));
-    return names.map((name) => [name, this.header(name) ?? ""]);
+    return this.#fields.fields
+      .filter(({ name }) => !name.startsWith(":"))
+      .map(({ name, value }) => [name, value]);
   }
 
   /** Reads the body within the upload budget. gRPC declares no length, so a handler cannot tell that it is large. */
-  body(limit: number): Promise<Uint8Array> {
-    const whole = this.output.input.takeWhole(Math.min(limit, BUDGETED_BODY_BYTES));
-    if (whole !== null) return Promise.resolve(whole);
+  body(limit: number): Uint8Array | Promise<Uint8Array> {
+    const whole = this.output.input.takeWhole(limit);
+    if (whole !== null) return whole;
     const upload = new Upload(this, limit);
     const body = upload.bytesOf(this.output.input.chunks(true));
     const release = (): void => upload.release();

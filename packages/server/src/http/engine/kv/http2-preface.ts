@@ -19,8 +19,6 @@ export const SETTINGS = 4;
 
 /** Serves the HTTP/2 connections of a listener. */
 export interface Http2Transport {
-  /** The memory of a session, in addition to that of its socket. */
-  readonly sessionBytes: number;
   /** Whether to serve a client whose first frame has these settings. */
   accepts(settings: Buffer): boolean;
   open(socket: Socket, context: ConnectionContext): Http2Server;
@@ -30,7 +28,7 @@ export interface Http2Transport {
 export interface Http2Server {
   readonly activity: Activity;
   readonly isNew: boolean;
-  /** Consumes input, starting with the preface. It may pause the socket. */
+  /** Consumes the input after the preface. It may pause the socket. */
   read(chunk: Buffer): void;
   /** Sends GOAWAY, and closes the connection after its last stream. */
   drain(): void;

@@ -42,7 +42,7 @@ import { discard, isStream, type StreamBody } from "../response-body.ts";
 import { HeadReservation } from "../head-reservation.ts";
 import { HeadCache } from "./head-cache.ts";
 import { isV3Client, GrpcUnimplemented } from "./grpc-unimplemented.ts";
-import { initialSettings, type Http2Server } from "./http2-preface.ts";
+import { initialSettings, PREFACE, type Http2Server } from "./http2-preface.ts";
 import type { Activity, ConnectionState } from "../connection-evictor.ts";
 import type { ListenOptions } from "../engine.ts";
 
@@ -358,7 +358,7 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
 
   /** Handles a head of another HTTP version, which may be the start of HTTP/2's preface. */
   #switchProtocol(): void {
-    const { http2, limit, deadlines } = this.#context;
+    const { http2, deadlines } = this.#context;
     const bytes = this.#input.view();
     const settings = initialSettings(bytes);
     if (settings === null) return deadlines.set(this, HEAD_TIME_MAX_MS);
@@ -369,9 +369,8 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
     this.#releaseHead();
     this.#grpc = this.#http2 = http2.open(this.#socket, this.#context);
     this.#socket.resume();
-    this.#http2.read(bytes);
+    this.#http2.read(bytes.subarray(PREFACE.length));
     if (this.#context.isLeaving) this.#http2.drain();
-    limit?.charge(this.#socket, http2.sessionBytes);
   }
 
   #rejectV3(): void {

@@ -1,0 +1,31 @@
+// The limits of one HTTP/2 session. docs/reference/resource-limits.md states them for users.
+
+/** Maximum size of a request's metadata, as HPACK counts it. gRPC's own default is 8 KiB. */
+export const METADATA_MAX_BYTES = 16_384;
+
+/** A longer header block closes the connection, because skipping it would corrupt the HPACK table. */
+export const HEADER_BLOCK_MAX = { bytes: 65_536, frames: 32 } as const;
+
+/** Maximum streams of a connection. A gRPC client queues further calls, so the stream budget is usually lower. */
+export const STREAMS_MAX = 65_536;
+
+/** The flow-control window of a connection. Each stream starts with the default of 64 KiB. */
+export const CONNECTION_WINDOW_BYTES = 4_194_304;
+
+/**
+ * The allowance for frames that do no work, such as PING, SETTINGS, RST_STREAM and empty DATA. Each stream and each
+ * DATA frame adds `earned` to it without a limit, so a client may cancel every call that it has made.
+ */
+export const OVERHEAD_FRAMES = { burst: 10_000, perSecond: 1_000, earned: 4 } as const;
+
+/** Frames that are parsed in one step of admission. They take a few milliseconds at most. */
+export const SLICE_FRAMES = 512;
+
+/** DATA frames wait in their streams while this much output waits for the socket. */
+export const OUTPUT_CHUNK_BYTES = 65_536;
+
+/**
+ * The connection stops reading while this much output waits for the socket. DATA alone never reaches it, because a
+ * proxy may not read our responses until we have read its requests.
+ */
+export const UNREAD_OUTPUT_MAX_BYTES = 262_144;

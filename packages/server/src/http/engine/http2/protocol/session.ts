@@ -1,0 +1,333 @@
+// The server side of an HTTP/2 connection (RFC 9113), without push and priorities. It knows neither gRPC nor timers,
+// and parses its input only when it is asked to. Hot path.
+
+import { ChurnMap } from "../../../../runtime/churn-map.ts";
+import { PAYLOAD_MAX_BYTES } from "../../kv/http2-preface.ts";
+import type { WriteBatcher } from "../../kv/write-batcher.ts";
+import { FrameReader, type Frame } from "./frame-reader.ts";
+import { FrameWriter, type OutputSocket } from "./frame-writer.ts";
+import { check, ConnectionError, Flag, FrameType, Http2Code, Setting } from "./frames.ts";
+import { DEFAULT_WINDOW_BYTES, INT31_MAX, NO_BYTES } from "./frames.ts";
+import type { HeaderList } from "./header-list.ts";
+import { HeaderReader } from "./header-reader.ts";
+import * as limits from "./limits.ts";
+import { Stream, type StreamHost } from "./stream.ts";
+
+const SETTING_BYTES = 6;
+const PRIORITY_BYTES = 5;
+const FRAME_SIZE_SETTING_MAX = 2 ** 24 - 1;
+
+/** Smaller DATA frames of a closed stream count as overhead. A client may have a window of larger ones in flight. */
+const DISCARDED_DATA_MIN_BYTES = 1_024;
+
+const OWN_SETTINGS = Buffer.alloc(2 * SETTING_BYTES);
+OWN_SETTINGS.writeUInt16BE(Setting.MaxConcurrentStreams, 0);
+OWN_SETTINGS.writeUInt32BE(limits.STREAMS_MAX, 2);
+OWN_SETTINGS.writeUInt16BE(Setting.MaxHeaderListSize, SETTING_BYTES);
+OWN_SETTINGS.writeUInt32BE(limits.METADATA_MAX_BYTES, SETTING_BYTES + 2);
+
+/** The user of a session. */
+export interface SessionListener {
+  /** Called for a well-formed request. Its `headers` are incomplete if they exceed `METADATA_MAX_BYTES`. */
+  onStream(stream: Stream): void;
+  onPingReply(payload: Buffer): void;
+  /** Called after each write to the socket, which may have changed `canParse`. */
+  onWritten(): void;
+  /** Called once, when the last frame has been written. `error` is the client's violation, if there was one. */
+  onEnd(error: ConnectionError | null): void;
+}
+
+export class Session implements StreamHost {
+  readonly writer: FrameWriter;
+  /** The open streams, oldest first. */
+  readonly streams: ChurnMap<number, Stream> = new ChurnMap();
+  initialWindowBytes: number = DEFAULT_WINDOW_BYTES;
+  readonly #listener: SessionListener;
+  readonly #reader = new FrameReader();
+  readonly #headers = new HeaderReader();
+  /** Streams that wait for the connection's window or for the socket. They send one frame in turn. */
+  readonly #waiting = new Set<Stream>();
+  #windowBytes = DEFAULT_WINDOW_BYTES;
+  #hasWiderWindows = false;
+  /** The received DATA that has not been returned to the client's window yet. */
+  #receivedBytes = 0;
+  #lastId = 0;
+  /** Frames of streams up to this ID may have been sent before the client saw our RST_STREAM. */
+  #lastResetId = 0;
+  /** The last stream that is served, once GOAWAY has been sent. */
+  #finalId: number | null = null;
+  #isEnded = false;
+  #allowedFrames = 0;
+  #refilledAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(socket: OutputSocket, batcher: Pick<WriteBatcher, "add">, listener: SessionListener) {
+    this.#listener = listener;
+    this.writer = new FrameWriter(socket, batcher, () => {
+      this.#allowedFrames++; // a client that waits for each reply may ping at any rate
+      this.#sendWaiting();
+      listener.onWritten();
+    });
+    this.writer.frame(FrameType.Settings, 0, 0, OWN_SETTINGS);
+    this.writer.word(FrameType.WindowUpdate, 0, limits.CONNECTION_WINDOW_BYTES - DEFAULT_WINDOW_BYTES);
+  }
+
+  get hasInput(): boolean {
+    return this.#reader.hasInput;
+  }
+
+  /** Whether there is input, and the client has read enough of the output. */
+  get canParse(): boolean {
+    return this.#reader.hasInput && !this.writer.isStuck;
+  }
+
+  /** Adds input, which starts after the preface. */
+  append(chunk: Buffer): void {
+    if (!this.#isEnded) this.#reader.append(chunk);
+  }
+
+  /** Processes up to `SLICE_FRAMES` frames. */
+  parse(): void {
+    try {
+      for (let count = 0; count < limits.SLICE_FRAMES; count++) {
+        const frame = this.#reader.next();
+        if (frame === null) break;
+        this.#onFrame(frame);
+      }
+    } catch (error) {
+      if (!(error instanceof ConnectionError)) throw error;
+      this.#goAway(error.code, error.message);
+      this.end(error);
+    }
+    if (this.#hasWiderWindows)
+      for (const [, stream] of this.streams) if (stream.output !== null) this.#waiting.add(stream);
+    this.#hasWiderWindows = false;
+    this.#sendWaiting();
+  }
+
+  /** Sends GOAWAY, refuses new streams, and ends after the last open one. */
+  drain(): void {
+    if (this.#finalId === null) this.#goAway(Http2Code.NoError, "");
+    if (this.streams.size === 0) this.end();
+  }
+
+  /** Closes all streams, and writes the waiting frames. It is idempotent. */
+  end(error: ConnectionError | null = null): void {
+    if (this.#isEnded) return;
+    this.#isEnded = true;
+    this.#reader.clear();
+    for (const [, stream] of this.streams) stream.close(null);
+    this.writer.flush(true);
+    this.#listener.onEnd(error);
+  }
+
+  takeWindow(stream: Stream, sizeBytes: number): number {
+    if (!this.#canSend) {
+      this.#waiting.add(stream);
+      return 0;
+    }
+    const count = Math.min(sizeBytes, this.#windowBytes);
+    this.#windowBytes -= count;
+    this.#allowedFrames += limits.OVERHEAD_FRAMES.earned;
+    return count;
+  }
+
+  closeStream(stream: Stream, code: Http2Code | null): void {
+    if (code !== null) this.#reset(stream.id, code);
+    this.streams.delete(stream.id);
+    if (this.#waiting.size > 0) this.#waiting.delete(stream);
+    if (this.#finalId !== null && this.streams.size === 0) this.end();
+  }
+
+  get #canSend(): boolean {
+    return this.#windowBytes > 0 && this.writer.hasCapacity;
+  }
+
+  #sendWaiting(): void {
+    if (this.#waiting.size === 0) return;
+    for (const stream of this.#waiting) {
+      if (!this.#canSend) return;
+      this.#waiting.delete(stream);
+      if (stream.sendFrame()) this.#waiting.add(stream); // the loop reaches it again after the others
+    }
+  }
+
+  #onFrame(frame: Frame): void {
+    this.#headers.checkOrder(frame);
+    const { type, streamId } = frame;
+    if (type === FrameType.Data) return this.#onData(frame);
+    if (type === FrameType.Headers || type === FrameType.Continuation) return this.#onHeaders(frame);
+    this.#countOverhead();
+    if (type === FrameType.WindowUpdate) return this.#onWindowUpdate(frame);
+    if (type === FrameType.RstStream) {
+      checkLength(frame, 4);
+      return this.#streamOf(streamId)?.close(null);
+    }
+    if (type === FrameType.Priority) {
+      checkLength(frame, PRIORITY_BYTES);
+      return checkPriority(frame, frame.start);
+    }
+    if (type > FrameType.Continuation) return; // an extension
+    check(type !== FrameType.PushPromise, Http2Code.Protocol, "a client cannot push");
+    check(streamId === 0, Http2Code.Protocol, "a connection's frame has a stream ID");
+    if (type === FrameType.Settings) this.#onSettings(frame);
+    else if (type === FrameType.Ping) this.#onPing(frame);
+    // After its GOAWAY, the client closes the connection itself.
+    else check(frame.end - frame.start >= 8, Http2Code.FrameSize, "a frame has the wrong length");
+  }
+
+  #onData(frame: Frame): void {
+    const { flags, streamId, bytes, start, end } = frame;
+    const stream = this.#streamOf(streamId);
+    const chunk = bytes.subarray(contentStart(frame), contentEnd(frame, 0));
+    if ((this.#receivedBytes += end - start) >= limits.CONNECTION_WINDOW_BYTES / 4) {
+      this.writer.word(FrameType.WindowUpdate, 0, this.#receivedBytes);
+      this.#receivedBytes = 0;
+    }
+    if (stream === undefined) {
+      if (chunk.length < DISCARDED_DATA_MIN_BYTES) this.#countOverhead();
+      if (streamId > this.#lastResetId) this.#reset(streamId, Http2Code.StreamClosed);
+      return;
+    }
+    if (chunk.length === 0) this.#countOverhead();
+    else this.#allowedFrames += limits.OVERHEAD_FRAMES.earned;
+    stream.onData(chunk, end - start);
+    if ((flags & Flag.EndStream) !== 0) stream.onInputEnd();
+  }
+
+  #onHeaders(frame: Frame): void {
+    let { start, end } = frame;
+    if (frame.type === FrameType.Continuation) this.#countOverhead();
+    else {
+      check(frame.streamId % 2 === 1, Http2Code.Protocol, "a client's stream ID must be odd");
+      const priorityBytes = (frame.flags & Flag.Priority) === 0 ? 0 : PRIORITY_BYTES;
+      end = contentEnd(frame, priorityBytes);
+      start = contentStart(frame);
+      if (priorityBytes > 0) checkPriority(frame, start);
+      start += priorityBytes;
+    }
+    const list = this.#headers.read(frame, start, end);
+    if (list === null) return;
+    const { streamId, flags } = this.#headers;
+    if (streamId > this.#lastId) this.#open(streamId, list, (flags & Flag.EndStream) !== 0);
+    else this.#onTrailers(streamId, list.isValidTrailers && (flags & Flag.EndStream) !== 0);
+  }
+
+  #open(id: number, headers: HeaderList, isInputEnded: boolean): void {
+    this.#lastId = id;
+    if (!headers.isValidRequest) {
+      this.#countOverhead();
+      return this.#reset(id, Http2Code.Protocol);
+    }
+    this.#allowedFrames += limits.OVERHEAD_FRAMES.earned;
+    if (this.#finalId !== null || this.streams.size >= limits.STREAMS_MAX)
+      return this.#reset(id, Http2Code.RefusedStream);
+    const stream = new Stream(id, headers, this);
+    this.streams.set(id, stream);
+    if (isInputEnded) stream.onInputEnd();
+    if (!stream.isClosed) this.#listener.onStream(stream);
+  }
+
+  #onTrailers(id: number, isValid: boolean): void {
+    const stream = this.streams.get(id);
+    this.#countOverhead();
+    if (stream === undefined) {
+      const code = id === this.#lastId ? Http2Code.StreamClosed : Http2Code.Protocol;
+      check(id <= this.#lastResetId, code, "a stream ID was reused");
+    } else if (stream.isInputEnded) stream.close(Http2Code.StreamClosed);
+    else if (isValid) stream.onInputEnd();
+    else stream.close(Http2Code.Protocol);
+  }
+
+  #onWindowUpdate(frame: Frame): void {
+    checkLength(frame, 4);
+    const sizeBytes = frame.bytes.readInt32BE(frame.start) & INT31_MAX;
+    if (frame.streamId === 0) {
+      check(sizeBytes > 0, Http2Code.Protocol, "a window update is zero");
+      check((this.#windowBytes += sizeBytes) <= INT31_MAX, Http2Code.FlowControl, "a window is too large");
+      return;
+    }
+    const stream = this.#streamOf(frame.streamId);
+    stream?.onWindowUpdate(sizeBytes);
+    if (stream?.output) this.#waiting.add(stream);
+  }
+
+  #onSettings(frame: Frame): void {
+    const { flags, bytes, start, end } = frame;
+    if ((flags & Flag.Ack) !== 0) return checkLength(frame, 0);
+    checkLength(frame, end - start - ((end - start) % SETTING_BYTES));
+    for (let at = start; at < end; at += SETTING_BYTES) {
+      const [key, value] = [bytes.readUInt16BE(at), bytes.readUInt32BE(at + 2)];
+      if (at > start) this.#countOverhead();
+      if (key === Setting.HeaderTableSize) this.writer.isTableResized = true;
+      else if (key === Setting.EnablePush) check(value <= 1, Http2Code.Protocol, "a setting is invalid");
+      else if (key === Setting.MaxFrameSize) {
+        const isValid = value >= PAYLOAD_MAX_BYTES && value <= FRAME_SIZE_SETTING_MAX;
+        check(isValid, Http2Code.Protocol, "a setting is invalid");
+      } else if (key === Setting.InitialWindowSize) {
+        check(value <= INT31_MAX, Http2Code.FlowControl, "a window is too large");
+        this.#hasWiderWindows ||= value > this.initialWindowBytes;
+        this.initialWindowBytes = value;
+      }
+    }
+    this.writer.frame(FrameType.Settings, Flag.Ack, 0, NO_BYTES);
+  }
+
+  #onPing(frame: Frame): void {
+    checkLength(frame, 8);
+    const payload = frame.bytes.subarray(frame.start, frame.end);
+    if ((frame.flags & Flag.Ack) === 0) this.writer.replyToPing(payload);
+    else this.#listener.onPingReply(payload);
+  }
+
+  /** Returns undefined if the stream has closed. */
+  #streamOf(id: number): Stream | undefined {
+    check(id % 2 === 1 && id <= this.#lastId, Http2Code.Protocol, "a frame belongs to no stream");
+    return this.streams.get(id);
+  }
+
+  #countOverhead(): void {
+    if (--this.#allowedFrames >= 0) return;
+    const { burst, perSecond } = limits.OVERHEAD_FRAMES;
+    const nowMs = performance.now();
+    this.#allowedFrames += Math.floor(Math.min(burst, ((nowMs - this.#refilledAtMs) * perSecond) / 1_000));
+    this.#refilledAtMs = nowMs;
+    check(this.#allowedFrames >= 0, Http2Code.EnhanceYourCalm, "too many control frames or empty frames");
+  }
+
+  #reset(id: number, code: Http2Code): void {
+    this.#lastResetId = Math.max(this.#lastResetId, id);
+    this.writer.word(FrameType.RstStream, id, code);
+  }
+
+  #goAway(code: Http2Code, reason: string): void {
+    const payload = Buffer.alloc(8 + reason.length);
+    payload.writeUInt32BE((this.#finalId ??= this.#lastId));
+    payload.writeUInt32BE(code, 4);
+    payload.write(reason, 8, "latin1");
+    this.writer.frame(FrameType.GoAway, 0, 0, payload);
+  }
+}
+
+function checkLength({ start, end }: Frame, sizeBytes: number): void {
+  check(end - start === sizeBytes, Http2Code.FrameSize, "a frame has the wrong length");
+}
+
+function checkPriority({ streamId, bytes }: Frame, at: number): void {
+  const isValid = streamId !== 0 && (bytes.readInt32BE(at) & INT31_MAX) !== streamId;
+  check(isValid, Http2Code.Protocol, "a priority is invalid");
+}
+
+/** Returns the position after the padding's length. */
+function contentStart({ flags, start }: Frame): number {
+  return (flags & Flag.Padded) === 0 ? start : start + 1;
+}
+
+/** Returns the position of the padding, and checks that at least `minBytes` precede it. */
+function contentEnd(frame: Frame, minBytes: number): number {
+  const { flags, bytes, start, end } = frame;
+  const contentBytes = end - contentStart(frame) - minBytes;
+  check(contentBytes >= 0, Http2Code.FrameSize, "a frame has the wrong length");
+  const paddingBytes = (flags & Flag.Padded) === 0 ? 0 : bytes[start]!;
+  check(paddingBytes <= contentBytes, Http2Code.Protocol, "a frame's padding is too long");
+  return end - paddingBytes;
+}

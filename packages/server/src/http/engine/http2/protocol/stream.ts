@@ -1,0 +1,142 @@
+// One HTTP/2 stream: its state, and flow control in both directions. Hot path.
+
+import { PAYLOAD_MAX_BYTES } from "../../kv/http2-preface.ts";
+import type { FrameWriter } from "./frame-writer.ts";
+import { DEFAULT_WINDOW_BYTES, FrameType, Http2Code, INT31_MAX } from "./frames.ts";
+import type { HeaderList } from "./header-list.ts";
+
+/** The session of a stream. */
+export interface StreamHost {
+  readonly writer: FrameWriter;
+  /** The client's SETTINGS_INITIAL_WINDOW_SIZE. */
+  readonly initialWindowBytes: number;
+  /** Takes up to `sizeBytes` from the connection's window. If it returns 0, it calls `sendFrame` later. */
+  takeWindow(stream: Stream, sizeBytes: number): number;
+  /** `code` is null if the client needs no RST_STREAM. */
+  closeStream(stream: Stream, code: Http2Code | null): void;
+}
+
+/** The user of a stream. */
+export interface StreamListener {
+  /** `chunk` is a view of a larger buffer, or null at the end of the request. */
+  onInput(chunk: Buffer | null): void;
+  /** Called when a `write` that has returned false is complete. */
+  onWritten(): void;
+  /** Called once, after the response is complete or either side has reset the stream. */
+  onClosed(): void;
+}
+
+/** All methods do nothing once the stream has closed. */
+export class Stream {
+  readonly id: number;
+  readonly headers: HeaderList;
+  listener: StreamListener | null = null;
+  isClosed = false;
+  /** Whether the client has sent its whole request. */
+  isInputEnded = false;
+  /** The bytes of the current `write`, and how many of them have been sent. */
+  output: Uint8Array | null = null;
+  sentBytes = 0;
+  readonly #host: StreamHost;
+  /** The send window minus the initial one, so that a change of the setting need not update each stream. */
+  #windowOffset = 0;
+  #receiveWindow = DEFAULT_WINDOW_BYTES;
+  /** What is missing of the request's content-length, or null if it has none. */
+  #missingBytes: number | null;
+  #trailers: Uint8Array | null = null;
+
+  constructor(id: number, headers: HeaderList, host: StreamHost) {
+    const length = headers.get("content-length");
+    this.id = id;
+    this.headers = headers;
+    this.#host = host;
+    this.#missingBytes = length === undefined ? null : Number(length);
+  }
+
+  /** Sends the response's header block. */
+  respond(block: Uint8Array): void {
+    if (!this.isClosed) this.#host.writer.headers(this.id, block, false);
+  }
+
+  /** Returns false if some bytes must wait. The caller must then wait for `onWritten` before it writes again. */
+  write(bytes: Uint8Array): boolean {
+    if (this.isClosed || bytes.length === 0) return true;
+    this.output = bytes;
+    this.sentBytes = 0;
+    while (this.output !== null) if (!this.#sendData(bytes)) return false;
+    return true;
+  }
+
+  /** Sends the last header block after the pending output, and closes the stream. */
+  end(block: Uint8Array): void {
+    if (this.isClosed) return;
+    this.#trailers = block;
+    if (this.output !== null) return;
+    this.#host.writer.headers(this.id, block, true);
+    this.close(this.isInputEnded ? null : Http2Code.NoError);
+  }
+
+  /** Closes the stream, with RST_STREAM unless `code` is null. */
+  close(code: Http2Code | null): void {
+    if (this.isClosed) return;
+    this.isClosed = true;
+    this.output = null;
+    this.#host.closeStream(this, code);
+    this.listener?.onClosed();
+  }
+
+  /** Lets the client send `sizeBytes` more than it has, unless it may still send `minBytes`. */
+  openWindow(sizeBytes: number, minBytes: number): void {
+    if (this.isClosed || this.isInputEnded || this.#receiveWindow >= minBytes) return;
+    this.#host.writer.word(FrameType.WindowUpdate, this.id, sizeBytes - this.#receiveWindow);
+    this.#receiveWindow = sizeBytes;
+  }
+
+  /** Sends one frame of the pending output. Returns whether it could and more is pending. */
+  sendFrame(): boolean {
+    if (this.output === null || !this.#sendData(this.output)) return false;
+    if (this.output !== null) return true;
+    if (this.#trailers === null) this.listener?.onWritten();
+    else this.end(this.#trailers);
+    return false;
+  }
+
+  /** `frameBytes` is the length of the frame, which includes its padding. */
+  onData(chunk: Buffer, frameBytes: number): void {
+    if (this.isInputEnded) return this.close(Http2Code.StreamClosed);
+    if ((this.#receiveWindow -= frameBytes) < 0) return this.close(Http2Code.FlowControl);
+    if (this.#missingBytes !== null && (this.#missingBytes -= chunk.length) < 0)
+      return this.close(Http2Code.Protocol);
+    // No listener reads a frame that has only padding, so none would reopen the window.
+    if (chunk.length > 0) this.listener?.onInput(chunk);
+    else this.openWindow(this.#receiveWindow + frameBytes, this.#receiveWindow + frameBytes);
+  }
+
+  onInputEnd(): void {
+    if (this.isClosed) return;
+    if (this.#missingBytes !== null && this.#missingBytes > 0) return this.close(Http2Code.Protocol);
+    this.isInputEnded = true;
+    this.listener?.onInput(null);
+  }
+
+  onWindowUpdate(sizeBytes: number): void {
+    this.#windowOffset += sizeBytes;
+    if (sizeBytes === 0) this.close(Http2Code.Protocol);
+    else if (this.#host.initialWindowBytes + this.#windowOffset > INT31_MAX)
+      this.close(Http2Code.FlowControl);
+  }
+
+  #sendData(output: Uint8Array): boolean {
+    const host = this.#host;
+    const start = this.sentBytes;
+    const windowBytes = host.initialWindowBytes + this.#windowOffset;
+    if (windowBytes <= 0) return false;
+    const count = host.takeWindow(this, Math.min(output.length - start, PAYLOAD_MAX_BYTES, windowBytes));
+    if (count === 0) return false;
+    this.#windowOffset -= count;
+    if ((this.sentBytes += count) === output.length) this.output = null;
+    const payload = count === output.length ? output : output.subarray(start, start + count);
+    host.writer.frame(FrameType.Data, 0, this.id, payload);
+    return true;
+  }
+}
