@@ -175,7 +175,7 @@ function pairAt(text: string, i: number): number {
 }
 
 /** Returns the length of the valid UTF-8 sequence at `i` (RFC 3629), or 0 if it is invalid. */
-function sequenceLength(bytes: Uint8Array, i: number): number {
+export function sequenceLength(bytes: Uint8Array, i: number): number {
   const lead = bytes[i] ?? 0;
   if (lead < 0x80) return 1;
   if (lead < 0xc2 || lead > 0xf4) return 0;

@@ -7,9 +7,10 @@
 //                otherwise               → its current fields
 //   directory:   its current children + its ghosts
 
+import type { StoredValue } from "./binary-value.ts";
 import type { Stamped } from "./flat/revisions.ts";
-import { FILE_BYTES, stringBytes } from "./memory-cost.ts";
-import type { StoreNode } from "./node.ts";
+import { FILE_BYTES, storedBytes } from "./memory-cost.ts";
+import { StoreNode } from "./node.ts";
 import type { UnixNanos } from "./timestamp.ts";
 import type { ChangeListener, Tree } from "./tree.ts";
 import { TreeSize } from "./tree-size.ts";
@@ -22,6 +23,8 @@ export interface NodeFields {
   readonly expiration: UnixNanos | null;
   /** "" for a directory. */
   readonly value: string;
+  /** The value, in the form that the store keeps. @internal */
+  readonly stored?: StoredValue;
   /** The ID of the file's lease, if it has one. */
   readonly lease?: string | undefined;
 }
@@ -31,7 +34,7 @@ export class CowView implements ChangeListener {
   /** The store index of the view. */
   readonly index: number;
   readonly #tree: Tree;
-  readonly #images = new Map<StoreNode, NodeFields & Stamped>();
+  readonly #images = new Map<StoreNode, StoreNode>();
   readonly #ghosts = new Map<StoreNode, StoreNode[]>();
   /** Nodes created after the view but at the same index, which `Store.follow` allows. */
   readonly #latecomers = new Set<StoreNode>();
@@ -72,9 +75,14 @@ export class CowView implements ChangeListener {
 
   beforeChange(node: StoreNode): void {
     if (!this.existed(node) || this.#images.has(node) || !isWithin(node, this.#top)) return;
-    this.#imageBytes += FILE_BYTES + stringBytes(node.value);
-    const { createdIndex, modifiedIndex, expiration, value, lease, firstRevision, stamp } = node;
-    this.#images.set(node, { createdIndex, modifiedIndex, expiration, value, lease, firstRevision, stamp });
+    this.#imageBytes += FILE_BYTES + storedBytes(node.stored);
+    const image = new StoreNode("", null, node.createdIndex, node.stored, null);
+    image.modifiedIndex = node.modifiedIndex;
+    image.expiration = node.expiration;
+    image.lease = node.lease;
+    image.firstRevision = node.firstRevision;
+    image.stamp = node.stamp;
+    this.#images.set(node, image);
   }
 
   beforeRemove(node: StoreNode): void {
@@ -96,7 +104,7 @@ export class CowView implements ChangeListener {
   }
 
   /** Returns a node's fields as of the view. */
-  fieldsOf(node: StoreNode): NodeFields & Stamped {
+  fieldsOf(node: StoreNode): NodeFields & Stamped & Pick<StoreNode, "stored"> {
     return this.#images.get(node) ?? node;
   }
 

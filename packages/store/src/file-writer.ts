@@ -1,6 +1,7 @@
 // Replaces or adds a file, attaches its lease and sets its revisions. Every API writes a key this way. Hot path.
 
 import { assert } from "./assert.ts";
+import type { StoredValue } from "./binary-value.ts";
 import { keepRevisions, stampWrite, type Revisions } from "./flat/revisions.ts";
 import type { StoreNode } from "./node.ts";
 import type { UnixNanos } from "./timestamp.ts";
@@ -20,7 +21,7 @@ export interface FileWrite extends Versioning {
   readonly path: string;
   /** The file at `path`, or null if there is none. */
   readonly file: StoreNode | null;
-  readonly value: string;
+  readonly value: StoredValue;
   readonly expiration: UnixNanos | null;
   readonly lease: string | undefined;
   readonly index: number;

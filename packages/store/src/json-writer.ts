@@ -1,6 +1,7 @@
 // Writes snapshot JSON directly as bytes. Building strings for a million nodes would create a gigabyte of
 // garbage and cause GC pauses. Hot path.
 
+import { QUOTE_SLACK_BYTES, quoteBinaryInto } from "./quote-binary.ts";
 import { QUOTED_UNIT_MAX_BYTES, quoteJson, quoteJsonInto, quoteStored } from "./quote-json.ts";
 
 const QUOTE = 0x22;
@@ -80,6 +81,19 @@ export class JsonWriter {
       }
     }
     this.#length = start + text.length;
+  }
+
+  /** Appends the escaped text of bytes from `start` to about `end`, and returns the position after them. */
+  binary(latin1: string, start: number, end: number): number {
+    this.#reserve((end - start) * QUOTED_UNIT_MAX_BYTES + QUOTE_SLACK_BYTES);
+    const { next, sizeBytes } = quoteBinaryInto(
+      new DataView(this.#bytes.buffer, this.#length),
+      latin1,
+      start,
+      end,
+    );
+    this.#length += sizeBytes;
+    return next;
   }
 
   /** Appends a non-negative integer. */

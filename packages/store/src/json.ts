@@ -1,6 +1,8 @@
 // Serializes events and counters for snapshots. Field order and escaping match etcd's, so etcd can load the
 // result.
 
+import { storedValueOf } from "./binary-extern.ts";
+import type { StoredValue } from "./binary-value.ts";
 import type { StoreEvent } from "./event.ts";
 import type { NodeExtern } from "./node-extern.ts";
 import { quoteStored } from "./quote-json.ts";
@@ -8,7 +10,7 @@ import { STAT_NAMES, type StoreStats } from "./stats.ts";
 import { formatTimestamp } from "./timestamp.ts";
 
 /** JSON text, or a key or value that the caller has to quote. These stay separate because they can be megabytes long. */
-export type JsonPart = string | { readonly value: string };
+export type JsonPart = string | { readonly value: StoredValue };
 
 /** Returns an event with full store paths, in the form that it has in the history of a snapshot. */
 export function eventToJsonParts(event: StoreEvent): readonly JsonPart[] {
@@ -36,5 +38,6 @@ export function nodeToJsonParts(node: NodeExtern): readonly JsonPart[] {
   if (node.version !== undefined)
     out += `,"revisions":[${node.createRevision},${node.modRevision},${node.version}]`;
   const key = ['{"key":', { value: node.key }];
-  return node.value === null ? [...key, `${out}}`] : [...key, ',"value":', { value: node.value }, `${out}}`];
+  const value = storedValueOf(node);
+  return value === null ? [...key, `${out}}`] : [...key, ',"value":', { value }, `${out}}`];
 }

@@ -202,6 +202,6 @@ function pathWeight(siblings: ChildMap | null, child: StoreNode | null): number 
 }
 
 /** Returns the weight of a node's value. */
-function charWeight({ value }: NodeFields): number {
-  return Math.floor(value.length / WEIGHT_CHARS);
+function charWeight({ stored }: Pick<StoreNode, "stored">): number {
+  return Math.floor(stored.length / WEIGHT_CHARS);
 }

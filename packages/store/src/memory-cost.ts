@@ -3,6 +3,8 @@
 //
 // The constants were measured with V8's heap space statistics after a full GC, on 64-bit Node.js 26.
 
+import { storedValueOf } from "./binary-extern.ts";
+import type { StoredValue } from "./binary-value.ts";
 import type { StoreEvent } from "./event.ts";
 import type { NodeExtern } from "./node-extern.ts";
 import type { StoreNode } from "./node.ts";
@@ -37,9 +39,14 @@ const LARGE_OBJECT_OVERHEAD_BYTES = 8_192;
 
 /** Returns the bytes that the characters of a string occupy, including the page space that they leave unusable. */
 export function stringBytes(text: string): number {
-  const { length } = text;
+  return storedBytes(text);
+}
+
+/** Returns `stringBytes` of a value's text. The text of a binary value has a stray byte, which takes two bytes. */
+export function storedBytes(value: StoredValue): number {
+  const { length } = value;
   if (length < INSPECTED_UNITS) return 2 * length;
-  const sizeBytes = TWO_BYTE_CHARACTER.test(text) ? 2 * length : length;
+  const sizeBytes = typeof value !== "string" || TWO_BYTE_CHARACTER.test(value) ? 2 * length : length;
   if (sizeBytes < PACKED_BYTES) return sizeBytes;
   if (sizeBytes > PAGE_BYTES / 2) return sizeBytes + LARGE_OBJECT_OVERHEAD_BYTES;
   return Math.ceil(PAGE_BYTES / Math.floor((PAGE_BYTES - PAGE_HEADER_BYTES) / sizeBytes));
@@ -50,9 +57,9 @@ export function stringBytes(text: string): number {
  *
  * The path of the parent counts although the node does not store it, because snapshots and listings repeat it.
  */
-export function nodeBytes({ name, parent, value, children }: StoreNode): number {
+export function nodeBytes({ name, parent, stored, children }: StoreNode): number {
   const pathBytes = (parent?.children?.pathLength ?? 0) + stringBytes(name);
-  return pathBytes + (children === null ? FILE_BYTES + stringBytes(value) : DIRECTORY_BYTES);
+  return pathBytes + (children === null ? FILE_BYTES + storedBytes(stored) : DIRECTORY_BYTES);
 }
 
 /** Returns the cost of an event. A value that the event shares with the tree counts again, as it does in a snapshot. */
@@ -60,6 +67,6 @@ export function eventBytes({ node, prevNode }: StoreEvent): number {
   return EVENT_BYTES + externBytes(node) + (prevNode === null ? 0 : externBytes(prevNode));
 }
 
-function externBytes({ key, value }: NodeExtern): number {
-  return stringBytes(key) + (value === null ? 0 : stringBytes(value));
+function externBytes(node: NodeExtern): number {
+  return stringBytes(node.key) + storedBytes(storedValueOf(node) ?? "");
 }

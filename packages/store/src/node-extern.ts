@@ -1,5 +1,6 @@
 // The external representation of a node: an immutable copy for events and responses. Hot path.
 
+import { asExtern } from "./binary-extern.ts";
 import { createRevisionOf, modRevisionOf, versionOf } from "./flat/revisions.ts";
 import type { StoreNode } from "./node.ts";
 import { isHiddenName } from "./path.ts";
@@ -38,7 +39,7 @@ const INT64_MAX = (1n << 63n) - 1n;
 export function externOf(node: StoreNode, key: string, now: Now): NodeExtern {
   const extern = {
     key,
-    value: node.children === null ? node.value : null,
+    value: node.children === null ? node.stored : null,
     dir: node.children !== null,
     expiration: node.expiration,
     ttl: node.expiration === null ? 0 : secondsUntil(node.expiration, now()),
@@ -46,7 +47,7 @@ export function externOf(node: StoreNode, key: string, now: Now): NodeExtern {
     modifiedIndex: node.modifiedIndex,
     createdIndex: node.createdIndex,
   };
-  return node.lease === undefined ? extern : { ...extern, lease: node.lease };
+  return asExtern(node.lease === undefined ? extern : { ...extern, lease: node.lease });
 }
 
 /** Like `externOf`, with the numbers that an event has at feature level 2. */
@@ -54,7 +55,7 @@ export function versionedExternOf(node: StoreNode, key: string, now: Now): NodeE
   const { children } = node;
   const extern = {
     key,
-    value: children === null ? node.value : null,
+    value: children === null ? node.stored : null,
     dir: children !== null,
     expiration: node.expiration,
     ttl: node.expiration === null ? 0 : secondsUntil(node.expiration, now()),
@@ -65,7 +66,7 @@ export function versionedExternOf(node: StoreNode, key: string, now: Now): NodeE
     modRevision: children === null ? modRevisionOf(node) : 0,
     version: children === null ? versionOf(node) : children.totalKeys,
   };
-  return node.lease === undefined ? extern : { ...extern, lease: node.lease };
+  return asExtern(node.lease === undefined ? extern : { ...extern, lease: node.lease });
 }
 
 /** Copies a node with its visible children, or with all visible descendants if `recursive`. */

@@ -1,6 +1,7 @@
 // A tree node: a file (children === null) or a directory. It stores only its own name, and the full path is
 // built from its ancestors on demand. Hot path.
 
+import { textOf, type StoredValue } from "./binary-value.ts";
 import { ChildMap } from "./child-map.ts";
 import type { Stamp } from "./flat/revisions.ts";
 import type { UnixNanos } from "./timestamp.ts";
@@ -13,6 +14,8 @@ export interface NodeView {
   readonly expiration: UnixNanos | null;
   /** "" for a directory. */
   readonly value: string;
+  /** The value, in the form that the store keeps. @internal */
+  readonly stored?: StoredValue;
   /** The ID of the file's lease, if it has one. */
   readonly lease?: string | undefined;
   /** Null for a file. */
@@ -28,8 +31,8 @@ export class StoreNode {
   modifiedIndex: number;
   /** Null if the node does not expire. */
   expiration: UnixNanos | null;
-  /** "" for a directory. */
-  value: string;
+  /** The value, in the form that the store keeps. "" for a directory. @internal */
+  stored: StoredValue;
   /** Null for a file. Set once, when the node is created or loaded. */
   children: ChildMap | null;
   /** The node's position in the TTL heap, or -1 if it is not in the heap. */
@@ -46,7 +49,7 @@ export class StoreNode {
     name: string,
     parent: StoreNode | null,
     index: number,
-    value: string,
+    value: StoredValue,
     children: ChildMap | null,
   ) {
     this.name = name;
@@ -54,12 +57,21 @@ export class StoreNode {
     this.createdIndex = index;
     this.modifiedIndex = index;
     this.expiration = null;
-    this.value = value;
+    this.stored = value;
     this.children = children;
     this.heapPosition = -1;
     this.lease = undefined;
     this.firstRevision = 0;
     this.stamp = null;
+  }
+
+  /** "" for a directory. It converts a binary value, so the store itself uses `stored`. */
+  get value(): string {
+    return textOf(this.stored);
+  }
+
+  set value(value: string) {
+    this.stored = value;
   }
 
   get isDirectory(): boolean {

@@ -1,6 +1,8 @@
 // Parses snapshots written by etcd 2.0 to 3.4 or by this package. The whole snapshot is validated before the
 // store uses any of it.
 
+import { asExtern } from "./binary-extern.ts";
+import { packText, type StoredValue } from "./binary-value.ts";
 import type { StoreDataError } from "./errors.ts";
 import { StoreEvent, type Action } from "./event.ts";
 import type { HistoryState } from "./event-history.ts";
@@ -293,7 +295,7 @@ function readEvent(reader: JsonReader, values: ValueInterner): StoreEvent {
 function readExtern(reader: JsonReader, values: ValueInterner | null): NodeExtern {
   const node = {
     key: "",
-    value: null as string | null,
+    value: null as StoredValue | null,
     dir: false,
     expiration: null as UnixNanos | null,
     ttl: 0,
@@ -305,7 +307,7 @@ function readExtern(reader: JsonReader, values: ValueInterner | null): NodeExter
   let revisions = null as Revisions | null;
   reader.object((name) => {
     if (name === "key") node.key = reader.string();
-    else if (name === "value") node.value = reader.acceptNull() ? null : reader.string();
+    else if (name === "value") node.value = reader.acceptNull() ? null : packText(reader.string());
     else if (name === "dir") node.dir = reader.boolean();
     else if (name === "expiration") node.expiration = readTime(reader, reader.string());
     else if (name === "ttl") node.ttl = reader.integer();
@@ -316,9 +318,9 @@ function readExtern(reader: JsonReader, values: ValueInterner | null): NodeExter
     else reader.skip();
   });
   if (node.value !== null && values !== null)
-    node.value = values.textOf(node.key, node.modifiedIndex, node.value);
+    node.value = values.intern(node.key, node.modifiedIndex, node.value);
   const extern = revisions === null ? node : { ...node, ...revisions };
-  return lease === null ? extern : { ...extern, lease };
+  return asExtern(lease === null ? extern : { ...extern, lease });
 }
 
 function readStats(reader: JsonReader): StoreStats {

@@ -1,6 +1,7 @@
 // Encodes a copy-on-write view of the store (see cow-view.ts) in slices while writes continue.
 
 import { assert } from "./assert.ts";
+import type { StoredValue } from "./binary-value.ts";
 import { childrenAt, type Children } from "./cow-children.ts";
 import {
   createRevisionOf,
@@ -18,7 +19,7 @@ import type { SavedLog } from "./history/change-log.ts";
 import { savedLogToJson } from "./history/saved-log-json.ts";
 import { ascii, JsonWriter } from "./json-writer.ts";
 import type { StoreNode } from "./node.ts";
-import { CowView, type NodeFields } from "./cow-view.ts";
+import { CowView } from "./cow-view.ts";
 import { chunkEnd, quoteStored } from "./quote-json.ts";
 import type { StoreStats } from "./stats.ts";
 import { formatTimestamp, ZERO_TIME } from "./timestamp.ts";
@@ -212,8 +213,8 @@ export class FrozenStore {
         const pathEnd = out.length;
         const prefix = node.children === null ? null : withSlash(out.written(pathStart, pathEnd));
         const fields = this.#putFields(node);
-        const { value, lease } = fields;
-        if (value.length <= VALUE_CHUNK_UNITS) out.string(value);
+        const { stored: value, lease } = fields;
+        if (typeof value === "string" && value.length <= VALUE_CHUNK_UNITS) out.string(value);
         else yield* this.#encodeLongValue(value);
         if (fields.stamp !== null) this.#putRevisions(fields);
         if (lease !== undefined) {
@@ -261,17 +262,20 @@ export class FrozenStore {
   *#encodeItem(parts: readonly JsonPart[]): Generator<Uint8Array | null, void, void> {
     for (const part of parts) {
       if (typeof part === "string") this.#out.text(part);
-      else if (part.value.length <= VALUE_CHUNK_UNITS) this.#out.string(part.value);
+      else if (typeof part.value === "string" && part.value.length <= VALUE_CHUNK_UNITS)
+        this.#out.string(part.value);
       else yield* this.#encodeLongValue(part.value);
     }
     if (this.#isSliceFull()) yield this.#endSlice();
   }
 
-  *#encodeLongValue(value: string): Generator<Uint8Array | null, void, void> {
+  *#encodeLongValue(value: StoredValue): Generator<Uint8Array | null, void, void> {
+    const { content, isBytes } = typeof value === "string" ? { content: value, isBytes: false } : value;
     this.#out.raw(QUOTE);
-    for (let start = 0; start < value.length;) {
-      const end = chunkEnd(value, start, VALUE_CHUNK_UNITS);
-      this.#out.text(quoteStored(value.slice(start, end)).slice(1, -1));
+    for (let start = 0; start < content.length;) {
+      let end = chunkEnd(content, start, VALUE_CHUNK_UNITS);
+      if (isBytes) end = this.#out.binary(content, start, end);
+      else this.#out.text(quoteStored(content.slice(start, end)).slice(1, -1));
       if (this.#isSliceFull()) yield this.#endSlice();
       start = end;
     }
@@ -288,7 +292,7 @@ export class FrozenStore {
   }
 
   /** Writes a node from the closing quote of its path up to its value, and returns its fields. */
-  #putFields(node: StoreNode): NodeFields & Stamped {
+  #putFields(node: StoreNode): ReturnType<CowView["fieldsOf"]> {
     const out = this.#out;
     const fields = this.#view.fieldsOf(node);
     const { createdIndex, modifiedIndex, expiration } = fields;

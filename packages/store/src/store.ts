@@ -166,7 +166,7 @@ export class Store {
   file(path: string, valueUnitsMax: number): NodeFields | null {
     const node = this.rules.tree.look(path);
     if (node === null || node.children !== null) return null;
-    if (node.expiration !== null || node.value.length > valueUnitsMax) return null;
+    if (node.expiration !== null || node.stored.length > valueUnitsMax) return null;
     this.rules.stats.getsSuccess++;
     return node;
   }

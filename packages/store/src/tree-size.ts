@@ -1,7 +1,8 @@
 // Tracks the size of a tree. A large removed directory is subtracted in slices by later calls, so that the
 // delete does not block. Hot path: `added`, `rewritten`.
 
-import { nodeBytes, stringBytes } from "./memory-cost.ts";
+import type { StoredValue } from "./binary-value.ts";
+import { nodeBytes, storedBytes } from "./memory-cost.ts";
 import type { StoreNode } from "./node.ts";
 
 /** The number of nodes subtracted per call, which takes less than a millisecond. */
@@ -34,12 +35,12 @@ export class TreeSize {
     if (node.parent !== null) this.#sizeBytes += nodeBytes(node);
     if (node.children !== null) return;
     this.#fileCount++;
-    this.#valueChars += node.value.length;
+    this.#valueChars += node.stored.length;
   }
 
   /** Records a change to a file's value, and returns the bytes by which it grew. */
-  rewritten(previous: string, value: string): number {
-    const growthBytes = stringBytes(value) - stringBytes(previous);
+  rewritten(previous: StoredValue, value: StoredValue): number {
+    const growthBytes = storedBytes(value) - storedBytes(previous);
     this.#valueChars += value.length - previous.length;
     this.#sizeBytes += growthBytes;
     return growthBytes;
@@ -67,7 +68,7 @@ export class TreeSize {
       if (next.value.children !== null) open.push(next.value.children.values());
       else {
         this.#fileCount--;
-        this.#valueChars -= next.value.value.length;
+        this.#valueChars -= next.value.stored.length;
       }
     }
   }

@@ -53,7 +53,7 @@ export class TreeWriter {
 
     const index = this.#rules.index + 1;
     const prevNode = old === null ? null : this.#shown(old, path);
-    const value = refresh && old !== null ? old.value : options.value;
+    const value = refresh && old !== null ? old.stored : options.value;
     const expiration = permanentIfAncient(options.expiration);
     this.#rules.stats.setsSuccess++;
     const { tree } = this.#rules;
@@ -216,7 +216,7 @@ export class TreeWriter {
   #overwrite(action: Action, node: StoreNode, path: string, options: UpdateOptions): StoreEvent {
     const prevNode = this.#shown(node, path);
     const index = this.#rules.index + 1;
-    this.#rules.tree.write(node, options.refresh ? node.value : options.value, options.expiration, index);
+    this.#rules.tree.write(node, options.refresh ? node.stored : options.value, options.expiration, index);
     if (!node.isDirectory)
       advanceRevisions(node, { revision: this.#revision, previous: prevNode, isUnchanged: options.refresh });
     const shown = this.#shown(node, path);

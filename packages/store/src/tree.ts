@@ -2,6 +2,7 @@
 // events and watchers are in store.ts. Hot path.
 
 import { assert } from "./assert.ts";
+import type { StoredValue } from "./binary-value.ts";
 import { EtcdError, ErrorCode } from "./errors.ts";
 import { newDirectory, pathOf, StoreNode } from "./node.ts";
 import type { UnixNanos } from "./timestamp.ts";
@@ -33,7 +34,7 @@ export interface Place {
 /** The content of a new node. `value` is ignored for a directory, and a null `expiration` means no TTL. */
 export interface NodeContent {
   readonly dir: boolean;
-  readonly value: string;
+  readonly value: StoredValue;
   readonly expiration: UnixNanos | null;
 }
 
@@ -163,23 +164,23 @@ export class Tree {
   }
 
   /** Updates a node's value and TTL, and detaches it from its lease. For a directory, only the TTL changes. */
-  write(node: StoreNode, value: string, expiration: UnixNanos | null, index: number): void {
+  write(node: StoreNode, value: StoredValue, expiration: UnixNanos | null, index: number): void {
     for (const listener of this.listeners) listener.beforeChange(node);
     // modifiedIndex is part of the heap order, so remove the node before changing it.
     this.expiring.remove(node);
     if (node.children === null) {
       this.leases.forget(node);
       node.lease = undefined;
-      const growthBytes = this.size.rewritten(node.value, value);
+      const growthBytes = this.size.rewritten(node.stored, value);
       if (growthBytes !== 0) addToAncestors(node, growthBytes, 0, 0);
-      node.value = value;
+      node.stored = value;
       node.modifiedIndex = index;
     }
     this.#renew(node, expiration);
   }
 
   /** Overwrites a file and resets its createdIndex. */
-  replaceFile(node: StoreNode, value: string, expiration: UnixNanos | null, index: number): void {
+  replaceFile(node: StoreNode, value: StoredValue, expiration: UnixNanos | null, index: number): void {
     assert(node.children === null, "only a file is replaced in place");
     this.write(node, value, expiration, index);
     node.createdIndex = index;

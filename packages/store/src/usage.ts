@@ -1,6 +1,7 @@
 // The memory and key count of each subtree. Every directory holds the totals of its descendants, so reading them takes
 // constant time and a write updates three numbers per ancestor. Hot path.
 
+import { withBinaryValue } from "./binary-extern.ts";
 import { nodeBytes } from "./memory-cost.ts";
 import type { StoreNode } from "./node.ts";
 import { isHiddenName } from "./path.ts";
@@ -83,6 +84,9 @@ export function addToAncestors(
 }
 
 function subtreeOf(node: StoreNode): Subtree {
-  const value = node.children === null ? node.value : null;
-  return { name: node.name, value, sizeBytes: subtreeBytes(node), fileCount: subtreeFiles(node) };
+  const { name } = node;
+  const stored = node.children === null ? node.stored : null;
+  const [sizeBytes, fileCount] = [subtreeBytes(node), subtreeFiles(node)];
+  if (stored === null || typeof stored === "string") return { name, value: stored, sizeBytes, fileCount };
+  return Object.assign(withBinaryValue({ name }, stored), { sizeBytes, fileCount });
 }

@@ -1,5 +1,6 @@
 // A watcher is a bounded queue between the store, which never blocks, and one consumer. Hot path.
 
+import { valueLengthOf } from "./binary-extern.ts";
 import type { EtcdError } from "./errors.ts";
 import type { StoreEvent } from "./event.ts";
 
@@ -210,5 +211,5 @@ export class QueuedWatcher implements Watcher {
 
 /** Estimates the size of an event, counting one byte per character. */
 function sizeOf({ node, prevNode }: StoreEvent): number {
-  return EVENT_OVERHEAD_BYTES + node.key.length + (node.value?.length ?? 0) + (prevNode?.value?.length ?? 0);
+  return EVENT_OVERHEAD_BYTES + node.key.length + valueLengthOf(node) + valueLengthOf(prevNode);
 }

@@ -139,7 +139,7 @@ export class V3Member extends TestMember {
   }
 
   async values(): Promise<Record<string, string>> {
-    return Object.fromEntries((await this.keys()).map(({ key, value }) => [key, value]));
+    return Object.fromEntries((await this.keys()).map(({ key, value }) => [key, String(value)]));
   }
 
   /** Runs a command, and checks that a v3 watcher sees one ordinary event for each key that changes, and no other. */

@@ -342,7 +342,7 @@ test("restores values that grow in base64, also with a lease", async () => {
   for (const key of names("/app/", 3)) await member.commit(put(key, "\udcff".padEnd(400_000)));
   await member.commit(put("/app/leased", "\udcff".padEnd(1_100_000), lease));
   const state = async () =>
-    (await member.keys()).map((kv) => [kv.key, kv.value[0], kv.value.length, kv.lease]);
+    (await member.keys()).map((kv) => [kv.key, String(kv.value)[0], kv.value.length, kv.lease]);
   const before = await state();
   await member.commit(del("/app/", "/app0"));
 

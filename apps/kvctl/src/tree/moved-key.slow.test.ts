@@ -55,7 +55,7 @@ class Member extends TestMember {
   events(): string[] {
     return [...this.server.v3.keys.groupsFrom(this.server.v3.keys.get(KEY)!.createRevision)]
       .flatMap((group) => [...group.changes(boundsOf({ key: KEY, rangeEnd: "" }))])
-      .flatMap((change) => (change === null ? [] : change.isDelete ? "DELETE" : change.kv.value));
+      .flatMap((change) => (change === null ? [] : change.isDelete ? "DELETE" : String(change.kv.value)));
   }
 }
 

@@ -5,6 +5,7 @@ import { executionAsyncResource } from "node:async_hooks";
 import process from "node:process";
 import { setFlagsFromString } from "node:v8";
 import { heapLimitBytes } from "@kv/server";
+import { limitOldGeneration } from "./old-generation.ts";
 import { limitYoungGeneration } from "./young-generation.ts";
 
 /** The largest heap that V8 collects in one pause, which takes about 100 ms. */
@@ -23,6 +24,7 @@ export function tuneV8(): void {
   if (heapLimitBytes() <= ATOMIC_GC_MAX_BYTES) setFlagsFromString("--no-incremental-marking");
 
   limitYoungGeneration();
+  limitOldGeneration(heapLimitBytes());
 
   // Keep one of Node's tick objects alive, and with it their hidden class. Without this, profiles on Node.js 26 show
   // process.nextTick building each tick object through V8's runtime, and sockets call it for every read and write.

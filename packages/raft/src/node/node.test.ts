@@ -878,6 +878,27 @@ describe("reads", () => {
     expect(await read).toEqual([leader.node.appliedIndex, "a"]);
   });
 
+  test("L-15: reads share a result only within one iteration, with the same timeout and without a signal", async () => {
+    const three = await cluster(3);
+    const { node } = await three.elect();
+    const options = { timeoutMs: 5 * TICK_MS };
+    const first = node.read(options);
+    const others = [
+      node.read(options),
+      node.read({ ...options, signal: new AbortController().signal }),
+      node.read({ timeoutMs: 6 * TICK_MS }),
+    ];
+    await three.settle();
+    for (const follower of three.followers()) three.cut(follower);
+    const sent = node.read(options);
+    await three.settle();
+    const later = node.read(options);
+
+    expect(others.map((read) => read === first)).toEqual([true, false, false]);
+    expect(later).not.toBe(sent);
+    await Promise.all([Promise.allSettled([sent, later]), three.tick(6), ...others]);
+  });
+
   test("L-15: a partitioned leader confirms no read, and a follower retries with a new context", async () => {
     const three = await cluster(3);
     const leader = await three.elect();

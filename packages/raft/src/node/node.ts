@@ -200,12 +200,15 @@ export class RaftNode implements AsyncDisposable {
   read(options: WaitOptions = {}): Promise<number> {
     const error = this.#parts.loop.endError();
     if (error !== null) return Promise.reject(error);
+    const timeoutMs = options.signal === undefined ? (options.timeoutMs ?? null) : null;
+    const shared = timeoutMs === null ? null : this.#parts.reads.share(timeoutMs);
+    if (shared !== null) return shared;
     const waiter = new Waiter<number>(
       this.#parts.clock,
       options,
       () => new RaftError("E_UNAVAILABLE", "timed out before a quorum confirmed the leader"),
     );
-    this.#parts.reads.add(waiter);
+    this.#parts.reads.add(waiter, timeoutMs);
     this.#parts.loop.schedule();
     return waiter.promise;
   }

@@ -7,6 +7,9 @@ import type { ReadState } from "../read-only.ts";
 import { NONE } from "../types.ts";
 import type { Waiter } from "./waiter.ts";
 
+const encoder = new TextEncoder();
+const decoder = new TextDecoder();
+
 interface ReadRequest {
   /** The request context, unique across restarts of this node. */
   name: string;
@@ -22,6 +25,7 @@ export class Reads {
   readonly #incarnation: number;
   #requestCount = 0;
   #next: Waiter<number>[] = [];
+  #shared: { readonly waiter: Waiter<number>; readonly timeoutMs: number } | null = null;
   #requests: ReadRequest[] = [];
 
   /**
@@ -33,12 +37,21 @@ export class Reads {
     this.#retryTicks = retryTicks;
   }
 
-  add(waiter: Waiter<number>): void {
+  /** `sharedTimeoutMs` lets later reads of this iteration with the same timeout use the waiter too. */
+  add(waiter: Waiter<number>, sharedTimeoutMs: number | null = null): void {
     this.#next.push(waiter);
+    if (sharedTimeoutMs !== null) this.#shared = { waiter, timeoutMs: sharedTimeoutMs };
+  }
+
+  /** Returns the result of a read whose request has not been sent yet, which saves a timer, or null if there is none. */
+  share(timeoutMs: number): Promise<number> | null {
+    const shared = this.#shared;
+    return shared?.timeoutMs === timeoutMs && !shared.waiter.isSettled ? shared.waiter.promise : null;
   }
 
   /** Sends one request for the queued reads, if there is a leader. */
   flush(raft: RawNode): void {
+    this.#shared = null;
     if (this.#next.length === 0 || raft.lead === NONE) return;
     const request: ReadRequest = { name: "", waiters: this.#next, waitedTicks: 0, index: null };
     this.#next = [];
@@ -61,7 +74,7 @@ export class Reads {
   /** Records the read indexes from a Ready. */
   onReadStates(states: readonly ReadState[]): void {
     for (const { index, context } of states) {
-      const name = new TextDecoder().decode(context);
+      const name = decoder.decode(context);
       const request = this.#requests.find((one) => one.name === name);
       if (request !== undefined) request.index = index;
     }
@@ -88,6 +101,6 @@ export class Reads {
   #sendRequest(raft: RawNode, request: ReadRequest): void {
     request.name = `${this.#incarnation}/${++this.#requestCount}`;
     request.waitedTicks = 0;
-    raft.readIndex(new TextEncoder().encode(request.name));
+    raft.readIndex(encoder.encode(request.name));
   }
 }

@@ -35,7 +35,7 @@ export function byLockOrder(a: NodeExtern, b: NodeExtern): number {
 }
 
 /** Returns the path of the item that a file would claim, or null if it is not shaped like a claim. */
-export function claimedItem(path: string, value: string | null): string | null {
+export function claimedItem(path: string, value: { readonly length: number } | null): string | null {
   if (value === null || value.length > CLAIM_VALUE_MAX_UNITS || !CLAIM_SUFFIX.test(path)) return null;
   return path.replace(CLAIM_SUFFIX, "/items/$1");
 }

@@ -5,6 +5,7 @@
 
 import { ConfChangeType, EntryType, NONE, type ConfChange, type Entry, type NodeId } from "@kv/raft";
 import { EtcdError } from "@kv/store";
+import { isVerbatim } from "../entries/v3/v3-request.ts";
 import { assert } from "../errors/assert.ts";
 import type { ConfChangeProposer, ConfChangeOutcome } from "../propose/conf-change-proposer.ts";
 import { ClusterDataError } from "../errors/fatal-errors.ts";
@@ -102,10 +103,11 @@ export class Applier {
       ? this.#deps.ids.ownSuffix(halves[0] ?? 0, halves[1] ?? 0)
       : -1;
     const waiter = suffix < 0 ? null : this.#deps.requests.take(suffix);
-    // Skip decoding if the waiter holds the request: the bytes decode to the same value
-    // (request-codec.test.ts). Other kinds are always decoded, so they need not have this property.
+    // Skip decoding if the waiter holds a request whose bytes decode to the same value, as those of v2 do
+    // (request-codec.test.ts).
     const own = waiter?.value;
-    const request = own !== undefined && isV2Request(own) ? own : decodeEntry(data);
+    const isKnown = own !== undefined && (isV2Request(own) || (own.method === "V3" && isVerbatim(own)));
+    const request = isKnown ? own : decodeEntry(data);
     if (request === null) {
       if (this.#deps.cluster.featureLevel > 0) {
         const message = "cannot apply an entry with an unknown method";

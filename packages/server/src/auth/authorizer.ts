@@ -60,6 +60,11 @@ export function hasFailedLogin(request: object): boolean {
 export class Authorizer {
   /** @internal Called whenever the credentials of a request have been verified. */
   onVerified: ((from: Sender, user: string) => void) | null = null;
+  /** The latest identity of each user, with what it depends on. The store returns new objects for changed records. */
+  readonly #identities = new WeakMap<
+    User,
+    { identity: Identity; roles: (Role | null)[]; hasValueFiles: boolean }
+  >();
   readonly #store: AuthStore;
   readonly #passwords: Passwords;
   readonly #failures: AuthFailureLog | null;
@@ -182,12 +187,16 @@ export class Authorizer {
   }
 
   #identityOf(user: User): Identity {
-    return {
-      kind: "user",
-      name: user.name,
-      isRoot: hasRootRole(user),
-      ...this.#patternsOf(user.roles ?? []),
-    };
+    const { hasValueFiles } = this.#store;
+    const roles = (user.roles ?? []).map((name) => this.#store.role(name));
+    const known = this.#identities.get(user);
+    const isCurrent =
+      known?.hasValueFiles === hasValueFiles && known.roles.every((role, at) => role === roles[at]);
+    if (isCurrent) return known.identity;
+    const patterns = this.#patternsOf(user.roles ?? []);
+    const identity = { kind: "user", name: user.name, isRoot: hasRootRole(user), ...patterns } as const;
+    this.#identities.set(user, { identity, roles, hasValueFiles });
+    return identity;
   }
 
   #patternsOf(roleNames: readonly string[]): Pick<Identity, "read" | "write" | "hasValueFiles"> {

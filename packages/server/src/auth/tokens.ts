@@ -10,6 +10,13 @@ import type { User } from "./user.ts";
 
 const TOKEN = /^(?:Bearer )?([\w-]+)\.(\d{1,16})\.([\w-]{43})$/i;
 
+/** What valid signatures have signed. A call is authenticated after each wait, and an HMAC costs as much as a read. */
+const verified = new Map<
+  string,
+  Pick<User, "name" | "password"> & { readonly key: string; readonly index: number }
+>();
+const VERIFIED_MAX = 1_024;
+
 /** What a token claims. */
 export interface Token {
   readonly name: string;
@@ -32,7 +39,14 @@ export function parseToken(text: string): Token | null {
 
 /** Reports whether a token was issued for the user's current password. */
 export function isTokenValid(key: string, user: User, { index, signature }: Token): boolean {
-  return timingSafeEqual(Buffer.from(signature), Buffer.from(signatureOf(key, user, index)));
+  const { name, password } = user;
+  const known = verified.get(signature);
+  if (known?.key === key && known.name === name && known.password === password && known.index === index)
+    return true;
+  if (!timingSafeEqual(Buffer.from(signature), Buffer.from(signatureOf(key, user, index)))) return false;
+  if (verified.size >= VERIFIED_MAX) verified.clear();
+  verified.set(signature, { key, name, password, index });
+  return true;
 }
 
 function signatureOf(key: string, { name, password }: User, index: number): string {

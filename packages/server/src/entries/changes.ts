@@ -1,7 +1,7 @@
 // What a request may write, in the one form from which the admission gate computes its cost. Hot path.
 
 import { cleanPath } from "@kv/store";
-import type { DeleteRangeRequest } from "@kv/store/internal";
+import type { DeleteRangeRequest, StoredValue } from "@kv/store/internal";
 import type { Request } from "./v2/request.ts";
 import { escapeBytes } from "./write-cost.ts";
 
@@ -16,8 +16,8 @@ export interface Change {
   readonly op: "set" | "may-set" | "update" | "append" | "delete";
   readonly path: string;
   /** Null for a directory. */
-  readonly value: string | null;
-  /** See `escapeBytes`. */
+  readonly value: StoredValue | null;
+  /** See `escapeBytes`. It is 0 for a binary value, which is measured only if that is needed. */
   readonly escapeBytes: number;
 }
 

@@ -1,6 +1,7 @@
 // Estimates the memory that long values and paths need when they are printed. Hot path.
 
 import { DIRECTORY_BYTES, FILE_BYTES, QUOTED_UNIT_MAX_BYTES, quoteJson, stringBytes } from "@kv/store";
+import { peekText, storedBytes, type StoredValue } from "@kv/store/internal";
 import { nextIteration, sliceEnd } from "../scheduling/time-slicing.ts";
 import type { Request } from "./v2/request.ts";
 
@@ -20,14 +21,20 @@ const ADDED_UNITS = Uint8Array.from(
 );
 
 /** Returns what the store counts for a file, or for a directory if `value` is null, without its path. */
-export function contentBytes(value: string | null): number {
-  return value === null ? DIRECTORY_BYTES : FILE_BYTES + stringBytes(value);
+export function contentBytes(value: StoredValue | null): number {
+  return value === null ? DIRECTORY_BYTES : FILE_BYTES + storedBytes(value);
 }
 
 /** Returns by how much `valueBytes` exceeds what the store counts for a value. */
-export function escapeBytes(value: string, measured?: Request["measured"]): number {
+export function escapeBytes(value: StoredValue, measured?: Request["measured"]): number {
   if (value.length <= UNSCANNED_VALUE_UNITS) return 0;
-  return (measured?.val === value ? measured.costBytes : valueBytes(value)) - stringBytes(value);
+  return (measured?.val === value ? measured.costBytes : valueBytes(peekText(value))) - storedBytes(value);
+}
+
+/** Returns an upper bound of `escapeBytes`, without a scan. */
+export function escapeBound(value: StoredValue): number {
+  if (value.length <= UNSCANNED_VALUE_UNITS) return 0;
+  return QUOTE_UNITS + QUOTED_UNIT_MAX_BYTES * value.length - storedBytes(value);
 }
 
 /** Computes the cost of a long value over several event-loop iterations, so that `escapeBytes` need not scan it. */

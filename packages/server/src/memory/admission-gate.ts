@@ -15,6 +15,7 @@
 import { LEASE_BYTES, type EtcdError, type Store, type TxnCheck } from "@kv/store";
 import type { Branch } from "../entries/changes.ts";
 import { isV2Request, kindOf, type Proposal } from "../entries/kinds.ts";
+import { solePutOf } from "../entries/v3/v3-request.ts";
 import { assert } from "../errors/assert.ts";
 import { rejection } from "../errors/rejection.ts";
 import { ChurnMap } from "../runtime/churn-map.ts";
@@ -66,13 +67,11 @@ export class AdmissionGate {
   }
 
   /**
-   * Whether a request may skip the gate, which saves about 2% of its CPU time. That holds for a small v2 write while there
-   * is no quota and half of the budget is free. The connection limit bounds the total of such writes in flight.
+   * Whether a request may skip the gate, which saves about 2% of its CPU time. That holds for a small write while there
+   * is no quota and half of the budget is free. The limits on connections and calls bound the total of such writes in flight.
    */
   isNegligible(request: Proposal): boolean {
-    if (!isV2Request(request)) return false;
-    if (request.path.length > NEGLIGIBLE_UNITS.path || request.val.length > NEGLIGIBLE_UNITS.value)
-      return false;
+    if (!isSmall(request)) return false;
     const { quota } = this.#budget;
     return !this.#table.refresh() && this.#usedWith(quota, quota.worstCase) < quota.limit / 2;
   }
@@ -251,4 +250,11 @@ export class AdmissionGate {
         : `the grant exceeds the quota of user ${limit.name}: ${use}`,
     );
   }
+}
+
+function isSmall(request: Proposal): boolean {
+  const { path, value } = NEGLIGIBLE_UNITS;
+  if (isV2Request(request)) return request.path.length <= path && request.val.length <= value;
+  const put = request.method === "V3" ? solePutOf(request) : undefined;
+  return put !== undefined && put.key.length <= path && put.value.length <= value;
 }

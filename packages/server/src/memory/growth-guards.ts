@@ -4,6 +4,7 @@
 // decide which of two requests frees a key's bytes. The checks are those of any transaction, which every release applies.
 
 import type { Store, TxnCheck } from "@kv/store";
+import { storedValueOf } from "@kv/store/internal";
 import type { Change } from "../entries/changes.ts";
 import { isRepeatableClaim } from "./queue-claim.ts";
 import { newNodeBytes, subtreeGrowth, type Assumptions } from "./subtree-growth.ts";
@@ -83,11 +84,12 @@ export class GrowthGuards {
   #requireSubtree(changes: readonly Change[], path: string, spentBytes: number): number {
     const { usage } = this.#store;
     const node = spentBytes > 0 ? usage.at(path) : null;
+    const value = storedValueOf(node);
     // Deleting a queue claim earns no credit if its item can be claimed again. Claims may exceed a full
     // quota, so a client could otherwise gain space by claiming and deleting in a loop.
-    if (node === null || isRepeatableClaim(path, node.value, changes, usage)) return spentBytes;
+    if (node === null || isRepeatableClaim(path, value, changes, usage)) return spentBytes;
     this.#requireUnchanged(path);
-    let restBytes = spentBytes - newNodeBytes(path, node.value);
+    let restBytes = spentBytes - newNodeBytes(path, value);
     for (const { name } of usage.children(path)) {
       if (restBytes <= 0) break;
       restBytes = this.#requireSubtree(changes, `${path}/${name}`, restBytes);

@@ -1,6 +1,7 @@
 // How a response reports its memory to `ReaderBudget`.
 
 import type { NodeExtern, Store } from "@kv/store";
+import { storedValueOf } from "@kv/store/internal";
 
 /** The cost of watching one key: a store watcher, its queue, its callback and its index entries. An estimate. */
 export const WATCHER_BYTES = 800;
@@ -28,6 +29,8 @@ export function overwrittenFiles(
 ): NodeExtern[] {
   return nodes.filter(
     (node): node is NodeExtern =>
-      node !== null && node.value !== null && store?.peekNode(node.key)?.modifiedIndex !== node.modifiedIndex,
+      node !== null &&
+      storedValueOf(node) !== null &&
+      store?.peekNode(node.key)?.modifiedIndex !== node.modifiedIndex,
   );
 }

@@ -5,6 +5,7 @@
 // starts at the lowest usage that any claim has observed since the limit was exceeded.
 
 import type { Store } from "@kv/store";
+import type { StoredValue } from "@kv/store/internal";
 import { claimedItem } from "../api/recipe-keys.ts";
 import type { Change } from "../entries/changes.ts";
 import { isV2Request, type Proposal } from "../entries/kinds.ts";
@@ -62,7 +63,7 @@ export function isQueueClaim(request: Proposal, changes: readonly Change[], usag
  */
 export function isRepeatableClaim(
   path: string,
-  value: string | null,
+  value: StoredValue | null,
   changes: readonly Change[],
   usage: Store["usage"],
 ): boolean {

@@ -1,7 +1,7 @@
 // Finds the files and directories that the range deletes of a v3 transaction would remove from a subtree.
 
 import { compareText, type Store } from "@kv/store";
-import { boundsBelow, boundsOf, keyOfStorePath, type KeyRange } from "@kv/store/internal";
+import { boundsBelow, boundsOf, keyOfStorePath, storedValueOf, type KeyRange } from "@kv/store/internal";
 import type { Branch } from "../entries/changes.ts";
 import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
 import { growthBound, isWithin, newNodeBytes, parentOf, type FreedNode } from "./subtree-growth.ts";
@@ -27,7 +27,7 @@ export function freedByRanges(
   const remove = (file: string, floor: number): boolean => {
     visitedCount++;
     for (let [path, depth] = [file, file.split("/").length - 2]; isWithin(path, root) && !seen.has(path);) {
-      const value = store.usage.at(path)?.value ?? null;
+      const value = storedValueOf(store.usage.at(path));
       const sizeBytes = newNodeBytes(path, value);
       seen.add(path);
       freed.push({ path, sizeBytes, isDirectory: value === null });

@@ -1,8 +1,9 @@
 // Predicts by how many bytes a request would grow a subtree of the local store. Hot path.
 
 import { DIRECTORY_BYTES, stringBytes, type Store } from "@kv/store";
+import { BinaryValue, peekText, storedValueOf, type StoredValue } from "@kv/store/internal";
 import type { Change } from "../entries/changes.ts";
-import { contentBytes, escapeBytes } from "../entries/write-cost.ts";
+import { contentBytes, escapeBound, escapeBytes } from "../entries/write-cost.ts";
 
 /** Two bytes, doubled for the page space that a long name can leave unusable. */
 const PATH_UNIT_MAX_BYTES = 4;
@@ -54,7 +55,10 @@ export function subtreeGrowth(
     if (!isWithin(path, root)) continue;
     const existing = op === "append" ? null : surviving(usage, deleted, path);
     if (existing !== null) {
-      const addedBytes = Math.max(overwriteGrowth(existing.value, value), op === "may-set" ? 0 : -Infinity);
+      const addedBytes = Math.max(
+        overwriteGrowth(storedValueOf(existing), value),
+        op === "may-set" ? 0 : -Infinity,
+      );
       assumptions?.overwritten.push(path);
       if (addedBytes < 0) assumptions?.shrunk.push({ path, sizeBytes: -addedBytes });
       growthBytes += addedBytes;
@@ -78,8 +82,10 @@ export function subtreeGrowth(
 /** Returns by how much the changes raise the `escapeBytes` of their keys. Only the memory budget counts them. */
 export function escapeGrowth(usage: Store["usage"], changes: readonly Change[]): number {
   let growthBytes = 0;
-  for (const { path, escapeBytes: newBytes } of changes)
-    if (newBytes > 0) growthBytes += Math.max(0, newBytes - escapeBytes(usage.at(path)?.value ?? ""));
+  for (const { path, value, escapeBytes: textBytes } of changes) {
+    const newBytes = value instanceof BinaryValue ? Math.max(textBytes, escapeBytes(value)) : textBytes;
+    if (newBytes > 0) growthBytes += Math.max(0, newBytes - escapeBytes(storedValueOf(usage.at(path)) ?? ""));
+  }
   return growthBytes;
 }
 
@@ -90,6 +96,7 @@ export function growthBound(changes: readonly Change[]): number {
     if (op === "delete") continue;
     const pathBytes = PATH_UNIT_MAX_BYTES * path.length;
     sizeBytes += pathBytes + contentBytes(value) + extraBytes;
+    if (value instanceof BinaryValue) sizeBytes += escapeBound(value);
     for (let at = 1; at < path.length; at++)
       if (path.charCodeAt(at) === SLASH) sizeBytes += pathBytes + DIRECTORY_BYTES;
   }
@@ -101,16 +108,16 @@ function surviving(usage: Store["usage"], deleted: readonly string[], path: stri
   return usage.at(path);
 }
 
-function overwriteGrowth(previous: string | null, value: string | null): number {
+function overwriteGrowth(previous: StoredValue | null, value: StoredValue | null): number {
   if (previous === null) return 0; // only a directory's TTL can change
   const growthBytes = contentBytes(value) - contentBytes(previous);
   if (growthBytes <= 0 || value === null) return growthBytes;
   // A shorter value can cost more, because short strings count two bytes per character. It must still pass.
-  return Buffer.byteLength(value) <= Buffer.byteLength(previous) ? 0 : growthBytes;
+  return Buffer.byteLength(peekText(value)) <= Buffer.byteLength(peekText(previous)) ? 0 : growthBytes;
 }
 
 /** Returns the cost that the store assigns to a node, without its children. */
-export function newNodeBytes(path: string, value: string | null): number {
+export function newNodeBytes(path: string, value: StoredValue | null): number {
   const slash = path.lastIndexOf("/");
   return slash + stringBytes(path.slice(slash + 1)) + contentBytes(value);
 }

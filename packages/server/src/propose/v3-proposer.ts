@@ -18,7 +18,13 @@ import {
 import type { RequestContext } from "../api/server-api.ts";
 import type { V3Service } from "../api/v3-api.ts";
 import { checkTxn, checkWriteSize, LEASE_TTL } from "../entries/v3/v3-limits.ts";
-import { newV3Request, type V3Grant, type V3Outcome, type V3Request } from "../entries/v3/v3-request.ts";
+import {
+  newV3Request,
+  solePutOf,
+  type V3Grant,
+  type V3Outcome,
+  type V3Request,
+} from "../entries/v3/v3-request.ts";
 import { assert } from "../errors/assert.ts";
 import { etcdV3Error, GrpcStatus, V3Error } from "../errors/v3-error.ts";
 import { retainedLimitBytes } from "../memory/allocation.ts";
@@ -58,13 +64,14 @@ export class V3Proposer implements V3Service {
 
   async read(txn: FlatTxn, context?: RequestContext, pause?: () => Promise<void>): Promise<FlatTxnResponse> {
     checkTxn(txn);
-    await awaitFeatureLevel(this.#deps.server, 2, context);
+    if (!this.#isAvailable) await awaitFeatureLevel(this.#deps.server, 2, context);
     const only = txn.compare.length + txn.success.length === 1 ? txn.success[0]?.requestRange : undefined;
     // A read barrier releases many reads together.
     if (only?.rangeEnd !== "" || only.revision > 0) await pause?.();
     if (only === undefined) await inSlices(this.#checkCost(txn), context, pause);
     for (let attempt = 1; attempt <= READ_ATTEMPTS_MAX; attempt++) {
-      const result = await inSlices(this.#deps.store.flat.read(txn), context, pause);
+      const reading = inSlices(this.#deps.store.flat.read(txn), context, pause);
+      const result = reading instanceof Promise ? await reading : reading;
       if (
         result !== "compacted" ||
         operationsOf(txn).some(({ requestRange }) => (requestRange?.revision ?? 0) > 0)
@@ -77,8 +84,9 @@ export class V3Proposer implements V3Service {
   async commit(txn: FlatTxn, user: string | null, context?: RequestContext): Promise<FlatTxnResponse> {
     checkTxn(txn);
     checkWriteSize(txn);
-    await inSlices(this.#checkCost(txn), context);
-    return responseIn(await this.#propose(newV3Request({ txn, user: userOf(user) }), context));
+    const request = newV3Request({ txn, user: userOf(user) });
+    if (solePutOf(request) === undefined) await inSlices(this.#checkCost(txn), context);
+    return responseIn(await this.#propose(request, context));
   }
 
   async grant(
@@ -96,9 +104,16 @@ export class V3Proposer implements V3Service {
     return outcome;
   }
 
-  async #propose(request: V3Request, context?: RequestContext): Promise<V3Outcome> {
-    await awaitFeatureLevel(this.#deps.server, 2, context);
-    return this.#deps.proposals.propose(request, context ?? null);
+  /** Whether `awaitFeatureLevel` would neither wait nor throw. */
+  get #isAvailable(): boolean {
+    const { readiness, featureLevel = 0 } = this.#deps.server;
+    return readiness?.isReady !== false && featureLevel >= 2;
+  }
+
+  #propose(request: V3Request, context?: RequestContext): Promise<V3Outcome> {
+    const { server, proposals } = this.#deps;
+    if (this.#isAvailable) return proposals.propose(request, context ?? null);
+    return awaitFeatureLevel(server, 2, context).then(() => proposals.propose(request, context ?? null));
   }
 
   /** Counting also sorts the large directories at the ends of each range, which applying would do without a pause. */
@@ -143,17 +158,26 @@ function tooManyKeys(amount: string = "too many"): V3Error {
   return new V3Error(GrpcStatus.InvalidArgument, text);
 }
 
-/** Like `runSliced`, but stops when the caller has gone. */
-async function inSlices<T>(
+/** Like `runSliced`, but stops when the caller has gone. It returns synchronously if one slice is enough. */
+function inSlices<T>(
   slices: Generator<void, T, void>,
   context?: RequestContext,
   pause: () => Promise<void> = nextIteration,
+): T | Promise<T> {
+  const step = slices.next();
+  return step.done === true ? step.value : laterSlices(slices, context, pause);
+}
+
+async function laterSlices<T>(
+  slices: Generator<void, T, void>,
+  context: RequestContext | undefined,
+  pause: () => Promise<void>,
 ): Promise<T> {
   for (;;) {
-    const step = slices.next();
-    if (step.done === true) return step.value;
     await pause();
     if (context !== undefined && isCancelled(context)) throw cancelledError();
+    const step = slices.next();
+    if (step.done === true) return step.value;
   }
 }
 

@@ -2,6 +2,7 @@
 // batch, and all streams share the JSON of an event. Hot path.
 
 import type { ChangeLog, StoreEvent } from "@kv/store";
+import { valueLengthOf } from "@kv/store/internal";
 import { CHUNK_UNITS } from "./chunks.ts";
 import type { Feed } from "./feed.ts";
 import { eventJson, type Frames } from "./frames.ts";
@@ -148,6 +149,6 @@ export class BatchReader {
 function unitsOf(events: readonly StoreEvent[]): number {
   let units = 0;
   for (const { node, prevNode } of events)
-    units += EVENT_UNITS + 2 * node.key.length + (node.value?.length ?? 0) + (prevNode?.value?.length ?? 0);
+    units += EVENT_UNITS + 2 * node.key.length + valueLengthOf(node) + valueLengthOf(prevNode);
   return units;
 }

@@ -1,6 +1,7 @@
 // Serializes a listing as JSON lines: its index, the selected nodes and an end line. Hot path.
 
 import { compareText, type Listing, type StoreEvent } from "@kv/store";
+import { BinaryValue, storedValueOf } from "@kv/store/internal";
 import { nextIteration } from "../scheduling/time-slicing.ts";
 import { nodeParts } from "./chunks.ts";
 import type { LocalState } from "../api/local-state.ts";
@@ -41,7 +42,7 @@ export function* listingParts(
     if (node === null) yield null;
     if (node === null || (count === 0 && !mayStart(node, options))) continue;
     if (++count > options.limit) break;
-    yield* nodeParts(options.values ? node : { ...node, value: null });
+    yield* nodeParts(options.values ? node : withoutValue(node));
     yield "\n";
   }
   yield lastLine(count > options.limit);
@@ -54,7 +55,7 @@ export function copyText(index: number, read: StoreEvent, options: ListOptions):
   for (const node of flatten(read.node)) {
     if (count === 0 && !mayStart(node, options)) continue;
     if (++count > options.limit) break;
-    text += `${nodeJson(options.values ? node : { ...node, value: null })}\n`;
+    text += `${nodeJson(options.values ? node : withoutValue(node))}\n`;
   }
   return text + lastLine(count > options.limit);
 }
@@ -90,4 +91,11 @@ function mayStart(node: WalkedNode, { path, after }: ListOptions): boolean {
 function isAfter(names: readonly string[], others: readonly string[]): boolean {
   const at = names.findIndex((name, depth) => name !== others[depth]);
   return at >= 0 && compareText(names[at] ?? "", others[at] ?? "") > 0;
+}
+
+/** A spread would convert a binary value to text. */
+function withoutValue(node: WalkedNode): WalkedNode {
+  if (!(storedValueOf(node) instanceof BinaryValue)) return { ...node, value: null };
+  const { key, dir, expiration, ttl, nodes, modifiedIndex, createdIndex, lease } = node;
+  return { key, value: null, dir, expiration, ttl, nodes, modifiedIndex, createdIndex, lease };
 }

@@ -1,6 +1,7 @@
 // Flattens the result of `Store.read` into nodes, for listings and for the initial state of a watch stream.
 
 import { Listing, type NodeExtern, type NodeFields, type StoreEvent } from "@kv/store";
+import { asExtern, storedValueOf } from "@kv/store/internal";
 import { PART_UNITS } from "./chunks.ts";
 import { withKeyPieces, type WalkedNode } from "./key-pieces.ts";
 
@@ -36,17 +37,9 @@ function* walkListing(listing: Listing): Generator<WalkedNode | null, void, void
     const parent = directories.at(-1);
     const key = parent === undefined ? listing.path : `${parent.key}/${name}`;
     const { expiration, modifiedIndex, createdIndex, lease } = fields;
-    let node: NodeExtern = {
-      key,
-      value: dir ? null : fields.value,
-      dir,
-      expiration,
-      ttl,
-      nodes: null,
-      modifiedIndex,
-      createdIndex,
-    };
-    if (lease !== undefined) node = { ...node, lease };
+    const value = dir ? null : storedValueOf(fields);
+    const copy = { key, value, dir, expiration, ttl, nodes: null, modifiedIndex, createdIndex };
+    let node = asExtern(lease === undefined ? copy : { ...copy, lease });
     if (parent !== undefined && key.length > PART_UNITS)
       node = withKeyPieces(node, childPieces(parent, name));
     nodes.push(node);

@@ -2,6 +2,7 @@
 
 import { fetchPeerRoute } from "@kv/rafthttp";
 import { ErrorCode, EtcdError, LEASE_LIMITS } from "@kv/store";
+import { storedValueOf } from "@kv/store/internal";
 import type { Member, Server } from "../api/server-api.ts";
 import { CLIENT_RATES } from "../api/usage-api.ts";
 import type { DirectoryUsage, QuotaKind, QuotaStatus, UsageService } from "../api/usage-api.ts";
@@ -70,11 +71,11 @@ export class MemberUsage implements UsageService {
     if (total === null) throw new EtcdError(ErrorCode.KeyNotFound, storePath(key), store.index);
     const { largest, childCount } = await runSliced(largestChildren(store.usage, key, listsHidden));
     this.#table.refresh();
-    const usageOf = (name: string, { fileCount, sizeBytes, value }: typeof total) => ({
+    const usageOf = (name: string, subtree: typeof total) => ({
       key: name,
-      dir: value === null,
-      keys: fileCount,
-      bytes: sizeBytes,
+      dir: storedValueOf(subtree) === null,
+      keys: subtree.fileCount,
+      bytes: subtree.sizeBytes,
       quotaBytes: this.#table.find("bytes", name)?.limit,
     });
     const children = largest.map((child) => usageOf(childKey(key, child.name), child));

@@ -103,7 +103,7 @@ test("answers ranges, past reads and watches as a sorted map does", () => {
         const value = `v${number}`;
         const frozen = store.freeze();
         const textBefore = textOf(store.freeze());
-        let values = new Map([...before].map(([name, kv]) => [name, kv.value]));
+        let values = new Map([...before].map(([name, kv]) => [name, String(kv.value)]));
         let inside: readonly KeyValue[] | undefined;
         if (action.kind === "put" || action.kind === "fill") {
           const count = choice % 4 === 0 ? 140 : 36;

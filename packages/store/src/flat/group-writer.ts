@@ -93,7 +93,7 @@ export class GroupWriter {
     const { tree, stats } = this.#rules;
     if (obstacle !== null) this.#move(obstacle, path);
     const prevNode = file === null ? null : versionedExternOf(file, path, this.#now);
-    const value = request.ignoreValue ? (file?.value ?? "") : request.value;
+    const value = request.ignoreValue ? (file?.stored ?? "") : request.value;
     const lease = request.ignoreLease ? file?.lease : (request.lease ?? undefined);
     const expiration = request.ignoreLease ? (file?.expiration ?? null) : null;
     const node = writeFile(tree, {
@@ -184,7 +184,7 @@ export class GroupWriter {
   /** Replaces a file with a directory that holds the file as `~value`, to make way for `targetPath`. */
   #move(file: StoreNode, targetPath: string): void {
     const { tree } = this.#rules;
-    const { value, expiration, lease } = file;
+    const { stored: value, expiration, lease } = file;
     assert(file.children === null, "only a file moves");
     let path = `${pathOf(file)}/${VALUE_NAME}`;
     while (isBelow(targetPath, path)) path += `/${VALUE_NAME}`;

@@ -3,6 +3,7 @@
 // Directories, hidden files, TTL refreshes and moves to `~value` have no events. A removed directory has one for each of
 // its keys. If a transaction removes a directory and writes one of its keys again, that key has one update.
 
+import { storedValueOf } from "../binary-extern.ts";
 import { compareText } from "../byte-strings.ts";
 import type { StoreEvent } from "../event.ts";
 import type { ChangeLog } from "../history/change-log.ts";
@@ -263,8 +264,8 @@ export function keyPrefixOf(storePath: string): string {
 }
 
 export function keyValueOfExtern(key: string, node: NodeExtern): KeyValue {
-  const { value, createRevision = 0, modRevision = 0, version = 0, lease = null } = node;
-  return { key, value: value ?? "", createRevision, modRevision, version, lease };
+  const { createRevision = 0, modRevision = 0, version = 0, lease = null } = node;
+  return { key, value: storedValueOf(node) ?? "", createRevision, modRevision, version, lease };
 }
 
 /** Returns the key of an event's file or removed directory, or null if the event changes no key. */

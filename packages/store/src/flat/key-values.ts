@@ -1,5 +1,6 @@
 // Copies files into the `KeyValue`s of results. Hot path.
 
+import type { StoredValue } from "../binary-value.ts";
 import type { StoreNode } from "../node.ts";
 import type { KeyValue } from "./requests.ts";
 import { createRevisionOf, modRevisionOf, versionOf } from "./revisions.ts";
@@ -13,7 +14,7 @@ const COPIED = { keys: 1_024, units: 128 };
 export function keyValueOf(key: string, file: StoreNode): KeyValue {
   return {
     key,
-    value: file.value,
+    value: file.stored,
     createRevision: createRevisionOf(file),
     modRevision: modRevisionOf(file),
     version: versionOf(file),
@@ -32,7 +33,7 @@ export function resultKeyOf(prefix: string, name: string, file: StoreNode, posit
 class SharedKeyValue implements KeyValue {
   readonly #prefix: string;
   readonly #name: string;
-  readonly value: string;
+  readonly value: StoredValue;
   readonly createRevision: number;
   readonly modRevision: number;
   readonly version: number;
@@ -41,7 +42,7 @@ class SharedKeyValue implements KeyValue {
   constructor(prefix: string, name: string, file: StoreNode) {
     this.#prefix = prefix;
     this.#name = name;
-    this.value = file.value;
+    this.value = file.stored;
     this.createRevision = createRevisionOf(file);
     this.modRevision = modRevisionOf(file);
     this.version = versionOf(file);

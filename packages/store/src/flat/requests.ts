@@ -1,11 +1,12 @@
 // The requests and results of the flat key space. They have the fields of etcd's v3 messages. Keys and values are byte
 // strings (see byte-strings.ts), and a lease is its 16 hex digits or null.
 
+import type { StoredValue } from "../binary-value.ts";
 import type { Revisions } from "./revisions.ts";
 
 export interface KeyValue extends Revisions {
   readonly key: string;
-  readonly value: string;
+  readonly value: StoredValue;
   readonly lease: string | null;
 }
 
@@ -47,7 +48,7 @@ export interface Confined {
 
 export interface PutRequest extends Confined {
   readonly key: string;
-  readonly value: string;
+  readonly value: StoredValue;
   readonly lease: string | null;
   readonly prevKv: boolean;
   readonly ignoreValue: boolean;
@@ -65,7 +66,7 @@ export interface Compare extends KeyRange {
   readonly version: number;
   readonly createRevision: number;
   readonly modRevision: number;
-  readonly value: string;
+  readonly value: StoredValue;
   readonly lease: string | null;
 }
 

@@ -1,5 +1,6 @@
 // Filters, sorts and limits the keys of a range as etcd does. With a limit, it holds few keys beyond it. Hot path.
 
+import { compareValues, type StoredValue } from "../binary-value.ts";
 import { compareText } from "../byte-strings.ts";
 import { SortedRuns } from "../sorted-runs.ts";
 import { SortOrder, SortTarget, type KeyValue, type RangeRequest, type RangeResponse } from "./requests.ts";
@@ -84,7 +85,7 @@ const ORDERS: Readonly<Record<number, Order>> = {
   [SortTarget.VERSION]: (a, b) => a.version - b.version,
   [SortTarget.CREATE]: (a, b) => a.createRevision - b.createRevision,
   [SortTarget.MOD]: (a, b) => a.modRevision - b.modRevision,
-  [SortTarget.VALUE]: (a, b) => compareText(a.value, b.value),
+  [SortTarget.VALUE]: (a, b) => compareValues(a.value, b.value),
 };
 
 /** Ties are in ascending key order. */
@@ -110,7 +111,7 @@ export function passes({ modRevision, createRevision }: KeyValue, request: Range
 }
 
 /** Removes the value in place, if the request wants only keys. */
-export function shown(kv: KeyValue & { value: string }, { keysOnly }: RangeRequest): KeyValue {
+export function shown(kv: KeyValue & { value: StoredValue }, { keysOnly }: RangeRequest): KeyValue {
   if (keysOnly) kv.value = "";
   return kv;
 }

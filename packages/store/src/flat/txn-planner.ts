@@ -1,7 +1,7 @@
 // Chooses the branches of a transaction and checks that its operations can succeed. As in etcd, every comparison and
 // check sees the state before the transaction, in nested transactions too. Hot path.
 
-import { compareText } from "../byte-strings.ts";
+import { compareValues } from "../binary-value.ts";
 import type { StoreNode } from "../node.ts";
 import type { Rules } from "../preconditions.ts";
 import { depthOf, targetOf } from "./group-writer.ts";
@@ -109,7 +109,7 @@ function differenceOf(file: StoreNode | null, compare: Compare): number {
     case CompareTarget.MOD:
       return (file === null ? 0 : modRevisionOf(file)) - compare.modRevision;
     case CompareTarget.VALUE:
-      return compareText(file?.value ?? "", compare.value);
+      return compareValues(file?.stored ?? "", compare.value);
     case CompareTarget.LEASE:
       return Number(leaseNumber(file?.lease ?? null) - leaseNumber(compare.lease));
     default:

@@ -7,9 +7,10 @@
 // reserve. Large values and removed directories are payloads. If the log is full and the payloads exceed their share,
 // a payload is dropped and its event remains. Otherwise the oldest event is evicted.
 
+import { storedValueOf, valueLengthOf } from "../binary-extern.ts";
 import type { StoreEvent } from "../event.ts";
 import { HISTORY_CAPACITY, matches, type EventHistory } from "../event-history.ts";
-import { FILE_BYTES, stringBytes } from "../memory-cost.ts";
+import { FILE_BYTES, storedBytes, stringBytes } from "../memory-cost.ts";
 import { descendantOf, detach, type NodeView, type StoreNode } from "../node.ts";
 import { pathsBelow } from "../tree.ts";
 import { subtreeBytes } from "../usage.ts";
@@ -378,7 +379,7 @@ export class ChangeLog {
   }
 
   #maybeAddValues(event: StoreEvent): void {
-    const units = (event.node.value?.length ?? 0) + (event.prevNode?.value?.length ?? 0);
+    const units = valueLengthOf(event.node) + valueLengthOf(event.prevNode);
     if (units >= LARGE_UNITS && this.#favorsSmallEvents)
       this.#recentPayloads.set(event, this.#payloads.add(event, valueBytesOf(event)));
   }
@@ -416,8 +417,8 @@ export class ChangeLog {
     this.#recentPayloads.delete(event);
     payload.recentEvent = null;
     if (payload.content === null) {
-      const prevValue = event.prevNode?.value ?? null;
-      this.#payloads.fill(payload, { kind: "values", value: event.node.value, prevValue });
+      const prevValue = storedValueOf(event.prevNode);
+      this.#payloads.fill(payload, { kind: "values", value: storedValueOf(event.node), prevValue });
       return this.#older.push(event, costBytes - valueBytesOf(event), payload);
     }
     this.#recentDirectoryBytes -= payload.sizeBytes;
@@ -461,5 +462,5 @@ function startOf(history: EventHistory): number {
 }
 
 function valueBytesOf({ node, prevNode }: StoreEvent): number {
-  return stringBytes(node.value ?? "") + stringBytes(prevNode?.value ?? "");
+  return storedBytes(storedValueOf(node) ?? "") + storedBytes(storedValueOf(prevNode) ?? "");
 }

@@ -4,6 +4,8 @@
 // Events normally die young. Retaining the objects of 50,000 events makes the garbage collector copy and promote
 // every one of them, which measurably slows writes.
 
+import { asExtern, storedValueOf } from "../binary-extern.ts";
+import type { StoredValue } from "../binary-value.ts";
 import { StoreEvent, type Action } from "../event.ts";
 import type { NodeExtern } from "../node-extern.ts";
 import type { Payload } from "./payloads.ts";
@@ -103,11 +105,11 @@ export class PackedEvents {
     return event;
   }
 
-  #unpackNode(key: string, n: number, r: number, largeValue: string | null | undefined): NodeExtern {
+  #unpackNode(key: string, n: number, r: number, largeValue: StoredValue | null | undefined): NodeExtern {
     const lease = this.#references[r + 2] as string | undefined;
     const node = {
       key,
-      value: largeValue ?? (this.#references[r] as string | null),
+      value: largeValue ?? (this.#references[r] as StoredValue | null),
       dir: this.#numbers[n + 3] === 1,
       expiration: this.#references[r + 1] as bigint | null,
       ttl: this.#numbers[n + 2]!,
@@ -120,7 +122,7 @@ export class PackedEvents {
       version < 0
         ? node
         : { ...node, createRevision: this.#numbers[n + 4]!, modRevision: this.#numbers[n + 5]!, version };
-    return lease === undefined ? extern : { ...extern, lease };
+    return asExtern(lease === undefined ? extern : { ...extern, lease });
   }
 
   /* oxlint-enable typescript/no-unsafe-type-assertion */
@@ -133,7 +135,7 @@ export class PackedEvents {
     this.#numbers[n + 4] = node.createRevision ?? 0;
     this.#numbers[n + 5] = node.modRevision ?? 0;
     this.#numbers[n + 6] = node.version ?? -1;
-    this.#references[r] = node.value;
+    this.#references[r] = storedValueOf(node);
     this.#references[r + 1] = node.expiration;
     this.#references[r + 2] = node.lease;
   }

@@ -5,6 +5,7 @@
 // count towards these totals although they cannot be dropped, because they displace the other payloads.
 
 import { assert } from "../assert.ts";
+import type { StoredValue } from "../binary-value.ts";
 import type { StoreEvent } from "../event.ts";
 import type { StoreNode } from "../node.ts";
 import { LinkedList, type Linked } from "./linked-list.ts";
@@ -23,7 +24,7 @@ const SLASH = 0x2f;
 
 /** The values of an event, the directory that it removed, or only the paths in that directory. */
 export type Content =
-  | { readonly kind: "values"; readonly value: string | null; readonly prevValue: string | null }
+  | { readonly kind: "values"; readonly value: StoredValue | null; readonly prevValue: StoredValue | null }
   | { readonly kind: "directory"; readonly directory: StoreNode }
   | { readonly kind: "paths"; readonly paths: ReadonlySet<string> };
 

@@ -1,6 +1,7 @@
 // The fields of a snapshot that hold a `SavedLog`. Older releases skip them, but only to a limited depth, so a removed
 // directory is a flat list of nodes, with parents before their children.
 
+import { storedValueOf } from "../binary-extern.ts";
 import { hasDefaultRevisions, keepRevisions } from "../flat/revisions.ts";
 import { nodeToJsonParts, type JsonPart } from "../json.ts";
 import type { JsonReader } from "../json-reader.ts";
@@ -101,8 +102,9 @@ export class RemovedDirectory {
   }
 
   #addAt(place: Place, extern: NodeExtern): StoreNode {
-    const { key, dir, value, expiration, modifiedIndex } = extern;
-    const node = this.#tree.add(place, key, { dir, value: value ?? "", expiration }, modifiedIndex);
+    const { key, dir, expiration, modifiedIndex } = extern;
+    const value = storedValueOf(extern) ?? "";
+    const node = this.#tree.add(place, key, { dir, value, expiration }, modifiedIndex);
     node.createdIndex = extern.createdIndex;
     node.lease = extern.lease;
     if (extern.version !== undefined) keepRevisions(node, extern);

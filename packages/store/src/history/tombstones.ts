@@ -10,6 +10,7 @@
 //   2PATH    any other change at a store path, which here has 2 hidden components
 //   *PATH    a removed directory whose content is not listed
 
+import { storedValueOf } from "../binary-extern.ts";
 import { bytesToText, textToBytes } from "../byte-strings.ts";
 import type { StoreEvent } from "../event.ts";
 import { boundsBelow, keyPrefixOf } from "../flat/key-changes.ts";
@@ -80,11 +81,12 @@ export class Tombstones {
     const { node, prevNode, groupThrough: revision } = event;
     const path = node.key;
     if ((prevNode ?? node).version === undefined) this.unversionedThrough = revision;
-    if (node.value === null && prevNode !== null) {
+    if (storedValueOf(node) === null && prevNode !== null) {
       if (event.isDirectoryRemoval()) this.#addDirectory(event, removed);
       else if (!prevNode.dir || !event.refresh) this.#addNode(path, prevNode.dir, revision);
     }
-    const isMoved = node.value !== null && !event.refresh && (node.modRevision ?? revision) !== revision;
+    const isMoved =
+      storedValueOf(node) !== null && !event.refresh && (node.modRevision ?? revision) !== revision;
     if (isMoved) this.#addNode(path, true, revision);
     if (!isMoved && prevNode?.modRevision !== revision) return;
     // The key has several events in this revision. A range keeps `deletedKeyOf` from taking them for one delete.

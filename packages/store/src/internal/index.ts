@@ -6,6 +6,8 @@
  * @module
  */
 
+export { asExtern, storedValueOf, valueLengthOf } from "../binary-extern.ts";
+export { binaryOf, BinaryValue, compareValues, peekText, textOf, type StoredValue } from "../binary-value.ts";
 export { writeByteString } from "../byte-strings.ts";
 export type { FlatKeys } from "../flat/flat-keys.ts";
 export {
@@ -25,5 +27,6 @@ export * from "../flat/requests.ts";
 export { heldKeys, visitedKeys } from "../flat/selection.ts";
 export { findQuietPaths } from "../history/quiet-paths.ts";
 export type { QuietSpan, Search } from "../history/quiet-span.ts";
+export { storedBytes } from "../memory-cost.ts";
 export { isV3Lease } from "../txn/lease-table.ts";
 export { holds as holdsCheck } from "../txn/planner.ts";

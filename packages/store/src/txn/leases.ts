@@ -206,7 +206,7 @@ export class Leases {
     for (const lease of this.all()) {
       const expiration = now + BigInt(Math.min(lease.ttl, RESTORED_TTL_MAX)) * NANOS_PER_SECOND;
       for (const node of tree.leases.filesOf(lease.id))
-        tree.write(node, node.value, expiration, node.modifiedIndex);
+        tree.write(node, node.stored, expiration, node.modifiedIndex);
       tree.leases.delete(lease);
     }
     tree.leases.clockMs = 0;

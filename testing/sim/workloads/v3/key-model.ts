@@ -52,7 +52,7 @@ export function byKey(a: { readonly key: string }, b: { readonly key: string }):
 
 export function describe(kv: KeyValue | null | undefined): string {
   if (!kv) return "none";
-  return `${kv.key}=${kv.value} (${kv.createRevision} ${kv.modRevision} v${kv.version} ${kv.lease})`;
+  return `${kv.key}=${String(kv.value)} (${kv.createRevision} ${kv.modRevision} v${kv.version} ${kv.lease})`;
 }
 
 /** The history of all keys. The event log must be complete. */

@@ -94,14 +94,14 @@ export class MixedClients {
     const record = this.#shared.keys.begin(f, attempt, value, Number(seen?.value));
     const outcome = await this.#send(attempt, { compare, success, failure: [read] });
     record(outcome, ({ succeeded, responses }) =>
-      f === "read" ? numberOf(responses[0]?.responseRange?.kvs[0]?.value) : succeeded,
+      f === "read" ? numberOf(responses[0]?.responseRange?.kvs[0]?.value.toString()) : succeeded,
     );
     return outcome;
   }
 
   async kvRegister(attempt: Attempt): Promise<Outcome<unknown>> {
     const key = `/r/${attempt.variant % REGISTER_COUNT}`;
-    const expected = this.#seen.get(key)?.value;
+    const expected = this.#seen.get(key)?.value.toString();
     const f: RegisterOperation["f"] = expected === undefined || this.#random.chance(0.5) ? "write" : "cas";
     const value = this.#context.log.nextValue();
     const path = `/1${key}`;
@@ -120,14 +120,14 @@ export class MixedClients {
     if (read.kind !== "ok") return read;
     const { kvs } = read.value.responses[0]!.responseRange!;
     this.#shared.transfers.checkSum(
-      kvs.map(({ value }) => value),
+      kvs.map(({ value }) => value.toString()),
       `a range on ${machine.name}`,
     );
     const sides = [1 + variant, -1 - variant].map((amount, side) => {
       const key = `/a/${(variant + side) % 3}`;
       const kv = kvs.find((one) => one.key === key);
       const compare = unchanged(key, kv, side === 0 ? CompareTarget.VERSION : CompareTarget.MOD);
-      return { compare, write: put(key, `${balanceOf(kv?.value) + amount} ${log.nextValue()}`) };
+      return { compare, write: put(key, `${balanceOf(kv?.value.toString()) + amount} ${log.nextValue()}`) };
     });
     const compare = sides.map((side) => side.compare);
     const outcome = await this.#send(attempt, { ...txn(...sides.map(({ write }) => write)), compare });

@@ -61,7 +61,7 @@ export class Transactions {
       log.acknowledgedIndex = Math.max(log.acknowledgedIndex, revision);
       if (revision >= log.firstIndex) this.#completed.push({ txn, response: outcome.value });
     } else if (outcome.kind !== "unknown")
-      for (const { requestPut } of operations) if (requestPut) log.forbid(requestPut.value);
+      for (const { requestPut } of operations) if (requestPut) log.forbid(requestPut.value.toString());
     if (outcome.kind !== "rejected") return outcome;
     if (outcome.error.message.endsWith("compacted")) {
       const reads = operations.flatMap(({ requestRange }) => requestRange ?? []);

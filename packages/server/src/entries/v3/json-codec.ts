@@ -2,8 +2,18 @@
 // bytes are base64, and defaults are omitted.
 
 import { textToBytes } from "@kv/store";
-import { textOfBytes, type DecodeLimits } from "./protobuf.ts";
-import { isLarge, isObject, itemsOf, leaseIdOf, leaseNumberOf, type Field, type Schema } from "./schema.ts";
+import { textOf, type StoredValue } from "@kv/store/internal";
+import { textOfBytes, valueOfBytes, type DecodeLimits } from "./protobuf.ts";
+import {
+  isLarge,
+  isObject,
+  isStored,
+  itemsOf,
+  leaseIdOf,
+  leaseNumberOf,
+  type Field,
+  type Schema,
+} from "./schema.ts";
 import { WireError } from "./wire.ts";
 
 const CHUNK_UNITS = 65_536;
@@ -52,8 +62,7 @@ function* partsOf(schema: Schema, message: object): Generator<string, void, void
     for (const [at, item] of items.entries()) {
       yield at > 0 ? "," : `${separator}"${field.json}":${field.isRepeated ? "[" : ""}`;
       if (field.type === "message" && isObject(item)) yield* partsOf(field.schema(), item);
-      else if (field.type === "bytes" && typeof item === "string" && item.length > CHUNK_UNITS)
-        yield* base64Parts(item);
+      else if (isBase64(field) && isStored(item) && item.length > CHUNK_UNITS) yield* base64Parts(item);
       else yield itemJson(field, item);
       separator = ",";
     }
@@ -66,21 +75,26 @@ function itemJson(field: Field, item: unknown): string {
   if (field.type === "message" && isObject(item)) return jsonOf(field.schema(), item);
   if (field.type === "enum") return JSON.stringify(field.names[Number(item)] ?? item);
   if (field.type === "bool") return String(item);
+  if (isBase64(field) && isStored(item)) return `"${bytesOf(item).toString("base64")}"`;
   if (typeof item !== "string") return `"${String(item)}"`;
-  if (field.type === "lease") return `"${leaseNumberOf(item)}"`;
-  if (field.type === "string") return JSON.stringify(item.toWellFormed());
-  return `"${bytesOf(item).toString("base64")}"`;
+  return field.type === "lease" ? `"${leaseNumberOf(item)}"` : JSON.stringify(item.toWellFormed());
+}
+
+function isBase64({ type }: Field): boolean {
+  return type === "bytes" || type === "value";
 }
 
 /** Keeps a long value off the heap while its reader waits. */
-function* base64Parts(text: string): Generator<string, void, void> {
-  const [bytes, step] = [bytesOf(text), (CHUNK_UNITS / 4) * 3];
+function* base64Parts(value: StoredValue): Generator<string, void, void> {
+  const [bytes, step] = [bytesOf(value), (CHUNK_UNITS / 4) * 3];
   yield '"';
   for (let at = 0; at < bytes.length; at += step) yield bytes.toString("base64", at, at + step);
   yield '"';
 }
 
-function bytesOf(text: string): Buffer {
+function bytesOf(value: StoredValue): Buffer {
+  if (typeof value !== "string" && value.isBytes) return Buffer.from(value.content, "latin1");
+  const text = textOf(value);
   return text.isWellFormed() ? Buffer.from(text) : Buffer.from(textToBytes(text));
 }
 
@@ -131,12 +145,13 @@ function itemOf(field: Field, json: unknown, left: { items: number }): unknown {
     return field.names.indexOf(json);
   if (field.type === "bool" && typeof json === "boolean") return json;
   if (field.type === "string" && typeof json === "string") return json.toWellFormed();
-  if (field.type === "bytes" && typeof json === "string") {
+  if (isBase64(field) && typeof json === "string") {
     // As in Go, line breaks are ignored. Many encoders wrap their output or end it with one.
     const text = json.includes("\n") || json.includes("\r") ? json.replaceAll(/[\r\n]/g, "") : json;
-    if (BASE64.test(text) && text.length % 4 !== 1) return textOfBytes(Buffer.from(text, "base64"));
+    if (BASE64.test(text) && text.length % 4 !== 1)
+      return (field.type === "value" ? valueOfBytes : textOfBytes)(Buffer.from(text, "base64"));
   }
-  const isNumeric = field.type !== "bool" && field.type !== "string" && field.type !== "bytes";
+  const isNumeric = field.type !== "bool" && field.type !== "string" && !isBase64(field);
   if (!isNumeric || (typeof json !== "string" && typeof json !== "number") || !INTEGER.test(String(json)))
     throw invalid(field);
   const value = BigInt(json);

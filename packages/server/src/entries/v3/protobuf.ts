@@ -1,11 +1,13 @@
 // Encodes and decodes the messages that schema.ts describes. Hot path.
 
 import { isUtf8 } from "node:buffer";
+import { binaryOf, BinaryValue, type StoredValue } from "@kv/store/internal";
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import { decodeInvalidUtf8 } from "../../runtime/invalid-utf8.ts";
 import {
   isLarge,
   isObject,
+  isVarint,
   itemsOf,
   leaseIdOf,
   leaseNumberOf,
@@ -40,14 +42,14 @@ export function encodeFrame<T extends object>(schema: Schema<T>, value: Partial<
  */
 export function* frameChunks(schema: Schema, value: object): Generator<Buffer | null, void, void> {
   const sizes = new Map<object, number>();
-  for (const _ of fieldChunks(schema, value, sizes)) yield null;
+  for (const _ of fieldChunks(schema, value, sizes, true)) yield null;
   const sizeBytes = sizes.get(value) ?? 0;
   if (sizeBytes > FRAME_MAX_BYTES)
     throw new V3Error(GrpcStatus.ResourceExhausted, "kv: the response is larger than 2 GiB: set a limit");
   const header = Buffer.alloc(FRAME_HEADER_BYTES);
   header.writeUInt32BE(sizeBytes, 1);
   yield header;
-  yield* fieldChunks(schema, value, sizes);
+  yield* fieldChunks(schema, value, sizes, false);
 }
 
 /** Reads the lengths of large nested messages from `sizes`, and adds this message's. */
@@ -55,13 +57,14 @@ function* fieldChunks(
   { fields }: Schema,
   value: object,
   sizes: Map<object, number>,
+  isMeasuring: boolean,
 ): Generator<Buffer, void, void> {
-  let writer = new Writer();
+  let writer = new Writer(undefined, isMeasuring);
   let sizeBytes = 0;
   const take = (): Buffer => {
     const chunk = writer.frame().subarray(FRAME_HEADER_BYTES);
-    writer = new Writer(chunk.length < CHUNK_BYTES ? undefined : CHUNK_CAPACITY_BYTES);
-    sizeBytes += chunk.length;
+    sizeBytes += writer.sizeBytes;
+    writer = new Writer(chunk.length < CHUNK_BYTES ? undefined : CHUNK_CAPACITY_BYTES, isMeasuring);
     return chunk;
   };
   for (const field of fields) {
@@ -69,7 +72,7 @@ function* fieldChunks(
       if (field.type === "message" && isObject(item) && isLarge(field.schema(), item)) {
         writer.lengthPrefix(field.number, sizes.get(item) ?? 0);
         yield take();
-        yield* fieldChunks(field.schema(), item, sizes);
+        yield* fieldChunks(field.schema(), item, sizes, isMeasuring);
         sizeBytes += sizes.get(item) ?? 0;
       } else writeField(writer, field, item);
       if (writer.sizeBytes >= CHUNK_BYTES) yield take();
@@ -79,7 +82,8 @@ function* fieldChunks(
   sizes.set(value, sizeBytes);
 }
 
-function writeFields(writer: Writer, { fields }: Schema, value: object): void {
+function writeFields(writer: Writer, { fields, write }: Schema, value: object): void {
+  if (write !== undefined) return write(writer, value);
   for (const field of fields) {
     const item = propertiesOf(value)[field.name];
     if (Array.isArray(item)) for (const element of item) writeField(writer, field, element);
@@ -94,6 +98,7 @@ function writeField(writer: Writer, field: Field, value: unknown): void {
     else writer.byteString(number, value);
   } else if (typeof value === "number") writer.oneofNumber(number, value < 0 ? BigInt(value) : value);
   else if (typeof value === "bigint") writer.oneofNumber(number, value);
+  else if (value instanceof BinaryValue) writer.value(number, value);
   else if (field.type !== "message") writer.flag(number, value === true);
   else if (isObject(value)) {
     const start = writer.startMessage(number);
@@ -143,12 +148,9 @@ function readMessage<T extends object>(
   return value;
 }
 
-function isVarint({ type }: Field): boolean {
-  return type !== "message" && type !== "bytes" && type !== "string";
-}
-
 function readScalar({ type }: Field, reader: Reader): unknown {
   if (type === "bytes" || type === "string") return reader.byteString(textOfBytes);
+  if (type === "value") return reader.byteString(valueOfBytes);
   if (type === "bool") return reader.number() !== 0;
   if (type === "lease") return leaseIdOf(reader.long());
   if (type === "long") return BigInt.asIntN(64, reader.long());
@@ -158,4 +160,13 @@ function readScalar({ type }: Field, reader: Reader): unknown {
 /** Decodes a byte string, like the store's `bytesToText` but without an exception for binary data. */
 export function textOfBytes(bytes: Buffer): string {
   return isUtf8(bytes) ? bytes.toString("utf8") : decodeInvalidUtf8(bytes);
+}
+
+/** Like `textOfBytes`, but a long value that is not UTF-8 stays bytes. */
+export function valueOfBytes(bytes: Buffer): StoredValue {
+  return isUtf8(bytes) ? bytes.toString("utf8") : (binaryOf(bytes, latin1Of) ?? decodeInvalidUtf8(bytes));
+}
+
+function latin1Of(bytes: Buffer): string {
+  return bytes.toString("latin1");
 }

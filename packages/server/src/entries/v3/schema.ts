@@ -1,6 +1,7 @@
 // Describes the messages of etcd's v3 API as tables of fields. The protobuf and the JSON codec both read them.
 
-import { stringBytes } from "@kv/store";
+import { BinaryValue, storedBytes, type StoredValue } from "@kv/store/internal";
+import type { Writer } from "./wire.ts";
 
 /**
  * How a field is represented:
@@ -9,8 +10,9 @@ import { stringBytes } from "@kv/store";
  * - `long` is a signed bigint, and `unsigned` an unsigned one.
  * - `lease` is an int64 as 16 hex digits, or null for 0.
  * - `bytes` and `string` are both byte strings, as the store keeps them.
+ * - `value` is like `bytes`, but may be a `BinaryValue`.
  */
-type Scalar = "int" | "long" | "unsigned" | "lease" | "bool" | "bytes" | "string";
+type Scalar = "int" | "long" | "unsigned" | "lease" | "bool" | "bytes" | "string" | "value";
 
 /** The names of an enum's values, which count from 0. The field is a number. */
 export type EnumNames = readonly string[];
@@ -41,13 +43,29 @@ export interface Schema<T extends object = object> {
   readonly numbered: readonly (Field | undefined)[];
   /** Returns a message whose fields all have their defaults. A nested message is undefined. */
   empty(): T;
+  /** The fields that are byte strings or messages. */
+  readonly sized: readonly Field[];
+  readonly write: Shortcuts<T>["write"];
+  readonly weigh: Shortcuts<T>["weigh"];
+}
+
+/**
+ * Code for a frequent message, in place of the generic code, whose property accesses V8 cannot optimize. codecs.test.ts
+ * checks that both give the same results.
+ */
+export interface Shortcuts<T> {
+  empty?(this: void): T;
+  /** Encodes the fields. */
+  write?(this: void, writer: Writer, value: Partial<T>): void;
+  /** Returns the weight of the fields for `isLarge`. */
+  weigh?(this: void, value: Partial<T>): number;
 }
 
 export const REPEATED: FieldOptions = { isRepeated: true };
 
 /** A character has the weight 1. */
 const SMALL_WEIGHT = 262_144;
-const FIELD_WEIGHT = 32;
+export const FIELD_WEIGHT = 32;
 
 /** Three times the size of an object and of a property. */
 const MESSAGE_BYTES = 72;
@@ -62,12 +80,14 @@ const DEFAULTS = {
   bool: false,
   bytes: "",
   string: "",
+  value: "",
   message: undefined,
 };
 
 /** Declares a message. Every required property of `T` needs a field. */
 export function message<T extends object>(
   declarations: NoInfer<{ readonly [K in keyof T]: Declaration }>,
+  shortcuts: NoInfer<Shortcuts<T>> = {},
 ): Schema<T> {
   const fields = Object.entries<Declaration>(declarations).map(([name, declaration]) =>
     fieldOf(name, declaration),
@@ -82,7 +102,15 @@ export function message<T extends object>(
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the declarations name every property of T
     return value as T;
   };
-  return { fields, numbered, empty };
+  const sized = fields.filter((field) => !isVarint(field));
+  return {
+    fields,
+    numbered,
+    sized,
+    empty: shortcuts.empty ?? empty,
+    write: shortcuts.write,
+    weigh: shortcuts.weigh,
+  };
 }
 
 function fieldOf(name: string, [number, type, options]: Declaration): Field {
@@ -104,7 +132,8 @@ export function isLarge(schema: Schema, value: object): boolean {
   return weightLeft(schema, value, SMALL_WEIGHT) < 0;
 }
 
-function weightLeft({ fields }: Schema, value: object, weight: number): number {
+function weightLeft({ fields, weigh }: Schema, value: object, weight: number): number {
+  if (weigh !== undefined) return weight - weigh(value);
   let left = weight;
   for (const field of fields) {
     const item = propertiesOf(value)[field.name];
@@ -117,16 +146,16 @@ function weightLeft({ fields }: Schema, value: object, weight: number): number {
 }
 
 function itemWeightLeft(field: Field, item: unknown, weight: number): number {
-  const left = weight - FIELD_WEIGHT - (typeof item === "string" ? item.length : 0);
+  const left = weight - FIELD_WEIGHT - (isStored(item) ? item.length : 0);
   return field.type === "message" && isObject(item) ? weightLeft(field.schema(), item, left) : left;
 }
 
 /** Estimates the heap of a decoded request, with the copies and results of its operations. Hot path. */
-export function heapBytesOf({ fields }: Schema, value: object): number {
+export function heapBytesOf({ fields, sized }: Schema, value: object): number {
   let sizeBytes = MESSAGE_BYTES + fields.length * FIELD_BYTES;
-  for (const field of fields) {
+  for (const field of sized) {
     const item = propertiesOf(value)[field.name];
-    if (typeof item === "string") sizeBytes += stringBytes(item);
+    if (isStored(item)) sizeBytes += storedBytes(item);
     else if (field.type === "message" && item !== undefined)
       for (const nested of itemsOf(value, field))
         if (isObject(nested)) sizeBytes += heapBytesOf(field.schema(), nested);
@@ -148,6 +177,14 @@ export function leaseIdOf(value: bigint): string | null {
 /** Converts a lease ID to a signed int64. */
 export function leaseNumberOf(id: string | null): bigint {
   return id === null ? 0n : BigInt.asIntN(64, BigInt(`0x${id}`));
+}
+
+export function isVarint({ type }: Field): boolean {
+  return type !== "message" && type !== "bytes" && type !== "string" && type !== "value";
+}
+
+export function isStored(value: unknown): value is StoredValue {
+  return typeof value === "string" || value instanceof BinaryValue;
 }
 
 export function isObject(value: unknown): value is object {

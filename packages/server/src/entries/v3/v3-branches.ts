@@ -1,7 +1,7 @@
 // Lists the possible outcomes of a v3 transaction for the admission gate. Hot path.
 
 import type { Store } from "@kv/store";
-import { operationsOf, VALUE_NAME, type FlatTxn, type RequestOp } from "@kv/store/internal";
+import { operationsOf, VALUE_NAME, type FlatTxn, type RequestOp, type StoredValue } from "@kv/store/internal";
 import type { Branch, Change } from "../changes.ts";
 import { contentBytes, escapeBytes } from "../write-cost.ts";
 
@@ -32,13 +32,13 @@ function branchOf(operations: readonly RequestOp[], { flat }: Store): Branch {
   const deletedRanges = operations.filter((op) => op.requestDeleteRange).map((op) => op.requestDeleteRange!);
   const changes = new Map<string, Change>();
   // Of two writes to one path, the larger counts.
-  const add = (op: Change["op"], path: string, value: string | null): void => {
+  const add = (op: Change["op"], path: string, value: StoredValue | null): void => {
     const known = changes.get(path);
     changes.set(path, {
       op,
       path,
       value: known !== undefined && contentBytes(known.value) >= contentBytes(value) ? known.value : value,
-      escapeBytes: Math.max(known?.escapeBytes ?? 0, escapeBytes(value ?? "")),
+      escapeBytes: Math.max(known?.escapeBytes ?? 0, typeof value === "string" ? escapeBytes(value) : 0),
     });
   };
   const addPut = (op: Change["op"], { requestPut: put }: RequestOp): void => {

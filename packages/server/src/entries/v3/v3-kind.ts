@@ -19,22 +19,30 @@ const METHOD = Uint8Array.of(0x12, 2, 0x56, 0x33);
 /** The proposer checks the limits, so a committed entry only has to fit on the stack. */
 const ENTRY_LIMITS = { depth: 1_024, items: Number.POSITIVE_INFINITY };
 
+const SPARE_RATIO_MAX = 1.02;
+
 const GRANT = message<V3Grant>({ id: [1, "lease"], ttl: [2, "int"], floor: [3, "int"] });
 const USER = message<{ name: string }>({ name: [1, "string"] });
 const GUARD = message<V3Guard>({ path: [1, "bytes"], modifiedIndex: [2, "int"] });
 
-const BODY = message<V3Body>({
-  txn: [1, () => ENTRY_TXN],
-  grant: [2, () => GRANT],
-  user: [3, () => USER],
-  guards: [4, () => GUARD, REPEATED],
-});
+const BODY = message<V3Body>(
+  {
+    txn: [1, () => ENTRY_TXN],
+    grant: [2, () => GRANT],
+    user: [3, () => USER],
+    guards: [4, () => GUARD, REPEATED],
+  },
+  { empty: () => ({ txn: undefined, grant: undefined, user: undefined, guards: [] }) },
+);
 
-const ENTRY = message<{ id: bigint; method: string; body: V3Body | undefined }>({
-  id: [1, "unsigned"],
-  method: [2, "string"],
-  body: [101, () => BODY],
-});
+const ENTRY = message<{ id: bigint; method: string; body: V3Body | undefined }>(
+  {
+    id: [1, "unsigned"],
+    method: [2, "string"],
+    body: [101, () => BODY],
+  },
+  { empty: () => ({ id: 0n, method: "", body: undefined }) },
+);
 
 /** The caller checks a request's limits before proposing it, and must not reuse the request. */
 export const V3_KIND: EntryKind<V3Request> = {
@@ -44,7 +52,11 @@ export const V3_KIND: EntryKind<V3Request> = {
     const id = (BigInt(request.idHigh) << 32n) | BigInt(request.idLow);
     const frame = encodeFrame(ENTRY, { id, method: request.method, body: request });
     // The raft log keeps the entry, so it must not retain the writer's spare capacity.
-    return Uint8Array.prototype.slice.call(frame, FRAME_HEADER_BYTES);
+    const entry = frame.subarray(FRAME_HEADER_BYTES);
+    if (frame.buffer.byteLength <= SPARE_RATIO_MAX * entry.length) return entry;
+    const copy = Buffer.allocUnsafeSlow(entry.length);
+    copy.set(entry);
+    return copy;
   },
   decode,
   prepare: (request) => request,

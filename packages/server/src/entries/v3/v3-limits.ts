@@ -8,9 +8,11 @@ import {
   pathOfKey,
   SortOrder,
   SortTarget,
+  textOf,
   type FlatTxn,
   type KeyRange,
   type RequestOp,
+  type StoredValue,
 } from "@kv/store/internal";
 import { etcdV3Error, GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import { storePath } from "../v2/request.ts";
@@ -45,7 +47,7 @@ export function checkTxn(txn: FlatTxn): void {
 
 /** @throws {V3Error} If a valid transaction is too large for the raft log, or a key is too deep for the tree. */
 export function checkWriteSize(txn: FlatTxn): void {
-  const texts: string[] = [];
+  const texts: StoredValue[] = [];
   let pathBytes = 0;
   forEachTxn(txn, ({ compare, success, failure }) => {
     for (const { key, rangeEnd, value } of compare) texts.push(key, rangeEnd, value);
@@ -76,7 +78,9 @@ function tooDeep(reason: string): V3Error {
   return new V3Error(GrpcStatus.InvalidArgument, `kv: the key is too deep: ${reason}`);
 }
 
-function byteLengthOf(text: string): number {
+function byteLengthOf(value: StoredValue): number {
+  if (typeof value !== "string" && value.isBytes) return value.content.length;
+  const text = textOf(value);
   return text.isWellFormed() ? Buffer.byteLength(text) : textToBytes(text).length;
 }
 

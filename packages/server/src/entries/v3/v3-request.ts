@@ -2,7 +2,7 @@
 // revocations are TXN requests.
 
 import type { Lease, TxnCheck } from "@kv/store";
-import type { FlatFailure, FlatTxn, FlatTxnResponse } from "@kv/store/internal";
+import type { FlatFailure, FlatTxn, FlatTxnResponse, PutRequest } from "@kv/store/internal";
 
 export interface V3Grant {
   readonly id: string | null;
@@ -44,6 +44,22 @@ export type V3Outcome =
 
 export function newV3Request({ txn, grant, user, guards = [] }: Partial<V3Body>): V3Request {
   return { method: "V3", idHigh: 0, idLow: 0, txn, grant, user, guards };
+}
+
+/** Returns the put that is a request's only operation, if the request has no comparisons or guards. */
+export function solePutOf({ txn, guards }: V3Request): PutRequest | undefined {
+  if (txn === undefined || txn.compare.length + txn.failure.length + guards.length > 0) return undefined;
+  return txn.success.length === 1 ? txn.success[0]?.requestPut : undefined;
+}
+
+/**
+ * Whether a request is certain to equal its decoded entry, so that its proposer may apply it without decoding. Text with
+ * lone surrogates may decode to other text. v3-request.test.ts checks this, because members would otherwise diverge.
+ */
+export function isVerbatim(request: V3Request): boolean {
+  const put = solePutOf(request);
+  if (put === undefined || put.lease !== null || request.user?.name.isWellFormed() === false) return false;
+  return put.key.isWellFormed() && (typeof put.value !== "string" || put.value.isWellFormed());
 }
 
 export function checkOf({ path, modifiedIndex }: V3Guard): TxnCheck {

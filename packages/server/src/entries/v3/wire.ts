@@ -1,7 +1,7 @@
 // The subset of protobuf and gRPC framing that etcd's v3 API needs: varints, bytes and nested messages. Hot
 // path.
 
-import { writeByteString } from "@kv/store/internal";
+import { writeByteString, type StoredValue } from "@kv/store/internal";
 
 const VARINT = 0;
 const FIXED_64 = 1;
@@ -16,6 +16,7 @@ const NESTED_LENGTH_BYTES = 4;
 
 const INITIAL_BYTES = 256;
 const VARINT_MAX_BYTES = 10;
+const INT32_MAX = 0x7fff_ffff;
 
 /** Up to this length, a loop encodes text faster than a native call. The byte length also fits a one-byte varint. */
 const SHORT_TEXT_UNITS = 32;
@@ -30,15 +31,18 @@ const LONG = new DataView(new ArrayBuffer(8));
 export class Writer {
   #buffer: Buffer;
   #end = FRAME_HEADER_BYTES;
+  /** The bytes of the strings that were only counted, or null if they are written. */
+  #skippedBytes: number | null;
 
-  /** The buffer grows if the frame exceeds `capacityBytes`. */
-  constructor(capacityBytes: number = INITIAL_BYTES) {
+  /** The buffer grows if the frame exceeds `capacityBytes`. If `isMeasuring`, only `sizeBytes` is valid. */
+  constructor(capacityBytes: number = INITIAL_BYTES, isMeasuring: boolean = false) {
+    this.#skippedBytes = isMeasuring ? 0 : null;
     this.#buffer = Buffer.allocUnsafe(capacityBytes);
   }
 
   /** The length of the message so far. */
   get sizeBytes(): number {
-    return this.#end - FRAME_HEADER_BYTES;
+    return this.#end - FRAME_HEADER_BYTES + (this.#skippedBytes ?? 0);
   }
 
   /** Writes a varint field, omitting the default value 0. */
@@ -70,12 +74,16 @@ export class Writer {
 
   /** Writes well-formed text as UTF-8. */
   text(field: number, value: string): this {
-    const length = Buffer.byteLength(value);
-    this.#reserve(2 * VARINT_MAX_BYTES + length);
-    this.#varint((field << 3) | BYTES);
-    this.#varint(length);
-    this.#end += this.#buffer.write(value, this.#end);
-    return this;
+    return this.#encoded(field, value, Buffer.byteLength(value), "utf8");
+  }
+
+  /** Writes a value in either of the store's forms. */
+  value(field: number, value: StoredValue): this {
+    if (typeof value === "string") return this.byteString(field, value);
+    const { content, isBytes } = value;
+    return isBytes
+      ? this.#encoded(field, content, content.length, "latin1")
+      : this.byteString(field, content);
   }
 
   /** Writes a byte string as the store keeps it. */
@@ -132,20 +140,33 @@ export class Writer {
     return this.#buffer.subarray(0, this.#end);
   }
 
+  #encoded(field: number, value: string, length: number, encoding: "utf8" | "latin1"): this {
+    this.#reserve(2 * VARINT_MAX_BYTES + (this.#skippedBytes === null ? length : 0));
+    this.#varint((field << 3) | BYTES);
+    this.#varint(length);
+    if (this.#skippedBytes === null) this.#end += this.#buffer.write(value, this.#end, length, encoding);
+    else this.#skippedBytes += length;
+    return this;
+  }
+
   #reserve(byteCount: number): void {
     if (this.#end + byteCount <= this.#buffer.length) return;
-    const larger = Buffer.allocUnsafe(Math.max(2 * this.#buffer.length, this.#end + byteCount));
+    const larger = Buffer.allocUnsafe(
+      Math.max(2 * this.#buffer.length, this.#end + byteCount + INITIAL_BYTES),
+    );
     this.#buffer.copy(larger, 0, 0, this.#end);
     this.#buffer = larger;
   }
 
   #varint(value: number): void {
+    const buffer = this.#buffer;
+    let end = this.#end;
     let rest = value;
-    while (rest >= 0x80) {
-      this.#buffer[this.#end++] = (rest % 0x80) | 0x80;
-      rest = Math.floor(rest / 0x80);
-    }
-    this.#buffer[this.#end++] = rest;
+    for (; rest > INT32_MAX; rest = Math.floor(rest / 0x80)) buffer[end++] = (rest & 0x7f) | 0x80;
+    let small = rest | 0;
+    for (; small >= 0x80; small >>= 7) buffer[end++] = (small & 0x7f) | 0x80;
+    buffer[end] = small;
+    this.#end = end + 1;
   }
 
   #longVarint(value: bigint): void {
@@ -262,7 +283,7 @@ export class Reader {
   }
 
   /** Reads a byte string as the store keeps it. `decode` gets those that are long or not ASCII. */
-  byteString(decode: (bytes: Buffer) => string): string {
+  byteString<T>(decode: (bytes: Buffer) => T): string | T {
     const start = this.#skipBytes();
     let bits = this.#at - start > SHORT_ASCII_BYTES ? 0x80 : 0;
     for (let at = start; at < this.#at && bits < 0x80; at++) bits |= this.#buffer[at]!;

@@ -8,7 +8,8 @@
 
 import { Socket } from "node:net";
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { stringBytes, type NodeExtern } from "@kv/store";
+import type { NodeExtern } from "@kv/store";
+import { storedBytes, storedValueOf } from "@kv/store/internal";
 import type { Clock } from "../../runtime/clock.ts";
 import { FREE_RESPONSE_BYTES } from "../engine/http2/limits.ts";
 import { isStream, type ReaderOutput, type WholeBody } from "../engine/response-body.ts";
@@ -312,11 +313,12 @@ export class ReaderBudget {
   #shareOf(files: readonly NodeExtern[]): number {
     const { current, previous } = this.#sharers;
     let sizeBytes = 0;
-    for (const { modifiedIndex, value } of files) {
+    for (const file of files) {
+      const { modifiedIndex } = file;
       const position = (current.get(modifiedIndex) ?? 0) + 1;
       const count = previous.get(modifiedIndex) ?? 1;
       current.set(modifiedIndex, position);
-      if (position <= count) sizeBytes += stringBytes(value ?? "") / count;
+      if (position <= count) sizeBytes += storedBytes(storedValueOf(file) ?? "") / count;
     }
     return sizeBytes;
   }

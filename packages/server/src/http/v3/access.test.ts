@@ -240,7 +240,7 @@ function valuesOf(field: Field, depth: number): fc.Arbitrary<unknown> {
   if (field.type === "bool") return fc.constantFrom(false, false, true);
   if (field.type === "lease") return fc.constantFrom(0, 1, 1);
   if (field.name === "value") return fc.constantFrom("", btoa("secret-3"));
-  if (field.type === "bytes" || field.type === "string") return anyKey.map(btoa);
+  if (field.type === "bytes" || field.type === "value" || field.type === "string") return anyKey.map(btoa);
   if (field.name === "startRevision") return fc.constant(BEFORE);
   return field.name === "rev" || field.name === "revision" ? fc.constantFrom(0, CREATED) : fc.constant(0);
 }

@@ -5,7 +5,7 @@ import type { HttpRequest } from "@kv/rafthttp/http";
 import { RESULT_KEY_BYTES } from "@kv/store/internal";
 import { auditOf } from "../../auth/audit-record.ts";
 import type { Identity } from "../../auth/authorizer.ts";
-import { parseToken } from "../../auth/tokens.ts";
+import { parseToken, type Token } from "../../auth/tokens.ts";
 import type { ResponseHeader } from "../../entries/v3/key-messages.ts";
 import { assert } from "../../errors/assert.ts";
 import { etcdV3Error } from "../../errors/v3-error.ts";
@@ -43,6 +43,7 @@ export class V3Call extends Call {
   /** Called if the client has stopped reading a response that holds a listing slot. */
   onStalled: (() => void) | null = null;
   readonly #deps: V3Deps;
+  #token: Token | null = null;
   #slot: SlotHolder | null = null;
   #input: { readonly batch: unknown[]; readonly release: () => void } | null = null;
   #releases: (() => void)[] | null = null;
@@ -75,7 +76,7 @@ export class V3Call extends Call {
     const { authorizer, server } = this.#deps;
     const text = this.format.metadata(request, "token") || request.header("authorization") || "";
     const isToken = text !== "" && !/^basic /i.test(text) && authorizer.isEnabled;
-    const token = isToken ? parseToken(text) : null;
+    const token = isToken ? (this.#token ??= parseToken(text)) : null;
     if (token !== null && token.index > server.etcdIndex) await this.catchUp();
     const identity = isToken
       ? authorizer.identifyToken(token, request)

@@ -11,6 +11,7 @@ import {
   pathOfKey,
   SortOrder,
   SortTarget,
+  textOf,
   type Compare,
   type FlatTxn,
   type FlatTxnResponse,
@@ -134,7 +135,8 @@ export class Contenders {
   /** Lets a holder repeat its call without a write, which observers would see. */
   #stillWon(key: string, value: string | null): Claim | null {
     const kv = this.#deps.v3.keys.get(key);
-    if (kv === null || (value ?? kv.value) !== kv.value || !wonFiles.has(this.#fileOf(key))) return null;
+    if (kv === null || (value !== null && value !== textOf(kv.value))) return null;
+    if (!wonFiles.has(this.#fileOf(key))) return null;
     return { kv, isFirst: true, revision: this.#deps.local.store.index };
   }
 

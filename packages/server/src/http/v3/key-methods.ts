@@ -31,7 +31,8 @@ export function keyMethods(deps: V3Deps): Method[] {
       response: RANGE_RESPONSE,
       async handle(call, requestRange) {
         const { header, responses } = await execute(call, { requestRange });
-        return { ...responses[0]?.responseRange, header: call.header(header.revision) };
+        const { kvs, more, count } = responses[0]!.responseRange!;
+        return { header: call.header(header.revision), kvs, more, count };
       },
       keysIn: ({ kvs }) => kvs,
     }),
@@ -44,7 +45,7 @@ export function keyMethods(deps: V3Deps): Method[] {
       async handle(call, requestPut) {
         try {
           const { header, responses } = await execute(call, { requestPut });
-          return { ...responses[0]?.responsePut, header: call.header(header.revision) };
+          return { header: call.header(header.revision), prevKv: responses[0]?.responsePut?.prevKv };
         } catch (error) {
           // etcd reports a missing lease before a missing key here, but after it in a transaction.
           const { lease } = requestPut;

@@ -1,7 +1,6 @@
 // Streams a response that is too large to encode in one step, and reports what it keeps alive meanwhile.
 
-import { stringBytes } from "@kv/store";
-import { RESULT_KEY_BYTES, type KeyValue } from "@kv/store/internal";
+import { RESULT_KEY_BYTES, storedBytes, type KeyValue } from "@kv/store/internal";
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import { OWN_KEY_UNITS, type V3Call } from "./call.ts";
@@ -124,7 +123,7 @@ function sharedUnitsOf({ key, value }: KeyValue): number {
 
 function bytesPerUnit({ key, value }: KeyValue): number {
   const text = key.length - OWN_KEY_UNITS > value.length ? key : value;
-  return stringBytes(text) / text.length;
+  return storedBytes(text) / text.length;
 }
 
 function idOf({ key, modRevision }: KeyValue): string {

@@ -138,7 +138,7 @@ export function brief(response: WatchResponse): string {
     compactRevision > 0 && `compacted=${compactRevision}`,
   ];
   const changes = events.map(
-    ({ type, kv, prevKv }) => `${"+-"[type]}${kv.key}${prevKv ? `(${prevKv.value})` : ""}`,
+    ({ type, kv, prevKv }) => `${"+-"[type]}${kv.key}${prevKv ? `(${String(prevKv.value)})` : ""}`,
   );
   return [`${watchId}@${header.revision}`, ...flags, cancelReason, ...changes].filter(Boolean).join(" ");
 }

@@ -12,6 +12,7 @@ import { StreamMetrics } from "../../../streams/metrics.ts";
 import { ManualClock } from "../../../testing/manual-clock.ts";
 import { ReaderBudget } from "../../call/reader-budget.ts";
 import { markRead, markRoute } from "../../call/request-meter.ts";
+import { withBrowserChecks } from "../../middleware/origin-checks.ts";
 import { RawConnection } from "../../testing/raw-connection.ts";
 import { silentLogger } from "../../testing/silent-logger.ts";
 import { TEST_CERTIFICATE, TEST_KEY } from "../../testing/test-certificate.ts";
@@ -468,4 +469,97 @@ test("keeps its flow control while a handler reads more slowly than the client s
   expect((await unary(session, "/stream", body)).status).toBe("0");
 
   expect(Math.max(...sizes)).toBeLessThanOrEqual(4 * 65_536);
+});
+
+test("serves etcd's Go client 3.5.0, whose authority is no host, also with a host whitelist", async () => {
+  const { listener } = await listen(withBrowserChecks(() => ok("served"), { origins: [], hosts: ["known"] }));
+  await using connection = await RawConnection.open(listener.url);
+  const authority = "#initially=[http://a:2379;http://b:2379]";
+
+  connection.send(
+    START +
+      frame(
+        HEADERS,
+        END_HEADERS,
+        1,
+        CALL.replace("\x01h", String.fromCharCode(authority.length) + authority),
+      ),
+  );
+
+  expect(await connection.until("grpc-status")).toContain("served");
+});
+
+test("keeps the connection of a client that cancels thousands of calls", async () => {
+  const { listener } = await listen(echo);
+  await using connection = await RawConnection.open(listener.url);
+  const cancelled = Array.from({ length: 30_000 }, (_, at) => 2 * at + 1).map(
+    (id) => frame(HEADERS, END_HEADERS, id, CALL) + frame(RST_STREAM, 0, id, "\0\0\0\x08"),
+  );
+
+  connection.send(START + cancelled.join("") + frame(HEADERS, END_HEADERS, 60_001, CALL));
+  connection.send(frame(DATA, END_STREAM, 60_001, "served"));
+
+  expect(await connection.until("served")).toContain("served");
+});
+
+const largeCall = (id: number) => frame(HEADERS, END_HEADERS, id, CALL) + frame(DATA, 0, id, "\0\0\x10\0\0");
+const wideWindow = (id: number) => frame(WINDOW_UPDATE, 0, id, "\0\x10\0\x05");
+
+test("opens the window for a whole message only while the upload backlog is nearly empty", async () => {
+  const { listener } = await listen(echo);
+  await using connection = await RawConnection.open(listener.url);
+
+  await sendAll(connection, START + largeCall(1));
+  expect(uploadBacklog.total).toBeGreaterThan(1_000_000);
+  using _ = fill(uploadBacklog, "other", 5_000_000);
+  await sendAll(connection, largeCall(3));
+  await sendAll(connection, "");
+
+  expect([1, 3].map((id) => connection.received.includes(wideWindow(id)))).toEqual([true, false]);
+});
+
+test("counts a whole message of medium size in the upload backlog until its response", async () => {
+  const totals: number[] = [];
+  const { listener } = await listen(async (request) => {
+    await request.body(100_000);
+    totals.push(uploadBacklog.total);
+    return ok("done");
+  });
+  await using connection = await RawConnection.open(listener.url);
+
+  connection.send(
+    START + frame(HEADERS, END_HEADERS, 1, CALL) + frame(DATA, END_STREAM, 1, "x".repeat(16_000)),
+  );
+  await connection.until("done");
+
+  expect(totals[0]).toBeGreaterThan(5_000);
+  expect(uploadBacklog.total).toBe(0);
+});
+
+test("charges a connection for the most calls that it has had open, and for their metadata", async () => {
+  const limit = ConnectionLimit.evicting(100, silentLogger);
+  const charge = vi.spyOn(limit, "charge");
+  const session = (await listen(echo, { limit })).dial();
+  const chargedCalls = () =>
+    (charge.mock.calls.reduce((sum, [, cost]) => sum + cost.heapBytes, 0) - SESSION_COST.heapBytes) /
+    STREAM_COST.heapBytes;
+
+  for (let i = 0; i < 5; i++) await unary(session, "/unary");
+  expect(chargedCalls()).toBe(1);
+  await openStream(session, "/stream", { token: "x".repeat(8_000) });
+  expect(chargedCalls()).toBe(2);
+  for (let i = 0; i < 10; i++) await openStream(session);
+  expect(chargedCalls()).toBe(1 + FREE_STREAMS);
+});
+
+test("accepts only the right reply to its ping", async () => {
+  const { listener, clock } = await listen(echo);
+  await using connection = await RawConnection.open(listener.url);
+  await sendAll(connection, START);
+
+  clock.advance(HEAD_TIME_MAX_MS + 1_000);
+  await sendAll(connection, frame(PING, 1, 0, "\0".repeat(8)));
+  clock.advance(HEAD_TIME_MAX_MS + 1_000);
+
+  await expect(connection.untilClosed()).resolves.toBeDefined();
 });

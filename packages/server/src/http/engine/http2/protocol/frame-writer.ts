@@ -140,7 +140,7 @@ export class FrameWriter implements Batched {
     if (payload !== null) this.frame(FrameType.Ping, Flag.Ack, 0, payload);
   }
 
-  static #endDelays(): void {
+  static #endDelays(this: void): void {
     for (const writer of FrameWriter.#delaying.splice(0)) {
       writer.#isDelaying = false;
       writer.#writeDelayedReply();

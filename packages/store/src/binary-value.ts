@@ -1,0 +1,126 @@
+// Keeps a value that is not UTF-8 as its bytes, so that the v3 API need not convert it to text and back. Hot path.
+//
+// Everything that the store shows or counts is defined by a value's text (byte-strings.ts), and both forms give the same
+// results. Members may therefore hold one value in different forms.
+
+import { bytesToText, compareText, sequenceLength, writeByteString } from "./byte-strings.ts";
+
+/** Converting a shorter value to text is cheap. */
+export const BINARY_MIN_BYTES = 128;
+
+/** The heap of a `BinaryValue` without its string. */
+const OBJECT_BYTES = 48;
+
+/** The number of characters converted per call. They are passed as arguments, so they must fit on the stack. */
+const CHUNK_BYTES = 4_096;
+
+/** Matches a lone surrogate that does not stand for a byte. */
+const FOREIGN_SURROGATE = /[\ud800-\udc7f\udd00-\udfff]/u;
+
+const HIGH_BITS = 0x8080_8080 | 0;
+
+/** A value in either form. Both have the same `length`. */
+export type StoredValue = string | BinaryValue;
+
+/** The bytes of a value whose text has a stray byte. */
+export class BinaryValue {
+  /** The length of the text, in UTF-16 units. */
+  readonly length: number;
+  /** One character per byte while `isBytes`, and afterwards the text. */
+  content: string;
+  isBytes = true;
+
+  constructor(latin1: string, length: number) {
+    this.length = length;
+    this.content = latin1;
+  }
+
+  /**
+   * Returns the text, which replaces the bytes. All readers of the text thus share one string, and the value never takes
+   * more memory than the store counts for it.
+   */
+  toString(): string {
+    this.content = peekText(this);
+    this.isBytes = false;
+    return this.content;
+  }
+}
+
+/** Returns the text of a value. A binary value keeps that form from then on. */
+export function textOf(value: StoredValue): string {
+  return typeof value === "string" ? value : value.toString();
+}
+
+/** Like `textOf`, but a binary value keeps its bytes. The caller must not retain the text, which no budget counts. */
+export function peekText(value: StoredValue): string {
+  if (typeof value === "string") return value;
+  const { content, isBytes } = value;
+  if (!isBytes) return content;
+  const bytes = new Uint8Array(content.length);
+  for (let at = 0; at < bytes.length; at++) bytes[at] = content.charCodeAt(at);
+  return bytesToText(bytes);
+}
+
+/** Compares two values like `compareText`. */
+export function compareValues(a: StoredValue, b: StoredValue): number {
+  if (typeof a === "string" || typeof b === "string" || !a.isBytes || !b.isBytes)
+    return compareText(textOf(a), textOf(b));
+  return a.content === b.content ? 0 : a.content < b.content ? -1 : 1;
+}
+
+/**
+ * Returns the binary form of invalid UTF-8, or null if its text would be smaller.
+ *
+ * @param toLatin1 Returns one character per byte. The store cannot use `Buffer`, which does that fastest.
+ */
+export function binaryOf<T extends Uint8Array>(bytes: T, toLatin1: (bytes: T) => string): BinaryValue | null {
+  if (bytes.length < BINARY_MIN_BYTES) return null;
+  const length = textLength(bytes);
+  return bytes.length + OBJECT_BYTES <= 2 * length ? new BinaryValue(toLatin1(bytes), length) : null;
+}
+
+/** Returns the binary form of a text if there is one, and otherwise the text. */
+export function packText(text: string): StoredValue {
+  if (text.length < BINARY_MIN_BYTES / 2 || text.isWellFormed() || FOREIGN_SURROGATE.test(text)) return text;
+  const bytes = new Uint8Array(3 * text.length);
+  const value = binaryOf(bytes.subarray(0, writeByteString(bytes, 0, text)), latin1Of);
+  // Stray bytes that together are valid UTF-8 would decode to another, shorter text.
+  return value?.length === text.length ? value : text;
+}
+
+function latin1Of(bytes: Uint8Array): string {
+  const parts: string[] = [];
+  for (let at = 0; at < bytes.length; at += CHUNK_BYTES)
+    parts.push(Reflect.apply(String.fromCharCode, null, bytes.subarray(at, at + CHUNK_BYTES)));
+  return parts.join("");
+}
+
+/**
+ * Returns `bytesToText(bytes).length`. Each byte is one unit, unless it belongs to a valid sequence. Such a sequence
+ * does not depend on the bytes before it, so four positions are tested at a time, with one high bit for each.
+ */
+function textLength(bytes: Uint8Array): number {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  let length = bytes.length;
+  let at = 0;
+  for (let first = view.getInt32(0, true); at + 8 <= bytes.length; at += 4) {
+    const next = view.getInt32(at + 4, true);
+    const second = (first >>> 8) | (next << 24);
+    const third = (first >>> 16) | (next << 16);
+    const starts = first & (first << 1) & second & ~(second << 1) & HIGH_BITS; // 11xxxxxx 10xxxxxx
+    const isLong = first << 2;
+    // The leads C0 and C1 are overlong. Only they have none of these four bits.
+    const pairs = starts & ~isLong & ((first & 0x1e1e_1e1e) + 0x7f7f_7f7f);
+    length = (length - (Math.imul(pairs >>> 7, 0x0101_0101) >>> 24)) | 0;
+    if ((starts & isLong & third & ~(third << 1)) !== 0)
+      for (let i = at; i < at + 4; i++) if (bytes[i]! >= 0xe0) length -= savedUnits(bytes, i);
+    first = next;
+  }
+  for (; at < bytes.length; at++) length -= savedUnits(bytes, at);
+  return length;
+}
+
+/** Returns by how much the sequence that starts at `at` is shorter as text. Four bytes become two units. */
+function savedUnits(bytes: Uint8Array, at: number): number {
+  return Math.min(2, Math.max(0, sequenceLength(bytes, at) - 1));
+}
