@@ -9,7 +9,7 @@ import { processLimits } from "../../../memory/process-limits.ts";
 export const SESSION_COST = { residentBytes: 32_768, heapBytes: 8_192 } as const;
 
 /** The resident memory and the heap of a stream with a small request and response, without its metadata. */
-export const STREAM_COST = { residentBytes: 16_384, heapBytes: 9_216 } as const;
+export const STREAM_COST = { residentBytes: 16_384, heapBytes: 10_240 } as const;
 
 /** The connection limit covers this many streams of each connection, so that every client can authenticate. */
 export const FREE_STREAMS = 4;
