@@ -28,7 +28,7 @@ export interface Call {
 }
 
 /** Encodes a PutRequest. */
-export function putCall(key: string, value: string): Call {
+export function putCall(key: string, value: string | Buffer): Call {
   const frame = new Writer().bytes(1, Buffer.from(key)).bytes(2, Buffer.from(value)).frame();
   return { path: "/etcdserverpb.KV/Put", frame };
 }

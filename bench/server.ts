@@ -39,8 +39,6 @@ export interface ServerOptions {
   readonly commands: Readonly<Record<Peer, string>>;
   /** kvd's feature level. Default: 0. */
   readonly featureLevel?: 1 | 2 | undefined;
-  /** Makes the floor a node:http2 server. Default: false. */
-  readonly isGrpc?: boolean;
   /** Adds a TLS client listener. Default: false. */
   readonly hasTls?: boolean;
   /** Leaves each program its own snapshot interval. Default: false. */

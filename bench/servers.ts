@@ -100,12 +100,12 @@ async function isV3Leader(url: string): Promise<boolean> {
 }
 
 async function startFloor(stack: AsyncDisposableStack, options: ServerOptions): Promise<Cluster> {
-  const { cpus, hasTls, isGrpc } = options;
+  const { cpus, hasTls } = options;
   const host = nextHost();
   const [port] = await freePorts(host, 1);
   const tls = hasTls ? await newTlsListener(stack) : null;
   const tlsWords = tls === null ? [] : [tls.url.port, tls.url.hostname, tls.cert, tls.key];
-  const script = join(import.meta.dirname, isGrpc ? "floor-http2.ts" : "floor.ts");
+  const script = join(import.meta.dirname, "floor.ts");
   const command = pinned(cpus, [process.execPath, script]);
   const floor = stack.use(new ServerProcess([`${port}`, host, ...tlsWords], { command }));
   await floor.logged(/floor is ready/);

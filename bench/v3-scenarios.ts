@@ -3,9 +3,10 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { preciseCpuSeconds, residentBytes } from "./cpu-time.ts";
+import { goScenario, securedScenario } from "./go-load.ts";
 import { compactCall, GrpcClient, pageCall, putCall, putsCall, rangeCall, type Call } from "./grpc-client.ts";
 import { formatCount } from "./rows.ts";
-import type { Server } from "./server.ts";
+import type { Server, ServerOptions } from "./server.ts";
 import { openWatches, type WatchLoad } from "./v3-watches.ts";
 
 const CALLS_IN_FLIGHT = 64;
@@ -23,10 +24,8 @@ export interface Scenario {
   readonly name: string;
   readonly title: string;
   readonly units: readonly string[];
-  /** Default: 1. */
-  readonly members?: number;
-  /** Whether the bare server takes part. */
-  readonly hasFloor?: boolean;
+  /** Default: one member without TLS. */
+  serverOptions?(stack: AsyncDisposableStack): Promise<Partial<ServerOptions>>;
   /** Whether a server can be sampled only once. */
   readonly isSingle?: boolean;
   prepare(stack: AsyncDisposableStack, server: Server): Promise<Sampler>;
@@ -37,8 +36,7 @@ export function v3Scenarios(scale: number): Scenario[] {
   const sized = (count: number): number => Math.ceil(count * scale);
   const watches = sized(10_000);
   return [
-    ...[1, 64].map((connections) => range(sized(1_000), connections)),
-    ...[1, 3].flatMap((members) => [1, 64].map((connections) => put(sized(1_000), connections, members))),
+    ...goScenarios(sized(1_000), sized(20)),
     ...[10_000, 1_000_000].flatMap((keys) =>
       [1, 64].map((connections) => page("page", sized(keys), connections, SMALL_VALUE)),
     ),
@@ -49,31 +47,38 @@ export function v3Scenarios(scale: number): Scenario[] {
   ];
 }
 
-function range(keys: number, connections: number): Scenario {
-  return {
-    name: "range",
-    title: `Range of one key, ${formatCount(connections, "connection")}`,
-    units: ["req/s", "CPU µs"],
-    hasFloor: true,
-    async prepare(_, server) {
-      if (server.program !== "floor") await fill(server, keys, SMALL_VALUE);
-      const callOf = (n: number): Call => rangeCall(keyOf(n % keys), false);
-      return (seconds) => saturate(server, { connections, seconds, callOf, minBytes: SMALL_VALUE.length });
-    },
-  };
-}
-
-function put(keys: number, connections: number, members: number): Scenario {
-  const callOf = (n: number): Call => putCall(keyOf(n % keys), SMALL_VALUE.toString());
-  return {
-    name: members === 1 ? "put" : "replicated-put",
-    title: `Put, ${formatCount(members, "member")}, ${formatCount(connections, "connection")}`,
-    units: ["req/s", "CPU µs"],
-    members,
-    async prepare(_, server) {
-      return (seconds) => saturate(server, { connections, seconds, callOf, minBytes: 1 });
-    },
-  };
+function goScenarios(keys: number, largeKeys: number): Scenario[] {
+  const small = { connections: 1, calls: CALLS_IN_FLIGHT, keys, "value-bytes": 256 };
+  const operations = [
+    ["range", "Range"],
+    ["put", "Put"],
+  ] as const;
+  return [
+    ...operations.flatMap(([operation, title]) => [
+      goScenario(operation, `${title}, 1 connection`, { ...small, operation }),
+      goScenario(operation, `${title}, 64 connections`, { ...small, operation, connections: 64 }),
+      goScenario("lone", `${title}, one call at a time`, { ...small, operation, calls: 1 }),
+      securedScenario("secured", `${title}, 3 members, mTLS and a restricted user`, {
+        ...small,
+        operation,
+        connections: 6,
+      }),
+    ]),
+    goScenario("stm", "STM on two keys, 32 at a time", { ...small, operation: "stm", calls: 32 }),
+    goScenario("large-put", "Put of 8 KB, 16 at a time", {
+      ...small,
+      operation: "put",
+      calls: 16,
+      "value-bytes": 8_192,
+    }),
+    goScenario("large-put", "Put of 500 KB, 4 at a time", {
+      ...small,
+      operation: "put",
+      calls: 4,
+      keys: largeKeys,
+      "value-bytes": 500_000,
+    }),
+  ];
 }
 
 /** Each page starts at another key, and its count covers the rest of the range. */
@@ -125,7 +130,7 @@ function memory(keys: number, isCompacted: boolean): Scenario {
     prepare: async (_, server) => async () => {
       await using client = new GrpcClient(await server.url());
       for (let pass = 1; pass <= 11; pass++) {
-        const value = String(pass % 10).repeat(1_024);
+        const value = randomBytes(1_024);
         let next = 0;
         const write = async (): Promise<void> => {
           while (next < keys) await client.send(putCall(keyOf(next++), value));

@@ -1,4 +1,4 @@
-// Compares kvd's v3 API with etcd's, and with a bare node:http2 server. The servers alternate in short samples.
+// Compares kvd's v3 API with etcd's. The servers alternate in short samples.
 //
 //   pnpm bench v3 [--etcd3 COMMAND] [--other "node OTHER_BUILD/main.js"] [--only range,put] [--scale 1] [--rounds 5]
 //                 [--seconds 2]
@@ -7,7 +7,6 @@ import { parseArgs } from "node:util";
 import { median } from "./median.ts";
 import { detectPrograms, orderOf, OTHER_KVD, type Program } from "./programs.ts";
 import { formatValue } from "./rows.ts";
-import type { ServerOptions } from "./server.ts";
 import { startServer } from "./servers.ts";
 import { comparedCell, markdown } from "./table.ts";
 import { v3Scenarios, type Sampler, type Scenario } from "./v3-scenarios.ts";
@@ -39,7 +38,6 @@ const detected = await detectPrograms(["etcd3"], { ...commands, floor: false });
 const columns = new Map<Program, string>([["kvd", "kvd"]]);
 if (options.other !== undefined) columns.set("etcd", OTHER_KVD);
 if (detected.etcd3 !== undefined) columns.set("etcd3", detected.etcd3);
-columns.set("floor", "bare node:http2");
 
 console.log(markdown(["Scenario", "Unit", ...columns.values()], []));
 for (const scenario of scenarios.filter(({ name }) => chosen.has(name))) {
@@ -61,17 +59,10 @@ async function measure(scenario: Scenario): Promise<Map<Program, (readonly numbe
   await using stack = new AsyncDisposableStack();
   const samplers: { sample: Sampler; results: (readonly number[])[]; program: Program }[] = [];
   for (const program of columns.keys()) {
-    if (program === "floor" && scenario.hasFloor !== true) continue;
-    const own: Partial<ServerOptions> = program === "etcd3" ? { flags: ETCD_FLAGS } : { featureLevel: 2 };
-    const server = stack.use(
-      await startServer(program, {
-        members: scenario.members ?? 1,
-        cpus: null,
-        commands,
-        isGrpc: true,
-        ...own,
-      }),
-    );
+    const given = { members: 1, cpus: null, commands, flags: [], ...(await scenario.serverOptions?.(stack)) };
+    const own =
+      program === "etcd3" ? { flags: [...given.flags, ...ETCD_FLAGS] } : ({ featureLevel: 2 } as const);
+    const server = stack.use(await startServer(program, { ...given, ...own }));
     const sample = await scenario.prepare(stack, server);
     // The only sample follows immediately, before an idle server can return memory.
     const first = await sample(WARM_UP_SECONDS);

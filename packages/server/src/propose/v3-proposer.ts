@@ -85,7 +85,8 @@ export class V3Proposer implements V3Service {
     checkTxn(txn);
     checkWriteSize(txn);
     const request = newV3Request({ txn, user: userOf(user) });
-    if (solePutOf(request) === undefined) await inSlices(this.#checkCost(txn), context);
+    const checking = solePutOf(request) ? undefined : inSlices(this.#checkCost(txn), context);
+    if (checking instanceof Promise) await checking;
     return responseIn(await this.#propose(request, context));
   }
 

@@ -37,8 +37,8 @@ export const GRPC_FORMAT: Format = {
     return decodeMessage(schema, content instanceof Promise ? await content : content, REQUEST_LIMITS);
   },
   readAll: (request, schema, admit) => Promise.resolve(batchesOf(request, schema, admit)),
-  // python3-etcd3 sends its token twice, and etcd takes the first.
-  metadata: (request, name) => request.header(name),
+  // python3-etcd3 sends its token twice, and etcd takes the first. A proxy may have joined them.
+  metadata: (request, name) => request.header(name)?.split(",", 1)[0],
   encode: encodeFrame,
   chunks: frameChunks,
   lastChunk: () => null,
