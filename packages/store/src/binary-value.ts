@@ -6,7 +6,7 @@
 import { bytesToText, compareText, sequenceLength, writeByteString } from "./byte-strings.ts";
 
 /** Converting a shorter value to text is cheap. */
-export const BINARY_MIN_BYTES = 128;
+const BINARY_MIN_BYTES = 128;
 
 /** The heap of a `BinaryValue` without its string. */
 const OBJECT_BYTES = 48;

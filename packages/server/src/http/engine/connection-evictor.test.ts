@@ -84,3 +84,27 @@ test("counts each connection at its listener's cost, and follows a lowered memor
   await expect.poll(() => evictor.size).toBeLessThanOrEqual(20);
   expect(evictor.capacity).toBe(evictor.size);
 });
+
+test("at the heap limit, closes only connections that count against it", () => {
+  const evictor = new ConnectionEvictor(MAX, silentLogger, {
+    limitBytes: 1e9,
+    plainBytes: 1,
+    tlsBytes: 1,
+    heapLimitBytes: 50,
+  });
+  const server = new Server();
+  evictor.add(server);
+  const open = (count: number, heapBytes: number): Socket[] =>
+    Array.from({ length: count }, () => {
+      const socket = new Socket();
+      server.emit("connection", socket);
+      evictor.charge(socket, { residentBytes: 0, heapBytes });
+      return socket;
+    });
+  const groups = [open(30, 0), open(20, 10)];
+  expect(groups.map(openOf)).toEqual([30, 5]);
+
+  evictor.setMemoryLimit(1e9, 20);
+
+  expect(groups.map(openOf)).toEqual([30, 2]);
+});

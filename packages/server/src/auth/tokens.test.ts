@@ -1,0 +1,18 @@
+import { expect, test } from "vitest";
+import { isTokenValid, parseToken, signToken } from "./tokens.ts";
+
+test("a signature that has been verified is still valid only for what it has signed", () => {
+  const user = { name: "alice", password: "hash", roles: [] };
+  const token = parseToken(signToken("key", user, 7))!;
+  const forged = { ...token, signature: "A".repeat(43) };
+
+  for (let i = 0; i < 2; i++)
+    expect([
+      isTokenValid("key", user, token),
+      isTokenValid("another key", user, token),
+      isTokenValid("key", { ...user, name: "root" }, token),
+      isTokenValid("key", { ...user, password: "another hash" }, token),
+      isTokenValid("key", user, { ...token, index: 8 }),
+      isTokenValid("key", user, forged),
+    ]).toEqual([true, false, false, false, false, false]);
+});
