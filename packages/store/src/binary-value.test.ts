@@ -2,14 +2,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { sampled } from "../../../testing/support/sampled.mjs";
 import { storedValueOf } from "./binary-extern.ts";
-import {
-  binaryOf,
-  BinaryValue,
-  compareValues,
-  packText,
-  peekText,
-  type StoredValue,
-} from "./binary-value.ts";
+import { binaryOf, BinaryValue, compareValues, peekText, type StoredValue } from "./binary-value.ts";
 import { bytesToText, compareText } from "./byte-strings.ts";
 import {
   ALL,
@@ -23,6 +16,7 @@ import {
   textOf,
 } from "./flat/flat.test.support.ts";
 import { SortOrder, SortTarget } from "./flat/requests.ts";
+import { JsonReader } from "./json-reader.ts";
 import { JsonWriter } from "./json-writer.ts";
 import { storedBytes, stringBytes } from "./memory-cost.ts";
 import { quoteStored } from "./quote-json.ts";
@@ -49,6 +43,8 @@ const binary = fc
 
 const pack = (bytes: Buffer) => binaryOf(bytes, (all) => all.toString("latin1"))!;
 
+const loaded = (json: string) => new JsonReader(Buffer.from(json)).value();
+
 test("a binary value has the length, cost and JSON of its text, in chunks of any size", () => {
   const property = fc.property(binary, fc.integer({ min: 1, max: 500 }), (bytes, step) => {
     const [value, text] = [pack(bytes), bytesToText(bytes)];
@@ -58,7 +54,7 @@ test("a binary value has the length, cost and JSON of its text, in chunks of any
 
     expect([value.length, storedBytes(value)]).toEqual([text.length, stringBytes(text)]);
     expect(`"${Buffer.from(out.take(false)).toString()}"`).toBe(quoteStored(text));
-    expect(packText(text)).toEqual(value);
+    expect(loaded(quoteStored(text))).toEqual(value);
     expect([peekText(value), value.isBytes, String(value), String(value), value.isBytes]).toEqual([
       text,
       true,
@@ -90,8 +86,12 @@ test.each([
   ["smaller than its bytes", `${"€".repeat(200)}\udcff`],
   ["with a surrogate that is no byte", `${"\udcff".repeat(200)}\ud800`],
   ["with stray bytes that form a character", `${"\udcff".repeat(200)}\udcc3\udca9`],
-])("text stays text if it is %s", (_name, text) => {
-  expect(packText(text)).toBe(text);
+])("a loaded value stays text if it is %s", (_name, text) => {
+  expect(loaded(JSON.stringify(text))).toBe(new JsonReader(Buffer.from(JSON.stringify(text))).string());
+});
+
+test.each(["\\x", "\\u12", "\\u00g0"])("rejects the escape %s after binary data", (escape) => {
+  expect(() => loaded(`"${"\\udcff".repeat(200)}${escape}"`)).toThrow("escape");
 });
 
 const keys = fc.constantFrom("/a", "/a/b", "/c", "d");

@@ -3,19 +3,13 @@
 // Everything that the store shows or counts is defined by a value's text (byte-strings.ts), and both forms give the same
 // results. Members may therefore hold one value in different forms.
 
-import { bytesToText, compareText, sequenceLength, writeByteString } from "./byte-strings.ts";
+import { bytesToText, compareText, sequenceLength } from "./byte-strings.ts";
 
 /** Converting a shorter value to text is cheap. */
-const BINARY_MIN_BYTES = 128;
+export const BINARY_MIN_BYTES = 128;
 
 /** The heap of a `BinaryValue` without its string. */
 const OBJECT_BYTES = 48;
-
-/** The number of characters converted per call. They are passed as arguments, so they must fit on the stack. */
-const CHUNK_BYTES = 4_096;
-
-/** Matches a lone surrogate that does not stand for a byte. */
-const FOREIGN_SURROGATE = /[\ud800-\udc7f\udd00-\udfff]/u;
 
 const HIGH_BITS = 0x8080_8080 | 0;
 
@@ -77,22 +71,6 @@ export function binaryOf<T extends Uint8Array>(bytes: T, toLatin1: (bytes: T) =>
   if (bytes.length < BINARY_MIN_BYTES) return null;
   const length = textLength(bytes);
   return bytes.length + OBJECT_BYTES <= 2 * length ? new BinaryValue(toLatin1(bytes), length) : null;
-}
-
-/** Returns the binary form of a text if there is one, and otherwise the text. */
-export function packText(text: string): StoredValue {
-  if (text.length < BINARY_MIN_BYTES / 2 || text.isWellFormed() || FOREIGN_SURROGATE.test(text)) return text;
-  const bytes = new Uint8Array(3 * text.length);
-  const value = binaryOf(bytes.subarray(0, writeByteString(bytes, 0, text)), latin1Of);
-  // Stray bytes that together are valid UTF-8 would decode to another, shorter text.
-  return value?.length === text.length ? value : text;
-}
-
-function latin1Of(bytes: Uint8Array): string {
-  const parts: string[] = [];
-  for (let at = 0; at < bytes.length; at += CHUNK_BYTES)
-    parts.push(Reflect.apply(String.fromCharCode, null, bytes.subarray(at, at + CHUNK_BYTES)));
-  return parts.join("");
 }
 
 /**

@@ -1,10 +1,14 @@
 // An incremental JSON parser over bytes, because a snapshot can exceed the maximum string length. Integers
 // are parsed exactly or rejected.
 
+import { BINARY_MIN_BYTES, type StoredValue } from "./binary-value.ts";
 import { StoreDataError } from "./errors.ts";
+import { unquoteBinary } from "./unquote-binary.ts";
 
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
+const SMALL_D = 0x64;
+const SMALL_U = 0x75;
 const OBJECT_OPEN = 0x7b;
 const OBJECT_CLOSE = 0x7d;
 const COMMA = 0x2c;
@@ -40,6 +44,8 @@ export class JsonReader {
   #isFresh = false;
   /** The offset after the opening quote of the last scanned string. */
   #stringStart = 0;
+  /** Whether that string has an escape that starts like a surrogate's. */
+  #hasSurrogate = false;
 
   #markedOffset = 0;
   #isFreshAtMark = false;
@@ -224,7 +230,18 @@ export class JsonReader {
 
   /** Reads a string written by `quoteStored`. Other lone surrogates and invalid UTF-8 become U+FFFD. */
   string(): string {
+    return this.#scannedText(this.#scanString());
+  }
+
+  /** Reads a string in the form that the store keeps for a value. */
+  value(): StoredValue {
     const isPlain = this.#scanString();
+    const [start, end] = [this.#stringStart, this.#offset - 1];
+    const mayBeBinary = this.#hasSurrogate && end - start >= BINARY_MIN_BYTES;
+    return (mayBeBinary ? unquoteBinary(this.#bytes, start, end) : null) ?? this.#scannedText(isPlain);
+  }
+
+  #scannedText(isPlain: boolean): string {
     const start = this.#stringStart;
     const end = this.#offset - 1;
     if (isPlain && end - start <= SHORT_STRING_LENGTH) return shortAscii(this.#bytes, start, end);
@@ -271,6 +288,7 @@ export class JsonReader {
     const view = this.#view;
     const lastWord = bytes.length - 4;
     let isPlain = true;
+    this.#hasSurrogate = false;
     for (let end = this.#offset; end < bytes.length; end++) {
       while (end <= lastWord && isPlainText(view.getInt32(end, true))) end += 4;
       const byte = bytes[end] ?? 0;
@@ -279,7 +297,8 @@ export class JsonReader {
         return isPlain;
       }
       if (byte < 0x20 && end < bytes.length) throw this.error("E_SYNTAX", "control character in a string");
-      if (byte === BACKSLASH) end++;
+      if (byte === BACKSLASH && bytes[++end] === SMALL_U && bytes[end + 1] === SMALL_D)
+        this.#hasSurrogate = true;
       if (byte === BACKSLASH || byte >= 0x80) isPlain = false;
     }
     throw this.error("E_SYNTAX", "unterminated string");

@@ -2,7 +2,7 @@
 // store uses any of it.
 
 import { asExtern } from "./binary-extern.ts";
-import { packText, type StoredValue } from "./binary-value.ts";
+import type { StoredValue } from "./binary-value.ts";
 import type { StoreDataError } from "./errors.ts";
 import { StoreEvent, type Action } from "./event.ts";
 import type { HistoryState } from "./event-history.ts";
@@ -307,7 +307,7 @@ function readExtern(reader: JsonReader, values: ValueInterner | null): NodeExter
   let revisions = null as Revisions | null;
   reader.object((name) => {
     if (name === "key") node.key = reader.string();
-    else if (name === "value") node.value = reader.acceptNull() ? null : packText(reader.string());
+    else if (name === "value") node.value = reader.acceptNull() ? null : reader.value();
     else if (name === "dir") node.dir = reader.boolean();
     else if (name === "expiration") node.expiration = readTime(reader, reader.string());
     else if (name === "ttl") node.ttl = reader.integer();

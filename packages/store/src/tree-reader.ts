@@ -1,6 +1,5 @@
 // Parses the node tree of a snapshot. It is the bulk of the data, so it is parsed in slices as input arrives.
 
-import { packText } from "./binary-value.ts";
 import { keepRevisions, type Revisions } from "./flat/revisions.ts";
 import { literal, type JsonReader } from "./json-reader.ts";
 import { newChildMap, StoreNode } from "./node.ts";
@@ -135,7 +134,7 @@ function readExpectedFields(reader: JsonReader, node: StoreNode): void {
   if (reader.acceptMember(EXPIRE_TIME)) {
     node.expiration = reader.acceptLiteral(NEVER) ? null : readExpireTime(reader);
   }
-  if (reader.acceptMember(VALUE)) node.stored = packText(reader.string());
+  if (reader.acceptMember(VALUE)) node.stored = reader.value();
   if (reader.acceptMember(REVISIONS)) keepRevisions(node, readRevisions(reader));
 }
 
@@ -143,7 +142,7 @@ function readField(reader: JsonReader, field: string, node: StoreNode): void {
   if (field === "CreatedIndex") node.createdIndex = reader.integer();
   else if (field === "ModifiedIndex") node.modifiedIndex = reader.integer();
   else if (field === "ExpireTime") node.expiration = readExpireTime(reader);
-  else if (field === "Value") node.stored = packText(reader.string());
+  else if (field === "Value") node.stored = reader.value();
   else if (field === "Revisions") keepRevisions(node, readRevisions(reader));
   else if (field === "Lease") node.lease = reader.string();
   // Path is derived from the names, and the ACL field of etcd 2.0 is obsolete.
