@@ -73,7 +73,7 @@ test("values compare like their texts, in either form", () => {
       BinaryValue,
     ];
     const order = Math.sign(compareText(peekText(a), peekText(b)));
-    if (converted === 0) a.toString();
+    for (const value of [a, b].filter((_, at) => (converted >> at) % 2 === 1)) value.toString();
 
     expect(Math.sign(compareValues(a, b))).toBe(order);
   });
@@ -164,12 +164,39 @@ test("the nodes of an event with binary values are plain objects with their text
   expect(JSON.stringify(structuredClone(withBytes))).toBe(JSON.stringify(withText));
 });
 
-test("a restarted store shares one copy of a value between its tree and its history", () => {
+test("a restarted store has each value of its history, and shares the latest with its tree", () => {
   const [store, restarted] = [newStore(), newStore()];
-  apply(store, put("/a", "", { value: pack(Buffer.alloc(200, 0xff)) }));
+  for (const byte of [0xfe, 0xff]) apply(store, put("/a", "", { value: pack(Buffer.alloc(200, byte)) }));
 
   restarted.recover(Buffer.from(textOf(store.freeze())));
 
-  expect(restarted.flat.get("/a")?.value).toMatchObject({ isBytes: true });
-  expect(changesSince(restarted, 0)[0]?.kv.value).toBe(restarted.flat.get("/a")?.value);
+  expect(changesSince(restarted, 0)).toEqual(changesSince(store, 0));
+  expect(changesSince(restarted, 0)[1]?.kv.value).toBe(restarted.flat.get("/a")?.value);
 });
+
+test.each([pack, bytesToText])(
+  "writes during a snapshot change nothing in it, wherever it pauses (%#)",
+  (convert) => {
+    const property = fc.property(
+      fc.array(fc.integer({ min: 200, max: 150_000 }), { minLength: 1, maxLength: 5 }),
+      fc.nat(12),
+      (sizes, pause) => {
+        const store = newStore();
+        const write = (byte: number) =>
+          sizes.map((size, at) =>
+            apply(store, put(`/${at}`, "", { value: convert(Buffer.alloc(size, byte)) })),
+          );
+        write(0xfe);
+        write(0xff);
+        const expected = textOf(store.freeze());
+        const chunks = [];
+
+        for (const chunk of store.freeze().slices())
+          if (chunks.push(Buffer.from(chunk ?? [])) === pause) write(0xfd);
+
+        expect(String(Buffer.concat(chunks)) === expected).toBe(true);
+      },
+    );
+    fc.assert(property, { numRuns: sampled(25) });
+  },
+);

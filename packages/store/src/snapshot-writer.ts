@@ -212,10 +212,13 @@ export class FrozenStore {
         out.escaped(node.name);
         const pathEnd = out.length;
         const prefix = node.children === null ? null : withSlash(out.written(pathStart, pathEnd));
-        const fields = this.#putFields(node);
+        let fields = this.#putFields(node);
         const { stored: value, lease } = fields;
         if (typeof value === "string" && value.length <= VALUE_CHUNK_UNITS) out.string(value);
-        else yield* this.#encodeLongValue(value);
+        else {
+          yield* this.#encodeLongValue(value);
+          fields = this.#view.fieldsOf(node); // the earlier result may be the live node, which a write has changed since
+        }
         if (fields.stamp !== null) this.#putRevisions(fields);
         if (lease !== undefined) {
           out.raw(LEASE);
