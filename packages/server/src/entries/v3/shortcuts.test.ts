@@ -113,16 +113,25 @@ test("a request that its proposer applies without decoding equals its decoded en
   });
   const user = fc.option(fc.record({ name: anyText }), { nil: undefined });
   let verbatimCount = 0;
-  const property = fc.property(put, user, fc.array(put, { maxLength: 1 }), (first, name, others) => {
-    const success = [first, ...others].map((fields) => ({
-      requestPut: { ...PUT_REQUEST.empty(), ...fields } as never,
-    }));
-    const request = { ...newV3Request({ txn: { compare: [], success, failure: [] }, user: name }), idLow: 1 };
-    if (!isVerbatim(request)) return;
-    verbatimCount++;
+  const property = fc.property(
+    put,
+    user,
+    fc.array(put, { maxLength: 1 }),
+    fc.array(fc.record({ path: anyText, modifiedIndex: fc.nat() }), { maxLength: 1 }),
+    (first, name, others, guards) => {
+      const success = [first, ...others].map((fields) => ({
+        requestPut: { ...PUT_REQUEST.empty(), ...fields } as never,
+      }));
+      const request = {
+        ...newV3Request({ txn: { compare: [], success, failure: [] }, user: name, guards }),
+        idLow: 1,
+      };
+      if (!isVerbatim(request)) return;
+      verbatimCount++;
 
-    expect(decodeEntry(V3_KIND.encode(request))).toEqual(request);
-  });
+      expect(decodeEntry(V3_KIND.encode(request))).toEqual(request);
+    },
+  );
   fc.assert(property, { numRuns: sampled(5_000) });
   expect(verbatimCount).toBeGreaterThan(10);
 });

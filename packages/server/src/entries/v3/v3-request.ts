@@ -54,7 +54,7 @@ export function solePutOf({ txn, guards }: V3Request): PutRequest | undefined {
 
 /**
  * Whether a request is certain to equal its decoded entry, so that its proposer may apply it without decoding. Text with
- * lone surrogates may decode to other text. v3-request.test.ts checks this, because members would otherwise diverge.
+ * lone surrogates may decode to other text. shortcuts.test.ts checks this, because members would otherwise diverge.
  */
 export function isVerbatim(request: V3Request): boolean {
   const put = solePutOf(request);

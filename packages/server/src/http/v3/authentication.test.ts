@@ -62,6 +62,18 @@ test("a token survives a change of roles, but not a new password or a recreated 
   expect(await v3.post("/kv/put", OWN, second)).toMatchObject(INVALID);
 });
 
+test("a change of any of a user's roles applies to the user's next call", async () => {
+  const { v3, alice } = await V3Client.withUsers();
+  const permissions = { kv: { read: ["/b/*"], write: [] } };
+  await v3.admin("PUT /v2/auth/roles/second", { role: "second", permissions });
+  await v3.admin("PUT /v2/auth/users/alice", { user: "alice", grant: ["second"] });
+  expect(await v3.post("/kv/range", { key: "/b/x" }, alice)).toMatchObject({ status: 200 });
+
+  await v3.admin("PUT /v2/auth/roles/second", { role: "second", revoke: permissions });
+
+  expect(await v3.post("/kv/range", { key: "/b/x" }, alice)).toMatchObject({ status: 403 });
+});
+
 test("a token depends only on replicated state, and a lagging member catches up before it judges one", async () => {
   const { v3, alice } = await V3Client.withUsers();
   const { server } = v3.api;

@@ -21,6 +21,7 @@ import { FrameType, type ConnectionError } from "./protocol/frames.ts";
 import { encodeHeaders } from "./protocol/hpack.ts";
 import { METADATA_MAX_BYTES } from "./protocol/limits.ts";
 import { Session, type SessionListener } from "./protocol/session.ts";
+import { windowsFor, type Windows } from "./protocol/settings.ts";
 import type { Stream } from "./protocol/stream.ts";
 import { StreamExchange, type StreamOwner } from "./stream-exchange.ts";
 import type { StreamInput } from "./stream-input.ts";
@@ -44,7 +45,7 @@ const GATEWAY_SETTINGS = Buffer.from("000200000000000400800000", "hex");
 export function grpcTransport(servesV3: () => boolean): Http2Transport {
   return {
     accepts: (settings) => !settings.equals(GATEWAY_SETTINGS) || servesV3(),
-    open: (socket, context) => new Http2Connection(socket, context),
+    open: (socket, context, settings) => new Http2Connection(socket, context, windowsFor(settings)),
   };
 }
 
@@ -71,10 +72,10 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   #awaited: "ping" | "reply" | "flush" | "close" | null = null;
   #pingPayload: Buffer | null = null;
 
-  constructor(socket: Socket, context: ConnectionContext) {
+  constructor(socket: Socket, context: ConnectionContext, windows: Windows) {
     this.socket = socket;
     this.context = context;
-    this.#session = new Session(socket, context.batcher, this);
+    this.#session = new Session(socket, context.batcher, this, windows);
     this.writer = this.#session.writer;
     socket.once("close", () => {
       this.#session.end();

@@ -563,3 +563,25 @@ test("accepts only the right reply to its ping", async () => {
 
   await expect(connection.untilClosed()).resolves.toBeDefined();
 });
+
+const largestCall = (id: number) =>
+  frame(HEADERS, END_HEADERS, id, CALL) +
+  frame(DATA, 0, id, "x".repeat(16_384)).repeat(128) +
+  frame(DATA, END_STREAM, id, "x");
+
+test("reads a proxy's large requests without any window update, which it may be unable to read", async () => {
+  const sizes: number[] = [];
+  const { listener } = await listen(
+    async (request) => (sizes.push((await request.body(3_000_000)).length), ok(null)),
+  );
+  await using connection = await RawConnection.open(listener.url);
+  const haproxy = frame(SETTINGS, 0, 0, "\0\x02\0\0\0\0\0\x03\0\0\0\x64");
+
+  await sendAll(connection, PREFACE + haproxy);
+  expect(connection.received).toContain("\0\x04\0\x40\0\0");
+  expect(connection.received).toContain(frame(WINDOW_UPDATE, 0, 0, "\x3f\xff\0\x01"));
+  connection.pause();
+  connection.send([1, 3, 5].map(largestCall).join(""));
+
+  await until(() => expect(sizes).toEqual([2_097_153, 2_097_153, 2_097_153]));
+});

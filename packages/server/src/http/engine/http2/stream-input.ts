@@ -145,7 +145,7 @@ export class StreamInput implements Expiring {
     for (const chunk of chunks) this.#readPrefix(chunk, 0);
     this.#hold(this.#heldBytes - sizeOf(chunks));
     const sizeBytes = hadPrefix || this.#prefixBytes < PREFIX_BYTES ? 0 : this.#missingBytes;
-    if (sizeBytes > DEFAULT_WINDOW_BYTES && uploadBacklog.total + sizeBytes <= EAGER_BACKLOG_BYTES) {
+    if (sizeBytes > this.#stream.receiveWindow && uploadBacklog.total + sizeBytes <= EAGER_BACKLOG_BYTES) {
       this.#hold(this.#heldBytes + sizeBytes);
       this.#stream.openWindow(sizeBytes + DEFAULT_WINDOW_BYTES, sizeBytes);
     }
@@ -163,7 +163,7 @@ export class StreamInput implements Expiring {
     const chunks = this.#chunks.splice(0);
     this.#unreadBytes = 0;
     this.#stepBytes += sizeOf(chunks);
-    this.#stream.openWindow(DEFAULT_WINDOW_BYTES, DEFAULT_WINDOW_BYTES / 2);
+    this.#stream.refillWindow();
     return chunks;
   }
 

@@ -21,7 +21,7 @@ export const SETTINGS = 4;
 export interface Http2Transport {
   /** Whether to serve a client whose first frame has these settings. */
   accepts(settings: Buffer): boolean;
-  open(socket: Socket, context: ConnectionContext): Http2Server;
+  open(socket: Socket, context: ConnectionContext, settings: Buffer): Http2Server;
 }
 
 /** The server side of one HTTP/2 connection. */

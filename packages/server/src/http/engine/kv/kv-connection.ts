@@ -367,7 +367,7 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
     if (!this.#isFirstRequest || !http2.accepts(settings)) return this.#reject(505);
     this.#input.clear();
     this.#releaseHead();
-    this.#grpc = this.#http2 = http2.open(this.#socket, this.#context);
+    this.#grpc = this.#http2 = http2.open(this.#socket, this.#context, settings);
     this.#socket.resume();
     this.#http2.read(bytes.subarray(PREFACE.length));
     if (this.#context.isLeaving) this.#http2.drain();

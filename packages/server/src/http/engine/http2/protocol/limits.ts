@@ -9,8 +9,8 @@ export const HEADER_BLOCK_MAX = { bytes: 65_536, frames: 32 } as const;
 /** Maximum streams of a connection. A gRPC client queues further calls, so the stream budget is usually lower. */
 export const STREAMS_MAX = 65_536;
 
-/** The flow-control window of a connection. Each stream starts with the default of 64 KiB. */
-export const CONNECTION_WINDOW_BYTES = 4_194_304;
+/** Received DATA is returned to the connection's window in steps of this size. */
+export const WINDOW_STEP_BYTES = 1_048_576;
 
 /**
  * The allowance for frames that do no work, such as PING, SETTINGS, RST_STREAM and empty DATA. Each stream and each

@@ -2,9 +2,10 @@
 
 import * as fc from "fast-check";
 import { FrameReader } from "./frame-reader.ts";
-import { Flag, FrameType } from "./frames.ts";
+import { Flag, FrameType, NO_BYTES } from "./frames.ts";
 import { encodeHeaders } from "./hpack.ts";
 import { Session } from "./session.ts";
+import { windowsFor } from "./settings.ts";
 import type { Stream } from "./stream.ts";
 
 type Bytes = Uint8Array | readonly number[];
@@ -100,23 +101,28 @@ export class TestSession {
     const batcher = {
       add: (output: { flushBatch(): void }) => void this.#flushes.push(() => output.flushBatch()),
     };
-    this.session = new Session(this.#socket as never, batcher, {
-      onStream: (stream) => {
-        const fields = stream.headers.fields.map(({ name, value }) => [name, value] as const);
-        const request = { fields, body: "", isEnded: stream.isInputEnded };
-        this.streams.set(stream.id, stream);
-        this.requests.set(stream.id, request);
-        stream.listener = {
-          onInput: (chunk) =>
-            void (chunk ? (request.body += chunk.toString("latin1")) : (request.isEnded = true)),
-          onWritten: () => void this.written.push(stream.id),
-          onClosed: () => undefined,
-        };
+    this.session = new Session(
+      this.#socket as never,
+      batcher,
+      {
+        onStream: (stream) => {
+          const fields = stream.headers.fields.map(({ name, value }) => [name, value] as const);
+          const request = { fields, body: "", isEnded: stream.isInputEnded };
+          this.streams.set(stream.id, stream);
+          this.requests.set(stream.id, request);
+          stream.listener = {
+            onInput: (chunk) =>
+              void (chunk ? (request.body += chunk.toString("latin1")) : (request.isEnded = true)),
+            onWritten: () => void this.written.push(stream.id),
+            onClosed: () => undefined,
+          };
+        },
+        onPingReply: () => undefined,
+        onWritten: () => undefined,
+        onEnd: () => void (this.isEnded = true),
       },
-      onPingReply: () => undefined,
-      onWritten: () => undefined,
-      onEnd: () => void (this.isEnded = true),
-    });
+      windowsFor(NO_BYTES),
+    );
     this.send().sent.length = 0;
   }
 

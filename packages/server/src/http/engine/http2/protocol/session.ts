@@ -11,20 +11,14 @@ import { DEFAULT_WINDOW_BYTES, INT31_MAX, NO_BYTES } from "./frames.ts";
 import type { HeaderList } from "./header-list.ts";
 import { HeaderReader } from "./header-reader.ts";
 import * as limits from "./limits.ts";
+import { ownSettings, SETTING_BYTES, type Windows } from "./settings.ts";
 import { Stream, type StreamHost } from "./stream.ts";
 
-const SETTING_BYTES = 6;
 const PRIORITY_BYTES = 5;
 const FRAME_SIZE_SETTING_MAX = 2 ** 24 - 1;
 
 /** Smaller DATA frames of a closed stream count as overhead. A client may have a window of larger ones in flight. */
 const DISCARDED_DATA_MIN_BYTES = 1_024;
-
-const OWN_SETTINGS = Buffer.alloc(2 * SETTING_BYTES);
-OWN_SETTINGS.writeUInt16BE(Setting.MaxConcurrentStreams, 0);
-OWN_SETTINGS.writeUInt32BE(limits.STREAMS_MAX, 2);
-OWN_SETTINGS.writeUInt16BE(Setting.MaxHeaderListSize, SETTING_BYTES);
-OWN_SETTINGS.writeUInt32BE(limits.METADATA_MAX_BYTES, SETTING_BYTES + 2);
 
 /** The user of a session. */
 export interface SessionListener {
@@ -41,6 +35,7 @@ export class Session implements StreamHost {
   readonly writer: FrameWriter;
   /** The open streams, oldest first. */
   readonly streams: ChurnMap<number, Stream> = new ChurnMap();
+  readonly receiveWindowBytes: number;
   initialWindowBytes: number = DEFAULT_WINDOW_BYTES;
   readonly #listener: SessionListener;
   readonly #reader = new FrameReader();
@@ -60,15 +55,21 @@ export class Session implements StreamHost {
   #allowedFrames = 0;
   #refilledAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(socket: OutputSocket, batcher: Pick<WriteBatcher, "add">, listener: SessionListener) {
+  constructor(
+    socket: OutputSocket,
+    batcher: Pick<WriteBatcher, "add">,
+    listener: SessionListener,
+    windows: Windows,
+  ) {
+    this.receiveWindowBytes = windows.streamBytes;
     this.#listener = listener;
     this.writer = new FrameWriter(socket, batcher, () => {
       this.#allowedFrames++; // a client that waits for each reply may ping at any rate
       this.#sendWaiting();
       listener.onWritten();
     });
-    this.writer.frame(FrameType.Settings, 0, 0, OWN_SETTINGS);
-    this.writer.word(FrameType.WindowUpdate, 0, limits.CONNECTION_WINDOW_BYTES - DEFAULT_WINDOW_BYTES);
+    this.writer.frame(FrameType.Settings, 0, 0, ownSettings(windows));
+    this.writer.word(FrameType.WindowUpdate, 0, windows.connectionBytes - DEFAULT_WINDOW_BYTES);
   }
 
   get hasInput(): boolean {
@@ -179,7 +180,7 @@ export class Session implements StreamHost {
     const { flags, streamId, bytes, start, end } = frame;
     const stream = this.#streamOf(streamId);
     const chunk = bytes.subarray(contentStart(frame), contentEnd(frame, 0));
-    if ((this.#receivedBytes += end - start) >= limits.CONNECTION_WINDOW_BYTES / 4) {
+    if ((this.#receivedBytes += end - start) >= limits.WINDOW_STEP_BYTES) {
       this.writer.word(FrameType.WindowUpdate, 0, this.#receivedBytes);
       this.#receivedBytes = 0;
     }

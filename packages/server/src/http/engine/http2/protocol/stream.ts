@@ -2,7 +2,7 @@
 
 import { PAYLOAD_MAX_BYTES } from "../../kv/http2-preface.ts";
 import type { FrameWriter } from "./frame-writer.ts";
-import { DEFAULT_WINDOW_BYTES, FrameType, Http2Code, INT31_MAX } from "./frames.ts";
+import { FrameType, Http2Code, INT31_MAX } from "./frames.ts";
 import type { HeaderList } from "./header-list.ts";
 
 /** The session of a stream. */
@@ -10,6 +10,8 @@ export interface StreamHost {
   readonly writer: FrameWriter;
   /** The client's SETTINGS_INITIAL_WINDOW_SIZE. */
   readonly initialWindowBytes: number;
+  /** The server's SETTINGS_INITIAL_WINDOW_SIZE. */
+  readonly receiveWindowBytes: number;
   /** Takes up to `sizeBytes` from the connection's window. If it returns 0, it calls `sendFrame` later. */
   takeWindow(stream: Stream, sizeBytes: number): number;
   /** `code` is null if the client needs no RST_STREAM. */
@@ -40,7 +42,7 @@ export class Stream {
   readonly #host: StreamHost;
   /** The send window minus the initial one, so that a change of the setting need not update each stream. */
   #windowOffset = 0;
-  #receiveWindow = DEFAULT_WINDOW_BYTES;
+  #receiveWindow: number;
   /** What is missing of the request's content-length, or null if it has none. */
   #missingBytes: number | null;
   #trailers: Uint8Array | null = null;
@@ -50,7 +52,13 @@ export class Stream {
     this.id = id;
     this.headers = headers;
     this.#host = host;
+    this.#receiveWindow = host.receiveWindowBytes;
     this.#missingBytes = length === undefined ? null : Number(length);
+  }
+
+  /** How much more the client may send. */
+  get receiveWindow(): number {
+    return this.#receiveWindow;
   }
 
   /** Sends the response's header block. */
@@ -90,6 +98,11 @@ export class Stream {
     if (this.isClosed || this.isInputEnded || this.#receiveWindow >= minBytes) return;
     this.#host.writer.word(FrameType.WindowUpdate, this.id, sizeBytes - this.#receiveWindow);
     this.#receiveWindow = sizeBytes;
+  }
+
+  /** Restores the initial window once the client has used half of it. */
+  refillWindow(): void {
+    this.openWindow(this.#host.receiveWindowBytes, this.#host.receiveWindowBytes / 2);
   }
 
   /** Sends one frame of the pending output. Returns whether it could and more is pending. */

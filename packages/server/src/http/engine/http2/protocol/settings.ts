@@ -1,0 +1,48 @@
+// The settings that the server sends, and the flow-control windows that it chooses for a client.
+
+import { DEFAULT_WINDOW_BYTES, Setting } from "./frames.ts";
+import { METADATA_MAX_BYTES, STREAMS_MAX } from "./limits.ts";
+
+export const SETTING_BYTES = 6;
+
+/** How much a client may send without a WINDOW_UPDATE. */
+export interface Windows {
+  readonly streamBytes: number;
+  readonly connectionBytes: number;
+}
+
+/** The small window of a stream makes its client wait while the upload budget is full. */
+const USUAL_WINDOWS: Windows = { streamBytes: DEFAULT_WINDOW_BYTES, connectionBytes: 2 ** 22 };
+
+/**
+ * HAProxy 2.6 stops reading a connection while one of its streams waits. If a request then waits for our WINDOW_UPDATE,
+ * and a response for the client's, both of its connections deadlock. With these windows, no request ever waits.
+ */
+const PROXY_WINDOWS: Windows = { streamBytes: 2 ** 22, connectionBytes: 2 ** 30 };
+
+/**
+ * Chooses by the client's first SETTINGS frame. HAProxy announces a limit on streams and keeps the default window. gRPC
+ * libraries announce no such limit, or 0.
+ */
+export function windowsFor(settings: Buffer): Windows {
+  const values = new Map<number, number>();
+  for (let at = 0; at + SETTING_BYTES <= settings.length; at += SETTING_BYTES)
+    values.set(settings.readUInt16BE(at), settings.readUInt32BE(at + 2));
+  const hasSmallWindow = (values.get(Setting.InitialWindowSize) ?? 0) <= DEFAULT_WINDOW_BYTES + 1;
+  return hasSmallWindow && (values.get(Setting.MaxConcurrentStreams) ?? 0) > 0
+    ? PROXY_WINDOWS
+    : USUAL_WINDOWS;
+}
+
+/** Returns the payload of the server's SETTINGS frame. */
+export function ownSettings({ streamBytes }: Windows): Buffer {
+  const settings = [
+    [Setting.MaxConcurrentStreams, STREAMS_MAX],
+    [Setting.InitialWindowSize, streamBytes],
+    [Setting.MaxHeaderListSize, METADATA_MAX_BYTES],
+  ] as const;
+  const payload = Buffer.alloc(settings.length * SETTING_BYTES);
+  let at = 0;
+  for (const [key, value] of settings) at = payload.writeUInt32BE(value, payload.writeUInt16BE(key, at));
+  return payload;
+}
