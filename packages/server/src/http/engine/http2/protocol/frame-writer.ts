@@ -11,10 +11,12 @@ import { OUTPUT_CHUNK_BYTES, UNREAD_OUTPUT_MAX_BYTES } from "./limits.ts";
 
 /**
  * The first four bytes of the PING with which grpc-go measures the bandwidth. It sends one after each response, unless
- * one is outstanding. Nothing waits for the reply, so it joins the next output, which halves the writes of small calls.
+ * one is outstanding. Nothing waits for the reply, so delaying it saves a small call half of its system calls.
  */
 const BANDWIDTH_PING = 0x0204_1010;
-const BANDWIDTH_REPLY_DELAY_MAX_MS = 50;
+
+/** The client widens its windows if it receives 42 KiB before the reply. After less, the delay cannot cause that. */
+const REPLY_DELAY_MAX = { ms: 50, bytes: 16_384 };
 
 /** HPACK's instruction to empty the dynamic table. */
 const EMPTY_TABLE = Uint8Array.of(0x20);
@@ -37,6 +39,8 @@ export class FrameWriter implements Batched {
   #lastLength = 0;
   #isFlushDue = false;
   #delayedReply: Uint8Array | null = null;
+  /** The output since the ping of the delayed reply. */
+  #delayedBytes = 0;
   #isDelaying = false;
 
   /** `onWritten` is called after each write, when there may be capacity again. */
@@ -105,10 +109,11 @@ export class FrameWriter implements Batched {
     this.#writeDelayedReply();
     if (payload.readUInt32BE(0) !== BANDWIDTH_PING) return this.frame(FrameType.Ping, Flag.Ack, 0, payload);
     this.#delayedReply = new Uint8Array(payload);
+    this.#delayedBytes = 0;
     if (this.#isDelaying) return;
     this.#isDelaying = true;
     if (FrameWriter.#delaying.push(this) === 1)
-      setTimeout(FrameWriter.#endDelays, BANDWIDTH_REPLY_DELAY_MAX_MS).unref();
+      setTimeout(FrameWriter.#endDelays, REPLY_DELAY_MAX.ms).unref();
   }
 
   /** Announces that the caller will `flush` after its next frames, which saves scheduling that. */
@@ -120,7 +125,8 @@ export class FrameWriter implements Batched {
   flush(isLast = false): void {
     if (this.#length > 0 && (isLast || this.#socket.writableLength === 0)) {
       this.#isFlushDue = true;
-      this.#writeDelayedReply();
+      if (this.#delayedReply !== null && (this.#delayedBytes += this.#length) >= REPLY_DELAY_MAX.bytes)
+        this.#writeDelayedReply();
       const bytes = this.#buffer.subarray(0, this.#length);
       this.#lastLength = Math.min(this.#length, OUTPUT_CHUNK_BYTES + PAYLOAD_MAX_BYTES);
       this.#buffer = NO_BYTES;

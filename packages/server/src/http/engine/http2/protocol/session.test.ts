@@ -302,15 +302,17 @@ test("splits a long header block, and confirms a new table size once", () => {
   expect(new HpackDecoder().decode(joined, 0, joined.length).sizeBytes).toBe(fields[0].join("").length + 32);
 });
 
-test("replies to grpc-go's bandwidth ping with the next output, or after a delay", async () => {
+test("replies to grpc-go's bandwidth ping after a large response, or after a delay", async () => {
   const probe = frame(Ping, 0, 0, [2, 4, 16, 16, 9, 14, 7, 7]);
   const client = new TestSession().send(headers(1), probe);
   expect(client.sent).toEqual([]);
 
   client.streams.get(1)!.respond(OK);
-  expect(client.send().sent.map(({ type }) => type)).toEqual([Headers, Ping]);
+  expect(client.send().sent.map(({ type }) => type)).toEqual([Headers]);
+  client.streams.get(1)!.write(Buffer.alloc(16_384));
+  expect(client.send().sent.map(({ type }) => type)).toEqual([Headers, Data, Ping]);
 
   client.send(probe);
-  await vi.waitFor(() => expect(client.send().sent).toHaveLength(3), { timeout: 20_000 });
-  expect(client.sent[2]).toEqual({ type: Ping, flags: Ack, id: 0, payload: probe.subarray(9) });
+  await vi.waitFor(() => expect(client.send().sent).toHaveLength(4), { timeout: 20_000 });
+  expect(client.sent[3]).toEqual({ type: Ping, flags: Ack, id: 0, payload: probe.subarray(9) });
 });
