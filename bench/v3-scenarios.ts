@@ -57,7 +57,7 @@ function goScenarios(keys: number, largeKeys: number): Scenario[] {
     ...operations.flatMap(([operation, title]) => [
       goScenario(operation, `${title}, 1 connection`, { ...small, operation }),
       goScenario(operation, `${title}, 64 connections`, { ...small, operation, connections: 64 }),
-      goScenario("lone", `${title}, one call at a time`, { ...small, operation, calls: 1 }),
+      goScenario("single", `${title}, one call at a time`, { ...small, operation, calls: 1 }),
       securedScenario("secured", `${title}, 3 members, mTLS and a restricted user`, {
         ...small,
         operation,

@@ -12,7 +12,7 @@ type ExternFields = Omit<NodeExtern, "value"> & { readonly value: StoredValue | 
 type ValueHolder = Pick<NodeView, "stored"> & Pick<NodeExtern, "value">;
 
 /** A constructor that returns its argument, so that a subclass adds its private fields to a plain object. */
-// oxlint-disable-next-line typescript/no-extraneous-class -- see above
+// oxlint-disable-next-line typescript/no-extraneous-class -- only its constructor is needed
 class Extended {
   constructor(target: object) {
     return target;

@@ -201,7 +201,7 @@ export class StreamExchange implements StreamListener, Expiring {
     this.#onReturned();
     if (this.destroyed || response.status !== 200) discard(response);
     if (this.destroyed) return;
-    // A lone client gets its response immediately.
+    // A single client gets its response immediately.
     const isAlone = !context.batcher.countResponse() && pendingCount === 1;
     if (isAlone) writer.expectFlush();
     try {
