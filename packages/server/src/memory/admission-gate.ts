@@ -29,6 +29,9 @@ import { escapeGrowth, growthBound, subtreeGrowth, type Assumptions } from "./su
 /** A write within these lengths adds a few KiB at most, including its parent directories. */
 const NEGLIGIBLE_UNITS = { path: 64, value: 512 };
 
+/** One gRPC connection can have thousands of writes in flight, so they are counted once this many proposals wait. */
+const NEGLIGIBLE_PENDING_MAX = 128;
+
 /** What a request adds under one limit, in bytes or leases. */
 interface Charge {
   readonly limit: Limit;
@@ -68,10 +71,11 @@ export class AdmissionGate {
 
   /**
    * Whether a request may skip the gate, which saves about 2% of its CPU time. That holds for a small write while there
-   * is no quota and half of the budget is free. The limits on connections and calls bound the total of such writes in flight.
+   * is no quota and half of the budget is free. The connection limit bounds the total of such v2 writes in flight.
    */
-  isNegligible(request: Proposal): boolean {
-    if (!isSmall(request)) return false;
+  isNegligible(request: Proposal, pendingCount: number = 0): boolean {
+    if (!isSmall(request) || (request.method === "V3" && pendingCount >= NEGLIGIBLE_PENDING_MAX))
+      return false;
     const { quota } = this.#budget;
     return !this.#table.refresh() && this.#usedWith(quota, quota.worstCase) < quota.limit / 2;
   }

@@ -2,6 +2,8 @@ import { EtcdError } from "@kv/store";
 import { expect, test } from "vitest";
 import { newRequest, type Request } from "../entries/v2/request.ts";
 import { newTxnRequest } from "../entries/txn/txn-request.ts";
+import { PUT_REQUEST } from "../entries/v3/key-messages.ts";
+import { newV3Request } from "../entries/v3/v3-request.ts";
 import type { Proposal } from "../entries/kinds.ts";
 import { gateOf } from "./admission-gate.test.support.ts";
 import { budgetBytes, retainedLimitBytes } from "./allocation.ts";
@@ -221,3 +223,18 @@ test("only a small v2 write skips the gate, without quotas and while half of the
   store.transact(newTxnRequest({ writes: quotaWrites("bytes", "/a", 0, "1") }));
   expect(gate.isNegligible(small)).toBe(false);
 });
+
+test.each([
+  [64, 512, 127, true],
+  [65, 512, 127, false],
+  [64, 513, 127, false],
+  [64, 512, 128, false],
+])(
+  "a v3 put with %i and %i units skips the gate while %i proposals wait: %s",
+  (keyUnits, valueUnits, pendingCount, expected) => {
+    const requestPut = { ...PUT_REQUEST.empty(), key: "k".repeat(keyUnits), value: "v".repeat(valueUnits) };
+    const request = newV3Request({ txn: { compare: [], success: [{ requestPut }], failure: [] } });
+
+    expect(gateOf(SMALL_HEAP).gate.isNegligible(request, pendingCount)).toBe(expected);
+  },
+);

@@ -164,7 +164,11 @@ export class Proposals {
     }
     const kind = kindOf(request);
     const own = kind.prepare(request);
-    if (admission === undefined || !kind.isBudgeted(own) || admission.gate().isNegligible(own))
+    if (
+      admission === undefined ||
+      !kind.isBudgeted(own) ||
+      admission.gate().isNegligible(own, this.waiting.size)
+    )
       return this.#register(request, own, caller, null);
     const admitted = admission.gate().admit(own, attempt > 1);
     if (admitted instanceof EtcdError) return Promise.reject(admitted);
