@@ -107,7 +107,7 @@ export const MUTATIONS: readonly Mutation[] = [
     commit: "6f2b3dd9",
     name: "a recovery at level 1 ignores the wall clock and reuses indexes",
     edits: [
-      ["server/src/replication/index-floor.ts", "const INDEXES_PER_MS = 1_000;", "const INDEXES_PER_MS = 0;"],
+      ["server/src/replication/index-floor.ts", "{ short: 100, long: 1_000 }", "{ short: 0, long: 0 }"],
     ],
     seed: 39,
   },

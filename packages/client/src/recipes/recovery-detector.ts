@@ -5,7 +5,7 @@
 
 import type { Client } from "../client.ts";
 
-/** A recovery at level 1 adds a million indexes per second since the previous one, and a bump adds a billion. */
+/** A recovery at level 1 adds at least this many indexes per second since the previous one, and a bump adds a billion. */
 const RECOVERY_INDEX_JUMP = 100_000;
 
 /** Returns whether a recovery may lie between two observations. Many ordinary writes can look like one. */

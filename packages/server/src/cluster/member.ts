@@ -75,10 +75,15 @@ export function raftAttributesJson(
 }
 
 /** The value of `/0/members/<id>/attributes`; empty fields are left out. */
-export function attributesJson(name: string, clientUrls: readonly string[]): string {
+export function attributesJson(
+  name: string,
+  clientUrls: readonly string[],
+  isShortScale: boolean = false,
+): string {
   const parts: string[] = [];
   if (name !== "") parts.push(`"name":${quoteJson(name)}`);
   if (clientUrls.length > 0) parts.push(`"clientURLs":${listJson(clientUrls)}`);
+  if (isShortScale) parts.push('"shortIndexScale":true'); // see replication/index-floor.ts
   return `{${parts.join(",")}}`;
 }
 

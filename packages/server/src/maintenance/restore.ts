@@ -19,7 +19,7 @@ import { NO_PEER_URLS } from "../config/config.ts";
 import { compareBytewise, parseInitialCluster, UrlError } from "../cluster/urls.ts";
 import { warningsOnly } from "../runtime/logger.ts";
 import { AGREEMENT_PATH } from "../replication/floor-agreement.ts";
-import { INDEX_BUMP, indexFloorAt, recoveredIndex } from "../replication/index-floor.ts";
+import { INDEX_BUMP, indexFloorAt, keepShortScale, recoveredIndex } from "../replication/index-floor.ts";
 import { startEpoch } from "../replication/recovery-epoch.ts";
 import { BackupDecoder, BackupError, type BackupHeader } from "./backup-format.ts";
 import { LAST_BACKUP_PATH } from "./backups.ts";
@@ -107,6 +107,7 @@ export async function restoreWith(
   const hasFloor = level > 0 && options.bumpIndex === undefined;
   const isSingle = peerUrlsByName.size === 1;
   const names = [...peerUrlsByName.keys()].toSorted(compareBytewise);
+  const isShortScale = keepShortScale(store);
   const inputs = [
     sha256,
     hasFloor ? "floor" : bumpIndex,
@@ -115,6 +116,7 @@ export async function restoreWith(
     names.map((one) => [one, peerUrlsByName.get(one)]),
     // A backup of kv 1.2 has the signing key. Its kvctl keeps that key, and so restores another state.
     ...(store.peekNode(TOKEN_KEY_PATH) === null ? [] : [TOKEN_KEY_PATH]),
+    ...(isShortScale ? ["short scale"] : []), // which kvctl 1.2 ignores
   ];
   const token = isSingle ? `${clock.unixMs()}-${random(2 ** 47)}` : JSON.stringify(inputs);
   const memberNamed = (name: string) => {
@@ -139,12 +141,13 @@ export async function restoreWith(
   store.featureLevel = level;
   put(LAST_BACKUP_PATH, header.time);
   if (!hasFloor) store.skipTo(Math.max(store.index, header.index + bumpIndex));
-  else if (isSingle) startEpoch(store, recoveredIndex(store.index, clock.unixMs(), warningsOnly));
+  else if (isSingle)
+    startEpoch(store, recoveredIndex(store.index, indexFloorAt(store, clock.unixMs()), warningsOnly));
   else {
     // The bump serves an older kvd, which sets no floor. It must not overtake the clock, or each restore of
     // this backup would start at the same index.
     const bumped = header.index + bumpIndex;
-    const index = bumped < indexFloorAt(Date.parse(header.time)) ? bumped : store.index + 1;
+    const index = bumped < indexFloorAt(store, Date.parse(header.time)) ? bumped : store.index + 1;
     put(AGREEMENT_PATH, String(index));
     store.skipTo(index);
   }

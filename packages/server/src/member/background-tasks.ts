@@ -18,6 +18,8 @@ import type { HealthMonitor } from "../diagnostics/health-monitor.ts";
 import type { FileReach } from "../maintenance/file-reach.ts";
 import type { MemberMaintenance } from "../maintenance/maintenance.ts";
 import type { Logger } from "../runtime/logger.ts";
+import { attributesPath, MEMBERS } from "../cluster/cluster.ts";
+import { hasShortScaleMark, publishesShortScale, usesShortScale } from "../replication/index-floor.ts";
 import { attributesJson } from "../cluster/member.ts";
 import { publishedUrls } from "../cluster/placeholder-urls.ts";
 import { publish } from "./publish.ts";
@@ -60,6 +62,7 @@ export interface BackgroundTasksDeps {
     | "node"
     | "proposals"
     | "purge"
+    | "replay"
     | "store"
     | "transport"
     | "whenRestored"
@@ -192,12 +195,14 @@ export class BackgroundTasks {
       clusterId: stack.cluster.id,
       name: config.name,
       clientUrls: publishedUrls(config.advertiseClientUrls),
+      isShortScale: () => publishesShortScale(stack.store),
       proposals: stack.proposals,
       logger,
       isStopped: () => this.#isStopped,
-      async whenLeaderKnown() {
+      whenLeaderKnown: async () => {
         await stack.leadership.waitUntilReady();
         await stack.firstContact?.finish();
+        while (!this.#knowsIndexScale()) await Promise.race([this.#whenApplied(), stack.whenRestored()]);
       },
       whenRestored: () => stack.whenRestored(),
       onPublished,
@@ -205,6 +210,21 @@ export class BackgroundTasks {
       pause: () => new Promise((resolve) => clock.after(PUBLISH_RETRY_MS, resolve)),
     });
     this.#isPublishing = false;
+  }
+
+  /** Whether the member has applied enough to tell a new cluster from an older one. */
+  #knowsIndexScale(): boolean {
+    const { id, cluster, replay, store } = this.#deps.stack;
+    return replay.isDone && (store.peekNode(`${MEMBERS}/${id}`) !== null || cluster.isRemoved(id));
+  }
+
+  #whenApplied(): Promise<void> {
+    return new Promise((resolve) => {
+      const unsubscribe = this.#deps.stack.node.on("applied", () => {
+        unsubscribe();
+        resolve();
+      });
+    });
   }
 
   /** etcd rejects unknown keys of a member, so the record waits for feature level 1. */
@@ -229,13 +249,21 @@ export class BackgroundTasks {
    * Republishes this member's name and client URLs if they were overwritten, which a process started from a
    * copy of its data directory does. Otherwise health checks would query the wrong URL, and could report this
    * member as healthy while it is down.
+   *
+   * It also withdraws the mark of the short index scale once an older kvd has published, so that the removal of
+   * that member does not change the scale again.
    */
   #correctAttributes(): void {
     const { config, stack } = this.#deps;
     const member = stack.cluster.member(stack.id);
     if (this.#isPublishing || member === null) return;
     const known = attributesJson(member.name, member.clientUrls);
-    if (known === attributesJson(config.name, publishedUrls(config.advertiseClientUrls))) return;
+    const hasStaleMark =
+      stack.cluster.featureLevel > 0 &&
+      hasShortScaleMark(stack.store.peek(attributesPath(stack.id))) &&
+      !usesShortScale(stack.store);
+    if (!hasStaleMark && known === attributesJson(config.name, publishedUrls(config.advertiseClientUrls)))
+      return;
     void this.#publish(
       () => null, // not a rename, so do not warn
       () => undefined,

@@ -14,6 +14,8 @@ export interface PublishDeps {
   readonly clusterId: NodeId;
   readonly name: string;
   readonly clientUrls: readonly string[];
+  /** See `publishesShortScale`. */
+  readonly isShortScale: () => boolean;
   readonly proposals: Proposals;
   readonly logger: Logger;
   readonly isStopped: () => boolean;
@@ -49,7 +51,7 @@ export async function publish(deps: PublishDeps): Promise<void> {
       });
     }
     const request = newRequest("PUT", attributesPath(id));
-    request.val = attributesJson(name, clientUrls);
+    request.val = attributesJson(name, clientUrls, deps.isShortScale());
     try {
       const isApplied = await Promise.race([
         deps.proposals.propose(request).then(() => true),

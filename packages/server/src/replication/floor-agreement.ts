@@ -21,7 +21,7 @@ import type { Clock } from "../runtime/clock.ts";
 import type { Logger } from "../runtime/logger.ts";
 import { decodeRequest, encodeRequest } from "../entries/v2/request-codec.ts";
 import { newRequest } from "../entries/v2/request.ts";
-import { recoveredIndex } from "./index-floor.ts";
+import { indexFloorAt, recoveredIndex } from "./index-floor.ts";
 
 /**
  * Holds `etcdIndex` after a restore, and `etcdIndex/floor/raftIndex/term` after step 2. It is in effect only
@@ -112,7 +112,7 @@ export class FloorAgreement {
     this.#proposeAtMs = role === Role.Leader ? (this.#proposeAtMs ?? clock.now() + PROPOSAL_DELAY_MS) : null;
     if (this.#proposeAtMs === null || clock.now() < this.#proposeAtMs) return;
     this.#proposeAtMs = null;
-    const floor = recoveredIndex(store.index + 1, clock.unixMs(), logger);
+    const floor = recoveredIndex(store.index + 1, indexFloorAt(store, clock.unixMs()), logger);
     const request = newRequest("PUT", AGREEMENT_PATH);
     request.prevValue = String(store.index);
     request.val = [store.index + 1, floor, commit + RAFT_JUMP, term + RAFT_JUMP].join("/");

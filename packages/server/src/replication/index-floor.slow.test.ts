@@ -1,6 +1,8 @@
 import { createReadStream } from "node:fs";
 import { cp } from "node:fs/promises";
 import { join } from "node:path";
+import { Readable } from "node:stream";
+import { buffer } from "node:stream/consumers";
 import { Store } from "@kv/store";
 import { nodeFileSystem } from "@kv/wal";
 import { expect, test, vi } from "vitest";
@@ -12,11 +14,12 @@ import { newRequest } from "../entries/v2/request.ts";
 import { silentLogger } from "../http/testing/silent-logger.ts";
 import { createServer } from "../server.ts";
 import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
-import { INDEX_BUMP } from "./index-floor.ts";
+import { INDEX_BUMP, indexFloorAt, markShortScale } from "./index-floor.ts";
 
 const BACKUP = join(import.meta.dirname, "../../fixtures/4eaf3b2b/level-1/kv.backup");
 const NOW_MS = Date.UTC(2030, 0, 1);
 const FLOOR = 315_619_200_000_000;
+const SHORT_FLOOR = FLOOR / 10;
 
 /** Runs a member at a wall clock time until it is ready. Publishing its attributes takes one index. */
 async function run(dataDir: string, unixMs: number, options: Partial<ServerConfig> = {}) {
@@ -96,10 +99,61 @@ test("each forced start raises the index, and a restart keeps it", async () => {
   await cp(original, copy, { recursive: true });
   for (const [seconds, dataDir] of [original, original, copy].entries()) {
     const { index, watch } = await run(dataDir, NOW_MS + seconds * 1_000, { forceNewCluster: true });
-    expect(index).toBe(FLOOR + seconds * 1e6 + 1);
+    expect(index).toBe(SHORT_FLOOR + seconds * 1e5 + 1);
     expect(watch).toThrow(expect.objectContaining({ errorCode: 401 }));
     expect((await run(dataDir, NOW_MS)).index).toBe(index + 1);
   }
+});
+
+test("a new cluster keeps the short scale through restarts, an upgrade and repeated restores", async () => {
+  await using directory = await temporaryDirectory();
+  let dataDir = join(directory.path, "new");
+  expect((await run(dataDir, NOW_MS)).index).toBe(3);
+  for (const seconds of [1, 2]) {
+    await using server = (await startSingle(memberConfig(dataDir))).server;
+    await server.raiseFeatureLevel(1);
+    dataDir = join(directory.path, String(seconds));
+    const clock = { ...systemClock, unixMs: () => NOW_MS + seconds * 1_000 };
+    const backup = Readable.from([await buffer(server.maintenance.openBackup({ record: false }))]);
+    const { index } = await restoreWith(
+      backup,
+      { dataDir },
+      { fileSystem: nodeFileSystem, clock, random: () => 0 },
+    );
+    expect(index).toBe(SHORT_FLOOR + seconds * 1e5);
+  }
+});
+
+test.for(["this member", "another member"])(
+  "the long scale applies once an older release has run as %s",
+  async (which) => {
+    await using directory = await temporaryDirectory();
+    {
+      await using server = (await startSingle(memberConfig(directory.path, { featureLevel: 1 }))).server;
+      const { id } =
+        which === "this member"
+          ? server
+          : await server.maintenance.addLearner(["http://127.0.0.1:3"], { autoPromote: false });
+      await server.do({ ...newRequest("PUT", `/0/members/${id}/attributes`), val: '{"name":"main"}' });
+    }
+    if (which === "this member") await run(directory.path, NOW_MS);
+    expect((await run(directory.path, NOW_MS, { forceNewCluster: true })).index).toBe(FLOOR + 1);
+  },
+);
+
+test("an older backup keeps the long scale, although its restore drops all attributes", async () => {
+  await using directory = await temporaryDirectory();
+  await restoreBackup(createReadStream(BACKUP), { dataDir: directory.path, bumpIndex: 0 });
+  await run(directory.path, NOW_MS);
+  expect((await run(directory.path, NOW_MS, { forceNewCluster: true })).index).toBe(FLOOR + 1);
+});
+
+test("an index on the long scale overrides the mark", () => {
+  const store = new Store({ now: () => 0n });
+  markShortScale(store);
+  expect(indexFloorAt(store, NOW_MS)).toBe(SHORT_FLOOR);
+  store.skipTo(FLOOR - 1e9);
+  expect(indexFloorAt(store, NOW_MS)).toBe(FLOOR);
 });
 
 test("a forced start at level 0 keeps the index", async () => {
@@ -112,7 +166,7 @@ test.for([1971, 2250])("a clock in %i leads to a fixed bump and a warning", asyn
   await using directory = await temporaryDirectory();
   const before = await run(directory.path, NOW_MS, { featureLevel: 1 });
   const { index, output } = await run(directory.path, Date.UTC(year, 0), { forceNewCluster: true });
-  expect(index).toBe(before.index + INDEX_BUMP + 1);
+  expect(index).toBe(before.index + INDEX_BUMP + 2); // the mark and the attributes
   expect(output).toContain("index-ahead-of-clock");
 });
 
@@ -126,6 +180,6 @@ test("a forced start that is interrupted before its snapshot changes nothing", a
   await interrupt();
   for (const count of [1, 2]) expect((await run(directory.path, NOW_MS)).index).toBe(before.index + count);
   await interrupt();
-  expect((await run(directory.path, NOW_MS, { forceNewCluster: true })).index).toBe(FLOOR + 1);
-  expect((await run(directory.path, NOW_MS)).index).toBe(FLOOR + 2);
+  expect((await run(directory.path, NOW_MS, { forceNewCluster: true })).index).toBe(SHORT_FLOOR + 1);
+  expect((await run(directory.path, NOW_MS)).index).toBe(SHORT_FLOOR + 2);
 });

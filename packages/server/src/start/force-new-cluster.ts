@@ -27,7 +27,7 @@ import { ConfChangeFold } from "../cluster/conf-change-fold.ts";
 import { encodeMemberContext, encodePromotionContext } from "../cluster/member.ts";
 import { featureLevelOf } from "../config/feature-level.ts";
 import { StartError } from "../errors/fatal-errors.ts";
-import { recoveredIndex } from "../replication/index-floor.ts";
+import { indexFloorAt, keepShortScale, recoveredIndex } from "../replication/index-floor.ts";
 import { startEpoch } from "../replication/recovery-epoch.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
 import { StoredState } from "../stored/stored-state.ts";
@@ -72,7 +72,7 @@ export async function forceNewCluster(
     config.initialClusterState === "auto" || versions.some((version) => featureLevelOf(version) > 0);
   const memory = new MemoryStorage();
   if (hasFloor) {
-    const raised = await saveRaisedSnapshot(opened, { hardState, entries }, store, context);
+    const raised = await saveRaisedSnapshot(opened, { hardState, entries, appended }, store, context);
     memory.applySnapshot(raised);
     memory.setHardState({ ...hardState, commit: raised.meta.index });
   } else {
@@ -119,15 +119,19 @@ export async function maybeRaiseRestored(
  */
 async function saveRaisedSnapshot(
   { stable, metadata: { nodeId }, log, memory }: OpenedStorage,
-  { hardState, entries }: RaftLog,
+  { hardState, entries, appended = [] }: RaftLog & { readonly appended?: readonly Entry[] },
   store: Store,
   { now, logger, yieldLoop = setImmediate }: StartContext,
 ): Promise<Snapshot> {
   const state = new StoredState(now, { from: { store, meta: memory.snapshot().meta } });
-  for (const entry of entries) {
+  for (const entry of entries.slice(0, entries.length - appended.length)) {
     state.apply(entry);
     if (entry.index % SLICE_ENTRIES === 0) await yieldLoop();
   }
+  // The scale depends on the members that the appended entries remove.
+  keepShortScale(store);
+  const floor = indexFloorAt(store, Number(now() / 1_000_000n));
+  for (const entry of appended) state.apply(entry);
   if (state.isRemoved(nodeId)) {
     const message = "cannot force a new cluster from a member that was removed";
     throw new StartError("E_CLUSTER_CONFIG", message, { fields: { code: "force-removed-member" } });
@@ -136,7 +140,7 @@ async function saveRaisedSnapshot(
   const isBackup = store.peekNode(attributesPath(nodeId)) === null;
   if (isBackup && store.peekNode(TOKEN_KEY_PATH) !== null)
     store.delete(TOKEN_KEY_PATH, { dir: false, recursive: false });
-  startEpoch(store, recoveredIndex(store.index, Number(now() / 1_000_000n), logger));
+  startEpoch(store, recoveredIndex(store.index, floor, logger));
   const meta = {
     index: Math.max(hardState.commit, log.entries.at(-1)?.index ?? 0) + 1,
     term: hardState.term,
