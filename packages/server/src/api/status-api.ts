@@ -19,6 +19,8 @@ export interface MemberStatus {
    * @internal
    */
   readonly enforcesQuotas?: boolean;
+  /** @internal Whether roles can have key ranges. Reported only on the peer port, from kv 1.3 on. */
+  readonly supportsRanges?: boolean;
   readonly version: string;
   /** kvd's own version. Older releases do not report it. */
   readonly programVersion?: string | undefined;

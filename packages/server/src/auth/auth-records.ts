@@ -1,8 +1,10 @@
 // Reads users and roles from the local store.
 
-import type { Store } from "@kv/store";
+import { compareText, textToBytes, type Store } from "@kv/store";
+import { keyOfPath } from "@kv/store/internal";
 import { AUTH_ENABLED_PATH } from "../entries/auth-paths.ts";
 import { coversPath } from "./key-patterns.ts";
+import { RangeSet } from "./range-set.ts";
 import { RecordDecoder } from "./record-decoder.ts";
 import { GUEST_ROLE_NAME, ROOT_ROLE, ROOT_ROLE_NAME, roleSchema, type Role } from "./role.ts";
 import { userSchema, withRootRole, type User } from "./user.ts";
@@ -10,6 +12,33 @@ import { userSchema, withRootRole, type User } from "./user.ts";
 /** The store directories of users and roles. */
 export const USERS = "/2/users";
 export const ROLES = "/2/roles";
+
+/**
+ * Appended to `USERS` or `ROLES`, the directory of the records that only the v3 API can create: the role `root`, and names
+ * that are not a path component. Its files are named in hex.
+ */
+const ENCODED = "-hex";
+
+/** Returns the store path of a user or role. Credentials and role lists can contain any name. */
+export function recordPath(directory: string, name: string): string {
+  const isPlain = !name.includes("/") && name !== "" && name !== "." && name !== "..";
+  if (isPlain && (directory === USERS || name !== ROOT_ROLE_NAME)) return `${directory}/${name}`;
+  return `${directory}${ENCODED}/x${Buffer.from(textToBytes(name)).toString("hex")}`;
+}
+
+/** Lists the users or roles whose record passes `filter`, including hidden ones, sorted by name. */
+export function recordNames(
+  store: Pick<Store, "peekNode">,
+  directory: string,
+  filter?: (json: string) => boolean,
+): string[] {
+  const names: string[] = [];
+  for (const path of [directory, directory + ENCODED])
+    for (const [file, { value }] of store.peekNode(path)?.children ?? [])
+      if (filter?.(value) ?? true)
+        names.push(path === directory ? file : Buffer.from(file.slice(1), "hex").toString());
+  return names.toSorted(compareText);
+}
 
 /** One member's view of the users and roles. */
 export class AuthRecords {
@@ -23,30 +52,40 @@ export class AuthRecords {
 
   /** Returns a user, or null if it is missing or unparsable. */
   user(name: string): User | null {
-    const user = this.#read(USERS, name, this.#userDecoder);
+    const user = this.storedUser(name);
     return user === null ? null : withRootRole(user);
   }
 
   /** Returns a role, or null if it is missing or unparsable. */
   role(name: string): Role | null {
-    return name === ROOT_ROLE_NAME ? ROOT_ROLE : this.#read(ROLES, name, this.#roleDecoder);
+    return name === ROOT_ROLE_NAME ? ROOT_ROLE : this.storedRole(name);
   }
 
-  /** Whether a user, or the guest for null, may write a clean key. It is for work that has no request. */
+  /** Like `user`, without the implicit role of the user `root`. */
+  storedUser(name: string): User | null {
+    return this.#read(USERS, name, this.#userDecoder);
+  }
+
+  /** Like `role`, but `root` exists only if the v3 API has added it. Its record has no effect on permissions. */
+  storedRole(name: string): Role | null {
+    return this.#read(ROLES, name, this.#roleDecoder);
+  }
+
+  /** Whether a v3 lease of a user, or of the guest for null, may remove the empty directory at a clean key. */
   mayWrite(user: string | null, key: string): boolean {
     if (this.#store.peek(AUTH_ENABLED_PATH) !== "true") return true;
-    const roles = user === null ? [GUEST_ROLE_NAME] : (this.user(user)?.roles ?? []);
-    return roles.some((name) =>
-      coversPath(this.role(name)?.permissions.write ?? [], { key, recursive: false }),
-    );
+    const names = user === null ? [GUEST_ROLE_NAME] : (this.user(user)?.roles ?? []);
+    const roles = names.flatMap((name) => this.role(name) ?? []);
+    if (roles.some((role) => coversPath(role.permissions.write ?? [], { key, recursive: false })))
+      return true;
+    const prefix = keyOfPath(`${key}/x`)?.slice(0, -1);
+    if (user === null || !prefix) return false;
+    const ranges = roles.flatMap((role) => role.ranges ?? []).filter(({ type }) => type !== "read");
+    return new RangeSet(ranges).coversDirectory(prefix);
   }
 
-  /**
-   * Reads a record. Credentials and role lists can contain any name, so a name with a slash is treated as
-   * missing to prevent path traversal.
-   */
   #read<T>(directory: string, name: string, decoder: RecordDecoder<T>): T | null {
-    const text = name.includes("/") ? null : this.#store.peek(`${directory}/${name}`);
+    const text = this.#store.peek(recordPath(directory, name));
     return text === null ? null : decoder.read(text);
   }
 }

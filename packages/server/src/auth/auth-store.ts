@@ -10,7 +10,7 @@ import { newRequest, type Request } from "../entries/v2/request.ts";
 import type { Server } from "../api/server-api.ts";
 import { AUTH_ENABLED_PATH, TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { AuthError } from "./auth-error.ts";
-import { AuthRecords, ROLES, USERS } from "./auth-records.ts";
+import { AuthRecords, recordNames, recordPath, ROLES, USERS } from "./auth-records.ts";
 import type { Passwords } from "./passwords.ts";
 import {
   changedRole,
@@ -34,7 +34,7 @@ export type AuthServer = Pick<
   Server,
   "peek" | "names" | "do" | "etcdIndex" | "reloadCount" | "featureLevel"
 > &
-  Partial<Pick<Server, "clusterId">>;
+  Partial<Pick<Server, "clusterId" | "localState">>;
 
 /**
  * One member's view of the cluster's users, roles and enabled flag.
@@ -104,7 +104,7 @@ export class AuthStore extends AuthRecords {
 
   /** Lists the non-hidden roles, sorted by name. */
   async roles(): Promise<Role[]> {
-    const names = [ROOT_ROLE_NAME, ...this.#names(ROLES)].toSorted(compareText);
+    const names = [...new Set([ROOT_ROLE_NAME, ...this.#names(ROLES)])].toSorted(compareText);
     return names.map((name) => this.role(name)).filter((role) => role !== null);
   }
 
@@ -177,6 +177,7 @@ export class AuthStore extends AuthRecords {
   async createRole(role: Role): Promise<void> {
     checkIsNotRoot(role.name);
     checkPatterns(role);
+    if (role.ranges?.length) throw new AuthError("E_AUTH_INVALID", "Only the v3 API can grant key ranges.");
     const isNew = await this.#put(`${ROLES}/${role.name}`, roleJson(role), { exists: false });
     if (!isNew) throw new AuthError("E_AUTH_CONFLICT", `Role ${role.name} already exists.`);
   }
@@ -201,8 +202,15 @@ export class AuthStore extends AuthRecords {
   }
 
   #names(directory: string): string[] {
+    const store = this.#server.localState?.store;
+    const all = store === undefined ? [] : recordNames(store, directory);
+    const encoded = all.filter((name) => recordPath(directory, name) !== `${directory}/${name}`);
+    return [...this.#plainNames(directory), ...encoded].toSorted(compareText);
+  }
+
+  #plainNames(directory: string): readonly string[] {
     try {
-      return this.#server.names(directory).toSorted(compareText);
+      return this.#server.names(directory);
     } catch (error) {
       if (error instanceof EtcdError && error.errorCode === ErrorCode.KeyNotFound) return [];
       throw error;

@@ -2,7 +2,7 @@
 // enabled it is synchronous for cached passwords.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
-import { homeOf } from "@kv/store/internal";
+import { homeOf, keyOfPath } from "@kv/store/internal";
 import { cancelledError, isCancelled } from "../propose/cancellation.ts";
 import type { RequestContext } from "../api/server-api.ts";
 import { auditOf } from "./audit-record.ts";
@@ -13,6 +13,8 @@ import { parseCredentials, type Credentials } from "./credentials.ts";
 import type { AuthFailureLog } from "./failure-log.ts";
 import type { Passwords } from "./passwords.ts";
 import { coversPath } from "./key-patterns.ts";
+import type { RangeSet } from "./range-set.ts";
+import { rangeAccessOf } from "./role-ranges.ts";
 import { allows, GUEST_ROLE_NAME, ROOT_ROLE, ROOT_ROLE_NAME, type KeyAccess, type Role } from "./role.ts";
 import type { Token } from "./tokens.ts";
 import type { User } from "./user.ts";
@@ -28,6 +30,16 @@ export interface Identity {
   readonly write: readonly string[];
   /** Set from feature level 2 on, where `/a/~value` also has the permissions of `/a`. */
   readonly hasValueFiles?: true;
+  /** Set only in a v3 call, for a user whose roles have ranges. */
+  readonly ranges?: RangeAccess | undefined;
+}
+
+/** The keys that a user's ranges and patterns permit together. */
+export interface RangeAccess {
+  readonly read: RangeSet;
+  readonly write: RangeSet;
+  /** The part of `write` that needs no pattern. */
+  readonly writeByRange: RangeSet;
 }
 
 /** The parts of a request that authorization needs besides the credentials. */
@@ -63,7 +75,7 @@ export class Authorizer {
   /** The latest identity of each user, with what it depends on. The store returns new objects for changed records. */
   readonly #identities = new WeakMap<
     User,
-    { identity: Identity; roles: (Role | null)[]; hasValueFiles: boolean }
+    { identity: Identity; v3?: Identity; roles: (Role | null)[]; hasValueFiles: boolean }
   >();
   readonly #store: AuthStore;
   readonly #passwords: Passwords;
@@ -115,9 +127,13 @@ export class Authorizer {
 
   /**
    * Returns the caller's identity. Unlike `mayAccess`, it distinguishes bad credentials from missing
-   * permissions.
+   * permissions. With `isV3`, it includes the user's ranges.
    */
-  async identify(authorization: string | undefined, from: Sender | null = null): Promise<Identity> {
+  async identify(
+    authorization: string | undefined,
+    from: Sender | null = null,
+    isV3 = false,
+  ): Promise<Identity> {
     if (!this.isEnabled) return OPEN;
     const credentials = this.#credentialsOf(authorization, from);
     if (credentials === null) {
@@ -130,7 +146,12 @@ export class Authorizer {
       auditOf(from)?.deny();
       return DENIED;
     }
-    return this.#identityOf(user);
+    return this.#identityOf(user, isV3);
+  }
+
+  /** Hashes a new password in the queue that also verifies passwords. */
+  hashPassword(password: string): Promise<string> {
+    return this.#passwords.hash(password);
   }
 
   /** Verifies a password and returns a token of the v3 API, or null if the login has failed. */
@@ -146,7 +167,7 @@ export class Authorizer {
     if (!this.isEnabled) return OPEN;
     resetConnectionUser(from, true);
     const user = token && this.#store.userOf(token);
-    if (user !== null) return this.#identityOf(this.#verified(user, from));
+    if (user !== null) return this.#identityOf(this.#verified(user, from), true);
     this.#failLogin(token?.name ?? "", "invalid token", from);
     auditOf(from)?.deny();
     return DENIED;
@@ -177,7 +198,6 @@ export class Authorizer {
     if (hasPassword) return authorization;
     if (!this.#hasCertificateUsers || from === null) return null;
     const { commonName } = from.remote;
-    // The name becomes a store path, in which `a/../root` would be root.
     const user = commonName === undefined ? null : this.#store.user(commonName);
     if (user === null || user.name !== commonName) return null;
     const reason = whyNotCertificateUser(from);
@@ -186,17 +206,17 @@ export class Authorizer {
     return null;
   }
 
-  #identityOf(user: User): Identity {
+  #identityOf(user: User, isV3: boolean): Identity {
     const { hasValueFiles } = this.#store;
     const roles = (user.roles ?? []).map((name) => this.#store.role(name));
-    const known = this.#identities.get(user);
-    const isCurrent =
-      known?.hasValueFiles === hasValueFiles && known.roles.every((role, at) => role === roles[at]);
-    if (isCurrent) return known.identity;
-    const patterns = this.#patternsOf(user.roles ?? []);
-    const identity = { kind: "user", name: user.name, isRoot: hasRootRole(user), ...patterns } as const;
-    this.#identities.set(user, { identity, roles, hasValueFiles });
-    return identity;
+    let known = this.#identities.get(user);
+    if (known?.hasValueFiles !== hasValueFiles || known.roles.some((role, at) => role !== roles[at])) {
+      const patterns = this.#patternsOf(user.roles ?? []);
+      const identity = { kind: "user", name: user.name, isRoot: hasRootRole(user), ...patterns } as const;
+      known = { identity, roles, hasValueFiles };
+      this.#identities.set(user, known);
+    }
+    return isV3 ? (known.v3 ??= { ...known.identity, ranges: rangeAccessOf(roles) }) : known.identity;
   }
 
   #patternsOf(roleNames: readonly string[]): Pick<Identity, "read" | "write" | "hasValueFiles"> {
@@ -271,10 +291,20 @@ export class Authorizer {
 /** Like `Authorizer.permits`, but does not log a denial. Use it to filter keys that the caller did not name. */
 export function isPermitted(identity: Identity, access: KeyAccess): boolean {
   if (identity.isRoot) return true;
+  if (identity.ranges !== undefined && !access.recursive) {
+    const key = keyOfPath(access.key);
+    if (key !== null && identity.ranges[access.isWrite ? "write" : "read"].covers({ key, rangeEnd: "" }))
+      return true;
+  }
   const patterns = access.isWrite ? identity.write : identity.read;
   return (
     coversPath(patterns, access) || (identity.hasValueFiles === true && coversPath(patterns, atHome(access)))
   );
+}
+
+/** Reports whether an identity has a permission for some key. */
+export function hasAny(identity: Identity, kind: "read" | "write"): boolean {
+  return identity[kind].length > 0 || (identity.ranges?.[kind].bounds.length ?? 0) > 0;
 }
 
 /** Returns the access to `/a` for one to `/a/~value`. A trailing slash is kept. */

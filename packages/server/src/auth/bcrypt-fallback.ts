@@ -5,7 +5,8 @@
 import { COST, nativeBcrypt, type Bcrypt } from "./passwords.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
 
-const HASH = /^\$2[aby]\$\d\d\$[./0-9A-Za-z]{53}$/;
+/** The hashes that both implementations verify. */
+export const BCRYPT_HASH: RegExp = /^\$2[aby]\$\d\d\$[./0-9A-Za-z]{53}$/;
 
 /** The JavaScript implementation. Passwords that are not valid UTF-8 never match. */
 export const plainBcrypt: Bcrypt = {
@@ -16,7 +17,7 @@ export const plainBcrypt: Bcrypt = {
     return hash(password, salt.replace(/^\$2b/, "$2a"));
   },
   verify: async (password, hash) => {
-    if (!HASH.test(hash)) return false;
+    if (!BCRYPT_HASH.test(hash)) return false;
     const { compare } = await import("bcryptjs");
     return compare(password, hash);
   },

@@ -4,7 +4,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { sampled } from "../../../../testing/support/sampled.mjs";
 import type { Identity } from "./authorizer.ts";
-import { leaseFloorOf, mayReadRange, writeFloorOf } from "./key-ranges.ts";
+import { leaseFloorOf, mayReadRange, rangesOfPattern, writeFloorOf } from "./key-ranges.ts";
 import { allows } from "./role.ts";
 
 const userWith = (...patterns: string[]): Identity => ({
@@ -47,6 +47,10 @@ test("a range is permitted only if /v2 permits every key in it, and its floor pr
       return denied.at(-1) ? null : Math.max(0, denied.lastIndexOf(true));
     });
     expect(KEYS.map((key) => writeFloorOf(user, { key, rangeEnd: "" }))).toEqual(floors);
+    const exact = patterns.flatMap(rangesOfPattern).map(boundsOf);
+    expect(
+      KEYS.filter((key, at) => exact.some((one) => includes(one, key)) !== (floors[at] !== null)),
+    ).toEqual([]);
     expect(floors.filter((floor) => floor !== null && floor > leaseFloor)).toEqual([]);
     for (const [start, key] of KEYS.entries()) {
       for (const length of floors[start] === null ? [] : [2, 20, KEYS.length]) {

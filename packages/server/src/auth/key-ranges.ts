@@ -1,4 +1,4 @@
-// Applies the path patterns of roles to the keys and ranges of the v3 API. Hot path.
+// Applies the permissions of roles to the keys and ranges of the v3 API. Hot path.
 //
 // A key has the permissions of its path (see `pathOfKey`). Escapes make the order of paths differ from that of keys, so
 // a pattern can stand for several ranges: `/a/.*` covers the key `/a/.x`, but not `/a/..`, whose path is `/a/~..`. The
@@ -9,6 +9,7 @@ import { bytesToText, compareText, textToBytes } from "@kv/store";
 import { boundsOf, includes, keyOfPath, pathOfKey, type KeyRange } from "@kv/store/internal";
 import type { Identity } from "./authorizer.ts";
 import { coversPath } from "./key-patterns.ts";
+import { RangeSet } from "./range-set.ts";
 
 /** The floor of a segment that no pattern covers. */
 const DENIED = Number.POSITIVE_INFINITY;
@@ -24,18 +25,36 @@ const byText = new Map<string, Segments>();
 
 /** Reports whether the caller may read every key that could be in a range. An empty range counts as its `key`. */
 export function mayReadRange(identity: Identity, range: KeyRange): boolean {
-  return identity.isRoot || segmentsOf(identity.read).floorOf(range) !== DENIED;
+  if (identity.isRoot) return true;
+  return identity.ranges?.read.covers(range) ?? segmentsOf(identity.read).floorOf(range) !== DENIED;
 }
 
 /** Like `mayReadRange`, for writing. Returns the `floor` that confines the write, or null if it is denied. */
 export function writeFloorOf(identity: Identity, range: KeyRange): number | null {
   const floor = identity.isRoot ? 0 : segmentsOf(identity.write).floorOf(range);
-  return floor === DENIED ? null : floor;
+  if (floor !== DENIED) return floor;
+  return identity.ranges?.write.covers(range) ? identity.ranges.write.floorOf(boundsOf(range)) : null;
+}
+
+/** Like `writeFloorOf`, for a put. As in etcd, no other key blocks a put that a range permits: that key's file moves. */
+export function putFloorOf(identity: Identity, range: KeyRange): number | null {
+  return identity.ranges?.writeByRange.covers(range) ? 0 : writeFloorOf(identity, range);
 }
 
 /** Returns the floor of a lease, which may come to hold any key that the caller may write. */
 export function leaseFloorOf(identity: Identity): number {
-  return identity.isRoot ? 0 : segmentsOf(identity.write).highestFloor;
+  if (identity.isRoot) return 0;
+  const { highestFloor } = segmentsOf(identity.write);
+  const set = identity.ranges?.writeByRange;
+  return (
+    set?.bounds.reduce((floor, bounds) => Math.max(floor, set.floorOf(bounds)), highestFloor) ?? highestFloor
+  );
+}
+
+/** Returns the fewest ranges that hold exactly the keys that a pattern permits. */
+export function rangesOfPattern(pattern: string): KeyRange[] {
+  const { bounds } = new RangeSet(new Segments([pattern]).permitted);
+  return bounds.map(({ from, to }) => ({ key: from, rangeEnd: to === `${from}\0` ? "" : (to ?? "\0") }));
 }
 
 /** Returns the same object for equal lists of patterns, as long as it is cached. */
@@ -64,6 +83,11 @@ class Segments {
     const starts = new Set(["\0", "/", "0", ...this.#patterns.flatMap(cutsOf)]);
     starts.delete("");
     this.#starts = [...starts].toSorted(compareText);
+  }
+
+  get permitted(): KeyRange[] {
+    const all = this.#starts.map((key, at) => ({ key, rangeEnd: this.#starts[at + 1] ?? "\0" }));
+    return all.filter((_, at) => this.#floorAt(at) !== DENIED);
   }
 
   get highestFloor(): number {

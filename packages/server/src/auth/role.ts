@@ -1,6 +1,7 @@
 // Roles: named sets of permissions, stored as JSON.
 
-import { quoteJson } from "@kv/store";
+import { bytesToText, quoteJson, textToBytes } from "@kv/store";
+import type { KeyRange } from "@kv/store/internal";
 import { z } from "zod";
 import { AuthError } from "./auth-error.ts";
 import { goObject, goText } from "./go-json.ts";
@@ -20,10 +21,19 @@ export const ROOT_ROLE_NAME = "root";
 /** The role for requests without credentials. */
 export const GUEST_ROLE_NAME = "guest";
 
+/** In the order of etcd's enum. */
+export const RANGE_TYPES = ["read", "write", "readwrite"] as const;
+
+/** A permission that the v3 API has granted. It applies only to that API, and never to guests. */
+export interface RangePermission extends KeyRange {
+  readonly type: (typeof RANGE_TYPES)[number];
+}
+
 /** A role as stored, or as a client sends it. */
 export interface Role {
   readonly name: string;
   readonly permissions: Permissions;
+  readonly ranges?: readonly RangePermission[] | undefined;
   /** Permissions to grant and revoke. Empty ones that are sent with a new role are stored with it. */
   readonly grant: Permissions | null;
   readonly revoke: Permissions | null;
@@ -45,6 +55,14 @@ export const ROOT_ROLE: Role = { name: ROOT_ROLE_NAME, permissions: EVERYTHING, 
 /** The default guest role, created when auth is first enabled. It has full access. */
 export const NEW_GUEST_ROLE: Role = { ...ROOT_ROLE, name: GUEST_ROLE_NAME };
 
+/** Returns a role that permits nothing. */
+export function emptyRole(name: string): Role {
+  return { name, permissions: { read: [], write: [] }, grant: null, revoke: null };
+}
+
+const base64 = z.string().transform((text) => bytesToText(Buffer.from(text, "base64")));
+const rangeSchema = z.object({ type: z.enum(RANGE_TYPES), key: base64, rangeEnd: base64 });
+
 const optionalPermissions = z.preprocess((value) => value ?? null, permissionsSchema.nullable());
 
 /** Decodes a role as Go does. */
@@ -53,18 +71,25 @@ export const roleSchema: z.ZodType<Role> = goObject(
     .object({
       role: goText,
       permissions: permissionsSchema,
+      ranges: z.array(rangeSchema).optional().catch(undefined),
       grant: optionalPermissions,
       revoke: optionalPermissions,
     })
     .transform(({ role, ...rest }) => ({ name: role, ...rest })),
 );
 
-/** Serializes a role as etcd does. */
+/** Serializes a role as etcd does. Ranges are an extra field, which etcd and kv 1.2 ignore. */
 export function roleJson(role: Role): string {
   const granted = role.grant === null ? "" : `,"grant":${permissionsJson(role.grant)}`;
   const revoked = role.revoke === null ? "" : `,"revoke":${permissionsJson(role.revoke)}`;
   const permissions = permissionsJson(role.permissions);
-  return `{"role":${quoteJson(role.name)},"permissions":${permissions}${granted}${revoked}}`;
+  const ranges = role.ranges?.length ? `,"ranges":[${role.ranges.map(rangeJson).join(",")}]` : "";
+  return `{"role":${quoteJson(role.name)},"permissions":${permissions}${granted}${revoked}${ranges}}`;
+}
+
+function rangeJson({ type, key, rangeEnd }: RangePermission): string {
+  const [from, to] = [key, rangeEnd].map((text) => Buffer.from(textToBytes(text)).toString("base64"));
+  return `{"type":"${type}","key":"${from}","rangeEnd":"${to}"}`;
 }
 
 /** Reports whether a role allows an access. Hot path. */
@@ -87,7 +112,7 @@ export function changedRole(old: Role, change: Role): Role {
   let { permissions } = old;
   if (change.grant !== null) permissions = grant(permissions, change.grant);
   if (change.revoke !== null) permissions = revoke(permissions, change.revoke);
-  const changed: Role = { name: old.name, permissions, grant: null, revoke: null };
+  const changed: Role = { ...old, permissions, grant: null, revoke: null };
   if (roleJson(changed) === roleJson(old)) {
     throw new AuthError("E_AUTH_INVALID", "Role not updated. Use grant/revoke to update the role.");
   }

@@ -10,10 +10,13 @@ import { ROOT_ROLE_NAME } from "./role.ts";
 /** The user that must exist before auth can be enabled. It always has the role `root`. */
 export const ROOT_USER_NAME = "root";
 
+/** Stands for an empty hash in etcd 3: no password matches, but a new one can be set. */
+export const UNUSABLE_HASH = "!";
+
 /** A user as stored. */
 export interface User {
   readonly name: string;
-  /** The bcrypt hash, or "" if redacted. */
+  /** The bcrypt hash, or "" if it is redacted or the user has no password. */
   readonly password: string;
   /** Role names, or null if never set. etcd encodes null and an empty list differently. */
   readonly roles: readonly string[] | null;

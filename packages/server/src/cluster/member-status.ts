@@ -20,6 +20,7 @@ const statusSchema: z.ZodType<MemberStatus> = z.object({
   memoryBytes: count,
   memoryBudgetBytes: count.exactOptional(),
   enforcesQuotas: z.boolean().exactOptional(),
+  supportsRanges: z.boolean().exactOptional(),
   version: z.string(),
   programVersion: z.string().optional(),
   featureLevel: count.optional(),

@@ -253,6 +253,7 @@ export class EtcdServer implements Server, AsyncDisposable {
         ...memberStatus(this, clock.unixMs()),
         memoryBudgetBytes: memory.budget.advertisedBytes,
         enforcesQuotas: true,
+        supportsRanges: true,
       }),
       clients: () => ({ id: this.id, clients: usage.clients.report() }),
       past: () => this.#divergence.report(),

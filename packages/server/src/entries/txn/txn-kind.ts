@@ -1,6 +1,5 @@
 // The entry kind of transactions and lease operations. Hot path.
 
-import { LEASE_FENCE_PREFIX } from "../auth-paths.ts";
 import { changeOf } from "../changes.ts";
 import type { EntryKind, GuardedWrite } from "../entry-kind.ts";
 import { isClusterMetadata } from "../v2/v2-kind.ts";
@@ -17,11 +16,10 @@ export const TXN_KIND: EntryKind<TxnRequest> = {
   adjustTimes(request, clock) {
     if (request.time !== 0n) request.time = clock.adjustForClockSkew(request.time);
   },
-  // Quotas and lease fences are exempt, so that an operator can set a quota or revoke a lease while the budget is full.
+  // Quotas, users, roles and lease fences are exempt, so that an operator can change them while the budget is full.
   isBudgeted: ({ writes, leaseOps }) =>
-    writes.some(
-      ({ op, path }) => op !== "delete" && !isClusterMetadata(path) && !path.startsWith(LEASE_FENCE_PREFIX),
-    ) || leaseOps.some(({ op }) => op === "grant"),
+    writes.some(({ op, path }) => op !== "delete" && !isClusterMetadata(path) && !path.startsWith("/2/")) ||
+    leaseOps.some(({ op }) => op === "grant"),
   branchesOf: ({ writes }) => [{ changes: writes.map(({ op, path, value }) => changeOf(op, path, value)) }],
   grantOwnersOf: ({ leaseOps }) => leaseOps.filter(({ op }) => op === "grant").map(({ owner }) => owner),
   guard(request, guards): GuardedWrite<TxnRequest> | null {

@@ -3,7 +3,7 @@
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { auditOf } from "../../auth/audit-record.ts";
-import type { Authorizer, Identity } from "../../auth/authorizer.ts";
+import { hasAny, type Authorizer, type Identity } from "../../auth/authorizer.ts";
 import type { KeyAccess } from "../../auth/role.ts";
 
 /** An authenticated user or a guest, with the permissions that it had at authentication. */
@@ -43,7 +43,7 @@ export class Caller {
 
   /** @throws {EtcdError} 110 unless the caller has one of these permissions for some key. */
   requireAny(...kinds: readonly ("read" | "write")[]): void {
-    if (kinds.every((kind) => this.identity[kind].length === 0)) this.requireRoot();
+    if (!kinds.some((kind) => hasAny(this.identity, kind))) this.requireRoot();
   }
 
   /** @throws {EtcdError} 110 unless the caller has the role `root` or auth is disabled. */

@@ -29,7 +29,7 @@ const SLICE_KEYS = 1_024;
 /** The keys that a revocation in flight holds for the audit log. */
 const ESTIMATED_KEYS_MAX = 512;
 
-/** For each member, lease and set of write patterns, the store index up to which the lease's keys are permitted. */
+/** For each member, lease and set of write permissions, the store index up to which the lease's keys are permitted. */
 const checkedIndexes = new WeakMap<LocalLeases, Map<string, WeakMap<object, number>>>();
 
 /** Returns the name to compare with a lease's owner: null for root, who may use every lease, and "" for a guest. */
@@ -162,21 +162,21 @@ function* requireKeys(
   const checkId = `${lease.id} ${lease.owner === caller.identity.name}`;
   const indexes = byLease.get(checkId) ?? new WeakMap<object, number>();
   checkedIndexes.set(local, byLease.set(checkId, indexes));
-  const patterns = segmentsOf(caller.identity.write);
-  const [checkedIndex, { index }] = [indexes.get(patterns) ?? 0, store];
+  const permitted = caller.identity.ranges ?? segmentsOf(caller.identity.write);
+  const [checkedIndex, { index }] = [indexes.get(permitted) ?? 0, store];
   if (checkedIndex === index) return;
   for (const path of local.pathsOf(lease.id, checkedIndex)) {
     if (path === null) yield;
     else requireWrite(caller, lease, path);
   }
-  indexes.set(patterns, index);
+  indexes.set(permitted, index);
 }
 
 function requireWrite(caller: Caller, { owner }: Lease, path: string): void {
   const access = { key: leasedKey(path), isWrite: true, recursive: false };
   if (isPermitted(caller.identity, access)) return;
-  // Permission for a directory is enough to append a key, so it also lets the lease's owner keep that key.
+  // A pattern for a directory is enough to append a key, so it also lets the lease's owner keep that key.
   if (owner !== null && owner === caller.identity.name)
     access.key = access.key.replace(IN_ORDER_NAME, "") || "/";
-  if (!isPermitted(caller.identity, access)) caller.deny(access);
+  if (!isPermitted({ ...caller.identity, ranges: undefined }, access)) caller.deny(access);
 }

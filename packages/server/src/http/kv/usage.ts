@@ -4,7 +4,7 @@
 import { z } from "zod";
 import type { QuotaKind, QuotaStatus, UsageService } from "../../api/usage-api.ts";
 import { audit } from "../../auth/audit-record.ts";
-import { USERS } from "../../auth/auth-records.ts";
+import { recordPath, USERS } from "../../auth/auth-records.ts";
 import { isPermitted, type Identity } from "../../auth/authorizer.ts";
 import type { KeyAccess } from "../../auth/role.ts";
 import { clientRowsSchema } from "../../usage/client-rows.ts";
@@ -118,7 +118,8 @@ async function listQuotas(call: RouteCall, usage: UsageService, stale: boolean) 
 
 /** @throws {EtcdError} 209 if the user does not exist. */
 export function requireUser(call: RouteCall, name: string): void {
-  if (call.store?.peekNode(`${USERS}/${name}`) === null) throw invalidField(`user ${name} does not exist`);
+  if (call.store?.peekNode(recordPath(USERS, name)) === null)
+    throw invalidField(`user ${name} does not exist`);
 }
 
 async function setQuota(call: RouteCall, usage: UsageService, kind: QuotaKind, limit: number) {

@@ -8,6 +8,7 @@ import { pathOfKey } from "@kv/store/internal";
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { sampled } from "../../../../../testing/support/sampled.mjs";
+import { exportAccounts } from "../../auth/etcd-accounts.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import type { Field, Schema } from "../../entries/v3/schema.ts";
 import { bodyOf } from "../testing/fake-request.ts";
@@ -116,12 +117,23 @@ test.each(METHODS.filter(([, { paths }]) => paths.length > 0))(
       ];
       const before = unwritable.map(stateOf);
 
+      const accounts = accountsOf(v3);
+
       const text = await send(fill);
+
+      expect(accountsOf(v3)).toEqual(accounts);
+      // A user may read its own user and role. Every other request gets the same denial, whichever names exist.
+      if (/Auth\/(?!Authenticate)/.test(name)) {
+        const isOwn = name.endsWith("Get") && Object.values(request)[0] === user;
+        expect(JSON.parse(text).code).toBe(isOwn ? undefined : user === undefined ? 3 : 7);
+      }
 
       const hidden = KEYS.filter((_, at) => unreadable.includes(FILES[at] ?? ""));
       for (const key of hidden) {
         expect(text).not.toContain(btoa(secretOf(key)));
-        if (!JSON.stringify(request).includes(btoa(key))) expect(text).not.toContain(`"${btoa(key)}"`);
+        // A role names its keys whether or not they exist, which the second run checks.
+        if (!name.endsWith("RoleGet") && !JSON.stringify(request).includes(btoa(key)))
+          expect(text).not.toContain(`"${btoa(key)}"`);
       }
       const isShared =
         user !== undefined &&
@@ -162,6 +174,13 @@ function exactGrantFor(request: object): object {
   const keys = JSON.stringify(request).match(/(?<="key":")[^"]+/g) ?? [];
   const paths = keys.map((key) => pathOfKey(atob(key)));
   return { read: paths, write: paths };
+}
+
+function accountsOf({ api: { server } }: V3Client): object {
+  return exportAccounts({
+    peek: (path) => server.peek(path),
+    peekNode: (path) => server.localState.store.peekNode(path),
+  });
 }
 
 function secretOf(key: string): string {
@@ -240,6 +259,8 @@ function valuesOf(field: Field, depth: number): fc.Arbitrary<unknown> {
   if (field.type === "bool") return fc.constantFrom(false, false, true);
   if (field.type === "lease") return fc.constantFrom(0, 1, 1);
   if (field.name === "value") return fc.constantFrom("", btoa("secret-3"));
+  if (field.type === "string" && /^(name|user|role)$/.test(field.name))
+    return fc.constantFrom("alice", "alice", "root", "guest", "missing", "");
   if (field.type === "bytes" || field.type === "value" || field.type === "string") return anyKey.map(btoa);
   if (field.name === "startRevision") return fc.constant(BEFORE);
   return field.name === "rev" || field.name === "revision" ? fc.constantFrom(0, CREATED) : fc.constant(0);

@@ -1,13 +1,17 @@
-// The methods of the Auth service that clients need to log in. kvctl manages users and roles.
+// The methods of the Auth service that clients need to log in.
 
 import { auditOf } from "../../auth/audit-record.ts";
+import { AuthRecords } from "../../auth/auth-records.ts";
 import { HEADER, type WithHeader } from "../../entries/v3/key-messages.ts";
 import { message } from "../../entries/v3/schema.ts";
 import { etcdV3Error, GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import { v3ErrorOf } from "./errors.ts";
 import { unary, type Method, type V3Deps } from "./method.ts";
 
-export function authMethods({ authorizer }: V3Deps): Method[] {
+const NO_PASSWORD = "auth: authentication failed, password was given for no password user";
+
+export function authMethods({ authorizer, server }: V3Deps): Method[] {
+  const records = new AuthRecords(server);
   return [
     unary({
       name: "/etcdserverpb.Auth/Authenticate",
@@ -21,6 +25,8 @@ export function authMethods({ authorizer }: V3Deps): Method[] {
         const token = await authorizer.issueToken(credentials, call.request).catch(rethrowAsTransient);
         if (token !== null) return { header: call.header(), token };
         auditOf(call.request)?.deny();
+        if (records.user(credentials.name)?.password === "")
+          throw new V3Error(GrpcStatus.Unknown, NO_PASSWORD);
         throw etcdV3Error("auth-failed");
       },
     }),

@@ -41,6 +41,21 @@ const SAMPLES: Record<string, [request: object, steps: string]> = {
   Observe: [{ name: btoa("/alice/vacant") }, "upload count barrier read park read"],
   Defragment: [{}, "upload"],
   AuthStatus: [{}, "upload barrier"],
+  AuthEnable: [{}, "upload barrier write"],
+  AuthDisable: [{}, "upload barrier write"],
+  UserAdd: [{ name: "new", options: { no_password: true } }, "upload barrier write"],
+  UserGet: [{ name: "alice" }, "upload barrier"],
+  UserList: [{}, "upload barrier"],
+  UserDelete: [{ name: "alice" }, "upload barrier write"],
+  UserChangePassword: [{ name: "alice" }, "upload barrier write"],
+  UserGrantRole: [{ user: "root", role: "alice" }, "upload barrier write"],
+  UserRevokeRole: [{ name: "alice", role: "root" }, "upload barrier write"],
+  RoleAdd: [{ name: "new" }, "upload barrier write"],
+  RoleGet: [{ role: "alice" }, "upload barrier"],
+  RoleList: [{}, "upload barrier"],
+  RoleDelete: [{ role: "alice" }, "upload barrier write"],
+  RoleGrantPermission: [{ name: "alice", perm: { key } }, "upload barrier barrier write"],
+  RoleRevokePermission: [{ role: "alice", key: btoa("/exact") }, "upload barrier write"],
 };
 
 const METHODS = (await declaredMethods()).filter(([, { access }]) => access !== "public");
@@ -141,6 +156,9 @@ async function steppedMember(role: string) {
     server.do({ ...newRequest("PUT", "/2/users/alice"), val: JSON.stringify({ ...user, roles }) });
 
   pauseBefore("barrier", server, "readBarrier");
+  // Changes to users and roles are not applied, so that each run finds the same records.
+  server.txn.commit = async () => server.txn.read({ checks: [], reads: [] });
+  pauseBefore("write", server.txn, "commit");
   pauseBefore("read", server.v3, "read");
   for (const method of ["commit", "grant"] as const) pauseBefore("write", server.v3, method);
   for (const method of ["renew", "revoke"] as const) pauseBefore("write", server.leases, method);

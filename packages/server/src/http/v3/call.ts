@@ -80,7 +80,7 @@ export class V3Call extends Call {
     if (token !== null && token.index > server.etcdIndex) await this.catchUp();
     const identity = isToken
       ? authorizer.identifyToken(token, request)
-      : await authorizer.identify(text, request);
+      : await authorizer.identify(text, request, true);
     if (identity.kind === "refused") throw etcdV3Error(isToken ? "invalid-token" : "auth-failed");
     this.isGuest = identity.kind === "guest";
     return identity;

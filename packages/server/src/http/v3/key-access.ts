@@ -9,7 +9,7 @@ import {
   type RequestOp,
 } from "@kv/store/internal";
 import type { AuditRecord } from "../../auth/audit-record.ts";
-import { mayReadRange, writeFloorOf } from "../../auth/key-ranges.ts";
+import { mayReadRange, putFloorOf, writeFloorOf } from "../../auth/key-ranges.ts";
 import type { KeyAccess } from "../../auth/role.ts";
 import type { Caller } from "../call/caller.ts";
 import { auditedText } from "../call/audit-log.ts";
@@ -27,7 +27,7 @@ export function authorizeTxn(caller: Caller, txn: FlatTxn): FlatTxn {
   for (const compare of txn.compare) requireRead(caller, compare);
   const authorize = ({ requestRange, requestPut, requestDeleteRange, requestTxn }: RequestOp): RequestOp => {
     if (requestTxn !== undefined) return { requestTxn: authorizeTxn(caller, requestTxn) };
-    if (requestPut !== undefined) return { requestPut: confined(caller, requestPut) };
+    if (requestPut !== undefined) return { requestPut: confined(caller, requestPut, putFloorOf) };
     if (requestDeleteRange !== undefined) return { requestDeleteRange: confined(caller, requestDeleteRange) };
     if (requestRange !== undefined) requireRead(caller, requestRange);
     return { requestRange };
@@ -40,9 +40,13 @@ function requireRead(caller: Caller, range: KeyRange): void {
   if (!mayReadRange(caller.identity, range)) caller.deny(accessOf(range, false));
 }
 
-function confined<T extends Write & { readonly prevKv: boolean }>(caller: Caller, write: T): T {
+function confined<T extends Write & { readonly prevKv: boolean }>(
+  caller: Caller,
+  write: T,
+  floorOf = writeFloorOf,
+): T {
   const range = rangeOf(write);
-  const floor = writeFloorOf(caller.identity, range) ?? caller.deny(accessOf(range, true));
+  const floor = floorOf(caller.identity, range) ?? caller.deny(accessOf(range, true));
   if (write.prevKv) requireRead(caller, range);
   return { ...write, floor };
 }

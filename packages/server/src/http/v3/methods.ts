@@ -1,5 +1,6 @@
 // The method table of etcd's v3 API.
 
+import { accountMethods } from "./account-methods.ts";
 import { electionMethods } from "./election-methods.ts";
 import { authMethods } from "./auth-methods.ts";
 import { keyMethods } from "./key-methods.ts";
@@ -14,6 +15,7 @@ import { watchMethods } from "./watch-methods.ts";
 const SERVICES: readonly ((deps: V3Deps) => readonly Method[])[] = [
   // One service per line.
   authMethods,
+  accountMethods,
   keyMethods,
   leaseMethods,
   lockMethods,

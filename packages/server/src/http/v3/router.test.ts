@@ -38,9 +38,9 @@ test("names the upgrade below feature level 2, and the kvctl command of a method
     code: 12,
     message: expect.stringContaining("upgrade --level 2"),
   });
-  expect(await current.post("/auth/user/add", {})).toMatchObject({
+  expect(await current.post("/maintenance/hash", {})).toMatchObject({
     code: 12,
-    message: expect.stringContaining("kvctl user add"),
+    message: expect.stringContaining("kvctl cluster verify"),
   });
 });
 

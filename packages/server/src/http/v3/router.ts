@@ -4,6 +4,7 @@
 import { NONE } from "@kv/raft";
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { audit, auditOf } from "../../auth/audit-record.ts";
+import { hasAny } from "../../auth/authorizer.ts";
 import { heapBytesOf, isLarge } from "../../entries/v3/schema.ts";
 import { WireError } from "../../entries/v3/wire.ts";
 import { REJECTION_HEADER } from "../../errors/rejection-header.ts";
@@ -124,7 +125,7 @@ async function admit({ access }: UnaryMethod | StreamMethod, call: V3Call): Prom
 /** A caller without any permission may send only a small message, which is enough to log the denied key. */
 async function readRequest({ access, request: schema }: UnaryMethod, call: V3Call): Promise<object> {
   const identity = access === "public" ? null : call.caller.identity;
-  if (identity !== null && (identity.isRoot || identity.read.length + identity.write.length > 0))
+  if (identity !== null && (identity.isRoot || hasAny(identity, "read") || hasAny(identity, "write")))
     return call.format.readOne(call.request, schema);
   return call.format.readOne(call.request, schema, UNPRIVILEGED_MAX_BYTES).catch((error: unknown) => {
     if (identity !== null && error instanceof V3Error) call.caller.requireRoot();
