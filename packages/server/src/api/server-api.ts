@@ -232,6 +232,12 @@ export interface Server {
    */
   addMember(peerUrls: readonly string[]): Promise<Member>;
   /**
+   * Adds a voter, or a learner that is not promoted automatically, with the checks that etcd 3 applies by default.
+   *
+   * @internal
+   */
+  addCheckedMember?(peerUrls: readonly string[], isLearner: boolean): Promise<Member>;
+  /**
    * Permanently removes a member. Resolves when this member has applied the change.
    *
    * @throws {MemberError}

@@ -4,10 +4,16 @@
 import type { NodeId } from "@kv/raft";
 import { MemberError, type Member } from "../api/server-api.ts";
 
+const LOOPBACK_URL = /^https?:\/\/(?:localhost|127\.[\d.]+|0\.0\.0\.0|\[::1?\]):/i;
+
 /** A change that would make the quorum depend on a disconnected member. Clients receive the message. */
 export class QuorumLossError extends MemberError {
-  constructor(reason: string) {
+  /** The error that the v3 API reports instead. */
+  readonly kind: "unhealthy" | "not-enough-started" | "learner-not-ready";
+
+  constructor(kind: QuorumLossError["kind"], reason: string) {
     super("E_NOT_ENOUGH_STARTED", `etcdserver: ${reason}`);
+    this.kind = kind;
   }
 }
 
@@ -31,6 +37,48 @@ export function checkQuorumAfterAdd(members: readonly Member[], learners: readon
   if (startedCount < quorumOf(memberCount)) throw tooFewStarted();
 }
 
+/** Checks that every voter is connected, before an addition raises the quorum. @throws {QuorumLossError} */
+export function checkAllConnected(voters: readonly Member[], connected: ReadonlySet<NodeId>): void {
+  const names = voters
+    .filter(({ id }) => !connected.has(id))
+    .map(describeMember)
+    .join(", ");
+  if (names !== "")
+    throw new QuorumLossError("unhealthy", `cannot add a voter; disconnected or lagging: ${names}`);
+}
+
+/**
+ * Checks that a second voter could reach the first, which advertises localhost by default. Otherwise the cluster
+ * loses quorum, and cannot undo the addition.
+ *
+ * @throws {MemberError} `E_NO_PEER_URL`
+ */
+export function checkReachableFrom(peerUrls: readonly string[], voters: readonly Member[]): void {
+  const isLoopbackOnly = voters.length === 1 && voters[0]!.peerUrls.every((url) => LOOPBACK_URL.test(url));
+  if (!isLoopbackOnly || peerUrls.some((url) => LOOPBACK_URL.test(url))) return;
+  throw new MemberError(
+    "E_NO_PEER_URL",
+    "kv: the only voter has a loopback peer URL: update it first, or add a learner",
+  );
+}
+
+/**
+ * Checks that no other learner has yet to start. etcdctl prints the same empty name for all unstarted members, and
+ * a member cannot join with such a list.
+ *
+ * @throws {MemberError} `E_BAD_CONTEXT`
+ */
+export function checkLearnersStarted(
+  peerUrls: readonly string[],
+  members: readonly Member[],
+  learners: readonly NodeId[],
+): void {
+  // A duplicate gets its own error when it is applied, from which installers recognize a repeated call.
+  const isDuplicate = members.some((one) => one.peerUrls.some((url) => peerUrls.includes(url)));
+  if (isDuplicate || members.every((one) => isStarted(one) || !learners.includes(one.id))) return;
+  throw new MemberError("E_BAD_CONTEXT", "etcdserver: too many learner members in cluster");
+}
+
 /** Checks that a quorum of started members remains. @throws {MemberError} `E_NOT_ENOUGH_STARTED` */
 export function checkQuorumAfterRemove(
   members: readonly Member[],
@@ -43,11 +91,13 @@ export function checkQuorumAfterRemove(
 
 /** Checks that a quorum of the voters that remain after a removal is connected. @throws {QuorumLossError} */
 export function checkConnectedQuorum(remaining: readonly Member[], connected: ReadonlySet<NodeId>): void {
-  if (remaining.length === 0) throw new QuorumLossError("cannot remove the only voter");
+  if (remaining.length === 0) throw new QuorumLossError("not-enough-started", "cannot remove the only voter");
   const missing = remaining.filter(({ id }) => !connected.has(id));
   if (remaining.length - missing.length >= quorumOf(remaining.length)) return;
   const names = missing.map(describeMember).join(", ");
-  throw new QuorumLossError(`removal would cause quorum loss; disconnected or lagging: ${names}`);
+  const kind =
+    remaining.filter(isStarted).length < quorumOf(remaining.length) ? "not-enough-started" : "unhealthy";
+  throw new QuorumLossError(kind, `removal would cause quorum loss; disconnected or lagging: ${names}`);
 }
 
 /** Identifies a member in an error message, by its peer URLs if it has no name yet. */

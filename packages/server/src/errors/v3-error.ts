@@ -67,6 +67,18 @@ const ETCD_ERRORS = {
   "too-many-requests": ["ResourceExhausted", "too many requests"],
   stopped: ["Unavailable", "server stopped"],
   "no-leader": ["Unavailable", "no leader"],
+  "not-leader": ["FailedPrecondition", "not leader"],
+  "bad-transferee": ["FailedPrecondition", "bad leader transferee"],
+  "member-not-found": ["NotFound", "member not found"],
+  "member-exists": ["FailedPrecondition", "member ID already exist"],
+  "member-bad-urls": ["InvalidArgument", "given member URLs are invalid"],
+  "peer-url-exists": ["FailedPrecondition", "Peer URLs already exists"],
+  "not-enough-started": ["Unknown", "re-configuration failed due to not enough started members"],
+  "learner-not-ready": [
+    "FailedPrecondition",
+    "can only promote a learner member which is in sync with leader",
+  ],
+  unhealthy: ["Unavailable", "unhealthy cluster"],
 } as const;
 
 /** Returns one of etcd's errors. */

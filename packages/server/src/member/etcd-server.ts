@@ -404,6 +404,11 @@ export class EtcdServer implements Server, AsyncDisposable {
     return this.#reconfigurer.add(peerUrls, null);
   }
 
+  /** @internal */
+  addCheckedMember(peerUrls: readonly string[], isLearner: boolean): Promise<Member> {
+    return this.#reconfigurer.add(peerUrls, isLearner ? { autoPromote: false } : null, true);
+  }
+
   removeMember(id: NodeId): Promise<void> {
     return this.#reconfigurer.remove(id);
   }

@@ -10,10 +10,13 @@ import { probePeer } from "../cluster/probe-peers.ts";
 import type { StartReadiness } from "../start/readiness.ts";
 import { urlsBeforeGrowing } from "../cluster/placeholder-urls.ts";
 import {
+  checkAllConnected,
   checkConnectedQuorum,
+  checkLearnersStarted,
   checkMemberId,
   checkQuorumAfterAdd,
   checkQuorumAfterRemove,
+  checkReachableFrom,
   checkVoterAfterRemove,
   QuorumLossError,
   quorumOf,
@@ -57,8 +60,12 @@ export class Reconfigurer {
     };
   }
 
-  /** Adds a learner, or a voter if `learner` is null. */
-  async add(peerUrls: readonly string[], learner: LearnerOptions | null): Promise<Member> {
+  /** Adds a learner, or a voter if `learner` is null. `wantsChecks` is for clients that, unlike kvctl, check nothing. */
+  async add(
+    peerUrls: readonly string[],
+    learner: LearnerOptions | null,
+    wantsChecks: boolean = false,
+  ): Promise<Member> {
     const { server, config, clock, stack, readiness } = this.#deps;
     const urls = parsePeerUrls(peerUrls);
     if (!readiness.mayRead) await this.#whenMembersKnown();
@@ -70,7 +77,10 @@ export class Reconfigurer {
     const seconds = Math.floor(clock.unixMs() / 1_000);
     const member = newMember(memberId(urls, "", seconds), urls);
     const type = learner === null ? ConfChangeType.AddNode : ConfChangeType.AddLearner;
-    await stack.membership.change(type, member.id, encodeMemberContext(member, learner));
+    const recheck =
+      wantsChecks && this.#isStrict ? this.#recheck(() => this.#checkAddition(urls, learner)) : undefined;
+    await recheck?.();
+    await stack.membership.change(type, member.id, encodeMemberContext(member, learner), recheck);
     return member;
   }
 
@@ -80,13 +90,11 @@ export class Reconfigurer {
     if (!readiness.mayRead) await this.#whenMembersKnown();
     checkVoterAfterRemove(server.members(), server.learners(), id);
     if (config.strictReconfigCheck) checkQuorumAfterRemove(server.members(), server.learners(), id);
-    const isChecked =
-      config.strictReconfigCheck || (config.strictRemovalCheck === true && stack.cluster.featureLevel >= 1);
     const removal = { id };
     const earlier = [...this.#removals].map((one) => one.id);
     this.#removals.add(removal);
     try {
-      const recheck = isChecked ? this.#removalCheck(id, earlier) : undefined;
+      const recheck = this.#isStrict ? this.#recheck(() => this.#checkRemoval(id, earlier)) : undefined;
       await recheck?.();
       await stack.membership.change(ConfChangeType.RemoveNode, id, null, recheck);
     } catch (error) {
@@ -105,7 +113,10 @@ export class Reconfigurer {
     await server.readBarrier();
     stack.cluster.checkPromote(id);
     if (!(await isReplicating(id, this.#probeDeps)))
-      throw new QuorumLossError("can only promote a learner member which is in sync with leader");
+      throw new QuorumLossError(
+        "learner-not-ready",
+        "can only promote a learner member which is in sync with leader",
+      );
     await stack.membership.change(ConfChangeType.AddNode, id, encodePromotionContext(id));
   }
 
@@ -116,26 +127,41 @@ export class Reconfigurer {
     await this.#deps.stack.membership.change(ConfChangeType.UpdateNode, id, encodeMemberContext(member));
   }
 
+  get #isStrict(): boolean {
+    const { config, stack } = this.#deps;
+    return (
+      config.strictReconfigCheck || (config.strictRemovalCheck === true && stack.cluster.featureLevel >= 1)
+    );
+  }
+
   #voters(): Member[] {
     const { server } = this.#deps;
     return server.members().filter((member) => !server.learners().includes(member.id));
   }
 
-  /** Checks a removal once per set of voters, which a request to another member can change before a retry. */
-  #removalCheck(id: NodeId, earlier: readonly NodeId[]): Recheck {
-    let checkedVoters: string | null = null;
-    const check = async (voters: string): Promise<void> => {
-      await this.#checkRemoval(id, earlier);
-      checkedVoters = voters;
+  /** Runs a check once per membership, which a request to another member can change before a retry. */
+  #recheck(run: () => Promise<void>): Recheck {
+    let checked: string | null = null;
+    const check = async (membership: string): Promise<void> => {
+      await run();
+      checked = membership;
     };
     return () => {
-      // Wait for a logged change: the leader may have applied it already, and would then accept this removal.
+      // Wait for a logged change: the leader may have applied it already, and would then accept this one.
       if (this.#deps.stack.hasUnappliedConfChange()) return Promise.resolve();
-      const voters = this.#voters()
-        .map((member) => member.id)
-        .join();
-      return voters === checkedVoters ? null : check(voters);
+      const membership = [this.#voters().map(({ id }) => id), this.#deps.server.learners()].join("/");
+      return membership === checked ? null : check(membership);
     };
+  }
+
+  async #checkAddition(urls: readonly string[], learner: LearnerOptions | null): Promise<void> {
+    const { server } = this.#deps;
+    if (learner !== null) return checkLearnersStarted(urls, server.members(), server.learners());
+    const voters = this.#voters();
+    checkQuorumAfterAdd(voters, []);
+    checkReachableFrom(urls, voters);
+    const ids = voters.map(({ id }) => id);
+    checkAllConnected(voters, await findReplicating(ids, ids.length, this.#probeDeps));
   }
 
   /** Checks that a connected quorum remains, whether or not the `earlier` removals in progress succeed. */

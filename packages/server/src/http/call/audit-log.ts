@@ -122,7 +122,7 @@ function outcomeOf({ isDenied, isUnknown, isFailed }: AuditRecord, response: Htt
   const { status } = response;
   if (isDenied || status === 401) return "denied";
   if (status >= 500 && headerOf(response, REJECTION_HEADER) !== null) return "failed";
-  if (isUnknown || status === 500) return "unknown";
+  if (isUnknown || (status === 500 && !isFailed)) return "unknown";
   return status < 300 && !isFailed ? "ok" : "failed";
 }
 

@@ -39,6 +39,11 @@ const SAMPLES: Record<string, [request: object, steps: string]> = {
   Resign: [{ leader: { name, key } }, "upload write"],
   Leader: [{ name: btoa("/alice/small") }, "upload count barrier read"],
   Observe: [{ name: btoa("/alice/vacant") }, "upload count barrier read park read"],
+  MemberAdd: [{}, "upload write"],
+  MemberPromote: [{}, "upload write"],
+  MemberUpdate: [{}, "upload write"],
+  MemberRemove: [{}, "upload write"],
+  MoveLeader: [{}, "upload write"],
   Defragment: [{}, "upload"],
   AuthStatus: [{}, "upload barrier"],
   AuthEnable: [{}, "upload barrier write"],
@@ -162,6 +167,14 @@ async function steppedMember(role: string) {
   pauseBefore("read", server.v3, "read");
   for (const method of ["commit", "grant"] as const) pauseBefore("write", server.v3, method);
   for (const method of ["renew", "revoke"] as const) pauseBefore("write", server.leases, method);
+  // A single member cannot repeat these changes, so they have no effect here. member-methods.test.ts runs them.
+  const changeMembers = async () => (await onStep?.("write"), server.members()[0]);
+  Object.assign(server, {
+    addCheckedMember: changeMembers,
+    updateMember: changeMembers,
+    removeMember: changeMembers,
+  });
+  Object.assign(server.maintenance, { promoteLearner: changeMembers, transferLeadership: changeMembers });
   const count = server.v3.keys.count.bind(server.v3.keys);
   vi.spyOn(server.v3.keys, "count").mockImplementation(function* (counted) {
     // Later counts are part of a read or a write.

@@ -6,6 +6,7 @@ import { authMethods } from "./auth-methods.ts";
 import { keyMethods } from "./key-methods.ts";
 import { leaseMethods } from "./lease-methods.ts";
 import { lockMethods } from "./lock-methods.ts";
+import { memberMethods } from "./member-methods.ts";
 import type { Method, V3Deps } from "./method.ts";
 import { statusMethods } from "./status-methods.ts";
 import { unimplementedMethods } from "./unimplemented-methods.ts";
@@ -21,6 +22,7 @@ const SERVICES: readonly ((deps: V3Deps) => readonly Method[])[] = [
   lockMethods,
   electionMethods,
   watchMethods,
+  memberMethods,
   statusMethods,
   unimplementedMethods,
 ];

@@ -1,19 +1,11 @@
-// The methods that describe the cluster. They reveal what /v2/members, /v2/stats and /metrics do.
+// The methods that describe the cluster. They reveal what /v2/stats and /metrics do.
 
-import { NONE, type NodeId } from "@kv/raft";
+import { NONE } from "@kv/raft";
 import { V3_VERSION } from "../../config/config.ts";
 import { HEADER, HEADER_ONLY, type WithHeader } from "../../entries/v3/key-messages.ts";
 import { message, REPEATED } from "../../entries/v3/schema.ts";
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import { unary, type Method, type V3Deps } from "./method.ts";
-
-interface Member {
-  readonly id: bigint;
-  readonly name: string;
-  readonly peerUrls: readonly string[];
-  readonly clientUrls: readonly string[];
-  readonly isLearner: boolean;
-}
 
 interface StatusResponse extends WithHeader {
   readonly version: string;
@@ -28,14 +20,6 @@ interface StatusResponse extends WithHeader {
 }
 
 const EMPTY = message<object>({});
-
-const MEMBER = message<Member>({
-  id: [1, "unsigned", { json: "ID" }],
-  name: [2, "string"],
-  peerUrls: [3, "string", { ...REPEATED, json: "peerURLs" }],
-  clientUrls: [4, "string", { ...REPEATED, json: "clientURLs" }],
-  isLearner: [5, "bool", { json: "isLearner" }],
-});
 
 const STATUS_RESPONSE = message<StatusResponse>({
   ...HEADER,
@@ -53,25 +37,7 @@ const STATUS_RESPONSE = message<StatusResponse>({
 const HealthStatus = { UNKNOWN: 0, SERVING: 1, NOT_SERVING: 2 } as const;
 
 export function statusMethods({ server }: V3Deps): Method[] {
-  const isLearner = (id: NodeId): boolean => server.learners?.().includes(id) === true;
   return [
-    unary({
-      name: "/etcdserverpb.Cluster/MemberList",
-      paths: ["/cluster/member/list"],
-      access: "public",
-      request: message<{ linearizable: boolean }>({ linearizable: [1, "bool"] }),
-      response: message<WithHeader & { members: Member[] }>({
-        ...HEADER,
-        members: [2, () => MEMBER, REPEATED],
-      }),
-      async handle(call, { linearizable }) {
-        if (linearizable) await call.readBarrier();
-        const members = server
-          .members()
-          .map((one) => ({ ...one, id: BigInt(`0x${one.id}`), isLearner: isLearner(one.id) }));
-        return { header: call.header(0), members };
-      },
-    }),
     unary({
       name: "/etcdserverpb.Maintenance/Status",
       paths: ["/maintenance/status"],
@@ -91,7 +57,7 @@ export function statusMethods({ server }: V3Deps): Method[] {
           raftTerm: term,
           raftAppliedIndex: server.raftIndex,
           errors: server.leader === NONE ? ["etcdserver: no leader"] : [],
-          isLearner: isLearner(server.id),
+          isLearner: server.learners?.().includes(server.id) === true,
         };
       },
     }),

@@ -4,14 +4,9 @@ import type { Method } from "./method.ts";
 
 /** Each row has the gRPC method, its JSON path and the kvctl command. */
 const REPLACED: readonly (readonly [name: string, path: string, command: string])[] = [
-  ["Cluster/MemberAdd", "/cluster/member/add", "member add"],
-  ["Cluster/MemberRemove", "/cluster/member/remove", "member remove"],
-  ["Cluster/MemberUpdate", "/cluster/member/update", "member update"],
-  ["Cluster/MemberPromote", "/cluster/member/promote", "member promote"],
   ["Maintenance/Hash", "/maintenance/hash", "cluster verify"],
   ["Maintenance/HashKV", "/maintenance/hashkv", "cluster verify"],
   ["Maintenance/Snapshot", "/maintenance/snapshot", "backup"],
-  ["Maintenance/MoveLeader", "/maintenance/transfer-leadership", "member transfer-leader"],
   ["Maintenance/Downgrade", "/maintenance/downgrade", "restore"],
 ];
 
