@@ -11,6 +11,8 @@ export interface Counters {
   readonly allocatedBytes: number;
   /** The main thread's CPU time in its longest event-loop iteration since the previous reading, if measured. */
   readonly stallMs: number;
+  /** How far the used heap has been above that of the previous reading. It is measured with the stalls. */
+  readonly heapGrowthBytes: number;
 }
 
 /** A running kvd build. */
@@ -19,10 +21,15 @@ export interface Build {
   readonly server: Server;
 }
 
-/** Starts this build at feature level 1, and `other`, which is the path of another build's `main.js`. */
+/** Starts this build and `other`, which is the path of another build's `main.js`. */
 export async function startBuilds(
   stack: AsyncDisposableStack,
-  { other, members, measuresStalls }: { other: string | undefined; members: number; measuresStalls: boolean },
+  {
+    other,
+    members,
+    measuresStalls,
+    featureLevel = 1,
+  }: { other: string | undefined; members: number; measuresStalls: boolean; featureLevel?: 1 | 2 },
 ): Promise<Build[]> {
   const instrument = new URL(measuresStalls ? "instrument.ts?stalls" : "instrument.ts", import.meta.url);
   const start = async (name: Build["name"], main: string): Promise<Build> => {
@@ -33,7 +40,7 @@ export async function startBuilds(
     };
     return {
       name,
-      server: stack.use(await startServer("etcd", { members, cpus: null, commands, featureLevel: 1 })),
+      server: stack.use(await startServer("etcd", { members, cpus: null, commands, featureLevel })),
     };
   };
   const own = await start("this", join(import.meta.dirname, "../apps/kvd/dist/main.js"));

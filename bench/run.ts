@@ -25,6 +25,7 @@ const BENCHMARKS = new Map([
   ["page", [file("main"), ...PAGE_OPTIONS]],
   ["recipes", [FROM_SOURCE, file("recipes")]],
   ["render", [file("render")]],
+  ["snapshot", [file("snapshot")]],
   ["starts", [file("starts")]],
   ["v3", [file("v3")]],
   ["writes", [file("write-cost")]],

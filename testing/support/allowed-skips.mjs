@@ -15,6 +15,7 @@ const ALLOWED_SKIPS = [
     files: [
       "apps/kvd/test/etcd/programs/etcdctl.test.ts",
       "apps/kvd/test/etcd/v3/differential.test.ts",
+      "apps/kvd/test/etcd/v3/snapshot.test.ts",
       "apps/kvd/test/gateway-faults/etcd-upgrade.test.ts",
       "apps/kvd/test/gateway-faults/failover.test.ts",
     ],

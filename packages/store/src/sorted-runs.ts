@@ -42,6 +42,19 @@ interface Run<T> {
 
 const RUN_ITEMS = 4_096;
 
+/** Sorts a list in place, and yields after each slice of work. */
+export function* sortInSlices<T>(items: T[], compare: (a: T, b: T) => number): Generator<void, void, void> {
+  const runs = new SortedRuns(compare);
+  for (let start = 0; start < items.length; start += RUN_ITEMS) {
+    runs.add(items.slice(start, start + RUN_ITEMS).toSorted(compare));
+    yield;
+  }
+  for (let at = 0, item = runs.next(); item !== null; item = runs.next()) {
+    items[at] = item;
+    if (++at % RUN_ITEMS === 0) yield;
+  }
+}
+
 /** A longer text is computed again for each comparison. */
 const KEPT_TEXT_UNITS = 512;
 

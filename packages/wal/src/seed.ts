@@ -3,6 +3,7 @@
 // The snapshot is written first and the WAL last, each with an atomic rename. An interrupted run therefore leaves
 // an empty directory, or a snapshot without a WAL, from which no node starts.
 
+import { join } from "node:path";
 import { NONE, type SnapshotMeta } from "@kv/raft";
 import { writeLog } from "./backup.ts";
 import { detectDataDir, pathsOf } from "./data-dir.ts";
@@ -31,6 +32,13 @@ export interface Seed {
    * @internal
    */
   readonly format?: number;
+  /**
+   * Makes the seed replace the content of an etcd 3 directory, if this returns true while the directory is locked. The
+   * database is removed last, so that an interrupted run can be repeated.
+   *
+   * @internal
+   */
+  readonly mayReplace?: (() => Promise<boolean>) | undefined;
 }
 
 /**
@@ -59,11 +67,11 @@ export async function checkDataDirEmpty(
  */
 export async function seedDataDir(
   target: SeedTarget,
-  { metadata, meta, state, format = 1 }: Seed,
+  { metadata, meta, state, format = 1, mayReplace }: Seed,
   fileSystem: FileSystem,
 ): Promise<void> {
-  const { member, snap, wal } = pathsOf(target.dataDir, target);
-  await checkDataDirEmpty(target, fileSystem);
+  const { member, snap, wal, v3Database } = pathsOf(target.dataDir, target);
+  if (mayReplace === undefined) await checkDataDirEmpty(target, fileSystem);
   try {
     for (const directory of [snap, wal]) await fileSystem.makeDirectory(directory);
   } catch (cause) {
@@ -71,12 +79,28 @@ export async function seedDataDir(
   }
   const lock = await lockDirectory(member, fileSystem);
   try {
-    await checkDataDirEmpty(target, fileSystem); // a node may have run before the lock was taken
+    // A node may have run before the lock was taken.
+    if (mayReplace === undefined) await checkDataDirEmpty(target, fileSystem);
+    else if ((await fileSystem.status(v3Database)) !== null && (await mayReplace())) {
+      for (const directory of [wal, pathsOf(target.dataDir).wal, snap])
+        await removeFiles(directory, /\.(?:wal|snap)$/, fileSystem);
+    } else throw containsData(member);
     await new Snapshotter(snap, { fileSystem }).save(meta, state);
     const hardState = { term: meta.term, vote: NONE, commit: meta.index };
     await writeLog(wal, { metadata, hardState, entries: [], format }, meta, fileSystem);
+    if (mayReplace !== undefined) await removeFiles(snap, /^db$/, fileSystem);
   } finally {
     await lock.release();
+  }
+}
+
+async function removeFiles(directory: string, pattern: RegExp, fileSystem: FileSystem): Promise<void> {
+  const names = (await listOrEmpty(fileSystem, directory, "data")).filter((name) => pattern.test(name));
+  try {
+    for (const name of names) await fileSystem.remove(join(directory, name));
+    if (names.length > 0) await fileSystem.syncDirectory(directory);
+  } catch (cause) {
+    throw new WalError("E_FAILED", `a file in ${directory} cannot be removed`, { cause });
   }
 }
 

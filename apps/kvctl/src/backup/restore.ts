@@ -2,15 +2,17 @@
 
 import { lchown, readdir, stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { BackupError, restoreBackup, type RestoreOptions } from "@kv/server/stored";
+import { loadBackup, NO_TIME, restoreState } from "@kv/server/internal/backend";
+import { BackupError, type RestoreOptions } from "@kv/server/stored";
 import { pathsOf, WalError } from "@kv/wal";
 import { KvctlError, messageOf } from "../errors/kvctl-error.ts";
 import type { Call } from "../cli/command.ts";
 import { Progress } from "../io/progress.ts";
 import { aheadOf, listBackups } from "./directory.ts";
-import { readBackup, sourceName } from "./source.ts";
+import { readSnapshotOrChunks } from "./etcd-snapshot.ts";
+import { sourceName } from "./source.ts";
 
-/** Restores `source`: a backup file, `-` for stdin, or a directory, whose newest backup is used. */
+/** Restores `source`: a backup file, a snapshot of etcd, `-` for stdin, or a directory, whose newest backup is used. */
 export async function restoreFrom(
   source: string,
   options: RestoreOptions,
@@ -22,16 +24,24 @@ export async function restoreFrom(
     const { member, wal } = pathsOf(options.dataDir, { walDir: options.walDir ?? "" });
     const parents = await Promise.all([member, wal].map(nearestExistingParent));
     using progress = new Progress(printer);
-    const restored = await restoreBackup(read(file, progress), options);
+    const restored = await restoreState(async (pause) => {
+      const content = await readSnapshotOrChunks(file, progress, printer);
+      const loaded = "store" in content ? content : await loadBackup(content, pause);
+      progress.show("writing the data directory");
+      return loaded;
+    }, options);
     const { backup, memberId, clusterId, level, index, isAuthEnabled } = restored;
     if (process.geteuid?.() === 0) {
       await inheritOwner(member, parents[0] ?? "/");
       if (options.walDir !== undefined) await inheritOwner(wal, parents[1] ?? "/");
     }
     progress.end();
+    const time = backup.time === NO_TIME ? null : backup.time;
     if (globals.output === "json")
-      return printer.json({ file, time: backup.time, clusterId, memberId, level, index, isAuthEnabled });
-    printer.line(`Restored ${sourceName(file)}, taken at ${backup.time}, into ${options.dataDir}`);
+      return printer.json({ file, time, clusterId, memberId, level, index, isAuthEnabled });
+    printer.line(
+      `Restored ${sourceName(file)}${time === null ? "" : `, taken at ${time},`} into ${options.dataDir}`,
+    );
     printer.line(
       `cluster=${clusterId} member=${memberId} level=${level} index=${index} auth=${isAuthEnabled ? "on" : "off"}`,
     );
@@ -51,11 +61,6 @@ async function newestIn(directory: string): Promise<string> {
   }
   const hint = "To restore a copy from backup --data-dir, start kvd on it with --force-new-cluster";
   throw new KvctlError("E_FILE", `${directory} contains no kv-*.backup file. ${hint}`);
-}
-
-async function* read(file: string, progress: Progress): AsyncGenerator<Uint8Array> {
-  yield* readBackup(file, progress);
-  progress.show("writing the data directory");
 }
 
 /** Returns the directory in which `path` would be created, or `path` itself if it exists. */

@@ -59,7 +59,8 @@ export const backup: Command = {
 export const restore: Command = {
   name: "restore",
   usage: "FILE",
-  summary: "create a data directory from a backup file, a directory's newest backup, or - (stdin)",
+  summary:
+    "create a data directory from a backup, an etcd snapshot, a directory's newest backup, or - (stdin)",
   example: "kvctl restore /var/backups/kv --data-dir /var/lib/kv",
   hasJson: true,
   flags: [

@@ -3,9 +3,11 @@
 import { statSync } from "node:fs";
 import { Readable } from "node:stream";
 import { setImmediate } from "node:timers/promises";
+import { NO_TIME } from "@kv/server/internal/backend";
 import { BackupDecoder, BackupError, StoredState, type BackupHeader } from "@kv/server/stored";
 import { StoreDataError } from "@kv/store";
-import { readBackup, sourceName } from "../backup/source.ts";
+import { readSnapshotOrChunks } from "../backup/etcd-snapshot.ts";
+import { sourceName } from "../backup/source.ts";
 import type { Printer } from "../io/print.ts";
 import { Progress } from "../io/progress.ts";
 import { DataError } from "./data-error.ts";
@@ -51,15 +53,23 @@ export async function inspectBackup(file: string, printer: Printer): Promise<Bac
   }
 }
 
-/** Reads a backup into memory. @throws {BackupError} unless its checksum matches */
+/** Reads a backup or a snapshot of etcd into memory. @throws {BackupError} unless its checksum matches */
 export async function decodeBackup(
   file: string,
   printer: Printer,
 ): Promise<{ header: BackupHeader & { readonly sha256: string }; snapshot: readonly Uint8Array[] }> {
   using progress = new Progress(printer);
+  const content = await readSnapshotOrChunks(file, progress, printer);
+  if ("store" in content) {
+    const { store, header, sha256 } = content;
+    return {
+      header: { ...header, sha256 },
+      snapshot: [...store.freeze().slices()].filter((chunk) => chunk !== null),
+    };
+  }
   const decoder = new BackupDecoder();
   const snapshot: Uint8Array[] = [];
-  for await (const chunk of readBackup(file, progress)) snapshot.push(decoder.push(chunk));
+  for await (const chunk of content) snapshot.push(decoder.push(chunk));
   return { header: decoder.end(), snapshot };
 }
 
@@ -68,7 +78,7 @@ export function backupLines(report: BackupReport): readonly string[] {
   if (report.status !== "good") return [line("verdict", `${report.status}: ${report.problem}`)];
   const { clusterId, time, level, isAuthEnabled } = report.backup;
   return [
-    line("backup", `of cluster ${clusterId}, taken at ${time}`),
+    line("backup", time === NO_TIME ? "a snapshot of etcd 3" : `of cluster ${clusterId}, taken at ${time}`),
     line("level", `feature level ${level}, authentication ${isAuthEnabled ? "on" : "off"}`),
     line("keys", keysText(report.keys)),
     line("verdict", "good"),

@@ -6,16 +6,14 @@ import { join } from "node:path";
 import type { Entry } from "@kv/raft";
 import { entriesAppliedAtStart } from "@kv/server/internal";
 import { isNewerKvdRequired, StoredState } from "@kv/server/stored";
+import { BoltError, readV3Database, type V3Database } from "@kv/server/internal/backend";
 import { nodeFileSystem, scanLog, WalError } from "@kv/wal";
 import type { LogScan } from "@kv/wal";
 import { readSnapshots } from "@kv/wal/snap";
-import { BoltError } from "./bolt.ts";
 import { DataError } from "./data-error.ts";
 import { UpgradeCheck } from "./upgrade-check.ts";
 import { unreadable } from "./locate.ts";
 import type { MemberPaths } from "./locate.ts";
-import { readV3Database } from "./v3-database.ts";
-import type { V3Database } from "./v3-database.ts";
 
 /** A snapshot file. */
 export interface FoundSnapshot {

@@ -54,7 +54,7 @@ export async function stateFromBackup(
       `the backup holds only the state at index ${index} (${time}); omit --at or --to to use that state. ` +
         "Other moments need a --data-dir whose WAL continues this backup",
     );
-  return pastStateOf(await backup.load(), subtree, clusterId);
+  return pastStateOf(await backup.load(), subtree, clusterId || null); // a snapshot of etcd has no ID
 }
 
 /**

@@ -6,7 +6,6 @@ import type { Credentials } from "../connection/credentials.ts";
 import { KvctlError, failure } from "../errors/kvctl-error.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
 import type { HttpTransport } from "../connection/http-transport.ts";
-import { parseObject } from "../data/v3-database.ts";
 
 /** Keys with the same TTL that are written within this window share a lease. */
 const LEASE_SHARED_MS = 500;
@@ -156,4 +155,14 @@ function reasonIn({ error, message }: Readonly<Record<string, unknown>>): string
 /** Encodes the raw bytes that `text` represents, so that non-UTF-8 key names stay distinct. */
 function base64(text: string): string {
   return Buffer.from(textToBytes(text)).toString("base64");
+}
+
+/** Returns null unless `json` is an object. */
+function parseObject(json: string): Readonly<Record<string, unknown>> | null {
+  try {
+    const value: unknown = JSON.parse(json);
+    return typeof value === "object" && value !== null ? { ...value } : null;
+  } catch {
+    return null;
+  }
 }

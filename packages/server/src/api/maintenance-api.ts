@@ -12,6 +12,8 @@ export interface Maintenance {
    * @throws {KvError} 602 if another backup is in progress on this member.
    */
   openBackup(options: { readonly record: boolean }): BackupStream;
+  /** Like `openBackup`, in the format of an etcd 3 snapshot. It requires feature level 2. @internal */
+  openSnapshot?(options: { readonly record: boolean }): SnapshotStream;
   /** Replicates the current time as that of the last successful backup. It uses one store index. */
   recordBackup(): Promise<void>;
   /** Compares hashes of all members' states at one raft index. @throws {EtcdError} 300 without quorum. */
@@ -40,6 +42,18 @@ export interface BackupStream extends AsyncIterableIterator<Uint8Array, void> {
   readonly fileName: string;
   /** Estimated memory of the overwritten data that the backup keeps alive. */
   readonly retainedBytes?: number;
+}
+
+/** A part of an etcd 3 snapshot. `remainingBytes` does not count the checksum, which is the last part. @internal */
+export interface SnapshotBlob {
+  readonly blob: Buffer;
+  readonly remainingBytes: number;
+}
+
+/** Like `BackupStream`. `resultBytes` is the memory of its sorted list of keys. @internal */
+export interface SnapshotStream extends AsyncIterableIterator<SnapshotBlob, void> {
+  readonly retainedBytes: number;
+  readonly resultBytes: number;
 }
 
 /** The result of comparing the members' states. */

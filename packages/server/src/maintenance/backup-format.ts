@@ -35,6 +35,9 @@ export class BackupError extends Error {
   }
 }
 
+/** The `time` of a snapshot of etcd, which records neither its time nor its cluster ID. */
+export const NO_TIME = "1970-01-01T00:00:00.000Z";
+
 const FORMAT = "kv-backup";
 const VERSION = 1;
 const NEWLINE = 0x0a;
@@ -117,6 +120,11 @@ function parseHeader(line: string): BackupHeader {
   const fields = parseJsonObject(line);
   if (fields?.["format"] !== FORMAT) throw notABackup();
   if (fields["version"] !== VERSION) throw new BackupError("E_FORMAT", "the backup requires a newer kvctl");
+  return checkedHeader(fields);
+}
+
+/** @throws {BackupError} If a field is missing or invalid. */
+export function checkedHeader(fields: Readonly<Record<string, unknown>>): BackupHeader {
   // Checked without zod, which would add its whole core to the bundle that every kvctl command loads.
   const { level, clusterId, raftIndex, raftTerm, index, time } = fields;
   const isTime = typeof time === "string" && /^[\dT:.-]+Z$/.test(time) && !Number.isNaN(Date.parse(time));

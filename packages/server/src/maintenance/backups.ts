@@ -11,7 +11,9 @@ import type { Logger } from "../runtime/logger.ts";
 import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { newRequest, type Request } from "../entries/v2/request.ts";
 import { backupFileName, encodeBackup, type BackupHeader } from "./backup-format.ts";
-import type { BackupStream } from "../api/maintenance-api.ts";
+import type { BackupStream, SnapshotStream } from "../api/maintenance-api.ts";
+import { DatabaseWriter } from "../backend/database-writer.ts";
+import { encodeEtcdSnapshot } from "./etcd-snapshot.ts";
 
 /** Holds the time of the last successful backup, in ISO 8601. */
 export const LAST_BACKUP_PATH = "/0/last_backup";
@@ -26,6 +28,9 @@ export interface BackupsDeps {
   readonly position: () => Omit<BackupHeader, "index" | "time">;
   readonly propose: (request: Request) => Promise<unknown>;
 }
+
+/** The backup was cancelled, or its client has stopped reading. */
+export class BackupAbortedError extends Error {}
 
 /** Serves one backup at a time. */
 export class Backups {
@@ -55,24 +60,63 @@ export class Backups {
    * @throws {KvError} 602 if another backup is in progress.
    */
   open({ record }: { readonly record: boolean }): BackupStream {
-    const { store, clock, logger, position } = this.#deps;
+    const header = this.#nextHeader();
+    const view = this.#deps.store.freezeWithout(TOKEN_KEY_PATH);
+    return {
+      ...this.#stream(header, view, record, (pause) => encodeBackup(header, view.encode({ pause }))),
+      fileName: backupFileName(header),
+      get retainedBytes() {
+        return view.retainedBytes;
+      },
+    };
+  }
+
+  /** Like `open`, in the format of an etcd 3 snapshot. @internal */
+  openSnapshot({ record }: { readonly record: boolean }): SnapshotStream {
+    const header = this.#nextHeader();
+    const database = new DatabaseWriter(this.#deps.store, header);
+    const { view } = database;
+    return {
+      ...this.#stream(header, view, record, (pause) => encodeEtcdSnapshot(database, pause)),
+      get retainedBytes() {
+        return view.retainedBytes;
+      },
+      get resultBytes() {
+        return view.listBytes;
+      },
+    };
+  }
+
+  #nextHeader(): BackupHeader {
+    const { store, position } = this.#deps;
     if (this.#isRunning)
       throw new KvError(
         KvErrorCode.LimitExceeded,
         "another backup is in progress on this member",
         store.index,
       );
+    return { ...position(), index: store.index, time: this.#timestamp() };
+  }
+
+  #stream<T>(
+    header: BackupHeader,
+    view: { close(): void },
+    record: boolean,
+    encode: (pause: () => Promise<void>) => AsyncGenerator<T, void, void>,
+  ): AsyncIterableIterator<T, void> {
+    const { clock, logger } = this.#deps;
     this.#isRunning = true;
-    const frozen = store.freezeWithout(TOKEN_KEY_PATH);
-    const header = { ...position(), index: frozen.index, time: this.#timestamp() };
-    const pause = (): Promise<void> => new Promise((resolve) => clock.defer(resolve));
-    const chunks = encodeBackup(header, frozen.encode({ pause }));
     let isOpen = true;
+    // A closed view no longer tracks writes, so anything that is encoded from it may be inconsistent.
+    const checkOpen = (): void => {
+      if (!isOpen) throw new BackupAbortedError("the backup was aborted");
+    };
+    const chunks = encode(() => new Promise<void>((resolve) => clock.defer(resolve)).then(checkOpen));
     const close = (): void => {
       if (!isOpen) return;
       isOpen = false;
       cancelTimer();
-      frozen.close();
+      view.close();
       this.#isRunning = false;
     };
     let cancelTimer = clock.after(IDLE_TIMEOUT_MS, close);
@@ -84,16 +128,12 @@ export class Backups {
       );
     };
     return {
-      fileName: backupFileName(header),
-      get retainedBytes() {
-        return frozen.retainedBytes;
-      },
       async next() {
+        checkOpen();
         cancelTimer();
-        if (isOpen) cancelTimer = clock.after(IDLE_TIMEOUT_MS, close);
-        const result = isOpen ? await chunks.next() : null;
-        // A closed view no longer tracks writes, so a chunk that was encoded meanwhile may be inconsistent.
-        if (result === null || !isOpen) throw new Error("the backup was aborted");
+        cancelTimer = clock.after(IDLE_TIMEOUT_MS, close);
+        const result = await chunks.next();
+        checkOpen();
         if (result.done !== true) return result;
         close();
         onSent();

@@ -6,7 +6,13 @@ import { fetchStateHash } from "@kv/rafthttp";
 import { every, type Clock } from "../runtime/clock.ts";
 import { requireFeatureLevel } from "../config/feature-level.ts";
 import { encodePromotionContext } from "../cluster/member.ts";
-import type { LearnerOptions, BackupStream, Maintenance, StateComparison } from "../api/maintenance-api.ts";
+import type {
+  LearnerOptions,
+  BackupStream,
+  Maintenance,
+  SnapshotStream,
+  StateComparison,
+} from "../api/maintenance-api.ts";
 import { dialOptions, requestTimeoutMs, VERIFY_INTERVAL_MS, type ServerConfig } from "../config/config.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
 import type { Logger } from "../runtime/logger.ts";
@@ -89,6 +95,11 @@ export class MemberMaintenance implements Maintenance {
 
   openBackup(options: { readonly record: boolean }): BackupStream {
     return this.backups.open(options);
+  }
+
+  /** @internal */
+  openSnapshot(options: { readonly record: boolean }): SnapshotStream {
+    return this.backups.openSnapshot(options);
   }
 
   recordBackup(): Promise<void> {

@@ -62,7 +62,21 @@ export interface RestoreDeps {
   readonly clock: Clock;
   /** Returns a random integer in [0, n). */
   readonly random: (n: number) => number;
+  /** If set, the directory is one of etcd 3 and need not be empty. See `Seed`. */
+  readonly mayReplace?: () => Promise<boolean>;
 }
+
+/** The verified content of a backup or snapshot. */
+export interface LoadedBackup {
+  readonly store: Store;
+  readonly header: BackupHeader;
+  /** Identifies the content. */
+  readonly sha256: string;
+  /** Whether the leases restart with their full TTLs. Otherwise their keys get TTLs. */
+  readonly keepsLeases: boolean;
+}
+
+const SYSTEM: RestoreDeps = { fileSystem: nodeFileSystem, clock: systemClock, random: randomInt };
 
 /** Leaves most of the safe integer range for later writes and restores. */
 const INDEX_BUMP_MAX = 10 ** 15;
@@ -81,28 +95,39 @@ export function restoreBackup(
   backup: AsyncIterable<Uint8Array>,
   options: RestoreOptions,
 ): Promise<RestoreSummary> {
-  return restoreWith(backup, options, { fileSystem: nodeFileSystem, clock: systemClock, random: randomInt });
+  return restoreWith(backup, options, SYSTEM);
 }
 
 /** Runs {@link restoreBackup} in a given environment. */
-export async function restoreWith(
+export function restoreWith(
   backup: AsyncIterable<Uint8Array>,
   options: RestoreOptions,
-  { fileSystem, clock, random }: RestoreDeps,
+  deps: RestoreDeps,
+): Promise<RestoreSummary> {
+  return restoreState((pause) => loadBackup(backup, pause), options, deps);
+}
+
+/** Like {@link restoreBackup}, for any format. It calls `load` after it has checked the options and the directory. */
+export async function restoreState(
+  load: (pause: () => Promise<void>) => Promise<LoadedBackup>,
+  options: RestoreOptions,
+  { fileSystem, clock, random, mayReplace }: RestoreDeps = SYSTEM,
 ): Promise<RestoreSummary> {
   const pause = (): Promise<void> => new Promise((resolve) => clock.defer(resolve));
   const { dataDir, walDir = "", bumpIndex = INDEX_BUMP, initialClusterToken = "" } = options;
   if (!Number.isInteger(bumpIndex) || bumpIndex < 0 || bumpIndex > INDEX_BUMP_MAX)
     throw invalidOption(`the index bump must be between 0 and ${INDEX_BUMP_MAX}`);
   const { own, peerUrlsByName } = plannedMembers(options);
-  await checkDataDirEmpty({ dataDir, walDir }, fileSystem);
+  if (mayReplace === undefined) await checkDataDirEmpty({ dataDir, walDir }, fileSystem);
 
-  const { store, sha256, ...header } = await load(backup, pause);
+  const { store, header, sha256, keepsLeases } = await load(pause);
   const { level = header.level } = options;
   if (header.level > MAX_FEATURE_LEVEL)
     throw new BackupError("E_FORMAT", "the backup requires a newer kvctl");
   if (!Number.isInteger(level) || level < 0 || level > header.level)
     throw invalidOption(`the level must be between 0 and that of the backup, which is ${header.level}`);
+  if (keepsLeases && level < header.level)
+    throw invalidOption(`a snapshot of etcd 3 requires level ${header.level}`);
 
   const hasFloor = level > 0 && options.bumpIndex === undefined;
   const isSingle = peerUrlsByName.size === 1;
@@ -128,9 +153,9 @@ export async function restoreWith(
   const put = (path: string, value: string): void =>
     void store.set(path, { dir: false, value, expiration: null, refresh: false });
   // Members that are restored separately have no common time except that of the backup.
-  store.leases.replaceWithTtls(
-    BigInt(isSingle ? Math.floor(clock.unixMs()) : Date.parse(header.time)) * NANOS_PER_MS,
-  );
+  const nowMs = isSingle ? Math.floor(clock.unixMs()) : Date.parse(header.time);
+  if (keepsLeases) for (const { id } of store.leases.all()) store.leases.renew(id, null);
+  else store.leases.replaceWithTtls(BigInt(nowMs) * NANOS_PER_MS);
   for (const path of [MEMBERS, REMOVED, TOKEN_KEY_PATH])
     if (store.peekNode(path) !== null) store.delete(path, { dir: true, recursive: true });
   for (const { id, name, peerUrls } of members) {
@@ -163,7 +188,7 @@ export async function restoreWith(
   const state = store.freeze().encode({ pause, reuseBuffer: true });
   // Releases that know only level 1 stop at the format record, before they could take a newer snapshot for a corrupt one.
   const format = level > 1 ? levelInfo(level).walFormat : 1;
-  await seedDataDir({ dataDir, walDir }, { metadata, meta, state, format }, fileSystem);
+  await seedDataDir({ dataDir, walDir }, { metadata, meta, state, format, mayReplace }, fileSystem);
   const isAuthEnabled = store.peek("/2/enabled") === "true";
   return {
     backup: header,
@@ -191,10 +216,11 @@ function plannedMembers({ name = "", initialCluster }: RestoreOptions): {
   }
 }
 
-async function load(
+/** Verifies and loads a file of kv's own format. @throws {BackupError} */
+export async function loadBackup(
   backup: AsyncIterable<Uint8Array>,
   pause: () => Promise<void>,
-): Promise<BackupHeader & { readonly store: Store; readonly sha256: string }> {
+): Promise<LoadedBackup> {
   const store = new Store({ namespaces: NAMESPACES, now: () => 0n });
   const decoder = new BackupDecoder();
   const chunks = backup[Symbol.asyncIterator]();
@@ -211,8 +237,8 @@ async function load(
   }
   // Read to the end even after a parse error, because the checksum tells truncation from corruption.
   for await (const unused of snapshot()) void unused;
-  const header = decoder.end();
-  if (invalid === null) return { ...header, store };
+  const { sha256, ...header } = decoder.end();
+  if (invalid === null) return { store, header, sha256, keepsLeases: false };
   throw new BackupError("E_FORMAT", `the backup's snapshot cannot be read: ${invalid.message}`, {
     cause: invalid,
   });

@@ -39,6 +39,7 @@ import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
 import { joinStateFile, planAuto } from "./auto.ts";
 import { openAfterEtcd35 } from "./etcd35-replay.ts";
+import { maybeConvertRestored } from "./etcdutl-restore.ts";
 import { forceNewCluster, maybeRaiseRestored } from "./force-new-cluster.ts";
 import { readInitialLevel, recordInitialLevel } from "./initial-level.ts";
 import { joinCluster } from "./join.ts";
@@ -86,6 +87,7 @@ export async function bootstrap(config: ServerConfig, deps: BootstrapDeps): Prom
       await migrateDataDir(config.dataDir, fileSystem);
       logger.info("migrated the etcd 2.0.0 layout into the member directory");
     }
+    await maybeConvertRestored(context);
     if (await checkDataDir(context)) return await restart(context, options, fsyncDurations);
     const mode = config.initialClusterState === "existing" ? "join" : config.initialClusterState;
     const plan = await PLANNERS[mode](context);

@@ -3,7 +3,7 @@
 import type { StoredValue } from "../binary-value.ts";
 import type { StoreNode } from "../node.ts";
 import type { KeyValue } from "./requests.ts";
-import { createRevisionOf, modRevisionOf, versionOf } from "./revisions.ts";
+import { createRevisionOf, modRevisionOf, versionOf, type Stamped } from "./revisions.ts";
 
 /** The memory of a key in a large result, with its slots in lists. It shares its text with the tree. */
 export const RESULT_KEY_BYTES = 120;
@@ -11,7 +11,10 @@ export const RESULT_KEY_BYTES = 120;
 /** A result has its own copy of this many keys, if they are no longer than this. */
 const COPIED = { keys: 1_024, units: 128 };
 
-export function keyValueOf(key: string, file: StoreNode): KeyValue {
+export function keyValueOf(
+  key: string,
+  file: Stamped & Pick<StoreNode, "stored"> & Partial<Pick<StoreNode, "lease">>,
+): KeyValue {
   return {
     key,
     value: file.stored,

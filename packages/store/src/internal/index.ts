@@ -10,6 +10,8 @@ export { asExtern, storedValueOf, valueLengthOf } from "../binary-extern.ts";
 export { binaryOf, BinaryValue, compareValues, peekText, textOf, type StoredValue } from "../binary-value.ts";
 export { writeByteString } from "../byte-strings.ts";
 export type { FlatKeys } from "../flat/flat-keys.ts";
+export { FrozenKeys, type ExtraNode } from "../flat/frozen-keys.ts";
+export { fillImage } from "../flat/key-image.ts";
 export {
   boundsBelow,
   boundsTouchedBy,
@@ -28,5 +30,8 @@ export { heldKeys, visitedKeys } from "../flat/selection.ts";
 export { findQuietPaths } from "../history/quiet-paths.ts";
 export type { QuietSpan, Search } from "../history/quiet-span.ts";
 export { storedBytes } from "../memory-cost.ts";
+export { sortInSlices } from "../sorted-runs.ts";
+export { STAT_NAMES } from "../stats.ts";
+export { parseTimestamp } from "../timestamp.ts";
 export { isV3Lease } from "../txn/lease-table.ts";
 export { holds as holdsCheck } from "../txn/planner.ts";

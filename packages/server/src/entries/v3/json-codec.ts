@@ -76,7 +76,7 @@ function itemJson(field: Field, item: unknown): string {
   if (field.type === "enum") return JSON.stringify(field.names[Number(item)] ?? item);
   if (field.type === "bool") return String(item);
   if (isBase64(field) && isStored(item)) return `"${bytesOf(item).toString("base64")}"`;
-  if (typeof item !== "string") return `"${String(item)}"`;
+  if (typeof item !== "string") return `"${Buffer.isBuffer(item) ? item.toString("base64") : String(item)}"`;
   return field.type === "lease" ? `"${leaseNumberOf(item)}"` : JSON.stringify(item.toWellFormed());
 }
 

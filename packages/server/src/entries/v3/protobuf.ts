@@ -36,6 +36,13 @@ export function encodeFrame<T extends object>(schema: Schema<T>, value: Partial<
   return writer.frame();
 }
 
+/** Returns the length of a message without its frame. */
+export function measureMessage<T extends object>(schema: Schema<T>, value: Partial<T>): number {
+  const writer = new Writer(undefined, true);
+  writeFields(writer, schema, value);
+  return writer.sizeBytes;
+}
+
 /**
  * Like `encodeFrame`, in chunks. A length precedes its content, so a first pass measures the message and yields null
  * for each chunk. That needs no memory for the whole encoding.
@@ -99,6 +106,7 @@ function writeField(writer: Writer, field: Field, value: unknown): void {
   } else if (typeof value === "number") writer.oneofNumber(number, value < 0 ? BigInt(value) : value);
   else if (typeof value === "bigint") writer.oneofNumber(number, value);
   else if (value instanceof BinaryValue) writer.value(number, value);
+  else if (field.type === "bytes" && Buffer.isBuffer(value)) writer.bytes(number, value);
   else if (field.type !== "message") writer.flag(number, value === true);
   else if (isObject(value)) {
     const start = writer.startMessage(number);

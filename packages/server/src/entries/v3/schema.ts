@@ -9,7 +9,7 @@ import type { Writer } from "./wire.ts";
  * - `int` is a number. A value beyond 53 bits is clamped.
  * - `long` is a signed bigint, and `unsigned` an unsigned one.
  * - `lease` is an int64 as 16 hex digits, or null for 0.
- * - `bytes` and `string` are both byte strings, as the store keeps them.
+ * - `bytes` and `string` are both byte strings, as the store keeps them. The encoders also take a `Buffer` as `bytes`.
  * - `value` is like `bytes`, but may be a `BinaryValue`.
  */
 type Scalar = "int" | "long" | "unsigned" | "lease" | "bool" | "bytes" | "string" | "value";

@@ -67,7 +67,7 @@ export function checkWriteSize(txn: FlatTxn): void {
 }
 
 /** Returns the store path of a key. One level is left for `~value`, so that the v2 API can still address the file. */
-function checkedPathOf(key: string): string {
+export function checkedPathOf(key: string): string {
   const levelsMax = MAX_PATH_DEPTH - 3;
   if (key.length >= levelsMax && key.split("/", levelsMax + 2).length > levelsMax + 1)
     throw tooDeep(`it has more than ${levelsMax} slashes`);

@@ -44,6 +44,7 @@ const SAMPLES: Record<string, [request: object, steps: string]> = {
   MemberUpdate: [{}, "upload write"],
   MemberRemove: [{}, "upload write"],
   MoveLeader: [{}, "upload write"],
+  Snapshot: [{}, "upload barrier"],
   Defragment: [{}, "upload"],
   AuthStatus: [{}, "upload barrier"],
   AuthEnable: [{}, "upload barrier write"],
@@ -226,7 +227,7 @@ async function steppedMember(role: string) {
     };
     pauseBefore("upload", request, "body");
     const response = await v3.handler(request);
-    const isEndless = /watch|observe/.test(path) && isStream(response.body);
+    const isEndless = /watch|observe|snapshot/.test(path) && isStream(response.body);
     const reply = JSON.parse(await (isEndless ? firstLine(response.body) : bodyOf(response)));
     onStep = null;
     await expectNoLeaks();

@@ -53,11 +53,10 @@ export interface StreamMethod<
    *
    * @param requests The client's messages, in the batches in which they arrive. It throws if the client has gone.
    */
-  open(
-    call: V3Call,
-    requests: AsyncIterable<readonly Request[]>,
-  ): AsyncIterable<Uint8Array | string> & MemoryHolder;
+  open(call: V3Call, requests: AsyncIterable<readonly Request[]>): StreamBody | Promise<StreamBody>;
 }
+
+type StreamBody = AsyncIterable<Uint8Array | string> & MemoryHolder;
 
 /** A method of etcd that kv does not serve. */
 export interface UnimplementedMethod extends Pick<Declaration<object, object>, "name" | "paths"> {

@@ -8,6 +8,7 @@ import { leaseMethods } from "./lease-methods.ts";
 import { lockMethods } from "./lock-methods.ts";
 import { memberMethods } from "./member-methods.ts";
 import type { Method, V3Deps } from "./method.ts";
+import { snapshotMethod } from "./snapshot-method.ts";
 import { statusMethods } from "./status-methods.ts";
 import { unimplementedMethods } from "./unimplemented-methods.ts";
 import { watchMethods } from "./watch-methods.ts";
@@ -23,6 +24,7 @@ const SERVICES: readonly ((deps: V3Deps) => readonly Method[])[] = [
   electionMethods,
   watchMethods,
   memberMethods,
+  snapshotMethod,
   statusMethods,
   unimplementedMethods,
 ];

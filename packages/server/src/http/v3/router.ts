@@ -86,7 +86,7 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
     if (call.requiresLeader && deps.server.leader === NONE) throw etcdV3Error("no-leader");
     if (deps.authorizer.isEnabled) await admit(method, call);
     if ("open" in method) {
-      const body = method.open(call, authorized(call, await readBatches(method, call)));
+      const body = await method.open(call, authorized(call, await readBatches(method, call)));
       const needsStatus = method.respondsToEach === true && format !== GRPC_FORMAT;
       stream = streamed(needsStatus ? await started(body) : body, call, deps, method.isResumed);
       return stream;

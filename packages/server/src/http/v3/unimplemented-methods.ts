@@ -6,7 +6,6 @@ import type { Method } from "./method.ts";
 const REPLACED: readonly (readonly [name: string, path: string, command: string])[] = [
   ["Maintenance/Hash", "/maintenance/hash", "cluster verify"],
   ["Maintenance/HashKV", "/maintenance/hashkv", "cluster verify"],
-  ["Maintenance/Snapshot", "/maintenance/snapshot", "backup"],
   ["Maintenance/Downgrade", "/maintenance/downgrade", "restore"],
 ];
 

@@ -12,7 +12,8 @@ export async function checkDataDir(context: StartContext): Promise<boolean> {
   const walDir = paths.wal;
   // Keys that v3 clients wrote would be missing without notice.
   if (!config.takeOverV3Data && (await fileSystem.status(paths.v3Database)) !== null) {
-    const hint = "--take-over-v3-data serves the v2 keys; copy the directory first, etcd 3 cannot reuse it";
+    const hint =
+      "--take-over-v3-data serves the v2 keys; copy the directory first, etcd 3 cannot reuse it. For v3 keys, use kvctl restore on a snapshot";
     throw new StartError("E_V3_DATA", "experimental-v3demo cannot be disabled once it is enabled", {
       fields: { code: "v3-data-present", hint },
     });

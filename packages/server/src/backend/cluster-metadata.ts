@@ -1,6 +1,7 @@
 // Reads cluster metadata from etcd 3's backend database, `member/snap/db`.
 
-import { BoltError, readBolt } from "./bolt.ts";
+import { parseJsonObject } from "../cluster/member.ts";
+import { BoltError, numberIn, readBolt, valueIn } from "./bolt-reader.ts";
 
 /** A member as recorded in the v3 database. */
 export interface V3Member {
@@ -31,27 +32,15 @@ export interface V3Database {
  */
 export function readV3Database(path: string): V3Database {
   return readBolt(path, (bucket) => ({
-    consistentIndex: Number(numberIn(bucket("meta"), "consistent_index")),
+    consistentIndex: numberIn(bucket("meta"), "consistent_index"),
     members: [...bucket("members")].map(([id, value]) => memberOf(id.toString(), value.toString())),
-    clusterVersion: valueOf(bucket("cluster"), "clusterVersion")?.toString() ?? null,
+    clusterVersion: valueIn(bucket("cluster"), "clusterVersion")?.toString() ?? null,
     hasKeys: bucket("key")[Symbol.iterator]().next().done !== true,
   }));
 }
 
-function numberIn(bucket: Iterable<readonly [Buffer, Buffer]>, name: string): bigint {
-  const value = valueOf(bucket, name);
-  if (value === null) return 0n;
-  if (value.length !== 8) throw new BoltError(`${name} is corrupt`);
-  return value.readBigUInt64BE(0);
-}
-
-function valueOf(bucket: Iterable<readonly [Buffer, Buffer]>, name: string): Buffer | null {
-  for (const [key, value] of bucket) if (key.toString() === name) return value;
-  return null;
-}
-
 function memberOf(id: string, json: string): V3Member {
-  const fields = parseObject(json);
+  const fields = parseJsonObject(json);
   if (fields === null) throw new BoltError(`member ${id} is corrupt`);
   return {
     id,
@@ -60,16 +49,6 @@ function memberOf(id: string, json: string): V3Member {
     clientURLs: textsIn(fields["clientURLs"]),
     isLearner: fields["isLearner"] === true,
   };
-}
-
-/** Returns null unless `json` is an object. */
-export function parseObject(json: string): Readonly<Record<string, unknown>> | null {
-  try {
-    const value: unknown = JSON.parse(json);
-    return typeof value === "object" && value !== null ? { ...value } : null;
-  } catch {
-    return null;
-  }
 }
 
 function textsIn(value: unknown): readonly string[] {

@@ -2,33 +2,25 @@
 //
 // It takes no lock, so a server may be writing and reusing pages. A result is valid only if the transaction
 // ID did not change during the read.
-//
-//   page     id 8 | flags 2 | count 2 | overflow 4 | elements…       all little-endian
-//   meta     magic 4 | version 4 | page size 4 | flags 4 | root 8 | sequence 8 | free list 8 | pages 8 | txid 8 | checksum 8
-//   branch   position 4 | key size 4 | page 8
-//   leaf     flags 4 | position 4 | key size 4 | value size 4         position is relative to the element
 
-import { closeSync, openSync, readSync } from "node:fs";
-
-const MAGIC = 0xed0cdaed;
-const VERSION = 2;
-const PAGE_HEAD_BYTES = 16;
-const META_BYTES = 64;
-const ELEMENT_BYTES = 16;
-const BRANCH = 0x01;
-const LEAF = 0x02;
-/** The leaf element flag that marks its value as a bucket. */
-const BUCKET = 0x01;
-/**
- * A bucket value starts with its root page ID and a sequence number. An inline bucket's page follows them.
- */
-const BUCKET_HEAD_BYTES = 16;
+import { closeSync, fstatSync, openSync, readSync } from "node:fs";
+import {
+  BUCKET,
+  BUCKET_HEAD_BYTES,
+  ELEMENT_BYTES,
+  MAGIC,
+  META_BYTES,
+  metaChecksum,
+  PAGE_HEAD_BYTES,
+  PageType,
+  VERSION,
+} from "./bolt-format.ts";
 
 const PAGE_SIZES = [4_096, 8_192, 16_384, 32_768, 65_536, 1_024, 2_048];
 /** No real tree is this deep, so reaching this depth indicates a cycle. */
 const MAX_DEPTH = 32;
-/** The limit for a page and its overflow pages. etcd's values are much smaller. */
-const MAX_PAGE_BYTES = 64 * 1024 * 1024;
+/** The limit for a page and its overflow pages. bbolt does not split a leaf of up to four values. */
+const MAX_PAGE_BYTES = 1024 * 1024 * 1024;
 const MAX_ATTEMPTS = 20;
 
 /** The file is not a bbolt database, or is corrupt. */
@@ -36,12 +28,16 @@ export class BoltError extends Error {
   override readonly name = "BoltError";
 }
 
-/** The key-value pairs of a bucket, excluding nested buckets. */
-export type BoltBucket = Iterable<readonly [key: Buffer, value: Buffer]>;
+/** The key-value pairs of a bucket in key order, excluding nested buckets. A missing bucket is empty. */
+export type BoltBucket = Iterable<readonly [key: Buffer, value: Buffer]> & { readonly exists: boolean };
+
+/** Returns a bucket, which can be iterated once. */
+export type OpenBucket = (name: string) => BoltBucket;
 
 interface Meta {
   readonly pageBytes: number;
   readonly root: number;
+  readonly pageCount: number;
   readonly transaction: bigint;
 }
 
@@ -49,11 +45,12 @@ interface Meta {
  * Calls `read` with a consistent view of the database's buckets. `read` may be called more than once and must
  * not retain the buckets.
  *
+ * @param source A path or a file descriptor.
  * @throws {BoltError}
  * @throws the system error if the file cannot be read
  */
-export function readBolt<T>(path: string, read: (bucket: (name: string) => BoltBucket) => T): T {
-  const file = openSync(path, "r");
+export function readBolt<T>(source: string | number, read: (open: OpenBucket) => T): T {
+  const file = typeof source === "number" ? source : openSync(source, "r");
   try {
     for (let attempt = 1; ; attempt++) {
       const meta = readMeta(file);
@@ -65,8 +62,27 @@ export function readBolt<T>(path: string, read: (bucket: (name: string) => BoltB
       if (attempt === MAX_ATTEMPTS) throw new BoltError("the database kept changing while it was read");
     }
   } finally {
-    closeSync(file);
+    if (file !== source) closeSync(file);
   }
+}
+
+/** Returns the length that a database has according to its meta page. @throws {BoltError} */
+export function boltSizeBytes(file: number): number {
+  const { pageCount, pageBytes } = readMeta(file);
+  return pageCount * pageBytes;
+}
+
+/** Finds a record in a small bucket. */
+export function valueIn(bucket: BoltBucket, name: string): Buffer | null {
+  for (const [key, value] of bucket) if (key.toString() === name) return value;
+  return null;
+}
+
+/** Like `valueIn`, for a 64-bit number that defaults to 0. @throws {BoltError} */
+export function numberIn(bucket: BoltBucket, name: string): number {
+  const value = valueIn(bucket, name);
+  if (value !== null && value.length !== 8) throw new BoltError(`${name} is corrupt`);
+  return Number(value?.readBigUInt64BE(0) ?? 0);
 }
 
 /** Runs `action` and returns a function that yields its result or rethrows its error. */
@@ -97,55 +113,66 @@ function metaAt(file: number, offset: number): Meta | null {
   if (readSync(file, bytes, 0, bytes.length, offset) < bytes.length) return null;
   const meta = bytes.subarray(PAGE_HEAD_BYTES);
   if (meta.readUInt32LE(0) !== MAGIC || meta.readUInt32LE(4) !== VERSION) return null;
-  if (meta.readBigUInt64LE(META_BYTES - 8) !== fnv1a(meta.subarray(0, META_BYTES - 8))) return null;
+  if (meta.readBigUInt64LE(META_BYTES - 8) !== metaChecksum(meta)) return null;
+  if (!PAGE_SIZES.includes(meta.readUInt32LE(8))) return null;
   return {
     pageBytes: meta.readUInt32LE(8),
     root: Number(meta.readBigUInt64LE(16)),
+    pageCount: Number(meta.readBigUInt64LE(40)),
     transaction: meta.readBigUInt64LE(48),
   };
 }
 
-/** Computes the 64-bit FNV-1a hash. */
-function fnv1a(bytes: Uint8Array): bigint {
-  let hash = 0xcbf29ce484222325n;
-  for (const byte of bytes) hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n);
-  return hash;
-}
-
-/** Reads pages by ID. */
+/** Reads the pages of one bucket by ID. */
 class Pages {
   readonly #file: number;
   readonly #pageBytes: number;
+  readonly #fileBytes: number;
+  /** A tree refers to each page once, so a walk of a valid file reads less than its length. */
+  #readBytes = 0;
 
   constructor(file: number, pageBytes: number) {
     this.#file = file;
     this.#pageBytes = pageBytes;
+    this.#fileBytes = fstatSync(file).size;
   }
 
   at(id: number): Buffer {
     const head = this.#read(id, PAGE_HEAD_BYTES);
     const sizeBytes = (1 + head.readUInt32LE(12)) * this.#pageBytes;
     if (Number(head.readBigUInt64LE(0)) !== id || sizeBytes > MAX_PAGE_BYTES) throw corruptPage(id);
-    return this.#read(id, sizeBytes);
+    const page = this.#read(id, sizeBytes);
+    this.#readBytes += sizeBytes;
+    if (this.#readBytes > this.#fileBytes) throw new BoltError("the page tree is cyclic or too deep");
+    return page;
   }
 
   #read(id: number, sizeBytes: number): Buffer {
-    const bytes = Buffer.allocUnsafe(sizeBytes);
     const offset = id * this.#pageBytes;
-    if (!Number.isSafeInteger(offset) || readSync(this.#file, bytes, 0, sizeBytes, offset) < sizeBytes) {
+    const bytes = offset + sizeBytes > this.#fileBytes ? null : Buffer.allocUnsafe(sizeBytes);
+    if (bytes === null || readSync(this.#file, bytes, 0, sizeBytes, offset) < sizeBytes) {
       throw new BoltError(`the file is truncated before page ${id}`);
     }
     return bytes;
   }
 }
 
-/** Returns the named bucket, or an empty one if it does not exist. */
 function bucketNamed(pages: Pages, { root }: Meta, name: string): BoltBucket {
   const value = bucketValue(pages, pages.at(root), Buffer.from(name));
-  if (value === null) return [];
+  if (value === null) return Object.assign([], { exists: false });
   if (value.length < BUCKET_HEAD_BYTES) throw new BoltError(`the bucket ${name} is corrupt`);
   const ownRoot = Number(value.readBigUInt64LE(0));
-  return itemsOf(pages, ownRoot === 0 ? value.subarray(BUCKET_HEAD_BYTES) : pages.at(ownRoot));
+  const items = itemsOf(pages, ownRoot === 0 ? value.subarray(BUCKET_HEAD_BYTES) : pages.at(ownRoot));
+  return Object.assign(inKeyOrder(name, items), { exists: true });
+}
+
+function* inKeyOrder(name: string, items: Iterable<readonly [Buffer, Buffer]>) {
+  let previous: Buffer = NOTHING;
+  for (const item of items) {
+    if (item[0].compare(previous) <= 0) throw new BoltError(`the bucket ${name} is out of order`);
+    [previous] = item;
+    yield item;
+  }
 }
 
 /** Descends to the leaf that would hold the bucket, and returns its value or null. */
@@ -206,8 +233,8 @@ function* elementsOf(page: Buffer): Generator<Element, void, void> {
 function isBranch(page: Buffer): boolean {
   if (page.length < PAGE_HEAD_BYTES) throw corruptPage(page);
   const flags = page.readUInt16LE(8);
-  if (flags !== BRANCH && flags !== LEAF) throw corruptPage(page);
-  return flags === BRANCH;
+  if (flags !== PageType.Branch && flags !== PageType.Leaf) throw corruptPage(page);
+  return flags === PageType.Branch;
 }
 
 function partOf(page: Buffer, start: number, length: number): Buffer {

@@ -2,15 +2,16 @@ import { readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
-import { readBolt } from "./bolt.ts";
-import { recordingArchive, temporaryDirectory } from "./data.test.support.ts";
-import { readV3Database } from "./v3-database.ts";
+import { temporaryDirectory } from "../server.test.support.ts";
+import { readBolt } from "./bolt-reader.ts";
+import { readV3Database } from "./cluster-metadata.ts";
 
+const RECORDING = join(import.meta.dirname, "../../../../conformance/fixtures/disk/v3423-v2only/data.tar.gz");
 const PAGE_BYTES = 4_096;
 
 /** Extracts only the database from a directory recorded from etcd 3.4.23. */
-function recordedDatabase(directory: string, recording = "v3423-v2only"): string {
-  unpackArchive(recordingArchive(recording), directory, { only: "data/member/snap/db" });
+function recordedDatabase(directory: string): string {
+  unpackArchive(RECORDING, directory, { only: "data/member/snap/db" });
   return join(directory, "data/member/snap/db");
 }
 
@@ -51,8 +52,8 @@ function bucket(root: number): Buffer {
   return value;
 }
 
-test("reads cluster metadata written by etcd 3", () => {
-  using directory = temporaryDirectory();
+test("reads cluster metadata written by etcd 3", async () => {
+  await using directory = await temporaryDirectory();
 
   expect(readV3Database(recordedDatabase(directory.path))).toEqual({
     consistentIndex: 202,
@@ -70,8 +71,8 @@ test("reads cluster metadata written by etcd 3", () => {
   });
 });
 
-test("finds buckets and keys under branch pages", () => {
-  using directory = temporaryDirectory();
+test("finds buckets and keys under branch pages", async () => {
+  await using directory = await temporaryDirectory();
   const path = recordedDatabase(directory.path);
   const names = ["a", "b", "c", "d"];
   const pages = [
@@ -107,8 +108,8 @@ test("finds buckets and keys under branch pages", () => {
   expect(readBolt(path, (open) => [...open("e"), ...open("")])).toEqual([]);
 });
 
-test("falls back to the other meta page, and fails if both are corrupt", () => {
-  using directory = temporaryDirectory();
+test("falls back to the other meta page, and fails if both are corrupt", async () => {
+  await using directory = await temporaryDirectory();
   const path = recordedDatabase(directory.path);
   const bytes = readFileSync(path);
 
@@ -122,8 +123,8 @@ test("falls back to the other meta page, and fails if both are corrupt", () => {
   expect(() => readV3Database(path)).toThrow("not an etcd 3 database, or its meta pages are corrupt");
 });
 
-test("a truncated file yields the correct result or a BoltError", () => {
-  using directory = temporaryDirectory();
+test("a truncated file yields the correct result or a BoltError", async () => {
+  await using directory = await temporaryDirectory();
   const path = recordedDatabase(directory.path);
   const { length } = readFileSync(path);
   const whole = readV3Database(path);

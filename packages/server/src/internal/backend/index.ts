@@ -1,0 +1,13 @@
+/**
+ * `@kv/server/internal/backend`: etcd 3's database and snapshot files, for kvctl.
+ *
+ * @internal
+ * @module
+ */
+
+export { BOLT_SIGNATURE_BYTES, isBoltFile } from "../../backend/bolt-format.ts";
+export { BoltError } from "../../backend/bolt-reader.ts";
+export { readV3Database, type V3Database } from "../../backend/cluster-metadata.ts";
+export { NO_TIME } from "../../maintenance/backup-format.ts";
+export { readEtcdSnapshot, type EtcdSnapshot } from "../../maintenance/etcd-snapshot.ts";
+export { loadBackup, restoreState } from "../../maintenance/restore.ts";
