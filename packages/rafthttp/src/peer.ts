@@ -301,6 +301,7 @@ export class Peer {
     if (reason !== null) this.#status.deactivate(reason);
     for (const message of lost) {
       if (message.type === MessageType.App) this.#context.stats.followerFailed(this.id, writer.sendingType);
+      else this.#context.stats.failedOther?.(this.id);
       returnProposal(this.#context, message);
     }
     // Report even if the queue was empty, because the last bytes written may not have arrived.

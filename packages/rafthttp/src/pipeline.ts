@@ -156,6 +156,7 @@ export class Pipeline {
     const { id, status } = this.#target;
     status.activate();
     if (message.type === MessageType.App) stats.followerSucceeded(id, latencyMs, this.sendingType);
+    else stats.sentOther?.(id, messageSize(message));
     if (message.type === MessageType.Snap) receiver.reportSnapshot(id, true);
   }
 

@@ -71,6 +71,7 @@ export function deliver(to: Local, message: Message, sizeBytes: number): DropRea
   if (message.to !== to.id && message.to !== NONE) return "misaddressed";
   if (!NETWORK_TYPES.has(message.type)) return "internal";
   if (message.type === MessageType.App) to.stats.receivedAppend(message.from, sizeBytes);
+  else to.stats.receivedOther?.(message.from, sizeBytes);
   to.receiver.process(message);
   return null;
 }
@@ -95,6 +96,7 @@ export function reportLost(
   via: SendingType,
 ): void {
   if (type === MessageType.App) stats.followerFailed(id, via);
+  else stats.failedOther?.(id);
   receiver.reportUnreachable(id);
   if (type === MessageType.Snap) receiver.reportSnapshot(id, false);
 }

@@ -20,4 +20,10 @@ export interface PeerStats {
    * one.
    */
   probed?(id: NodeId, roundTripMs: number, clockDifferenceMs: number): void;
+  /** @internal Like `sentAppend`, for any other message. */
+  sentOther?(to: NodeId, sizeBytes: number): void;
+  /** @internal Like `receivedAppend`, for any other message. */
+  receivedOther?(from: NodeId, sizeBytes: number): void;
+  /** @internal Like `followerFailed`, for any other message. A leader sends only heartbeats to a peer that is down. */
+  failedOther?(to: NodeId): void;
 }

@@ -152,9 +152,10 @@ export class StreamWriter implements AsyncIterableIterator<Uint8Array> {
       const message = this.#queue[this.#headOffset++]!;
       const before = this.#writer.length;
       this.#encoder.write(this.#writer, message);
-      if (message.type !== MessageType.App) continue;
-      this.#chunkAppendCount++;
-      stats.sentAppend(this.#peer, this.#writer.length - before);
+      if (message.type === MessageType.App) {
+        this.#chunkAppendCount++;
+        stats.sentAppend(this.#peer, this.#writer.length - before);
+      } else stats.sentOther?.(this.#peer, this.#writer.length - before);
     }
     if (this.#headOffset === this.#queue.length) {
       this.#queue = [];

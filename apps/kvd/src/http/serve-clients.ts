@@ -4,7 +4,7 @@ import { WarningLimiter } from "@kv/rafthttp";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { systemClock, withAuditLog, withBrowserChecks, withCors } from "@kv/server";
 import type { AuditLogOptions, ConnectionLimit } from "@kv/server";
-import { GrpcCode, grpcFailure, grpcTransport, isGrpcCall } from "@kv/server/internal/grpc";
+import { GrpcCode, grpcFailure, grpcTransport, isGrpcCall, type GrpcMetrics } from "@kv/server/internal/grpc";
 import type { KvdConfig } from "../config/config.ts";
 import type { Logger } from "../log/logger.ts";
 import type { Certificates } from "../tls/reloader.ts";
@@ -38,6 +38,7 @@ interface ServeOptions {
   readonly audit?: AuditLogOptions | undefined;
   /** Reports whether a member has the v3 API yet. Without it, gRPC calls do not reach the handler. */
   readonly servesV3?: () => boolean;
+  readonly grpcMetrics?: GrpcMetrics;
 }
 
 export type ClientListeners = Pick<Listeners, "drain" | "close" | "logStopping">;
@@ -71,9 +72,10 @@ export async function serveClients(
 async function serveClientUrls(
   { listenClientUrls, httpEngine, cors, hostWhitelist }: KvdConfig,
   handler: HttpHandler,
-  { certificates, onReload, limit, logger, requestLogger, waitsForWrites, audit, servesV3 }: ServeOptions,
+  options: ServeOptions,
 ): Promise<ClientListeners> {
-  const http2 = grpcTransport(servesV3 ?? (() => false));
+  const { certificates, onReload, limit, logger, requestLogger, waitsForWrites, audit, servesV3 } = options;
+  const http2 = grpcTransport(servesV3 ?? (() => false), options.grpcMetrics);
   const listeners = new Listeners("client requests", httpEngine, { limit, logger, http2 });
   const writes = new InflightWrites(systemClock);
   const tracked = waitsForWrites ? writes.track(handler) : handler;

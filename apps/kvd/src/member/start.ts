@@ -6,7 +6,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { clientHandler, createServer, KeyMetrics, probeResponse, systemClock } from "@kv/server";
 import type { EtcdServer, ProbeChecks } from "@kv/server";
-import { isGrpcCall, isV3Request, v3Unavailable } from "@kv/server/internal/grpc";
+import { isGrpcCall, isV3Request, livenessResponse, v3Unavailable } from "@kv/server/internal/grpc";
 import { isLocalAddress, isLoopback, isWildcardAddress } from "../config/listen-url.ts";
 import { Certificates } from "../tls/reloader.ts";
 import { checkInitialCluster } from "../config/config.ts";
@@ -75,7 +75,8 @@ const STARTING_CHECKS: ProbeChecks = {
  * large state or waiting for DNS.
  */
 function respondWhileStarting(request: HttpRequest): HttpResponse | Promise<HttpResponse> | null {
-  return request.path === "/health" ? STARTING : probeResponse(request, STARTING_CHECKS);
+  if (request.path === "/health") return livenessResponse(request) ?? STARTING;
+  return probeResponse(request, STARTING_CHECKS);
 }
 
 /** Delays the error for the v3 JSON API, whose clients, such as Patroni, fail over only after a timeout. */
@@ -129,6 +130,7 @@ export async function startMember(
     await peers.listen(config.listenPeerUrls, forPeers.handle, peerTls.listen);
     peerTls.watch((tls) => peers.useCertificates(tls));
     const clientTls = await open("client", config.clientTls, config.listenClientUrls);
+    const metrics = new KeyMetrics();
     const listeners = await serveClients(config, forClients.handle, {
       certificates: clientTls,
       onReload: () => warnIfSanMissing(config, clientTls, log),
@@ -138,6 +140,7 @@ export async function startMember(
       waitsForWrites: false,
       audit,
       servesV3: () => (started?.featureLevel ?? 0) >= 2,
+      grpcMetrics: metrics.grpc,
     });
     clients = listeners;
     hasNewDirectory = await ensureWritable(config.server.dataDir);
@@ -159,7 +162,6 @@ export async function startMember(
     forPeers.serve(server.peerHandler);
     const deps = { logger: logger.child({ pkg: "etcdserver" }), clock: systemClock };
     updateStalePeerUrls({ server, self: config.server, listenPeerUrls: config.listenPeerUrls }, deps);
-    const metrics = new KeyMetrics();
     server.usage.clients.openByAddress = () => limits.clients.openByAddress();
     followStoreMemory(limits.clients, () => server.metrics());
     const load = config.ui === "off" ? null : findConsoleFiles();

@@ -165,16 +165,16 @@ function addPeers(registry: MirrorRegistry, server: Observed["server"], now: () 
     "Round-trip time of probes to the peer.",
     () => byPeer("To", ({ roundTrips }) => roundTrips),
   );
-  registry.counter("etcd_network_peer_sent_bytes_total", "Bytes of append messages sent to the peer.", () =>
-    byPeer("To", ({ sentBytes }) => sentBytes),
+  registry.counter("etcd_network_peer_sent_bytes_total", "Bytes of raft messages sent to the peer.", () =>
+    byPeer("To", ({ sentBytes, other }) => sentBytes + (other?.sentBytes ?? 0)),
   );
   registry.counter(
     "etcd_network_peer_received_bytes_total",
-    "Bytes of append messages received from the peer.",
-    () => byPeer("From", ({ receivedBytes }) => receivedBytes),
+    "Bytes of raft messages received from the peer.",
+    () => byPeer("From", ({ receivedBytes, other }) => receivedBytes + (other?.receivedBytes ?? 0)),
   );
-  registry.counter("etcd_network_peer_sent_failures_total", "Appends that could not be sent.", () =>
-    byPeer("To", ({ id }) => failuresTo(id, now())),
+  registry.counter("etcd_network_peer_sent_failures_total", "Messages that could not be sent.", () =>
+    byPeer("To", ({ id, other }) => failuresTo(id, now()) + (other?.failedCount ?? 0)),
   );
   registry.gauge(
     "kv_peer_clock_difference_seconds",

@@ -6,6 +6,7 @@ import { openFileDescriptors } from "../process/fd-limit.ts";
 import { addKeyMetrics, byAction, writesOf } from "./keys.ts";
 import { addStateMetrics } from "./gauges.ts";
 import type { Observed, State } from "./gauges.ts";
+import { addGrpcMetrics } from "./grpc.ts";
 import { addMemoryMetrics } from "./memory.ts";
 import { addTxnMetrics } from "./txn.ts";
 import { addProcessMetrics } from "./process.ts";
@@ -25,6 +26,7 @@ export class MetricsPage {
     };
     const now = (): ServerMetrics => state().member;
     addKeyMetrics(this.#registry, keys);
+    addGrpcMetrics(this.#registry, keys.grpc);
     for (const add of [addServer, addMessages, addDisk, addStore]) add(this.#registry, now);
     addStateMetrics(this.#registry, observed, state);
     addMemoryMetrics(this.#registry, () => now().memory);

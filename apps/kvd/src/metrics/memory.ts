@@ -11,6 +11,16 @@ export function addMemoryMetrics(registry: MirrorRegistry, read: () => MemoryMet
     () => byArea(read()?.limit),
   );
   registry.gauge("kv_memory_used_bytes", "Estimated memory in use by each area.", () => byArea(read()?.used));
+  registry.gauge(
+    ["etcd_mvcc_db_total_size_in_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes"],
+    "Estimated memory of the keys.",
+    () => read()?.used.keysBytes ?? [],
+  );
+  registry.gauge(
+    "etcd_server_quota_backend_bytes",
+    "Memory limit of the keys, at which writes are rejected.",
+    () => read()?.limit.keysBytes ?? [],
+  );
   registry.gauge("kv_memory_budget_full", "1 while the memory budget for keys is rejecting writes.", () =>
     Number(read()?.isFull === true),
   );

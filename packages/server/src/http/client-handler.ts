@@ -160,7 +160,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     v3 && leases && reads
       ? { ...routeDeps, ...reads, v3, leases, readers, requests: new RequestBudget(v3) }
       : null;
-  const serveV3 = v3Router(v3Deps === null ? [] : methodTable(v3Deps), v3Deps);
+  const serveV3 = v3Router(v3Deps === null ? [] : methodTable(v3Deps), v3Deps, deps.metrics?.grpc);
   const checks = serverChecks(server);
   const exact = new Map<string, HttpHandler>([
     ["/v2/stats/self", selfStatsHandler(server, deps)],

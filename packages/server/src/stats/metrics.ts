@@ -81,6 +81,8 @@ export interface PeerLinkStats {
 /** Link statistics and connection state of a peer. */
 export interface PeerMetrics extends PeerLinkStats {
   readonly isActive: boolean;
+  /** @internal The messages that are not appends, such as heartbeats, forwarded proposals and snapshots. */
+  readonly other?: Readonly<Record<"sentBytes" | "receivedBytes" | "failedCount", number>>;
   /**
    * Committed entries that the peer lacks. null unless this member is the leader and the peer is connected.
    */

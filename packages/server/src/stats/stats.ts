@@ -5,7 +5,13 @@ import type { PeerStats, SendingType } from "@kv/rafthttp";
 import type { Clock } from "../runtime/clock.ts";
 import type { FollowerStats, SelfStats } from "../api/server-api.ts";
 import { FollowerRecorder } from "./followers.ts";
-import { fastHistogram, networkHistogram, type PeerLinkStats, type SentAppends } from "./metrics.ts";
+import {
+  fastHistogram,
+  networkHistogram,
+  type PeerLinkStats,
+  type PeerMetrics,
+  type SentAppends,
+} from "./metrics.ts";
 import { SelfRecorder } from "./self.ts";
 
 type Mutable<T> = { -readonly [Name in keyof T]: T[Name] };
@@ -18,6 +24,7 @@ export class Stats implements PeerStats {
   readonly #self: SelfRecorder;
   readonly #followers = new PerPeer(() => new FollowerRecorder());
   readonly #links = new PerPeer(newLink);
+  readonly #other = new PerPeer(() => ({ sentBytes: 0, receivedBytes: 0, failedCount: 0 }));
   readonly #sent = new PerPeer((to) => ({
     msgappv2: newSentAppends(to, "msgappv2"),
     message: newSentAppends(to, "message"),
@@ -54,6 +61,18 @@ export class Stats implements PeerStats {
     this.#followers.of(id).fail++;
   }
 
+  sentOther(to: NodeId, sizeBytes: number): void {
+    this.#other.of(to).sentBytes += sizeBytes;
+  }
+
+  receivedOther(from: NodeId, sizeBytes: number): void {
+    this.#other.of(from).receivedBytes += sizeBytes;
+  }
+
+  failedOther(to: NodeId): void {
+    this.#other.of(to).failedCount++;
+  }
+
   probed(id: NodeId, roundTripMs: number, clockDifferenceMs: number): void {
     const link = this.#links.of(id);
     link.roundTrips.observe(roundTripMs / 1_000);
@@ -78,6 +97,7 @@ export class Stats implements PeerStats {
   removeFollower(id: NodeId): void {
     this.#followers.delete(id);
     this.#links.delete(id);
+    this.#other.delete(id);
     this.#clockStarts.delete(id);
   }
 
@@ -93,8 +113,8 @@ export class Stats implements PeerStats {
   }
 
   /** Returns a shallow copy. The histogram is a live reference. */
-  peer(id: NodeId): PeerLinkStats {
-    return { ...this.#links.of(id) };
+  peer(id: NodeId): PeerLinkStats & Pick<PeerMetrics, "other"> {
+    return { ...this.#links.of(id), other: { ...this.#other.of(id) } };
   }
 
   /** Returns a shallow copy for each peer and sending type. */

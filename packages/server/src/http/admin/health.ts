@@ -10,15 +10,26 @@ export type ProbeChecks = Readonly<
   Record<"livez" | "readyz", Readonly<Record<string, () => string | null | Promise<string | null>>>>
 >;
 
+const HEALTHY: HttpResponse = { status: 200, headers: [TEXT_TYPE], body: '{"health": "true"}' };
+
 const PROBE_PATH = /^\/(livez|readyz)(?:\/(.*))?$/s;
 
-/** Serves `/health`, which reports whether this member has a leader and its raft log is advancing. */
+/**
+ * Serves `/health`, which reports whether this member has a leader and its raft log is advancing. With
+ * `serializable=true` it is a liveness probe, like `/livez`. etcd's `exclude` names alarms, and kv raises none.
+ */
 export function healthHandler(server: Server): HttpHandler {
   return (request) => {
     if (request.method !== "GET") return methodNotAllowed("GET");
-    if (!server.isHealthy()) return textResponse(503, '{"health": "false"}');
-    return { status: 200, headers: [TEXT_TYPE], body: '{"health": "true"}' };
+    return (
+      livenessResponse(request) ?? (server.isHealthy() ? HEALTHY : textResponse(503, '{"health": "false"}'))
+    );
   };
+}
+
+/** Returns the response to a request for `/health` that needs no quorum, or null for any other. */
+export function livenessResponse({ method, query }: HttpRequest): HttpResponse | null {
+  return method === "GET" && new URLSearchParams(query).get("serializable") === "true" ? HEALTHY : null;
 }
 
 /** Whether the path is `/livez`, `/readyz` or below one of them. */

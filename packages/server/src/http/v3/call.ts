@@ -40,6 +40,8 @@ export class V3Call extends Call {
   wantsWrite = false;
   /** Whether the call had no credentials while authentication was enabled. */
   isGuest = false;
+  /** The status code of the response, or null until it is decided. */
+  code: number | null = null;
   /** Called if the client has stopped reading a response that holds a listing slot. */
   onStalled: (() => void) | null = null;
   readonly #deps: V3Deps;

@@ -12,6 +12,8 @@ import { withRejection } from "../../errors/rejection.ts";
 import { etcdV3Error, GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import { verifiedUser } from "../../runtime/client-identity.ts";
+import type { GrpcMetrics, MethodCounts } from "../../stats/grpc-metrics.ts";
+import { GrpcCode } from "../engine/http2/grpc-status.ts";
 import { isGrpcCall } from "../engine/http2/stream-request.ts";
 import { markRead, markRoute } from "../call/request-meter.ts";
 import { mayBeLarge } from "../engine/upload.ts";
@@ -52,7 +54,12 @@ export function v3Unavailable(request: HttpRequest, cause: string): HttpResponse
 }
 
 /** Creates the handler for the requests that `isV3Request` accepts. `deps` is null on a server that is not a member. */
-export function v3Router(methods: readonly Method[], deps: V3Deps | null): HttpHandler {
+export function v3Router(
+  methods: readonly Method[],
+  deps: V3Deps | null,
+  metrics?: GrpcMetrics,
+): HttpHandler {
+  for (const { name } of methods) metrics?.declare(name);
   const byName = new Map(methods.map((method) => [method.name, method]));
   const byPath = new Map(methods.flatMap((method) => method.paths.map((path) => [path, method])));
   return (request) => {
@@ -69,10 +76,25 @@ export function v3Router(methods: readonly Method[], deps: V3Deps | null): HttpH
       return unimplemented(format, `unknown method ${request.path.slice(0, 200)}`, 404);
     if (request.method !== "POST") return unimplemented(format, "Method Not Allowed", 501);
     markRoute(request, method.name);
-    if ("hint" in method) return unimplemented(format, `kv: this call is not supported: ${method.hint}`, 501);
+    const counts = isJson ? metrics?.byMethod.get(method.name) : undefined;
+    if ("hint" in method) {
+      counts?.finish(GrpcStatus.Unimplemented, counts.start());
+      return unimplemented(format, `kv: this call is not supported: ${method.hint}`, 501);
+    }
     const callFormat = isJson && "open" in method ? STREAM_JSON_FORMAT : format;
-    return serve(method, new V3Call(request, method.access, callFormat, deps), deps);
+    const call = new V3Call(request, method.access, callFormat, deps);
+    if (counts !== undefined) countJsonCall(call, counts);
+    return serve(method, call, deps);
   };
+}
+
+/** etcd counts JSON calls too, because its gateway turns them into gRPC calls. */
+function countJsonCall(call: V3Call, counts: MethodCounts): void {
+  const startMs = counts.start();
+  call.onClose(() => {
+    const code = call.code !== GrpcCode.Ok && call.request.signal.aborted ? null : call.code;
+    counts.finish(code ?? GrpcCode.Canceled, startMs);
+  });
 }
 
 function unimplemented(format: Format, message: string, status: number): HttpResponse {
@@ -101,10 +123,12 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
       stream = streamed(new LargeResponse(call, chunks, method.keysIn?.(response) ?? [], deps), call, deps);
       return stream;
     }
+    call.code = GrpcCode.Ok;
     return format.respond(format.encode(method.response, response), () => null);
   } catch (cause) {
     if (cause instanceof HttpBodyError) throw cause; // the client has disconnected
     const error = errorOf(cause, call, deps);
+    call.code = error.status;
     if (call.isWrite && isOutcomeUnknown(cause)) audit(request, { isUnknown: true });
     // etcd's gateway rejects malformed JSON before it opens a stream.
     const isUnary = format === STREAM_JSON_FORMAT && cause instanceof WireError;
@@ -170,21 +194,28 @@ async function started(body: Body): Promise<Body> {
 function streamed(body: Body, call: V3Call, deps: V3Deps, isResumed = false): HttpResponse {
   const source = body[Symbol.asyncIterator]();
   let error: V3Error | null = null;
+  const close = (code: number): void => {
+    call.code = code;
+    call.close();
+  };
   const iterator: AsyncIterator<Uint8Array | string> = {
     async next() {
       try {
         if (error !== null) return { done: true, value: undefined };
         const step = await source.next();
-        if (step.done === true) call.close();
+        if (step.done === true) close(call.request.signal.aborted ? GrpcCode.Canceled : GrpcCode.Ok);
         // Other bodies hold no result while they wait for the client.
         else if (!(body instanceof LargeResponse)) call.releaseSlot();
         return step;
       } catch (cause) {
-        call.close();
-        if (cause instanceof HttpBodyError) throw cause;
+        if (cause instanceof HttpBodyError) {
+          call.close();
+          throw cause;
+        }
         error = errorOf(cause, call, deps);
         if (isResumed && RESUMABLE_ERRORS.has(error.code))
           error = new V3Error(GrpcStatus.Unavailable, error.message);
+        close(error.status);
         auditOf(call.request)?.reportDenial?.();
         deps.server.usage?.clients.counterOf(call.request, verifiedUser(call.request)).count(false, true);
         const value = call.format.lastChunk(error);

@@ -8,11 +8,14 @@ export const GRPC_TYPE = "application/grpc";
 
 /** The status codes that the transport uses. */
 export const GrpcCode = {
+  Ok: 0,
+  Canceled: 1,
   Unknown: 2,
   DeadlineExceeded: 4,
   PermissionDenied: 7,
   ResourceExhausted: 8,
   Unimplemented: 12,
+  Internal: 13,
   Unavailable: 14,
 } as const;
 
@@ -50,6 +53,12 @@ export function statusFields(code: number, message: string): HttpHeaders {
     ["grpc-status", String(code)],
     ["grpc-message", escaped],
   ];
+}
+
+/** Returns the status code in a response's last fields. Hot path. */
+export function codeIn(fields: HttpHeaders): number {
+  for (const field of fields) if (field[0] === "grpc-status") return Number(field[1]);
+  return GrpcCode.Unknown;
 }
 
 /** Returns a trailers-only response. */

@@ -8,6 +8,7 @@ import { randomBytes } from "node:crypto";
 import type { Socket } from "node:net";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
 import { TaskQueue, type Task } from "../../../scheduling/scheduler.ts";
+import { GrpcMetrics } from "../../../stats/grpc-metrics.ts";
 import type { Activity } from "../connection-evictor.ts";
 import type { Expiring } from "../kv/deadlines.ts";
 import type { Http2Server, Http2Transport } from "../kv/http2-preface.ts";
@@ -26,6 +27,9 @@ import type { Stream } from "./protocol/stream.ts";
 import { StreamExchange, type StreamOwner } from "./stream-exchange.ts";
 import type { StreamInput } from "./stream-input.ts";
 
+/** A status code and its encoded response. */
+type Failure = { readonly code: number; readonly block: Uint8Array };
+
 const NOT_GRPC = encodeHeaders([[":status", "505"]]);
 const TOO_MANY_STREAMS = failure(GrpcCode.ResourceExhausted, "etcdserver: too many requests");
 /** etcd's Go client ends its watches permanently after RESOURCE_EXHAUSTED. After this, it tries the next member. */
@@ -42,10 +46,13 @@ const GATEWAY_SETTINGS = Buffer.from("000200000000000400800000", "hex");
  * Returns the `http2` option of a listener. While `servesV3` returns false, a kv gateway cannot connect, because it
  * would take the handler's errors for etcd's and not try its next endpoint.
  */
-export function grpcTransport(servesV3: () => boolean): Http2Transport {
+export function grpcTransport(
+  servesV3: () => boolean,
+  metrics: GrpcMetrics = new GrpcMetrics(),
+): Http2Transport {
   return {
     accepts: (settings) => !settings.equals(GATEWAY_SETTINGS) || servesV3(),
-    open: (socket, context, settings) => new Http2Connection(socket, context, windowsFor(settings)),
+    open: (socket, context, settings) => new Http2Connection(socket, context, windowsFor(settings), metrics),
   };
 }
 
@@ -53,6 +60,7 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   readonly socket: Socket;
   readonly context: ConnectionContext;
   readonly writer: FrameWriter;
+  readonly metrics: GrpcMetrics;
   isNew = true;
   pendingCount = 0;
   readonly #session: Session;
@@ -72,9 +80,10 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   #awaited: "ping" | "reply" | "flush" | "close" | null = null;
   #pingPayload: Buffer | null = null;
 
-  constructor(socket: Socket, context: ConnectionContext, windows: Windows) {
+  constructor(socket: Socket, context: ConnectionContext, windows: Windows, metrics: GrpcMetrics) {
     this.socket = socket;
     this.context = context;
+    this.metrics = metrics;
     this.#session = new Session(socket, context.batcher, this, windows);
     this.writer = this.#session.writer;
     socket.once("close", () => {
@@ -126,7 +135,7 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   onStream(stream: Stream): void {
     const { headers } = stream;
     this.isNew = false;
-    if (headers.sizeBytes > METADATA_MAX_BYTES) return stream.end(METADATA_TOO_LARGE);
+    if (headers.sizeBytes > METADATA_MAX_BYTES) return this.#reject(stream, METADATA_TOO_LARGE);
     const target = parseTarget(headers.get(":path") ?? "");
     const isGrpc = headers.get(":method") === "POST" && headers.get("content-type")?.startsWith(GRPC_TYPE);
     if (target === null || isGrpc !== true) return stream.end(NOT_GRPC);
@@ -138,7 +147,7 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
         from: this.socket.remoteAddress ?? "",
       });
       const isWatch = target.path === "/etcdserverpb.Watch/Watch";
-      return stream.end(isWatch ? TOO_MANY_WATCH_STREAMS : TOO_MANY_STREAMS);
+      return this.#reject(stream, isWatch ? TOO_MANY_WATCH_STREAMS : TOO_MANY_STREAMS);
     }
     this.#callCount++;
     this.#opened.push(new StreamExchange(stream, target, costBytes, this));
@@ -179,6 +188,12 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   admit(task: Task): void {
     this.#tasks.push(task);
     this.#enqueue();
+  }
+
+  #reject(stream: Stream, { code, block }: Failure): void {
+    const counts = this.metrics.byMethod.get(stream.headers.get(":path") ?? "");
+    counts?.finish(code, counts.start());
+    stream.end(block);
   }
 
   /** Queues the connection if it has work, and pauses the socket while input waits. */
@@ -245,6 +260,6 @@ function unitsOf({ headers }: Stream): number {
   return 1 + Math.ceil(Math.max(0, headers.sizeBytes - FREE_METADATA_BYTES) / STREAM_COST.heapBytes);
 }
 
-function failure(code: number, message: string): Uint8Array {
-  return headerBlockOf(grpcFailure(code, message).headers);
+function failure(code: number, message: string): Failure {
+  return { code, block: headerBlockOf(grpcFailure(code, message).headers) };
 }

@@ -1,14 +1,16 @@
 // Serves one HTTP/2 stream: calls the handler, and writes its response with flow control. Hot path.
 
 import type { Socket } from "node:net";
-import { HttpBodyError, ListenerClosingError, type HttpResponse } from "@kv/rafthttp/http";
+import { HttpBodyError, ListenerClosingError, type HttpHeaders, type HttpResponse } from "@kv/rafthttp/http";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
+import type { GrpcMetrics, MethodCounts } from "../../../stats/grpc-metrics.ts";
 import { INTERNAL_ERROR } from "../error-pages.ts";
 import type { Expiring } from "../kv/deadlines.ts";
 import { BODY_STEP_MS } from "../limits.ts";
 import { discard, isStream, stopSource, type Chunks, type StreamBody } from "../response-body.ts";
 import type { Target } from "../target.ts";
 import {
+  codeIn,
   fromHttpError,
   GRPC_TYPE,
   GrpcCode,
@@ -31,10 +33,14 @@ const TIMEOUT_FIELDS = statusFields(GrpcCode.DeadlineExceeded, "context deadline
 const TIMEOUT_TRAILERS = trailerBlockOf(TIMEOUT_FIELDS);
 const TIMEOUT_RESPONSE = headerBlockOf([["content-type", GRPC_TYPE], ...TIMEOUT_FIELDS]);
 
+/** A client resets a call at its own deadline. With jitter, the reset arrives up to this long before the member's. */
+const DEADLINE_JITTER_MS = 25;
+
 /** The connection of a stream. */
 export interface StreamOwner extends InputOwner {
   readonly socket: Socket;
   readonly writer: FrameWriter;
+  readonly metrics: GrpcMetrics;
   /** The number of calls that wait for their handler's response. */
   pendingCount: number;
   /** Runs `task` when the scheduler has time for this connection. */
@@ -53,6 +59,10 @@ export class StreamExchange implements StreamListener, Expiring {
   readonly #owner: StreamOwner;
   readonly #request: StreamRequest;
   readonly #costBytes: number;
+  readonly #counts: MethodCounts | undefined;
+  readonly #startMs: number;
+  /** The status code in the trailers, once they are decided. */
+  #code: number | null = null;
   #caller = "";
   /** The `performance.now()` at which the call's `grpc-timeout` ends, or null if it has none. */
   #timeoutAtMs: number | null = null;
@@ -73,6 +83,8 @@ export class StreamExchange implements StreamListener, Expiring {
     this.#stream = stream;
     this.#owner = owner;
     this.#costBytes = costBytes;
+    this.#counts = owner.metrics.byMethod.get(target.path);
+    this.#startMs = this.#counts?.start() ?? 0;
     if (costBytes > 0) streamBudget.add((this.#caller = clientIdentity(owner.socket)), costBytes);
     this.#request = new StreamRequest(stream.headers, target, owner.socket, this);
     this.input = new StreamInput(stream, this.#request, owner);
@@ -129,14 +141,14 @@ export class StreamExchange implements StreamListener, Expiring {
     if (this.#phase === "ended" && this.writableLength <= FREE_RESPONSE_BYTES) return this.destroy();
     if (this.#stream.output !== null) return this.#stream.close(Http2Code.Cancel);
     this.#abort(new HttpBodyError("aborted", "the call has timed out"));
-    this.#end(this.#phase === "handling" ? TIMEOUT_RESPONSE : TIMEOUT_TRAILERS);
+    this.#end(this.#phase === "handling" ? TIMEOUT_RESPONSE : TIMEOUT_TRAILERS, GrpcCode.DeadlineExceeded);
   }
 
   /** Signals that the listener is closing. A pending response is still sent, but a stream ends. */
   close(): void {
     if (this.#phase === "ended") return;
     this.#abort(new ListenerClosingError());
-    if (this.#source !== null) this.#end(STOPPING);
+    if (this.#source !== null) this.#end(STOPPING, GrpcCode.Unavailable);
   }
 
   /** Runs the handler and sends its response. */
@@ -155,6 +167,7 @@ export class StreamExchange implements StreamListener, Expiring {
   }
 
   onInput(chunk: Buffer | null): void {
+    if (chunk !== null) this.#owner.metrics.receivedBytes += chunk.length;
     this.input.push(chunk);
   }
 
@@ -163,7 +176,8 @@ export class StreamExchange implements StreamListener, Expiring {
     this.#onWritten = null;
   }
 
-  onClosed(): void {
+  onClosed(reset: Http2Code | null): void {
+    this.#counts?.finish(this.#codeAfter(reset), this.#startMs);
     if (this.#phase !== "ended") this.#abort(new HttpBodyError("aborted", "client went away"));
     this.#stop();
     if (this.#hasDeadline) this.#owner.context.deadlines.clear(this);
@@ -171,6 +185,16 @@ export class StreamExchange implements StreamListener, Expiring {
     this.onChange?.();
     this.onChange = null; // it refers to the response, and a task queue may retain this object
     this.#release();
+  }
+
+  /** Returns the status code that the client sees. `reset` is the code with which this side has closed the stream. */
+  #codeAfter(reset: Http2Code | null): number {
+    if (reset === Http2Code.Cancel) return GrpcCode.DeadlineExceeded;
+    if (reset === Http2Code.EnhanceYourCalm) return GrpcCode.ResourceExhausted;
+    if (reset !== null && reset !== Http2Code.NoError) return GrpcCode.Internal;
+    if (this.#code !== null) return this.#code;
+    const isDue = this.#timeoutAtMs !== null && this.#timeoutAtMs - performance.now() < DEADLINE_JITTER_MS;
+    return isDue ? GrpcCode.DeadlineExceeded : GrpcCode.Canceled;
   }
 
   #setTimeout(text: string): void {
@@ -223,12 +247,12 @@ export class StreamExchange implements StreamListener, Expiring {
   }
 
   #send({ headers, body, trailers }: HttpResponse): void {
-    if (body === null && trailers === undefined) return this.#end(headerBlockOf(headers));
+    if (body === null && trailers === undefined) return this.#end(headerBlockOf(headers), codeIn(headers));
     this.#phase = "responding";
     this.#stream.respond(headerBlockOf(headers));
     if (typeof body === "string" || body instanceof Uint8Array) this.#write(body);
     else if (body !== null) return void this.#sendParts(body, trailers);
-    this.#end(trailerBlockOf(trailers?.() ?? []));
+    this.#endWith(trailers?.() ?? []);
   }
 
   /** Takes the next part only when the client's windows have let the previous one through. Never rejects. */
@@ -243,7 +267,7 @@ export class StreamExchange implements StreamListener, Expiring {
           else if (!this.#write(value)) await this.#untilWritten();
         }
       } else for (const part of body) if (!this.#write(part)) await this.#untilWritten();
-      if (this.#phase !== "ended" && !this.destroyed) this.#end(trailerBlockOf(trailers?.() ?? []));
+      if (this.#phase !== "ended" && !this.destroyed) this.#endWith(trailers?.() ?? []);
     } catch (error) {
       // A source is expected to fail after its call has been aborted.
       if (this.#abortReason === null) this.#fail(error);
@@ -255,6 +279,7 @@ export class StreamExchange implements StreamListener, Expiring {
     if (this.#phase === "ended") return true;
     const bytes = typeof part === "string" ? Buffer.from(part) : part;
     this.#bodyBytes += bytes.length;
+    this.#owner.metrics.sentBytes += bytes.length;
     return this.#stream.write(bytes);
   }
 
@@ -266,7 +291,12 @@ export class StreamExchange implements StreamListener, Expiring {
     if (isReported) this.onChange?.();
   }
 
-  #end(block: Uint8Array): void {
+  #endWith(trailers: HttpHeaders): void {
+    this.#end(trailerBlockOf(trailers), codeIn(trailers));
+  }
+
+  #end(block: Uint8Array, code: number): void {
+    this.#code = code;
     this.#phase = "ended";
     this.#stream.end(block);
     if (this.destroyed) return;

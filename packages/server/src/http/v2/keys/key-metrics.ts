@@ -1,6 +1,7 @@
 // Metrics of the keys API: requests by method, failures by status, and latency. Watches are not counted. Hot
 // path.
 
+import { GrpcMetrics } from "../../../stats/grpc-metrics.ts";
 import { fastHistogram, type DurationHistogram } from "../../../stats/metrics.ts";
 import { RouteMetrics } from "../../../stats/route-metrics.ts";
 import { StreamMetrics } from "../../../streams/metrics.ts";
@@ -28,6 +29,8 @@ export class KeyMetrics {
   readonly streams: StreamMetrics = new StreamMetrics();
   /** @internal */
   readonly routes: RouteMetrics = new RouteMetrics();
+  /** @internal */
+  readonly grpc: GrpcMetrics = new GrpcMetrics();
   readonly byMethod: Readonly<Record<CountedMethod, KeyMethodMetrics>> = {
     GET: new KeyMethodMetrics(),
     QGET: new KeyMethodMetrics(),

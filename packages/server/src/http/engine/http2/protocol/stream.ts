@@ -24,8 +24,8 @@ export interface StreamListener {
   onInput(chunk: Buffer | null): void;
   /** Called when a `write` that has returned false is complete. */
   onWritten(): void;
-  /** Called once, after the response is complete or either side has reset the stream. */
-  onClosed(): void;
+  /** Called once, after the response is complete or either side has reset the stream. `code` is as for `close`. */
+  onClosed(code: Http2Code | null): void;
 }
 
 /** All methods do nothing once the stream has closed. */
@@ -90,7 +90,7 @@ export class Stream {
     this.isClosed = true;
     this.output = null;
     this.#host.closeStream(this, code);
-    this.listener?.onClosed();
+    this.listener?.onClosed(code);
   }
 
   /** Lets the client send `sizeBytes` more than it has, unless it may still send `minBytes`. */
