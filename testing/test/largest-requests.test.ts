@@ -9,6 +9,7 @@ import { expect, test } from "vitest";
 import { jsonOf } from "../../packages/server/src/entries/v3/json-codec.ts";
 import { encodeFrame } from "../../packages/server/src/entries/v3/protobuf.ts";
 import { declaredMethods } from "../../packages/server/src/http/v3/client.test.support.ts";
+import { budgetBytes } from "../../packages/server/src/memory/allocation.ts";
 import { initialCluster, newMember } from "../harness/member.ts";
 import { sweepUntilDeadline } from "../harness/sweep.ts";
 import { until } from "../harness/until.ts";
@@ -167,6 +168,39 @@ function senderOf(
     );
   };
 }
+
+test(
+  "a member survives requests at the ceilings of its limits, and replays them without the flags",
+  { timeout: 600_000 },
+  async () => {
+    await using member = await newMember("single");
+    member.env = {
+      NODE_OPTIONS: `--max-old-space-size=${HEAP_MB}`,
+      ETCD_MAX_TXN_OPS: "1000000",
+      ETCD_MAX_REQUEST_BYTES: "1000000000",
+    };
+    await member.start([...initialCluster([member]), "--feature-level=2"]);
+    const send = (...row: Row) => senderOf(member.clientUrl, row)(0);
+    await until("the v3 API", async () => (await send("Put", { key: "k" })) === "ok" || null);
+    const budget = budgetBytes({ heapBytes: HEAP_MB * 2 ** 20, residentBytes: Infinity }, "clustered");
+    const [count, sizeBytes] = [Math.floor(budget / 10_240), Math.floor(budget / 10)];
+    const rowsWith = (extra: number): Row[] => [
+      ["Put", { key: "k", value: "v".repeat(sizeBytes - 1 + extra) }],
+      ["Txn", txnOf(count + extra, (at) => ({ requestPut: { key: `/d/k${at}` } }))],
+      ["Put", { key: "k", value: "\udcff".repeat(sizeBytes - 1 + extra) }],
+    ];
+    for (const row of rowsWith(1)) expect(await send(...row)).toMatch(/too large|too many operations/);
+    for (const row of rowsWith(0)) expect(await send(...row)).toBe("ok");
+    for (const row of rowsWith(0))
+      await Promise.all(times(CLIENT_COUNT / 2, senderOf(member.clientUrl, row)));
+    expect(await send("GET /livez")).toBe("ok");
+
+    await member.crash();
+    member.env = { NODE_OPTIONS: `--max-old-space-size=${HEAP_MB}` };
+    await member.start();
+    await until("the last key", async () => (await send(`GET /kv/raw/d/k${count - 1}`)) === "ok" || null);
+  },
+);
 
 sweepUntilDeadline("kinds of content");
 

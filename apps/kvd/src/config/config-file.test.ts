@@ -192,3 +192,10 @@ describe("errors", () => {
     expect(() => configFrom(flags)).toThrow(`(${path}:2: election-timeout, ${path}:1: heartbeat-interval)`);
   });
 });
+
+test("reads a request limit as Helm writes it, and only warns about an invalid one", async () => {
+  expect(configFrom(await read("max-request-bytes: 1.048576e+07\nmax-txn-ops: [1, 2]"))).toMatchObject({
+    server: { maxRequestBytes: 10_485_760 },
+    warnings: [{ code: "flag-ignored", flag: "--max-txn-ops" }],
+  });
+});

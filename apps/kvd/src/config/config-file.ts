@@ -8,7 +8,7 @@ import { applyBaseDir } from "./base-dir.ts";
 import { isEtcd3Boolean, isEtcd3Flag, substituteFor } from "./etcd3-flags.ts";
 import { FlagSet, quote } from "./flag-set.ts";
 import { isListSchema, isNumberSchema } from "./flag-values.ts";
-import { FLAGS, isFlag, SETTING_NAMES } from "./flags.ts";
+import { FLAGS, isFlag, LIMIT_FLAGS, SETTING_NAMES } from "./flags.ts";
 import { nearest } from "./suggest.ts";
 import { invalidConfigFile, readYamlFile } from "./yaml-file.ts";
 import type { YamlEntry } from "./yaml-file.ts";
@@ -137,7 +137,7 @@ function setFlag(flags: FlagSet, name: string, entry: YamlEntry): void {
 /** Converts a value to the flag's command-line syntax. */
 function flagText(name: string, entry: YamlEntry): string {
   const isList = !isFlag(name) || name === "initial-cluster" || isListSchema(FLAGS[name].schema);
-  const { data: text, error } = (isList ? list : single).safeParse(entry.value);
+  const { data: text, error } = (isList || LIMIT_FLAGS.includes(name) ? list : single).safeParse(entry.value);
   if (error !== undefined) reject(entry, error.issues[0]?.message ?? "invalid value");
   if (text.includes("\uFFFD")) reject(entry, "value is not valid UTF-8");
   const isFloat = isFlag(name) && isNumberSchema(FLAGS[name].schema) && FLOAT.test(text);

@@ -33,6 +33,8 @@ test("uses etcd's defaults without flags", () => {
       maxWals: 5,
       keepsWalHistory: true,
       watchHistoryBytes: 33_554_432,
+      maxTxnOps: 128,
+      maxRequestBytes: 1_572_864,
       initialCluster: "default=http://localhost:2380,default=http://localhost:7001",
       initialClusterState: "new",
       initialClusterToken: "etcd-cluster",
@@ -250,3 +252,13 @@ test("only an explicit --strict-reconfig-check=false turns the removal check off
   expect(config("--strict-reconfig-check").server.strictRemovalCheck).toBe(true);
   expect(config("--strict-reconfig-check=false").server.strictRemovalCheck).toBe(false);
 });
+
+test.each(["--max-txn-ops=10k", "--max-txn-ops=-1", "--max-txn-ops=", "--max-txn-ops"])(
+  "%s only warns",
+  (flag) => {
+    expect(config(flag)).toMatchObject({
+      server: { maxTxnOps: undefined },
+      warnings: [{ code: "flag-ignored", flag: "--max-txn-ops" }],
+    });
+  },
+);

@@ -7,7 +7,7 @@ import type { Logger, ServerConfig } from "@kv/server";
 import { KvdError, verifyError } from "../errors.ts";
 import { quote } from "./flag-set.ts";
 import type { FlagSet } from "./flag-set.ts";
-import { FLAGS } from "./flags.ts";
+import { FLAGS, LIMIT_FLAGS } from "./flags.ts";
 import { gatewayOf } from "./gateway-config.ts";
 import type { GatewayConfig } from "./gateway-config.ts";
 import { modeWarnings } from "./mode-flags.ts";
@@ -141,6 +141,8 @@ export function configFrom(flags: FlagSet): KvdConfig {
     maxWals: flags.get("max-wals"),
     keepsWalHistory: !flags.isSet("max-wals"),
     watchHistoryBytes: flags.get("watch-history-bytes"),
+    maxTxnOps: flags.get("max-txn-ops"),
+    maxRequestBytes: flags.get("max-request-bytes"),
     initialCluster,
     initialClusterState: flags.get("initial-cluster-state"),
     // With discovery, IDs derive from the discovery URL instead of the cluster token.
@@ -196,6 +198,11 @@ export function configFrom(flags: FlagSet): KvdConfig {
       ...(flags.get("experimental-v3demo") ? [V3_WARNING] : []),
       ...(flags.get("gateway").length > 0 ? modeWarnings(flags, "gateway") : []),
       ...originWarnings(flags.get("cors")),
+      ...LIMIT_FLAGS.filter((flag) => flags.get(flag) === undefined).map((flag) => ({
+        message: "flag ignored: its value is not a whole number",
+        code: "flag-ignored",
+        flag: `--${flag}`,
+      })),
     ],
   });
 }

@@ -36,8 +36,6 @@ const IGNORED = [
   "log-rotation-config-json",
   "logger",
   "max-concurrent-streams",
-  "max-request-bytes",
-  "max-txn-ops",
   "metrics",
   "pre-vote",
   "quota-backend-bytes",

@@ -5,7 +5,7 @@ import { KvdError } from "../errors.ts";
 import type { Logger } from "../log/logger.ts";
 import { nearest } from "./suggest.ts";
 import { hasEffect, isEtcd3Boolean, isEtcd3Flag, substituteFor } from "./etcd3-flags.ts";
-import { FLAGS, IGNORED_FLAGS, isFlag, REMOVED_FLAGS } from "./flags.ts";
+import { FLAGS, IGNORED_FLAGS, isFlag, LIMIT_FLAGS, REMOVED_FLAGS } from "./flags.ts";
 import type { FlagName, FlagValue } from "./flags.ts";
 import type { ConfigWarning } from "./types.ts";
 
@@ -102,7 +102,7 @@ export class FlagSet {
       if (value !== null) this.#setFromCommandLine(name, value);
       else if (isBoolean(name)) this.#setFromCommandLine(name, "true");
       else {
-        const next = args[at++];
+        const next = args[at++] ?? (isFlag(name) && LIMIT_FLAGS.includes(name) ? "" : undefined);
         if (next === undefined) throw usageError(`flag needs an argument: -${name}`);
         this.#warnIfFlagLike(name, next);
         this.#setFromCommandLine(name, next);

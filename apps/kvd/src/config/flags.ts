@@ -15,6 +15,7 @@ import {
   memberCount,
   origins,
   positive,
+  requestLimit,
   text,
   unsigned,
   urlList,
@@ -90,6 +91,16 @@ const TABLE = {
     unsigned,
     "33554432",
     "memory for the events from which /kv/watch can resume; the memory budget may lower it",
+  ),
+  "max-txn-ops": member(
+    requestLimit,
+    "128",
+    "operations in a v3 transaction; at most 16384, or fewer if a member has little memory",
+  ),
+  "max-request-bytes": member(
+    requestLimit,
+    "1572864",
+    "size of a v3 request; at most 33554432, or less if a member has little memory",
   ),
   "http-engine": member(
     word(["kv", "node"]),
@@ -366,3 +377,6 @@ function inSection(section: string) {
     description,
   });
 }
+
+/** The flags whose invalid or missing value causes only a warning. */
+export const LIMIT_FLAGS: readonly FlagName[] = ["max-txn-ops", "max-request-bytes"];

@@ -11,6 +11,8 @@ const MEMBER_ONLY: readonly FlagName[] = [
   "election-timeout",
   "max-snapshots",
   "max-wals",
+  "max-txn-ops",
+  "max-request-bytes",
   "initial-cluster-state",
   "initial-cluster-token",
   "strict-reconfig-check",

@@ -206,3 +206,34 @@ test("collects fresh values for every scrape", async () => {
 
   expect(await page.text()).toMatch(/^etcd_server_proposals_applied_total 2$/m);
 });
+
+test("exports what etcd-mixin reads", async () => {
+  const keys = new KeyMetrics();
+  for (const path of ["/etcdserverpb.KV/Put", "/v3lockpb.Lock/Lock"]) keys.grpc.declare(path);
+  for (const counts of keys.grpc.byMethod.values()) counts.finish(14, counts.start());
+  keys.grpc.declare("/etcdserverpb.Watch/Watch");
+  const other = { sentBytes: 100, receivedBytes: 200, failedCount: 300 };
+  const metrics = { ...sampleMetrics(), peers: [{ ...sampleMetrics().peers[0]!, other }] };
+
+  const text = await new MetricsPage(
+    observed(() => metrics),
+    keys,
+  ).text();
+
+  const put = 'grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"';
+  expect(text.split("\n")).toEqual(
+    expect.arrayContaining([
+      `grpc_server_started_total{${put}} 1`,
+      `grpc_server_handled_total{grpc_code="Unavailable",${put}} 1`,
+      `grpc_server_handled_total{grpc_code="Unauthenticated",${put}} 0`,
+      `grpc_server_handling_seconds_count{${put}} 1`,
+      'grpc_server_handled_total{grpc_code="OK",grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 0',
+      "etcd_mvcc_db_total_size_in_bytes 80",
+      "etcd_server_quota_backend_bytes 800",
+      'etcd_network_peer_sent_bytes_total{To="b"} 120',
+      'etcd_network_peer_received_bytes_total{From="b"} 221',
+      'etcd_network_peer_sent_failures_total{To="b"} 302',
+    ]),
+  );
+  expect(text).not.toMatch(/handling_seconds_count.*Lock/);
+});

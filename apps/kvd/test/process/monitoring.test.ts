@@ -405,6 +405,21 @@ test.skipIf(!isInstalled("etcd", ["--version"]))(
   },
 );
 
+test("counts the failed heartbeats to a peer that is down, on which etcd-mixin alerts", async () => {
+  await using cluster = await startCluster(3);
+  const [down] = cluster.others(await cluster.leader());
+  await down!.crash();
+  const failedCount = await until("failures of messages other than appends", async () => {
+    const pages = await Promise.all(cluster.others(down!).map(({ clientUrl }) => scrape(clientUrl)));
+    const total = (name: string): number =>
+      pages
+        .flatMap((page) => [...page])
+        .reduce((sum, [series, value]) => sum + (series.startsWith(name) ? value : 0), 0);
+    return total("etcd_network_peer_sent_failures") - total("etcd_rafthttp_message_sent_failed") || null;
+  });
+  expect(failedCount).toBeGreaterThan(0);
+});
+
 test("every alert has a runbook and links to it", async () => {
   const page = "docs/operate/alerts.md";
   const rules = (await readFile(RULES, "utf8")).split("- alert: ").slice(1);

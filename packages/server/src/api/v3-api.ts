@@ -2,6 +2,7 @@
 
 import type { Lease } from "@kv/store";
 import type { FlatKeys, FlatTxn, FlatTxnResponse } from "@kv/store/internal";
+import type { V3Limits } from "../entries/v3/v3-limits.ts";
 import type { V3Grant } from "../entries/v3/v3-request.ts";
 import type { RequestContext } from "./server-api.ts";
 
@@ -16,6 +17,8 @@ export interface V3Service {
   readonly keys: Pick<FlatKeys, "get" | "count" | "locate" | "groupsFrom" | "findQuiet" | "hasLostDelete">;
   /** The heap that the store leaves for requests and their results. */
   readonly spareHeapBytes: number;
+  /** Returns the limits of a request, which follow the memory of the members. */
+  readonly limits: () => V3Limits;
   /**
    * Executes a transaction without writes on the local store, in slices. Await `Server.readBarrier` first for a
    * linearizable result.

@@ -99,6 +99,10 @@ export interface ServerConfig {
    * @internal
    */
   readonly initialFeatureLevel?: FeatureLevel;
+  /** @internal Raises the operations in a v3 transaction, up to a ceiling. Default: 128. */
+  readonly maxTxnOps?: number | undefined;
+  /** @internal Raises the size of a v3 request, up to a ceiling. Default: 1.5 MiB. */
+  readonly maxRequestBytes?: number | undefined;
 }
 
 /** The options of `createServer`. Only `name` and `dataDir` are required. */
@@ -141,6 +145,8 @@ export function withDefaults({
   etcd3Peers = false,
   featureLevel = 0,
   initialFeatureLevel,
+  maxTxnOps,
+  maxRequestBytes,
 }: ServerOptions): ServerConfig {
   // JavaScript callers have no compiler to catch these.
   for (const [option, value] of Object.entries({ name, dataDir })) {
@@ -212,6 +218,8 @@ export function withDefaults({
     etcd3Peers,
     featureLevel,
     ...(initialFeatureLevel ? { initialFeatureLevel } : {}),
+    ...(maxTxnOps !== undefined && { maxTxnOps }),
+    ...(maxRequestBytes !== undefined && { maxRequestBytes }),
   };
 }
 

@@ -51,6 +51,7 @@ import { MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
 import { clusterVersionOf } from "../cluster/versions.ts";
 import type { LeaseService, TxnService } from "../api/txn-api.ts";
 import { TxnProposer } from "../propose/txn-proposer.ts";
+import { requestLimiter } from "../memory/request-limiter.ts";
 import { V3Proposer } from "../propose/v3-proposer.ts";
 import type { V3Service } from "../api/v3-api.ts";
 import { applyStallDetector } from "../streams/apply-stall.ts";
@@ -225,7 +226,8 @@ export class EtcdServer implements Server, AsyncDisposable {
     });
     const { store, proposals, memory, quotas } = this.#stack;
     this.txn = this.leases = new TxnProposer({ server: this, store, proposals, clock, random });
-    this.v3 = new V3Proposer({ server: this, store, proposals, clock, random });
+    const limits = requestLimiter(config, memory.budget, logger);
+    this.v3 = new V3Proposer({ server: this, store, proposals, clock, random }, limits);
     const usage = new MemberUsage({ server: this, stack: this.#stack, config, clock, random });
     this.usage = usage;
     const isStalled = applyStallDetector({

@@ -82,6 +82,11 @@ export class MemoryBudget {
     return this.#limit;
   }
 
+  /** The smallest budget that a member advertises, including this one. */
+  get sharedBytes(): number {
+    return Math.min(this.advertisedBytes, this.#budgetBytes);
+  }
+
   /** The stale data that a snapshot in progress may keep alive, given the current size of the store. */
   get retainedLimitBytes(): number {
     const { limits, store } = this.#deps;

@@ -9,7 +9,7 @@ import { applyV3 } from "../apply/v3-applier.ts";
 import { COMPARE, PUT_REQUEST } from "../entries/v3/key-messages.ts";
 import { flatBranchesOf } from "../entries/v3/v3-branches.ts";
 import { V3_KIND } from "../entries/v3/v3-kind.ts";
-import { checkTxn } from "../entries/v3/v3-limits.ts";
+import { checkTxn, DEFAULT_LIMITS } from "../entries/v3/v3-limits.ts";
 import { newV3Request, type V3Request } from "../entries/v3/v3-request.ts";
 import { V3Error } from "../errors/v3-error.ts";
 import { escapeBytes } from "../entries/write-cost.ts";
@@ -64,7 +64,7 @@ function txnsOf(names: string[]): fc.Arbitrary<FlatTxn> {
 
 function isValid(txn: FlatTxn): boolean {
   try {
-    checkTxn(txn);
+    checkTxn(txn, DEFAULT_LIMITS);
     return true;
   } catch (error) {
     if (error instanceof V3Error) return false;

@@ -6,7 +6,7 @@ import type { Branch } from "../entries/changes.ts";
 import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
 import { growthBound, isWithin, newNodeBytes, parentOf, type FreedNode } from "./subtree-growth.ts";
 
-/** The most keys that are visited for one branch, which is three times what the largest request has to offset. */
+/** The most keys that are visited for one branch, which is three times what a request within the default limits has to offset. */
 const VISITED_KEYS_MAX = 49_152;
 
 /** Lists removed nodes, each directory after its children, until they offset the most that the branch can add. */

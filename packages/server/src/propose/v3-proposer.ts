@@ -40,6 +40,9 @@ import { awaitFeatureLevel, randomLeaseId, type TxnProposerDeps } from "./txn-pr
  */
 const VISITED_KEYS_MAX = 250_000;
 
+/** A read may also visit the keys that its transaction puts. Only a raised `--max-txn-ops` allows this many pairs. */
+const PUT_READ_PAIRS_MAX = 2_048 ** 2;
+
 /** Counting more keys can take a slice of work. */
 export const QUICKLY_COUNTED_KEYS = 16_384;
 
@@ -49,21 +52,23 @@ const READ_ATTEMPTS_MAX = 4;
 /** A member's v3 API. */
 export class V3Proposer implements V3Service {
   readonly keys: V3Service["keys"];
+  readonly limits: V3Service["limits"];
   readonly #deps: TxnProposerDeps;
-  readonly #limits = processLimits();
+  readonly #processLimits = processLimits();
 
-  constructor(deps: TxnProposerDeps) {
+  constructor(deps: TxnProposerDeps, limits: V3Service["limits"]) {
+    this.limits = limits;
     this.#deps = deps;
     this.keys = deps.store.flat;
   }
 
   get spareHeapBytes(): number {
     const { treeBytes, historyBytes } = this.#deps.store;
-    return retainedLimitBytes(this.#limits, treeBytes + historyBytes);
+    return retainedLimitBytes(this.#processLimits, treeBytes + historyBytes);
   }
 
   async read(txn: FlatTxn, context?: RequestContext, pause?: () => Promise<void>): Promise<FlatTxnResponse> {
-    checkTxn(txn);
+    checkTxn(txn, this.limits());
     if (!this.#isAvailable) await awaitFeatureLevel(this.#deps.server, 2, context);
     const only = txn.compare.length + txn.success.length === 1 ? txn.success[0]?.requestRange : undefined;
     // A read barrier releases many reads together.
@@ -82,8 +87,8 @@ export class V3Proposer implements V3Service {
   }
 
   async commit(txn: FlatTxn, user: string | null, context?: RequestContext): Promise<FlatTxnResponse> {
-    checkTxn(txn);
-    checkWriteSize(txn);
+    checkTxn(txn, this.limits());
+    checkWriteSize(txn, this.limits());
     const request = newV3Request({ txn, user: userOf(user) });
     const checking = solePutOf(request) ? undefined : inSlices(this.#checkCost(txn), context);
     if (checking instanceof Promise) await checking;
@@ -120,19 +125,26 @@ export class V3Proposer implements V3Service {
   /** Counting also sorts the large directories at the ends of each range, which applying would do without a pause. */
   *#checkCost(txn: FlatTxn): Generator<void, void, void> {
     const ranges: (Compare | RangeRequest | DeleteRangeRequest)[] = [];
+    let [putCount, readCount] = [0, 0];
     forEachTxn(txn, ({ compare, success, failure }) => {
       ranges.push(...compare);
-      for (const { requestRange, requestDeleteRange } of [...success, ...failure]) {
+      for (const { requestPut, requestRange, requestDeleteRange } of [...success, ...failure]) {
+        if (requestPut) putCount++;
+        if (requestRange?.rangeEnd) readCount++;
         const range = requestRange ?? requestDeleteRange;
         if (range !== undefined) ranges.push(range);
       }
     });
+    if (putCount * readCount > PUT_READ_PAIRS_MAX) throw tooManyKeys();
     const results = new Map<KeyRange | undefined, number>();
-    let [total, largest] = [0, 0];
+    let [total, largest, sliceCount] = [0, 0, 0];
     for (const range of ranges) {
       if (range.rangeEnd === "") continue;
       const count = yield* this.keys.count(range);
-      if (count > QUICKLY_COUNTED_KEYS && ranges.length > 1) yield;
+      if ((sliceCount += count) > QUICKLY_COUNTED_KEYS && ranges.length > 1) {
+        sliceCount = 0;
+        yield;
+      }
       if ("limit" in range) results.set(range, heldKeys(range, count));
       else if ("prevKv" in range && range.prevKv) results.set(range, count);
       // Overlapping deletes visit each key only once.

@@ -9,7 +9,7 @@ import { PUT_REQUEST, RANGE_REQUEST, TXN_REQUEST, TXN_RESPONSE } from "./key-mes
 import { decodeMessage, encodeFrame, frameChunks } from "./protobuf.ts";
 import { isLarge, leaseIdOf } from "./schema.ts";
 import { V3_KIND } from "./v3-kind.ts";
-import { REQUEST_LIMITS } from "./v3-limits.ts";
+import { DEFAULT_LIMITS } from "./v3-limits.ts";
 import { newV3Request } from "./v3-request.ts";
 import { WireError } from "./wire.ts";
 
@@ -33,7 +33,7 @@ const txn = fc
   .tuple(flat, flat)
   .map(([outer, requestTxn]): FlatTxn => ({ ...outer, failure: [{ requestTxn }] }));
 
-const decode = (frame: Buffer) => decodeMessage(TXN_REQUEST, frame.subarray(5), REQUEST_LIMITS);
+const decode = (frame: Buffer) => decodeMessage(TXN_REQUEST, frame.subarray(5), DEFAULT_LIMITS);
 const nested = (depth: number): FlatTxn => ({
   compare: [],
   success: depth === 0 ? [] : [{ requestTxn: nested(depth - 1) }],
@@ -49,7 +49,7 @@ test("decodes what it encodes, as protobuf, as JSON and as an entry", () => {
       const request = { ...newV3Request({ txn: value, user }), idHigh: id, idLow: 2 ** 32 - 1 - (id % 7) };
 
       expect(decode(encodeFrame(TXN_REQUEST, value))).toEqual(value);
-      expect(parseMessages(TXN_REQUEST, jsonOf(TXN_REQUEST, value), REQUEST_LIMITS)).toEqual([value]);
+      expect(parseMessages(TXN_REQUEST, jsonOf(TXN_REQUEST, value), DEFAULT_LIMITS)).toEqual([value]);
       expect(decodeEntry(V3_KIND.encode(request))).toMatchObject(request);
     },
   );
@@ -77,7 +77,7 @@ test("keeps the bytes of an entry, which needs feature level 2", () => {
 test("ignores a floor that a client sends", () => {
   const put = Buffer.from([0x0a, 1, 0x6b, 0xa0, 0x06, 5]);
 
-  expect(decodeMessage(PUT_REQUEST, put, REQUEST_LIMITS)).toStrictEqual({ ...PUT_REQUEST.empty(), key: "k" });
+  expect(decodeMessage(PUT_REQUEST, put, DEFAULT_LIMITS)).toStrictEqual({ ...PUT_REQUEST.empty(), key: "k" });
 });
 
 test("encodes a large response in chunks that equal the whole", () => {
@@ -122,7 +122,7 @@ describe("bad input", () => {
       for (const input of [frame, json]) input[position % input.length] = byte;
       for (const parse of [
         () => decode(frame),
-        () => parseMessages(TXN_REQUEST, json.toString(), REQUEST_LIMITS),
+        () => parseMessages(TXN_REQUEST, json.toString(), DEFAULT_LIMITS),
       ]) {
         let error: unknown = new WireError();
         try {
@@ -141,7 +141,7 @@ describe("bad input", () => {
     ["too many parts", { compare: [], success: Array.from({ length: 20_000 }, () => ({})), failure: [] }],
   ])("is rejected if it is or has %s", (message, value) => {
     expect(() => decode(encodeFrame(TXN_REQUEST, value))).toThrow(message);
-    expect(() => parseMessages(TXN_REQUEST, jsonOf(TXN_REQUEST, value), REQUEST_LIMITS)).toThrow(message);
+    expect(() => parseMessages(TXN_REQUEST, jsonOf(TXN_REQUEST, value), DEFAULT_LIMITS)).toThrow(message);
   });
 
   test.each([
@@ -154,13 +154,13 @@ describe("bad input", () => {
     "7",
     "{",
   ])("in JSON is rejected: %s", (text) => {
-    expect(() => parseMessages(PUT_REQUEST, text, REQUEST_LIMITS)).toThrow(WireError);
+    expect(() => parseMessages(PUT_REQUEST, text, DEFAULT_LIMITS)).toThrow(WireError);
   });
 
   test("does not include a sequence of objects, a long integer or camel case", () => {
     const text = '{"lease":9223372036854775807,"key":"fQ"}\n{"prevKv":true,"unknown":"}{"}';
 
-    expect(parseMessages(PUT_REQUEST, text, REQUEST_LIMITS)).toMatchObject([
+    expect(parseMessages(PUT_REQUEST, text, DEFAULT_LIMITS)).toMatchObject([
       { lease: "7fffffffffffffff", key: "}" },
       { prevKv: true },
     ]);

@@ -11,7 +11,7 @@ import { ENTRY_TXN, PUT_REQUEST, RANGE_RESPONSE, TXN_REQUEST, TXN_RESPONSE } fro
 import { encodeFrame, frameChunks, textOfBytes, valueOfBytes } from "./protobuf.ts";
 import { isLarge, leaseIdOf, message, type Field, type Schema } from "./schema.ts";
 import { V3_KIND } from "./v3-kind.ts";
-import { REQUEST_LIMITS } from "./v3-limits.ts";
+import { DEFAULT_LIMITS } from "./v3-limits.ts";
 import { isVerbatim, newV3Request } from "./v3-request.ts";
 
 const bytes = fc
@@ -84,7 +84,7 @@ test("a response has the same bytes and JSON with binary values as with their te
     expect(isLarge(RANGE_RESPONSE, binary!)).toBe(isLarge(RANGE_RESPONSE, text!));
     expect([...jsonChunks(RANGE_RESPONSE, binary!, "", "")].join("") === json).toBe(true);
     expect(
-      parseMessages(RANGE_RESPONSE, json, REQUEST_LIMITS)[0]?.kvs.map(({ value }) => typeof value),
+      parseMessages(RANGE_RESPONSE, json, DEFAULT_LIMITS)[0]?.kvs.map(({ value }) => typeof value),
     ).toEqual(binary!.kvs.map(({ value }) => typeof value));
   });
   fc.assert(property, { numRuns: sampled(50) });

@@ -23,7 +23,9 @@ function expand(operations: readonly RequestOp[]): (readonly RequestOp[])[] {
   for (const operation of operations) {
     const nested = operation.requestTxn && outcomesOf(operation.requestTxn);
     const tails = nested && outcomes.length * nested.length <= OUTCOMES_MAX ? nested : [[operation]];
-    outcomes = outcomes.flatMap((head) => tails.map((tail) => [...head, ...tail]));
+    // Copying the outcomes for every operation would take quadratic time.
+    if (tails.length === 1) for (const head of outcomes) for (const one of tails[0]!) head.push(one);
+    else outcomes = outcomes.flatMap((head) => tails.map((tail) => [...head, ...tail]));
   }
   return outcomes;
 }

@@ -4,13 +4,11 @@
 import { MAX_PATH_DEPTH, textToBytes } from "@kv/store";
 import {
   forEachTxn,
-  includes,
   pathOfKey,
   SortOrder,
   SortTarget,
   textOf,
   type FlatTxn,
-  type KeyRange,
   type RequestOp,
   type StoredValue,
 } from "@kv/store/internal";
@@ -18,37 +16,70 @@ import { etcdV3Error, GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import { storePath } from "../v2/request.ts";
 import { KEY_MAX_BYTES } from "../v2/validate-request.ts";
 import { expandedPathBytes } from "../write-cost.ts";
+import { checkOverlaps } from "./overlapping-writes.ts";
 import type { DecodeLimits } from "./protobuf.ts";
 
-/** The most comparisons, and operations per branch. A nested transaction gets what its parent leaves. */
-const OPERATIONS_MAX = 128;
+/** The limits of a client's request. Only the member that receives the request checks them. */
+export interface V3Limits extends DecodeLimits {
+  /** The most comparisons, and operations per branch. A nested transaction gets what its parent leaves. */
+  readonly operations: number;
+  /** The most comparisons and operations in all nested transactions together. etcd has no such limit. */
+  readonly totalOperations: number;
+  /** The most bytes of keys and values in a request that writes. */
+  readonly writeBytes: number;
+  /** The largest gRPC message, and the largest JSON body. */
+  readonly messageBytes: number;
+  readonly jsonBytes: number;
+}
 
-/** The most comparisons and operations in all nested transactions together. etcd has no such limit. */
-const TOTAL_OPERATIONS_MAX = 4_096;
+/** The most levels below a transaction. No setting raises it, because members limit the depth of a committed entry. */
+const NESTING_MAX = 128;
 
-/** The most bytes of keys and values in a request that writes. */
-const WRITE_MAX_BYTES = 1.5 * 1024 * 1024;
+const TOTAL_OPERATIONS_MIN = 4_096;
 
-/** The largest gRPC message that a client may send. */
-export const MESSAGE_MAX_BYTES: number = 2 * 1024 * 1024;
+/** What a message may have in addition to `writeBytes`, as in etcd. */
+const OVERHEAD_BYTES = 512 * 1024;
 
-/** The limits of a client's message. They exceed what a valid transaction needs, so that it gets etcd's error. */
-export const REQUEST_LIMITS: DecodeLimits = { depth: 4 * OPERATIONS_MAX, items: 4 * TOTAL_OPERATIONS_MAX };
+/** Returns the limits for values of `--max-txn-ops` and `--max-request-bytes`. */
+export function v3Limits(operations: number, writeBytes: number): V3Limits {
+  const totalOperations = Math.max(TOTAL_OPERATIONS_MIN, 3 * operations);
+  const messageBytes = writeBytes + OVERHEAD_BYTES;
+  return {
+    operations,
+    totalOperations,
+    writeBytes,
+    messageBytes,
+    jsonBytes: Math.ceil(1.5 * messageBytes), // base64 takes four bytes for three
+    // These exceed what a valid transaction needs, so that a larger one gets etcd's error.
+    depth: 4 * NESTING_MAX,
+    items: 2 * (totalOperations + TOTAL_OPERATIONS_MIN),
+  };
+}
+
+/** etcd's defaults. */
+export const DEFAULT_LIMITS: V3Limits = v3Limits(128, 1.5 * 1024 * 1024);
+
+/**
+ * The longest key that fits into a request by default. No setting raises it, because each member splits a key at its
+ * slashes, which takes many times its size.
+ */
+const KEY_MAX_UNITS = 0.75 * DEFAULT_LIMITS.jsonBytes;
 
 /** The longest TTL of a lease, and the shortest that is granted, in seconds. */
 export const LEASE_TTL = { min: 2, max: 9_000_000_000 } as const;
 
 /** @throws {V3Error} If a transaction is invalid. */
-export function checkTxn(txn: FlatTxn): void {
-  checkOperations(txn, OPERATIONS_MAX, { left: TOTAL_OPERATIONS_MAX });
+export function checkTxn(txn: FlatTxn, limits: V3Limits): void {
+  checkOperations(txn, limits.operations, { left: limits.totalOperations }, 0);
   for (const branch of [txn.success, txn.failure])
-    if (branch.length > 1 || branch[0]?.requestTxn) writesOf(branch);
+    if (branch.length > 1 || branch[0]?.requestTxn) checkOverlaps(branch);
 }
 
 /** @throws {V3Error} If a valid transaction is too large for the raft log, or a key is too deep for the tree. */
-export function checkWriteSize(txn: FlatTxn): void {
+export function checkWriteSize(txn: FlatTxn, { writeBytes, totalOperations }: V3Limits): void {
   const texts: StoredValue[] = [];
   let pathBytes = 0;
+  let longestBytes = 0;
   forEachTxn(txn, ({ compare, success, failure }) => {
     for (const { key, rangeEnd, value } of compare) texts.push(key, rangeEnd, value);
     for (const { requestPut: put, requestRange, requestDeleteRange } of [...success, ...failure]) {
@@ -56,14 +87,18 @@ export function checkWriteSize(txn: FlatTxn): void {
       if (range !== undefined) texts.push(range.key, range.rangeEnd);
       if (put === undefined) continue;
       texts.push(put.key, put.value);
-      pathBytes += expandedPathBytes(checkedPathOf(put.key));
+      const sizeBytes = expandedPathBytes(checkedPathOf(put.key));
+      pathBytes += sizeBytes;
+      longestBytes = Math.max(longestBytes, sizeBytes);
     }
   });
   // A UTF-16 unit stands for one to three bytes.
-  const mayExceed = 3 * texts.reduce((sum, { length }) => sum + length, 0) > WRITE_MAX_BYTES;
-  if (mayExceed && texts.reduce((sum, text) => sum + byteLengthOf(text), 0) > WRITE_MAX_BYTES)
+  const mayExceed = 3 * texts.reduce((sum, { length }) => sum + length, 0) > writeBytes;
+  if (mayExceed && texts.reduce((sum, text) => sum + byteLengthOf(text), 0) > writeBytes)
     throw etcdV3Error("too-large");
-  if (pathBytes > KEY_MAX_BYTES) throw tooDeep(`the paths of all levels exceed ${KEY_MAX_BYTES} bytes`);
+  const pathsMaxBytes =
+    KEY_MAX_BYTES * (longestBytes > KEY_MAX_BYTES ? 1 : totalOperations / TOTAL_OPERATIONS_MIN);
+  if (pathBytes > pathsMaxBytes) throw tooDeep(`the paths of all levels exceed ${pathsMaxBytes} bytes`);
 }
 
 /** Returns the store path of a key. One level is left for `~value`, so that the v2 API can still address the file. */
@@ -88,14 +123,16 @@ function checkOperations(
   { compare, success, failure }: FlatTxn,
   limit: number,
   total: { left: number },
+  depth: number,
 ): void {
   const count = Math.max(compare.length, success.length, failure.length);
   total.left -= compare.length + success.length + failure.length;
-  if (count > limit || total.left < 0) throw etcdV3Error("too-many-operations");
-  if (compare.some(({ key }) => key === "")) throw etcdV3Error("empty-key");
+  if (count > limit || total.left < 0 || depth > NESTING_MAX) throw etcdV3Error("too-many-operations");
+  for (const range of compare) checkKey(range);
   for (const operation of failure.length === 0 ? success : [...success, ...failure]) {
     checkOperation(operation);
-    if (operation.requestTxn !== undefined) checkOperations(operation.requestTxn, limit - count, total);
+    if (operation.requestTxn !== undefined)
+      checkOperations(operation.requestTxn, limit - count, total, depth + 1);
   }
 }
 
@@ -107,7 +144,8 @@ function checkOperation({
 }: RequestOp): void {
   if (Number(!!range) + Number(!!put) + Number(!!requestDeleteRange) + Number(!!requestTxn) !== 1)
     throw etcdV3Error("key-not-found");
-  if ((range ?? put ?? requestDeleteRange)?.key === "") throw etcdV3Error("empty-key");
+  const target = range ?? put ?? requestDeleteRange;
+  if (target !== undefined) checkKey(target);
   if (put?.ignoreValue === true && put.value !== "") throw etcdV3Error("value-provided");
   if (put?.ignoreLease === true && put.lease !== null) throw etcdV3Error("lease-provided");
   if (range === undefined) return;
@@ -116,29 +154,7 @@ function checkOperation({
     throw etcdV3Error("invalid-sort");
 }
 
-/**
- * Returns the keys that a branch may put and the ranges that it may delete.
- *
- * etcd misses two overlaps, and so does this: a delete without an end, and a delete in a nested transaction that
- * follows the nested put.
- *
- * @throws {V3Error} If a key may be put twice, or both put and deleted.
- */
-function writesOf(branch: readonly RequestOp[]): { puts: Set<string>; deletes: KeyRange[] } {
-  const puts = new Set<string>();
-  const deletes: KeyRange[] = branch.flatMap(({ requestDeleteRange }) => requestDeleteRange ?? []);
-  const addPut = (key: string): void => {
-    const isDeleted = ({ key: from, rangeEnd: to }: KeyRange): boolean =>
-      to === "" ? from === key : includes({ from, to }, key);
-    if (puts.has(key) || deletes.some(isDeleted)) throw etcdV3Error("duplicate-key");
-    puts.add(key);
-  };
-  for (const { requestTxn } of branch) {
-    if (requestTxn === undefined) continue;
-    const [success, failure] = [writesOf(requestTxn.success), writesOf(requestTxn.failure)];
-    for (const key of new Set([...success.puts, ...failure.puts])) addPut(key);
-    deletes.push(...success.deletes, ...failure.deletes);
-  }
-  for (const { requestPut } of branch) if (requestPut !== undefined) addPut(requestPut.key);
-  return { puts, deletes };
+function checkKey({ key, rangeEnd = "" }: { readonly key: string; readonly rangeEnd?: string }): void {
+  if (key === "") throw etcdV3Error("empty-key");
+  if (Math.max(key.length, rangeEnd.length) > KEY_MAX_UNITS) throw etcdV3Error("too-large");
 }

@@ -72,3 +72,15 @@ test("probes do not wait for a member that is replaying its WAL", async () => {
   readiness.becomeReady();
   expect(await probe(server, "/readyz/serializable_read")).toStrictEqual([200, "ok\n"]);
 });
+
+test.each([
+  ["serializable=true", 200],
+  ["exclude=NOSPACE&serializable=true", 200],
+  ["exclude=NOSPACE", 503],
+  ["serializable=1", 503],
+  ["serializable=false&serializable=true", 503],
+])("without a leader, /health?%s returns %i", async (query, status) => {
+  const server = Object.assign(member(), { healthy: false, leader: NONE });
+  const body = status === 200 ? '{"health": "true"}' : '{"health": "false"}\n';
+  expect(await probe(server, `/health?${query}`)).toStrictEqual([status, body]);
+});

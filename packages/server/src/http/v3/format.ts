@@ -2,12 +2,13 @@
 
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import type { Schema } from "../../entries/v3/schema.ts";
+import type { V3Limits } from "../../entries/v3/v3-limits.ts";
 import type { V3Error } from "../../errors/v3-error.ts";
 
 /** Decoding throws a `V3Error` or a `WireError` for a bad message. */
 export interface Format {
-  /** Reads the only message of a request. `limitBytes` lowers the limit of its size. */
-  readOne<T extends object>(request: HttpRequest, schema: Schema<T>, limitBytes?: number): Promise<T>;
+  /** Reads the only message of a request. */
+  readOne<T extends object>(request: HttpRequest, schema: Schema<T>, limits: V3Limits): Promise<T>;
   /**
    * Reads a stream of messages. Await it before the response starts. Each batch passes through `admit` as soon as it
    * is decoded, so that the caller can count its memory.

@@ -3,10 +3,11 @@ import type { HttpHandler } from "@kv/rafthttp/http";
 import { expect, test } from "vitest";
 import { PUT_REQUEST } from "../../entries/v3/key-messages.ts";
 import { encodeFrame } from "../../entries/v3/protobuf.ts";
-import { MESSAGE_MAX_BYTES } from "../../entries/v3/v3-limits.ts";
+import { DEFAULT_LIMITS } from "../../entries/v3/v3-limits.ts";
 import { listen, ok, unary } from "../engine/http2/grpc-listener.test.support.ts";
 import { GRPC_FORMAT } from "./grpc-format.ts";
 
+const MESSAGE_MAX_BYTES = 2 * 1024 * 1024;
 const GZIP = { "grpc-encoding": "gzip" };
 
 /** Responds with the lengths of the values. `/limited` accepts 100 bytes. */
@@ -18,7 +19,10 @@ const lengths: HttpHandler = async (request) => {
         puts.push(...batch);
     else
       puts.push(
-        await GRPC_FORMAT.readOne(request, PUT_REQUEST, request.path === "/limited" ? 100 : undefined),
+        await GRPC_FORMAT.readOne(request, PUT_REQUEST, {
+          ...DEFAULT_LIMITS,
+          ...(request.path === "/limited" && { messageBytes: 100 }),
+        }),
       );
   } catch (error) {
     return GRPC_FORMAT.fail(error as never, 200);

@@ -3,7 +3,7 @@
 import { HttpBodyError, type HttpHeaders, type HttpRequest } from "@kv/rafthttp/http";
 import { decodeMessage, encodeFrame, frameChunks } from "../../entries/v3/protobuf.ts";
 import type { Schema } from "../../entries/v3/schema.ts";
-import { MESSAGE_MAX_BYTES, REQUEST_LIMITS } from "../../entries/v3/v3-limits.ts";
+import { DEFAULT_LIMITS } from "../../entries/v3/v3-limits.ts";
 import { declaredLength, FRAME_HEADER_BYTES, FrameReader, WireError } from "../../entries/v3/wire.ts";
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import { nextIteration } from "../../scheduling/time-slicing.ts";
@@ -19,7 +19,8 @@ const OK: HttpHeaders = [["grpc-status", "0"]];
 const BATCH_BYTES = 3_584;
 
 export const GRPC_FORMAT: Format = {
-  async readOne(request, schema, limitBytes = MESSAGE_MAX_BYTES) {
+  async readOne(request, schema, limits) {
+    const limitBytes = limits.messageBytes;
     let body: Uint8Array;
     try {
       const reading = request.body(FRAME_HEADER_BYTES + limitBytes);
@@ -31,10 +32,10 @@ export const GRPC_FORMAT: Format = {
         : error;
     }
     const frame = Buffer.isBuffer(body) ? body : Buffer.from(body.buffer, body.byteOffset, body.length);
-    checkFrameLength(declaredLength(frame));
+    checkFrameLength(declaredLength(frame), limitBytes);
     if (declaredLength(frame) !== frame.length) throw new WireError("expected exactly one message");
     const content = contentOf(request, frame, limitBytes);
-    return decodeMessage(schema, content instanceof Promise ? await content : content, REQUEST_LIMITS);
+    return decodeMessage(schema, content instanceof Promise ? await content : content, limits);
   },
   readAll: (request, schema, admit) => Promise.resolve(batchesOf(request, schema, admit)),
   // python3-etcd3 sends its token twice, and etcd takes the first. A proxy may have joined them.
@@ -57,18 +58,18 @@ async function* batchesOf<T extends object>(
   schema: Schema<T>,
   admit: (batch: T[]) => readonly T[],
 ): AsyncGenerator<readonly T[], void, void> {
+  const limitBytes = DEFAULT_LIMITS.messageBytes;
   const reader = new FrameReader();
-  const decode = (message: Buffer): T => decodeMessage(schema, message, REQUEST_LIMITS);
+  const decode = (message: Buffer): T => decodeMessage(schema, message, DEFAULT_LIMITS);
   for await (const chunk of request.chunks) {
     const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
     for (let at = 0; at < bytes.length;) {
       const frames = reader.pushFrames(bytes.subarray(at, (at += BATCH_BYTES)));
-      checkFrameLength(reader.wantedBytes);
+      checkFrameLength(reader.wantedBytes, limitBytes);
       if (frames.length === 0) continue;
       if (frames.every((frame) => frame[0] === 0))
         yield admit(frames.map((frame) => decode(frame.subarray(FRAME_HEADER_BYTES))));
-      else
-        for (const frame of frames) yield admit([decode(await contentOf(request, frame, MESSAGE_MAX_BYTES))]);
+      else for (const frame of frames) yield admit([decode(await contentOf(request, frame, limitBytes))]);
       if (at < bytes.length) await nextIteration();
     }
   }
@@ -79,11 +80,12 @@ function contentOf(request: HttpRequest, frame: Buffer, limitBytes: number): Buf
   return frame[0] === 0 ? message : decompress(request, frame[0]!, message, limitBytes);
 }
 
-function checkFrameLength(frameBytes: number): void {
-  if (frameBytes > FRAME_HEADER_BYTES + MESSAGE_MAX_BYTES) throw tooLarge(frameBytes - FRAME_HEADER_BYTES);
+function checkFrameLength(frameBytes: number, limitBytes: number): void {
+  if (frameBytes > FRAME_HEADER_BYTES + limitBytes)
+    throw tooLarge(frameBytes - FRAME_HEADER_BYTES, limitBytes);
 }
 
-function tooLarge(sizeBytes: number, limitBytes: number = MESSAGE_MAX_BYTES): V3Error {
+function tooLarge(sizeBytes: number, limitBytes: number): V3Error {
   return new V3Error(
     GrpcStatus.ResourceExhausted,
     `grpc: received message larger than max (${sizeBytes} vs. ${limitBytes})`,

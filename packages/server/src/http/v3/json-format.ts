@@ -4,15 +4,12 @@ import { STATUS_CODES } from "node:http";
 import { HttpBodyError, type HttpRequest } from "@kv/rafthttp/http";
 import { jsonChunks, jsonOf, parseMessages } from "../../entries/v3/json-codec.ts";
 import type { Schema } from "../../entries/v3/schema.ts";
-import { MESSAGE_MAX_BYTES, REQUEST_LIMITS } from "../../entries/v3/v3-limits.ts";
+import { DEFAULT_LIMITS, type V3Limits } from "../../entries/v3/v3-limits.ts";
 import { etcdV3Error, type V3Error } from "../../errors/v3-error.ts";
 import { JSON_TYPE } from "../encoding/responses.ts";
 import { isBudgeted, Upload } from "../engine/upload.ts";
 import { httpStatusOf } from "./errors.ts";
 import type { Format } from "./format.ts";
-
-/** Base64 takes four bytes for three. */
-const BODY_MAX_BYTES = 1.5 * MESSAGE_MAX_BYTES;
 
 const HEADERS = [JSON_TYPE];
 
@@ -21,9 +18,10 @@ export const STREAM_JSON_FORMAT: Format = jsonFormat('{"result":', "}\n", stream
 
 function jsonFormat(before: string, after: string, failureJson: (error: V3Error) => string): Format {
   return {
-    readOne: async (request, schema, limitBytes) =>
-      (await readMessages(request, schema, limitBytes))[0] ?? schema.empty(),
-    readAll: async (request, schema, admit) => oneBatch(admit(await readMessages(request, schema))),
+    readOne: async (request, schema, limits) =>
+      (await readMessages(request, schema, limits))[0] ?? schema.empty(),
+    readAll: async (request, schema, admit) =>
+      oneBatch(admit(await readMessages(request, schema, DEFAULT_LIMITS))),
     metadata: (request, name) => request.header(`grpc-metadata-${name}`),
     encode: (schema, message) => before + jsonOf(schema, message) + after,
     chunks: (schema, message) => jsonChunks(schema, message, before, after),
@@ -58,13 +56,13 @@ function streamFailureJson(error: V3Error): string {
 async function readMessages<T extends object>(
   request: HttpRequest,
   schema: Schema<T>,
-  limitBytes: number = BODY_MAX_BYTES,
+  limits: V3Limits,
 ): Promise<T[]> {
-  const upload = isBudgeted(request) ? new Upload(request, limitBytes) : null;
+  const upload = isBudgeted(request) ? new Upload(request, limits.jsonBytes) : null;
   try {
-    const body = await (upload?.bytes() ?? request.body(limitBytes));
+    const body = await (upload?.bytes() ?? request.body(limits.jsonBytes));
     const text = Buffer.from(body.buffer, body.byteOffset, body.length).toString();
-    return parseMessages(schema, text, REQUEST_LIMITS);
+    return parseMessages(schema, text, limits);
   } catch (error) {
     throw error instanceof HttpBodyError && error.code === "too_large" ? etcdV3Error("too-large") : error;
   } finally {

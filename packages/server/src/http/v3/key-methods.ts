@@ -40,6 +40,7 @@ export function keyMethods(deps: V3Deps): Method[] {
       name: "/etcdserverpb.KV/Put",
       paths: ["/kv/put"],
       access: "caller",
+      hasRaisedLimits: true,
       request: PUT_REQUEST,
       response: PUT_RESPONSE,
       async handle(call, requestPut) {
@@ -72,6 +73,7 @@ export function keyMethods(deps: V3Deps): Method[] {
       name: "/etcdserverpb.KV/Txn",
       paths: ["/kv/txn"],
       access: "caller",
+      hasRaisedLimits: true,
       request: TXN_REQUEST,
       response: TXN_RESPONSE,
       async handle(call, txn) {

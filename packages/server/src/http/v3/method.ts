@@ -34,6 +34,8 @@ export interface UnaryMethod<
   Request extends object = object,
   Response extends object = object,
 > extends Declaration<Request, Response> {
+  /** Whether `--max-txn-ops` and `--max-request-bytes` raise the limits of its message. */
+  readonly hasRaisedLimits?: boolean;
   handle(call: V3Call, request: Request): Partial<Response> | Promise<Partial<Response>>;
   /** Returns the keys in a large response, so that the reader budget can count what it keeps alive. */
   keysIn?(response: Response): readonly KeyValue[];

@@ -6,6 +6,7 @@ import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } 
 import { audit, auditOf } from "../../auth/audit-record.ts";
 import { hasAny } from "../../auth/authorizer.ts";
 import { heapBytesOf, isLarge } from "../../entries/v3/schema.ts";
+import { DEFAULT_LIMITS, type V3Limits } from "../../entries/v3/v3-limits.ts";
 import { WireError } from "../../entries/v3/wire.ts";
 import { REJECTION_HEADER } from "../../errors/rejection-header.ts";
 import { withRejection } from "../../errors/rejection.ts";
@@ -31,7 +32,7 @@ const NEEDS_UPGRADE =
   "kv: the v3 API requires feature level 2: run kvctl cluster upgrade --level 2, or set ETCDCTL_API=2 for etcdctl";
 const NOT_A_MEMBER = "kv: a gateway serves only etcd's v2 API: for etcdctl set ETCDCTL_API=2";
 
-const UNPRIVILEGED_MAX_BYTES = 8_000;
+const UNPRIVILEGED_LIMITS: V3Limits = { ...DEFAULT_LIMITS, messageBytes: 8_000, jsonBytes: 8_000 };
 
 /** The cost of a call covers this much decoded input. A gRPC batch of renewals is never rejected. */
 const FREE_INPUT_BYTES = { unary: 8_192, batch: 65_536 };
@@ -113,7 +114,7 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
       stream = streamed(needsStatus ? await started(body) : body, call, deps, method.isResumed);
       return stream;
     }
-    const input = await readRequest(method, call);
+    const input = await readRequest(method, call, method.hasRaisedLimits ? deps.v3.limits() : DEFAULT_LIMITS);
     call.holdInput(heapBytesOf(method.request, input) - FREE_INPUT_BYTES.unary);
     if (deps.authorizer.isEnabled) await admit(method, call); // permissions may have been revoked during the upload
     const response = await method.handle(call, input);
@@ -147,11 +148,15 @@ async function admit({ access }: UnaryMethod | StreamMethod, call: V3Call): Prom
 }
 
 /** A caller without any permission may send only a small message, which is enough to log the denied key. */
-async function readRequest({ access, request: schema }: UnaryMethod, call: V3Call): Promise<object> {
+async function readRequest(
+  { access, request: schema }: UnaryMethod,
+  call: V3Call,
+  limits: V3Limits,
+): Promise<object> {
   const identity = access === "public" ? null : call.caller.identity;
   if (identity !== null && (identity.isRoot || hasAny(identity, "read") || hasAny(identity, "write")))
-    return call.format.readOne(call.request, schema);
-  return call.format.readOne(call.request, schema, UNPRIVILEGED_MAX_BYTES).catch((error: unknown) => {
+    return call.format.readOne(call.request, schema, limits);
+  return call.format.readOne(call.request, schema, UNPRIVILEGED_LIMITS).catch((error: unknown) => {
     if (identity !== null && error instanceof V3Error) call.caller.requireRoot();
     throw error;
   });

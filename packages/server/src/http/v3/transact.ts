@@ -29,7 +29,7 @@ const GROWTH_RATIO = 1.5;
 
 /** As in etcd, a transaction without writes is linearizable unless all its reads are serializable. */
 export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promise<FlatTxnResponse> {
-  checkTxn(txn);
+  checkTxn(txn, deps.v3.limits());
   const operations = operationsOf(txn);
   const isWrite = mayWrite(txn);
   if (isWrite) call.markWrite();
@@ -79,12 +79,15 @@ async function admitResult(call: V3Call, txn: FlatTxn, deps: V3Deps): Promise<vo
 function* resultKeys(txn: FlatTxn, { v3, local }: V3Deps): Generator<void, number, void> {
   const operations = operationsOf(txn);
   const putCount = operations.filter(({ requestPut }) => requestPut !== undefined).length;
-  let total = 0;
+  let [total, sliceCount] = [0, 0];
   for (const { requestRange: read, requestDeleteRange: deletion } of operations) {
     const range = read ?? (deletion?.prevKv === true ? deletion : null);
     if (range === null) continue;
     const count = range.rangeEnd === "" ? 1 : putCount + (yield* v3.keys.count(range));
-    if (count > QUICKLY_COUNTED_KEYS && operations.length > 1) yield;
+    if ((sliceCount += count) > QUICKLY_COUNTED_KEYS && operations.length > 1) {
+      sliceCount = 0;
+      yield;
+    }
     const isPast = read !== undefined && read.revision > 0 && read.rangeEnd !== "";
     const deletedCount = isPast ? local.store.changes.filesChangedAfter(read.revision) : 0;
     // A read that holds few keys still needs a slot if it visits many.

@@ -5,7 +5,7 @@ import { compareText } from "@kv/store";
 import type { KeyChange, KeyRange } from "@kv/store/internal";
 import type { LocalState } from "../../api/local-state.ts";
 import type { ResponseHeader } from "../../entries/v3/key-messages.ts";
-import { MESSAGE_MAX_BYTES } from "../../entries/v3/v3-limits.ts";
+import { DEFAULT_LIMITS } from "../../entries/v3/v3-limits.ts";
 import type { WatchCreateRequest, WatchRequest, WatchResponse } from "../../entries/v3/watch-messages.ts";
 import { assert } from "../../errors/assert.ts";
 import type { StreamMetrics } from "../metrics.ts";
@@ -364,7 +364,7 @@ export class WatchSession {
   /** Sends one response, or its fragments. A first pass measures them, so a large one is never in memory. */
   *#send(watch: Watch, revision: number, eventsOf: () => Events): Outputs {
     const { separatorBytes, tail } = this.#options.codec;
-    const limitBytes = watch.request.fragment ? MESSAGE_MAX_BYTES - 64 : Number.POSITIVE_INFINITY;
+    const limitBytes = watch.request.fragment ? DEFAULT_LIMITS.messageBytes - 64 : Number.POSITIVE_INFINITY;
     const sizes: number[] = [];
     let events = eventsOf();
     let step = events.next();
