@@ -88,6 +88,15 @@ const rowsAt = (past: number): Row[] => [
   ["Observe", { name: "/d" }],
   ["LeaseGrant", { ttl: 9_000_000_000 }],
   ["LeaseKeepAlive", times(4_000, () => ({ id: LEASE }))],
+  ["RoleAdd", { name: "r" }],
+  ["RoleGrantPermission", { name: "r", perm: { key: LARGEST } }],
+  ["RoleRevokePermission", { role: "r", key: LARGEST }],
+  ["UserGrantRole", { user: LARGEST }],
+  ..."UserAdd UserGet UserDelete UserChangePassword UserRevokeRole RoleAdd"
+    .split(" ")
+    .map((name): Row => [name, { name: LARGEST }]),
+  ...["RoleGet", "RoleDelete"].map((name): Row => [name, { role: LARGEST }]),
+  ...["UserList", "RoleList", "AuthEnable", "AuthDisable"].map((name): Row => [name]),
   ["Authenticate", { name: "n".repeat(7_000) }],
   ["Check", { service: "s".repeat(7_000) }],
   ..."Compact LeaseLeases AuthStatus MemberList Status Alarm Defragment"

@@ -1329,6 +1329,25 @@ describe("with a server", () => {
 });
 
 describe("users and roles", () => {
+  test("role get prints key ranges, and role remove rejects a name that only v3 can address", async () => {
+    const ranges = ["", "b\xff", "\0"].map((end) => ({
+      type: "read",
+      key: btoa("a\n"),
+      rangeEnd: btoa(end),
+    }));
+    const role = { role: "r/", permissions: { kv: { read: [], write: [] } }, ranges };
+    await using server = await serve((response) => {
+      response.end(JSON.stringify({ ...role, roles: [role] }));
+    });
+    const runRole = (...words: string[]) => run(["--no-sync", "--endpoints", server.url, "role", ...words]);
+
+    expect((await runRole("get", "r")).stdout).toContain(
+      "v3 Ranges:\n\tread a\\x0a\n\tread [a\\x0a, b\\xff)\n\tread [a\\x0a, <open ended>)\n",
+    );
+    expect((await runRole("remove", "r/")).stderr).toContain("only with etcdctl 3");
+    expect(server.seen).toEqual(["GET /v2/auth/roles/r", "GET /v2/auth/roles"]);
+  });
+
   test.each([404, 200])("user add checks whether the user exists: %i", async (status) => {
     await using server = await serve((response, request) => {
       if (request.method === "GET") response.statusCode = status;

@@ -19,6 +19,12 @@ export interface Permissions {
 export interface Role {
   readonly name: string;
   readonly permissions: Permissions;
+  /** The key ranges that etcd's v3 API has granted, if any. `key` and `rangeEnd` are base64, as in that API. */
+  readonly ranges?: readonly {
+    readonly type: "read" | "write" | "readwrite";
+    readonly key: string;
+    readonly rangeEnd: string;
+  }[];
 }
 
 /** A user and the names of its roles. */
@@ -43,8 +49,17 @@ export const roleDecoder: Decoder<Role> = decoder(() =>
     z.object({
       role: z.string(),
       permissions: z.object({ kv: z.object({ read: patterns(), write: patterns() }) }),
+      ranges: z.optional(
+        z.array(
+          z.object({ type: z.enum(["read", "write", "readwrite"]), key: z.string(), rangeEnd: z.string() }),
+        ),
+      ),
     }),
-    z.transform(({ role, permissions }) => ({ name: role, permissions: permissions.kv })),
+    z.transform(({ role, permissions, ranges }) => ({
+      name: role,
+      permissions: permissions.kv,
+      ...(ranges && { ranges }),
+    })),
   ),
 );
 

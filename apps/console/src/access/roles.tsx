@@ -93,6 +93,17 @@ function RoleRow(props: { readonly role: Role; readonly known: Access; readonly 
             )}
           </span>
         ))}
+        {role.ranges && (
+          <span
+            class="chips"
+            title="Change key ranges with etcdctl. They apply only to the v3 calls of users."
+          >
+            <span class="right">v3</span>
+            {role.ranges.map((range) => (
+              <Chip key={range} text={range} label={range} remove={null} />
+            ))}
+          </span>
+        )}
         <small>
           {role.name === "guest"
             ? "Applies to all clients without credentials."

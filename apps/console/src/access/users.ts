@@ -10,6 +10,8 @@ export interface Role {
   readonly name: string;
   readonly read: readonly string[];
   readonly write: readonly string[];
+  /** Describes the key ranges that the v3 API has granted. */
+  readonly ranges?: readonly string[];
 }
 
 export interface User {
@@ -27,6 +29,7 @@ export type Permission = "read" | "write";
 
 interface WireRole {
   readonly role: string;
+  readonly ranges?: readonly Readonly<Record<"type" | "key" | "rangeEnd", string>>[];
   readonly permissions: { readonly kv: Readonly<Record<Permission, readonly string[] | null>> };
 }
 
@@ -64,12 +67,21 @@ export async function readAccess(): Promise<void> {
       name: user.user,
       roles: (user.roles ?? []).map(({ role }) => role),
     })),
-    roles: (roles ?? []).map(({ role, permissions: { kv } }) => ({
+    roles: (roles ?? []).map(({ role, ranges, permissions: { kv } }) => ({
       name: role,
       read: kv.read ?? [],
       write: kv.write ?? [],
+      ...(ranges && { ranges: ranges.map((range) => `${range.type} ${rangeText(range)}`) }),
     })),
   };
+}
+
+/** Formats a range of base64 keys. Bytes that are not printable ASCII appear as `\xNN`. */
+function rangeText({ key, rangeEnd }: { readonly key: string; readonly rangeEnd: string }): string {
+  const [from = "", to] = [key, rangeEnd].map((text) =>
+    atob(text).replaceAll(/[^!-~]|\\/g, (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, "0")}`),
+  );
+  return to === "" ? from : `[${from}, ${to === "\\x00" ? "<open ended>" : to})`;
 }
 
 async function change(method: "PUT" | "DELETE", path: string, json?: object): Promise<void> {
@@ -77,8 +89,15 @@ async function change(method: "PUT" | "DELETE", path: string, json?: object): Pr
   await readAccess();
 }
 
-const userPath = (name: string): string => `users/${encodeURIComponent(name)}`;
-const rolePath = (name: string): string => `roles/${encodeURIComponent(name)}`;
+const userPath = (name: string): string => `users/${componentOf(name)}`;
+const rolePath = (name: string): string => `roles/${componentOf(name)}`;
+
+/** @throws {ApiError} if the URL would stand for another name, as `web/` does for `web`. */
+function componentOf(name: string): string {
+  if (/\/|^\.\.?$/.test(name))
+    throw new ApiError(400, 0, "Use etcdctl 3 for a name that has a slash or is . or ..");
+  return encodeURIComponent(name);
+}
 
 /** Enables or disables auth, which may change the current user's permissions. */
 export async function enableAccess(isEnabled: boolean): Promise<void> {

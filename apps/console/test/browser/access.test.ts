@@ -207,6 +207,22 @@ describe.skipIf(path === null)("console access control", () => {
     await page.close();
   });
 
+  test("shows a role's key ranges, and does not delete another role in its place", async () => {
+    await using member = await newMember("a");
+    await member.start([...initialCluster([member]), "--feature-level=2"]);
+    const body = JSON.stringify({ name: "web/", perm: { key: btoa("<b>"), range_end: btoa("\xff") } });
+    for (const action of ["add", "grant"])
+      expect((await fetch(`${member.clientUrl}/v3/auth/role/${action}`, { method: "POST", body })).ok).toBe(
+        true,
+      );
+    const page = await browser.open(member.clientUrl, "#/access");
+    await page.getByText("read [<b>, \\xff)").waitFor();
+    await page.getByRole("button", { name: "Delete", exact: true }).click();
+    await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
+    await page.getByText("Use etcdctl 3").waitFor();
+    await page.close();
+  });
+
   test("holding Enter does not confirm the dialog that it opened", async () => {
     await using member = await startSingle();
     const body = JSON.stringify({ user: "ann", password: "pw" });

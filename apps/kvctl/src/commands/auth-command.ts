@@ -64,6 +64,15 @@ export async function isCreated(creation: Promise<unknown>): Promise<boolean> {
   }
 }
 
+/** Rejects an existing name with a slash, which the v3 API can create. In a URL, `web/` would stand for `web`. */
+export async function checkRemovable(
+  name: string,
+  list: () => Promise<readonly { name: string }[]>,
+): Promise<void> {
+  if (name.includes("/") && (await list()).some((other) => other.name === name))
+    throw new KvctlError("E_COMMAND", "a name with a slash can be removed only with etcdctl 3");
+}
+
 /** Prompts for a password. Rejects an empty one, which the server would silently treat as no change. */
 export async function promptNewPassword(printer: Printer): Promise<string> {
   const password = await readPassword("New password: ", printer);

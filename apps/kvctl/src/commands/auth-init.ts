@@ -26,8 +26,10 @@ export const init: Command = {
     const wasEnabled = await auth.isEnabled(options);
     if (wasEnabled || !(await isCreated(auth.createRole("guest", { read: [], write: [] }, options)))) {
       // If authentication is enabled, this request also verifies the password.
-      const { permissions } = await auth.role("guest", options);
-      const patterns = [...new Set([...permissions.read, ...permissions.write])].join(" ");
+      // The v3 API enables authentication without a guest role.
+      const guest = (await auth.roles(options)).find(({ name }) => name === "guest");
+      const { read = [], write = [] } = guest?.permissions ?? {};
+      const patterns = [...new Set([...read, ...write])].join(" ");
       if (patterns !== "") {
         const hint = wasEnabled
           ? "Authentication is already enabled"

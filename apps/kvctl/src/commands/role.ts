@@ -5,7 +5,7 @@ import type { Permissions } from "@kv/client";
 import { KvctlError } from "../errors/kvctl-error.ts";
 import type { Flag } from "../flags/flags.ts";
 import { shellWord } from "../io/shell-quote.ts";
-import { authCommand, isCreated, noArguments, onlyArgument } from "./auth-command.ts";
+import { authCommand, checkRemovable, isCreated, noArguments, onlyArgument } from "./auth-command.ts";
 import type { Call, CommandGroup } from "../cli/command.ts";
 import { trimSlashes } from "../tree/key-path.ts";
 
@@ -38,9 +38,14 @@ const get = authCommand({
   hasJson: true,
   read: roleName,
   run: async ({ client, signal }, name) => {
-    const { read, write } = (await client.auth.role(name, { signal })).permissions;
+    const { permissions, ranges } = await client.auth.role(name, { signal });
+    const { read, write } = permissions;
     const lines = [`Role: ${name}`, "KV Read:", ...indented(read), "KV Write:", ...indented(write)];
-    return { lines, json: { name, permissions: { read, write } } };
+    const ranged = ranges?.map((range) => `${range.type} ${rangeText(range)}`);
+    return {
+      lines: ranged ? [...lines, "v3 Ranges:", ...indented(ranged)] : lines,
+      json: { name, permissions: { read, write }, ...(ranges && { ranges }) },
+    };
   },
 });
 
@@ -64,6 +69,7 @@ const remove = authCommand({
   example: "kvctl role remove readers",
   read: roleName,
   run: async ({ client, signal }, name) => {
+    await checkRemovable(name, () => client.auth.roles({ signal }));
     await client.auth.removeRole(name, { signal });
     return [`Role ${name} removed`];
   },
@@ -137,6 +143,14 @@ function missingHalfOf(pattern: string, granted: Permissions): string | null {
   if (directory === undefined || !granted.read.includes(pattern) || granted.read.includes(directory))
     return null;
   return `This grants access to the keys under ${directory} only. To list the directory too, use --path ${shellWord(directory)} --read`;
+}
+
+/** Formats a range of base64 keys. Bytes that are not printable ASCII appear as `\xNN`. */
+function rangeText({ key, rangeEnd }: { readonly key: string; readonly rangeEnd: string }): string {
+  const [from = "", to] = [key, rangeEnd].map((text) =>
+    atob(text).replaceAll(/[^!-~]|\\/g, (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, "0")}`),
+  );
+  return to === "" ? from : `[${from}, ${to === "\\x00" ? "<open ended>" : to})`;
 }
 
 function indented(patterns: readonly string[]): string[] {

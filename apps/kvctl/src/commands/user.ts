@@ -6,7 +6,14 @@ import { KvctlError } from "../errors/kvctl-error.ts";
 import type { Flag } from "../flags/flags.ts";
 import type { Session } from "../connection/session.ts";
 import { shellWord } from "../io/shell-quote.ts";
-import { authCommand, isCreated, noArguments, onlyArgument, promptNewPassword } from "./auth-command.ts";
+import {
+  authCommand,
+  checkRemovable,
+  isCreated,
+  noArguments,
+  onlyArgument,
+  promptNewPassword,
+} from "./auth-command.ts";
 import type { Call, CommandGroup } from "../cli/command.ts";
 import { directoryPatterns } from "./role.ts";
 
@@ -81,6 +88,7 @@ const remove = authCommand({
   example: "kvctl user remove web",
   read: userName,
   run: async ({ client, signal }, name) => {
+    await checkRemovable(name, () => client.auth.users({ signal }));
     await client.auth.removeUser(name, { signal });
     return [`User ${name} removed`];
   },
@@ -166,8 +174,8 @@ function newUser(call: Call): { name: string; password: string | undefined; perm
 /** Creates a user's role. Accepts an existing role only if it has exactly these permissions. */
 async function ensureRole({ auth }: Client, name: string, wanted: Permissions): Promise<void> {
   if (await isCreated(auth.createRole(name, wanted))) return;
-  const { permissions } = await auth.role(name);
-  if (comparable(permissions) === comparable(wanted)) return;
+  const { permissions, ranges } = await auth.role(name);
+  if (ranges === undefined && comparable(permissions) === comparable(wanted)) return;
   const hint = `Choose another name, or run kvctl role remove ${shellWord(name)}`;
   throw new KvctlError("E_COMMAND", `Role ${name} already exists with other permissions. ${hint}`);
 }

@@ -21,6 +21,9 @@ import { ROOT_USER_NAME, userJson, withRootRole, type User } from "./user.ts";
 /** The users that one edit changes. A transaction has at most 128 checks. */
 const BATCH_USERS = 64;
 
+/** The longest new name, and bound of a range. The memory budget does not limit these records. */
+const TEXT_MAX_UNITS = 4_096;
+
 const SHARED_GUEST =
   "kv: the role guest has the path permissions of unauthenticated clients: revoke those, or use another role";
 
@@ -90,6 +93,7 @@ export class AccountEdit {
   /** `hash` is "" for a user without a password. */
   addUser(name: string, hash: string): void {
     if (name === "") throw etcdV3Error("user-empty");
+    checkLength(name);
     checkUtf8(name);
     if (this.#records.user(name) !== null) throw etcdV3Error("user-exists");
     this.#putUser({ name, password: hash, roles: [] });
@@ -131,6 +135,7 @@ export class AccountEdit {
   /** First revokes what remains of a previous role with this name, because /v2/auth deletes only the role's record. */
   addRole(name: string): void {
     if (name === "") throw etcdV3Error("role-empty");
+    checkLength(name);
     checkUtf8(name);
     if (this.#records.storedRole(name) !== null) throw etcdV3Error("role-exists");
     if (name !== ROOT_ROLE_NAME) this.#revokeFromAll(name);
@@ -150,6 +155,7 @@ export class AccountEdit {
     const role = this.role(name);
     if (type === null && !permittedRanges(role).some((other) => isSameRange(other, range)))
       throw etcdV3Error("permission-not-granted");
+    if (type !== null) checkLength(range.key, range.rangeEnd);
     const changed = withRange(role, range, type);
     this.#putRole(changed);
     const hasGrown = (changed.ranges?.length ?? 0) > (role.ranges?.length ?? 0);
@@ -174,6 +180,10 @@ export class AccountEdit {
   #putRole(role: Role): void {
     this.write(recordPath(ROLES, role.name), roleJson(role));
   }
+}
+
+function checkLength(...texts: string[]): void {
+  if (texts.some(({ length }) => length > TEXT_MAX_UNITS)) throw etcdV3Error("too-large");
 }
 
 /** @throws {V3Error} If a name or a password is not UTF-8. */

@@ -13,3 +13,11 @@ test("caches valid and invalid records until the cache is full", () => {
   for (let i = 0; i < 1_023; i++) decoder.read(`"${i}"`);
   expect(decoder.read('"a"')).not.toBe(1);
 });
+
+test("forgets large records early", () => {
+  const decoder = new RecordDecoder(z.object({}));
+  const first = decoder.read("{}");
+  decoder.read("{}".padEnd(8 * 2 ** 20));
+  decoder.read("{ }");
+  expect(decoder.read("{}")).not.toBe(first);
+});

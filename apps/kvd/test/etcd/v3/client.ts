@@ -39,6 +39,8 @@ export class Call {
 }
 
 export class Client {
+  /** The token of later calls, or "" for none. */
+  token = "";
   readonly #url: string;
   readonly #agent = new Agent({ keepAlive: true, timeout: 60_000 });
   #session: ClientHttp2Session | null = null;
@@ -72,7 +74,11 @@ export class Client {
     // The streams report a connection's error.
     this.#session ??= connect(this.#url, { maxSessionMemory: 256 }).on("error", () => {});
     const headers = { ":method": "POST", "content-type": "application/grpc", te: "trailers" };
-    const stream = this.#session.request({ ...headers, ":path": `/${service}/${method}` });
+    const stream = this.#session.request({
+      ...headers,
+      ...(this.token && { token: this.token }),
+      ":path": `/${service}/${method}`,
+    });
     let last: IncomingHttpHeaders = {};
     let pending = Buffer.alloc(0);
     stream.on("response", (received) => (last = received)).on("trailers", (received) => (last = received));
@@ -104,7 +110,7 @@ export class Client {
     const fail = (error: Error) => call.push({ status: "reset", error: error.message });
     const outgoing = request(
       `${this.#url}/v3/${path}`,
-      { method: "POST", agent: this.#agent },
+      { method: "POST", agent: this.#agent, headers: this.token ? { authorization: this.token } : {} },
       (response) => {
         const end = { status: response.statusCode, contentType: response.headers["content-type"] };
         const lines = createInterface({ input: response }).on("error", fail);

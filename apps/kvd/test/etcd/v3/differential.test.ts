@@ -7,6 +7,7 @@ import process from "node:process";
 import { expect, test } from "vitest";
 import { newMember } from "../../../../../testing/harness/member.ts";
 import { remainingMs, reportCoverage } from "../../../../../testing/support/time-budget.mjs";
+import { compareAccounts } from "./accounts.ts";
 import { METHODS } from "./messages.ts";
 import { Dice, Requests } from "./requests.ts";
 import { ALL_KEYS, SCENARIOS, type Run } from "./scenarios.ts";
@@ -20,6 +21,10 @@ const REQUESTS = Number(process.env["KV_V3_REQUESTS"] ?? 4_000);
 const REQUIRED = [
   ...Object.keys(SCENARIOS).map((kind) => `kind: ${kind}`),
   ...Object.keys(METHODS).flatMap((method) => [`method: ${method} as gRPC`, `method: ${method} as JSON`]),
+  ...["Range", "Put", "DeleteRange", "Txn"].flatMap((method) => [
+    `grants permit ${method}`,
+    `grants deny ${method}`,
+  ]),
   "restart from the WAL",
   "restart from a snapshot",
   "watch events",
@@ -75,6 +80,9 @@ async function runSeed(seed: number, counts: Map<string, number>): Promise<numbe
       await pair.call("LeaseLeases", {});
       run.stream = await watchAll();
     }
+    await run.stream.close();
+    pair.kind = "users and roles";
+    await compareAccounts(pair, dice, scale * 100);
   } catch (error) {
     const logs = [etcd, kvd].map((member) => `${member.name}: …${member.process.log.slice(-1_000)}\n`);
     process.stderr.write(`KV_SEED=${seed} failed in "${pair.kind}"\n${logs.join("")}`);

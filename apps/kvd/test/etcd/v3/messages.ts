@@ -13,6 +13,7 @@ const ENUMS: Record<string, string[]> = {
   relation: ["EQUAL", "GREATER", "LESS", "NOT_EQUAL"],
   subject: ["VERSION", "CREATE", "MOD", "VALUE", "LEASE"],
   filter: ["NOPUT", "NODELETE"],
+  access: ["READ", "WRITE", "READWRITE"],
   change: ["PUT", "DELETE"],
 };
 
@@ -59,6 +60,17 @@ const TABLES = {
   Elected: "header:Header leader:LeaderKey",
   AsLeader: "leader:LeaderKey value:bytes",
   Leader: "header:Header kv:Kv",
+  Account: "name:text password:text options:Options",
+  Options: "no_password:bool",
+  Token: "header:Header token:text",
+  Users: "header:Header users:text*",
+  Roles: "header:Header roles:text*",
+  GrantRole: "user:text role:text",
+  RevokeRole: "name:text role:text",
+  Permission: "permType:access key:bytes range_end:bytes",
+  Permissions: "header:Header perm:Permission*",
+  GrantRange: "name:text perm:Permission",
+  RoleRange: "role:text key:bytes range_end:bytes",
 };
 
 /** Each method's gRPC service, its path under `/v3/`, and its request and response types. */
@@ -81,6 +93,22 @@ export const METHODS = {
   Leader: ["v3electionpb.Election", "election/leader", "Claim", "Leader"],
   Observe: ["v3electionpb.Election", "election/observe", "Claim", "Leader"],
   Resign: ["v3electionpb.Election", "election/resign", "AsLeader", "Done"],
+  AuthEnable: ["etcdserverpb.Auth", "auth/enable", "Empty", "Done"],
+  AuthDisable: ["etcdserverpb.Auth", "auth/disable", "Empty", "Done"],
+  Authenticate: ["etcdserverpb.Auth", "auth/authenticate", "Account", "Token"],
+  UserAdd: ["etcdserverpb.Auth", "auth/user/add", "Account", "Done"],
+  UserGet: ["etcdserverpb.Auth", "auth/user/get", "Account", "Roles"],
+  UserList: ["etcdserverpb.Auth", "auth/user/list", "Empty", "Users"],
+  UserDelete: ["etcdserverpb.Auth", "auth/user/delete", "Account", "Done"],
+  UserChangePassword: ["etcdserverpb.Auth", "auth/user/changepw", "Account", "Done"],
+  UserGrantRole: ["etcdserverpb.Auth", "auth/user/grant", "GrantRole", "Done"],
+  UserRevokeRole: ["etcdserverpb.Auth", "auth/user/revoke", "RevokeRole", "Done"],
+  RoleAdd: ["etcdserverpb.Auth", "auth/role/add", "GrantRange", "Done"],
+  RoleGet: ["etcdserverpb.Auth", "auth/role/get", "RoleRange", "Permissions"],
+  RoleList: ["etcdserverpb.Auth", "auth/role/list", "Empty", "Roles"],
+  RoleDelete: ["etcdserverpb.Auth", "auth/role/delete", "RoleRange", "Done"],
+  RoleGrantPermission: ["etcdserverpb.Auth", "auth/role/grant", "GrantRange", "Done"],
+  RoleRevokePermission: ["etcdserverpb.Auth", "auth/role/revoke", "RoleRange", "Done"],
 } as const;
 
 export type Method = keyof typeof METHODS;

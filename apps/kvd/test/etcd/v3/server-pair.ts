@@ -54,7 +54,7 @@ export class ServerPair {
   async start(): Promise<void> {
     const [etcd, kvd] = this.#members;
     await Promise.all([
-      etcd.start([...initialCluster([etcd]), "--unsafe-no-fsync"]),
+      etcd.start([...initialCluster([etcd]), "--unsafe-no-fsync", "--bcrypt-cost=4"]),
       kvd.start([...initialCluster([kvd]), ...KVD_FLAGS]),
     ]);
     await this.waitFor("Range", { key: "/" }, (response) => "header" in response);

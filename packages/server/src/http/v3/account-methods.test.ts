@@ -195,3 +195,13 @@ test("accepts a password hash, and audits changes without secrets", async () => 
   for (const secret of ["secret", hashedPassword])
     expect(JSON.stringify([v3.records, v3.api.lines])).not.toContain(secret);
 });
+
+test.each([
+  ["user/add", { name: "n", password: "é".repeat(37) }, "exceeds 72 bytes"],
+  ["user/add", { name: "n".repeat(4_097) }, "too large"],
+  ["role/grant", { name: "app", perm: { key: "k".repeat(4_097) } }, "too large"],
+  ["role/grant", { name: "app", perm: { key: "k", permType: 3 } }, "invalid auth management"],
+])("%s rejects invalid input: %#", async (path, body, cause) => {
+  const { attempt } = await start();
+  expect((await attempt(path, body))["message"]).toContain(cause);
+});

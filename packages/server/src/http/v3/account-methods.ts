@@ -40,6 +40,9 @@ interface Change<Request extends object> {
   apply(edit: AccountEdit, request: Request, hash: string): void;
 }
 
+/** bcrypt ignores the rest of a longer password. */
+const PASSWORD_MAX_BYTES = 72;
+
 const EMPTY = message<object>({});
 const NAME = message<{ name: string }>({ name: [1, "string"] });
 const ROLE = message<{ role: string }>({ role: [1, "string"] });
@@ -209,6 +212,8 @@ function change<Request extends object>(
 
 async function hashOf({ password, hashedPassword }: NewPassword, { authorizer }: V3Deps): Promise<string> {
   checkUtf8(password);
+  if (Buffer.byteLength(password) > PASSWORD_MAX_BYTES)
+    throw new V3Error(GrpcStatus.Unknown, `bcrypt: password length exceeds ${PASSWORD_MAX_BYTES} bytes`);
   if (password !== "" || hashedPassword === "") return authorizer.hashPassword(password);
   const hash = Buffer.from(hashedPassword, "base64").toString();
   if (BCRYPT_HASH.test(hash)) return hash;
