@@ -2,7 +2,6 @@
 
 import type { MemberProbeResult, Server } from "../../api/server-api.ts";
 import { AccountEdit } from "../../auth/account-edit.ts";
-import { audit } from "../../auth/audit-record.ts";
 import type { WithHeader } from "../../entries/v3/key-messages.ts";
 import { assert } from "../../errors/assert.ts";
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
@@ -39,7 +38,6 @@ export async function changeAccounts(
     const { failure, index } = await server.txn.commit({ checks, reads: [], writes }, call.request);
     assert(failure === null || failure.part === "check", "the checks of an edit cover its writes");
     if (failure !== null || edit.isPartial) continue;
-    audit(call.request, { index });
     logChange(call.request, logger, index);
     return { header: call.header(index) };
   }
