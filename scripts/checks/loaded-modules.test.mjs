@@ -1,6 +1,7 @@
 // Checks which modules a built library loads, because each one costs its users memory and start-up time.
 
 import { execFileSync } from "node:child_process";
+import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { expect, test } from "vitest";
@@ -19,4 +20,12 @@ test("importing @kv/replica loads no store module", () => {
 
   expect(loaded).toContain("/packages/server/dist/http/engine/");
   expect(loaded.match(/packages\/store\/.*/g)).toBeNull();
+});
+
+test("kvctl bundles only zod/mini, because the full API would enlarge the chunk that every command loads", () => {
+  const maps = globSync(join(import.meta.dirname, "../../apps/kvctl/dist/*.js.map"));
+  const sources = maps.flatMap((map) => JSON.parse(readFileSync(map, "utf8")).sources).join("\n");
+
+  expect(sources).toContain("zod/v4/mini/");
+  expect(sources).not.toContain("zod/v4/classic/");
 });

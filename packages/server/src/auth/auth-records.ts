@@ -6,8 +6,9 @@ import { AUTH_ENABLED_PATH } from "../entries/auth-paths.ts";
 import { coversPath } from "./key-patterns.ts";
 import { RangeSet } from "./range-set.ts";
 import { RecordDecoder } from "./record-decoder.ts";
-import { GUEST_ROLE_NAME, ROOT_ROLE, ROOT_ROLE_NAME, roleSchema, type Role } from "./role.ts";
-import { userSchema, withRootRole, type User } from "./user.ts";
+import { roleSchema, userSchema } from "./record-schemas.ts";
+import { GUEST_ROLE_NAME, ROOT_ROLE, ROOT_ROLE_NAME, type Role } from "./role.ts";
+import { withRootRole, type User } from "./user.ts";
 
 /** The store directories of users and roles. */
 export const USERS = "/2/users";

@@ -6,8 +6,9 @@ import type { Request } from "../entries/v2/request.ts";
 import type { Result } from "../entries/v2/result.ts";
 import { AuthStore } from "./auth-store.ts";
 import { Passwords } from "./passwords.ts";
-import { roleSchema, type Role } from "./role.ts";
-import { userChangeSchema, type UserChange } from "./user.ts";
+import { roleSchema, userChangeSchema } from "./record-schemas.ts";
+import type { Role } from "./role.ts";
+import type { UserChange } from "./user.ts";
 
 /** A member that records its write requests. */
 class RecordingServer extends MemoryServer {

@@ -7,8 +7,7 @@ import { AuthStore } from "./auth-store.ts";
 import { AuthFailureLog } from "./failure-log.ts";
 import { Authorizer } from "./authorizer.ts";
 import { Passwords } from "./passwords.ts";
-import { roleSchema } from "./role.ts";
-import { userChangeSchema } from "./user.ts";
+import { roleSchema, userChangeSchema } from "./record-schemas.ts";
 
 const READ_P = { key: "/p", isWrite: false, recursive: false };
 

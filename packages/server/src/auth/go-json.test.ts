@@ -2,8 +2,9 @@ import { anything, assert, property, string } from "fast-check";
 import { expect, test } from "vitest";
 import { z } from "zod";
 import { decodeJson } from "./go-json.ts";
-import { roleJson, roleSchema } from "./role.ts";
-import { userChangeSchema, userJson, userSchema } from "./user.ts";
+import { roleSchema, userChangeSchema, userSchema } from "./record-schemas.ts";
+import { roleJson } from "./role.ts";
+import { userJson } from "./user.ts";
 
 test.each([
   ['{"a":1}', { a: 1 }],

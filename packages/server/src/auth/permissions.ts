@@ -1,9 +1,7 @@
 // Role permissions: key patterns for reading and writing.
 
 import { compareText, quoteJson } from "@kv/store";
-import { z } from "zod";
 import { AuthError } from "./auth-error.ts";
-import { goObject, goTexts } from "./go-json.ts";
 
 /** A list of patterns, or null if never set. etcd encodes null and an empty list differently. */
 export type Patterns = readonly string[] | null;
@@ -13,11 +11,6 @@ export interface Permissions {
   readonly read: Patterns;
   readonly write: Patterns;
 }
-
-/** `{"kv":{"read":[…],"write":[…]}}` as Go decodes it. */
-export const permissionsSchema: z.ZodType<Permissions> = goObject(
-  z.object({ kv: goObject(z.object({ read: goTexts, write: goTexts })) }).transform(({ kv }) => kv),
-);
 
 /** Serializes permissions as etcd does. */
 export function permissionsJson({ read, write }: Permissions): string {

@@ -1,19 +1,10 @@
 // Roles: named sets of permissions, stored as JSON.
 
-import { bytesToText, quoteJson, textToBytes } from "@kv/store";
+import { quoteJson, textToBytes } from "@kv/store";
 import type { KeyRange } from "@kv/store/internal";
-import { z } from "zod";
 import { AuthError } from "./auth-error.ts";
-import { goObject, goText } from "./go-json.ts";
 import { covers } from "./key-patterns.ts";
-import {
-  grant,
-  hasEmptyPattern,
-  permissionsJson,
-  permissionsSchema,
-  revoke,
-  type Permissions,
-} from "./permissions.ts";
+import { grant, hasEmptyPattern, permissionsJson, revoke, type Permissions } from "./permissions.ts";
 
 /** The built-in role with full access. It cannot be changed. */
 export const ROOT_ROLE_NAME = "root";
@@ -59,24 +50,6 @@ export const NEW_GUEST_ROLE: Role = { ...ROOT_ROLE, name: GUEST_ROLE_NAME };
 export function emptyRole(name: string): Role {
   return { name, permissions: { read: [], write: [] }, grant: null, revoke: null };
 }
-
-const base64 = z.string().transform((text) => bytesToText(Buffer.from(text, "base64")));
-const rangeSchema = z.object({ type: z.enum(RANGE_TYPES), key: base64, rangeEnd: base64 });
-
-const optionalPermissions = z.preprocess((value) => value ?? null, permissionsSchema.nullable());
-
-/** Decodes a role as Go does. */
-export const roleSchema: z.ZodType<Role> = goObject(
-  z
-    .object({
-      role: goText,
-      permissions: permissionsSchema,
-      ranges: z.array(rangeSchema).optional().catch(undefined),
-      grant: optionalPermissions,
-      revoke: optionalPermissions,
-    })
-    .transform(({ role, ...rest }) => ({ name: role, ...rest })),
-);
 
 /** Serializes a role as etcd does. Ranges are an extra field, which etcd and kv 1.2 ignore. */
 export function roleJson(role: Role): string {

@@ -1,9 +1,7 @@
 // Users: a name, a password hash and role names, stored as JSON.
 
 import { compareText, quoteJson } from "@kv/store";
-import { z } from "zod";
 import { AuthError } from "./auth-error.ts";
-import { goObject, goText, goTexts } from "./go-json.ts";
 import { textsJson } from "./permissions.ts";
 import { ROOT_ROLE_NAME } from "./role.ts";
 
@@ -27,26 +25,6 @@ export interface UserChange extends User {
   readonly grant: readonly string[];
   readonly revoke: readonly string[];
 }
-
-const shape = { user: goText, password: goText, roles: goTexts };
-
-/** Decodes a stored user as Go does. */
-export const userSchema: z.ZodType<User> = goObject(
-  z.object(shape).transform(({ user, password, roles }) => ({ name: user, password, roles })),
-);
-
-/** Decodes a client's user change as Go does. */
-export const userChangeSchema: z.ZodType<UserChange> = goObject(
-  z
-    .object({ ...shape, grant: goTexts, revoke: goTexts })
-    .transform(({ user, password, roles, ...change }) => ({
-      name: user,
-      password,
-      roles,
-      grant: change.grant ?? [],
-      revoke: change.revoke ?? [],
-    })),
-);
 
 /** Serializes a user as etcd stores it. */
 export function userJson({ name, password, roles }: User): string {

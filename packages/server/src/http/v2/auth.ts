@@ -10,8 +10,9 @@ import { roleNotFound, userNotFound, type AuthStore } from "../../auth/auth-stor
 import { decodeJson } from "../../auth/go-json.ts";
 import type { Authorizer } from "../../auth/authorizer.ts";
 import { isEmpty } from "../../auth/permissions.ts";
-import { roleJson, roleSchema } from "../../auth/role.ts";
-import { userChangeSchema, userJson, type User } from "../../auth/user.ts";
+import { roleSchema, userChangeSchema } from "../../auth/record-schemas.ts";
+import { roleJson } from "../../auth/role.ts";
+import { userJson, type User } from "../../auth/user.ts";
 import type { Logger } from "../../runtime/logger.ts";
 import type { Server } from "../../api/server-api.ts";
 import { isLowerRelease } from "../../cluster/versions.ts";
