@@ -200,8 +200,7 @@ test(
     ];
     for (const row of rowsWith(1)) expect(await send(...row)).toMatch(/too large|too many operations/);
     for (const row of rowsWith(0)) expect(await send(...row)).toBe("ok");
-    for (const row of rowsWith(0))
-      await Promise.all(times(CLIENT_COUNT / 2, senderOf(member.clientUrl, row)));
+    for (const row of rowsWith(0)) await Promise.all(times(ADDRESS_COUNT, senderOf(member.clientUrl, row)));
     expect(await send("GET /livez")).toBe("ok");
 
     await member.crash();

@@ -8,13 +8,13 @@ import { randomBytes } from "node:crypto";
 import type { Socket } from "node:net";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
 import { TaskQueue, type Task } from "../../../scheduling/scheduler.ts";
-import { GrpcMetrics } from "../../../stats/grpc-metrics.ts";
 import type { Activity } from "../connection-evictor.ts";
 import type { Expiring } from "../kv/deadlines.ts";
 import type { Http2Server, Http2Transport } from "../kv/http2-preface.ts";
 import type { ConnectionContext } from "../kv/kv-connection.ts";
 import { HEAD_TIME_MAX_MS, LINGER_MS } from "../limits.ts";
 import { parseTarget } from "../target.ts";
+import type { CallMetrics } from "./call-metrics.ts";
 import { GRPC_TYPE, GrpcCode, grpcFailure, headerBlockOf } from "./grpc-status.ts";
 import { FLUSH_MAX_MS, FREE_STREAMS, SESSION_COST, STREAM_COST, streamBudget } from "./limits.ts";
 import type { FrameWriter } from "./protocol/frame-writer.ts";
@@ -48,7 +48,7 @@ const GATEWAY_SETTINGS = Buffer.from("000200000000000400800000", "hex");
  */
 export function grpcTransport(
   servesV3: () => boolean,
-  metrics: GrpcMetrics = new GrpcMetrics(),
+  metrics: CallMetrics = { byMethod: new Map(), receivedBytes: 0, sentBytes: 0 },
 ): Http2Transport {
   return {
     accepts: (settings) => !settings.equals(GATEWAY_SETTINGS) || servesV3(),
@@ -60,7 +60,7 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   readonly socket: Socket;
   readonly context: ConnectionContext;
   readonly writer: FrameWriter;
-  readonly metrics: GrpcMetrics;
+  readonly metrics: CallMetrics;
   isNew = true;
   pendingCount = 0;
   readonly #session: Session;
@@ -80,7 +80,7 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   #awaited: "ping" | "reply" | "flush" | "close" | null = null;
   #pingPayload: Buffer | null = null;
 
-  constructor(socket: Socket, context: ConnectionContext, windows: Windows, metrics: GrpcMetrics) {
+  constructor(socket: Socket, context: ConnectionContext, windows: Windows, metrics: CallMetrics) {
     this.socket = socket;
     this.context = context;
     this.metrics = metrics;

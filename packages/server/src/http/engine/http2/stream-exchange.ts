@@ -3,12 +3,12 @@
 import type { Socket } from "node:net";
 import { HttpBodyError, ListenerClosingError, type HttpHeaders, type HttpResponse } from "@kv/rafthttp/http";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
-import type { GrpcMetrics, MethodCounts } from "../../../stats/grpc-metrics.ts";
 import { INTERNAL_ERROR } from "../error-pages.ts";
 import type { Expiring } from "../kv/deadlines.ts";
 import { BODY_STEP_MS } from "../limits.ts";
 import { discard, isStream, stopSource, type Chunks, type StreamBody } from "../response-body.ts";
 import type { Target } from "../target.ts";
+import type { CallCounter, CallMetrics } from "./call-metrics.ts";
 import {
   codeIn,
   fromHttpError,
@@ -40,7 +40,7 @@ const DEADLINE_JITTER_MS = 25;
 export interface StreamOwner extends InputOwner {
   readonly socket: Socket;
   readonly writer: FrameWriter;
-  readonly metrics: GrpcMetrics;
+  readonly metrics: CallMetrics;
   /** The number of calls that wait for their handler's response. */
   pendingCount: number;
   /** Runs `task` when the scheduler has time for this connection. */
@@ -59,7 +59,7 @@ export class StreamExchange implements StreamListener, Expiring {
   readonly #owner: StreamOwner;
   readonly #request: StreamRequest;
   readonly #costBytes: number;
-  readonly #counts: MethodCounts | undefined;
+  readonly #counts: CallCounter | undefined;
   readonly #startMs: number;
   /** The status code in the trailers, once they are decided. */
   #code: number | null = null;
