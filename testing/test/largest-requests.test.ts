@@ -119,6 +119,9 @@ const rowsAt = (past: number): Row[] => [
   ["PUT /kv/level", { level: 2 }],
   ["POST /kv/members", { peerURLs: times(100_000, () => "invalid") }],
   ["POST /kv/members/promote", { id: "1" }],
+  ["MemberAdd", { peerUrls: times(100_000, () => "invalid") }],
+  ["MemberUpdate", { id: 1n, peerUrls: times(100_000, () => "invalid") }],
+  ...["MemberPromote", "MemberRemove", "MoveLeader"].map((name): Row => [name]),
   ..."backup/record verify leader auth/rotate-key".split(" ").map((name): Row => [`POST /kv/${name}`, {}]),
   ..." backup files files/FILE leases members quotas top features openapi.json"
     .split(" ")
