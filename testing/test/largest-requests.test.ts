@@ -99,7 +99,7 @@ const rowsAt = (past: number): Row[] => [
   ...["UserList", "RoleList", "AuthEnable", "AuthDisable"].map((name): Row => [name]),
   ["Authenticate", { name: "n".repeat(7_000) }],
   ["Check", { service: "s".repeat(7_000) }],
-  ..."Compact LeaseLeases AuthStatus MemberList Status Alarm Defragment"
+  ..."Compact LeaseLeases AuthStatus MemberList Status Alarm Defragment Snapshot"
     .split(" ")
     .map((name): Row => [name]),
   ["GET /kv/list/d?recursive=true"],

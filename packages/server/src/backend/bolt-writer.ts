@@ -16,7 +16,7 @@ import {
   VERSION,
 } from "./bolt-format.ts";
 
-/** While the file is measured, the value may be its length. */
+/** While the file is measured, the value may be its length. The next record may overwrite both buffers. */
 export type BoltRecord = readonly [key: Uint8Array, value: Uint8Array | number];
 
 /** For each bucket's name, a function that returns its records in key order. The buckets are read in name order. */
@@ -79,19 +79,15 @@ class PageWriter {
   /** Returns the ID of the tree's root page. */
   *#tree(records: Iterable<BoltRecord>, flags: number): Generator<Buffer, number, void> {
     let level: Child[] = [];
-    let leaf: BoltRecord[] = [];
-    let sizeBytes = PAGE_HEAD_BYTES;
-    for (const record of records) {
-      const [key, value] = record;
-      const recordBytes = ELEMENT_BYTES + key.length + (typeof value === "number" ? value : value.length);
-      if (leaf.length > 0 && sizeBytes + recordBytes > LEAF_BYTES) {
-        yield this.#leaf(leaf, sizeBytes, flags, level);
-        [leaf, sizeBytes] = [[], PAGE_HEAD_BYTES];
-      }
-      leaf.push(record);
-      sizeBytes += recordBytes;
+    const leaf = new Leaf();
+    for (const [key, value] of records) {
+      const valueBytes = typeof value === "number" ? value : value.length;
+      if (leaf.count > 0 && leaf.sizeBytes + ELEMENT_BYTES + key.length + valueBytes > LEAF_BYTES)
+        yield this.#leaf(leaf, flags, level);
+      assert(this.#isMeasuring || typeof value !== "number", "only the first pass omits values");
+      leaf.add(key, valueBytes, typeof value === "number" ? null : value);
     }
-    yield this.#leaf(leaf, sizeBytes, flags, level);
+    yield this.#leaf(leaf, flags, level);
     while (level.length > 1) {
       const children = level;
       // The branches get equal shares, because bbolt panics if it rebalances a page without a sibling.
@@ -104,22 +100,11 @@ class PageWriter {
     return level[0]![1];
   }
 
-  #leaf(records: readonly BoltRecord[], sizeBytes: number, flags: number, level: Child[]): Buffer {
-    const page = this.#allocate(PageType.Leaf, records, sizeBytes, level);
-    if (this.#isMeasuring) return page;
-    let start = PAGE_HEAD_BYTES;
-    let end = start + records.length * ELEMENT_BYTES;
-    for (const [key, value] of records) {
-      assert(typeof value !== "number", "only the first pass omits values");
-      page.writeUInt32LE(flags, start);
-      page.writeUInt32LE(end - start, start + 4);
-      page.writeUInt32LE(key.length, start + 8);
-      page.writeUInt32LE(value.length, start + 12);
-      page.set(key, end);
-      page.set(value, end + key.length);
-      start += ELEMENT_BYTES;
-      end += key.length + value.length;
-    }
+  #leaf(leaf: Leaf, flags: number, level: Child[]): Buffer {
+    level.push([leaf.firstKey, this.#nextId]);
+    const page = this.#allocate(PageType.Leaf, leaf.count, leaf.sizeBytes);
+    if (!this.#isMeasuring) leaf.copyTo(page, flags);
+    leaf.clear();
     return page;
   }
 
@@ -127,7 +112,8 @@ class PageWriter {
     let start = PAGE_HEAD_BYTES;
     let end = start + children.length * ELEMENT_BYTES;
     const sizeBytes = children.reduce((sum, [key]) => sum + key.length, end);
-    const page = this.#allocate(PageType.Branch, children, sizeBytes, level);
+    level.push([children[0]![0], this.#nextId]);
+    const page = this.#allocate(PageType.Branch, children.length, sizeBytes);
     if (this.#isMeasuring) return page;
     for (const [key, id] of children) {
       page.writeUInt32LE(end - start, start);
@@ -140,12 +126,57 @@ class PageWriter {
     return page;
   }
 
-  /** Takes the next page IDs, and adds the page to its level of the tree. */
-  #allocate(type: number, elements: readonly BoltRecord[], sizeBytes: number, level: Child[]): Buffer {
+  #allocate(type: number, elementCount: number, sizeBytes: number): Buffer {
     const [id, pageCount] = [this.#nextId, Math.ceil(sizeBytes / PAGE_BYTES)];
     this.#nextId += pageCount;
-    level.push([Uint8Array.from(elements[0]?.[0] ?? NOTHING), id]); // the original may retain a buffer pool
-    return this.#isMeasuring ? NOTHING : newPage(id, type, elements.length, pageCount);
+    return this.#isMeasuring ? NOTHING : newPage(id, type, elementCount, pageCount);
+  }
+}
+
+/** Collects the records of a leaf. Their offsets in the page depend on their number. */
+class Leaf {
+  firstKey: Uint8Array = NOTHING;
+  #lengths: (readonly [keyBytes: number, valueBytes: number])[] = [];
+  #data = Buffer.allocUnsafe(LEAF_BYTES);
+  #dataBytes = 0;
+
+  get count(): number {
+    return this.#lengths.length;
+  }
+
+  get sizeBytes(): number {
+    return PAGE_HEAD_BYTES + this.count * ELEMENT_BYTES + this.#dataBytes;
+  }
+
+  /** Only the first record may exceed `LEAF_BYTES`. A null value is only counted. */
+  add(key: Uint8Array, valueBytes: number, value: Uint8Array | null): void {
+    if (this.count === 0) this.firstKey = Uint8Array.from(key);
+    const start = this.#dataBytes;
+    this.#dataBytes += key.length + valueBytes;
+    this.#lengths.push([key.length, valueBytes]);
+    if (value === null) return;
+    if (this.#dataBytes > this.#data.length) this.#data = Buffer.allocUnsafe(this.#dataBytes);
+    this.#data.set(key, start);
+    this.#data.set(value, start + key.length);
+  }
+
+  copyTo(page: Buffer, flags: number): void {
+    let start = PAGE_HEAD_BYTES;
+    let end = start + this.count * ELEMENT_BYTES;
+    this.#data.copy(page, end, 0, this.#dataBytes);
+    for (const [keyBytes, valueBytes] of this.#lengths) {
+      page.writeUInt32LE(flags, start);
+      page.writeUInt32LE(end - start, start + 4);
+      page.writeUInt32LE(keyBytes, start + 8);
+      page.writeUInt32LE(valueBytes, start + 12);
+      start += ELEMENT_BYTES;
+      end += keyBytes + valueBytes;
+    }
+  }
+
+  clear(): void {
+    this.#lengths = [];
+    this.#dataBytes = 0;
   }
 }
 

@@ -2,7 +2,7 @@
 // of each key in memory.
 
 import { Store, StoreImage } from "@kv/store";
-import { fillImage, parseTimestamp, STAT_NAMES, type ExtraNode, type KeyValue } from "@kv/store/internal";
+import { fillImage, STAT_NAMES, type KeyValue } from "@kv/store/internal";
 import { ETCD_ROLE, ETCD_USER, importAccounts } from "../auth/etcd-accounts.ts";
 import { NAMESPACES } from "../cluster/cluster.ts";
 import { KEY_VALUE } from "../entries/v3/key-messages.ts";
@@ -82,7 +82,7 @@ export function readDatabase(open: OpenBucket): Database {
     for (const key of keys.keys()) checkDepth(key);
     for (const { id, ttl } of leasesIn(open, "lease", ETCD_LEASE)) store.leases.grantFlat(id, ttl, null, 0);
   }
-  if (!fillImage(image, keys, isCurrent ? extraNodes(open) : []))
+  if (!fillImage(image, keys, isCurrent ? messagesIn(open, "kvNodes", KV_NODE) : []))
     throw new BoltError("the keys are inconsistent");
   if (isCurrent) return { store, origin: meta, isOutdated: false };
   const users = [...messagesIn(open, "authUsers", ETCD_USER)];
@@ -138,14 +138,6 @@ function* leasesIn<T extends { id: string | null; ttl: number }>(
   for (const lease of messagesIn(open, bucket, schema)) {
     if (lease.id === null || lease.ttl < 0 || lease.ttl > LEASE_TTL.max) throw corruptRecord(bucket);
     yield { ...lease, id: lease.id };
-  }
-}
-
-function* extraNodes(open: OpenBucket): Generator<ExtraNode, void, void> {
-  for (const node of messagesIn(open, "kvNodes", KV_NODE)) {
-    const expiration = node.expiration === "" ? null : parseTimestamp(node.expiration);
-    if (expiration === null && node.expiration !== "") throw corruptRecord("kvNodes");
-    yield { ...node, expiration };
   }
 }
 

@@ -3,15 +3,14 @@
 // etcd's buckets get the current revision of each key, the leases, the users and the roles. Three more buckets, which
 // etcd ignores, get everything else that the store has.
 
-import { formatTimestamp, textToBytes, type Lease, type Store, type UnixNanos } from "@kv/store";
+import { textToBytes, type Lease, type Store, type UnixNanos } from "@kv/store";
 import { FrozenKeys, sortInSlices, STAT_NAMES } from "@kv/store/internal";
 import { ETCD_ROLE, ETCD_USER, exportAccounts, type EtcdAccounts } from "../auth/etcd-accounts.ts";
 import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { KEY_VALUE } from "../entries/v3/key-messages.ts";
-import { encodeFrame, measureMessage } from "../entries/v3/protobuf.ts";
+import { reusableEncoder } from "../entries/v3/protobuf.ts";
 import type { Schema } from "../entries/v3/schema.ts";
 import { LEASE_TTL } from "../entries/v3/v3-limits.ts";
-import { FRAME_HEADER_BYTES } from "../entries/v3/wire.ts";
 import { usesShortScale } from "../replication/index-floor.ts";
 import type { BoltBuckets, BoltRecord } from "./bolt-writer.ts";
 import {
@@ -87,7 +86,7 @@ export class DatabaseWriter {
       key: (isMeasuring) => this.#keys(isMeasuring),
       kvLeases: recordsOf(KV_LEASE, () => this.#kvLeases()),
       kvMeta: recordsOf(KV_META, () => [meta]),
-      kvNodes: recordsOf(KV_NODE, () => this.#kvNodes()),
+      kvNodes: recordsOf(KV_NODE, () => view.extras()),
       lease: recordsOf(
         ETCD_LEASE,
         () => leases,
@@ -100,18 +99,19 @@ export class DatabaseWriter {
   }
 
   *#keys(isMeasuring: boolean): Generator<BoltRecord, void, void> {
+    const [encode, key] = [reusableEncoder(KEY_VALUE, isMeasuring), revisionBytes(0, 0)];
     let [revision, position] = [0, 0];
     for (const [kv, expiration] of this.view.keys()) {
       position = kv.modRevision === revision ? position + 1 : 0;
       revision = kv.modRevision;
       const isExpiring = kv.lease === null && expiration !== null;
       const stored = isExpiring ? { ...kv, lease: this.#ttlLease(this.#ttlOf(expiration)) } : kv;
-      yield [revisionBytes(revision, position), encode(KEY_VALUE, stored, isMeasuring)];
+      yield [revisionBytes(revision, position, key), encode(stored)];
     }
     if (revision === this.#meta.index) return;
     // etcdutl takes the revision from the last record, both to report it and to bump it.
     const tombstone = Buffer.concat([revisionBytes(this.#meta.index, 0), Buffer.of(TOMBSTONE)]);
-    yield [tombstone, encode(KEY_VALUE, { key: this.#absentKey }, isMeasuring)];
+    yield [tombstone, encode({ key: this.#absentKey })];
   }
 
   /** Adds a lease for each remaining TTL, because etcd would otherwise keep those keys forever. */
@@ -137,11 +137,6 @@ export class DatabaseWriter {
   *#kvLeases() {
     for (const lease of this.#leases) yield { ...lease, owner: lease.owner ?? "", floor: lease.floor ?? -1 };
   }
-
-  *#kvNodes() {
-    for (const node of this.view.extras())
-      yield { ...node, expiration: node.expiration === null ? "" : formatTimestamp(node.expiration) };
-  }
 }
 
 /** Returns a bucket of messages. By default, a record's key is its position. */
@@ -151,20 +146,10 @@ function recordsOf<T extends object>(
   keyOf?: (value: T) => Uint8Array,
 ): BoltBuckets[string] {
   return function* (isMeasuring) {
+    const [encode, key] = [reusableEncoder(schema, isMeasuring), uint64Bytes(0)];
     let position = 0;
-    for (const value of values())
-      yield [keyOf?.(value) ?? uint64Bytes(position++), encode(schema, value, isMeasuring)];
+    for (const value of values()) yield [keyOf?.(value) ?? uint64Bytes(position++, key), encode(value)];
   };
-}
-
-function encode<T extends object>(
-  schema: Schema<T>,
-  value: Partial<T>,
-  isMeasuring: boolean,
-): Buffer | number {
-  return isMeasuring
-    ? measureMessage(schema, value)
-    : encodeFrame(schema, value).subarray(FRAME_HEADER_BYTES);
 }
 
 function compareIds(a: Pick<Lease, "id">, b: Pick<Lease, "id">): number {

@@ -2,7 +2,7 @@
 // lists the buckets.
 
 import type { ExtraNode } from "@kv/store/internal";
-import { message, type Schema } from "../entries/v3/schema.ts";
+import { leaseNumberOf, message, type Schema } from "../entries/v3/schema.ts";
 
 /** The key of a record in the bucket `key`: the revision, `_` and the position within that revision. */
 export const REVISION_BYTES = 17;
@@ -78,19 +78,35 @@ export const KV_LEASE: Schema<{
   floor: [5, "int"],
 });
 
-/** A record of the bucket `kvNodes`. The expiration is in RFC 3339, or "". */
-export const KV_NODE: Schema<Omit<ExtraNode, "expiration"> & { expiration: string }> = message({
-  path: [1, "bytes"],
-  isDirectory: [2, "bool"],
-  value: [3, "value"],
-  createdIndex: [4, "int"],
-  modifiedIndex: [5, "int"],
-  expiration: [6, "string"],
-  lease: [7, "lease"],
-  createRevision: [8, "int"],
-  modRevision: [9, "int"],
-  version: [10, "int"],
-});
+/** A record of the bucket `kvNodes`. */
+export const KV_NODE: Schema<ExtraNode> = message(
+  {
+    path: [1, "bytes"],
+    isDirectory: [2, "bool"],
+    value: [3, "value"],
+    createdIndex: [4, "int"],
+    modifiedIndex: [5, "int"],
+    expiration: [6, "string"],
+    lease: [7, "lease"],
+    createRevision: [8, "int"],
+    modRevision: [9, "int"],
+    version: [10, "int"],
+  },
+  {
+    write(writer, node) {
+      const { path = "", value = "", expiration = "", lease = null } = node;
+      writer.byteString(1, path).flag(2, node.isDirectory === true);
+      if (value !== "") writer.value(3, value);
+      writer.number(4, node.createdIndex ?? 0).number(5, node.modifiedIndex ?? 0);
+      if (expiration !== "") writer.byteString(6, expiration);
+      if (lease !== null) writer.oneofNumber(7, leaseNumberOf(lease));
+      writer
+        .number(8, node.createRevision ?? 0)
+        .number(9, node.modRevision ?? 0)
+        .number(10, node.version ?? 0);
+    },
+  },
+);
 
 /** Encodes a safe integer in 8 bytes that sort as the numbers do. */
 export function uint64Bytes(
@@ -103,8 +119,12 @@ export function uint64Bytes(
   return target;
 }
 
-export function revisionBytes(revision: number, position: number): Buffer {
-  const bytes = uint64Bytes(revision, Buffer.allocUnsafe(REVISION_BYTES));
+export function revisionBytes(
+  revision: number,
+  position: number,
+  target: Buffer = Buffer.allocUnsafe(REVISION_BYTES),
+): Buffer {
+  const bytes = uint64Bytes(revision, target);
   bytes[8] = 0x5f;
   return uint64Bytes(position, bytes, 9);
 }

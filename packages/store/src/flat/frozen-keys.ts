@@ -7,12 +7,12 @@ import { CowView } from "../cow-view.ts";
 import { pathOf, type StoreNode } from "../node.ts";
 import { isHiddenName } from "../path.ts";
 import { sortInSlices } from "../sorted-runs.ts";
-import type { UnixNanos } from "../timestamp.ts";
+import { formatTimestamp, type UnixNanos } from "../timestamp.ts";
 import type { Tree } from "../tree.ts";
 import { keyOfStorePath, KEYS_ROOT } from "./key-mapping.ts";
 import { keyValueOf } from "./key-values.ts";
 import type { KeyValue } from "./requests.ts";
-import { modRevisionOf, revisionsOf, type Revisions } from "./revisions.ts";
+import { createRevisionOf, modRevisionOf, versionOf, type Revisions } from "./revisions.ts";
 
 /** A directory, a file that is not a key, or a key with a TTL or with other indexes than its modify revision. */
 export interface ExtraNode extends Revisions {
@@ -22,11 +22,12 @@ export interface ExtraNode extends Revisions {
   readonly value: StoredValue;
   readonly createdIndex: number;
   readonly modifiedIndex: number;
-  readonly expiration: UnixNanos | null;
+  /** In RFC 3339, or "" if the node has no TTL. */
+  readonly expiration: string;
   readonly lease: string | null;
 }
 
-const SLICE_NODES = 4_096;
+const SLICE_NODES = 1_024;
 
 /** A slot in a list that has grown by doubling, and an entry of a map. */
 const SLOT_BYTES = 16;
@@ -122,9 +123,11 @@ export class FrozenKeys {
         value: keyOfStorePath(path) === null ? fields.stored : "",
         createdIndex: fields.createdIndex,
         modifiedIndex: fields.modifiedIndex,
-        expiration: fields.expiration,
+        expiration: fields.expiration === null ? "" : formatTimestamp(fields.expiration),
         lease: fields.lease ?? null,
-        ...revisionsOf(fields),
+        createRevision: createRevisionOf(fields),
+        modRevision: modRevisionOf(fields),
+        version: versionOf(fields),
       };
     }
   }

@@ -2,6 +2,7 @@
 
 import type { StoreImage } from "../image.ts";
 import { canonicalPath } from "../path.ts";
+import { parseTimestamp } from "../timestamp.ts";
 import type { ExtraNode } from "./frozen-keys.ts";
 import { targetOf } from "./group-writer.ts";
 import { keyOfStorePath, KEYS_ROOT, pathOfKey } from "./key-mapping.ts";
@@ -39,7 +40,7 @@ export function fillImage(
       value,
       createdIndex: modRevision,
       modifiedIndex: modRevision,
-      expiration: null,
+      expiration: "",
       lease,
       createRevision,
       modRevision,
@@ -52,7 +53,9 @@ export function fillImage(
 }
 
 function add({ tree, index }: StoreImage, node: ExtraNode): boolean {
-  const { path, isDirectory, value, expiration, lease, createdIndex, modifiedIndex } = node;
+  const { path, isDirectory, value, lease, createdIndex, modifiedIndex } = node;
+  const expiration = parseTimestamp(node.expiration);
+  if (expiration === null && node.expiration !== "") return false;
   const isOrdered = (first: number, last: number): boolean => first >= 0 && first <= last && last <= index;
   if (!isOrdered(createdIndex, modifiedIndex) || !isOrdered(node.createRevision, node.modRevision))
     return false;

@@ -32,6 +32,5 @@ export type { QuietSpan, Search } from "../history/quiet-span.ts";
 export { storedBytes } from "../memory-cost.ts";
 export { sortInSlices } from "../sorted-runs.ts";
 export { STAT_NAMES } from "../stats.ts";
-export { parseTimestamp } from "../timestamp.ts";
 export { isV3Lease } from "../txn/lease-table.ts";
 export { holds as holdsCheck } from "../txn/planner.ts";

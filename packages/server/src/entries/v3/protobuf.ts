@@ -36,11 +36,16 @@ export function encodeFrame<T extends object>(schema: Schema<T>, value: Partial<
   return writer.frame();
 }
 
-/** Returns the length of a message without its frame. */
-export function measureMessage<T extends object>(schema: Schema<T>, value: Partial<T>): number {
-  const writer = new Writer(undefined, true);
-  writeFields(writer, schema, value);
-  return writer.sizeBytes;
+/** Returns a function that encodes many messages in one buffer. See `Writer.take`. */
+export function reusableEncoder<T extends object>(
+  schema: Schema<T>,
+  isMeasuring: boolean,
+): (value: Partial<T>) => Uint8Array | number {
+  const writer = new Writer(undefined, isMeasuring);
+  return (value) => {
+    writeFields(writer, schema, value);
+    return writer.take();
+  };
 }
 
 /**

@@ -140,6 +140,16 @@ export class Writer {
     return this.#buffer.subarray(0, this.#end);
   }
 
+  /** Returns the message without a frame, or its length if it was only measured. The next message overwrites it. */
+  take(): Uint8Array | number {
+    const { sizeBytes } = this;
+    this.#end = FRAME_HEADER_BYTES;
+    if (this.#skippedBytes === null)
+      return new Uint8Array(this.#buffer.buffer, this.#buffer.byteOffset + FRAME_HEADER_BYTES, sizeBytes);
+    this.#skippedBytes = 0;
+    return sizeBytes;
+  }
+
   #encoded(field: number, value: string, length: number, encoding: "utf8" | "latin1"): this {
     this.#reserve(2 * VARINT_MAX_BYTES + (this.#skippedBytes === null ? length : 0));
     this.#varint((field << 3) | BYTES);
