@@ -150,7 +150,7 @@ const SAMPLE = await snapshotOf(
 );
 
 test("a snapshot has the whole state at its start, and etcd's buckets alone have every key", async () => {
-  const check = async (before: Change[], during: Change[]) => {
+  const property = fc.asyncProperty(changes, changes, async (before, during) => {
     const store = storeAfter(before);
     const [state, { index }] = [await stateOf(store), store];
     const pending = [...during];
@@ -174,13 +174,14 @@ test("a snapshot has the whole state at its start, and etcd's buckets alone have
       false,
       true,
     ]);
-  };
-  await fc.assert(fc.asyncProperty(changes, changes, check), { numRuns: sampled(150) });
+  });
+  await fc.assert(property, { numRuns: sampled(150) });
 }, 120_000);
+
+const keyAt = (at: number): string => `/${at % 2}/${(at * 7_919) % 9_000}`;
 
 test("a store of several slices and branch levels is saved while its keys are overwritten and removed", async () => {
   const store = newStore();
-  const keyAt = (at: number): string => `/${at % 2}/${(at * 7_919) % 9_000}`;
   for (let at = 0; at < 12_000; at++) put(store, { key: keyAt(at), value: "v".repeat(900) });
   const state = await stateOf(store);
   let pauses = 0;

@@ -13,7 +13,6 @@ import {
   put,
   set,
   snapshotOf,
-  type Buckets,
 } from "../maintenance/etcd-snapshot.test.support.ts";
 import { memberConfig, startContext, startSingle } from "../server.test.support.ts";
 import { maybeConvertRestored } from "./etcdutl-restore.ts";
@@ -27,10 +26,7 @@ beforeEach(async () => void (disk = await PowerLossModel.start()));
 afterEach(() => disk[Symbol.dispose]());
 
 /** Writes a directory as etcdutl does. */
-async function restore(
-  dataDir: string,
-  { names = ["main"], edit = {} as Partial<Buckets>, entryCount = 0 } = {},
-) {
+async function restore(dataDir: string, { names = ["main"], edit = {}, entryCount = 0 } = {}) {
   const store = newStore();
   store.leases.grantFlat(LEASE, 600, null, 0);
   for (let second = 0; second < 500; second++) store.leases.advanceClock(1_000);
