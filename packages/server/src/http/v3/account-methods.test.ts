@@ -99,6 +99,25 @@ test("a range permits locks, leases and watches until it is revoked", async () =
   expect(await v3.post("/lease/keepalive", { ID: 1 }, app)).toMatchObject({ status: 403 });
 });
 
+test.each(["READ", "WRITE", "READWRITE"])(
+  "a %s range permits the same access to a key through its lease as directly",
+  async (type) => {
+    const { v3, app, grant } = await start();
+    const key = "/leased";
+    await grant("app", { key });
+    await v3.post("/lease/grant", { ID: 1, TTL: 60 }, app);
+    expect(await v3.post("/kv/put", { key, lease: 1 }, app)).toMatchObject(OK);
+    await grant("app", { key }, type);
+
+    const { keys = [] } = await v3.post("/lease/timetolive", { ID: 1, keys: true }, app);
+    expect(keys).toEqual(type === "WRITE" ? [] : [btoa(key)]);
+    for (const path of ["/lease/keepalive", "/lease/revoke"])
+      expect(await v3.post(path, { ID: 1 }, app), path).toMatchObject({
+        status: type === "READ" ? 403 : 200,
+      });
+  },
+);
+
 test("patterns are listed, narrowed and revoked as ranges", async () => {
   const { v3, alice, admin, grant } = await start();
   await v3.setRole("alice", ["/app/*"]);
