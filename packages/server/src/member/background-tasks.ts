@@ -18,8 +18,8 @@ import type { HealthMonitor } from "../diagnostics/health-monitor.ts";
 import type { FileReach } from "../maintenance/file-reach.ts";
 import type { MemberMaintenance } from "../maintenance/maintenance.ts";
 import type { Logger } from "../runtime/logger.ts";
-import { attributesPath, MEMBERS } from "../cluster/cluster.ts";
-import { hasShortScaleMark, publishesShortScale, usesShortScale } from "../replication/index-floor.ts";
+import { MEMBERS } from "../cluster/cluster.ts";
+import { publishesShortScale } from "../replication/index-floor.ts";
 import { attributesJson } from "../cluster/member.ts";
 import { publishedUrls } from "../cluster/placeholder-urls.ts";
 import { publish } from "./publish.ts";
@@ -249,21 +249,13 @@ export class BackgroundTasks {
    * Republishes this member's name and client URLs if they were overwritten, which a process started from a
    * copy of its data directory does. Otherwise health checks would query the wrong URL, and could report this
    * member as healthy while it is down.
-   *
-   * It also withdraws the mark of the short index scale once an older kvd has published, so that the removal of
-   * that member does not change the scale again.
    */
   #correctAttributes(): void {
     const { config, stack } = this.#deps;
     const member = stack.cluster.member(stack.id);
     if (this.#isPublishing || member === null) return;
     const known = attributesJson(member.name, member.clientUrls);
-    const hasStaleMark =
-      stack.cluster.featureLevel > 0 &&
-      hasShortScaleMark(stack.store.peek(attributesPath(stack.id))) &&
-      !usesShortScale(stack.store);
-    if (!hasStaleMark && known === attributesJson(config.name, publishedUrls(config.advertiseClientUrls)))
-      return;
+    if (known === attributesJson(config.name, publishedUrls(config.advertiseClientUrls))) return;
     void this.#publish(
       () => null, // not a rename, so do not warn
       () => undefined,

@@ -124,9 +124,12 @@ test("a new cluster keeps the short scale through restarts, an upgrade and repea
   }
 });
 
-test.for(["this member", "another member"])(
-  "the long scale applies once an older release has run as %s",
-  async (which) => {
+test.for([
+  ["this member", FLOOR],
+  ["another member", SHORT_FLOOR],
+] as const)(
+  "the scale changes only if no member has the mark, after an older release has run as %s",
+  async ([which, floor]) => {
     await using directory = await temporaryDirectory();
     {
       await using server = (await startSingle(memberConfig(directory.path, { featureLevel: 1 }))).server;
@@ -136,8 +139,8 @@ test.for(["this member", "another member"])(
           : await server.maintenance.addLearner(["http://127.0.0.1:3"], { autoPromote: false });
       await server.do({ ...newRequest("PUT", `/0/members/${id}/attributes`), val: '{"name":"main"}' });
     }
-    if (which === "this member") await run(directory.path, NOW_MS);
-    expect((await run(directory.path, NOW_MS, { forceNewCluster: true })).index).toBe(FLOOR + 1);
+    await run(directory.path, NOW_MS);
+    expect((await run(directory.path, NOW_MS, { forceNewCluster: true })).index).toBe(floor + 1);
   },
 );
 

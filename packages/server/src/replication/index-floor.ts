@@ -8,7 +8,8 @@
 // therefore uses the short scale only if it is marked for it:
 //
 // - The members of a new cluster publish the mark with their attributes, which takes no additional index. A member
-//   that restarts or joins repeats the mark if all others have it, so an older release ends its use.
+//   that restarts or joins repeats the mark if any member has it. All backups of a cluster thus have one scale, even if
+//   a member runs an older release for a while.
 // - A recovery drops the members' attributes, and stores the mark as a key.
 
 import type { Store } from "@kv/store";
@@ -47,8 +48,7 @@ export function keepShortScale(store: Store): boolean {
 export function usesShortScale(store: Store): boolean {
   if (store.index >= SHORT_SCALE_END) return false;
   if (store.peek(SHORT_SCALE_PATH) !== null) return true;
-  const published = storedAttributes(store).filter((attributes) => attributes !== null);
-  return published.length > 0 && published.every(hasShortScaleMark);
+  return storedAttributes(store).some((one) => parseJsonObject(one ?? "")?.["shortIndexScale"] === true);
 }
 
 /** Whether a member publishes the mark. It must have replayed its WAL and applied its own addition. */
@@ -56,11 +56,6 @@ export function publishesShortScale(store: Store): boolean {
   const all = storedAttributes(store);
   const isNew = all.every((one) => one === null) && store.index <= all.length + INITIAL_VERSIONS_MAX;
   return isNew || usesShortScale(store);
-}
-
-/** Whether a member's stored attributes have the mark. */
-export function hasShortScaleMark(attributes: string | null): boolean {
-  return parseJsonObject(attributes ?? "")?.["shortIndexScale"] === true;
 }
 
 /** Returns the floor for a wall clock time, or 0 if the time is implausible. */
