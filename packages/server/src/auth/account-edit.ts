@@ -27,6 +27,8 @@ const TEXT_MAX_UNITS = 4_096;
 const SHARED_GUEST =
   "kv: the role guest has the path permissions of unauthenticated clients: revoke those, or use another role";
 
+const ROOT_LOCKED_OUT = "kv: root has no password and could not log in: start kvd with --client-cert-user";
+
 /** One attempt at a change. Its methods throw a `V3Error` if etcd would reject the change. */
 export class AccountEdit {
   readonly checks: TxnCheck[] = [];
@@ -78,12 +80,24 @@ export class AccountEdit {
   }
 
   /** Also removes the guest role's patterns, because etcd 3 permits nothing without credentials. */
-  enable(): void {
+  enable(hasCertificateUsers: boolean): void {
     if (this.#records.user(ROOT_USER_NAME) === null) throw etcdV3Error("no-root-user");
     if (!this.user(ROOT_USER_NAME).roles?.includes(ROOT_ROLE_NAME)) throw etcdV3Error("no-root-role");
+    if (!this.#isEnabled && !hasCertificateUsers && !this.#hasRootPassword())
+      throw new V3Error(GrpcStatus.FailedPrecondition, ROOT_LOCKED_OUT);
     const guest = this.#records.role(GUEST_ROLE_NAME);
     if (guest !== null) this.#putRole({ ...emptyRole(guest.name), ranges: guest.ranges });
     this.write(AUTH_ENABLED_PATH, "true");
+  }
+
+  #hasRootPassword(): boolean {
+    const records = new AuthRecords({ peek: (path) => this.#store.peekNode(path)?.value ?? null });
+    return recordNames(this.#store, USERS, (json) => json.includes(quoteJson(ROOT_ROLE_NAME))).some(
+      (name) => {
+        const user = records.user(name);
+        return user?.roles?.includes(ROOT_ROLE_NAME) === true && user.password !== "";
+      },
+    );
   }
 
   disable(): void {

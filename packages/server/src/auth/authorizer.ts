@@ -95,6 +95,11 @@ export class Authorizer {
     this.#passwords = passwords;
   }
 
+  /** Whether a client certificate can name a user. @internal */
+  get hasCertificateUsers(): boolean {
+    return this.#hasCertificateUsers;
+  }
+
   /** Whether auth is enabled. If not, all requests are allowed. */
   get isEnabled(): boolean {
     return this.#store.isEnabled;

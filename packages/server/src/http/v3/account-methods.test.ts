@@ -224,3 +224,14 @@ test.each([
   const { attempt } = await start();
   expect((await attempt(path, body))["message"]).toContain(cause);
 });
+
+test("authentication stays off while no user with the root role can log in", async () => {
+  const v3 = await V3Client.start();
+  await v3.post("/auth/user/add", { name: "root", options: { no_password: true } });
+  await v3.post("/auth/user/grant", { user: "root", role: "root" });
+  await v3.post("/auth/user/add", { name: "admin", password: "secret" });
+  expect((await v3.post("/auth/enable", {}))["message"]).toContain("--client-cert-user");
+
+  await v3.post("/auth/user/grant", { user: "admin", role: "root" });
+  expect(await v3.post("/auth/enable", {})).toMatchObject({ status: 200 });
+});

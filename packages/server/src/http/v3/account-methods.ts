@@ -105,7 +105,7 @@ function userChanges(deps: V3Deps): Method[] {
     change(deps, "AuthEnable", "enable", {
       request: EMPTY,
       details: () => ({}),
-      apply: (edit) => edit.enable(),
+      apply: (edit) => edit.enable(deps.authorizer.hasCertificateUsers),
     }),
     change(deps, "AuthDisable", "disable", {
       request: EMPTY,
