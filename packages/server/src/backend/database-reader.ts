@@ -78,10 +78,11 @@ export function readDatabase(open: OpenBucket): Database {
     image.tree.leases.clockMs = meta.leaseClockMs;
     for (const { floor, ...lease } of leasesIn(open, "kvLeases", KV_LEASE))
       image.tree.leases.put({ ...lease, owner: lease.owner || null, ...(floor >= 0 && { floor }) });
-  } else {
-    for (const key of keys.keys()) checkDepth(key);
-    for (const { id, ttl } of leasesIn(open, "lease", ETCD_LEASE)) store.leases.grantFlat(id, ttl, null, 0);
-  }
+  } else for (const key of keys.keys()) checkDepth(key);
+  // With kv's buckets, the lease of a key is either among kv's own, or stands for a TTL. etcd may have granted others.
+  const covered = new Set(isCurrent ? Array.from(keys.values(), ({ lease }) => lease) : []);
+  for (const { id, ttl } of leasesIn(open, "lease", ETCD_LEASE))
+    if (!covered.has(id) && store.leases.get(id, null) === null) store.leases.grantFlat(id, ttl, null, 0);
   if (!fillImage(image, keys, isCurrent ? messagesIn(open, "kvNodes", KV_NODE) : []))
     throw new BoltError("the keys are inconsistent");
   if (isCurrent) return { store, origin: meta, isOutdated: false };

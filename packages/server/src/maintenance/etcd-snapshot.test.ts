@@ -4,7 +4,7 @@ import { keyOfStorePath, textOf } from "@kv/store/internal";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { sampled } from "../../../../testing/support/sampled.mjs";
-import { revisionBytes, uint64Bytes } from "../backend/records.ts";
+import { ETCD_LEASE, revisionBytes, uint64Bytes } from "../backend/records.ts";
 import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { KEY_VALUE } from "../entries/v3/key-messages.ts";
 import { encodeFrame, valueOfBytes } from "../entries/v3/protobuf.ts";
@@ -229,6 +229,13 @@ test("a bumped or compacted revision is kept, and outdates nothing", () => {
       header: { index: 2 ** 40 },
       isOutdated: false,
     });
+});
+
+test("a lease that etcd has granted is kept alongside kv's buckets", () => {
+  const [buckets, id] = [bucketsOf(SAMPLE), "0000000000000001"];
+  buckets.lease.unshift([uint64Bytes(1), encodeFrame(ETCD_LEASE, { id, ttl: 7 }).subarray(5)]);
+  const { store } = load(fileOf(buckets));
+  expect([store.leases.get(id, null)?.ttl, store.peek("/1/a/_hidden")]).toEqual([7, "h"]);
 });
 
 test("a database that kv cannot serve is rejected with the reason", () => {

@@ -26,28 +26,24 @@ beforeEach(async () => void (disk = await PowerLossModel.start()));
 afterEach(() => disk[Symbol.dispose]());
 
 /** Writes a directory as etcdutl does. */
-async function restore(dataDir: string, { names = ["main"], edit = {}, entryCount = 0 } = {}) {
+async function restore(dataDir: string, { names = ["main"], edit = {}, entryCount = 0, walDir = "" } = {}) {
   const store = newStore();
   store.leases.grantFlat(LEASE, 600, null, 0);
   for (let second = 0; second < 500; second++) store.leases.advanceClock(1_000);
   put(store, { key: "/a", value: "1", lease: LEASE });
   set(store, "/1/_hidden", "2");
+  const cluster = newStore();
+  for (const [at, name] of names.entries()) {
+    set(cluster, `/0/members/${at + 1}/raftAttributes`, `{"peerURLs":["http://127.0.0.1:${at + 1}"]}`);
+    set(cluster, `/0/members/${at + 1}/attributes`, JSON.stringify({ name }));
+  }
   const seed = {
     metadata: { nodeId: ID, clusterId: ID },
     meta: { index: names.length + entryCount, term: 1, confState: { ...EMPTY_CONF_STATE, voters: [ID] } },
-    state: newStore()
-      .freeze()
-      .encode({ pause: async () => {} }),
+    state: cluster.freeze().encode({ pause: async () => {} }),
   };
-  await seedDataDir({ dataDir, walDir: "" }, seed, nodeFileSystem);
-  const members = names.map((name, at) => {
-    const json = JSON.stringify({ name, peerURLs: [`http://127.0.0.1:${at + 1}`] });
-    return [Buffer.from(`${at + 1}`), Buffer.from(json)] as const;
-  });
-  writeFileSync(
-    pathsOf(dataDir).v3Database,
-    fileOf({ ...bucketsOf(await snapshotOf(store)), members, ...edit }),
-  );
+  await seedDataDir({ dataDir, walDir }, seed, nodeFileSystem);
+  writeFileSync(pathsOf(dataDir).v3Database, fileOf({ ...bucketsOf(await snapshotOf(store)), ...edit }));
 }
 
 const convert = (dataDir: string, options: Partial<ServerConfig> = {}) =>
@@ -86,6 +82,17 @@ test("members find themselves by name or peer URL, and get one cluster ID", asyn
     ids.push(metadata.nodeId, metadata.clusterId);
   }
   expect([new Set(ids).size, ids[1]]).toEqual([3, ids[3]]);
+});
+
+test("a start without etcdutl's --wal-dir changes nothing, and one with it succeeds", async () => {
+  const [dataDir, walDir] = [join(disk.path, "data"), join(disk.path, "wal")];
+  await restore(dataDir, { walDir });
+  const before = disk.visible();
+  await expect(convert(dataDir)).rejects.toMatchObject({ fields: { code: "restored-snapshot-unusable" } });
+  expect(disk.visible()).toEqual(before);
+
+  await using server = (await startSingle(memberConfig(dataDir, { walDir, walSegmentBytes: 65_536 }))).server;
+  expect(server.peek("/1/a")).toBe("1");
 });
 
 async function append(term: number, count: number): Promise<void> {

@@ -1,18 +1,29 @@
 // Converts a data directory that `etcdutl snapshot restore` has written from one of kv's snapshots, so that a runbook
 // for etcd also restores kv. The result is that of `kvctl restore`, except that the leases survive, as in etcd.
 //
-// The database has all inputs of the conversion, and is removed last. An interrupted conversion therefore starts again.
+// The conversion first saves the members in a state file, and removes the database after it has written everything else.
+// An interrupted conversion therefore starts again.
 
+import { Store } from "@kv/store";
 import { pathsOf, readLog, Wal, WalError, type SnapshotPosition } from "@kv/wal";
 import { Snapshotter } from "@kv/wal/snap";
+import { z } from "zod";
 import { BoltError, readBolt } from "../backend/bolt-reader.ts";
-import { readV3Database, type V3Member } from "../backend/cluster-metadata.ts";
 import { readKvMeta } from "../backend/database-reader.ts";
+import type { KvMeta } from "../backend/records.ts";
+import { NAMESPACES, storedMembers } from "../cluster/cluster.ts";
 import { StartError } from "../errors/fatal-errors.ts";
 import { BackupError } from "../maintenance/backup-format.ts";
 import { loadDatabase } from "../maintenance/etcd-snapshot.ts";
 import { restoreState, type RestoreOptions } from "../maintenance/restore.ts";
 import type { StartContext } from "./bootstrap.ts";
+import { StateFile } from "./state-file.ts";
+
+const MEMBERS = z
+  .array(z.object({ id: z.string(), name: z.string(), peerUrls: z.array(z.string()).readonly() }))
+  .readonly();
+
+type Members = z.infer<typeof MEMBERS>;
 
 /** What etcdutl uses without `--initial-cluster`. */
 const DEFAULT_CLUSTER = "default=http://localhost:2380";
@@ -21,49 +32,54 @@ const DEFAULT_CLUSTER = "default=http://localhost:2380";
 export async function maybeConvertRestored(context: StartContext): Promise<void> {
   const { config, paths, fileSystem, logger } = context;
   if ((await fileSystem.status(paths.v3Database)) === null) return;
-  const found = readRestored(paths.v3Database);
-  if (found === null || !(await isUnused(found.positions, context))) return;
+  const meta = kvMetaOf(paths.v3Database);
+  if (meta === null) return;
+  const stateFile = new StateFile(context, "restored-members", z.object({ members: MEMBERS }));
+  const members = (await stateFile.read())?.members ?? (await restoredMembers(context));
+  const [restoredAt, convertedAt] = [
+    { index: members.length, term: 1 },
+    { index: meta.raftIndex, term: meta.raftTerm },
+  ];
+  if (members.length === 0 || !(await isUnused([restoredAt, convertedAt], context))) return;
   try {
     const { store, header, isOutdated } = loadDatabase(paths.v3Database);
     if (isOutdated) return;
     const options = {
       dataDir: config.dataDir,
       walDir: config.walDir ?? "",
-      ...membership(found.members, context),
+      ...membership(members, context),
     };
     // etcdutl writes other bytes on each member, so the header identifies the snapshot.
     const loaded = { store, header, sha256: JSON.stringify(header), keepsLeases: true };
-    const mayReplace = (): Promise<boolean> => isUnused(found.positions, context);
+    const mayReplace = async (): Promise<boolean> => {
+      if (!(await isUnused([restoredAt, convertedAt], context))) return false;
+      await stateFile.write({ members });
+      return true;
+    };
     const { clusterId, memberId } = await restoreState(async () => loaded, options, {
       ...context,
       mayReplace,
     });
+    await stateFile.remove();
     logger.notice("converted the snapshot that etcdutl restored", {
       takenAt: header.time,
       clusterId,
       memberId,
     });
   } catch (cause) {
-    if (!(cause instanceof BackupError)) throw cause;
-    const fields = { code: "restored-snapshot-unusable", reason: cause.message };
-    throw new StartError("E_DATA_DIR", "cannot convert the snapshot that etcdutl restored", {
-      cause,
-      fields,
-    });
+    throw cause instanceof BackupError ? unusable(cause.message) : cause;
   }
 }
 
-/** Returns null unless the database descends from a snapshot of kv. `positions` are etcdutl's and a conversion's. */
-function readRestored(path: string): { members: readonly V3Member[]; positions: SnapshotPosition[] } | null {
+function unusable(reason: string): StartError {
+  const fields = { code: "restored-snapshot-unusable", reason };
+  return new StartError("E_DATA_DIR", "cannot convert the snapshot that etcdutl restored", { fields });
+}
+
+/** Returns null unless the database descends from a snapshot of kv. */
+function kvMetaOf(path: string): KvMeta | null {
   try {
-    const meta = readBolt(path, readKvMeta);
-    if (meta === null) return null;
-    const { members } = readV3Database(path);
-    const positions = [
-      { index: members.length, term: 1 },
-      { index: meta.raftIndex, term: meta.raftTerm },
-    ];
-    return members.length === 0 ? null : { members, positions };
+    return readBolt(path, readKvMeta);
   } catch (error) {
     // `checkDataDir` rejects such a database, unless --take-over-v3-data says that it is not needed.
     if (error instanceof BoltError || (error instanceof Error && "syscall" in error)) return null;
@@ -71,19 +87,35 @@ function readRestored(path: string): { members: readonly V3Member[]; positions: 
   }
 }
 
+/** Reads the members from etcdutl's raft snapshot, if that is the newest. etcd 3.4 does not write them to the database. */
+async function restoredMembers(context: StartContext): Promise<Members> {
+  const { paths, fileSystem, now } = context;
+  const snapshot = await new Snapshotter(paths.snap, { fileSystem }).load({ readOnly: true });
+  if (snapshot?.meta.term !== 1 || snapshot.data === null) return [];
+  if ((await walDirectories(context)).length === 0) throw unusable(`${paths.wal} has no WAL`);
+  const store = new Store({ namespaces: NAMESPACES, now });
+  store.recover(snapshot.data);
+  return storedMembers(store);
+}
+
+/** etcdutl may have run without the member's `--wal-dir`. */
+async function walDirectories({ config, paths, fileSystem }: StartContext): Promise<string[]> {
+  const found: string[] = [];
+  for (const directory of new Set([paths.wal, pathsOf(config.dataDir).wal]))
+    if (await Wal.exists(directory, fileSystem)) found.push(directory);
+  return found;
+}
+
 /** Reports whether the raft snapshot and the WAL are missing, or end at one of the positions. */
-async function isUnused(
-  positions: readonly SnapshotPosition[],
-  { config, paths, fileSystem }: StartContext,
-): Promise<boolean> {
+async function isUnused(positions: readonly SnapshotPosition[], context: StartContext): Promise<boolean> {
+  const { paths, fileSystem } = context;
   try {
     const at = (
       await new Snapshotter(paths.snap, { fileSystem }).load({ readOnly: true, lazySnapshot: true })
     )?.meta;
     if (at !== undefined && !positions.some(({ index, term }) => index === at.index && term === at.term))
       return false;
-    for (const directory of new Set([paths.wal, pathsOf(config.dataDir).wal])) {
-      if (!(await Wal.exists(directory, fileSystem))) continue;
+    for (const directory of await walDirectories(context)) {
       if (at === undefined) return false;
       const { entries, hardState } = await readLog(directory, { at, fileSystem });
       if (entries.length > 0 || hardState.term !== at.term) return false;
@@ -95,14 +127,14 @@ async function isUnused(
   }
 }
 
-function membership(members: readonly V3Member[], { config }: StartContext): Partial<RestoreOptions> {
+function membership(members: Members, { config }: StartContext): Partial<RestoreOptions> {
   const initialCluster = members
-    .flatMap(({ name, peerURLs }) => peerURLs.map((url) => `${name}=${url}`))
+    .flatMap(({ name, peerUrls }) => peerUrls.map((url) => `${name}=${url}`))
     .join();
   if (initialCluster === DEFAULT_CLUSTER) return {};
   const own = members.find(
-    ({ peerURLs }) =>
-      members.length === 1 || peerURLs.some((url) => config.initialAdvertisePeerUrls.includes(url)),
+    ({ peerUrls }) =>
+      members.length === 1 || peerUrls.some((url) => config.initialAdvertisePeerUrls.includes(url)),
   );
   const name = members.some((member) => member.name === config.name)
     ? config.name

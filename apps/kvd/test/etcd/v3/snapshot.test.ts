@@ -125,6 +125,9 @@ test.skipIf(ETCD_35 === "").each(["etcd", ...NEWER])(
 
     const { revision } = JSON.parse(await snapshotTool(command, "status", file, "-w=json"));
     expect(revision).toBeGreaterThanOrEqual(Number(saved.header.revision));
+    await restore(command, file, [kvd]);
+    expect((await dump(kvd, await login(kvd))).kvs).toEqual(saved.kvs);
+    await kvd.crash();
     await restore(command, file, [etcd]);
     const token = await login(etcd);
     expect(await dump(etcd, token)).toMatchObject({ header: { revision: String(revision) }, kvs: saved.kvs });
