@@ -46,6 +46,7 @@ export interface BackupStream extends AsyncIterableIterator<Uint8Array, void> {
 
 /** A part of an etcd 3 snapshot. `remainingBytes` does not count the checksum, which is the last part. @internal */
 export interface SnapshotBlob {
+  /** Valid until the next part is requested. */
   readonly blob: Buffer;
   readonly remainingBytes: number;
 }

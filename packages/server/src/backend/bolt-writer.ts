@@ -46,7 +46,7 @@ export function measureBolt(buckets: BoltBuckets): Generator<unknown, BoltLayout
   return new PageWriter(true).file(buckets);
 }
 
-/** Yields the file in chunks. */
+/** Yields the file in chunks. The next chunk may overwrite the previous one. */
 export function* writeBolt(buckets: BoltBuckets, layout: BoltLayout): Generator<Buffer, void, void> {
   yield Buffer.concat([
     metaPage(0, layout),
@@ -59,6 +59,8 @@ export function* writeBolt(buckets: BoltBuckets, layout: BoltLayout): Generator<
 
 class PageWriter {
   readonly #isMeasuring: boolean;
+  /** V8 counts each new buffer towards its next full GC. */
+  readonly #reused = Buffer.allocUnsafe(LEAF_BYTES);
   #nextId = FREE_LIST_PAGE + 1;
 
   constructor(isMeasuring: boolean) {
@@ -129,7 +131,7 @@ class PageWriter {
   #allocate(type: number, elementCount: number, sizeBytes: number): Buffer {
     const [id, pageCount] = [this.#nextId, Math.ceil(sizeBytes / PAGE_BYTES)];
     this.#nextId += pageCount;
-    return this.#isMeasuring ? NOTHING : newPage(id, type, elementCount, pageCount);
+    return this.#isMeasuring ? NOTHING : newPage(id, type, elementCount, pageCount, this.#reused);
   }
 }
 
@@ -194,8 +196,15 @@ function metaPage(id: number, { root, sizeBytes }: BoltLayout): Buffer {
   return page;
 }
 
-function newPage(id: number, type: number, elementCount: number, pageCount: number): Buffer {
-  const page = Buffer.alloc(pageCount * PAGE_BYTES);
+function newPage(
+  id: number,
+  type: number,
+  elementCount: number,
+  pageCount: number,
+  reused: Buffer = NOTHING,
+): Buffer {
+  const sizeBytes = pageCount * PAGE_BYTES;
+  const page = sizeBytes <= reused.length ? reused.subarray(0, sizeBytes).fill(0) : Buffer.alloc(sizeBytes);
   page.writeUInt32LE(id, 0);
   page.writeUInt16LE(type, 8);
   page.writeUInt16LE(elementCount, 10);

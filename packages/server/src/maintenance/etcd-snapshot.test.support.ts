@@ -57,7 +57,8 @@ export function put(store: Store, ...puts: Partial<PutRequest>[]): void {
 export async function snapshotOf(store: Store, between = (): void => {}): Promise<Buffer> {
   const database = new DatabaseWriter(store, { ...ORIGIN, index: store.index });
   const blobs: Buffer[] = [];
-  for await (const { blob } of encodeEtcdSnapshot(database, async () => between())) blobs.push(blob);
+  for await (const { blob } of encodeEtcdSnapshot(database, async () => between()))
+    blobs.push(Buffer.from(blob));
   database.view.close();
   return Buffer.concat(blobs);
 }
@@ -76,7 +77,10 @@ export function fileOf(buckets: Partial<Buckets>): Buffer {
   const sources = Object.fromEntries(Object.entries(buckets).map(([name, records]) => [name, () => records]));
   for (const measuring = measureBolt(sources); ;) {
     const step = measuring.next();
-    if (step.done === true) return withChecksum(Buffer.concat([...writeBolt(sources, step.value)]));
+    if (step.done === true)
+      return withChecksum(
+        Buffer.concat(Array.from(writeBolt(sources, step.value), (page) => Buffer.from(page))),
+      );
   }
 }
 
