@@ -19,6 +19,11 @@ test.each([
   expect(() => config("--initial-cluster-state=auto", "--feature-level=1", flag)).toThrow(message);
 });
 
+test.each(["--initial-feature-level=2", "--replace-etcd3"])("accepts the state auto with only %s", (flag) => {
+  const { server } = config("--initial-cluster-state=auto", flag);
+  expect(server).toMatchObject({ featureLevel: 0, initialFeatureLevel: 2 });
+});
+
 test("uses etcd's defaults without flags", () => {
   expect(config()).toStrictEqual({
     server: {

@@ -319,8 +319,11 @@ function checkAuto(flags: FlagSet): void {
   if (conflicting !== undefined)
     throw verifyError(`--initial-cluster-state=auto cannot be combined with --${conflicting}${where}`);
   // Level 1 cannot be undone, so it is never implied.
-  if (flags.get("feature-level") === "0")
-    throw verifyError(`--initial-cluster-state=auto requires --feature-level=1${where}`);
+  if (flags.get("feature-level") === "0" && flags.get("initial-feature-level") === "0") {
+    throw verifyError(
+      `--initial-cluster-state=auto requires --feature-level=1, or --initial-feature-level=2 for a new cluster${where}`,
+    );
+  }
 }
 
 function checkElection(flags: FlagSet): void {

@@ -10,7 +10,7 @@ import { initialCluster, newMember, startSingle, type Member } from "../../../..
 import { memberIds, removeMember } from "../../../../testing/harness/members.ts";
 import { SteadyWriters, type WriteInOrder } from "../../../../testing/harness/steady-writers.ts";
 import { until } from "../../../../testing/harness/until.ts";
-import { keys, put } from "../../../../testing/harness/keys.ts";
+import { getJson, keys, put } from "../../../../testing/harness/keys.ts";
 
 const AUTO = ["--initial-cluster-state=auto", "--feature-level=1"];
 
@@ -42,7 +42,7 @@ test(
       await Promise.all(["a", "b", "c", "d", "e"].map((name) => newMember(name))),
     );
     const listed = cluster.members.slice(0, 3);
-    const flags = [...initialCluster(listed), ...AUTO];
+    const flags = [...initialCluster(listed), "--initial-cluster-state=auto", "--initial-feature-level=2"];
     await Promise.all(listed.map((member) => startVoter(member, flags)));
     const firstIds = await memberIds((await cluster.leader(listed)).clientUrl);
     const load = new SteadyWriters(listed.map(writerAt), 20);
@@ -65,6 +65,7 @@ test(
       const ids = await memberIds(clientUrl);
       expect([...ids.keys()].toSorted()).toStrictEqual(["a", "b", "c", "d", "e"]);
       expect(ids.get(name)).not.toBe(firstIds.get(name));
+      expect(await getJson(`${clientUrl}/kv/features`)).toMatchObject({ level: 2 });
     }
   },
 );

@@ -189,7 +189,7 @@ export function withDefaults({
   );
   check(FEATURE_LEVELS.includes(featureLevel), `featureLevel must be ${FEATURE_LEVELS.join(" or ")}`);
   check(
-    featureLevel >= 1 || initialClusterState !== "auto",
+    Math.max(featureLevel, initialFeatureLevel ?? 0) >= 1 || initialClusterState !== "auto",
     'featureLevel must be 1 or higher with initialClusterState "auto"',
   );
   check(featureLevel === 0 || !etcd3Peers, "featureLevel must be 0 with etcd3Peers");

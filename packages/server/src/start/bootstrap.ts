@@ -42,7 +42,7 @@ import { recordReplacement } from "./etcd3-marker.ts";
 import { openAfterEtcd35 } from "./etcd35-replay.ts";
 import { maybeConvertRestored } from "./etcdutl-restore.ts";
 import { forceNewCluster, maybeRaiseRestored } from "./force-new-cluster.ts";
-import { readInitialLevel, recordInitialLevel } from "./initial-level.ts";
+import { checkAutoLevel, readInitialLevel, recordInitialLevel } from "./initial-level.ts";
 import { joinCluster } from "./join.ts";
 import { bootstrapPlan, planNewCluster } from "./new-cluster.ts";
 import { diskStorage } from "../replication/storage.ts";
@@ -148,6 +148,8 @@ async function restart(
       checkClusterVersion(store.peek(VERSION_PATH));
       logger.info("recovered store from snapshot", { raftIndex: snapshot.meta.index });
     }
+    const initialLevel = await readInitialLevel(context, metadata.clusterId);
+    if (initialLevel === 0) checkAutoLevel(opened, store, context);
     const isRestored = !config.forceNewCluster && (await checkRestored(opened, store, context));
     const raised = isRestored ? await maybeRaiseRestored(opened, store, context) : null;
     const forced = config.forceNewCluster ? await forceNewCluster(opened, store, context) : null;
@@ -162,7 +164,7 @@ async function restart(
       firstStart: await continueFirstStart(context),
       format: opened.log.format,
       logId: await openLogId(context, metadata.nodeId),
-      initialLevel: await readInitialLevel(context, metadata.clusterId),
+      initialLevel,
     };
   } catch (error) {
     await stable.close();

@@ -1,7 +1,7 @@
 import { rm } from "node:fs/promises";
 import { createReadStream } from "node:fs";
 import { join } from "node:path";
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import type { ServerConfig } from "../config/config.ts";
 import { silentLogger } from "../http/testing/silent-logger.ts";
@@ -45,4 +45,35 @@ test("a backup keeps its level if it is restored in place of a cluster with an i
   await restoreBackup(backup, { dataDir: directory.path, level: 0 });
 
   expect(await levelAfterStart(directory.path, INITIAL)).toBe(0);
+});
+
+describe("auto with only an initial level", () => {
+  const deps = { logger: silentLogger, clock: new ManualClock(), onWaiting: () => {} };
+  const open = (dataDir: string, options: Partial<ServerConfig> = {}) =>
+    createServer(memberConfig(dataDir, { ...INITIAL, initialClusterState: "auto", ...options }), deps);
+
+  test.for([false, true])("leaves data of level 0 alone (forceNewCluster: %s)", async (forceNewCluster) => {
+    await using directory = await temporaryDirectory();
+    unpackArchive(join(FIXTURES, "1.0.0/data.tar.gz"), directory.path);
+
+    await expect(open(directory.path, { forceNewCluster })).rejects.toThrow(
+      "cannot use data of feature level 0",
+    );
+
+    expect(await levelAfterStart(directory.path, {})).toBe(0);
+  });
+
+  test.for<[string, (dataDir: string) => Promise<unknown>]>([
+    ["in the WAL", (dataDir) => levelAfterStart(dataDir, { featureLevel: 1 })],
+    [
+      "in a snapshot",
+      (dataDir) => restoreBackup(createReadStream(join(FIXTURES, "1.1.0/level-1/kv.backup")), { dataDir }),
+    ],
+    ["still pending", async (dataDir) => (await open(dataDir, { initialClusterState: "new" })).close()],
+  ])("opens data whose level is %s", async ([, create]) => {
+    await using directory = await temporaryDirectory();
+    await create(directory.path);
+
+    await expect(open(directory.path).then((server) => server.close())).resolves.toBeUndefined();
+  });
 });

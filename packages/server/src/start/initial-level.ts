@@ -4,7 +4,13 @@
 // therefore records the ID of the cluster that it creates. A restore gives the cluster another ID.
 
 import type { NodeId } from "@kv/raft";
+import type { Store } from "@kv/store";
+import type { OpenedStorage } from "@kv/wal";
 import { z } from "zod";
+import { featureLevelOf } from "../config/feature-level.ts";
+import { clusterVersionIn } from "../entries/summary.ts";
+import { VERSION_PATH } from "../entries/v2/request.ts";
+import { StartError } from "../errors/fatal-errors.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import type { StartContext } from "./bootstrap.ts";
 import { StateFile } from "./state-file.ts";
@@ -22,6 +28,26 @@ export async function readInitialLevel(context: StartContext, clusterId: NodeId)
   const { initialFeatureLevel = 0 } = context.config;
   if (initialFeatureLevel === 0) return 0;
   return (await markerFile(context).read())?.clusterId === clusterId ? initialFeatureLevel : 0;
+}
+
+/**
+ * Rejects `auto` on existing data of level 0, unless `featureLevel` permits raising it. The first member that joined
+ * would otherwise raise it permanently.
+ *
+ * @throws {StartError}
+ */
+export function checkAutoLevel({ log }: OpenedStorage, store: Store, { config }: StartContext): void {
+  if (config.initialClusterState !== "auto" || (config.featureLevel ?? 0) > 0) return;
+  const versions = [store.peek(VERSION_PATH), ...log.entries.map(clusterVersionIn)];
+  if (versions.some((version) => featureLevelOf(version) > 0)) return;
+  const hint = "add --feature-level=2 to raise the data permanently, or start without auto";
+  throw new StartError(
+    "E_CLUSTER_CONFIG",
+    "--initial-cluster-state=auto cannot use data of feature level 0",
+    {
+      fields: { hint },
+    },
+  );
 }
 
 /**
