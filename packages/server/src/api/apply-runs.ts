@@ -1,5 +1,5 @@
 // The marks by which `kvctl apply`, `import`, `rollback` and `undo` join several writes into one change. They are a
-// protocol between kvctl and the history, which docs/reference/history.md specifies.
+// protocol between kvctl and the history, which docs/internals/disk-format.md specifies.
 
 /** The relative key that every run swaps in its directory. */
 export const VERSION_KEY = "/_apply";
