@@ -5,7 +5,8 @@
 //
 // Level 1 adds transactions, leases and quotas, and a backup file of the final state. `restored` starts from that
 // backup, with the kvctl of the same build, and adds leases that users own and keys that are not UTF-8.
-// Level 2 adds v3 keys, leases and tokens to level 1, and `restored-2` starts from its backup.
+// Level 2 adds v3 keys, leases, tokens and key ranges to level 1, and a snapshot in etcd's format. `restored-2` starts
+// from its backup, with --replace-etcd3.
 
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -14,6 +15,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
+import { gzipSync } from "node:zlib";
 import { freePort } from "../../testing/support/free-port.mjs";
 import { memberFlags } from "../../testing/support/member-flags.mjs";
 
@@ -51,6 +53,7 @@ const peerUrl = `http://127.0.0.1:${await freePort()}`;
 const flags = memberFlags({ name: "lone", dataDir, clientUrl, peerUrl });
 flags.push(`--snapshot-count=${SNAPSHOT_COUNT}`);
 if (isRaised) flags.push(`--feature-level=${level}`);
+if (isRestored && level === 2) flags.push("--replace-etcd3");
 if (isRestored) {
   const restore = [
     "restore",
@@ -89,6 +92,7 @@ try {
   for (const path of [...READS, ...level1Reads]) responses[path] = await (await send("GET", path)).json();
   if (isRaised)
     writeFileSync(join(target, "kv.backup"), await (await send("GET", "/kv/backup?record=false")).bytes());
+  if (isRaised && level === 2) writeFileSync(join(target, "etcd.db.gz"), gzipSync(await etcdSnapshot()));
   if (output.includes("start to snapshot"))
     throw new Error("the tail is not only in the WAL; raise SNAPSHOT_COUNT");
 } finally {
@@ -188,6 +192,26 @@ async function writeV3(name) {
   await put(`/v2/keys/${prefix}/rewritten`, "value=v2");
   await callV3("lease/revoke", { ID: revoked });
   v3.calls.push({ path: "lease/timetolive", request: { ID: kept, keys: true } });
+  await writeV3Account(prefix);
+}
+
+// Writes a role with a key range that no pattern can express, and a user without a password.
+async function writeV3Account(name) {
+  const perm = { permType: "READWRITE", key: btoa(`${name}/a`), range_end: btoa(`${name}/m\xff`) };
+  await callV3("auth/role/add", { name });
+  await callV3("auth/role/grant", { name, perm });
+  await callV3("auth/user/add", { name, options: { no_password: true } });
+  await callV3("auth/user/grant", { user: name, role: name });
+  v3.calls.push(
+    { path: "auth/role/get", request: { role: name } },
+    { path: "auth/user/get", request: { name } },
+  );
+}
+
+async function etcdSnapshot() {
+  const response = await send("POST", "/v3/maintenance/snapshot", {}, { login: v3.tokens.root });
+  const lines = (await response.text()).trim().split("\n");
+  return Buffer.concat(lines.map((line) => Buffer.from(JSON.parse(line).result.blob, "base64")));
 }
 
 function putOf(key, lease) {

@@ -49,6 +49,8 @@ const SMALL = values({ a: "false", "d/b": "007", "d/c": "" });
 
 const LEVEL_0 = { args: ["--feature-level=0"] };
 const LEVEL_1 = { args: ["--feature-level=1"] };
+const LEVEL_2 = { args: ["--feature-level=2"] };
+const ETCD_SNAPSHOT = 'gzip -dc "$FIXTURES/1.3.0/level-2/etcd.db.gz" >etcd.db';
 const STATUS = '|| echo "exit $?"';
 const UNPACK = 'tar -xzf "$FIXTURES/1.0.0/data.tar.gz"';
 const BACKUP = '"$FIXTURES/1.0.0/level-1/kv.backup"';
@@ -298,6 +300,20 @@ const KEYS: Script[] = [
       keys: SMALL,
     },
   ]),
+  ...since("1.3.0", [
+    {
+      name: "undo/list",
+      script: "kvctl set /a 1\nkvctl undo --since 1h --limit 5 | grep -o '[a-z]* /a .*' | tr -s ' '",
+      cluster: LEVEL_2,
+      varying: { INT: /(?<=--change )\d+/g },
+    },
+    {
+      name: "undo/change without a path",
+      script: "kvctl undo --change {{B}} --yes >out\nkvctl export $P",
+      keys: SMALL,
+    },
+    { name: "undo/to an index", script: "kvctl undo $P --to {{B-2}} --yes\nkvctl export $P", keys: SMALL },
+  ]),
 ];
 
 /** A job that reports its start on the FIFO `started`, and cleans up on SIGTERM once its current step has exited. */
@@ -525,6 +541,22 @@ const OPERATIONS: Script[] = [
       script: `kvctl cluster init --dir one --level 1 a=10.0.0.1 >out
         kvctl cluster init --dir two a=10.0.0.1 >out
         grep -rh 'feature-level:' one two`,
+    },
+  ]),
+  ...since("1.3.0", [
+    {
+      name: "auth/rotate-key",
+      script: "echo rootpw | kvctl auth init >out\nkvctl -u root:rootpw auth rotate-key",
+      cluster: LEVEL_2,
+    },
+    {
+      name: "restore/etcd snapshot",
+      script: `${ETCD_SNAPSHOT}\nkvctl restore etcd.db --data-dir data >out\nkvctl export --data-dir data /tail/nested`,
+    },
+    {
+      name: "data/inspect an etcd snapshot",
+      script: `${ETCD_SNAPSHOT}\nkvctl -o json data inspect --takeover etcd.db`,
+      varying: { INT: /(?<=(?:neededBytes|MiB)":)\d+/g },
     },
   ]),
 ];
