@@ -1,7 +1,12 @@
 // Copies results into the performance page, and derives the README's results from that page.
 
 const SUMMARY_TABLE = /^\| Scenario +\| Unit .*(?:\n\|.*)+/m;
-const HEADLINE = /a\smember\sserves\s[^]*?times\sthe\srate\sof\setcd/;
+
+/** For each API, the rows of the performance page that have its reads and writes. */
+const HEADLINES = [
+  { api: "v3", reads: "Range, 64 connections", writes: "Put, 64 connections" },
+  { api: "v2", reads: "Linearizable GET, 64 clients", writes: "PUT, 64 clients" },
+];
 
 /** Returns the performance page with a new summary table. */
 export function withSummary(page: string, table: string): string {
@@ -11,14 +16,15 @@ export function withSummary(page: string, table: string): string {
 
 /** Returns the README with the results of the performance page. */
 export function withHeadline(readme: string, page: string): string {
-  if (!HEADLINE.test(readme)) throw new Error("the README has no sentence with the results");
-  const reads = resultsOf(page, "Linearizable GET, 64 clients");
-  const writes = resultsOf(page, "PUT, 64 clients");
-  return readme.replace(
-    HEADLINE,
-    `a member serves ${reads.rate} linearizable reads or ${writes.rate} writes per second,\n` +
-      `${reads.ratio} and ${writes.ratio} times the rate of etcd`,
-  );
+  return HEADLINES.reduce((text, { api, ...titles }) => {
+    const line = new RegExp(`(?<=^- \\*\\*${api}:\\*\\* ).*(?= times the rate of etcd)`, "m");
+    if (!line.test(text)) throw new Error(`the README has no line with the results of ${api}`);
+    const [reads, writes] = [resultsOf(page, titles.reads), resultsOf(page, titles.writes)];
+    return text.replace(
+      line,
+      `${reads.rate} linearizable reads or ${writes.rate} writes, ${reads.ratio} and ${writes.ratio}`,
+    );
+  }, readme);
 }
 
 /** Returns the cells of every table row in a Markdown page. */

@@ -11,8 +11,8 @@ const FROM_SOURCE = "--conditions=@kv/source";
 
 const PAGE_OPTIONS = `--members 1
   --operations get:64,qget:64,put:1,put:64,put:64:3,get-tls,put-tls,get-connect,get-password,create,put64k
-  --watchers 9000 --transactions 1,3 --leases 1,3 --streams 1000 --api 1 --storm 1000 --failover 3
-  --idle 15 --keys 1000000 --seconds 1 --floor`.split(/\s+/);
+  --watchers 9000 --streams 1000 --storm 1000 --failover 3
+  --idle 15 --keys 1000000 --seconds 1`.split(/\s+/);
 
 /** The arguments for Node.js, by benchmark. */
 const BENCHMARKS = new Map([
