@@ -1,15 +1,20 @@
 // Opens a data directory written by each release of kvd and expects the responses that the release served.
 // Each has a snapshot and a WAL tail; scripts/api/record-data-dir.mjs records them.
 
-import { createReadStream, readdirSync, readFileSync } from "node:fs";
+import { createReadStream, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { join } from "node:path";
+import { gunzipSync } from "node:zlib";
+import { nodeFileSystem } from "@kv/wal";
 import { expect, test } from "vitest";
 import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import { clientHandler } from "../http/client-handler.ts";
 import { bodyOf, fakeRequest } from "../http/testing/fake-request.ts";
 import { silentLogger } from "../http/testing/silent-logger.ts";
-import { restoreBackup } from "../maintenance/restore.ts";
+import { readEtcdSnapshot } from "../maintenance/etcd-snapshot.ts";
+import { restoreBackup, restoreState } from "../maintenance/restore.ts";
 import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
+import { findReplacementMarker } from "./etcd3-marker.ts";
 
 const FIXTURES = join(import.meta.dirname, "../../fixtures");
 const RELEASES = readdirSync(join(import.meta.dirname, "../../../../api/releases"));
@@ -23,6 +28,8 @@ const BEFORE_LEVEL_2 = new Set([...WITHOUT_RESTORE, "1.1.0"]);
 const SINCE_LEVEL_2 = RELEASES.filter((name) => !BEFORE_LEVEL_2.has(name));
 const LEVEL_2 = SINCE_LEVEL_2.map((name) => `${name}/level-2`);
 const RESTORED_2 = SINCE_LEVEL_2.map((name) => `${name}/restored-2`);
+
+const SINCE_TAKEOVER = SINCE_LEVEL_2.filter((name) => name !== "1.2.0");
 
 test.for([...RELEASES, ...LEVEL_1, ...RESTORED, ...LEVEL_2, ...RESTORED_2])(
   "opens a data directory of release %s with all keys, users and roles",
@@ -64,35 +71,42 @@ test.for([...RELEASES, ...LEVEL_1, ...RESTORED, ...LEVEL_2, ...RESTORED_2])(
   },
 );
 
-test.for([...LEVEL_1, ...LEVEL_2])(
-  "restores a backup of release %s with all keys, users and roles",
-  async (release) => {
-    await using directory = await temporaryDirectory();
-    await restoreBackup(createReadStream(join(FIXTURES, release, "kv.backup")), { dataDir: directory.path });
-    await using server = (await startSingle(memberConfig(directory.path))).server;
-    const handler = clientHandler(server, { logger: silentLogger });
-    const headers = { authorization: `Basic ${btoa("root:rootpw")}` };
+test.for(SINCE_TAKEOVER)("recognizes the --replace-etcd3 that release %s has recorded", async (release) => {
+  await using directory = await temporaryDirectory();
+  unpackArchive(join(FIXTURES, release, "restored-2/data.tar.gz"), directory.path);
 
-    // A restore replaces the members, and turns each lease into an expiration of its keys.
-    const recorded = parse(readFileSync(join(FIXTURES, release, "responses.json"), "utf8")) as Record<
-      string,
-      object
-    >;
-    for (const [path, body] of Object.entries(recorded).filter(([one]) =>
-      /^\/(v2\/keys|v2\/auth|kv\/quotas)/.test(one),
-    ))
-      expect(parse(await bodyOf(await handler(fakeRequest("GET", path, { headers })))), path).toMatchObject(
-        body,
-      );
-    if (!LEVEL_2.includes(release)) return;
+  expect(await findReplacementMarker(directory.path, nodeFileSystem)).not.toBeNull();
+});
 
-    // The restored cluster has a new ID, so it needs a new token.
-    const { token } = await callV3(handler, "auth/authenticate", { name: "root", password: "rootpw" }, "");
-    const { path, request, response } = recordedV3(release).calls.at(-1)!;
-    for (const kv of response.kvs) delete kv.lease;
-    expect(await callV3(handler, path, request, token as string)).toStrictEqual(response);
-  },
-);
+test.for([
+  ...[...LEVEL_1, ...LEVEL_2].map((release) => ({ release, file: "kv.backup" })),
+  ...SINCE_TAKEOVER.map((name) => ({ release: `${name}/level-2`, file: "etcd.db.gz" })),
+])("restores $file of release $release with all keys, users and roles", async ({ release, file }) => {
+  await using directory = await temporaryDirectory();
+  await restore(join(FIXTURES, release, file), directory.path);
+  await using server = (await startSingle(memberConfig(directory.path))).server;
+  const handler = clientHandler(server, { logger: silentLogger });
+  const headers = { authorization: `Basic ${btoa("root:rootpw")}` };
+
+  // A restore replaces the members, and turns each lease into an expiration of its keys.
+  const recorded = parse(readFileSync(join(FIXTURES, release, "responses.json"), "utf8")) as Record<
+    string,
+    object
+  >;
+  for (const [path, body] of Object.entries(recorded).filter(([one]) =>
+    /^\/(v2\/keys|v2\/auth|kv\/quotas)/.test(one),
+  ))
+    expect(parse(await bodyOf(await handler(fakeRequest("GET", path, { headers })))), path).toMatchObject(
+      body,
+    );
+  if (!LEVEL_2.includes(release)) return;
+
+  // The restored cluster has a new ID, so it needs a new token.
+  const { token } = await callV3(handler, "auth/authenticate", { name: "root", password: "rootpw" }, "");
+  const { path, request, response } = recordedV3(release).calls.at(-1)!;
+  for (const kv of response.kvs) delete kv.lease;
+  expect(await callV3(handler, path, request, token as string)).toStrictEqual(response);
+});
 
 test.for(LEVEL_2)("the recording %s has each kind of v3 data in its snapshot and its WAL", (release) => {
   const { tokens, calls } = recordedV3(release);
@@ -111,6 +125,15 @@ test.for(LEVEL_2)("the recording %s has each kind of v3 data in its snapshot and
     expect(tokens[part], "a token").toBeTypeOf("string");
   }
 });
+
+async function restore(file: string, dataDir: string) {
+  if (file.endsWith(".backup")) return restoreBackup(createReadStream(file), { dataDir });
+  await using directory = await temporaryDirectory();
+  const unpacked = join(directory.path, "etcd.db");
+  writeFileSync(unpacked, gunzipSync(readFileSync(file)));
+  await using handle = await open(unpacked);
+  return await restoreState(async () => readEtcdSnapshot(handle.fd), { dataDir });
+}
 
 /** Returns the tokens that a release issued, and its v3 responses. The last call reads all keys. */
 function recordedV3(release: string) {
