@@ -41,13 +41,8 @@ export function checkAutoLevel({ log }: OpenedStorage, store: Store, { config }:
   const versions = [store.peek(VERSION_PATH), ...log.entries.map(clusterVersionIn)];
   if (versions.some((version) => featureLevelOf(version) > 0)) return;
   const hint = "add --feature-level=2 to raise the data permanently, or start without auto";
-  throw new StartError(
-    "E_CLUSTER_CONFIG",
-    "--initial-cluster-state=auto cannot use data of feature level 0",
-    {
-      fields: { hint },
-    },
-  );
+  const fields = { code: "auto-needs-level", hint };
+  throw new StartError("E_CLUSTER_CONFIG", "auto cannot use data of feature level 0", { fields });
 }
 
 /**
