@@ -9,7 +9,7 @@ import { Reconfigurer, type ReconfigurerDeps } from "./reconfigurer.ts";
 const REMOTE = ["http://new.invalid:2380"];
 
 /** Returns a cluster whose only voter is on loopback. `rechecks` has an element for each proposed change. */
-function fakeCluster() {
+function fakeCluster(strictReconfigCheck = true) {
   const voter = { ...newMember(parseNodeId("1"), ["http://127.0.0.1:1"]), name: "voter" };
   const members = [voter];
   const rechecks: (Recheck | undefined)[] = [];
@@ -17,7 +17,7 @@ function fakeCluster() {
     void rechecks.push(recheck);
   const reconfigurer = new Reconfigurer({
     server: { id: voter.id, members: () => members, learners: () => members.slice(1).map(({ id }) => id) },
-    config: { strictReconfigCheck: true },
+    config: { strictReconfigCheck },
     clock: { unixMs: () => 0 },
     readiness: { mayRead: true },
     stack: { cluster: { member: () => null }, hasUnappliedConfChange: () => false, membership: { change } },
@@ -40,6 +40,13 @@ test("a pending addition is checked again after each change of the membership", 
   await expect(recheck?.()).resolves.toBeUndefined();
   addLearner("");
   await expect(recheck?.()).rejects.toThrow("too many learner members");
+});
+
+test("without strict checks, an unstarted learner still blocks another learner, but no voter", async () => {
+  const { reconfigurer, addLearner } = fakeCluster(false);
+  addLearner("");
+  await expect(reconfigurer.add(REMOTE, { autoPromote: false }, true)).rejects.toThrow("too many learner");
+  await expect(reconfigurer.add(REMOTE, null, true)).resolves.toMatchObject({ peerUrls: REMOTE });
 });
 
 test.each([0, 1, 2])("with %i learners, the only voter on loopback rejects a remote voter", async (count) => {

@@ -77,8 +77,9 @@ export class Reconfigurer {
     const seconds = Math.floor(clock.unixMs() / 1_000);
     const member = newMember(memberId(urls, "", seconds), urls);
     const type = learner === null ? ConfChangeType.AddNode : ConfChangeType.AddLearner;
-    const recheck =
-      wantsChecks && this.#isStrict ? this.#recheck(() => this.#checkAddition(urls, learner)) : undefined;
+    // As in etcd, --strict-reconfig-check=false does not lift the limit on learners.
+    const isChecked = wantsChecks && (this.#isStrict || learner !== null);
+    const recheck = isChecked ? this.#recheck(() => this.#checkAddition(urls, learner)) : undefined;
     await recheck?.();
     await stack.membership.change(type, member.id, encodeMemberContext(member, learner), recheck);
     return member;
