@@ -63,6 +63,7 @@ test("uses etcd's defaults without flags", () => {
     cors: [],
     hostWhitelist: ["*"],
     ui: "on",
+    watchProgressMs: undefined,
     clientTls: NO_TLS,
     peerTls: NO_TLS,
     httpEngine: "kv",

@@ -13,7 +13,7 @@ import { ETCD3_DEFAULTS, FLAGS, LIMIT_FLAGS } from "./flags.ts";
 import { gatewayOf } from "./gateway-config.ts";
 import type { GatewayConfig } from "./gateway-config.ts";
 import { modeWarnings } from "./mode-flags.ts";
-import { checkSwitch, dataDirOf, etcd3Value, ignoredSummary } from "./replace-etcd3.ts";
+import { checkSwitch, dataDirOf, etcd3Value, ignoredSummary, watchProgressMsOf } from "./replace-etcd3.ts";
 import { clientCertUserOf, tlsFilesOf } from "./tls-config.ts";
 import type { FlagPrefix } from "./tls-config.ts";
 import type { ConfigWarning, ConsoleMode, EngineName, TlsFiles, UpstreamTimeouts } from "./types.ts";
@@ -54,6 +54,7 @@ export interface KvdConfig {
   readonly hostWhitelist: readonly string[];
   readonly ui: ConsoleMode;
   readonly consulApi: boolean;
+  readonly watchProgressMs?: number | undefined;
   readonly clientTls: TlsFiles;
   /** Whether a client certificate's CN names the user. `etcd3` excludes the v3 JSON API, as etcd does. */
   readonly clientCertUser: boolean | "etcd3";
@@ -182,6 +183,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
     hostWhitelist: flags.get("host-whitelist"),
     ui: flags.get("ui"),
     consulApi: flags.get("consul-api"),
+    watchProgressMs: watchProgressMsOf(flags),
     clientTls: tlsFilesOf(flags, ""),
     clientCertUser: clientCertUserOf(flags, listenClientUrls),
     auditLog: auditLogOf(flags),

@@ -72,12 +72,14 @@ const SWITCH_ONLY: ReadonlySet<string> = new Set([...SWITCH_ONLY_BOOLEANS, ...SW
 /** The settings that take effect with --replace-etcd3. */
 export const APPLIED_WITH_SWITCH: ReadonlySet<string> = new Set([
   "cipher-suites",
+  "experimental-watch-progress-notify-interval",
   "listen-client-http-urls",
   "log-level",
   "peer-client-cert-file",
   "peer-client-key-file",
   "tls-max-version",
   "tls-min-version",
+  "watch-progress-notify-interval",
 ]);
 
 /** The hint for an etcd 3 setting that kvd finds without the switch. */

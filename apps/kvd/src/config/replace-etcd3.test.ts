@@ -22,6 +22,16 @@ test("selects etcd 3's defaults", () => {
   });
 });
 
+test.each([
+  ["--experimental-watch-progress-notify-interval=200ms", 200],
+  ["--watch-progress-notify-interval=1.5s", 1_500],
+  ["--watch-progress-notify-interval=2000000000", 2_000],
+  ["--watch-progress-notify-interval=0s", undefined],
+])("%s sets the progress interval to %s ms", (line, intervalMs) => {
+  const { watchProgressMs, warnings } = config(line);
+  expect([watchProgressMs, warnings]).toEqual([intervalMs, []]);
+});
+
 test("lists the ignored settings in one warning", () => {
   expect(config("--memory-mlock --enable-v2=false --log-level warn --enable-pprof").warnings).toMatchObject([
     { flag: "--enable-pprof,--enable-v2,--memory-mlock" },

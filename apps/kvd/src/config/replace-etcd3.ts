@@ -9,7 +9,7 @@ import type { LogLevel } from "../log/logger.ts";
 import { isSystemError } from "../log/system-error.ts";
 import { APPLIED_WITH_SWITCH } from "./etcd3-flags.ts";
 import { quote, type FlagSet } from "./flag-set.ts";
-import { word } from "./flag-values.ts";
+import { duration, word } from "./flag-values.ts";
 import { IGNORED_FLAGS } from "./flags.ts";
 import type { ConfigWarning } from "./types.ts";
 
@@ -22,6 +22,12 @@ const LOG_LEVEL = z
   .string()
   .toLowerCase()
   .pipe(word(["debug", "info", "warn", "error", "dpanic", "panic", "fatal"]));
+
+/** etcd's configuration file has durations as numbers of nanoseconds. */
+const ETCD_DURATION = z
+  .string()
+  .transform((text) => (Number(text) >= 0 ? `${Number(text) / 1e6}ms` : text))
+  .pipe(duration);
 
 /** Copies the switch into the flags of a configuration file, so that etcd's file needs no change. */
 export function inheritSwitch(file: FlagSet, commandLine: FlagSet, environment: NodeJS.ProcessEnv): void {
@@ -96,6 +102,16 @@ export function logLevelOf(flags: FlagSet): LogLevel {
   if (flags.get("debug")) return "debug";
   // Without `error` lines, kvd would exit on some invalid settings without a message.
   return level === "dpanic" || level === "panic" || level === "fatal" ? "error" : level;
+}
+
+/** Returns the interval of watch progress notifications, or undefined for the default. etcd 3.6 renamed the flag. */
+export function watchProgressMsOf(flags: FlagSet): number | undefined {
+  const name = "watch-progress-notify-interval";
+  return (
+    etcd3Value(flags, name, ETCD_DURATION) ||
+    etcd3Value(flags, `experimental-${name}`, ETCD_DURATION) ||
+    undefined
+  );
 }
 
 /** Returns one warning for all settings that have no effect despite the switch. */

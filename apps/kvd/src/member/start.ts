@@ -178,6 +178,7 @@ export async function startMember(
       clientCertUser: config.clientCertUser !== false,
       jsonIgnoresCertUser: config.clientCertUser === "etcd3",
       etcd3Health: config.server.replaceEtcd3 === true,
+      watchProgressMs: config.watchProgressMs,
       consulApi: config.consulApi,
       now: () => systemClock.unixNanos(),
       logger: logger.child({ pkg: "etcdhttp" }),

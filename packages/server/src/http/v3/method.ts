@@ -17,6 +17,7 @@ export interface V3Deps extends CallDeps, LocalReads {
   readonly leases: LeaseService;
   readonly requests: RequestBudget;
   readonly readers: Pick<ReaderBudget, "reserve" | "mayReserve">;
+  readonly watchProgressMs?: number | undefined;
 }
 
 interface Declaration<Request extends object, Response extends object> {

@@ -19,10 +19,10 @@ vi.mock(import("../../memory/allocation.ts"), async (original) => ({
 
 const DENIED = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
 
-async function serve({ api }: V3Client) {
+async function serve({ api }: V3Client, watchProgressMs?: number) {
   const [metrics, shutdown] = [new KeyMetrics(), new AbortController()];
   const { dial } = await listen(
-    checkedHandler(api.server, { logger: silentLogger, metrics, shutdown: shutdown.signal }),
+    checkedHandler(api.server, { logger: silentLogger, metrics, shutdown: shutdown.signal, watchProgressMs }),
   );
   return { dial, shutdown, metrics: metrics.streams };
 }
@@ -43,6 +43,23 @@ function watch(session: ClientHttp2Session, headers: Record<string, string> = {}
   );
   return { stream, responses, exchange, status };
 }
+
+test.each([
+  [200, 200],
+  [1, 100],
+  [600_000, 5_000],
+])("a progress interval of %i ms notifies every %i ms", async (settingMs, intervalMs) => {
+  const v3 = await V3Client.start();
+  const { dial } = await serve(v3, settingMs);
+  const { exchange } = watch(dial());
+  await exchange([create("a", { progressNotify: true })]);
+  for (const id of [1, 2]) {
+    v3.api.clock.advance(intervalMs - 1);
+    expect(await exchange([create("b")])).toEqual([`${id} created`]);
+    v3.api.clock.advance(1);
+    expect(await exchange([], 1)).toEqual(["0"]);
+  }
+});
 
 test("sends each response as one line of JSON, and an error as the last line", async () => {
   const v3 = await V3Client.start();

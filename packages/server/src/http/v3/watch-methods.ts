@@ -14,7 +14,8 @@ import { streaming, type Method, type V3Deps } from "./method.ts";
 const DENIED = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
 const NO_USER = "rpc error: code = InvalidArgument desc = etcdserver: user name is empty";
 
-export function watchMethods({ local, v3, readers, shutdown, streamMetrics }: V3Deps): Method[] {
+export function watchMethods(deps: V3Deps): Method[] {
+  const { local, v3, readers, shutdown, streamMetrics } = deps;
   const hub = new WatchHub(local, v3.keys, streamMetrics);
   shutdown?.addEventListener("abort", () => hub.stop(), { once: true });
   return [
@@ -30,6 +31,7 @@ export function watchMethods({ local, v3, readers, shutdown, streamMetrics }: V3
           requests,
           codec: call.format === GRPC_FORMAT ? GRPC_WATCH_CODEC : JSON_WATCH_CODEC,
           requiresLeader: call.requiresLeader,
+          progressMs: deps.watchProgressMs,
           header: (revision) => call.header(revision),
           authorize: () => permissionsOf(call),
           mayReserve: (sizeBytes) => readers.mayReserve(call.request, sizeBytes),

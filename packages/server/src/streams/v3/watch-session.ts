@@ -29,6 +29,9 @@ const WATCH_BYTES = 1_024;
 /** The size limit of a protobuf message. */
 const RESPONSE_MAX_BYTES = 2 ** 31 - 1_024;
 
+/** etcd's shortest interval of progress notifications. */
+const PROGRESS_INTERVAL_MIN_MS = 100;
+
 const EMPTY_RANGE = "mvcc: watcher range is empty";
 const DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream";
 const BUDGET_FULL = "kv: the memory budget for watches is full: cancel unused watches, or use another member";
@@ -44,6 +47,8 @@ export interface WatchOptions {
   readonly codec: WatchCodec;
   /** Whether the call fails while the member has no leader. */
   readonly requiresLeader: boolean;
+  /** Shortens the interval of progress notifications. It never grows, so that quiet watches stay in the change log. */
+  readonly progressMs?: number | undefined;
   header(revision: number): ResponseHeader;
   /** Called at the start, and after users or roles may have changed. The call fails if it rejects. */
   authorize(): Promise<Permissions>;
@@ -203,7 +208,7 @@ export class WatchSession {
   }
 
   #create(request: WatchCreateRequest, permissions: Permissions): Uint8Array {
-    const { local, feeds, metrics, reader } = this.#context;
+    const { feeds, metrics, reader } = this.#context;
     const { key, rangeEnd, watchId } = request;
     const reject = (cancelReason: string): Uint8Array =>
       this.#head(this.#index, { watchId: NO_WATCH, created: true, canceled: true, cancelReason });
@@ -220,7 +225,7 @@ export class WatchSession {
     reader.work += 4 * ITEM_WORK;
     if (!watch.maybeRest(this.#index)) this.#lagging.add(watch);
     if (watch.cursor > this.#index) this.#early.add(watch);
-    if (request.progressNotify) this.#cancelTimer ??= local.clock.after(PROGRESS_INTERVAL_MS, this.#tick);
+    if (request.progressNotify) this.#cancelTimer ??= this.#scheduleTick();
     return this.#head(this.#index, { watchId: watch.id, created: true });
   }
 
@@ -262,8 +267,14 @@ export class WatchSession {
     if (this.#watches.size > 0 && revision <= this.#index) yield this.#head(revision, { watchId: NO_WATCH });
   }
 
+  #scheduleTick(): () => void {
+    const { progressMs = PROGRESS_INTERVAL_MS } = this.#options;
+    const delayMs = Math.max(PROGRESS_INTERVAL_MIN_MS, Math.min(progressMs, PROGRESS_INTERVAL_MS));
+    return this.#context.local.clock.after(delayMs, this.#tick);
+  }
+
   readonly #tick = (): void => {
-    this.#cancelTimer = this.#context.local.clock.after(PROGRESS_INTERVAL_MS, this.#tick);
+    this.#cancelTimer = this.#scheduleTick();
     this.#isNotifyDue = true;
     this.#wake();
   };
