@@ -60,10 +60,11 @@ export function withDeniedDirectory(
   error: unknown,
   directory: string,
   access: "read" | "read and write",
+  suffix = "",
 ): unknown {
   if (!isCode(error, EtcdErrorCode.Unauthorized)) return error;
   return failure(
-    `${bareMessage(error)}\nThis command needs a user with ${access} permission for ${directory}*`,
+    `${bareMessage(error)}\nThis command needs a user with ${access} permission for ${directory}*${suffix}`,
     error,
   );
 }

@@ -8,9 +8,9 @@ import type { Call } from "../cli/command.ts";
 import { failure, KvctlError } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { shellWord } from "../io/shell-quote.ts";
-import { parentOf, rootOf, trimSlashes } from "../tree/key-path.ts";
+import { parentOf, trimSlashes } from "../tree/key-path.ts";
 import { v3PathNote } from "../tree/v3-path.ts";
-import { effectsOf, hasPrefix, indexOf, shortfallOf, summaryOf } from "./candidate.ts";
+import { effectsOf, hasPrefix, indexOf, shortfallOf, summaryOf, verbOf } from "./candidate.ts";
 import type { Candidate, Chosen } from "./candidate.ts";
 import { ClusterSources } from "./from-cluster.ts";
 import { liveLeases, liveLeasesOfAnyOwner } from "./live-leases.ts";
@@ -23,7 +23,10 @@ import { readUnfinished } from "./unfinished-undo.ts";
 
 const LAST_RESORT = "for older states, run kvctl rollback with --backup or an old --data-dir";
 
-/** An earlier change is named if it has this many times the keys of the last one, and is at most this much older. */
+/**
+ * An earlier change is named if it is at most this much older than the last one, and has this many times its keys. If
+ * the last change only creates keys, as a program does that misses its own, any larger deletion is named too.
+ */
 const LARGER = { ratio: 5, withinMs: 3_600_000 };
 
 /** Returns the command that reverts all of a change. */
@@ -75,8 +78,11 @@ export async function lastChange(call: Call, sources: ClusterSources, word: stri
   }
 
   const { last } = recent;
-  if (sources.hasMoves && root !== "") await checkPrefix(call, word, last);
-  const note = sources.hasMoves && last === undefined && node === null ? v3PathNote(trimSlashes(word)) : null;
+  // A word such as `/~relative/app` is already the path of a v3 key.
+  const key = word.replace(/^\/~relative\/(?=[^/])/, "");
+  if (sources.hasMoves && root !== "") await checkPrefix(call, { key, path: root }, last);
+  const isMissing = sources.hasMoves && last === undefined && node === null;
+  const note = isMissing && key === word ? v3PathNote(trimSlashes(word)) : null;
   if (note !== null) printer.note(note);
   const reason = recent.shortfall();
   if (reason !== null) throw sources.failure(reason, LAST_RESORT);
@@ -117,27 +123,36 @@ export async function collectRecent(
   return all.reduce((best, next) => (next.start <= best.start || next.shortfall() === null ? next : best));
 }
 
-/** Returns the latest and the largest of the much larger changes that precede `last`. */
+/** Returns the latest and the largest of the larger changes that precede `last`. */
 function largerChanges(changes: readonly RecentChange[], last: RecentChange): Set<RecentChange> {
   const sinceMs = (last.unixMs ?? 0) - LARGER.withinMs;
-  const larger = changes.filter(
-    ({ size, unixMs }) => size >= LARGER.ratio * last.size && (unixMs ?? sinceMs) >= sinceMs,
-  );
+  const isCreation = hasOnly(last, "created");
+  const isLarger = (one: RecentChange): boolean =>
+    one.size >= LARGER.ratio * last.size || (isCreation && one.size > last.size && hasOnly(one, "deleted"));
+  const larger = changes.filter((one) => (one.unixMs ?? sinceMs) >= sinceMs && isLarger(one));
   return new Set([...larger.slice(0, 1), ...larger.toSorted((a, b) => b.weight - a.weight).slice(0, 1)]);
 }
 
-/** Names the last change of the v3 keys that start with `word`, if they are not at the path of the same spelling. */
-async function checkPrefix(call: Call, word: string, last: Candidate | undefined): Promise<void> {
-  if (last !== undefined && pathOfKey(trimSlashes(word)) === rootOf(word)) return;
-  const root = parentOf(pathOfKey(word));
+function hasOnly(candidate: Candidate, verb: ReturnType<typeof verbOf>): boolean {
+  return effectsOf(candidate).every(([, change]) => verbOf(change) === verb);
+}
+
+/** Names the last change of the v3 keys that start with `key`, unless they are at `path` and that has a change. */
+async function checkPrefix(
+  call: Call,
+  { key, path }: { readonly key: string; readonly path: string },
+  last: Candidate | undefined,
+): Promise<void> {
+  if (last !== undefined && pathOfKey(trimSlashes(key)) === path) return;
+  const root = parentOf(pathOfKey(key));
   await using sources = await ClusterSources.open(call, { root, includesHidden: true, isFiltered: true });
   const matchesIn = ({ changes }: RecentChanges): RecentChange[] =>
-    changes.filter((one) => hasPrefix(one, word));
+    changes.filter((one) => hasPrefix(one, key));
   const shortfall = (recent: RecentChanges): string | null =>
     recent.start <= (last?.revision.index ?? 0) || matchesIn(recent).length > 0
       ? null
       : "no change has the prefix";
-  const prefix = `the v3 prefix ${onOneLine(shellWord(word))}`;
+  const prefix = `the v3 prefix ${onOneLine(shellWord(key))}`;
   const matches = await collectRecent(sources, { shortfallOf: shortfall }).then(
     matchesIn,
     (error: unknown) => {
@@ -152,6 +167,6 @@ async function checkPrefix(call: Call, word: string, last: Candidate | undefined
     call.printer.warn(`a change of ${prefix} ${summaryOf(change)}; to revert it, run: ${commandFor(change)}`);
   if (last !== undefined && last.revision.index < match.revision.index)
     throw failure(
-      `nothing was changed; if you mean the path instead of the prefix, run: ${commandLine("undo", rootOf(word), [])}`,
+      `nothing was changed; if you mean the path instead of the prefix, run: ${commandLine("undo", path, [])}`,
     );
 }

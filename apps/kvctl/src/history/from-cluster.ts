@@ -105,7 +105,9 @@ export class ClusterSources implements AsyncDisposable {
       const root =
         subtree.isFiltered === true
           ? { key: subtree.root, index: 0, node: null }
-          : await readRoot(session, subtree.root);
+          : await readRoot(session, subtree.root).catch((error: unknown) => {
+              throw explainDenial(error, subtree.root, level >= 2);
+            });
       return new ClusterSources(call, session, subtree, root, { features, level });
     } catch (error) {
       await session[Symbol.asyncDispose]();
@@ -301,8 +303,7 @@ export class ClusterSources implements AsyncDisposable {
     try {
       return await read();
     } catch (error) {
-      if (isCode(error, EtcdErrorCode.Unauthorized))
-        throw withDeniedDirectory(error, `${onOneLine(this.root.key)}/`, "read");
+      if (isCode(error, EtcdErrorCode.Unauthorized)) throw explainDenial(error, this.root.key, this.hasMoves);
       if (error instanceof OutOfReach) this.#reason = error.reason;
       else if (error instanceof WalError || error instanceof StoreDataError) this.#reason = error.message;
       else if (isMissingRoute(error)) this.#hasOlderServer = true;
@@ -338,4 +339,10 @@ function isMissingRoute(error: unknown): boolean {
 
 function delay(delayMs: number): Promise<undefined> {
   return setTimeout(delayMs, undefined, { ref: false });
+}
+
+/** Adds the missing permission to a denial. Key ranges permit a v3 delete, but not reading its history. */
+function explainDenial(error: unknown, root: string, hasV3: boolean): unknown {
+  const suffix = hasV3 ? ", such as root. Grants from etcdctl apply only to the v3 API" : "";
+  return withDeniedDirectory(error, `${onOneLine(root)}/`, "read", suffix);
 }

@@ -165,14 +165,43 @@ test.each([
   expect(await member.values()).toEqual(before);
 });
 
-test("names a much larger change before the last one", async () => {
-  await fill(names("/app/", 5));
-  await member.commit(del("/app/", "/app0"));
-  await fill(["/app/status"]);
+test("for the path of a relative prefix, undo prints the command that restores it", async () => {
+  await fill(["app:a", "app:b"]);
+  await member.commit(del("app:", "app;"));
 
-  await follow((await undo("/app")).stderr, "deleted 5 keys under /app", "--yes");
+  const { stderr } = await undo("/~relative/app:");
+  await follow(stderr, "deleted 2 keys", "--yes");
 
-  expect(Object.keys(await member.values())).toEqual(names("/app/", 5));
+  expect(stderr).not.toContain("~~");
+  expect(await member.keys()).toHaveLength(2);
+});
+
+test.each([
+  { count: 5, last: "/app/old", isNamed: true },
+  { count: 4, last: "/app/old", isNamed: false },
+  { count: 2, last: "/app/new", isNamed: true },
+  { count: 1, last: "/app/new", isNamed: false },
+])("names a deletion of $count keys before a write of $last: $isNamed", async ({ count, last, isNamed }) => {
+  for (const key of ["/app/old", ...names("/app/", count)]) await fill([key]);
+  const before = await member.values();
+  await member.commit(del("/app/0", "/app/9"));
+  await member.commit(put(last, "later"));
+
+  const { stderr } = await undo("/app");
+  if (isNamed) await follow(stderr, `deleted ${count} keys under /app`, "--yes");
+
+  expect(stderr.includes("larger change")).toBe(isNamed);
+  expect(await member.values()).toEqual(isNamed ? before : { "/app/old": "good" });
+});
+
+test.for([[], ["/app"]])("undo %s tells a denied user that key ranges do not count", async (words) => {
+  await fill(["/app/a"]);
+  await restrictGuests([], []);
+
+  expect(await member.run("undo", ...words)).toMatchObject({
+    exitCode: 4,
+    stderr: expect.stringMatching(/^Error: +110: .*\n.*only to the v3 API\n$/),
+  });
 });
 
 test.each<[string, (lease: string) => Promise<unknown>]>([
