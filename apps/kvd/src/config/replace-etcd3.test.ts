@@ -27,6 +27,7 @@ test.each([
   ["--watch-progress-notify-interval=1.5s", 1_500],
   ["--watch-progress-notify-interval=2000000000", 2_000],
   ["--watch-progress-notify-interval=0s", undefined],
+  ["--experimental-watch-progress-notify-interval=0s", undefined],
 ])("%s sets the progress interval to %s ms", (line, intervalMs) => {
   const { watchProgressMs, warnings } = config(line);
   expect([watchProgressMs, warnings]).toEqual([intervalMs, []]);

@@ -141,6 +141,23 @@ describe.runIf(isInstalled("openssl", ["version"]))("--replace-etcd3", { timeout
     expect(server.log).not.toContain("add --replace-etcd3");
   });
 
+  test("notifies a quiet watch at the configured interval", async () => {
+    const { client, start } = await newSetup("http");
+    await using _ = start("flags", "watch-progress-notify-interval=100ms");
+    await expect.poll(() => call(`${client}/v3/kv/put`, {}, { key: "YQ==" }), POLL).toMatch(/^200/);
+
+    const { body } = await request(`${client}/v3/watch`, {
+      method: "POST",
+      body: JSON.stringify({ create_request: { key: "YQ==", progress_notify: true } }),
+    });
+    let text = "";
+    body.on("data", (chunk) => (text += String(chunk))).on("error", () => {});
+
+    // The default interval would yield at most three responses.
+    await expect.poll(() => text.match(/"result"/g)?.length ?? 0, { timeout: 10_000 }).toBeGreaterThan(5);
+    body.destroy();
+  });
+
   test("stays in effect without the flag", async () => {
     const { client, spare, start, root, anonymous } = await newSetup("https");
     await using first = start("flags", "");

@@ -1,9 +1,13 @@
+import { EntryType, parseNodeId } from "@kv/raft";
+import { createStorage, nodeFileSystem, pathsOf } from "@kv/wal";
 import { rm } from "node:fs/promises";
 import { createReadStream } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import type { ServerConfig } from "../config/config.ts";
+import { encodeRequest } from "../entries/v2/request-codec.ts";
+import { newRequest, VERSION_PATH } from "../entries/v2/request.ts";
 import { silentLogger } from "../http/testing/silent-logger.ts";
 import { restoreBackup } from "../maintenance/restore.ts";
 import { createServer } from "../server.ts";
@@ -47,6 +51,18 @@ test("a backup keeps its level if it is restored in place of a cluster with an i
   expect(await levelAfterStart(directory.path, INITIAL)).toBe(0);
 });
 
+/** Writes the data of a member that crashed between storing level 1 and saving a snapshot. */
+async function writeLevelEntry(dataDir: string): Promise<void> {
+  const id = parseNodeId("a");
+  const metadata = { nodeId: id, clusterId: id };
+  const { stable } = await createStorage(pathsOf(dataDir), { fileSystem: nodeFileSystem, metadata });
+  const data = encodeRequest({ ...newRequest("PUT", VERSION_PATH), val: "100.1.0" });
+  const entries = [{ type: EntryType.Normal, term: 1, index: 1, data }];
+  const hardState = { term: 1, vote: id, commit: 0 };
+  await stable.save({ hardState, entries, snapshot: null, mustSync: true, isLone: false });
+  await stable.close();
+}
+
 describe("auto with only an initial level", () => {
   const deps = { logger: silentLogger, clock: new ManualClock(), onWaiting: () => {} };
   const open = (dataDir: string, options: Partial<ServerConfig> = {}) =>
@@ -63,8 +79,18 @@ describe("auto with only an initial level", () => {
     expect(await levelAfterStart(directory.path, {})).toBe(0);
   });
 
+  test.for([1, 2] as const)("opens data of level 0 once featureLevel is %i", async (featureLevel) => {
+    await using directory = await temporaryDirectory();
+    unpackArchive(join(FIXTURES, "1.0.0/data.tar.gz"), directory.path);
+
+    await expect(
+      open(directory.path, { featureLevel }).then((server) => server.close()),
+    ).resolves.toBeUndefined();
+  });
+
   test.for<[string, (dataDir: string) => Promise<unknown>]>([
-    ["in the WAL", (dataDir) => levelAfterStart(dataDir, { featureLevel: 1 })],
+    ["only in the WAL", writeLevelEntry],
+    ["from an earlier start", (dataDir) => levelAfterStart(dataDir, { featureLevel: 1 })],
     [
       "in a snapshot",
       (dataDir) => restoreBackup(createReadStream(join(FIXTURES, "1.1.0/level-1/kv.backup")), { dataDir }),
