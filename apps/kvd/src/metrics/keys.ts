@@ -39,7 +39,11 @@ export function addKeyMetrics(registry: MirrorRegistry, keys: KeyMetrics): void 
         .map(([route, { durations }]) => ({ labels: routeLabels(route), value: durations })),
   );
   registry.gauge("kv_watch_streams", "Open /kv/watch streams.", () => streams.streams);
-  registry.gauge("kv_v3_watches", "Open watches of the v3 API.", () => streams.v3Watches);
+  registry.gauge(
+    ["kv_v3_watches", "etcd_debugging_mvcc_watcher_total"],
+    "Open watches of the v3 API.",
+    () => streams.v3Watches,
+  );
   registry.counter("kv_watch_gaps_total", "Times that a watch stream lost events.", () => streams.gaps);
   registry.gauge("kv_listings", "Large listings that are being sent.", () => streams.listings);
   registry.gauge(

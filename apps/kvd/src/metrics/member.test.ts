@@ -154,6 +154,7 @@ test("exports etcd 3's names for renamed metrics, and the member's state", async
     "etcd_disk_wal_fsync_duration_seconds_count 3",
     "etcd_debugging_snap_save_total_duration_seconds_count 3",
     'etcd_debugging_store_writes_total{action="set"} 12',
+    "etcd_debugging_mvcc_watcher_total 0",
     "etcd_server_is_leader 0",
     'etcd_server_id{server_id="a"} 1',
     'etcd_server_version{server_version="2.3.8"} 1',
