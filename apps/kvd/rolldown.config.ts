@@ -20,6 +20,19 @@ function withConsole(): Plugin {
   };
 }
 
+/**
+ * Loads `node:http` with `require`. An import evaluates its `WebSocket` getter, which loads Node's own undici. On
+ * Node.js 26, that is a tenth of the CPU time of a start.
+ */
+function requireHttp(): Plugin {
+  const wrapper = "\0node-http.cjs";
+  return {
+    name: "require-http",
+    resolveId: (id, _, { kind }) => (id === "node:http" && kind === "import-statement" ? wrapper : null),
+    load: (id) => (id === wrapper ? 'module.exports = require("node:http");' : null),
+  };
+}
+
 // The native CRC module is not bundled: it is optional and is not JavaScript.
 const NATIVE = /^@node-rs\//;
 const GATEWAY = /\/gateway\/start\.ts$/;
@@ -52,13 +65,14 @@ export default defineConfig([
     ...input,
     input: "src/main.ts",
     external: [NATIVE, GATEWAY],
-    plugins: [bundledLicences(), withConsole()],
+    plugins: [requireHttp(), bundledLicences(), withConsole()],
     output: { ...output, file: "dist/main.js", paths: (id) => (GATEWAY.test(id) ? "./gateway.js" : id) },
   },
   {
     ...input,
     input: "src/gateway/start.ts",
     external: [NATIVE],
+    plugins: [requireHttp()],
     output: { ...output, file: "dist/gateway.js" },
   },
 ]);
