@@ -17,7 +17,7 @@ const whole = (...files) => `KV_CASES=long KV_REQUIRE_PEERS=1 pnpm --silent test
 const raft = (script) => `pnpm --filter @kv/raft run ${script}`;
 const members = (script) => `pnpm --filter kv-testing run ${script}`;
 
-/** The process tests of which CI runs only some cases, seeds or rounds. */
+/** The tests of which CI runs only some cases, seeds or rounds. */
 const SAMPLED = [
   "apps/kvctl/test/process/replay.test.ts",
   "apps/kvd/test/etcd/differential.test.ts",
@@ -25,6 +25,7 @@ const SAMPLED = [
   "apps/kvd/test/process/conformance.test.ts",
   "apps/kvd/test/process/recipes.test.ts",
   "apps/kvd/test/process/restarts.test.ts",
+  "packages/server/src/http/recorded-cases.slow.test.ts",
 ];
 
 // The two lanes run concurrently, and a weight is a suite's share of its lane. The soak test is mostly idle, so it

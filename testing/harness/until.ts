@@ -2,7 +2,8 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 
-const POLL_INTERVAL_MS = 20;
+/** The interval grows to this share of the wait so far, because polls take CPU time from the other tests. */
+const INTERVAL = { minMs: 20, maxMs: 250, share: 0.1 };
 
 /**
  * Calls `poll` until it returns a value other than null. Errors count as null.
@@ -14,7 +15,7 @@ export async function until<T>(
   poll: () => T | null | Promise<T | null>,
   { timeoutMs = 15_000 }: { readonly timeoutMs?: number } = {},
 ): Promise<T> {
-  const deadline = performance.now() + timeoutMs;
+  const startMs = performance.now();
   let failure: unknown = null;
   for (;;) {
     try {
@@ -24,8 +25,8 @@ export async function until<T>(
     } catch (error) {
       failure = error;
     }
-    if (performance.now() > deadline)
-      throw new Error(`waited ${timeoutMs} ms for ${what}`, { cause: failure });
-    await delay(POLL_INTERVAL_MS);
+    const waitedMs = performance.now() - startMs;
+    if (waitedMs > timeoutMs) throw new Error(`waited ${timeoutMs} ms for ${what}`, { cause: failure });
+    await delay(Math.min(INTERVAL.maxMs, Math.max(INTERVAL.minMs, waitedMs * INTERVAL.share)));
   }
 }

@@ -1,6 +1,7 @@
 // A closed-loop write load that records acknowledged writes, so that a test can check that none was lost or
 // changed.
 
+import { setTimeout as delay } from "node:timers/promises";
 import { keys } from "./keys.ts";
 import type { Node } from "./keys.ts";
 
@@ -16,9 +17,12 @@ export class WriteLoad {
   #reached = Promise.withResolvers<void>();
   #next = 0;
 
-  /** Starts `writers` clients. Each one moves to the next of `baseUrls` when a request fails. */
-  constructor(baseUrls: readonly string[], writers: number) {
-    this.#writers = Array.from({ length: writers }, (_, n) => this.#write(baseUrls, n));
+  /**
+   * Starts `writers` clients. Each one moves to the next of `baseUrls` when a request fails. A pause between requests
+   * leaves CPU time for members that start under the load.
+   */
+  constructor(baseUrls: readonly string[], writers: number, pauseMs = 0) {
+    this.#writers = Array.from({ length: writers }, (_, n) => this.#write(baseUrls, n, pauseMs));
   }
 
   /** Resolves when `count` more writes have been acknowledged. */
@@ -57,7 +61,7 @@ export class WriteLoad {
     return wrong;
   }
 
-  async #write(baseUrls: readonly string[], writer: number): Promise<void> {
+  async #write(baseUrls: readonly string[], writer: number, pauseMs: number): Promise<void> {
     let at = writer;
     while (!this.#stop.signal.aborted) {
       const path = `/load/${this.#next++}`;
@@ -67,6 +71,7 @@ export class WriteLoad {
       const response = await keys("PUT", baseUrl, path, options).catch(() => null);
       if (response?.body.node === undefined) at++;
       else this.#acknowledge(response.body.node);
+      if (pauseMs > 0) await delay(pauseMs);
     }
   }
 

@@ -12,6 +12,7 @@ import { WriteLoad } from "../../../../testing/harness/write-load.ts";
 const SIZE = 5;
 const TIMEOUT_MS = 180_000;
 const WRITERS = 4;
+const PAUSE_MS = 25;
 const WRITES_BETWEEN = 40;
 const CLEAN_EXIT = { code: 0, signal: null };
 
@@ -64,6 +65,7 @@ test(
     const load = new WriteLoad(
       all.map((member) => member.clientUrl),
       WRITERS,
+      PAUSE_MS,
     );
     await load.more(WRITES_BETWEEN);
 
@@ -105,6 +107,7 @@ async function startWithLoad(first: Member, all: readonly Member[]): Promise<Wri
   const load = new WriteLoad(
     all.map((member) => member.clientUrl),
     WRITERS,
+    PAUSE_MS,
   );
   await load.more(WRITES_BETWEEN);
   return load;

@@ -57,7 +57,7 @@ test("backs up, replaces a member, transfers leadership, verifies, and restores 
     );
   const accountsBefore = await accounts();
 
-  const load = new WriteLoad([first.clientUrl, second.clientUrl], 2);
+  const load = new WriteLoad([first.clientUrl, second.clientUrl], 2, 10);
   await using _ = { [Symbol.asyncDispose]: () => load.stop() };
   await load.more(200);
 

@@ -13,6 +13,7 @@ import type { Member } from "../../../../testing/harness/member.ts";
 import { until } from "../../../../testing/harness/until.ts";
 
 const CASES = join(import.meta.dirname, "../../../../conformance/cases");
+const IS_LONG = process.env["KV_CASES"] === "long";
 
 /** Themes that involve only keys, and so must pass through any member. */
 const KEY_THEMES = [
@@ -44,7 +45,7 @@ const SERVER_THEMES = ["cors", "encoding", "http", "members", "misc", "stats"] a
  * Themes in which every case needs a fresh server. They run only in the long tier, because CI already runs them in
  * memory with the tests of @kv/server.
  */
-const FRESH_THEMES = process.env["KV_CASES"] === "long" ? ["auth"] : [];
+const FRESH_THEMES = IS_LONG ? ["auth"] : [];
 
 /** Known failures by theme. They are required to fail, so that a fixed case gets removed from this list. */
 const GAPS: Readonly<Record<string, readonly string[]>> = {};
@@ -103,7 +104,11 @@ describe("two of three members after a leader crash", () => {
   afterAll(() => cluster[Symbol.asyncDispose]());
 
   test.each(KEY_THEMES)("%s", { timeout: THEME_TIMEOUT_MS }, async (theme) => {
-    for (const survivor of survivors) await expectConformance(theme, survivor);
+    // In CI, the themes alternate between the survivors.
+    const chosen = survivors.filter(
+      (_, at) => IS_LONG || at === KEY_THEMES.indexOf(theme) % survivors.length,
+    );
+    for (const survivor of chosen) await expectConformance(theme, survivor);
   });
 });
 

@@ -49,10 +49,9 @@ const cases = readdirSync(new URL("cases/", CONFORMANCE))
   .filter(({ theme, needs, quirk }) => theme === "auth" || (needs === undefined && quirk !== true));
 
 // By default, run a fixed third of the cases and none that wait for a TTL. CI sets KV_CASES=all.
-const selected =
-  process.env["KV_CASES"] === "all"
-    ? cases
-    : cases.filter(({ slow }, index) => slow !== true && index % 3 === 0);
+const isLong = process.env["KV_CASES"] === "long";
+const isWhole = isLong || process.env["KV_CASES"] === "all";
+const selected = isWhole ? cases : cases.filter(({ slow }, index) => slow !== true && index % 3 === 0);
 const titled = selected.map((recorded) => ({ title: `${recorded.theme}/${recorded.name}`, recorded }));
 const isExpectedToFail = (title: string): boolean => OF_PROGRAM.has(title);
 
@@ -98,9 +97,13 @@ test.each(expectedToPass)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title
   expect(await (slowRuns.get(title) ?? runAlone(recorded))).toEqual([]);
 });
 
+// CI runs each case at one of the higher levels, and the long tier at both.
 const atLevels = LEVELS.flatMap((level) =>
   expectedToPass
-    .filter((_, index) => process.env["KV_CASES"] === "all" || index % 8 === level)
+    .filter(
+      ({ recorded }, index) =>
+        isLong || recorded.slow === true || (index + level) % (isWhole ? LEVELS.length : 8) === 0,
+    )
     .map(({ title, recorded }) => ({ title: `${title} at level ${level}`, recorded, level })),
 );
 
