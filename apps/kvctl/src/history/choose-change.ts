@@ -2,7 +2,7 @@
 // change, it prints the command for that one.
 
 import { isQueueItem } from "@kv/server/internal/history";
-import { pathOfKey } from "@kv/store/internal";
+import { keyOfPath, pathOfKey } from "@kv/store/internal";
 import { expires } from "../apply/plan.ts";
 import type { Call } from "../cli/command.ts";
 import { failure, KvctlError } from "../errors/kvctl-error.ts";
@@ -24,8 +24,8 @@ import { readUnfinished } from "./unfinished-undo.ts";
 const LAST_RESORT = "for older states, run kvctl rollback with --backup or an old --data-dir";
 
 /**
- * An earlier change is named if it is at most this much older than the last one, and has this many times its keys. If
- * the last change only creates keys, as a program does that misses its own, any larger deletion is named too.
+ * `undo` warns about an earlier change that has `ratio` times the keys of the last one and is at most `withinMs` older.
+ * If the last change only creates keys, any larger deletion qualifies, because programs often recreate a deleted key.
  */
 const LARGER = { ratio: 5, withinMs: 3_600_000 };
 
@@ -79,7 +79,7 @@ export async function lastChange(call: Call, sources: ClusterSources, word: stri
 
   const { last } = recent;
   // A word such as `/~relative/app` is already the path of a v3 key.
-  const key = word.replace(/^\/~relative\/(?=[^/])/, "");
+  const key = /^\/~relative\/[^/]/.test(word) ? (keyOfPath(word) ?? word) : word;
   if (sources.hasMoves && root !== "") await checkPrefix(call, { key, path: root }, last);
   const isMissing = sources.hasMoves && last === undefined && node === null;
   const note = isMissing && key === word ? v3PathNote(trimSlashes(word)) : null;

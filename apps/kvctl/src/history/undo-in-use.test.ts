@@ -165,11 +165,15 @@ test.each([
   expect(await member.values()).toEqual(before);
 });
 
-test("for the path of a relative prefix, undo prints the command that restores it", async () => {
-  await fill(["app:a", "app:b"]);
-  await member.commit(del("app:", "app;"));
+test.each([
+  ["/~relative/app:", "app:"],
+  ["/~relative/~_app:", "_app:"],
+  ["/~relative/a/~/b:", "a//b:"],
+])("for the path %s of the prefix %s, undo prints the command that restores it", async (path, prefix) => {
+  await fill([`${prefix}a`, `${prefix}b`]);
+  await member.commit(del(prefix, `${prefix}~`));
 
-  const { stderr } = await undo("/~relative/app:");
+  const { stderr } = await undo(path);
   await follow(stderr, "deleted 2 keys", "--yes");
 
   expect(stderr).not.toContain("~~");
