@@ -26,12 +26,20 @@ test.each([
   ["--experimental-watch-progress-notify-interval=200ms", 200],
   ["--watch-progress-notify-interval=1.5s", 1_500],
   ["--watch-progress-notify-interval=2000000000", 2_000],
+  ["--watch-progress-notify-interval=5s", 5_000],
   ["--watch-progress-notify-interval=0s", undefined],
   ["--experimental-watch-progress-notify-interval=0s", undefined],
 ])("%s sets the progress interval to %s ms", (line, intervalMs) => {
   const { watchProgressMs, warnings } = config(line);
   expect([watchProgressMs, warnings]).toEqual([intervalMs, []]);
 });
+
+test.each(["--watch-progress-notify-interval", "--experimental-watch-progress-notify-interval"])(
+  "warns that %s cannot lengthen the interval",
+  (flag) => {
+    expect(config(`${flag}=5001ms`).warnings).toMatchObject([{ code: "flag-ignored", flag }]);
+  },
+);
 
 test("lists the ignored settings in one warning", () => {
   expect(config("--memory-mlock --enable-v2=false --log-level warn --enable-pprof").warnings).toMatchObject([

@@ -2,7 +2,7 @@
 // are in tls-config.ts.
 
 import { nodeFileSystem } from "@kv/server";
-import { findReplacementMarker } from "@kv/server/internal/grpc";
+import { findReplacementMarker, PROGRESS_INTERVAL_MS } from "@kv/server/internal/grpc";
 import { z } from "zod";
 import { verifyError } from "../errors.ts";
 import type { LogLevel } from "../log/logger.ts";
@@ -14,6 +14,9 @@ import { IGNORED_FLAGS } from "./flags.ts";
 import type { ConfigWarning } from "./types.ts";
 
 const SWITCH = "replace-etcd3";
+
+/** etcd 3.6 renamed this flag, and its name takes precedence. */
+const PROGRESS_FLAGS = ["watch-progress-notify-interval", "experimental-watch-progress-notify-interval"];
 
 /** No member can start on such a path, and the start reports it in etcd's words. */
 const UNUSABLE_PATH: ReadonlySet<string> = new Set(["EACCES", "ENOTDIR", "ELOOP", "ENAMETOOLONG"]);
@@ -104,14 +107,9 @@ export function logLevelOf(flags: FlagSet): LogLevel {
   return level === "dpanic" || level === "panic" || level === "fatal" ? "error" : level;
 }
 
-/** Returns the interval of watch progress notifications, or undefined for the default. etcd 3.6 renamed the flag. */
+/** Returns the interval of watch progress notifications, or undefined for the default. */
 export function watchProgressMsOf(flags: FlagSet): number | undefined {
-  const name = "watch-progress-notify-interval";
-  return (
-    etcd3Value(flags, name, ETCD_DURATION) ||
-    etcd3Value(flags, `experimental-${name}`, ETCD_DURATION) ||
-    undefined
-  );
+  return PROGRESS_FLAGS.map((name) => etcd3Value(flags, name, ETCD_DURATION)).find(Boolean);
 }
 
 /** Returns one warning for all settings that have no effect despite the switch. */
@@ -120,6 +118,9 @@ export function ignoredSummary(flags: FlagSet): readonly ConfigWarning[] {
   if (flags.get("enable-pprof")) names.add("enable-pprof");
   if (!flags.get("enable-v2")) names.add("enable-v2"); // kvctl needs the v2 API
   const ignored = [...names].filter((name) => !APPLIED_WITH_SWITCH.has(name) && !IGNORED_FLAGS.has(name));
+  // A watch's progress interval can only be shortened.
+  if ((watchProgressMsOf(flags) ?? 0) > PROGRESS_INTERVAL_MS)
+    ignored.push(...PROGRESS_FLAGS.filter((name) => names.has(name)));
   if (!flags.get(SWITCH) || ignored.length === 0) return [];
   const flag = ignored
     .toSorted()
