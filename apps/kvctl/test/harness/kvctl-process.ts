@@ -10,10 +10,11 @@ import { afterEach } from "vitest";
 import { isInstalled } from "../../../../testing/support/prerequisites.mjs";
 
 export const KVCTL: string = fileURLToPath(new URL("../../dist/main.js", import.meta.url));
-/** Disables the compile cache. Tests of the cache use their own HOME. */
-const NO_CODE_CACHE = { NODE_DISABLE_COMPILE_CACHE: "1" };
+const { NODE_COMPILE_CACHE } = process.env;
+/** Uses CI's compile cache or none. Tests of the cache use their own HOME. */
+const CODE_CACHE = NODE_COMPILE_CACHE ? { NODE_COMPILE_CACHE } : { NODE_DISABLE_COMPILE_CACHE: "1" };
 /** A minimal environment without the developer's settings or cache. */
-export const ENVIRONMENT: NodeJS.ProcessEnv = { PATH: process.env["PATH"], ...NO_CODE_CACHE };
+export const ENVIRONMENT: NodeJS.ProcessEnv = { PATH: process.env["PATH"], ...CODE_CACHE };
 /** Cleanup callbacks that run after each test. */
 export const closers: (() => void)[] = [];
 

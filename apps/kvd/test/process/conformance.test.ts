@@ -50,9 +50,13 @@ const FRESH_THEMES = IS_LONG ? ["auth"] : [];
 /** Known failures by theme. They are required to fail, so that a fixed case gets removed from this list. */
 const GAPS: Readonly<Record<string, readonly string[]>> = {};
 
-const THEME_TIMEOUT_MS = 300_000;
+/**
+ * The three setups run concurrently, because they mostly wait for TTLs. The themes of one setup cannot, because they
+ * compare its indexes.
+ */
+const IN_SEQUENCE = { concurrent: false, timeout: 300_000 };
 
-describe("one member", () => {
+describe.concurrent("one member", () => {
   let server: Member;
   beforeAll(async () => {
     server = await startSingle();
@@ -60,16 +64,12 @@ describe("one member", () => {
   });
   afterAll(() => server[Symbol.asyncDispose]());
 
-  test.each([...KEY_THEMES, ...SERVER_THEMES, ...FRESH_THEMES])(
-    "%s",
-    { timeout: THEME_TIMEOUT_MS },
-    async (theme) => {
-      await expectConformance(theme, server);
-    },
-  );
+  test.each([...KEY_THEMES, ...SERVER_THEMES, ...FRESH_THEMES])("%s", IN_SEQUENCE, async (theme) => {
+    await expectConformance(theme, server);
+  });
 });
 
-describe("a follower of three", () => {
+describe.concurrent("a follower of three", () => {
   let cluster: TestCluster;
   let follower: Member;
   beforeAll(async () => {
@@ -81,12 +81,12 @@ describe("a follower of three", () => {
   });
   afterAll(() => cluster[Symbol.asyncDispose]());
 
-  test.each(KEY_THEMES)("%s", { timeout: THEME_TIMEOUT_MS }, async (theme) => {
+  test.each(KEY_THEMES)("%s", IN_SEQUENCE, async (theme) => {
     await expectConformance(theme, follower);
   });
 });
 
-describe("two of three members after a leader crash", () => {
+describe.concurrent("two of three members after a leader crash", () => {
   let cluster: TestCluster;
   let survivors: readonly Member[];
   beforeAll(async () => {
@@ -103,7 +103,7 @@ describe("two of three members after a leader crash", () => {
   });
   afterAll(() => cluster[Symbol.asyncDispose]());
 
-  test.each(KEY_THEMES)("%s", { timeout: THEME_TIMEOUT_MS }, async (theme) => {
+  test.each(KEY_THEMES)("%s", IN_SEQUENCE, async (theme) => {
     // In CI, the themes alternate between the survivors.
     const chosen = survivors.filter(
       (_, at) => IS_LONG || at === KEY_THEMES.indexOf(theme) % survivors.length,

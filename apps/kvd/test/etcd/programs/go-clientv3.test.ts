@@ -23,6 +23,7 @@ test.runIf(isInstalled("go", ["version"]) && hasPrerequisite(CLIENT, existsSync(
       GOPATH,
       GOCACHE: join(CACHE, "build"),
       CGO_ENABLED: "0",
+      GOGC: "800", // saves a seventh of the compiler's CPU time
     });
 
     await checkWorkload([program], { password: "secret", extraKinds: ["election", "transfer", "total"] });
