@@ -21,7 +21,7 @@ const members = (script) => `pnpm --filter kv-testing run ${script}`;
 const SAMPLED = [
   "apps/kvctl/test/process/replay.test.ts",
   "apps/kvd/test/etcd/differential.test.ts",
-  "apps/kvd/test/etcd/programs/replace-etcd3.test.ts",
+  "apps/kvd/test/etcd/programs/",
   "apps/kvd/test/process/conformance.test.ts",
   "apps/kvd/test/process/recipes.test.ts",
   "apps/kvd/test/process/restarts.test.ts",
@@ -44,7 +44,7 @@ const LANES = [
       },
       {
         name: "cases",
-        weight: 6,
+        weight: 12,
         command: `KV_RESTARTS=10 KV_RECIPE_KILLS=10 ${whole(...SAMPLED)}`,
         graceMs: 20 * 60_000,
       },

@@ -4,6 +4,7 @@
 import { appendFile, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import process from "node:process";
 import { freePorts, nextHost } from "./addresses.ts";
 import type { CertificateFiles } from "./certificates.ts";
 import { kvctl } from "./kvctl.ts";
@@ -12,6 +13,9 @@ import { until } from "./until.ts";
 import { SMALL_LOG, wrapLog } from "./wrap-log.ts";
 
 const NAMES = ["a", "b", "c"];
+
+/** CI restarts only the first endpoint, which most clients prefer. The long tier restarts every member. */
+const RESTART_COUNT = process.env["KV_CASES"] === "long" ? NAMES.length : 1;
 
 /** Allows for several elections on a loaded machine. */
 const RECOVERY = { timeoutMs: 120_000 };
@@ -137,9 +141,9 @@ export class SecureCluster implements AsyncDisposable {
     await this.#startMembers([leader]);
   }
 
-  /** Restarts one member at a time with SIGTERM. After each, waits for a healthy cluster and runs `afterEach`. */
+  /** Restarts `RESTART_COUNT` members with SIGTERM. After each, waits for a healthy cluster and runs `afterEach`. */
   async rollingRestart(afterEach?: () => Promise<unknown>): Promise<void> {
-    for (const member of this.members) {
+    for (const member of this.members.slice(0, RESTART_COUNT)) {
       await member.process.kill("SIGTERM");
       await this.#startMembers([member]);
       await afterEach?.();

@@ -14,8 +14,9 @@ import type { Command } from "../../../../testing/harness/server-process.ts";
 const ETCD: Command = ["etcd", "--enable-v2=true"];
 const DIFF = join(import.meta.dirname, "../../../../conformance/diff.mjs");
 
-const SEEDS = process.env["KV_CASES"] === "long" ? [1, 2, 3, 4, 5] : [1];
-const REQUEST_COUNT = 5_000;
+const IS_LONG = process.env["KV_CASES"] === "long";
+const SEEDS = IS_LONG ? [1, 2, 3, 4, 5] : [1];
+const REQUEST_COUNT = IS_LONG ? 5_000 : 2_500;
 const RUN_TIMEOUT_MS = 300_000;
 
 /** Request kinds for which kv deliberately differs from etcd. */

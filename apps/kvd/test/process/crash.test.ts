@@ -15,7 +15,7 @@ import { remainingMs, reportCoverage } from "../../../../testing/support/time-bu
 import { V3Load } from "../v3-load.ts";
 
 const SEED = Number(process.env["KV_SEED"] ?? 0);
-const CYCLES = Number(process.env["KV_CRASH_CYCLES"] ?? 6);
+const CYCLES = Number(process.env["KV_CRASH_CYCLES"] ?? 3);
 const CYCLE_TIMEOUT_MS = 30_000;
 const WRITERS = 8;
 const V3_WRITERS = 3;

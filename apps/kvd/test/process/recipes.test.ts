@@ -19,7 +19,7 @@ import { expect, test } from "vitest";
 import { startCluster } from "../../../../testing/harness/cluster.ts";
 import { until } from "../../../../testing/harness/until.ts";
 
-const KILLS = Number(process.env["KV_RECIPE_KILLS"] ?? 4);
+const KILLS = Number(process.env["KV_RECIPE_KILLS"] ?? 3);
 const KILL_TIMEOUT_MS = 40_000;
 const REQUEST_TIMEOUT_MS = 1_000;
 const TTL = 3;
