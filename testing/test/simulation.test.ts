@@ -24,6 +24,7 @@ test.each([
     bug: "a view waited silently while a buffered stream timed out on each endpoint",
   },
   { seed: 118, client: true, bug: "a view kept a long poll on a dead member after a failed probe" },
+  { seed: 128, client: true, bug: "a view resumed in a cluster that was created again with the same ID" },
   { seed: 139, client: true, bug: "the local deadline cancelled a release" },
   { seed: 169, client: true, bug: "failover probes on a slow link held up renewals" },
   { seed: 238, client: true, bug: "a view did not report that its first read kept timing out" },

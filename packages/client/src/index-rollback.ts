@@ -12,6 +12,7 @@
 import { pause } from "./clock.ts";
 import { EtcdError, EtcdErrorCode } from "./errors.ts";
 import { etcdIndexOf, keysUrl } from "./keys.ts";
+import type { ClusterIdentity } from "./transport/cluster-identity.ts";
 import type { ApiResponse } from "./transport/requester.ts";
 import { retry } from "./transport/retry.ts";
 import type { WatchDeps } from "./watch.ts";
@@ -69,17 +70,25 @@ export async function detectRollback(
  * cluster, whose indexes mean nothing in this one.
  */
 export function enterCluster(
-  cursor: { clusterId: string | null },
-  clusterId: string | null,
+  cursor: { cluster: ClusterIdentity },
+  current: ClusterIdentity,
   response: { readonly index: number; readonly endpoint: string; readonly key: string },
 ): EtcdError | null {
-  const previous = cursor.clusterId;
-  cursor.clusterId = clusterId ?? previous;
-  if (previous === null || previous === cursor.clusterId) return null;
-  return indexClearedError({
-    ...response,
-    etcdCause: `the cluster ID changed from ${previous} to ${clusterId}`,
-  });
+  const { clusterId, logId } = cursor.cluster;
+  const etcdCause =
+    changeOf("cluster ID", clusterId, current.clusterId) ?? changeOf("log ID", logId, current.logId);
+  if (etcdCause === null) {
+    cursor.cluster = { clusterId: current.clusterId ?? clusterId, logId: current.logId ?? logId };
+    return null;
+  }
+  cursor.cluster = current;
+  return indexClearedError({ ...response, etcdCause });
+}
+
+/** Describes the change of an ID. An unknown ID is no change, because older members and proxies omit headers. */
+function changeOf(name: string, previous: string | null, current: string | null): string | null {
+  if (previous === null || current === null || previous === current) return null;
+  return `the ${name} changed from ${previous} to ${current}`;
 }
 
 /** Returns a synthetic error 401, for a gap that the server did not report with that error. */

@@ -136,7 +136,7 @@ function enterLatestCluster(
   key: string,
   index: number,
 ): EtcdError | null {
-  return enterCluster(cursor, requester.clusterId, { index, endpoint: requester.currentMember ?? "", key });
+  return enterCluster(cursor, requester.identity, { index, endpoint: requester.currentMember ?? "", key });
 }
 
 /** Skips the server's whole history, and returns the gap that covers it. */

@@ -24,6 +24,10 @@ function member(step: Step, clusterId = "1"): Step {
   return (response, request) => step(response.setHeader("x-etcd-cluster-id", clusterId), request);
 }
 
+function withLogId(step: Step, logId = "1"): Step {
+  return member((response, request) => step(response.setHeader("x-kv-log-id", logId), request));
+}
+
 async function take<T>(items: AsyncIterable<T>, count: number): Promise<T[]> {
   const taken: T[] = [];
   for await (const item of items) if (taken.push(item) === count) break;
@@ -185,7 +189,10 @@ describe("Client.watch on streams", () => {
   });
 });
 
-describe("after a change of the cluster ID", () => {
+describe.each([
+  ["cluster ID", member],
+  ["log ID", withLogId],
+])("after a change of the %s", (_, inCluster) => {
   const expected = [{}, { type: "gap", from: 1, through: 50, error: { errorCode: 401 } }, {}];
 
   it.for<[string, Frame[]]>([
@@ -193,9 +200,9 @@ describe("after a change of the cluster ID", () => {
     ["nothing", []],
   ])("a stream that receives %s yields a gap", async ([, frames]) => {
     await using server = await ScriptedServer.start(
-      member(stream(7, [changed(8)])),
-      member(stream(50, frames, "open"), "2"),
-      member(stream(50, [changed(51)]), "2"),
+      inCluster(stream(7, [changed(8)])),
+      inCluster(stream(50, frames, "open"), "2"),
+      inCluster(stream(50, [changed(51)]), "2"),
     );
     await using client = new Client({ endpoints: [server.url], clock: instantClock(900) });
     expect(await take(client.changes("/a"), 3)).toMatchObject(expected);
@@ -208,9 +215,9 @@ describe("after a change of the cluster ID", () => {
     ["error 401", json({ errorCode: 401, message: "cleared", cause: "[20/9]", index: 50 }, 400, 50)],
   ])("a long poll that receives %s yields a gap", async ([, step]) => {
     await using server = await ScriptedServer.start(
-      member(polled(8)),
-      member(step, "2"),
-      member(polled(51), "2"),
+      inCluster(polled(8)),
+      inCluster(step, "2"),
+      inCluster(polled(51), "2"),
     );
     await using client = new Client({ endpoints: [server.url] });
     expect(await take(client.watch("/a", { stream: false }), 3)).toMatchObject(expected);
@@ -218,11 +225,27 @@ describe("after a change of the cluster ID", () => {
   });
 
   it("follow reads again, even if another request reached the new cluster before its watch", async () => {
-    await using server = await ScriptedServer.start(member(polled(8)), member(polled(50), "2"));
+    await using server = await ScriptedServer.start(inCluster(polled(8)), inCluster(polled(50), "2"));
     await using client = new Client({ endpoints: [server.url] });
     const following = client.follow("/a");
     await following.next();
     await client.keys.get("/a");
     expect(await take(following, 1)).toMatchObject([{ type: "state", etcdIndex: 50 }]);
   });
+});
+
+it("a stream remembers the log ID while it is on a member that sends none", async () => {
+  await using server = await ScriptedServer.start(
+    member(stream(7, [changed(8)])),
+    withLogId(stream(8, [changed(9)])),
+    member(stream(9, [changed(10)])),
+    withLogId(stream(50, [changed(11)]), "2"),
+  );
+  await using client = new Client({ endpoints: [server.url], clock: instantClock(900) });
+  expect(await take(client.changes("/a"), 4)).toMatchObject([
+    { index: 8 },
+    { index: 9 },
+    { index: 10 },
+    { type: "gap" },
+  ]);
 });

@@ -15,6 +15,8 @@ import { linkSignals } from "../link-signals.ts";
 import { encodeParameters } from "../percent-encoding.ts";
 import { actionDecoder } from "../schemas.ts";
 import type { KeyEvent } from "../schemas.ts";
+import { identityIn, UNKNOWN_CLUSTER } from "../transport/cluster-identity.ts";
+import type { ClusterIdentity } from "../transport/cluster-identity.ts";
 import type { OpenResponse } from "../transport/requester.ts";
 import type { WatchDeps, WatchEvent, WatchOptions } from "../watch.ts";
 import { absoluteKey, nodeOf, wireNodeDecoder } from "./coding.ts";
@@ -45,8 +47,8 @@ export type ChangesOptions = Omit<WatchOptions, "stream">;
 export interface Cursor {
   /** The next index to watch, or null until a server has accepted the watch. */
   next: number | null;
-  /** The cluster that `next` refers to, or null if unknown. */
-  clusterId: string | null;
+  /** The cluster that `next` refers to. */
+  cluster: ClusterIdentity;
   /** True once a server has reached the index before `next`. */
   isSeen: boolean;
   /** The number of reconnects since the last event or gap. */
@@ -91,7 +93,8 @@ export function cursorOf(options: ChangesOptions, { requester }: WatchDeps): Cur
   if (from === undefined) checkOptions("a watch", options, [], ["waitIndex"]);
   // The server treats 0 as "now", which would skip events if it were resent after a reconnect.
   const next = from === 0 ? null : (from ?? null);
-  return { next, clusterId: next === null ? null : requester.clusterId, isSeen: seen === true, failures: 0 };
+  const cluster = next === null ? UNKNOWN_CLUSTER : requester.identity;
+  return { next, cluster, isSeen: seen === true, failures: 0 };
 }
 
 /** Returns the state before the first connection. */
@@ -134,7 +137,7 @@ export async function* readStream(
     state.acceptedIndex = etcdIndexOf(open.response.header);
     if (state.acceptedIndex === 0) return;
     const accepted = { index: state.acceptedIndex, endpoint: open.endpoint, key };
-    found.rollback = enterCluster(cursor, open.response.header("x-etcd-cluster-id"), accepted);
+    found.rollback = enterCluster(cursor, identityIn(open.response.header), accepted);
     if (found.rollback !== null) return scope.abort();
     cursor.next ??= state.acceptedIndex + 1;
     if (state.acceptedIndex + 1 >= cursor.next) cursor.isSeen = true;

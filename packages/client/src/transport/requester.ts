@@ -18,6 +18,8 @@ import { Attempts, isSuccess, needsLeader } from "./attempt.ts";
 import type { ApiResponse } from "./attempt.ts";
 import { monotonicMs, pause } from "../clock.ts";
 import type { Clock } from "../clock.ts";
+import { identityIn, UNKNOWN_CLUSTER } from "./cluster-identity.ts";
+import type { ClusterIdentity } from "./cluster-identity.ts";
 import { ContactHistory } from "./contact-history.ts";
 import type { Credentials } from "./credentials.ts";
 import { parseEndpoint } from "./endpoints.ts";
@@ -157,7 +159,7 @@ export class Requester {
   readonly #contacts = new ContactHistory();
   /** The endpoints that have returned a cluster ID. */
   readonly #members = new Set<string>();
-  #clusterId: string | null = null;
+  #identity: ClusterIdentity = UNKNOWN_CLUSTER;
   #recoveryEpoch = 0;
 
   constructor(options: RequesterOptions) {
@@ -169,10 +171,10 @@ export class Requester {
     this.#attempts = new Attempts(options, this.#failover, (request, endpoint, response) => {
       this.#contacts.record(request, endpoint, response);
       const { header } = response;
-      const clusterId = header("x-etcd-cluster-id");
-      if (clusterId === null) return;
+      const identity = identityIn(header);
+      if (identity.clusterId === null) return;
       this.#members.add(endpoint);
-      this.#clusterId = clusterId;
+      this.#identity = identity;
       this.#recoveryEpoch = Number(header("x-kv-recovery-epoch") ?? this.#recoveryEpoch);
     });
   }
@@ -184,7 +186,12 @@ export class Requester {
 
   /** The cluster ID in the latest response that had one. Read it as soon as a request settles. */
   get clusterId(): string | null {
-    return this.#clusterId;
+    return this.#identity.clusterId;
+  }
+
+  /** @internal The IDs in the response that `clusterId` is from. */
+  get identity(): ClusterIdentity {
+    return this.#identity;
   }
 
   /** @internal The recovery epoch in the latest response that had one, or 0. */
@@ -262,7 +269,8 @@ export class Requester {
         return { error: failure, mayRepeat };
       }
       // Another response may have begun while this body was read.
-      this.#clusterId = outcome.header("x-etcd-cluster-id") ?? this.#clusterId;
+      const identity = identityIn(outcome.header);
+      if (identity.clusterId !== null) this.#identity = identity;
 
       const isIntercepted = this.#contacts.isIntercepted(request, outcome);
       if (

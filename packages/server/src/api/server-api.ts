@@ -138,6 +138,8 @@ export interface Server {
   readonly featureLevel?: number;
   /** @internal The store index after the latest recorded recovery, sent as `X-Kv-Recovery-Epoch`. 0 means none. */
   readonly recoveryEpoch?: number;
+  /** @internal The random ID of the raft log, sent as `X-Kv-Log-Id`. Null while it is unknown. */
+  readonly logId?: string | null;
   /** @internal The use of the shared limits. */
   readonly capacity?: MemberStatus["capacity"];
   /**

@@ -48,6 +48,7 @@ import { clientVersionHandler } from "./admin/version.ts";
 import { RequestBudget } from "./v3/request-budget.ts";
 import { methodTable } from "./v3/methods.ts";
 import { isV3Request, JSON_PREFIX, v3Router, v3Unavailable } from "./v3/router.ts";
+import { withLogId } from "./middleware/log-id-header.ts";
 import { whenReady } from "./middleware/when-ready.ts";
 
 /** Dependencies of the client handlers. */
@@ -222,6 +223,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     // etcd's body is the same for a missing permission, but only a failed login is worth retrying with a new password.
     if (response.status === 401 && hasFailedLogin(request))
       response = { ...response, headers: [...response.headers, ["X-Kv-Login", "failed"]] };
+    response = withLogId(server, request, response);
     if (readers.track(request, response)) return meter.count(request, response);
     discard(response);
     const cause = "the memory budget for readers is full; retry later or on another member";

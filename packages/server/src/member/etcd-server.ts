@@ -330,6 +330,11 @@ export class EtcdServer implements Server, AsyncDisposable {
   }
 
   /** @internal */
+  get logId(): string | null {
+    return this.#divergence.logId.value;
+  }
+
+  /** @internal */
   get recoveryEpoch(): number {
     return recoveryEpochOf(this.#stack.store);
   }

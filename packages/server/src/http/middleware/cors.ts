@@ -19,7 +19,7 @@ const OF_CORS = /^access-control-allow-(?:methods|origin|headers)$/i;
 
 const EXPOSE = [
   "Access-Control-Expose-Headers",
-  "X-Etcd-Index, X-Etcd-Cluster-Id, X-Raft-Index, X-Raft-Term, X-Kv-Rejected, X-Kv-Recovery-Epoch, X-Kv-Login",
+  "X-Etcd-Index, X-Etcd-Cluster-Id, X-Raft-Index, X-Raft-Term, X-Kv-Rejected, X-Kv-Recovery-Epoch, X-Kv-Login, X-Kv-Log-Id",
 ] as const;
 
 /**

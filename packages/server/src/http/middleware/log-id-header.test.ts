@@ -1,0 +1,24 @@
+import { expect, test } from "vitest";
+import { discard } from "../engine/response-body.ts";
+import { fakeRequest, headerOf } from "../testing/fake-request.ts";
+import { checkedHandler } from "../testing/leak-check.test.support.ts";
+import { silentLogger } from "../testing/silent-logger.ts";
+import { startedServer } from "../testing/started-server.ts";
+
+test.each([
+  [1, "/v2/keys/?quorum=true&recursive=true", true],
+  [1, "/v2/keys/missing?quorum=true", true],
+  [1, "/v2/keys/a?recursive=true&wait=true", true],
+  [1, "/kv/list/", true],
+  [0, "/kv/watch?key=/a", true],
+  [0, "/v2/keys/?quorum=true", false],
+  [1, "/v2/keys/", false],
+] as const)("at level %i, GET %s has the log ID: %s", async (level, url, hasId) => {
+  await using server = await startedServer(level);
+
+  const response = await checkedHandler(server, { logger: silentLogger })(fakeRequest("GET", url));
+  discard(response);
+
+  expect(server.logId).toMatch(/^[0-9a-f]{16}$/);
+  expect(headerOf(response, "X-Kv-Log-Id") ?? null).toBe(hasId ? server.logId : null);
+});
