@@ -40,7 +40,7 @@ export const MUTATIONS: readonly Mutation[] = [
     edits: [
       ["server/src/propose/proposals.ts", "this.#repeat(known.filter(({ id }) => mark.before.has(id)));", ""],
     ],
-    seed: 6,
+    seed: 5,
   },
   {
     commit: "528c46c3",
@@ -131,7 +131,7 @@ export const MUTATIONS: readonly Mutation[] = [
     commit: "efd77e73",
     name: "a leader without the floor's snapshot waits for followers that have it",
     edits: [["server/src/replication/floor-agreement.ts", "else if (!this.#maybeCommit()) ", "else "]],
-    seed: 143,
+    seed: 1_647,
   },
   {
     commit: "a02eeb05",
@@ -155,7 +155,7 @@ export const MUTATIONS: readonly Mutation[] = [
     commit: "a02eeb05",
     name: "a read at a past revision shows later writes",
     edits: [["store/src/flat/range-reader.ts", "modRevisionOf(node) <= revision", "true"]],
-    seed: 8,
+    seed: 3,
   },
   {
     commit: "a2488a72",
@@ -204,7 +204,7 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "a password that changes on the server first is permanent",
     edits: [["client/src/transport/requester.ts", "this.#mayBeRotating(outcome) ?", "false ?"]],
     client: true,
-    seed: 5,
+    seed: 7,
   },
   {
     commit: "1ca0a4b9",
@@ -254,7 +254,7 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "a failover search on a slow link holds up a heartbeat",
     edits: [["client/src/recipes/heartbeat.ts", "if (!this.#isStarting) markHedged(round.signal);", ""]],
     client: true,
-    seed: 2_282,
+    seed: 5_026,
   },
   {
     commit: "fe69eff5",

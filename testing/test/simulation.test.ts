@@ -33,7 +33,7 @@ test.each([
   { seed: 880, client: true, bug: "an outage downgraded a view whose stream was on a lagging member" },
   { seed: 1_528, client: true, bug: "a failover during a view's first stream left it on long polls" },
   { seed: 2_165, client: true, bug: "a failover search on a slow link held up a leased lock's check" },
-  { seed: 2_282, client: true, bug: "a failover search on a slow link held up a lock's heartbeat" },
+  { seed: 5_026, client: true, bug: "a failover search on a slow link held up a lock's heartbeat" },
   { seed: 2_307, client: true, bug: "the simulator expected a TTL lock to work under permanent clock skew" },
   { seed: 5_546, client: true, bug: "a delayed heartbeat restored an older expiration" },
   { seed: 6_430, client: true, bug: "the simulator reordered a stream's data if two pauses overlapped" },
