@@ -120,6 +120,11 @@ export class Peer {
     return this.#messageWriter !== null && this.#isMessageWriterForKv;
   }
 
+  /** Whether the peer responds, but does not know this member. */
+  get isUnknownToPeer(): boolean {
+    return this.#readers.some((reader) => reader.isUnknownToPeer);
+  }
+
   /** The highest feature level that the peer supports, or null unless it is active and has a stream open. */
   get maxFeatureLevel(): number | null {
     return this.#messageWriter === null || this.activeSince === null ? null : this.#maxFeatureLevel;

@@ -46,6 +46,7 @@ export class StreamReader {
   #call: StreamCall | null = null;
   #cancelRedial: () => void = () => {};
   #isStopped = false;
+  #lastError: Error | null = null;
 
   constructor(context: TransportContext, source: StreamSource, kind: StreamKind) {
     this.#context = context;
@@ -56,6 +57,11 @@ export class StreamReader {
   /** Whether the peer has accepted the current request. */
   get isOpen(): boolean {
     return this.#call?.isOpen ?? false;
+  }
+
+  /** Whether the peer rejected the latest request because it does not know this member. */
+  get isUnknownToPeer(): boolean {
+    return !this.isOpen && this.#lastError instanceof NotKnownYetError;
   }
 
   /** Closes the stream, which is then dialled again with the current headers. */
@@ -94,6 +100,7 @@ export class StreamReader {
 
   #ended(origin: string, error: Error, redialMs: number): void {
     this.#call = null;
+    this.#lastError = error;
     if (this.#isStopped) return;
     const { picker, status, warnings, id } = this.#source;
     picker.reportFailure(origin);

@@ -228,6 +228,11 @@ export class HttpTransport implements AsyncDisposable {
     return this.#peers.get(id)?.canReceivePreVote ?? false;
   }
 
+  /** @internal Whether a peer responds, but does not know this member. It stays inactive until it accepts a POST. */
+  isUnknownTo(id: NodeId): boolean {
+    return this.#peers.get(id)?.isUnknownToPeer ?? false;
+  }
+
   /**
    * Whether a peer drops a proposal whose term is not the current one, which makes it safe to resend a lost
    * proposal. False only for early kv releases.

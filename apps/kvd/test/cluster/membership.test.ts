@@ -185,22 +185,30 @@ test("a second member whose first start was interrupted votes after a restart", 
   await until("a write", () => put(first.clientUrl, "/a", "1"));
 });
 
-test("an interrupted second member votes without its bootstrap flags, even if the first member's flags are stale", async () => {
-  await using previous = await newMember("stale");
-  await using first = await startSingle(FAST_ELECTION);
-  await first.crash();
-  await first.start(["--initial-advertise-peer-urls", previous.peerUrl, ...FAST_ELECTION]);
-  await using second = await newMember("second");
-  await addMember(first.clientUrl, second.peerUrl);
-  await first.process.logged(/lost leader/);
-  const flags = [...initialCluster([first, second]), "--initial-cluster-state", "existing", ...FAST_ELECTION];
-  await second.spawn(flags).logged(/starting member/);
-  await second.crash();
+test.each([/starting member/, /peer became active/])(
+  "a second member that is killed after %s votes without its bootstrap flags, even if the first member's are stale",
+  async (line) => {
+    await using previous = await newMember("stale");
+    await using first = await startSingle(FAST_ELECTION);
+    await first.crash();
+    await first.start(["--initial-advertise-peer-urls", previous.peerUrl, ...FAST_ELECTION]);
+    await using second = await newMember("second");
+    await addMember(first.clientUrl, second.peerUrl);
+    await first.process.logged(/lost leader/);
+    const flags = [
+      ...initialCluster([first, second]),
+      "--initial-cluster-state",
+      "existing",
+      ...FAST_ELECTION,
+    ];
+    await second.spawn(flags).logged(line);
+    await second.crash();
 
-  second.spawn(FAST_ELECTION);
+    second.spawn(FAST_ELECTION);
 
-  await until("a write", () => put(first.clientUrl, "/a", "1"));
-});
+    await until("a write", () => put(first.clientUrl, "/a", "1"));
+  },
+);
 
 test("a member that was down while another was replaced still votes", async () => {
   await using cluster = await startCluster(3, { flagsOf: () => FAST_ELECTION });

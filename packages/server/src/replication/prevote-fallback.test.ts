@@ -9,6 +9,7 @@ interface State {
   leaderlessMs: number;
   canReceivePreVote: boolean;
   activeSince: number | null;
+  isUnknown?: boolean;
 }
 
 function world(given: Partial<State> = {}) {
@@ -18,6 +19,7 @@ function world(given: Partial<State> = {}) {
     leaderlessMs: () => state.leaderlessMs,
     transport: () => ({
       activeSince: () => state.activeSince,
+      isUnknownTo: () => state.isUnknown === true,
       canReceivePreVote: () => state.canReceivePreVote,
     }),
   });
@@ -46,6 +48,13 @@ test("does not apply to a peer that had streams and is now down", () => {
   fallback.dialled(OTHER);
 
   expect(fallback.has(OTHER)).toBe(false);
+});
+
+test("applies to a peer that had streams and has forgotten this member", () => {
+  const { fallback } = world({ canReceivePreVote: false, activeSince: null, isUnknown: true });
+  fallback.dialled(OTHER);
+
+  expect(fallback.has(OTHER)).toBe(true);
 });
 
 test("applies to a peer that requests votes without PreVote, until the leader changes", () => {

@@ -13,7 +13,7 @@ export interface PreVoteFallbackDeps {
   readonly electionMs: number;
   /** Returns the time without a known leader. */
   readonly leaderlessMs: () => number;
-  readonly transport: () => Pick<HttpTransport, "activeSince" | "canReceivePreVote">;
+  readonly transport: () => Pick<HttpTransport, "activeSince" | "canReceivePreVote" | "isUnknownTo">;
 }
 
 /** Identifies the peers for which PreVote must be disabled because pre-votes or their responses are lost. */
@@ -35,7 +35,8 @@ export class PreVoteFallback {
     // A peer that skips PreVote may have detected the same problem from its side.
     if (this.#candidates.has(id)) return true;
     const transport = this.#deps.transport();
-    const isGone = this.#diallers.has(id) && transport.activeSince(id) === null;
+    // A joining peer forgets this member if it restarts before it has stored the membership.
+    const isGone = this.#diallers.has(id) && transport.activeSince(id) === null && !transport.isUnknownTo(id);
     return !isGone && !transport.canReceivePreVote(id);
   }
 
