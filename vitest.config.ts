@@ -1,5 +1,6 @@
 // Defines one vitest project per test suite. A test's folder and suffix decide its suite, whose name starts with
-// its tier: `npm test` runs `quick:*`, and `.ci/run` adds `ci:*`. See docs/contributing/testing.md.
+// its tier: `npm test` runs `quick:*`, `.ci/run` adds `ci:*`, and `pnpm test:long` runs `long:*`.
+// See docs/contributing/testing.md.
 import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { defineConfig } from "vitest/config";
@@ -14,6 +15,10 @@ const PROCESS = { testTimeout: 180_000, hookTimeout: 180_000 };
 // This suffix moves a file from the quick tier to the CI tier.
 const SLOW = ["**/*.slow.test.*"];
 const slowOf = (pattern: string): string => pattern.replace(".test.", ".slow.test.");
+
+// The suffix `.long.test` moves a process test from the CI tier to the long tier. A suite's own `exclude` would
+// override the `--exclude` of `.ci/run`.
+const NOT_LONG = "!(*.long).test";
 
 const REPLICA_TESTS = "packages/replica/test/*.test.ts";
 const UNIT_TESTS = [
@@ -39,15 +44,16 @@ export const SUITES = {
   "quick:smoke": { include: ["apps/*/test/smoke/**/*.test.ts"], ...PROCESS },
   "ci:unit": { include: UNIT_TESTS.map(slowOf), exclude: ISOLATED, isolate: false, ...UNIT },
   "ci:isolated": { include: ISOLATED.filter((file) => file.includes(".slow.")), ...UNIT },
-  "ci:gateway": { include: ["apps/*/test/{gateway,gateway-faults}/**/*.test.ts"], ...PROCESS },
-  "ci:etcd": { include: ["apps/*/test/etcd/**/*.test.ts"], ...PROCESS },
-  "ci:process": { include: ["apps/*/test/{cluster,process}/**/*.test.ts"], ...PROCESS },
-  "ci:browser": { include: ["apps/*/test/browser/**/*.test.ts"], ...PROCESS },
-  "ci:e2e": { include: ["scripts/e2e/**/*.test.mjs"], ...PROCESS },
+  "ci:gateway": { include: [`apps/*/test/{gateway,gateway-faults}/**/${NOT_LONG}.ts`], ...PROCESS },
+  "ci:etcd": { include: [`apps/*/test/etcd/**/${NOT_LONG}.ts`], ...PROCESS },
+  "ci:process": { include: [`apps/*/test/{cluster,process}/**/${NOT_LONG}.ts`], ...PROCESS },
+  "ci:browser": { include: [`apps/*/test/browser/**/${NOT_LONG}.ts`], ...PROCESS },
+  "ci:e2e": { include: [`scripts/e2e/**/${NOT_LONG}.mjs`], ...PROCESS },
   "ci:packages": {
     include: ["{packages/!(replica),testing}/test/**/*.test.ts", slowOf(REPLICA_TESTS)],
     ...PROCESS,
   },
+  "long:process": { include: ["apps/*/test/**/*.long.test.ts", "scripts/e2e/*.long.test.mjs"], ...PROCESS },
 };
 
 export default defineConfig({

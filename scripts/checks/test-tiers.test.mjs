@@ -1,4 +1,4 @@
-// Checks that no test file can drop out of CI by being renamed or moved.
+// Checks that no test file can drop out of every tier by being renamed or moved.
 
 import { globSync } from "node:fs";
 import { join } from "node:path";
@@ -33,6 +33,10 @@ test("the quick tier has the access suites, undo and the replica", () => {
   );
 });
 
-test("every suite belongs to a tier that CI runs", () => {
-  expect(Object.keys(SUITES).filter((name) => !/^(quick|ci):/.test(name))).toStrictEqual([]);
+test("CI runs every file except those with the suffix that the long tier selects", () => {
+  const others = Object.entries(SUITES)
+    .filter(([name]) => !/^(quick|ci):/.test(name))
+    .flatMap(([, suite]) => filesOf(suite));
+
+  expect(others.filter((file) => !file.includes(".long.test."))).toStrictEqual([]);
 });

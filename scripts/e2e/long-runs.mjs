@@ -1,4 +1,4 @@
-// Runs the long tier within a time budget, 60 minutes by default. CI runs a fixed sample of each suite.
+// Runs the long tier within a time budget, 60 minutes by default. CI runs a fixed sample of most suites.
 //
 //   pnpm test:long [--minutes N] [NAME...]
 //
@@ -38,14 +38,14 @@ const LANES = [
       // CI runs these folders only on Node.js 20 and with etcd 3.5.
       {
         name: "versions",
-        weight: 9,
-        command: whole("apps/kvd/test/cluster/", "apps/kvd/test/gateway/"),
+        weight: 7,
+        command: whole("--project 'ci:*'", "apps/kvd/test/cluster/", "apps/kvd/test/gateway/"),
         graceMs: 20 * 60_000,
       },
       {
         name: "cases",
-        weight: 12,
-        command: `KV_RESTARTS=10 KV_RECIPE_KILLS=10 ${whole(...SAMPLED)}`,
+        weight: 16,
+        command: `KV_RESTARTS=10 KV_RECIPE_KILLS=10 ${whole(".long.test.", ...SAMPLED)}`,
         graceMs: 20 * 60_000,
       },
       { name: "soak", weight: 16, command: vitest("process/soak.test.ts") },

@@ -14,17 +14,13 @@ const ALLOWED_SKIPS = [
     applies: !process.env.KV_NEWER_ETCD,
     files: [
       "apps/kvd/test/etcd/programs/etcdctl.test.ts",
+      "apps/kvd/test/etcd/programs/replace-etcd3.long.test.ts",
       "apps/kvd/test/etcd/replace-etcd3.test.ts",
       "apps/kvd/test/etcd/v3/differential.test.ts",
       "apps/kvd/test/etcd/v3/snapshot.test.ts",
       "apps/kvd/test/gateway-faults/etcd-upgrade.test.ts",
       "apps/kvd/test/gateway-faults/failover.test.ts",
     ],
-  },
-  {
-    // This test takes minutes, so only the long tier runs it.
-    applies: process.env.KV_CASES !== "long" || !process.env.KV_NEWER_ETCD,
-    files: ["apps/kvd/test/etcd/programs/replace-etcd3.test.ts"],
   },
   {
     applies: !existsSync("/proc/net/if_inet6"),

@@ -1,6 +1,5 @@
-// Replaces every member of a cluster, and changes peer URLs, under a write load.
+// Replaces every member of a five-member cluster, and changes peer URLs, under a write load.
 
-import process from "node:process";
 import { expect, test } from "vitest";
 import { freePorts, nextHost } from "../../../../testing/harness/addresses.ts";
 import { join, leave, treeAt } from "../../../../testing/harness/cluster.ts";
@@ -11,7 +10,6 @@ import type { Member } from "../../../../testing/harness/member.ts";
 import { WriteLoad } from "../../../../testing/harness/write-load.ts";
 
 const SIZE = 5;
-const REPLACED_SIZE = process.env["KV_CASES"] === "long" ? SIZE : 3;
 const TIMEOUT_MS = 180_000;
 const WRITERS = 4;
 const PAUSE_MS = 25;
@@ -57,12 +55,12 @@ test(
 );
 
 test(
-  `members agree after all ${REPLACED_SIZE} are killed, removed and replaced one by one`,
+  `members agree after ${SIZE} of ${SIZE} are killed, removed and replaced one by one`,
   { timeout: TIMEOUT_MS },
   async () => {
     await using stack = new AsyncDisposableStack();
-    const all = await newMembers(stack, 2 * REPLACED_SIZE);
-    const running = all.slice(0, REPLACED_SIZE);
+    const all = await newMembers(stack, SIZE + SIZE);
+    const running = all.slice(0, SIZE);
     await Promise.all(running.map((member) => member.start(initialCluster(running))));
     const load = new WriteLoad(
       all.map((member) => member.clientUrl),
@@ -71,7 +69,7 @@ test(
     );
     await load.more(WRITES_BETWEEN);
 
-    for (const replacement of all.slice(REPLACED_SIZE)) {
+    for (const replacement of all.slice(SIZE)) {
       const [victim, ...rest] = running.splice(0);
       const [via] = rest;
       if (victim === undefined || via === undefined) throw new Error("no members");

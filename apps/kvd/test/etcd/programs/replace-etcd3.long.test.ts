@@ -1,5 +1,5 @@
 // Replaces etcd 3.5 by kvd, and kvd by etcd, under Kubernetes, Patroni and Vault. Nothing restarts these programs,
-// so each check fails if one of them has exited. Only the long tier runs this test.
+// so each check fails if one of them has exited.
 
 import process from "node:process";
 import { expect, onTestFailed, test } from "vitest";
@@ -12,7 +12,6 @@ import { PatroniNode } from "./patroni-node.ts";
 import { Vault } from "./vault-cluster.ts";
 
 const isEnabled =
-  process.env["KV_CASES"] === "long" &&
   ETCD_35 !== "" &&
   ["kube-apiserver", "kube-controller-manager", "patroni", "vault"].every((name) => isInstalled(name));
 
