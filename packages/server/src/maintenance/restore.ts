@@ -9,6 +9,7 @@ import { randomInt } from "node:crypto";
 import type { NodeId } from "@kv/raft";
 import { Store, StoreDataError } from "@kv/store";
 import { checkDataDirEmpty, nodeFileSystem, seedDataDir, type FileSystem } from "@kv/wal";
+import type { Member } from "../api/server-api.ts";
 import { systemClock, type Clock } from "../runtime/clock.ts";
 import { attributesPath, MEMBERS, NAMESPACES, REMOVED } from "../cluster/cluster.ts";
 import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
@@ -64,6 +65,15 @@ export interface RestoreDeps {
   readonly random: (n: number) => number;
   /** If set, the directory is one of etcd 3 and need not be empty. See `Seed`. */
   readonly mayReplace?: () => Promise<boolean>;
+  /** Replaces the options `name` and `initialCluster`. All members must list the same members in the same order. */
+  readonly membership?: Membership | undefined;
+}
+
+/** The members of a restored cluster. Their names may be empty, because each member publishes its own at startup. */
+export interface Membership {
+  readonly members: readonly Pick<Member, "name" | "peerUrls">[];
+  /** The element of `members` whose directory is written. */
+  readonly own: Pick<Member, "name" | "peerUrls">;
 }
 
 /** The verified content of a backup or snapshot. */
@@ -111,13 +121,13 @@ export function restoreWith(
 export async function restoreState(
   load: (pause: () => Promise<void>) => Promise<LoadedBackup>,
   options: RestoreOptions,
-  { fileSystem, clock, random, mayReplace }: RestoreDeps = SYSTEM,
+  { fileSystem, clock, random, mayReplace, membership }: RestoreDeps = SYSTEM,
 ): Promise<RestoreSummary> {
   const pause = (): Promise<void> => new Promise((resolve) => clock.defer(resolve));
   const { dataDir, walDir = "", bumpIndex = INDEX_BUMP, initialClusterToken = "" } = options;
   if (!Number.isInteger(bumpIndex) || bumpIndex < 0 || bumpIndex > INDEX_BUMP_MAX)
     throw invalidOption(`the index bump must be between 0 and ${INDEX_BUMP_MAX}`);
-  const { own, peerUrlsByName } = plannedMembers(options);
+  const planned = membership ?? plannedMembers(options);
   if (mayReplace === undefined) await checkDataDirEmpty({ dataDir, walDir }, fileSystem);
 
   const { store, header, sha256, keepsLeases } = await load(pause);
@@ -130,25 +140,22 @@ export async function restoreState(
     throw invalidOption(`a snapshot of etcd 3 requires level ${header.level}`);
 
   const hasFloor = level > 0 && options.bumpIndex === undefined;
-  const isSingle = peerUrlsByName.size === 1;
-  const names = [...peerUrlsByName.keys()].toSorted(compareBytewise);
+  const isSingle = planned.members.length === 1;
   const isShortScale = keepShortScale(store);
   const inputs = [
     sha256,
     hasFloor ? "floor" : bumpIndex,
     level,
     initialClusterToken,
-    names.map((one) => [one, peerUrlsByName.get(one)]),
+    planned.members.map(({ name, peerUrls }) => [name, peerUrls]),
     // A backup of kv 1.2 has the signing key. Its kvctl keeps that key, and so restores another state.
     ...(store.peekNode(TOKEN_KEY_PATH) === null ? [] : [TOKEN_KEY_PATH]),
     ...(isShortScale ? ["short scale"] : []), // which kvctl 1.2 ignores
   ];
   const token = isSingle ? `${clock.unixMs()}-${random(2 ** 47)}` : JSON.stringify(inputs);
-  const memberNamed = (name: string) => {
-    const urls = peerUrlsByName.get(name) ?? [];
-    return newMember(memberId(urls, token, null), urls, name);
-  };
-  const members = names.map(memberNamed);
+  const members = planned.members.map(({ name, peerUrls }) =>
+    newMember(memberId(peerUrls, token, null), peerUrls, name),
+  );
 
   const put = (path: string, value: string): void =>
     void store.set(path, { dir: false, value, expiration: null, refresh: false });
@@ -179,7 +186,7 @@ export async function restoreState(
   if (store.index > INDEX_MAX) throw invalidOption(`the index bump would raise the index above ${INDEX_MAX}`);
 
   const voters = members.map(({ id }) => id);
-  const metadata = { nodeId: memberNamed(own).id, clusterId: clusterId(voters) };
+  const metadata = { nodeId: memberId(planned.own.peerUrls, token, null), clusterId: clusterId(voters) };
   const meta = {
     index: header.raftIndex,
     term: header.raftTerm,
@@ -200,17 +207,19 @@ export async function restoreState(
   };
 }
 
-function plannedMembers({ name = "", initialCluster }: RestoreOptions): {
-  readonly own: string;
-  readonly peerUrlsByName: ReadonlyMap<string, readonly string[]>;
-} {
-  if (initialCluster === undefined) return { own: name, peerUrlsByName: new Map([[name, NO_PEER_URLS]]) };
+function plannedMembers({ name = "", initialCluster }: RestoreOptions): Membership {
+  if (initialCluster === undefined) {
+    const own = { name, peerUrls: NO_PEER_URLS };
+    return { own, members: [own] };
+  }
   try {
     const peerUrlsByName = parseInitialCluster(initialCluster);
     const urls = [...peerUrlsByName.values()].flat();
     if (new Set(urls).size < urls.length) throw invalidOption("the initial cluster has a duplicate peer URL");
-    if (!peerUrlsByName.has(name)) throw invalidOption(`the initial cluster has no member named "${name}"`);
-    return { own: name, peerUrlsByName };
+    const members = Array.from(peerUrlsByName, ([one, peerUrls]) => ({ name: one, peerUrls }));
+    const own = members.find((member) => member.name === name);
+    if (own === undefined) throw invalidOption(`the initial cluster has no member named "${name}"`);
+    return { own, members: members.toSorted((a, b) => compareBytewise(a.name, b.name)) };
   } catch (error) {
     throw error instanceof UrlError ? invalidOption(`invalid initial cluster: ${error.message}`) : error;
   }

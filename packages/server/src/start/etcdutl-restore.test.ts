@@ -18,6 +18,7 @@ import { memberConfig, startContext, startSingle } from "../server.test.support.
 import { maybeConvertRestored } from "./etcdutl-restore.ts";
 
 const ID = parseNodeId("1");
+const THREE = [1, 2, 3].map((port) => `http://127.0.0.1:${port}`);
 const LEASE = "00000000000000a1";
 
 let disk: PowerLossModel;
@@ -25,21 +26,22 @@ let disk: PowerLossModel;
 beforeEach(async () => void (disk = await PowerLossModel.start()));
 afterEach(() => disk[Symbol.dispose]());
 
-/** Writes a directory as etcdutl does. */
-async function restore(dataDir: string, { names = ["main"], edit = {}, entryCount = 0, walDir = "" } = {}) {
+/** Writes a directory as etcdutl 3.4 and 3.5 do: the members have no names. `own` is a position in `urls`. */
+async function restore(
+  dataDir: string,
+  { urls = THREE.slice(0, 1), own = 0, edit = {}, entryCount = 0, walDir = "" } = {},
+) {
   const store = newStore();
   store.leases.grantFlat(LEASE, 600, null, 0);
   for (let second = 0; second < 500; second++) store.leases.advanceClock(1_000);
   put(store, { key: "/a", value: "1", lease: LEASE });
   set(store, "/1/_hidden", "2");
   const cluster = newStore();
-  for (const [at, name] of names.entries()) {
-    set(cluster, `/0/members/${at + 1}/raftAttributes`, `{"peerURLs":["http://127.0.0.1:${at + 1}"]}`);
-    set(cluster, `/0/members/${at + 1}/attributes`, JSON.stringify({ name }));
-  }
+  for (const [at, url] of urls.entries())
+    set(cluster, `/0/members/${at + 1}/raftAttributes`, `{"peerURLs":["${url}"]}`);
   const seed = {
-    metadata: { nodeId: ID, clusterId: ID },
-    meta: { index: names.length + entryCount, term: 1, confState: { ...EMPTY_CONF_STATE, voters: [ID] } },
+    metadata: { nodeId: parseNodeId(String(own + 1)), clusterId: ID },
+    meta: { index: urls.length + entryCount, term: 1, confState: { ...EMPTY_CONF_STATE, voters: [ID] } },
     state: cluster.freeze().encode({ pause: async () => {} }),
   };
   await seedDataDir({ dataDir, walDir }, seed, nodeFileSystem);
@@ -65,23 +67,68 @@ test("a member serves the keys and leases at higher revisions, after a power los
   }
 }, 120_000);
 
-test("members find themselves by name or peer URL, and get one cluster ID", async () => {
-  const ids = [];
-  for (const [name, port] of [
-    ["a", 9],
-    ["renamed", 2],
-  ] as const) {
-    const dataDir = join(disk.path, name);
-    await restore(dataDir, { names: ["a", "b"] });
-    await expect(convert(dataDir, { initialAdvertisePeerUrls: [] })).rejects.toMatchObject({
-      fields: { code: "restored-snapshot-unusable" },
-    });
-    await convert(dataDir, { name, initialAdvertisePeerUrls: [`http://127.0.0.1:${port}`] });
-    const { stable, metadata } = await reopenStorage(pathsOf(dataDir));
-    await stable.close();
-    ids.push(metadata.nodeId, metadata.clusterId);
+async function identityOf(dataDir: string) {
+  const { stable, metadata, snapshot } = await reopenStorage(pathsOf(dataDir));
+  await stable.close();
+  return { ...metadata, voters: snapshot!.meta.confState.voters };
+}
+
+test("three members become the voters of one cluster, with or without their peer URLs in the flags", async () => {
+  const members = [];
+  for (const [own, url] of THREE.entries()) {
+    const dataDir = join(disk.path, String(own));
+    await restore(dataDir, { urls: THREE, own });
+    await convert(dataDir, { initialAdvertisePeerUrls: own === 0 ? [url] : [] });
+    members.push(await identityOf(dataDir));
   }
-  expect([new Set(ids).size, ids[1]]).toEqual([3, ids[3]]);
+
+  const [{ clusterId }, voters] = [members[0]!, members.map(({ nodeId }) => nodeId)];
+  expect(new Set(voters).size).toBe(3);
+  expect(members).toEqual(voters.map((nodeId) => ({ nodeId, clusterId, voters })));
+});
+
+test("a member keeps its identity after a power loss at any step", async () => {
+  await restore(disk.path, { urls: THREE, own: 1 });
+  disk.settle();
+  await convert(disk.path, { initialAdvertisePeerUrls: [] });
+  const states = [...disk.crashStates()];
+  const expected = await identityOf(disk.path);
+
+  for (const tree of states) {
+    disk.restore(tree);
+    await convert(disk.path, { initialAdvertisePeerUrls: [] });
+    expect(await identityOf(disk.path)).toEqual(expected);
+  }
+}, 120_000);
+
+test("a directory that was restored for another member is rejected unchanged", async () => {
+  await restore(disk.path, { urls: THREE, own: 1 });
+  const before = disk.visible();
+  await expect(convert(disk.path, { initialAdvertisePeerUrls: [THREE[2]!] })).rejects.toMatchObject({
+    fields: { code: "restored-snapshot-unusable" },
+  });
+  expect(disk.visible()).toEqual(before);
+});
+
+test("a conversion that kvd 1.3 began finds the member by its peer URL", async () => {
+  const [fresh, begun] = [join(disk.path, "fresh"), join(disk.path, "begun")];
+  for (const dataDir of [fresh, begun]) await restore(dataDir, { urls: THREE, own: 2 });
+  const members = THREE.map((url, at) => ({ id: String(at + 1), name: "", peerUrls: [url] }));
+  writeFileSync(join(pathsOf(begun).member, "restored-members"), JSON.stringify({ members }));
+
+  await expect(convert(begun, { initialAdvertisePeerUrls: [] })).rejects.toMatchObject({
+    fields: { code: "restored-snapshot-unusable" },
+  });
+  for (const dataDir of [fresh, begun]) await convert(dataDir, { initialAdvertisePeerUrls: [THREE[2]!] });
+  expect(await identityOf(begun)).toEqual(await identityOf(fresh));
+});
+
+test("a member that etcdutl restored without --initial-cluster does not run as one of three", async () => {
+  await restore(disk.path, { urls: ["http://localhost:2380"] });
+  const initialCluster = `main=${THREE[0]},b=${THREE[1]},c=${THREE[2]}`;
+  await expect(startSingle(memberConfig(disk.path, { initialCluster }))).rejects.toMatchObject({
+    fields: { code: "restored-as-single-member" },
+  });
 });
 
 test("a start without etcdutl's --wal-dir changes nothing, and one with it succeeds", async () => {

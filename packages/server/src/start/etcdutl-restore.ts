@@ -5,7 +5,7 @@
 // An interrupted conversion therefore starts again.
 
 import { Store } from "@kv/store";
-import { pathsOf, readLog, Wal, WalError, type SnapshotPosition } from "@kv/wal";
+import { pathsOf, readLog, scanLog, Wal, WalError, type SnapshotPosition } from "@kv/wal";
 import { Snapshotter } from "@kv/wal/snap";
 import { z } from "zod";
 import { BoltError, readBolt } from "../backend/bolt-reader.ts";
@@ -15,18 +15,22 @@ import { NAMESPACES, storedMembers } from "../cluster/cluster.ts";
 import { StartError } from "../errors/fatal-errors.ts";
 import { BackupError } from "../maintenance/backup-format.ts";
 import { loadDatabase } from "../maintenance/etcd-snapshot.ts";
-import { restoreState, type RestoreOptions } from "../maintenance/restore.ts";
+import { restoreState, type Membership } from "../maintenance/restore.ts";
 import type { StartContext } from "./bootstrap.ts";
 import { StateFile } from "./state-file.ts";
 
-const MEMBERS = z
-  .array(z.object({ id: z.string(), name: z.string(), peerUrls: z.array(z.string()).readonly() }))
-  .readonly();
+const RESTORED = z.object({
+  members: z
+    .array(z.object({ id: z.string(), name: z.string(), peerUrls: z.array(z.string()).readonly() }))
+    .readonly(),
+  /** The member ID in etcdutl's WAL. A conversion that kvd 1.3 began has none. */
+  ownId: z.string().optional(),
+});
 
-type Members = z.infer<typeof MEMBERS>;
+type Restored = z.infer<typeof RESTORED>;
 
 /** What etcdutl uses without `--initial-cluster`. */
-const DEFAULT_CLUSTER = "default=http://localhost:2380";
+const DEFAULT_PEER_URL = "http://localhost:2380";
 
 /** Changes nothing if the directory is of any other kind, or a server has used it. @throws {StartError | WalError} */
 export async function maybeConvertRestored(context: StartContext): Promise<void> {
@@ -34,8 +38,9 @@ export async function maybeConvertRestored(context: StartContext): Promise<void>
   if ((await fileSystem.status(paths.v3Database)) === null) return;
   const meta = kvMetaOf(paths.v3Database);
   if (meta === null) return;
-  const stateFile = new StateFile(context, "restored-members", z.object({ members: MEMBERS }));
-  const members = (await stateFile.read())?.members ?? (await restoredMembers(context));
+  const stateFile = new StateFile(context, "restored-members", RESTORED);
+  const restored = (await stateFile.read()) ?? (await restoredMembers(context));
+  const { members } = restored;
   const [restoredAt, convertedAt] = [
     { index: members.length, term: 1 },
     { index: meta.raftIndex, term: meta.raftTerm },
@@ -44,20 +49,22 @@ export async function maybeConvertRestored(context: StartContext): Promise<void>
   try {
     const { store, header, isOutdated } = loadDatabase(paths.v3Database);
     if (isOutdated) return;
+    const membership = membershipOf(restored, context);
     const options = {
       dataDir: config.dataDir,
       walDir: config.walDir ?? "",
-      ...membership(members, context),
+      initialClusterToken: members.map(({ id }) => id).join(),
     };
     // etcdutl writes other bytes on each member, so the header identifies the snapshot.
     const loaded = { store, header, sha256: JSON.stringify(header), keepsLeases: true };
     const mayReplace = async (): Promise<boolean> => {
       if (!(await isUnused([restoredAt, convertedAt], context))) return false;
-      await stateFile.write({ members });
+      await stateFile.write(restored);
       return true;
     };
     const { clusterId, memberId } = await restoreState(async () => loaded, options, {
       ...context,
+      membership,
       mayReplace,
     });
     await stateFile.remove();
@@ -88,14 +95,16 @@ function kvMetaOf(path: string): KvMeta | null {
 }
 
 /** Reads the members from etcdutl's raft snapshot, if that is the newest. etcd 3.4 does not write them to the database. */
-async function restoredMembers(context: StartContext): Promise<Members> {
+async function restoredMembers(context: StartContext): Promise<Restored> {
   const { paths, fileSystem, now } = context;
   const snapshot = await new Snapshotter(paths.snap, { fileSystem }).load({ readOnly: true });
-  if (snapshot?.meta.term !== 1 || snapshot.data === null) return [];
-  if ((await walDirectories(context)).length === 0) throw unusable(`${paths.wal} has no WAL`);
+  if (snapshot?.meta.term !== 1 || snapshot.data === null) return { members: [] };
+  const directory = (await walDirectories(context)).at(-1);
+  if (directory === undefined) throw unusable(`${paths.wal} has no WAL`);
   const store = new Store({ namespaces: NAMESPACES, now });
   store.recover(snapshot.data);
-  return storedMembers(store);
+  const { metadata } = await scanLog(directory, { at: snapshot.meta, fileSystem });
+  return { members: storedMembers(store), ownId: metadata?.nodeId };
 }
 
 /** etcdutl may have run without the member's `--wal-dir`. */
@@ -127,17 +136,21 @@ async function isUnused(positions: readonly SnapshotPosition[], context: StartCo
   }
 }
 
-function membership(members: Members, { config }: StartContext): Partial<RestoreOptions> {
-  const initialCluster = members
-    .flatMap(({ name, peerUrls }) => peerUrls.map((url) => `${name}=${url}`))
-    .join();
-  if (initialCluster === DEFAULT_CLUSTER) return {};
-  const own = members.find(
+/**
+ * Finds this member among etcdutl's, which have no names. Returns undefined for etcdutl's default member, so that the
+ * directory gets the checks of one that was restored without `--initial-cluster`.
+ */
+function membershipOf({ members, ownId }: Restored, { config }: StartContext): Membership | undefined {
+  if (members.length === 1 && members[0]?.peerUrls.join() === DEFAULT_PEER_URL) return undefined;
+  const advertised = members.find(
     ({ peerUrls }) =>
       members.length === 1 || peerUrls.some((url) => config.initialAdvertisePeerUrls.includes(url)),
   );
-  const name = members.some((member) => member.name === config.name)
-    ? config.name
-    : (own?.name ?? config.name);
-  return { name, initialCluster, initialClusterToken: members.map(({ id }) => id).join() };
+  const own = members.find(({ id }) => id === ownId) ?? advertised;
+  if (own === undefined) throw unusable("no restored member has a URL of --initial-advertise-peer-urls");
+  if (own !== (advertised ?? own))
+    throw unusable(
+      `it was restored for ${own.peerUrls.join()}, but kvd advertises another member's peer URL`,
+    );
+  return { own, members };
 }
