@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { NONE } from "@kv/raft";
 import { expect, test, vi } from "vitest";
-import { call, listen } from "../engine/http2/grpc-listener.test.support.ts";
+import { call, listen, until } from "../engine/http2/grpc-listener.test.support.ts";
 import { V3Client } from "./client.test.support.ts";
 
 /** A LeaseKeepAliveRequest for the ID 1. */
@@ -10,7 +10,6 @@ const RENEWAL = Buffer.of(0, 0, 0, 0, 2, 8, 1);
 test.each<[string, (v3: V3Client) => unknown, string]>([
   ["its user loses the permission", (v3) => v3.setRole("alice", ["/public/*"]), "7"],
   ["its token is revoked", (v3) => v3.admin("DELETE /v2/auth/users/alice"), "16"],
-  ["the leader is lost", (v3) => vi.spyOn(v3.api.server, "leader", "get").mockReturnValue(NONE), "14"],
 ])("an open keep-alive stream ends if %s", async (_name, change, status) => {
   const { v3, alice } = await V3Client.withUsers();
   await v3.post("/lease/grant", { ID: 1, TTL: 60 }, alice);
@@ -28,7 +27,7 @@ test.each<[string, (v3: V3Client) => unknown, string]>([
 
   expect((await ended).status).toBe(status);
   expect(v3.api.server.metrics().txns?.renewed).toBe(1);
-  expect(v3.records.map(({ outcome }) => outcome)).toEqual(status === "14" ? [] : ["denied"]);
+  expect(v3.records.map(({ outcome }) => outcome)).toEqual(["denied"]);
 });
 
 test("an idle keep-alive stream fails without a leader only if it requires one", async () => {
@@ -53,4 +52,42 @@ test("an idle keep-alive stream fails without a leader only if it requires one",
     "grpc-message": "etcdserver: no leader",
   });
   expect((await lenient.ended).status).toBe("0");
+});
+
+test("a keep-alive stream that requires a leader survives an election", async () => {
+  const v3 = await V3Client.start();
+  const { dial } = await listen(v3.handler);
+  const { stream, result } = call(dial(), "/etcdserverpb.Lease/LeaseKeepAlive", { hasleader: "true" });
+  await once(stream, "response");
+
+  vi.spyOn(v3.api.server, "leader", "get").mockReturnValue(NONE);
+  v3.api.clock.advance(10);
+  stream.end(RENEWAL);
+
+  expect((await result()).status).toBe("0");
+});
+
+test.each([
+  ["/etcdserverpb.Lease/LeaseKeepAlive", "/lease/keepalive", RENEWAL],
+  ["/v3electionpb.Election/Observe", "/election/observe", Buffer.of(0, 0, 0, 0, 3, 10, 1, 97)],
+  ["/etcdserverpb.Maintenance/Snapshot", "/maintenance/snapshot", Buffer.alloc(5)],
+])("%s fails without a leader while a request is in flight", async (method, path, request) => {
+  const v3 = await V3Client.start();
+  const { server } = v3.api;
+  const never = vi.fn<() => Promise<never>>(() => new Promise(() => undefined));
+  vi.spyOn(server, "readBarrier").mockImplementation(never);
+  vi.spyOn(server.leases, "renew").mockImplementation(never);
+  const { stream, result } = call((await listen(v3.handler)).dial(), method, { hasleader: "true" });
+  stream.write(request);
+  const json = v3.post(path, { ID: 1, name: "YQ==" }, undefined, { "grpc-metadata-hasleader": "true" });
+  await until(() => expect(never).toHaveBeenCalledTimes(2));
+
+  vi.spyOn(server.localState, "outage").mockReturnValue("no-leader");
+  await v3.api.advance(1_000);
+
+  expect((await result()).fields).toMatchObject({
+    "grpc-status": "14",
+    "grpc-message": "etcdserver: no leader",
+  });
+  expect(JSON.stringify(await json)).toContain("etcdserver: no leader");
 });

@@ -1,13 +1,10 @@
 // The renewals of one LeaseKeepAlive call. A client renews all its leases on one stream, so the renewals of a batch
 // share a raft entry. Hot path.
 
-import { NONE } from "@kv/raft";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
-import { etcdV3Error } from "../../errors/v3-error.ts";
 import { authorizeHolder, leaseUserOf } from "../call/lease-access.ts";
 import type { V3Call } from "./call.ts";
 import { isOwnLease, visibleLease } from "./foreign-leases.ts";
-import { checkOutages } from "./key-waiter.ts";
 import type { V3Deps } from "./method.ts";
 
 type Batch = readonly { readonly id: string | null }[];
@@ -28,7 +25,7 @@ export async function* keepAlive(
   inFlight: { count: number },
   deps: V3Deps,
 ): AsyncGenerator<readonly Renewal[], void, void> {
-  for await (const batch of call.requiresLeader ? whileLed(call, batches, deps) : batches) {
+  for await (const batch of batches) {
     const { users, denials } = await authorizeBatch(call, batch, deps);
     // A denial ends the stream, but must not make the client's other leases expire.
     const permitted = batch.filter(({ id }) => !denials.has(id));
@@ -39,27 +36,6 @@ export async function* keepAlive(
       yield await Promise.all(renewals).finally(() => (inFlight.count -= part.length));
     }
     for (const error of denials.values()) throw error;
-  }
-}
-
-/** Passes batches on, and fails without a leader even if the client sends none. */
-async function* whileLed(
-  call: V3Call,
-  batches: AsyncIterable<Batch>,
-  deps: V3Deps,
-): AsyncGenerator<Batch, void, void> {
-  const source = batches[Symbol.asyncIterator]();
-  for (;;) {
-    const next = source.next();
-    next.catch(() => undefined); // awaited below, unless the call fails first
-    await call.park((wake, fail) => {
-      next.then(wake, wake);
-      return checkOutages(call, deps, fail);
-    });
-    const { done, value } = await next;
-    if (done === true) return;
-    if (deps.server.leader === NONE) throw etcdV3Error("no-leader");
-    yield value;
   }
 }
 

@@ -1,12 +1,10 @@
 // Parks a Lock, Campaign or Observe call until certain files change. It queues no events: the caller reads again.
 
-import { etcdV3Error } from "../../errors/v3-error.ts";
 import { WATCHER_BYTES } from "../../memory/memory-holder.ts";
 import { Feed } from "../../streams/feed.ts";
 import type { V3Call } from "./call.ts";
 import type { V3Deps } from "./method.ts";
-
-const OUTAGE_CHECK_MS = 500;
+import { checkOutages } from "./outages.ts";
 
 /** The memory of a parked call, with its two watchers. */
 export const WAITER_BYTES: number = 8_192 + 2 * WATCHER_BYTES;
@@ -36,22 +34,4 @@ export function untilChange(
       feed.close();
     };
   });
-}
-
-/** Periodically calls `fail` if the client should fail over, and `onHealthy` if not. Returns a function that stops it. */
-export function checkOutages(
-  call: V3Call,
-  { local, shutdown }: V3Deps,
-  fail: (error: Error) => void,
-  onHealthy?: () => void,
-): () => void {
-  const check = (): void => {
-    const outage = shutdown?.aborted === true ? "stopping" : local.outage();
-    cancelTimer = local.clock.after(OUTAGE_CHECK_MS, check);
-    if (outage === "stopping") fail(etcdV3Error("stopped"));
-    else if (outage !== null && call.requiresLeader) fail(etcdV3Error("no-leader"));
-    else onHealthy?.();
-  };
-  let cancelTimer = local.clock.after(OUTAGE_CHECK_MS, check);
-  return () => cancelTimer();
 }

@@ -51,6 +51,8 @@ export interface StreamMethod<
   readonly respondsToEach?: boolean;
   /** Whether clients log in again and resume the stream after UNAVAILABLE, but give up after other errors. */
   readonly isResumed?: boolean;
+  /** Whether the body itself fails without a leader if the call requires one. Otherwise the router fails it. */
+  readonly detectsOutages?: boolean;
   /**
    * Returns the responses, encoded with `call.format`. The iterator throws to end the call with an error.
    *

@@ -25,6 +25,7 @@ import { GRPC_FORMAT } from "./grpc-format.ts";
 import { STREAM_JSON_FORMAT, UNARY_JSON_FORMAT } from "./json-format.ts";
 import { LargeResponse } from "./large-response.ts";
 import type { Method, StreamMethod, UnaryMethod, V3Deps } from "./method.ts";
+import { unlessOutage } from "./outages.ts";
 
 export const JSON_PREFIX: RegExp = /^\/v3(?:beta)?(?=\/)/;
 
@@ -107,13 +108,13 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
   let stream: HttpResponse | null = null;
   try {
     if (call.requiresLeader && deps.server.leader === NONE) throw etcdV3Error("no-leader");
-    if (deps.authorizer.isEnabled) await admit(method, call);
     if ("open" in method) {
-      const body = await method.open(call, authorized(call, await readBatches(method, call)));
-      const needsStatus = method.respondsToEach === true && format !== GRPC_FORMAT;
-      stream = streamed(needsStatus ? await started(body) : body, call, deps, method.isResumed);
+      const opening = openBody(method, call, deps);
+      const body = await (call.requiresLeader ? unlessOutage(opening, call, deps) : opening);
+      stream = streamed(body, call, deps, method);
       return stream;
     }
+    if (deps.authorizer.isEnabled) await admit(method, call);
     const input = await readRequest(method, call, method.hasRaisedLimits ? deps.v3.limits() : DEFAULT_LIMITS);
     call.holdInput(heapBytesOf(method.request, input) - FREE_INPUT_BYTES.unary);
     if (deps.authorizer.isEnabled) await admit(method, call); // permissions may have been revoked during the upload
@@ -139,6 +140,12 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
     if (stream === null) call.close();
     if (!call.wantsWrite) markRead(request);
   }
+}
+
+async function openBody(method: StreamMethod, call: V3Call, deps: V3Deps): Promise<Body> {
+  if (deps.authorizer.isEnabled) await admit(method, call);
+  const body = await method.open(call, authorized(call, await readBatches(method, call)));
+  return method.respondsToEach === true && call.format !== GRPC_FORMAT ? started(body) : body;
 }
 
 async function admit({ access }: UnaryMethod | StreamMethod, call: V3Call): Promise<void> {
@@ -196,7 +203,8 @@ async function started(body: Body): Promise<Body> {
 }
 
 /** Responds with a streamed body, whose end closes the call. An error of the body is reported in the call's format. */
-function streamed(body: Body, call: V3Call, deps: V3Deps, isResumed = false): HttpResponse {
+function streamed(body: Body, call: V3Call, deps: V3Deps, method?: StreamMethod): HttpResponse {
+  const failsOnOutage = method !== undefined && method.detectsOutages !== true && call.requiresLeader;
   const source = body[Symbol.asyncIterator]();
   let error: V3Error | null = null;
   const close = (code: number): void => {
@@ -207,7 +215,7 @@ function streamed(body: Body, call: V3Call, deps: V3Deps, isResumed = false): Ht
     async next() {
       try {
         if (error !== null) return { done: true, value: undefined };
-        const step = await source.next();
+        const step = await (failsOnOutage ? unlessOutage(source.next(), call, deps) : source.next());
         if (step.done === true) close(call.request.signal.aborted ? GrpcCode.Canceled : GrpcCode.Ok);
         // Other bodies hold no result while they wait for the client.
         else if (!(body instanceof LargeResponse)) call.releaseSlot();
@@ -218,7 +226,7 @@ function streamed(body: Body, call: V3Call, deps: V3Deps, isResumed = false): Ht
           throw cause;
         }
         error = errorOf(cause, call, deps);
-        if (isResumed && RESUMABLE_ERRORS.has(error.code))
+        if (method?.isResumed === true && RESUMABLE_ERRORS.has(error.code))
           error = new V3Error(GrpcStatus.Unavailable, error.message);
         close(error.status);
         auditOf(call.request)?.reportDenial?.();

@@ -26,8 +26,9 @@ export function watchMethods(deps: V3Deps): Method[] {
       request: WATCH_REQUEST,
       response: WATCH_RESPONSE,
       isResumed: true,
-      open: (call, requests) =>
-        hub.open({
+      detectsOutages: true,
+      open(call, requests) {
+        const watch = hub.open({
           requests,
           codec: call.format === GRPC_FORMAT ? GRPC_WATCH_CODEC : JSON_WATCH_CODEC,
           requiresLeader: call.requiresLeader,
@@ -35,7 +36,10 @@ export function watchMethods(deps: V3Deps): Method[] {
           header: (revision) => call.header(revision),
           authorize: () => permissionsOf(call),
           mayReserve: (sizeBytes) => readers.mayReserve(call.request, sizeBytes),
-        }),
+        });
+        call.onClose(() => void watch.return());
+        return watch;
+      },
     }),
   ];
 }
