@@ -38,6 +38,8 @@ interface ServeOptions {
   readonly audit?: AuditLogOptions | undefined;
   /** Reports whether a member has the v3 API yet. Without it, gRPC calls do not reach the handler. */
   readonly servesV3?: () => boolean;
+  /** Resolves when a member can serve. gRPC clients cannot connect until then. */
+  readonly ready?: Promise<void>;
   readonly grpcMetrics?: GrpcMetrics;
 }
 
@@ -75,7 +77,7 @@ async function serveClientUrls(
   options: ServeOptions,
 ): Promise<ClientListeners> {
   const { certificates, onReload, limit, logger, requestLogger, waitsForWrites, audit, servesV3 } = options;
-  const http2 = grpcTransport(servesV3 ?? (() => false), options.grpcMetrics);
+  const http2 = { ...grpcTransport(servesV3 ?? (() => false), options.grpcMetrics), ready: options.ready };
   const listeners = new Listeners("client requests", httpEngine, { limit, logger, http2 });
   const writes = new InflightWrites(systemClock);
   const tracked = waitsForWrites ? writes.track(handler) : handler;

@@ -121,7 +121,8 @@ export async function startMember(
     return opened;
   };
   let hasNewDirectory = false;
-  let started: { readonly featureLevel: number } | null = null;
+  let started: EtcdServer | null = null;
+  const ready = Promise.withResolvers<void>();
   try {
     const peerTls = await open("peer", config.peerTls, config.listenPeerUrls);
     await peers.listen(config.listenPeerUrls, forPeers.handle, peerTls.listen);
@@ -136,7 +137,8 @@ export async function startMember(
       requestLogger: logger.child({ pkg: "etcdhttp" }),
       waitsForWrites: false,
       audit,
-      servesV3: () => (started?.featureLevel ?? 0) >= 2,
+      servesV3: () => started?.readiness.isReady === true && started.featureLevel >= 2,
+      ready: ready.promise,
       grpcMetrics: metrics.grpc,
     });
     clients = listeners;
@@ -188,6 +190,7 @@ export async function startMember(
     });
     forClients.serve(handler);
     started = server;
+    void onceReady(server, shutdown.signal, ready.resolve);
     warnIfClientUrlsUnreachable(config, log);
     warnIfLoopbackOnly(config, log);
     warnIfSanMissing(config, clientTls, log);
@@ -235,6 +238,14 @@ export async function startMember(
       await Promise.all([clients?.close(), peers.close()]);
     }
     throw error;
+  }
+}
+
+/** Calls `onReady` when the member has caught up with its cluster, unless it is stopped first. */
+async function onceReady({ readiness }: EtcdServer, stop: AbortSignal, onReady: () => void): Promise<void> {
+  while (!stop.aborted) {
+    if ((await readiness.wait("log", stop)) === null) return onReady();
+    await delay(POLL_INTERVAL_MS, undefined, { ref: false });
   }
 }
 

@@ -171,3 +171,23 @@ test("a gateway can connect only while v3 is served, and other clients always", 
   servesV3 = true;
   expect((await unary(dial(gateway), "/unary")).status).toBe("0");
 });
+
+test("completes no handshake until the transport is ready, unless the client sends a request first", async () => {
+  const ready = withResolvers<void>();
+  const { dial, listener } = await listen(echo, {
+    http2: { ...grpcTransport(() => true), ready: ready.promise },
+  });
+  const waiting = dial();
+  let hasSettings = false;
+  const handshake = once(waiting, "remoteSettings").then(() => (hasSettings = true));
+  await once(waiting, "connect");
+  waiting.ping(() => undefined);
+
+  expect((await unary(dial(), "/unary")).status).toBe("0");
+  expect(await (await fetch(listener.url, { method: "PUT", body: "plain" })).text()).toBe("plain");
+  expect(hasSettings).toBe(false);
+  ready.resolve();
+  await handshake;
+  expect((await unary(waiting, "/unary")).status).toBe("0");
+  await once(dial(), "remoteSettings");
+});

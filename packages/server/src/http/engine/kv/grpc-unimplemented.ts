@@ -3,12 +3,11 @@
 // just enough of HTTP/2 (RFC 9113 section 6) to send one fixed response to every call.
 
 import type { Duplex } from "node:stream";
-import { HEAD_BYTES, PAYLOAD_MAX_BYTES, PREFACE, SETTINGS } from "./http2-preface.ts";
+import { HEAD_BYTES, HEADERS, PAYLOAD_MAX_BYTES, PREFACE, SETTINGS } from "./http2-preface.ts";
 
 const REASON = "there is only etcd's v2 API here: for etcdctl set ETCDCTL_API=2";
 const UNIMPLEMENTED = "12";
 
-const HEADERS = 1;
 const PING = 6;
 
 const SETTING_BYTES = 6;

@@ -17,8 +17,19 @@ export const PAYLOAD_MAX_BYTES = 16_384;
 /** The type of a SETTINGS frame. */
 export const SETTINGS = 4;
 
+/** The type of a HEADERS frame. */
+export const HEADERS = 1;
+
+/** A client that waits for the server's SETTINGS sends less than this meanwhile. */
+const WAITING_INPUT_MAX_BYTES = 1_024;
+
 /** Serves the HTTP/2 connections of a listener. */
 export interface Http2Transport {
+  /**
+   * If set, the server sends no SETTINGS frame until this resolves. A gRPC client waits for that frame, and uses its
+   * other endpoints meanwhile. A client that sends a request without waiting, such as a probe, is served immediately.
+   */
+  readonly ready?: Promise<void> | undefined;
   /** Whether to serve a client whose first frame has these settings. */
   accepts(settings: Buffer): boolean;
   open(socket: Socket, context: ConnectionContext, settings: Buffer): Http2Server;
@@ -44,4 +55,12 @@ export function initialSettings(bytes: Buffer): Buffer | false | null {
   const end = HEAD_BYTES + frame.readUIntBE(0, 3);
   if (frame.readUInt8(3) !== SETTINGS || end > HEAD_BYTES + PAYLOAD_MAX_BYTES) return false;
   return frame.length < end ? null : frame.subarray(HEAD_BYTES, end);
+}
+
+/** Reports whether a client has sent no request after its preface. */
+export function awaitsSettings(bytes: Buffer): boolean {
+  if (bytes.length > WAITING_INPUT_MAX_BYTES) return false;
+  for (let at = PREFACE.length; at + HEAD_BYTES <= bytes.length; at += HEAD_BYTES + bytes.readUIntBE(at, 3))
+    if (bytes.readUInt8(at + 3) === HEADERS) return false;
+  return true;
 }

@@ -42,7 +42,7 @@ import { discard, isStream, type StreamBody } from "../response-body.ts";
 import { HeadReservation } from "../head-reservation.ts";
 import { HeadCache } from "./head-cache.ts";
 import { isV3Client, GrpcUnimplemented } from "./grpc-unimplemented.ts";
-import { initialSettings, PREFACE, type Http2Server } from "./http2-preface.ts";
+import { awaitsSettings, initialSettings, PREFACE, type Http2Server } from "./http2-preface.ts";
 import type { Activity, ConnectionState } from "../connection-evictor.ts";
 import type { ListenOptions } from "../engine.ts";
 
@@ -57,6 +57,8 @@ export interface ConnectionContext {
   readonly admission: Admission;
   readonly http2?: ListenOptions["http2"];
   readonly limit?: ListenOptions["limit"];
+  /** Whether the promise `http2.ready` is pending. */
+  holdsHttp2?: boolean;
   /** Set by `drain` and `close`. Responses then carry `Connection: close`. */
   isLeaving: boolean;
   /** Set by `close`. No new streams are started. */
@@ -87,6 +89,8 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
   /** The next request has passed admission. */
   #isAdmitted = false;
   #isFirstRequest = true;
+  /** The client waits for the server's side of the HTTP/2 handshake. */
+  #isHeld = false;
   readonly #repeats = new HeadCache();
   /** Set if the client speaks HTTP/2. All further input goes to it. */
   #grpc: GrpcUnimplemented | Http2Server | null = null;
@@ -113,6 +117,11 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
     if (this.#exchange !== null) return this.#exchange.head.method === "GET" ? "reading" : "busy";
     if (this.#isQueued) return this.#input.view().toString("latin1", 0, 4) === "GET " ? "reading" : "busy";
     return this.#isFirstRequest ? "unused" : "idle";
+  }
+
+  /** Completes the HTTP/2 handshake if it has waited for the transport to become ready. */
+  resumeHandshake(): void {
+    if (this.#isHeld) this.#advance();
   }
 
   /** Asks an HTTP/2 client to reconnect. An HTTP/1.1 client is asked in its next response. */
@@ -365,6 +374,8 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
     if (settings === false) return this.#reject(505);
     if (http2 === undefined) return isV3Client(settings) ? this.#rejectV3() : this.#reject(505);
     if (!this.#isFirstRequest || !http2.accepts(settings)) return this.#reject(505);
+    this.#isHeld = this.#context.holdsHttp2 === true && awaitsSettings(bytes);
+    if (this.#isHeld) return deadlines.set(this, HEAD_TIME_MAX_MS);
     this.#input.clear();
     this.#releaseHead();
     this.#grpc = this.#http2 = http2.open(this.#socket, this.#context, settings);

@@ -50,6 +50,7 @@ export function kvEngineWith(clock: Timers): Engine<Required<Listener>> {
       admission,
       http2: options.http2,
       limit: options.limit,
+      holdsHttp2: options.http2?.ready !== undefined,
       isLeaving: false,
       isClosing: false,
     };
@@ -69,6 +70,7 @@ class KvConnections implements Shutdown {
   constructor(server: Server, context: ConnectionContext, clock: Timers, { tls }: ListenOptions) {
     this.#context = context;
     this.#clock = clock;
+    void context.http2?.ready?.then(() => this.#resumeHandshakes());
     if (tls === null) {
       server.on("connection", (socket: Socket) => this.#accept(socket));
       return;
@@ -98,6 +100,11 @@ class KvConnections implements Shutdown {
     for (const [, connection] of this.#connections) connection.destroy();
     for (const [socket] of this.#sockets) socket.destroy();
     this.#context.deadlines.close();
+  }
+
+  #resumeHandshakes(): void {
+    this.#context.holdsHttp2 = false;
+    for (const [, connection] of this.#connections) connection.resumeHandshake();
   }
 
   #track(socket: Socket): void {
