@@ -16,6 +16,7 @@ import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { SEARCH_ITEM_WORK } from "../shared-search.ts";
 import { BLOCK_EVENTS, SkipIndex } from "../skip-index.ts";
 import type { RangeFeed } from "./range-feeds.ts";
+import { STEP_BYTES, type UnsentOutput } from "./unsent-output.ts";
 import type { WatchCodec } from "./watch-codec.ts";
 
 const ALL_KEYS: Bounds = { from: "", to: null };
@@ -26,9 +27,8 @@ const SCAN_WORK = 4;
 const INDEX_WORK = 16;
 const LOOKUP_WORK = 8_192;
 
-/** A batch ends with the revision that reaches this work or this size. */
+/** A batch ends with the revision that reaches this work. */
 const BATCH_WORK = 32_768;
-const BATCH_UNITS = 65_536;
 
 /** A revision with more changes, or with a larger size, is not cached. Each watch reads it in slices. */
 const SHARED_CHANGES_MAX = 256;
@@ -55,6 +55,7 @@ export class RevisionReader {
   readonly #keys: V3Service["keys"];
   readonly #clock: LocalState["clock"];
   readonly #skipIndex: SkipIndex;
+  readonly #unsent: UnsentOutput;
   /** The first revision from each index on, with the changes of all keys. */
   readonly #revisions = new Map<number, Batch>();
   /** For each codec, the events without and with previous values. */
@@ -62,13 +63,17 @@ export class RevisionReader {
   #cachedUnits = 0;
   #cancelTimer: (() => void) | null = null;
 
-  constructor({ store, clock }: LocalState, keys: V3Service["keys"]) {
+  constructor({ store, clock }: LocalState, keys: V3Service["keys"], unsent: UnsentOutput) {
+    this.#unsent = unsent;
     this.#keys = keys;
     this.#clock = clock;
     this.#skipIndex = new SkipIndex(store.changes);
   }
 
-  /** Returns a batch from the revision `from`, which must be in the log, through `last` at most. */
+  /**
+   * Returns a batch from the revision `from`, which must be in the log, through `last` at most. A revision that is
+   * larger than a step is a batch of its own, so that watches at different positions send the same response for it.
+   */
   read(bounds: Bounds, from: number, last: number): Batch {
     if (this.#cachedUnits > CACHE_MAX_UNITS) this.#clear();
     let [through, end] = [from - 1, last];
@@ -78,17 +83,20 @@ export class RevisionReader {
     }
     const changes: KeyChange[] = [];
     const workLimit = this.work + BATCH_WORK;
-    for (let units = 0; through < end && units < BATCH_UNITS && this.work < workLimit;) {
+    const limitUnits = this.#unsent.stepBytes;
+    for (let units = 0; through < end && units < limitUnits && this.work < workLimit;) {
       const next = this.#revisions.get(through + 1) ?? this.#load(through + 1);
       if (next === null || next.through > last) return { through: last, changes, group: null };
       if (next.group !== null) return through < from ? next : { through, changes, group: null };
-      through = next.through;
+      const [earlierCount, earlierUnits] = [changes.length, units];
       this.work += SCAN_WORK * (1 + next.changes.length);
       for (const change of next.changes) {
         if (!includes(bounds, change.kv.key)) continue;
         changes.push(change);
         units += unitsOf(change);
       }
+      if (earlierCount > 0 && units - earlierUnits > limitUnits) changes.length = earlierCount;
+      else through = next.through;
     }
     return { through, changes, group: null };
   }
@@ -134,6 +142,7 @@ export class RevisionReader {
   reset(): void {
     this.#clear();
     this.#skipIndex.clear();
+    this.#unsent.reset();
   }
 
   #nextRange(bounds: Bounds, from: number, last: number): ReturnType<SkipIndex["nextRange"]> {
@@ -165,6 +174,13 @@ export class RevisionReader {
     this.work += ITEM_WORK * (1 + changes.length);
     return batch;
   }
+}
+
+/** Identifies the encoding of an event in `UnsentOutput`. Returns null for an event that is too small to matter. */
+export function sharedIdOf(change: KeyChange, codec: WatchCodec, hasPrevKv: boolean): string | null {
+  if (unitsOf(change) <= STEP_BYTES.crowded) return null;
+  const { modRevision, key } = change.kv;
+  return `event ${modRevision} ${codec.isChunked} ${hasPrevKv && change.prevKv !== null} ${key}`;
 }
 
 function unitsOf({ kv, prevKv }: KeyChange): number {

@@ -8,9 +8,8 @@ import { chunkBytesOf, startChunk } from "../../runtime/split-chunk.ts";
 import type { ScheduledStream, StreamScheduler } from "../stream-scheduler.ts";
 import { WatchSession, type SessionContext, type WatchOptions } from "./watch-session.ts";
 
-/** A step ends at this work or output. */
+/** A step ends at this work, or when its chunk is full. */
 const STEP_WORK = 65_536;
-const CHUNK_BYTES = 65_536;
 
 type Next = IteratorResult<Uint8Array, undefined>;
 
@@ -36,6 +35,8 @@ export class WatchCall
   #rest: Uint8Array | null = null;
   /** If each response is one HTTP chunk: the bytes that the current one still lacks. */
   #missingBytes = 0;
+  /** The size of the chunk that the transport is sending. */
+  #chunkBytes = 0;
   #pending: { resolve(next: Next): void; reject(error: unknown): void } | null = null;
   #closed: { readonly error: unknown } | null = null;
   #isScheduled = false;
@@ -60,7 +61,7 @@ export class WatchCall
     return this.#closed === null ? this.#session.reservedBytes : 0;
   }
 
-  /** Streams that keep up share what they send, so it counts only while the client is not reading. */
+  /** A response counts only while its client is not reading. */
   get retainedBytes(): number {
     return this.#closed === null && this.#pending === null ? this.#session.sendingBytes : 0;
   }
@@ -70,11 +71,12 @@ export class WatchCall
   }
 
   next(): Promise<Next> {
+    this.#countChunk(0);
     if (this.#closed !== null)
       return this.#closed.error === null ? Promise.resolve(END) : Promise.reject(this.#closed.error);
     return new Promise((resolve, reject) => {
       this.#pending = { resolve, reject };
-      if (!this.#session.hasWork && this.#rest === null) return;
+      if (!this.#session.hasWork && !this.#session.isFinished && this.#rest === null) return;
       this.#wake();
       this.#context.scheduler.hurry();
     });
@@ -97,17 +99,18 @@ export class WatchCall
 
   step(): number {
     this.#isScheduled = false;
-    const { reader } = this.#context;
+    const { reader, unsent } = this.#context;
+    const { stepBytes } = unsent;
     const workLimit = reader.work + STEP_WORK;
     const parts: Uint8Array[] = [];
     let [sizeBytes, startedBytes] = [0, 0];
-    while (sizeBytes < CHUNK_BYTES && reader.work < workLimit) {
+    while (sizeBytes < stepBytes && reader.work < workLimit) {
       const output = this.#rest ?? this.#outputs.next().value;
       this.#rest = null;
       if (output === "idle") break;
       if (output === undefined) return this.#remove();
       if (output === null) continue;
-      const roomBytes = CHUNK_BYTES - sizeBytes;
+      const roomBytes = stepBytes - sizeBytes;
       if (output.length > roomBytes) this.#rest = output.subarray(roomBytes);
       parts.push(output.length > roomBytes ? output.subarray(0, roomBytes) : output);
       sizeBytes += Math.min(output.length, roomBytes);
@@ -116,6 +119,7 @@ export class WatchCall
       if ((this.#missingBytes -= Math.min(output.length, roomBytes)) === 0) break;
     }
     if (sizeBytes > 0) {
+      this.#countChunk(sizeBytes);
       const bytes = parts.length === 1 ? parts[0]! : Buffer.concat(parts);
       this.#pending?.resolve({
         done: false,
@@ -123,7 +127,13 @@ export class WatchCall
       });
       this.#pending = null;
     } else if (reader.work >= workLimit) this.#wake();
+    else if (this.#session.isFinished) this.#close(null);
     return sizeBytes;
+  }
+
+  #countChunk(sizeBytes: number): void {
+    this.#context.unsent.chunkBytes += sizeBytes - this.#chunkBytes;
+    this.#chunkBytes = sizeBytes;
   }
 
   #wake(): void {
@@ -136,6 +146,7 @@ export class WatchCall
   #close(error: unknown): void {
     if (this.#closed !== null) return;
     this.#closed = { error };
+    this.#countChunk(0);
     this.#outputs = this.#session.release();
     if (error === null) this.#pending?.resolve(END);
     else this.#pending?.reject(error);

@@ -2,6 +2,7 @@ import { boundsOf, includes } from "@kv/store/internal";
 import * as fc from "fast-check";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { sampled } from "../../../../../testing/support/sampled.mjs";
+import type { WatchRequest } from "../../entries/v3/watch-messages.ts";
 import { GrpcStatus } from "../../errors/v3-error.ts";
 import { RangeFeed } from "./range-feeds.ts";
 import { brief, create, iterations, prefix, PROGRESS, V3Member } from "./watch.test.support.ts";
@@ -101,6 +102,93 @@ describe("requests", () => {
     await iterations(3);
     member.put("/a");
     expect(await next).toBe("0@1 +/a");
+  });
+
+  test.each<[string, WatchRequest[], number]>([
+    ["sends nothing", [], 0],
+    ["cancels its watch", [create("/a"), { cancelRequest: { watchId: 0n } }], 2],
+    ["has its watch rejected", [create({ key: "b", rangeEnd: "b" })], 1],
+  ])("ends after the last response if the client %s and half-closes", async (_name, requests, count) => {
+    const client = new V3Member().open();
+    client.send(...requests);
+    client.halfClose();
+    expect(await client.take(count)).toHaveLength(count);
+    expect(await client.call.next()).toEqual({ done: true, value: undefined });
+  });
+
+  test.each([
+    { name: "one event", keys: ["/d/a"], sizeBytes: 500_000 },
+    { name: "a transaction", keys: times(100, nameOf), sizeBytes: 3_000 },
+    { name: "a revision that is too large to cache", keys: times(300, nameOf), sizeBytes: 3_000 },
+  ])(
+    "counts $name once for all calls, wherever and whenever each has started",
+    async ({ keys, sizeBytes }) => {
+      const member = new V3Member();
+      const starts = times(10, (at) => member.put(`/d/small${at}`));
+      const totalBytes = keys.length * sizeBytes;
+      member.put(keys, "x".repeat(sizeBytes));
+      const clients = [];
+      for (const startRevision of starts) {
+        const client = member.open();
+        client.send(create(prefix("/d/"), { startRevision }));
+        await client.take(2); // leaves the call in the middle of the large response
+        await client.call.next();
+        clients.push(client);
+        member.clock.advance(2_000); // clears the reader's cache
+      }
+      const retained = clients.map(({ call }) => call.retainedBytes);
+
+      expect(retained.reduce((sum, one) => sum + one) / totalBytes).toBeCloseTo(1, 1);
+      for (const { call } of clients.slice(1)) await call.return();
+      await iterations(3);
+      expect(clients[0]!.call.retainedBytes / totalBytes).toBeCloseTo(1, 1);
+    },
+  );
+
+  test("shares no bytes between watches that get different events for one revision", async () => {
+    const member = new V3Member();
+    const [older, newer] = ["o".repeat(100_000), "n".repeat(100_000)];
+    member.put(["/a", "/b"], older);
+    const startRevision = member.put(["/a", "/b"], newer);
+    const requests = ["/a", "/b"].flatMap((key) => [false, true].map((prevKv) => ({ key, prevKv })));
+    const stalled = requests.map(({ key, prevKv }) => {
+      const client = member.open();
+      client.send(create(key, { startRevision, prevKv }));
+      return client;
+    });
+    for (const client of stalled) await client.take(1);
+
+    expect(stalled.map(({ call }) => Math.round(call.retainedBytes / 100_000))).toEqual([1, 2, 1, 2]);
+    for (const [at, { key, prevKv }] of requests.entries()) {
+      const [event] = (await stalled[at]!.take(1))[0]!.events;
+      expect([event!.kv.key, event!.kv.value, event!.prevKv?.value]).toEqual([
+        key,
+        newer,
+        prevKv ? older : undefined,
+      ]);
+    }
+  });
+
+  test("sends smaller chunks while many clients have not read theirs", async () => {
+    const member = new V3Member();
+    member.metrics.readerLimitBytes = 1_000_000;
+    const [startRevision] = times(200, (at) => member.put(nameOf(at), "x".repeat(1_000)));
+    const firstChunk = async () => {
+      const client = member.open();
+      client.send(create(prefix("/d/"), { startRevision: startRevision! }));
+      return { client, sizeBytes: (await client.call.next()).value!.length };
+    };
+    const stalled = [];
+    for (let i = 0; i < 100; i++) stalled.push(await firstChunk());
+
+    const heldBytes = stalled.reduce(
+      (sum, { client, sizeBytes }) => sum + sizeBytes + client.call.retainedBytes,
+      0,
+    );
+    expect(heldBytes).toBeLessThan(1_000_000);
+    for (const { client } of stalled) await client.call.return();
+    expect((await firstChunk()).sizeBytes).toBe(stalled[0]!.sizeBytes);
+    expect(stalled[0]!.sizeBytes).toBeGreaterThan(30_000);
   });
 
   test("takes no further requests from a client that does not read", async () => {

@@ -8,6 +8,7 @@ import type { StreamMetrics } from "../metrics.ts";
 import { StreamScheduler } from "../stream-scheduler.ts";
 import { RangeFeeds } from "./range-feeds.ts";
 import { RevisionReader } from "./revision-reader.ts";
+import { UnsentOutput } from "./unsent-output.ts";
 import { WatchCall, type CallContext } from "./watch-call.ts";
 import type { WatchOptions } from "./watch-session.ts";
 
@@ -21,7 +22,8 @@ export class WatchHub {
   #seenIndex = 0;
 
   constructor(local: LocalState, keys: V3Service["keys"], metrics: StreamMetrics) {
-    const reader = new RevisionReader(local, keys);
+    const unsent = new UnsentOutput(metrics);
+    const reader = new RevisionReader(local, keys, unsent);
     const scheduler = new StreamScheduler(local, reader);
     const remove = (call: WatchCall): void => {
       scheduler.delete(call);
@@ -30,7 +32,7 @@ export class WatchHub {
       local.store.changes.listeners.delete(this.#onChange);
       reader.reset();
     };
-    this.#context = { local, metrics, reader, scheduler, feeds: new RangeFeeds(), remove };
+    this.#context = { local, metrics, reader, unsent, scheduler, feeds: new RangeFeeds(), remove };
   }
 
   /** Opens a stream of encoded responses. The caller must iterate until it throws, or call `return`. */

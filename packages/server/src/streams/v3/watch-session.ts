@@ -11,7 +11,8 @@ import { assert } from "../../errors/assert.ts";
 import type { StreamMetrics } from "../metrics.ts";
 import { PROGRESS_INTERVAL_MS } from "../watch-stream.ts";
 import type { RangeFeeds } from "./range-feeds.ts";
-import { ITEM_WORK, type RevisionReader } from "./revision-reader.ts";
+import { ITEM_WORK, sharedIdOf, type RevisionReader } from "./revision-reader.ts";
+import { shareOf, STEP_BYTES, type Shared, type UnsentOutput } from "./unsent-output.ts";
 import { Watch } from "./watch.ts";
 import type { WatchCodec } from "./watch-codec.ts";
 
@@ -42,7 +43,7 @@ export type Permissions = (range: KeyRange) => string | null;
 
 /** The client's side of a call. */
 export interface WatchOptions {
-  /** The call continues after the last request, and fails if the iterator throws. */
+  /** After the last request, the call continues while it has a watch. It fails if the iterator throws. */
   readonly requests: AsyncIterable<readonly WatchRequest[]>;
   readonly codec: WatchCodec;
   /** Whether the call fails while the member has no leader. */
@@ -62,6 +63,7 @@ export interface SessionContext {
   readonly metrics: StreamMetrics;
   readonly feeds: RangeFeeds;
   readonly reader: RevisionReader;
+  readonly unsent: UnsentOutput;
 }
 
 interface Owner {
@@ -77,8 +79,6 @@ type Events = Generator<Uint8Array | null, boolean, void>;
 
 export class WatchSession {
   reservedBytes = 0;
-  /** The memory that the response in progress keeps alive. */
-  sendingBytes = 0;
   /** False while `run` is idle. */
   hasWork = true;
   readonly #options: WatchOptions;
@@ -93,6 +93,10 @@ export class WatchSession {
   /** The rest of the latest batch, last request first. The next batch is read only after it. */
   #requests: WatchRequest[] = [];
   #isReading = false;
+  #isInputEnded = false;
+  /** The response in progress and its current event, if they are large. */
+  #response: Shared | null = null;
+  #event: Shared | null = null;
   #nextId = 0n;
   #isAuthorized = false;
   #isNotifyDue = false;
@@ -107,6 +111,16 @@ export class WatchSession {
 
   get watchCount(): number {
     return this.#watches.size;
+  }
+
+  /** This call's share of the memory that the response in progress keeps alive. */
+  get sendingBytes(): number {
+    return Math.max(shareOf(this.#response), shareOf(this.#event));
+  }
+
+  /** Whether the call can never have another response. jetcd leaves such a call for each watcher that it closes. */
+  get isFinished(): boolean {
+    return !this.hasWork && this.#isInputEnded && this.#requests.length === 0 && this.#watches.size === 0;
   }
 
   reauthorize(): void {
@@ -139,6 +153,7 @@ export class WatchSession {
   *release(): Outputs {
     this.#cancelTimer?.();
     this.#requests = [];
+    this.#endResponse();
     for (const watch of this.#watches.values()) {
       this.#remove(watch);
       yield null;
@@ -168,9 +183,9 @@ export class WatchSession {
     if (this.#isReading) return;
     this.#isReading = true;
     const onBatch = (batch: IteratorResult<readonly WatchRequest[]>): void => {
-      if (batch.done === true) return;
-      this.#requests = batch.value.toReversed();
-      this.#isReading = false;
+      if (batch.done === true) this.#isInputEnded = true;
+      else this.#requests = batch.value.toReversed();
+      this.#isReading = this.#isInputEnded;
       this.#wake();
     };
     this.#input.next().then(onBatch, (error: unknown) => this.#owner.fail(error));
@@ -321,7 +336,7 @@ export class WatchSession {
     }
     watch.cursor = through;
     watch.maybeRest(this.#index);
-    yield* this.#send(watch, after, () => this.#events(watch, changes.values(), false));
+    yield* this.#send(watch, after, changes[0], () => this.#events(watch, changes.values(), false));
   }
 
   *#sendBatch(watch: Watch, last: number): Outputs {
@@ -338,7 +353,7 @@ export class WatchSession {
     const events = (): Events =>
       this.#events(watch, group?.changes(bounds) ?? changes.values(), group === null);
     if (changes.length === 1 && !watch.request.fragment) yield* this.#sendOne(watch, revision, changes[0]!);
-    else yield* this.#send(watch, revision, events);
+    else yield* this.#send(watch, revision, changes[0], events);
     if (group === null || watch.isRewound || !this.#watches.has(watch.id)) return;
     reader.work += SEARCH_WORK;
     reader.keep(from, batch);
@@ -348,13 +363,32 @@ export class WatchSession {
   *#sendOne(watch: Watch, revision: number, change: KeyChange): Outputs {
     if (!watch.accepts(change)) return;
     const { codec } = this.#options;
-    const event = this.#context.reader.encode(change, codec, watch.request.prevKv, true);
+    const event = this.#encode(watch, change, true);
     watch.isIdle = false;
-    this.sendingBytes = event.length;
     yield this.#head(revision, { watchId: watch.id }, event.length);
     yield codec.separatorBytes === 0 ? event : event.subarray(codec.separatorBytes);
     if (codec.tail.length > 0) yield codec.tail;
-    this.sendingBytes = 0;
+    this.#endResponse();
+  }
+
+  /** Returns the bytes of an event, and holds them until the next event or the end of the response. */
+  #encode({ request, isRewound }: Watch, change: KeyChange, isShared: boolean): Uint8Array {
+    const { reader, unsent } = this.#context;
+    const { codec } = this.#options;
+    // The revisions of a rewound watch may belong to other events by now.
+    const id = isRewound ? null : sharedIdOf(change, codec, request.prevKv);
+    const bytes =
+      (id === null ? undefined : unsent.find(id)) ?? reader.encode(change, codec, request.prevKv, isShared);
+    const previous = this.#event;
+    this.#event = id === null ? null : unsent.hold(id, bytes);
+    unsent.release(previous);
+    return bytes;
+  }
+
+  #endResponse(): void {
+    this.#context.unsent.release(this.#response);
+    this.#context.unsent.release(this.#event);
+    this.#response = this.#event = null;
   }
 
   *#events(
@@ -367,13 +401,16 @@ export class WatchSession {
       if (step.done === true) return step.value !== false;
       reader.work += step.value === null ? PAUSE_WORK : ITEM_WORK >> 3;
       yield step.value !== null && watch.accepts(step.value)
-        ? reader.encode(step.value, this.#options.codec, watch.request.prevKv, isShared)
+        ? this.#encode(watch, step.value, isShared)
         : null;
     }
   }
 
-  /** Sends one response, or its fragments. A first pass measures them, so a large one is never in memory. */
-  *#send(watch: Watch, revision: number, eventsOf: () => Events): Outputs {
+  /**
+   * Sends one response, or its fragments. A first pass measures them, so a large one is never in memory. Responses of
+   * the same size that start with the same change count as one. `first` is undefined for a large revision.
+   */
+  *#send(watch: Watch, revision: number, first: KeyChange | undefined, eventsOf: () => Events): Outputs {
     const { separatorBytes, tail } = this.#options.codec;
     const limitBytes = watch.request.fragment ? DEFAULT_LIMITS.messageBytes - 64 : Number.POSITIVE_INFINITY;
     const sizes: number[] = [];
@@ -383,7 +420,11 @@ export class WatchSession {
       if (step.value === null) continue;
       if (sizes.length === 0 || sizes.at(-1)! + step.value.length >= limitBytes) sizes.push(0);
       sizes[sizes.length - 1]! += step.value.length;
-      this.sendingBytes += step.value.length;
+    }
+    const totalBytes = sizes.reduce((sum, sizeBytes) => sum + sizeBytes, 0);
+    if (totalBytes > STEP_BYTES.crowded) {
+      const { modRevision, key } = first?.kv ?? { modRevision: watch.cursor, key: watch.request.key };
+      this.#response = this.#context.unsent.hold(`response ${modRevision} ${totalBytes} ${key}`, totalBytes);
     }
     if (!step.value) yield this.#compact(watch, watch.cursor + 1);
     else if (sizes[0]! > RESPONSE_MAX_BYTES)
@@ -402,7 +443,7 @@ export class WatchSession {
         yield tail;
       }
     }
-    this.sendingBytes = 0;
+    this.#endResponse();
   }
 
   #head(revision: number, fields: Partial<WatchResponse>, eventBytes: number = 0): Uint8Array {
