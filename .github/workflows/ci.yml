@@ -15,7 +15,7 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 60
     strategy:
       matrix:
         stage: [static, quick, process 1/3, process 2/3, process 3/3, simulation, install]
