@@ -52,11 +52,11 @@ export class Browser implements AsyncDisposable {
     });
   }
 
-  static async start(path: string): Promise<Browser> {
+  static async start(path: string, flags: readonly string[] = []): Promise<Browser> {
     const profile = mkdtempSync(join(tmpdir(), "kv-browser-"));
     const context = await chromium.launchPersistentContext(profile, {
       executablePath: path,
-      args: QUIET,
+      args: [...QUIET, ...flags],
       // Chromium cannot start with its sandbox as root.
       chromiumSandbox: process.getuid?.() !== 0,
       viewport: { width: 1440, height: 820 },

@@ -40,6 +40,8 @@ interface ServeOptions {
   readonly servesV3?: () => boolean;
   /** Resolves when a member can serve. gRPC clients cannot connect until then. */
   readonly ready?: Promise<void>;
+  /** Reports whether TLS clients that also offer HTTP/1.1 get HTTP/2. Default: never. */
+  readonly prefersHttp2?: (() => boolean) | undefined;
   readonly grpcMetrics?: GrpcMetrics;
 }
 
@@ -77,7 +79,12 @@ async function serveClientUrls(
   options: ServeOptions,
 ): Promise<ClientListeners> {
   const { certificates, onReload, limit, logger, requestLogger, waitsForWrites, audit, servesV3 } = options;
-  const http2 = { ...grpcTransport(servesV3 ?? (() => false), options.grpcMetrics), ready: options.ready };
+  const http2 = {
+    ...grpcTransport(servesV3 ?? (() => false), options.grpcMetrics),
+    ready: options.ready,
+    isPreferred: options.prefersHttp2,
+    isForwarding: servesV3 === undefined,
+  };
   const listeners = new Listeners("client requests", httpEngine, { limit, logger, http2 });
   const writes = new InflightWrites(systemClock);
   const tracked = waitsForWrites ? writes.track(handler) : handler;

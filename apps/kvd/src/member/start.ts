@@ -139,6 +139,8 @@ export async function startMember(
       audit,
       servesV3: () => started?.readiness.isReady === true && started.featureLevel >= 2,
       ready: ready.promise,
+      // A proxy that offers both protocols needs HTTP/2 for gRPC. Probes must reach a member that is not ready.
+      prefersHttp2: config.server.replaceEtcd3 ? () => started?.readiness.isReady === true : undefined,
       grpcMetrics: metrics.grpc,
     });
     clients = listeners;

@@ -8,6 +8,7 @@ import type { Engine } from "./engine/engine.ts";
 import { listenKv } from "./engine/kv/kv.ts";
 import { listenNode } from "./engine/node/node.ts";
 import { clientHandler } from "./client-handler.ts";
+import { listenThroughHttp2 } from "./testing/http2-bridge.test.support.ts";
 import { fakeProcess } from "./testing/fake-process.ts";
 import { silentLogger } from "./testing/silent-logger.ts";
 import { startedServer } from "./testing/started-server.ts";
@@ -18,6 +19,13 @@ interface RecordedCase {
   readonly needs?: string;
   readonly slow?: boolean;
   readonly quirk?: boolean;
+  readonly steps: readonly Step[];
+}
+
+interface Step {
+  readonly raw?: string;
+  readonly http?: string;
+  readonly expect?: object;
 }
 
 interface ReplayModule {
@@ -82,6 +90,7 @@ beforeAll(() => {
   for (const { title, recorded } of titled) {
     if (recorded.slow !== true) continue;
     slowRuns.set(title, runAlone(recorded));
+    slowRuns.set(`HTTP/2: ${title}`, runAlone(withoutFraming(recorded), listenThroughHttp2));
     for (const level of LEVELS)
       slowRuns.set(`${title} at level ${level}`, runAlone(recorded, listenKv, level));
   }
@@ -110,6 +119,26 @@ const atLevels = LEVELS.flatMap((level) =>
 test.each(atLevels)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title, recorded, level }) => {
   expect(await (slowRuns.get(title) ?? runAlone(recorded, listenKv, level))).toEqual([]);
 });
+
+// Raw bytes and HTTP/1.0 have no equivalent in HTTP/2, and the bridge uses Node's parser.
+const overHttp2 = expectedToPass
+  .filter(({ recorded }) => recorded.steps.every(({ raw, http }) => raw === undefined && http === undefined))
+  .filter(({ title }) => !OF_NODE_PARSER.has(title))
+  .map(({ title, recorded }) => ({ title: `HTTP/2: ${title}`, recorded: withoutFraming(recorded) }));
+
+test.each(overHttp2)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title, recorded }) => {
+  expect(await (slowRuns.get(title) ?? runAlone(recorded, listenThroughHttp2))).toEqual([]);
+});
+
+/** Removes the expectations about chunks and connections, which only HTTP/1.1 has. */
+function withoutFraming(recorded: RecordedCase): RecordedCase {
+  const steps = recorded.steps.map((step) =>
+    step.expect === undefined
+      ? step
+      : { ...step, expect: { ...step.expect, framing: undefined, closed: undefined } },
+  );
+  return { ...recorded, steps };
+}
 
 // Run the engine-dependent themes on node:http too.
 const ofEngines = titled.filter(({ recorded }) => recorded.theme === "http" || recorded.theme === "encoding");

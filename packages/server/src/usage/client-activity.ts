@@ -26,7 +26,7 @@ const GUESTS_MAX = 4_096;
 /** The connections that are sampled without yielding, in about a millisecond. */
 const SLICE_CONNECTIONS = 2_000;
 
-/** A connection forgets its closed gRPC calls after this many new ones, and at each sample. */
+/** A connection forgets its closed HTTP/2 streams after this many new ones, and at each sample. */
 const PRUNE_CALLS = 64;
 
 /** The clients of one member. */
@@ -120,7 +120,7 @@ export class ClientActivity implements ClientTracker {
 class Connection implements ClientCounter {
   readonly address: string;
   watch: MemoryHolder | null = null;
-  /** The streaming gRPC calls. Each keeps its user, although later calls may have another. */
+  /** The watches over HTTP/2. Each keeps its user, although later requests may have another. */
   calls: { body: MemoryHolder; output: { readonly destroyed: boolean }; user: string | null }[] = [];
   readonly #activity: ClientActivity;
   readonly #socket: Socket | null;

@@ -135,14 +135,15 @@ export class ReaderBudget {
       return true;
     const holder: object = isWhole ? { buffer: body } : body;
     const reader = this.#add(request, holder, isWhole);
-    if (reader !== null && request.output !== undefined) return this.#trackCall(request, reader, sizeBytes);
+    if (reader === null) return true;
     // Any other method may have written, and its client must learn the outcome.
-    if (reader === null || request.method !== "GET") return true;
-    const isRejected = isWhole
-      ? sizeBytes > SMALL_BODY_BYTES && this.#exceedsHeld(reader)
-      : this.#exceedsReservations(reader);
+    const isRejected =
+      request.method === "GET" &&
+      (isWhole
+        ? sizeBytes > SMALL_BODY_BYTES && this.#exceedsHeld(reader)
+        : this.#exceedsReservations(reader));
     if (isRejected) this.#reject(reader);
-    return !isRejected;
+    return !isRejected && (request.output === undefined || this.#trackCall(request, reader, sizeBytes));
   }
 
   /** Reserves memory for a request that waits. Returns a function that releases it, or null if the budget is full. */
@@ -179,8 +180,8 @@ export class ReaderBudget {
   }
 
   /**
-   * Charges a gRPC response before the next sample, because one connection can start thousands until then. If it does
-   * not fit, a read is rejected. Any other call may have written, so it is dropped without a status.
+   * Charges an HTTP/2 response before the next sample, because one connection can start thousands until then. If it
+   * does not fit, a read is rejected. Any other call may have written, so it is dropped without a status.
    */
   #trackCall(request: HttpRequest, reader: Reader, sizeBytes: number): boolean {
     const { socket, holder } = reader;
@@ -189,7 +190,7 @@ export class ReaderBudget {
       else if (!this.#maybeHold(reader, socket.writableLength, holder)) this.#drop(reader, "dropped");
     };
     if (this.#maybeHold(reader, sizeBytes)) return true;
-    if (isMarkedRead(request)) this.#reject(reader);
+    if (request.method === "GET" || request.method === "HEAD" || isMarkedRead(request)) this.#reject(reader);
     else this.#drop(reader, "dropped");
     return false;
   }

@@ -74,7 +74,8 @@ export class RequestMeter {
   blocked(request: MeteredRequest, reservedBytes: number): void {
     if (request[ROUTED] !== undefined) request[ROUTED].startMs = null;
     const client = this.#clients?.counterOf(request, verifiedUser(request));
-    if (client !== undefined) client.watch = { reservedBytes };
+    if (request.output !== undefined) client?.addCall({ reservedBytes }, request.output);
+    else if (client !== undefined) client.watch = { reservedBytes };
   }
 }
 

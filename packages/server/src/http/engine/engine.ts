@@ -18,7 +18,7 @@ export interface ListenOptions {
   readonly logger: Logger;
   /** Connection limit, which may be shared with other listeners. Default: unlimited. */
   readonly limit?: ConnectionLimit;
-  /** @internal Serves gRPC calls with the same handler. Only the kv engine supports it. */
+  /** @internal Serves HTTP/2, including gRPC, with the same handler. Only the kv engine supports it. */
   readonly http2?: Http2Transport;
 }
 

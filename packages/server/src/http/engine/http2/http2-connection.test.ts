@@ -7,6 +7,7 @@ import { withCors } from "../../middleware/cors.ts";
 import { withBrowserChecks } from "../../middleware/origin-checks.ts";
 import { call, echo, listen, message, ok, roundTrip, unary } from "./grpc-listener.test.support.ts";
 import { grpcTransport } from "./http2-connection.ts";
+import { isGrpcCall } from "./stream-request.ts";
 
 test.each([0, 10, 70_000, 2_000_000])("serves a unary call of %i bytes with trailers", async (size) => {
   const { dial } = await listen(withCors(echo, ["*"]));
@@ -17,13 +18,21 @@ test.each([0, 10, 70_000, 2_000_000])("serves a unary call of %i bytes with trai
   expect(body.equals(message(size))).toBe(true);
 });
 
-test("serves HTTP/1.1 on the same port, and nothing but gRPC over HTTP/2", async () => {
-  const { dial, listener } = await listen(() => ok("reached"));
+test("serves HTTP/1.1 on the same port, and treats only a POST of gRPC's type as a call", async () => {
+  const { dial, listener } = await listen((request) => ({
+    status: 201,
+    headers: [],
+    body: `${isGrpcCall(request)}`,
+  }));
   const session = dial();
 
-  expect(await (await fetch(listener.url)).text()).toBe("reached");
+  expect(await (await fetch(listener.url)).text()).toBe("false");
   for (const headers of [{ ":method": "PUT" }, { "content-type": "application/json" }])
-    expect((await unary(session, "/v2/keys/a", message(1), headers)).fields[":status"]).toBe(505);
+    expect(await unary(session, "/v2/keys/a", message(1), headers)).toMatchObject({
+      fields: { ":status": 201 },
+      body: Buffer.from("false"),
+    });
+  expect((await unary(session, "/unary")).fields).toMatchObject({ ":status": 200, "grpc-message": "true" });
 });
 
 test("reads the request while the response streams", async () => {

@@ -1,4 +1,4 @@
-// Serves gRPC on a connection of the kv engine. Hot path.
+// Serves gRPC calls and plain requests on an HTTP/2 connection of the kv engine. Hot path.
 //
 // Input is parsed as admission allows, and the socket is paused meanwhile, so that a flood of frames of any kind waits
 // in the client's TCP buffer and not in this process. Calls start after their slice of input has been parsed. Most of
@@ -6,20 +6,29 @@
 
 import { randomBytes } from "node:crypto";
 import type { Socket } from "node:net";
+import type { HttpResponse } from "@kv/rafthttp/http";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
 import { TaskQueue, type Task } from "../../../scheduling/scheduler.ts";
 import type { Activity } from "../connection-evictor.ts";
+import { EXPECTATION_FAILED, OVERLOADED, SERVER_OPTIONS } from "../error-pages.ts";
 import type { Expiring } from "../kv/deadlines.ts";
 import type { Http2Server, Http2Transport } from "../kv/http2-preface.ts";
 import type { ConnectionContext } from "../kv/kv-connection.ts";
-import { HEAD_TIME_MAX_MS, LINGER_MS } from "../limits.ts";
+import { HEAD_SIZE_MAX_BYTES, HEAD_TIME_MAX_MS, LINGER_MS } from "../limits.ts";
 import { parseTarget } from "../target.ts";
 import type { CallMetrics } from "./call-metrics.ts";
 import { GRPC_TYPE, GrpcCode, grpcFailure, headerBlockOf } from "./grpc-status.ts";
-import { FLUSH_MAX_MS, FREE_STREAMS, SESSION_COST, STREAM_COST, streamBudget } from "./limits.ts";
+import {
+  FLUSH_MAX_MS,
+  FREE_STREAMS,
+  SESSION_COST,
+  STREAM_COST,
+  streamBudget,
+  UPSTREAM_BYTES,
+} from "./limits.ts";
+import { plainBlockOf } from "./plain-response.ts";
 import type { FrameWriter } from "./protocol/frame-writer.ts";
 import { FrameType, type ConnectionError } from "./protocol/frames.ts";
-import { encodeHeaders } from "./protocol/hpack.ts";
 import { METADATA_MAX_BYTES } from "./protocol/limits.ts";
 import { Session, type SessionListener } from "./protocol/session.ts";
 import { windowsFor, type Windows } from "./protocol/settings.ts";
@@ -30,7 +39,6 @@ import type { StreamInput } from "./stream-input.ts";
 /** A status code and its encoded response. */
 type Failure = { readonly code: number; readonly block: Uint8Array };
 
-const NOT_GRPC = encodeHeaders([[":status", "505"]]);
 const TOO_MANY_STREAMS = failure(GrpcCode.ResourceExhausted, "etcdserver: too many requests");
 /** etcd's Go client ends its watches permanently after RESOURCE_EXHAUSTED. After this, it tries the next member. */
 const TOO_MANY_WATCH_STREAMS = failure(GrpcCode.Unavailable, "etcdserver: too many requests");
@@ -135,22 +143,28 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   onStream(stream: Stream): void {
     const { headers } = stream;
     this.isNew = false;
-    if (headers.sizeBytes > METADATA_MAX_BYTES) return this.#reject(stream, METADATA_TOO_LARGE);
+    const isGrpc =
+      headers.get(":method") === "POST" && headers.get("content-type")?.startsWith(GRPC_TYPE) === true;
+    const isLarge = headers.sizeBytes > METADATA_MAX_BYTES;
+    if (isGrpc && isLarge) return this.#reject(stream, METADATA_TOO_LARGE);
     const target = parseTarget(headers.get(":path") ?? "");
-    const isGrpc = headers.get(":method") === "POST" && headers.get("content-type")?.startsWith(GRPC_TYPE);
-    if (target === null || isGrpc !== true) return stream.end(NOT_GRPC);
-    const costBytes = this.#callCount < FREE_STREAMS ? 0 : STREAM_COST.residentBytes + headers.sizeBytes;
+    const early = isGrpc ? null : earlyResponse(stream);
+    if (early !== null || target === null) return endWith(stream, early ?? { status: 400, headers: [] });
+    const upstreamBytes = !isGrpc && this.context.http2?.isForwarding === true ? UPSTREAM_BYTES : 0;
+    const isFree = this.#callCount < FREE_STREAMS && !isLarge && upstreamBytes === 0;
+    const costBytes = isFree ? 0 : STREAM_COST.residentBytes + headers.sizeBytes + upstreamBytes;
     if (costBytes === 0) this.#chargeFreeCall(stream);
     else if (!streamBudget.allows(clientIdentity(this.socket), costBytes)) {
-      this.context.warnings.warn("rejected a gRPC call at the stream limit", {
+      this.context.warnings.warn("rejected an HTTP/2 request at the stream limit", {
         code: "grpc-streams-rejected",
         from: this.socket.remoteAddress ?? "",
       });
+      if (!isGrpc) return endWith(stream, OVERLOADED);
       const isWatch = target.path === "/etcdserverpb.Watch/Watch";
       return this.#reject(stream, isWatch ? TOO_MANY_WATCH_STREAMS : TOO_MANY_STREAMS);
     }
     this.#callCount++;
-    this.#opened.push(new StreamExchange(stream, target, costBytes, this));
+    this.#opened.push(new StreamExchange(stream, target, isGrpc, costBytes, this));
   }
 
   onInput(input: StreamInput): void {
@@ -174,7 +188,7 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   /** Gives the client time to read the session's last frames, because closing with unread input resets the connection. */
   onEnd(error: ConnectionError | null): void {
     if (error !== null)
-      this.context.warnings.warn("closed a gRPC connection after invalid or excessive HTTP/2 frames", {
+      this.context.warnings.warn("closed a connection after invalid or excessive HTTP/2 frames", {
         code: "grpc-connection-closed",
         from: this.socket.remoteAddress ?? "",
         reason: error.message,
@@ -254,6 +268,19 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
     this.#awaited = awaited;
     this.context.deadlines.set(this, limitMs);
   }
+}
+
+/** Returns the response to a plain request that must not reach the handler, or null. */
+function earlyResponse({ headers }: Stream): Omit<HttpResponse, "body"> | null {
+  if (headers.sizeBytes > HEAD_SIZE_MAX_BYTES) return { status: 431, headers: [] };
+  if (headers.get(":path") === "*" && headers.get(":method") === "OPTIONS") return SERVER_OPTIONS;
+  const expectation = headers.get("expect")?.toLowerCase() ?? "100-continue";
+  return expectation === "100-continue" ? null : EXPECTATION_FAILED;
+}
+
+/** Responds without a body, which could wait for the client's window and keep the stream open. */
+function endWith(stream: Stream, { status, headers }: Omit<HttpResponse, "body">): void {
+  stream.end(plainBlockOf({ status, headers, body: null }));
 }
 
 function unitsOf({ headers }: Stream): number {

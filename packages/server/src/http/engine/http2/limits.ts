@@ -11,6 +11,9 @@ export const SESSION_COST = { residentBytes: 32_768, heapBytes: 8_192 } as const
 /** The resident memory and the heap of a stream with a small request and response, without its metadata. */
 export const STREAM_COST = { residentBytes: 16_384, heapBytes: 10_240 } as const;
 
+/** What a request adds in a proxy or gateway: a TLS connection to a member, and that connection's unread input. */
+export const UPSTREAM_BYTES = 262_144;
+
 /** The connection limit covers this many streams of each connection, so that every client can authenticate. */
 export const FREE_STREAMS = 4;
 

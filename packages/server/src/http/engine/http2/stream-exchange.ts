@@ -3,10 +3,12 @@
 import type { Socket } from "node:net";
 import { HttpBodyError, ListenerClosingError, type HttpHeaders, type HttpResponse } from "@kv/rafthttp/http";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
+import { chunkBytesOf } from "../../../runtime/split-chunk.ts";
 import { INTERNAL_ERROR } from "../error-pages.ts";
 import type { Expiring } from "../kv/deadlines.ts";
+import { areSafe } from "../kv/response-writer.ts";
 import { BODY_STEP_MS } from "../limits.ts";
-import { discard, isStream, stopSource, type Chunks, type StreamBody } from "../response-body.ts";
+import { chunksOf, discard, isStream, stopSource, type StreamBody } from "../response-body.ts";
 import type { Target } from "../target.ts";
 import type { CallCounter, CallMetrics } from "./call-metrics.ts";
 import {
@@ -20,8 +22,9 @@ import {
 } from "./grpc-status.ts";
 import { parseTimeout } from "./grpc-timeout.ts";
 import { FREE_RESPONSE_BYTES, streamBudget } from "./limits.ts";
+import { isBodiless, plainBlockOf } from "./plain-response.ts";
 import type { FrameWriter } from "./protocol/frame-writer.ts";
-import { Http2Code } from "./protocol/frames.ts";
+import { Http2Code, NO_BYTES } from "./protocol/frames.ts";
 import { OUTPUT_CHUNK_BYTES } from "./protocol/limits.ts";
 import type { Stream, StreamListener } from "./protocol/stream.ts";
 import { StreamInput, type InputOwner } from "./stream-input.ts";
@@ -51,8 +54,9 @@ export interface StreamOwner extends InputOwner {
   onFinished(stream: Stream, isFree: boolean): void;
 }
 
-/** One gRPC call and its response. */
+/** One gRPC call or plain request, and its response. */
 export class StreamExchange implements StreamListener, Expiring {
+  readonly isGrpc: boolean;
   readonly input: StreamInput;
   onChange: (() => void) | null = null;
   readonly #stream: Stream;
@@ -79,18 +83,19 @@ export class StreamExchange implements StreamListener, Expiring {
   #openCount = 2;
 
   /** `costBytes` counts in `streamBudget` until the call is over. */
-  constructor(stream: Stream, target: Target, costBytes: number, owner: StreamOwner) {
+  constructor(stream: Stream, target: Target, isGrpc: boolean, costBytes: number, owner: StreamOwner) {
+    this.isGrpc = isGrpc;
     this.#stream = stream;
     this.#owner = owner;
     this.#costBytes = costBytes;
-    this.#counts = owner.metrics.byMethod.get(target.path);
+    this.#counts = isGrpc ? owner.metrics.byMethod.get(target.path) : undefined;
     this.#startMs = this.#counts?.start() ?? 0;
     if (costBytes > 0) streamBudget.add((this.#caller = clientIdentity(owner.socket)), costBytes);
-    this.#request = new StreamRequest(stream.headers, target, owner.socket, this);
-    this.input = new StreamInput(stream, this.#request, owner);
+    this.#request = new StreamRequest(stream, target, owner.socket, this);
+    this.input = new StreamInput(stream, this.#request, owner, isGrpc);
     stream.listener = this;
     owner.pendingCount++;
-    const timeout = stream.headers.get("grpc-timeout");
+    const timeout = isGrpc ? stream.headers.get("grpc-timeout") : undefined;
     if (timeout !== undefined) this.#setTimeout(timeout);
   }
 
@@ -148,7 +153,9 @@ export class StreamExchange implements StreamListener, Expiring {
   close(): void {
     if (this.#phase === "ended") return;
     this.#abort(new ListenerClosingError());
-    if (this.#source !== null) this.#end(STOPPING, GrpcCode.Unavailable);
+    if (this.#source === null) return;
+    if (this.isGrpc) this.#end(STOPPING, GrpcCode.Unavailable);
+    else this.#stream.close(Http2Code.Internal); // the body must not look complete
   }
 
   /** Runs the handler and sends its response. */
@@ -167,7 +174,7 @@ export class StreamExchange implements StreamListener, Expiring {
   }
 
   onInput(chunk: Buffer | null): void {
-    if (chunk !== null) this.#owner.metrics.receivedBytes += chunk.length;
+    if (chunk !== null && this.isGrpc) this.#owner.metrics.receivedBytes += chunk.length;
     this.input.push(chunk);
   }
 
@@ -213,7 +220,10 @@ export class StreamExchange implements StreamListener, Expiring {
   }
 
   #onFailure(error: unknown): void {
-    if (error instanceof HttpBodyError)
+    const isAborted = error instanceof HttpBodyError && error.code === "aborted";
+    // A proxy may already have forwarded the write, so no status would be true.
+    if (isAborted && !this.isGrpc) this.#stream.close(Http2Code.Internal);
+    if (isAborted || (error instanceof HttpBodyError && this.isGrpc))
       return this.#respond({ status: 400, headers: [], body: error.message });
     const fields = { code: "request-failed", error: String(error) };
     this.#owner.context.logger.error("request handler failed", fields);
@@ -222,14 +232,19 @@ export class StreamExchange implements StreamListener, Expiring {
 
   #respond(response: HttpResponse): void {
     const { writer, context, pendingCount } = this.#owner;
+    if (!this.isGrpc && !areSafe(response.headers)) {
+      discard(response);
+      return this.#onFailure(new Error("a header is not printable"));
+    }
     this.#onReturned();
-    if (this.destroyed || response.status !== 200) discard(response);
+    if (this.destroyed || (this.isGrpc && response.status !== 200)) discard(response);
     if (this.destroyed) return;
     // A single client gets its response immediately.
     const isAlone = !context.batcher.countResponse() && pendingCount === 1;
     if (isAlone) writer.expectFlush();
     try {
-      this.#send(response.status === 200 ? response : fromHttpError(response));
+      if (!this.isGrpc) this.#sendPlain(response);
+      else this.#send(response.status === 200 ? response : fromHttpError(response));
     } catch (error) {
       this.#fail(error);
     }
@@ -255,14 +270,33 @@ export class StreamExchange implements StreamListener, Expiring {
     this.#endWith(trailers?.() ?? []);
   }
 
+  #sendPlain(response: HttpResponse): void {
+    const { body } = response;
+    this.input.close(); // a watch must not keep its request in the upload backlog
+    if (body === null || isBodiless(response) || this.#request.method === "HEAD") {
+      discard(response);
+      return this.#end(plainBlockOf(response), GrpcCode.Ok);
+    }
+    this.#phase = "responding";
+    this.#stream.respond(plainBlockOf(response));
+    void this.#sendParts(isStream(body) ? body : chunksOf(body), undefined);
+  }
+
   /** Takes the next part only when the client's windows have let the previous one through. Never rejects. */
-  async #sendParts(body: Chunks | StreamBody, trailers: HttpResponse["trailers"]): Promise<void> {
+  async #sendParts(
+    body: Iterable<Uint8Array | string> | StreamBody,
+    trailers: HttpResponse["trailers"],
+  ): Promise<void> {
     try {
-      if (isStream(body)) {
+      if (Symbol.asyncIterator in body) {
+        let missingBytes = 0;
         this.#source = body[Symbol.asyncIterator]();
         if (this.#owner.context.isClosing) this.close();
         while (this.#source !== null) {
           const { done, value } = await this.#source.next();
+          if (!this.isGrpc && value instanceof Uint8Array)
+            missingBytes = (missingBytes || chunkBytesOf(value)) - value.length;
+          else if (missingBytes > 0) return this.#stream.close(Http2Code.Internal); // the source failed within a message
           if (done === true) this.#source = null;
           else if (!this.#write(value)) await this.#untilWritten();
         }
@@ -276,10 +310,10 @@ export class StreamExchange implements StreamListener, Expiring {
   }
 
   #write(part: Uint8Array | string): boolean {
-    if (this.#phase === "ended") return true;
+    if (this.#phase === "ended" || this.destroyed) return true;
     const bytes = typeof part === "string" ? Buffer.from(part) : part;
     this.#bodyBytes += bytes.length;
-    this.#owner.metrics.sentBytes += bytes.length;
+    if (this.isGrpc) this.#owner.metrics.sentBytes += bytes.length;
     return this.#stream.write(bytes);
   }
 
@@ -292,7 +326,7 @@ export class StreamExchange implements StreamListener, Expiring {
   }
 
   #endWith(trailers: HttpHeaders): void {
-    this.#end(trailerBlockOf(trailers), codeIn(trailers));
+    this.#end(this.isGrpc ? trailerBlockOf(trailers) : NO_BYTES, codeIn(trailers));
   }
 
   #end(block: Uint8Array, code: number): void {

@@ -1,9 +1,11 @@
-// Reads the gRPC messages of a request, and bounds the memory and time that an incomplete one may take. Hot path.
+// Reads the gRPC messages of a request, and bounds the memory and time that an incomplete one may take. A plain body
+// is read like the message of a unary call, with Content-Length in place of the prefix. Hot path.
 //
 // HTTP/2's flow control limits the unread bytes of a stream, but neither the number of streams that have some nor the
 // number of buffers that hold them. So each chunk counts in the upload backlog until its message is complete.
 
 import { HttpBodyError, type HttpRequest } from "@kv/rafthttp/http";
+import { rejection } from "../../../errors/rejection.ts";
 import { EAGER_BACKLOG_BYTES, uploadBacklog } from "../../../memory/upload-budget.ts";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
 import type { Expiring } from "../kv/deadlines.ts";
@@ -11,6 +13,7 @@ import type { ConnectionContext } from "../kv/kv-connection.ts";
 import { BODY_STEP_BYTES, BODY_STEP_MS, BUDGETED_BODY_BYTES } from "../limits.ts";
 import { LARGE_BODY_BYTES } from "../upload.ts";
 import { DEFAULT_WINDOW_BYTES, Http2Code } from "./protocol/frames.ts";
+import { encodeHeaders } from "./protocol/hpack.ts";
 import type { Stream } from "./protocol/stream.ts";
 
 /** A flag byte and a 32-bit length precede each message. */
@@ -22,6 +25,8 @@ const CHUNK_OVERHEAD_BYTES = 256;
 /** `STREAM_COST` covers this much, so a small request is never rejected. */
 const FREE_INPUT_BYTES = BUDGETED_BODY_BYTES + 8 * CHUNK_OVERHEAD_BYTES;
 
+const CONTINUE = encodeHeaders([[":status", "100"]]);
+
 /** The connection of a request. */
 export interface InputOwner {
   readonly context: ConnectionContext;
@@ -29,11 +34,16 @@ export interface InputOwner {
   onInput(input: StreamInput): void;
 }
 
-/** The request body of one stream. The stream is reset if the input stalls or does not fit into the backlog. */
+/**
+ * The request body of one stream. The stream is reset if the input stalls, or if that of a gRPC call does not fit into
+ * the backlog. A plain request's handler gets an error instead, so that it responds as it does in HTTP/1.1.
+ */
 export class StreamInput implements Expiring {
   readonly #stream: Stream;
   readonly #request: HttpRequest;
   readonly #owner: InputOwner;
+  readonly #isGrpc: boolean;
+  #failure: Error | null = null;
   /** The unread input. The last `#freshCount` chunks are not counted yet. */
   #chunks: Buffer[] = [];
   #freshCount = 0;
@@ -50,10 +60,11 @@ export class StreamInput implements Expiring {
   #heldBytes = 0;
   #caller = "";
 
-  constructor(stream: Stream, request: HttpRequest, owner: InputOwner) {
+  constructor(stream: Stream, request: HttpRequest, owner: InputOwner, isGrpc: boolean) {
     this.#stream = stream;
     this.#request = request;
     this.#owner = owner;
+    this.#isGrpc = isGrpc;
   }
 
   /** The length that the message of a unary call declares, once its prefix has been read. */
@@ -110,9 +121,11 @@ export class StreamInput implements Expiring {
    * @throws {HttpBodyError} with code `aborted` if the stream closes first.
    */
   async *chunks(isUnary: boolean): AsyncGenerator<Uint8Array> {
+    if (!this.#isGrpc && !this.#isClosed && this.#request.header("expect") !== undefined)
+      this.#stream.respond(CONTINUE);
     for (;;) {
       if (!this.#isSettled) this.settle();
-      if (this.#isClosed) throw new HttpBodyError("aborted", "the stream has closed");
+      if (this.#isClosed) throw this.#failure ?? new HttpBodyError("aborted", "the stream has closed");
       if (this.#chunks.length > 0) {
         if (isUnary) yield* this.#takeUnary();
         else yield this.#takeMessages();
@@ -142,7 +155,11 @@ export class StreamInput implements Expiring {
   #takeUnary(): Buffer[] {
     const hadPrefix = this.#prefixBytes === PREFIX_BYTES;
     const chunks = this.#take();
-    for (const chunk of chunks) this.#readPrefix(chunk, 0);
+    if (this.#isGrpc) for (const chunk of chunks) this.#readPrefix(chunk, 0);
+    else if (!hadPrefix) {
+      this.#prefixBytes = PREFIX_BYTES;
+      this.#missingBytes = Number(this.#request.header("content-length") ?? 0);
+    }
     this.#hold(this.#heldBytes - sizeOf(chunks));
     const sizeBytes = hadPrefix || this.#prefixBytes < PREFIX_BYTES ? 0 : this.#missingBytes;
     if (sizeBytes > this.#stream.receiveWindow && uploadBacklog.total + sizeBytes <= EAGER_BACKLOG_BYTES) {
@@ -192,8 +209,10 @@ export class StreamInput implements Expiring {
     if (addedBytes === 0) return;
     if (countedBytes === 0) this.#caller = clientIdentity(this.#request);
     uploadBacklog.add(this.#caller, addedBytes);
-    if (addedBytes > 0 && !uploadBacklog.allows(this.#caller, 0))
-      this.#stream.close(Http2Code.EnhanceYourCalm);
+    if (addedBytes < 0 || uploadBacklog.allows(this.#caller, 0)) return;
+    if (this.#isGrpc) return this.#stream.close(Http2Code.EnhanceYourCalm);
+    this.#failure = rejection("overloaded", "too many uploads are in progress; retry later");
+    this.close();
   }
 
   /** Advances the position in the current message. Returns whether a message ends within `chunk`. */

@@ -2,25 +2,31 @@
 
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
-import type { HttpHeaders, HttpRequest } from "@kv/rafthttp/http";
+import { HttpBodyError, type HttpHeaders, type HttpRequest } from "@kv/rafthttp/http";
+import { joinLatin1 } from "../kv/body-text.ts";
 import type { ReaderOutput } from "../response-body.ts";
 import { Upload } from "../upload.ts";
 import { remoteOf } from "../remote.ts";
 import type { Target } from "../target.ts";
 import type { HeaderList } from "./protocol/header-list.ts";
+import type { Stream } from "./protocol/stream.ts";
 import type { StreamInput } from "./stream-input.ts";
+
+/** The headers that HTTP/2 represents differently. */
+const DERIVED_FIELDS = ["host", "cookie", "transfer-encoding"];
 
 /** The stream of a request. */
 interface RequestStream extends ReaderOutput {
+  readonly isGrpc: boolean;
   readonly input: StreamInput;
   readonly signal: AbortSignal;
   /** Resolves when the scheduler has time for this connection. Await it before each expensive step. */
   admitted(): Promise<void>;
 }
 
-/** A gRPC call, as handlers and middleware see it. */
+/** A gRPC call or a plain request. Handlers and middleware see the headers that it would have in HTTP/1.1. */
 export class StreamRequest implements HttpRequest {
-  readonly method: string = "POST";
+  readonly method: string;
   readonly path: string;
   readonly rawPath: string;
   readonly query: string;
@@ -30,32 +36,45 @@ export class StreamRequest implements HttpRequest {
   /** What `ReaderBudget` samples and drops, in place of the connection. */
   readonly output: RequestStream;
   readonly #fields: HeaderList;
+  /** Whether a plain request has a body of unknown length. Handlers recognize that by `Transfer-Encoding`. */
+  readonly #isChunked: boolean;
   #releaseUpload: (() => void) | null = null;
 
-  constructor(fields: HeaderList, target: Target, socket: Socket, stream: RequestStream) {
+  constructor({ headers, isInputEnded }: Stream, target: Target, socket: Socket, stream: RequestStream) {
+    this.method = stream.isGrpc ? "POST" : (headers.get(":method") ?? "");
     this.path = target.path;
     this.rawPath = target.rawPath;
     this.query = target.query;
     this.remote = remoteOf(socket);
     this.socket = socket;
     this.output = stream;
-    this.#fields = fields;
+    this.#fields = headers;
+    this.#isChunked = !stream.isGrpc && !isInputEnded && headers.get("content-length") === undefined;
   }
 
   header(name: string): string | undefined {
-    return (name === "host" ? this.#fields.get(":authority") : undefined) ?? this.#fields.get(name);
+    if (name === "host") return this.#fields.get(":authority") || this.#fields.get(name);
+    if (name === "transfer-encoding") return this.#isChunked ? "chunked" : undefined;
+    if (name !== "cookie") return this.#fields.get(name);
+    const cookies = this.#fields.fields.filter((field) => field.name === name);
+    return cookies.length === 0 ? undefined : cookies.map(({ value }) => value).join("; ");
   }
 
   get headers(): HttpHeaders {
-    return this.#fields.fields
-      .filter(({ name }) => !name.startsWith(":"))
-      .map(({ name, value }) => [name, value]);
+    const derived = DERIVED_FIELDS.flatMap((name) => {
+      const value = this.header(name);
+      return value === undefined ? [] : [{ name, value }];
+    });
+    const given = this.#fields.fields.filter(({ name }) => name[0] !== ":" && !DERIVED_FIELDS.includes(name));
+    return [...derived, ...given].map(({ name, value }) => [name, value]);
   }
 
   /** Reads the body within the upload budget. gRPC declares no length, so a handler cannot tell that it is large. */
   body(limit: number): Uint8Array | Promise<Uint8Array> {
     const whole = this.output.input.takeWhole(limit);
     if (whole !== null) return whole;
+    if (!this.output.isGrpc && Number(this.header("content-length")) > limit)
+      throw new HttpBodyError("too_large", `body is longer than ${limit} bytes`);
     const upload = new Upload(this, limit);
     const body = upload.bytesOf(this.output.input.chunks(true));
     const release = (): void => upload.release();
@@ -63,12 +82,13 @@ export class StreamRequest implements HttpRequest {
     return body;
   }
 
-  async latin1(limit: number): Promise<string> {
-    return Buffer.from(await this.body(limit)).toString("latin1");
+  latin1(limit: number): string | Promise<string> {
+    const body = this.body(limit);
+    return body instanceof Promise ? body.then((bytes) => joinLatin1([bytes])) : joinLatin1([body]);
   }
 
   get chunks(): AsyncIterable<Uint8Array> {
-    return this.output.input.chunks(false);
+    return this.output.input.chunks(!this.output.isGrpc);
   }
 
   get isSecure(): boolean {
@@ -86,7 +106,7 @@ export class StreamRequest implements HttpRequest {
   }
 }
 
-/** Reports whether a request came over HTTP/2, which carries only gRPC. */
+/** Reports whether a request is a gRPC call. */
 export function isGrpcCall(request: HttpRequest): request is StreamRequest {
-  return request instanceof StreamRequest;
+  return request instanceof StreamRequest && request.output.isGrpc;
 }

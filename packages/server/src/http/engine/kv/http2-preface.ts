@@ -32,6 +32,10 @@ export interface Http2Transport {
   readonly ready?: Promise<void> | undefined;
   /** Whether to serve a client whose first frame has these settings. */
   accepts(settings: Buffer): boolean;
+  /** Whether a TLS client that also offers HTTP/1.1 gets HTTP/2. Default: false. */
+  readonly isPreferred?: (() => boolean) | undefined;
+  /** Whether the handler may open a connection for each request, which the stream budget then counts. Default: false. */
+  readonly isForwarding?: boolean;
   open(socket: Socket, context: ConnectionContext, settings: Buffer): Http2Server;
 }
 

@@ -2,7 +2,7 @@
 // handling is in kv-connection.ts.
 
 import { createServer as createTcpServer, type Server, type Socket } from "node:net";
-import { createServer as createTlsServer } from "node:tls";
+import { createServer as createTlsServer, type TlsOptions } from "node:tls";
 import { WarningLimiter } from "@kv/rafthttp";
 import { ChurnMap } from "../../../runtime/churn-map.ts";
 import { systemClock, type Clock } from "../../../runtime/clock.ts";
@@ -11,6 +11,7 @@ import { bind, type Shutdown } from "../bind.ts";
 import { Deadlines } from "./deadlines.ts";
 import { WriteBatcher } from "./write-batcher.ts";
 import type { Engine, Listener, ListenOptions } from "../engine.ts";
+import type { Http2Transport } from "./http2-preface.ts";
 import { KvConnection, type ConnectionContext } from "./kv-connection.ts";
 import { withResolvers } from "../../../runtime/with-resolvers.ts";
 
@@ -21,8 +22,8 @@ const SOCKET_OPTIONS = {
   noDelay: true,
 };
 
-/** gRPC clients offer only `h2`, so all others stay on HTTP/1. Node rejects a client whose offer is not listed. */
-const ALPN = { ALPNProtocols: ["http/1.1", "http/1.0", "h2"] };
+/** The protocols in the usual order of preference. gRPC clients offer only `h2`, so all others stay on HTTP/1. */
+const PROTOCOLS = ["http/1.1", "http/1.0", "h2"];
 
 /** Opens a listener with the kv engine. Uses TLS if `options.tls` is set. */
 export const listenKv: Engine<Required<Listener>> = kvEngineWith(systemClock);
@@ -35,7 +36,7 @@ export function kvEngineWith(clock: Timers): Engine<Required<Listener>> {
         ? createTcpServer(SOCKET_OPTIONS)
         : createTlsServer({
             ...options.tls,
-            ...(options.http2 && ALPN),
+            ...(options.http2 && alpnOptions(options.http2)),
             ...SOCKET_OPTIONS,
             allowHalfOpen: false,
           });
@@ -55,6 +56,15 @@ export function kvEngineWith(clock: Timers): Engine<Required<Listener>> {
       isClosing: false,
     };
     return bind(server, options, new KvConnections(server, context, clock, options));
+  };
+}
+
+/** Chooses the protocol in each handshake. Node rejects a client that offers none of `PROTOCOLS`. */
+function alpnOptions({ isPreferred }: Http2Transport): TlsOptions {
+  if (isPreferred === undefined) return { ALPNProtocols: PROTOCOLS };
+  return {
+    ALPNCallback: ({ protocols }) =>
+      (isPreferred() ? ["h2", ...PROTOCOLS] : PROTOCOLS).find((name) => protocols.includes(name)),
   };
 }
 

@@ -1,28 +1,34 @@
 // The header fields of a request, and the rules that make a request malformed (RFC 9113, section 8). Hot path.
 //
-// A field is validated once, when it is created, so one from the HPACK table costs no further check. Pseudo-header
-// values are not checked against URL syntax: etcd's Go client 3.5.0 sends its endpoint list as `:authority`.
+// A field is validated once, when it is created, so one from the HPACK table costs no further check. `:authority` is
+// not checked against URL syntax, because etcd's Go client 3.5.0 sends its endpoint list there.
 
-import { METADATA_MAX_BYTES } from "./limits.ts";
+import { HEAD_SIZE_MAX_BYTES } from "../../limits.ts";
 
 /** Bits, so that a list can note the kinds that it contains. */
 const Kind = { Method: 1, Scheme: 2, Path: 4, Authority: 8, Regular: 16, Invalid: 32 } as const;
 const REQUIRED_KINDS = Kind.Method | Kind.Scheme | Kind.Path;
+
+/** The fields of HTTP/1.1 that describe a connection. They make a request or a response malformed. */
+export const CONNECTION_FIELDS: ReadonlySet<string> = new Set([
+  "connection",
+  "keep-alive",
+  "proxy-connection",
+  "transfer-encoding",
+  "upgrade",
+]);
 
 const KINDS: ReadonlyMap<string, number> = new Map([
   [":method", Kind.Method],
   [":scheme", Kind.Scheme],
   [":path", Kind.Path],
   [":authority", Kind.Authority],
-  ["connection", Kind.Invalid],
-  ["keep-alive", Kind.Invalid],
-  ["proxy-connection", Kind.Invalid],
-  ["transfer-encoding", Kind.Invalid],
-  ["upgrade", Kind.Invalid],
+  ...[...CONNECTION_FIELDS].map((name) => [name, Kind.Invalid] as const),
 ]);
 
 const NAME = /^[!#$%&'*+.^_`|~0-9a-z-]+$/;
-const INVALID_IN_VALUE = /[\0\r\n]/;
+/** The same characters as in HTTP/1.1, to which kvd's proxy translates a request. */
+const INVALID_IN_VALUE = /[^\t -~\x80-\xff]/;
 
 /** What HPACK adds to the size of each field. */
 const FIELD_OVERHEAD_BYTES = 32;
@@ -46,7 +52,7 @@ export class HeaderField {
 
 /** The fields of one header block. */
 export class HeaderList {
-  /** It lacks the fields beyond `METADATA_MAX_BYTES`, so a small block cannot expand to much memory. */
+  /** It lacks the fields beyond `HEAD_SIZE_MAX_BYTES`, so a small block cannot expand to much memory. */
   readonly fields: HeaderField[] = [];
   /** The size of all fields, as HPACK counts it. */
   sizeBytes = 0;
@@ -65,7 +71,7 @@ export class HeaderList {
     // A pseudo-header occurs once, and before all regular fields.
     const isMisplaced = kind < Kind.Regular && (this.#kinds & (kind | Kind.Regular)) !== 0;
     this.#kinds |= isMisplaced ? Kind.Invalid : kind;
-    if ((this.sizeBytes += field.sizeBytes) <= METADATA_MAX_BYTES) this.fields.push(field);
+    if ((this.sizeBytes += field.sizeBytes) <= HEAD_SIZE_MAX_BYTES) this.fields.push(field);
   }
 
   /** Returns the first value of a field. */
@@ -80,6 +86,8 @@ export class HeaderList {
 }
 
 function isValidValue(name: string, value: string): boolean {
+  if (name === ":method") return NAME.test(value.toLowerCase());
+  if (name === ":path") return /^[!-~\x80-\xff]+$/.test(value);
   if (name === "te") return value.toLowerCase() === "trailers";
   if (name === "content-length") return /^\d{1,15}$/.test(value);
   return value === "" ? !name.startsWith(":") || name === ":authority" : !INVALID_IN_VALUE.test(value);

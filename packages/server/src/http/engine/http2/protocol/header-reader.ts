@@ -1,5 +1,6 @@
 // Joins HEADERS and CONTINUATION frames, and decodes their header block. Hot path.
 
+import { HeadReservation } from "../../head-reservation.ts";
 import type { Frame } from "./frame-reader.ts";
 import { check, Flag, FrameType, Http2Code } from "./frames.ts";
 import type { HeaderList } from "./header-list.ts";
@@ -14,6 +15,11 @@ export class HeaderReader {
   /** Copies of the fragments of an incomplete block. */
   #fragments: Uint8Array[] | null = null;
   #sizeBytes = 0;
+  readonly #reservation: HeadReservation;
+
+  constructor(remoteAddress: string | undefined) {
+    this.#reservation = new HeadReservation(remoteAddress);
+  }
 
   /** @throws {ConnectionError} Unless exactly the frames after an incomplete block continue it. */
   checkOrder({ type, streamId }: Frame): void {
@@ -35,9 +41,19 @@ export class HeaderReader {
     fragments.push(new Uint8Array(bytes.subarray(start, end)));
     this.#sizeBytes += end - start;
     const isSmall = fragments.length <= HEADER_BLOCK_MAX.frames && this.#sizeBytes <= HEADER_BLOCK_MAX.bytes;
-    check(isSmall, Http2Code.EnhanceYourCalm, "a header block exceeds 64 KiB or 32 frames");
-    if (!isLast) return null;
+    check(isSmall, Http2Code.EnhanceYourCalm, "a header block exceeds 1 MiB or 128 frames");
+    if (isLast) {
+      this.clear();
+      return this.#decoder.decode(Buffer.concat(fragments), 0, this.#sizeBytes);
+    }
+    const fits = this.#sizeBytes <= HEADER_BLOCK_MAX.freeBytes || this.#reservation.growTo(this.#sizeBytes);
+    check(fits, Http2Code.EnhanceYourCalm, "too many large header blocks are incomplete");
+    return null;
+  }
+
+  /** Releases an incomplete block. */
+  clear(): void {
     this.#fragments = null;
-    return this.#decoder.decode(Buffer.concat(fragments), 0, this.#sizeBytes);
+    this.#reservation.release();
   }
 }

@@ -1,10 +1,13 @@
 // The limits of one HTTP/2 session. docs/reference/resource-limits.md states them for users.
 
-/** Maximum size of a request's metadata, as HPACK counts it. gRPC's own default is 8 KiB. */
+/** Maximum size of a gRPC call's metadata, as HPACK counts it. gRPC's own default is 8 KiB. */
 export const METADATA_MAX_BYTES = 16_384;
 
-/** A longer header block closes the connection, because skipping it would corrupt the HPACK table. */
-export const HEADER_BLOCK_MAX = { bytes: 65_536, frames: 32 } as const;
+/**
+ * A longer header block closes the connection, because skipping it would corrupt the HPACK table. So does an incomplete
+ * one above `freeBytes` that does not fit into the backlog of large heads.
+ */
+export const HEADER_BLOCK_MAX = { bytes: 1_048_576, freeBytes: 65_536, frames: 128 } as const;
 
 /** Maximum streams of a connection. A gRPC client queues further calls, so the stream budget is usually lower. */
 export const STREAMS_MAX = 65_536;

@@ -59,12 +59,12 @@ test.each<[string, Buffer[], string]>([
   ["CONTINUATION without HEADERS", [frame(Continuation, EndHeaders, 1)], "GOAWAY 1"],
   [
     "too many CONTINUATION frames",
-    [frame(Headers, 0, 1), repeated(frame(Continuation, 0, 1), 32)],
+    [frame(Headers, 0, 1), repeated(frame(Continuation, 0, 1), 128)],
     "GOAWAY 11",
   ],
   [
     "a long header block",
-    [frame(Headers, 0, 1, [0]), repeated(frame(Continuation, 0, 1, Buffer.alloc(16_384)), 4)],
+    [frame(Headers, 0, 1, [0]), repeated(frame(Continuation, 0, 1, Buffer.alloc(16_384)), 64)],
     "GOAWAY 11",
   ],
   ["a truncated priority", [frame(Headers, EndHeaders | Flag.Priority, 1, [0, 0])], "GOAWAY 6"],
@@ -249,7 +249,7 @@ test("keeps only the first fields of a block that expands beyond the limit", () 
   );
 
   expect(client.streams.get(1)?.headers.sizeBytes).toBeGreaterThan(48_000_000);
-  expect(client.requests.get(1)?.fields).toHaveLength(REQUEST.length + 4);
+  expect(client.requests.get(1)?.fields).toHaveLength(REQUEST.length + 259);
 });
 
 test("keeps reading while responses wait for the socket, but not while other frames pile up", () => {

@@ -22,7 +22,7 @@ const DISCARDED_DATA_MIN_BYTES = 1_024;
 
 /** The user of a session. */
 export interface SessionListener {
-  /** Called for a well-formed request. Its `headers` are incomplete if they exceed `METADATA_MAX_BYTES`. */
+  /** Called for a well-formed request. Its `headers` are incomplete if they exceed `HEAD_SIZE_MAX_BYTES`. */
   onStream(stream: Stream): void;
   onPingReply(payload: Buffer): void;
   /** Called after each write to the socket, which may have changed `canParse`. */
@@ -39,7 +39,7 @@ export class Session implements StreamHost {
   initialWindowBytes: number = DEFAULT_WINDOW_BYTES;
   readonly #listener: SessionListener;
   readonly #reader = new FrameReader();
-  readonly #headers = new HeaderReader();
+  readonly #headers: HeaderReader;
   /** Streams that wait for the connection's window or for the socket. They send one frame in turn. */
   readonly #waiting = new Set<Stream>();
   #windowBytes = DEFAULT_WINDOW_BYTES;
@@ -56,13 +56,14 @@ export class Session implements StreamHost {
   #refilledAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(
-    socket: OutputSocket,
+    socket: OutputSocket & { readonly remoteAddress?: string | undefined },
     batcher: Pick<WriteBatcher, "add">,
     listener: SessionListener,
     windows: Windows,
   ) {
     this.receiveWindowBytes = windows.streamBytes;
     this.#listener = listener;
+    this.#headers = new HeaderReader(socket.remoteAddress);
     this.writer = new FrameWriter(socket, batcher, () => {
       this.#allowedFrames++; // a client that waits for each reply may ping at any rate
       this.#sendWaiting();
@@ -116,6 +117,7 @@ export class Session implements StreamHost {
     if (this.#isEnded) return;
     this.#isEnded = true;
     this.#reader.clear();
+    this.#headers.clear();
     for (const [, stream] of this.streams) stream.close(null);
     this.writer.flush(true);
     this.#listener.onEnd(error);

@@ -1,7 +1,8 @@
 // The settings that the server sends, and the flow-control windows that it chooses for a client.
 
+import { HEAD_SIZE_MAX_BYTES } from "../../limits.ts";
 import { DEFAULT_WINDOW_BYTES, Setting } from "./frames.ts";
-import { METADATA_MAX_BYTES, STREAMS_MAX } from "./limits.ts";
+import { STREAMS_MAX } from "./limits.ts";
 
 export const SETTING_BYTES = 6;
 
@@ -39,7 +40,7 @@ export function ownSettings({ streamBytes }: Windows): Buffer {
   const settings = [
     [Setting.MaxConcurrentStreams, STREAMS_MAX],
     [Setting.InitialWindowSize, streamBytes],
-    [Setting.MaxHeaderListSize, METADATA_MAX_BYTES],
+    [Setting.MaxHeaderListSize, HEAD_SIZE_MAX_BYTES],
   ] as const;
   const payload = Buffer.alloc(settings.length * SETTING_BYTES);
   let at = 0;

@@ -2,7 +2,7 @@
 
 import { PAYLOAD_MAX_BYTES } from "../../kv/http2-preface.ts";
 import type { FrameWriter } from "./frame-writer.ts";
-import { FrameType, Http2Code, INT31_MAX } from "./frames.ts";
+import { Flag, FrameType, Http2Code, INT31_MAX, NO_BYTES } from "./frames.ts";
 import type { HeaderList } from "./header-list.ts";
 
 /** The session of a stream. */
@@ -75,12 +75,13 @@ export class Stream {
     return true;
   }
 
-  /** Sends the last header block after the pending output, and closes the stream. */
+  /** Sends the last header block after the pending output, and closes the stream. `NO_BYTES` stands for no trailers. */
   end(block: Uint8Array): void {
     if (this.isClosed) return;
     this.#trailers = block;
     if (this.output !== null) return;
-    this.#host.writer.headers(this.id, block, true);
+    if (block === NO_BYTES) this.#host.writer.frame(FrameType.Data, Flag.EndStream, this.id, block);
+    else this.#host.writer.headers(this.id, block, true);
     this.close(this.isInputEnded ? null : Http2Code.NoError);
   }
 
