@@ -6,12 +6,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { makeCa, makeCertificate } from "../testing/harness/certificates.ts";
-import { outputOf } from "../testing/harness/programs.ts";
+import { buildGoProgram } from "../testing/harness/go-programs.ts";
 import { preciseCpuSeconds } from "./cpu-time.ts";
 import type { Server } from "./server.ts";
 import type { Sampler, Scenario } from "./v3-scenarios.ts";
-
-const CACHE = join(import.meta.dirname, "../node_modules/.cache/go");
 
 /** The user may read and write only the keys of the load. */
 const USER = "bench";
@@ -56,9 +54,7 @@ export function securedScenario(name: string, title: string, load: GoLoad): Scen
 }
 
 async function startLoad(stack: AsyncDisposableStack, server: Server, flags: object): Promise<Sampler> {
-  const program = join(CACHE, "go-load");
-  const env = { GO111MODULE: "off", GOPATH: "/usr/share/gocode", GOCACHE: join(CACHE, "build") };
-  await outputOf("go", ["build", "-o", program, join(import.meta.dirname, "go-load.go")], env);
+  const program = await buildGoProgram(join(import.meta.dirname, "go-load.go"));
   const words = Object.entries(flags).map(([name, value]) => `-${name}=${String(value)}`);
   const child = stack.use(spawn(program, words, { stdio: ["pipe", "pipe", "inherit"] }));
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();

@@ -102,17 +102,20 @@ function choiceOf(text: string): Choice {
   return { operation: oneOf(OPERATIONS, name), connections, members };
 }
 
-function oneOf<T extends string>(names: readonly T[], text: string): T {
+/** @throws {Error} unless the text is one of the names. */
+export function oneOf<T extends string>(names: readonly T[], text: string): T {
   const name = names.find((candidate) => candidate === text);
   if (name === undefined) throw new Error(`${JSON.stringify(text)} is not one of ${names.join(", ")}`);
   return name;
 }
 
-function split(list: string): readonly string[] {
+/** Splits a list at commas. */
+export function split(list: string): readonly string[] {
   return list === "" ? [] : list.split(",");
 }
 
-function numbers(list: string): readonly number[] {
+/** Parses a list of numbers above 0. */
+export function numbers(list: string): readonly number[] {
   return split(list).map(positiveNumber);
 }
 

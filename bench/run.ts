@@ -22,6 +22,7 @@ const BENCHMARKS = new Map([
   ["gateway", [FROM_SOURCE, file("gateway")]],
   ["large", [file("large-values")]],
   ["million", [FROM_SOURCE, file("million")]],
+  ["operations", [file("operation-table")]],
   ["page", [file("main"), ...PAGE_OPTIONS]],
   ["recipes", [FROM_SOURCE, file("recipes")]],
   ["render", [file("render")]],

@@ -2,7 +2,7 @@
 // docs/migrate/replace-etcd-3.md. Both programs get the same flags.
 
 import { readFileSync } from "node:fs";
-import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";
+import { mkdir, mkdtemp, rm } from "node:fs/promises";
 import type { IncomingMessage } from "node:http";
 import { Agent, request } from "node:https";
 import { tmpdir } from "node:os";
@@ -14,7 +14,7 @@ import { freePorts, nextHost } from "./addresses.ts";
 import { makeCa, makeCertificate, type CertificateFiles } from "./certificates.ts";
 import { initialCluster, IS_PUBLISHED, Member } from "./member.ts";
 import { outputOf } from "./programs.ts";
-import type { ClientFiles, UserOptions } from "./secure-cluster.ts";
+import { ROOT_PASSWORD, type ClientFiles, type UserOptions } from "./secure-cluster.ts";
 import { ServerProcess } from "./server-process.ts";
 import { until } from "./until.ts";
 
@@ -23,7 +23,6 @@ export const [ETCD_35 = ""] = (process.env["KV_NEWER_ETCD"] ?? "").split(":");
 
 const ETCDCTL = join(dirname(ETCD_35), "etcdctl");
 const ETCDUTL = join(dirname(ETCD_35), "etcdutl");
-const ROOT_PASSWORD = "correct-horse";
 const UNAPPLIED_WRITE = /code=takeover-rejected .*is in no database/;
 
 /** Allows for several elections on a loaded machine. */
@@ -33,6 +32,8 @@ interface Options {
   /** The etcd binary. Default: etcd 3.5. */
   readonly etcd?: string;
   readonly flagsOf?: (member: Member) => readonly string[];
+  /** Runs before each member's first start. */
+  readonly prepare?: (member: Member) => Promise<unknown>;
 }
 
 /** A running cluster. Disposing of it kills the members and deletes `dir`. */
@@ -40,9 +41,10 @@ export class Etcd3Cluster implements AsyncDisposable {
   /** Holds the certificates and the members' folders. Tests may put their own files there. */
   readonly dir: string;
   readonly members: Member[] = [];
+  /** The certificate that logs in as root. */
+  readonly root: ClientFiles;
   readonly #options: Options;
   readonly #ca: CertificateFiles;
-  readonly #root: ClientFiles;
   readonly #agent: Agent;
   /** Client URLs that no program knows. */
   readonly #privateUrls = new Map<Member, string>();
@@ -52,7 +54,7 @@ export class Etcd3Cluster implements AsyncDisposable {
     this.dir = dir;
     this.#options = options;
     this.#ca = makeCa(dir, "ca");
-    this.#root = this.#issue("root", true);
+    this.root = this.#issue("root", true);
     const files = this.#issue("json", false);
     const [ca, cert, key] = [files.ca, files.cert, files.key].map((file) => readFileSync(file));
     this.#agent = new Agent({ ca, cert, key, keepAlive: true });
@@ -88,7 +90,10 @@ export class Etcd3Cluster implements AsyncDisposable {
     makeCertificate(member.dir, "member", { ca: this.#ca, host: `${host},IP:127.0.0.1` });
     this.members.push(member);
     this.#privateUrls.set(member, privateUrl);
-    onTestFailed(() => void process.stderr.write(`--- ${name}\n${member.process.log.slice(-4_000)}\n`));
+    await this.#options.prepare?.(member);
+    // A benchmark has no current test.
+    if (process.env["VITEST"] !== undefined)
+      onTestFailed(() => void process.stderr.write(`--- ${name}\n${member.process.log.slice(-4_000)}\n`));
     return member;
   }
 
@@ -108,12 +113,12 @@ export class Etcd3Cluster implements AsyncDisposable {
 
   /** Runs etcdctl with root's certificate, by default on the first member. `line` is split at spaces. */
   etcdctl(line: string, url = this.endpoints[0]!): Promise<string> {
-    return outputOf(ETCDCTL, [...this.#etcdctlFlags(url), ...line.split(" ")]);
+    return etcdctl(url, this.root, ...line.split(" "));
   }
 
   /** Starts an etcdctl command that keeps running. */
   spawnEtcdctl(line: string, url: string): ServerProcess {
-    return new ServerProcess([...this.#etcdctlFlags(url), ...line.split(" ")], { command: [ETCDCTL] });
+    return new ServerProcess([...etcdctlFlags(url, this.root), ...line.split(" ")], { command: [ETCDCTL] });
   }
 
   /** Sends an HTTP request with a certificate that names no user. Throws unless it succeeds. */
@@ -136,15 +141,32 @@ export class Etcd3Cluster implements AsyncDisposable {
   }
 
   spawnEtcd(member: Member, ...flags: readonly string[]): ServerProcess {
-    return member.spawn([...this.#flagsOf(member), ...flags], [this.#options.etcd ?? ETCD_35]);
+    return member.spawn([...this.flagsOf(member), ...flags], [this.#options.etcd ?? ETCD_35]);
   }
 
   spawnKvd(member: Member, ...flags: readonly string[]): ServerProcess {
-    return member.spawn([...this.#flagsOf(member), "--replace-etcd3", ...flags]);
+    return member.spawn([...this.flagsOf(member), "--replace-etcd3", ...flags]);
   }
 
-  async startEtcd(): Promise<void> {
-    await Promise.all(this.members.map((member) => ready(this.spawnEtcd(member))));
+  /** Starts etcd on some members, and waits until they serve. */
+  async startMembers(members: readonly Member[], ...flags: readonly string[]): Promise<void> {
+    await Promise.all(members.map((member) => ready(this.spawnEtcd(member, ...flags))));
+  }
+
+  startEtcd(): Promise<void> {
+    return this.startMembers(this.members);
+  }
+
+  /** Waits until all members are healthy, and returns the leader. */
+  healthy(): Promise<Member> {
+    const leader = async (): Promise<Member | null> => {
+      const all = this.endpoints.join(",");
+      await this.etcdctl("endpoint health", all);
+      const rows = (await this.etcdctl("endpoint status", all)).split("\n").map((row) => row.split(", "));
+      const [url] = rows.find(([, , , , isLeader]) => isLeader === "true") ?? [];
+      return this.members.find(({ clientUrl }) => clientUrl === url) ?? null;
+    };
+    return until("a healthy cluster", leader, RECOVERY);
   }
 
   async startKvd(): Promise<void> {
@@ -192,12 +214,8 @@ export class Etcd3Cluster implements AsyncDisposable {
   /** Moves the stopped members' data directories away, and restores a snapshot with a new cluster token. */
   async restore(file: string, ...flags: readonly string[]): Promise<void> {
     const token = `restore-${++this.#restoreCount}`;
-    const shared = [...initialCluster(this.members), `--initial-cluster-token=${token}`, ...flags];
-    for (const { name, dataDir, peerUrl } of this.members) {
-      await rename(dataDir, `${dataDir}.before-${token}`);
-      const own = [`--name=${name}`, `--data-dir=${dataDir}`, `--initial-advertise-peer-urls=${peerUrl}`];
-      await outputOf(ETCDUTL, ["snapshot", "restore", file, ...own, ...shared]);
-    }
+    for (const member of this.members) await member.moveDataAside();
+    await restoreWithEtcdutl(this.members, file, `--initial-cluster-token=${token}`, ...flags);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -206,7 +224,8 @@ export class Etcd3Cluster implements AsyncDisposable {
     await rm(this.dir, { recursive: true, force: true });
   }
 
-  #flagsOf(member: Member): readonly string[] {
+  /** Returns the flags that etcd and kvd share. */
+  flagsOf(member: Member): readonly string[] {
     const tls = ["cert-file=member.crt", "key-file=member.key", `trusted-ca-file=${this.#ca.cert}`];
     return [
       ...initialCluster(this.members),
@@ -219,18 +238,34 @@ export class Etcd3Cluster implements AsyncDisposable {
     return `--listen-client-urls=${this.#privateUrls.get(member)}`;
   }
 
-  #etcdctlFlags(url: string): readonly string[] {
-    const { ca, cert, key } = this.#root;
-    const timeouts = ["--dial-timeout=30s", "--command-timeout=30s"];
-    return [`--endpoints=${url}`, `--cacert=${ca}`, `--cert=${cert}`, `--key=${key}`, ...timeouts];
-  }
-
   /** With authentication, etcd's JSON gateway rejects every certificate that has a CN. */
   #issue(name: string, hasCommonName: boolean): ClientFiles {
     const subject = hasCommonName ? name : `/O=${name}`;
     const options = { ca: this.#ca, host: "127.0.0.1", subject, extensions: ["extendedKeyUsage=clientAuth"] };
     return { ca: this.#ca.cert, ...makeCertificate(this.dir, name, options) };
   }
+}
+
+/** Runs etcdctl 3.5 with a client certificate, and returns its stdout. Throws unless it succeeds. */
+export function etcdctl(url: string, files: ClientFiles, ...args: readonly string[]): Promise<string> {
+  return outputOf(ETCDCTL, [...etcdctlFlags(url, files), ...args]);
+}
+
+/** Restores a snapshot into the data directory of every member. */
+export async function restoreWithEtcdutl(
+  members: readonly Member[],
+  file: string,
+  ...flags: readonly string[]
+): Promise<void> {
+  for (const { name, dataDir, peerUrl } of members) {
+    const own = [`--name=${name}`, `--data-dir=${dataDir}`, `--initial-advertise-peer-urls=${peerUrl}`];
+    await outputOf(ETCDUTL, ["snapshot", "restore", file, ...own, ...initialCluster(members), ...flags]);
+  }
+}
+
+function etcdctlFlags(url: string, { ca, cert, key }: ClientFiles): readonly string[] {
+  const timeouts = ["--dial-timeout=30s", "--command-timeout=30s"];
+  return [`--endpoints=${url}`, `--cacert=${ca}`, `--cert=${cert}`, `--key=${key}`, ...timeouts];
 }
 
 function ready(server: ServerProcess): Promise<void> {

@@ -6,7 +6,7 @@ import type { Member } from "./member.ts";
 import { KVCTL_MAIN } from "./built-programs.ts";
 
 /** Generous timeouts, because these tests do not measure latency. */
-const TIMEOUT_FLAGS = ["--timeout", "30s", "--total-timeout", "0"];
+export const TIMEOUT_FLAGS: readonly string[] = ["--timeout", "30s", "--total-timeout", "0"];
 
 /** The exit code of a run, and its stdout followed by its stderr. */
 export interface Run {

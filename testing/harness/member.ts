@@ -1,6 +1,6 @@
 // A test cluster member: fixed addresses, a data directory, and a restartable process.
 
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePorts, nextHost } from "./addresses.ts";
@@ -23,6 +23,7 @@ export class Member implements AsyncDisposable {
   /** Additional environment variables for the process. */
   env: Readonly<Record<string, string>> = {};
   #process: ServerProcess | null = null;
+  #moveCount = 0;
 
   /** Prefer `newMember` and `startSingle`. */
   constructor(options: { name: string; dir: string; clientUrl: string; peerUrl: string; command?: Command }) {
@@ -73,6 +74,11 @@ export class Member implements AsyncDisposable {
   /** Kills the process with SIGKILL. */
   crash(): Promise<Exit> {
     return this.process.kill("SIGKILL");
+  }
+
+  /** Renames the data directory of the stopped member, so that it starts empty. */
+  moveDataAside(): Promise<void> {
+    return rename(this.dataDir, `${this.dataDir}.${++this.#moveCount}`);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -1,6 +1,7 @@
 // A TCP relay that lets a test observe, stall and cut the connections to a member.
 
 import { once } from "node:events";
+import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { listenOnUnreservedPort } from "./addresses.ts";
 
@@ -12,17 +13,20 @@ interface RelayOptions {
   readonly delayMs?: number;
   /** The bandwidth of each direction of a connection. Default: unlimited. */
   readonly bytesPerSecond?: number;
+  /** The relay's own port. Default: a free one. */
+  readonly port?: number;
 }
 
 /** Forwards connections from its own port to a target port. */
 export class Relay implements AsyncDisposable {
   readonly url: string;
   readonly #server: Server;
-  readonly #sockets = new Set<Socket>();
+  /** Maps both sockets of each connection to the one that the relay accepted. */
+  readonly #sockets = new Map<Socket, Socket>();
   readonly #delayMs: number;
   readonly #bytesPerSecond: number | undefined;
   #isCut = false;
-  #isSilent = false;
+  #isSilent: (accepted: Socket) => boolean = () => false;
   #watched: { readonly bytes: number; readonly reached: () => void } | null = null;
 
   private constructor(server: Server, url: string, { delayMs = 0, bytesPerSecond }: RelayOptions) {
@@ -36,7 +40,8 @@ export class Relay implements AsyncDisposable {
   static async to(target: string, options: RelayOptions = {}): Promise<Relay> {
     const { hostname, port } = new URL(target);
     const server = createServer();
-    const ownPort = await listenOnUnreservedPort(server, hostname);
+    if (options.port !== undefined) await once(server.listen(options.port, hostname), "listening");
+    const ownPort = options.port ?? (await listenOnUnreservedPort(server, hostname));
     const relay = new Relay(server, `http://${hostname}:${ownPort}`, options);
     server.on("connection", (socket) => {
       if (relay.#isCut) socket.destroy();
@@ -60,19 +65,19 @@ export class Relay implements AsyncDisposable {
   /** Closes all connections, and closes new ones until `heal` is called. */
   cut(): void {
     this.#isCut = true;
-    for (const socket of this.#sockets) socket.destroy();
+    for (const socket of this.#sockets.keys()) socket.destroy();
   }
 
-  /** Stalls all connections without closing them, until `heal` is called. */
-  silence(): void {
-    this.#isSilent = true;
-    for (const socket of this.#sockets) socket.pause();
+  /** Stalls all connections, or those that the process `pid` opens, without closing them, until `heal` is called. */
+  silence(pid?: number): void {
+    this.#isSilent = (accepted) => pid === undefined || isOpenedBy(pid, accepted);
+    for (const [socket, accepted] of this.#sockets) if (this.#isSilent(accepted)) socket.pause();
   }
 
   heal(): void {
     this.#isCut = false;
-    this.#isSilent = false;
-    for (const socket of this.#sockets) socket.resume();
+    this.#isSilent = () => false;
+    for (const socket of this.#sockets.keys()) socket.resume();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -89,7 +94,7 @@ export class Relay implements AsyncDisposable {
       freeAtMs = Math.max(freeAtMs, nowMs) + (1_000 * length) / bytesPerSecond;
       if (freeAtMs - nowMs < MIN_PAUSE_MS) return;
       from.pause();
-      setTimeout(() => this.#isSilent || from.resume(), freeAtMs - nowMs);
+      setTimeout(() => this.#isSilent(this.#sockets.get(from) ?? from) || from.resume(), freeAtMs - nowMs);
     });
   }
 
@@ -101,11 +106,12 @@ export class Relay implements AsyncDisposable {
       this.#watched.reached();
       this.#watched = null;
     });
+    const isSilent = this.#isSilent(from);
     for (const [one, other] of [
       [from, to],
       [to, from],
     ] as const) {
-      this.#sockets.add(one);
+      this.#sockets.set(one, from);
       one.on("error", () => other.destroy());
       one.on("close", () => {
         this.#sockets.delete(one);
@@ -115,7 +121,23 @@ export class Relay implements AsyncDisposable {
       else one.on("data", (chunk) => setTimeout(() => other.write(chunk), this.#delayMs));
       if (this.#bytesPerSecond !== undefined) this.#throttle(one, other, this.#bytesPerSecond);
       one.on("end", () => other.end());
-      if (this.#isSilent) one.pause();
+      if (isSilent) one.pause();
     }
   }
+}
+
+/** Returns whether the other end of a local IPv4 connection belongs to a process. TLS hides the sender from a relay. */
+function isOpenedBy(pid: number, { remotePort = 0, localPort = 0 }: Socket): boolean {
+  const [from, to] = [remotePort, localPort].map((port) => port.toString(16).padStart(4, "0"));
+  const row = new RegExp(`^ *\\d+: \\w+:${from} \\w+:${to}(?: +\\S+){6} +(\\d+)`, "gim");
+  const links = [...readFileSync("/proc/net/tcp", "latin1").matchAll(row)].map(
+    ([, inode]) => `socket:[${inode}]`,
+  );
+  return readdirSync(`/proc/${pid}/fd`).some((fd) => {
+    try {
+      return links.includes(readlinkSync(`/proc/${pid}/fd/${fd}`));
+    } catch {
+      return false; // the process has closed it since the listing
+    }
+  });
 }

@@ -1,7 +1,7 @@
 // Runs three members as the manual sets them up: from `kvctl cluster init`, at level 2, with mTLS on both ports
-// and authentication enabled. Tests of third-party programs use it.
+// and authentication enabled. The table of operations and the tests of third-party programs use it.
 
-import { appendFile, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -9,10 +9,14 @@ import { freePorts, nextHost } from "./addresses.ts";
 import type { CertificateFiles } from "./certificates.ts";
 import { kvctl } from "./kvctl.ts";
 import { IS_PUBLISHED, Member } from "./member.ts";
+import type { Command } from "./server-process.ts";
 import { until } from "./until.ts";
 import { SMALL_LOG, wrapLog } from "./wrap-log.ts";
 
 const NAMES = ["a", "b", "c"];
+
+/** Root's password in every test cluster. */
+export const ROOT_PASSWORD = "correct-horse";
 
 /** CI restarts only the first endpoint, which most clients prefer. The long tier restarts every member. */
 const RESTART_COUNT = process.env["KV_CASES"] === "long" ? NAMES.length : 1;
@@ -35,6 +39,17 @@ export interface UserOptions {
   readonly password?: string;
 }
 
+/** Top-level settings of kvd.yaml. `null` removes one. */
+type Settings = Readonly<Record<string, string | number | boolean | null>>;
+
+/** Options for `SecureCluster.start`. */
+interface Options {
+  /** The kvd of the first start. Default: the program under test. */
+  readonly command?: Command | undefined;
+  /** Returns a member's settings. Default: a small change log, which `start` then wraps. */
+  readonly settingsOf?: (member: Member) => Settings | Promise<Settings>;
+}
+
 /** What a third-party program needs from a cluster. */
 export type ProgramStore = Pick<SecureCluster, "dir" | "endpoints" | "addUser">;
 
@@ -49,8 +64,8 @@ export class SecureCluster implements AsyncDisposable {
     this.members = members;
   }
 
-  /** Starts a cluster, and waits until it is healthy, requires authentication and has wrapped its change log. */
-  static async start(): Promise<SecureCluster> {
+  /** Starts a cluster, and waits until it is healthy and requires authentication. */
+  static async start({ command, settingsOf }: Options = {}): Promise<SecureCluster> {
     const hosts = NAMES.map((name) => ({ name, host: nextHost() }));
     const [client, peer] = await freePorts(nextHost(), 2);
     const dir = await mkdtemp(join(tmpdir(), "kvd-secure-"));
@@ -63,15 +78,16 @@ export class SecureCluster implements AsyncDisposable {
       const ports = [`--client-port=${client}`, `--peer-port=${peer}`];
       const list = hosts.map(({ name, host }) => `${name}=${host}`);
       await cluster.kvctl("cluster", "init", "--dir", dir, ...ports, ...list);
-      const settings = Object.entries({ "client-cert-user": true, ...SMALL_LOG }).map(
-        (pair) => `${pair.join(": ")}\n`,
-      );
-      for (const member of members) await appendFile(configOf(member), settings.join(""));
-      await cluster.#startMembers(members);
+      for (const member of members) {
+        const settings = (await settingsOf?.(member)) ?? SMALL_LOG;
+        await cluster.configure(member, { "client-cert-user": true, ...settings });
+      }
+      await cluster.startMembers(members, command);
+      await cluster.healthy();
       const passwordFile = join(dir, "root.password");
-      await writeFile(passwordFile, "correct-horse");
+      await writeFile(passwordFile, ROOT_PASSWORD);
       await cluster.kvctl("auth", "init", "--password-file", passwordFile);
-      await cluster.wrapLog();
+      if (settingsOf === undefined) await cluster.wrapLog();
     } catch (error) {
       await cluster[Symbol.asyncDispose]();
       throw error;
@@ -110,6 +126,22 @@ export class SecureCluster implements AsyncDisposable {
     return this.#filesOf(subject);
   }
 
+  /** Edits a member's kvd.yaml. */
+  async configure(member: Member, settings: Settings): Promise<void> {
+    const lines = (await readFile(configOf(member), "utf8")).trimEnd().split("\n");
+    const kept = lines.filter((line) => !Object.hasOwn(settings, line.split(":")[0] ?? ""));
+    const added = Object.entries(settings).flatMap(([name, value]) =>
+      value === null ? [] : `${name}: ${value}`,
+    );
+    await writeFile(configOf(member), [...kept, ...added, ""].join("\n"));
+  }
+
+  /** Starts members with their kvd.yaml, and waits until they serve. */
+  async startMembers(members: readonly Member[], command?: Command): Promise<void> {
+    const started = members.map((member) => member.spawn(["--config-file", configOf(member)], command));
+    await Promise.all(started.map((child) => child.logged(IS_PUBLISHED, RECOVERY)));
+  }
+
   /** Writes unrelated keys until the change log has wrapped. */
   async wrapLog(): Promise<void> {
     const { ca, cert, key } = this.root;
@@ -138,14 +170,16 @@ export class SecureCluster implements AsyncDisposable {
     await leader.crash();
     await until("a new leader", () => this.kvctl("ls", "--quorum", "/"), RECOVERY);
     await whileDown?.();
-    await this.#startMembers([leader]);
+    await this.startMembers([leader]);
+    await this.healthy();
   }
 
   /** Restarts `RESTART_COUNT` members with SIGTERM. After each, waits for a healthy cluster and runs `afterEach`. */
   async rollingRestart(afterEach?: () => Promise<unknown>): Promise<void> {
     for (const member of this.members.slice(0, RESTART_COUNT)) {
       await member.process.kill("SIGTERM");
-      await this.#startMembers([member]);
+      await this.startMembers([member]);
+      await this.healthy();
       await afterEach?.();
     }
   }
@@ -157,18 +191,13 @@ export class SecureCluster implements AsyncDisposable {
       await rm(member.dataDir, { recursive: true });
     }
     await this.kvctl("restore", backup, "--data-dir", join(this.dir, "a", "data"));
-    await this.#startMembers(this.members);
+    await this.startMembers(this.members);
+    await this.healthy();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await Promise.all(this.members.map((member) => member[Symbol.asyncDispose]()));
     await rm(this.dir, { recursive: true, force: true });
-  }
-
-  async #startMembers(members: readonly Member[]): Promise<void> {
-    const started = members.map((member) => member.spawn(["--config-file", configOf(member)]));
-    await Promise.all(started.map((child) => child.logged(IS_PUBLISHED, RECOVERY)));
-    await this.healthy();
   }
 
   #filesOf(name: string): ClientFiles {

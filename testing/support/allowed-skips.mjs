@@ -13,6 +13,8 @@ const ALLOWED_SKIPS = [
   {
     applies: !process.env.KV_NEWER_ETCD,
     files: [
+      "apps/kvd/test/etcd/operations.long.test.ts",
+      "apps/kvd/test/etcd/operations.test.ts",
       "apps/kvd/test/etcd/programs/etcdctl.test.ts",
       "apps/kvd/test/etcd/programs/replace-etcd3.long.test.ts",
       "apps/kvd/test/etcd/replace-etcd3.test.ts",

@@ -1,0 +1,158 @@
+// The rows that affect one member at a time: docs/operate/rolling-upgrade.md, docs/operate/membership.md and failures.
+
+import assert from "node:assert/strict";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import process from "node:process";
+import { Etcd3Cluster } from "../../harness/etcd3-cluster.ts";
+import { initialCluster, type Member } from "../../harness/member.ts";
+import { outputOf } from "../../harness/programs.ts";
+import { until } from "../../harness/until.ts";
+import { fill, PROGRESS } from "../application.ts";
+import type { Row } from "../row.ts";
+import type { Cluster, Run } from "../run.ts";
+
+/** The commit of release 1.3.0. */
+const PREVIOUS_RELEASE = "508387ad";
+
+/** Exceeds the 5,000 entries that kvd and etcd keep after a snapshot, plus ten snapshot intervals. */
+const LAG = { entries: 6_500, snapshotCount: 100 };
+
+const INSTALLED_SNAPSHOT = /recovered store from a snapshot of the leader|"applied snapshot"/;
+
+export const MEMBER_ROWS: readonly Row[] = [
+  {
+    name: "restart",
+    title: "a rolling restart",
+    appliesToEtcd: true,
+    tolerates: [],
+    async perform(run) {
+      await run.start();
+      await restartMembers(run);
+    },
+  },
+  {
+    name: "upgrade",
+    title: "a rolling upgrade from 1.3.0",
+    isLong: true,
+    tolerates: [],
+    async perform(run) {
+      await using stack = new AsyncDisposableStack();
+      const dir = await mkdtemp(join(tmpdir(), "kv-release-"));
+      stack.defer(() => rm(dir, { recursive: true, force: true }));
+      const cluster = await run.startKv({ command: [process.execPath, await buildPreviousRelease(dir)] });
+      await run.kvctl("backup", "--to", join(cluster.dir, "backups"));
+      await restartMembers(run);
+    },
+  },
+  {
+    name: "kill",
+    title: "a killed leader",
+    appliesToEtcd: true,
+    tolerates: ["failed call", "ended watch"],
+    async perform(run) {
+      const cluster = await run.start();
+      const leader = await cluster.healthy();
+      await leader.crash();
+      await run.endureOutage();
+      await cluster.startMembers([leader]);
+    },
+  },
+  {
+    name: "partition",
+    title: "a cut-off follower",
+    appliesToEtcd: true,
+    tolerates: ["failed call", "ended watch"],
+    async perform(run) {
+      const follower = await followerOf(await run.start({ hasRelays: true }));
+      const heal = run.cutOff(follower);
+      const status = () => run.etcdctl(follower, "endpoint", "status", "--write-out=fields");
+      await until("the loss of the leader", async () => /"Leader" : 0\n/.exec(await status()), PROGRESS);
+      await run.endureOutage();
+      heal();
+    },
+  },
+  {
+    name: "catch-up",
+    title: "a member that returns by snapshot",
+    appliesToEtcd: true,
+    tolerates: ["failed call"],
+    async perform(run) {
+      const cluster = await run.start({ snapshotCount: LAG.snapshotCount });
+      const follower = await followerOf(cluster);
+      await follower.crash();
+      await fill(run.login, "/app/missed/", LAG.entries, 2);
+      await cluster.startMembers([follower]);
+      await follower.process.logged(INSTALLED_SNAPSHOT, PROGRESS);
+    },
+  },
+  {
+    name: "replace",
+    title: "a replaced member",
+    appliesToEtcd: true,
+    tolerates: [],
+    async perform(run) {
+      const cluster = await run.start();
+      const leader = await cluster.healthy();
+      const [other, third] = cluster.members.filter((member) => member !== leader) as [Member, Member];
+      const idOf = async () =>
+        new RegExp(`^\\w+(?=, started, ${leader.name},)`, "m").exec(
+          await run.etcdctl(other, "member", "list"),
+        )![0];
+      const previousId = await idOf();
+      await leader.process.kill("SIGTERM");
+      await leader.moveDataAside();
+      await run.progress();
+      if (cluster instanceof Etcd3Cluster) {
+        await until("the removal", () => run.etcdctl(other, "member", "remove", previousId), PROGRESS);
+        await addToEtcd(cluster, [other, third], leader);
+      } else {
+        await cluster.startMembers([leader]);
+      }
+      await cluster.healthy();
+      assert.notEqual(await idOf(), previousId);
+    },
+  },
+];
+
+/** Restarts every member with SIGTERM. The first is the leader, so that at least one restart moves leadership. */
+export async function restartMembers(run: Run): Promise<void> {
+  const { cluster } = run;
+  const leader = await cluster.healthy();
+  for (const member of new Set([leader, ...cluster.members])) {
+    assert.deepEqual(await member.process.kill("SIGTERM"), { code: null, signal: "SIGTERM" });
+    await run.progress();
+    await cluster.startMembers([member]);
+    await cluster.healthy();
+  }
+}
+
+/** Returns a member that is not the leader. */
+export async function followerOf(cluster: Cluster): Promise<Member> {
+  const leader = await cluster.healthy();
+  return cluster.members.find((member) => member !== leader)!;
+}
+
+/** Adds an empty member to etcd, which rejects that until its members have been connected for 5 seconds. */
+export async function addToEtcd(
+  cluster: Etcd3Cluster,
+  running: readonly Member[],
+  member: Member,
+): Promise<void> {
+  const line = `member add ${member.name} --peer-urls=${member.peerUrl}`;
+  await until("the addition", () => cluster.etcdctl(line, running[0]?.clientUrl), PROGRESS);
+  await cluster.startMembers(
+    [member],
+    ...initialCluster([...running, member]),
+    "--initial-cluster-state=existing",
+  );
+}
+
+/** Builds the release in `dir` from this repository's history, and returns the path of its kvd. */
+async function buildPreviousRelease(dir: string): Promise<string> {
+  await outputOf("git", ["clone", "--quiet", "--no-checkout", join(import.meta.dirname, "../../.."), dir]);
+  await outputOf("git", ["-C", dir, "checkout", "--quiet", PREVIOUS_RELEASE]);
+  await outputOf("env", ["-C", dir, process.execPath, "scripts/bootstrap.mjs", "build"]);
+  return join(dir, "apps/kvd/dist/main.js");
+}
