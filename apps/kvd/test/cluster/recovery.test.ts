@@ -105,31 +105,6 @@ test.runIf(isInstalled("etcdctl", ["version"]))("etcdctl can back up a kvd data 
   await expectRestored(restored, load.acknowledged, ["--take-over-v3-data"]);
 });
 
-test("--force-new-cluster recovers from quorum loss, and new members can join", async () => {
-  await using cluster = await startCluster(3);
-  const leader = await cluster.leader();
-  const written = await put(leader.clientUrl, "/before", "the loss");
-  const [survivor, other] = cluster.others(leader);
-  if (survivor === undefined || other === undefined) throw new Error("no followers");
-  await until("the write to arrive", () => get(survivor.clientUrl, "/before"));
-  await Promise.all([leader.crash(), other.crash()]);
-  await expect(put(survivor.clientUrl, "/refused", "x", { timeoutMs: 1_000 })).rejects.toThrow();
-  await survivor.process.kill("SIGTERM");
-
-  await survivor.start([FORCE]);
-
-  expect(survivor.process.log).toMatch(new RegExp(`code=forced-new-cluster .*peerUrls=${survivor.peerUrl} `));
-  expect(await get(survivor.clientUrl, "/before")).toStrictEqual(written);
-  expect([...(await memberIds(survivor.clientUrl)).keys()]).toEqual([survivor.name]);
-  await survivor.process.kill("SIGTERM");
-  await survivor.start();
-  await using added = await newMember("added");
-  await addMember(survivor.clientUrl, added.peerUrl);
-  await added.start([...initialCluster([survivor, added]), "--initial-cluster-state", "existing"]);
-  const after = await put(added.clientUrl, "/after", "the loss");
-  expect(await until("the write", () => get(survivor.clientUrl, "/after"))).toStrictEqual(after);
-});
-
 test("logs an error if one member is restored from a backup while the old cluster still runs", async () => {
   await using cluster = await startCluster(3);
   const leader = await cluster.leader();

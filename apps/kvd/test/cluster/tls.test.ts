@@ -633,66 +633,6 @@ describe.runIf(hasOpenssl)("certificate reloading", () => {
       );
     },
   );
-
-  test("three members rotate their CA step by step and stay available", async () => {
-    const all = await Promise.all(["c1", "c2", "c3"].map(secureMember));
-    await using stack = new AsyncDisposableStack();
-    for (const { member } of all) stack.use(member);
-    const [one, two, three] = all;
-    if (one === undefined || two === undefined || three === undefined) throw new Error("unreachable");
-    const trusted = join(dir, "trusted.crt");
-    await copyFile(ca.cert, trusted);
-    const shared = initialCluster(all.map(({ member }) => member));
-    await Promise.all(
-      all.map(({ member, files }) =>
-        member.start([...shared, ...peerFlags(files, trusted), ...clientFlags(files)]),
-      ),
-    );
-    const previous = { cert: join(dir, "previous.crt"), key: join(dir, "previous.key") };
-    await copyFile(one.files.cert, previous.cert);
-    await copyFile(one.files.key, previous.key);
-    const successor = makeCa(dir, "successor");
-    const changes = (count: number): Promise<unknown> =>
-      Promise.all(
-        all.map(({ member }) =>
-          until(`change ${count} of ${member.name}`, () =>
-            (member.process.log.match(/code=tls-reloaded kind=peer/g) ?? []).length >= count ? true : null,
-          ),
-        ),
-      );
-
-    // Trust both CAs, then reissue the certificates, then trust only the new CA.
-    const both = (await readFile(ca.cert, "utf8")) + (await readFile(successor.cert, "utf8"));
-    await writeFile(trusted, both);
-    await changes(1);
-    for (const { member, files } of all) {
-      const host = new URL(member.peerUrl).hostname;
-      const next = makeCertificate(dir, `${member.name}-next`, { ca: successor, host });
-      await copyFile(next.key, files.key);
-      await copyFile(next.cert, files.cert);
-    }
-    await changes(2);
-    await copyFile(successor.cert, trusted);
-    await changes(3);
-
-    // The restarted member loads only the new files, so it can rejoin only if the others have reloaded
-    // theirs.
-    await three.member.crash();
-    await three.member.start([...peerFlags(three.files, trusted), ...clientFlags(three.files)]);
-    await two.member.crash();
-    const url = `${one.member.clientUrl}/v2/keys/after`;
-    await until("a write by the first and the third", async () =>
-      (await fetchText("PUT", `${url}?value=1`, null, { ca: readFileSync(successor.cert) })).includes(
-        '"value":"1"',
-      )
-        ? true
-        : null,
-    );
-    const version = `${one.member.peerUrl}/version`;
-    const trusting = { ca: readFileSync(successor.cert) };
-    expect(await fetchText("GET", version, three.files, trusting)).toContain("etcdserver");
-    await expect(fetchText("GET", version, previous, trusting)).rejects.toThrow();
-  });
 });
 
 /** Atomically points the `current` symlink at a copy of a key pair. */

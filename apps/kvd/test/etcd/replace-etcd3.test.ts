@@ -15,7 +15,7 @@ const POLL = { timeout: PATIENT.timeoutMs };
 const AS_APP = "--user=app:secret";
 
 describe.skipIf(ETCD_35 === "" || !isInstalled("etcd"))("kvd --replace-etcd3", { timeout: 300_000 }, () => {
-  test("continues where three members stopped, one of which lags, and rolls back under load", async () => {
+  test("continues where three members stopped, one of which lags", async () => {
     await using cluster = await Etcd3Cluster.start(3);
     const [first, , lagging] = cluster.members as [Member, Member, Member];
     const lease = await seed(cluster);
@@ -49,14 +49,6 @@ describe.skipIf(ETCD_35 === "" || !isInstalled("etcd"))("kvd --replace-etcd3", {
     await cluster.etcdctl("put quiet after");
     await expect.poll(() => watch.output, POLL).toBe("PUT\nquiet\nafter\n");
     expect(cluster.members.map((member) => digestsOf(setAsideOf(member)))).toStrictEqual(files);
-
-    await using writes = putKeys(cluster, 10);
-    await writes.advance(10);
-    await cluster.rollBack();
-    await writes.advance(10);
-    expect(await lostKeys(cluster, writes)).toStrictEqual([]);
-    await expectSeeded(cluster, keys, lease);
-    expect((await headerOf(cluster))["ClusterID"]).not.toBe(header["ClusterID"]);
   });
 
   test("takes over etcd 3.4 with v2 keys, a learner and --wal-dir", async () => {

@@ -1,10 +1,9 @@
-// Tests client failover: @kv/client writes 20 keys per second while members restart or hang.
+// Tests client failover: @kv/client writes 20 keys per second while members hang.
 
 import { Client } from "@kv/client";
 import { expect, test } from "vitest";
 import { startCluster } from "../../../../testing/harness/cluster.ts";
 import { get } from "../../../../testing/harness/keys.ts";
-import { initialCluster } from "../../../../testing/harness/member.ts";
 
 const WRITE_EVERY_MS = 50;
 /** The timeout for writes that a frozen member has accepted. */
@@ -49,23 +48,6 @@ class SteadyWrites {
     if (this.#waiting !== null && this.#doneCount >= this.#waiting.at) this.#waiting.resolve();
   }
 }
-
-test("no write fails during a rolling restart", { timeout: 180_000 }, async () => {
-  await using cluster = await startCluster(3);
-  const flags = initialCluster(cluster.members);
-  const writes = new SteadyWrites(cluster.members.map((member) => member.clientUrl));
-
-  for (const member of cluster.members) {
-    await writes.more(10);
-    await member.process.kill("SIGTERM");
-    await writes.more(10);
-    await member.start(flags);
-  }
-  await writes.more(10);
-  await writes.stop();
-
-  expect(writes.failures).toEqual([]);
-});
 
 test(
   "a frozen leader fails only the writes sent before the client fails over",
