@@ -226,6 +226,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     response = withLogId(server, request, response);
     if (readers.track(request, response)) return meter.count(request, response);
     discard(response);
+    if (isV3Request(request)) return count(request, v3Unavailable(request, TOO_MANY_REQUESTS, "overloaded"));
     const cause = "the memory budget for readers is full; retry later or on another member";
     return count(request, reject(request, "overloaded", cause, server.etcdIndex));
   };
@@ -255,6 +256,8 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
       ? handle(request)
       : handleWhenReady(request);
 }
+
+const TOO_MANY_REQUESTS = "etcdserver: too many requests";
 
 /** Served before the member is ready. They report startup progress but no stored data. */
 const ALWAYS_SERVED: ReadonlySet<string> = new Set(["/health", "/metrics", "/debug/vars"]);

@@ -128,7 +128,11 @@ export const uploadBudget: UploadBudget = new UploadBudget(
   new GcPacer(processLimits().residentBytes),
 );
 
-const BACKLOG_BYTES = Math.max(16 * 1024 * 1024, budgetBytes(processLimits(), "clustered") / 4);
+/** The limit of `uploadBacklog`, and that of `headBacklog`. */
+export const BACKLOG_BYTES: number = Math.max(
+  16 * 1024 * 1024,
+  budgetBytes(processLimits(), "clustered") / 4,
+);
 const BACKLOG_LIMITS = { limit: BACKLOG_BYTES, reserve: BACKLOG_BYTES / 2, share: BACKLOG_BYTES / 8 };
 
 /**

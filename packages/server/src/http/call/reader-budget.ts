@@ -150,6 +150,7 @@ export class ReaderBudget {
   reserve(request: HttpRequest, reservedBytes: number): (() => void) | null {
     const reader = this.#add(request, { reservedBytes }, false);
     if (reader === null) return () => undefined;
+    reader.socket.park?.();
     if (!this.#exceedsReservations(reader)) return () => this.#remove(reader);
     this.#reject(reader);
     return null;

@@ -9,6 +9,8 @@ export type ReaderOutput = Pick<Socket, "writableLength" | "bytesWritten" | "des
   destroy(): void;
   /** A stream calls this when it closes, and before and after it writes a large chunk. */
   onChange?: (() => void) | null;
+  /** Tells a stream that its request may wait indefinitely, so that it does not hold up the connection's others. */
+  park?(): void;
 };
 
 /** A streaming body. */

@@ -39,6 +39,8 @@ export class Upload implements Uploader {
   #isReleased = false;
   #reservedBytes = 0;
   #backlogBytes = 0;
+  /** Without a declared length, the engine may have buffered as much as for a large body. */
+  #declaredBytes = (): number => LARGE_BODY_BYTES;
 
   constructor(request: HttpRequest, limitBytes: number) {
     this.#request = request;
@@ -67,8 +69,13 @@ export class Upload implements Uploader {
     );
   }
 
-  /** Like `bytes`, for an engine that reads a body of unknown length on behalf of the handler. */
-  bytesOf(source: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+  /**
+   * Like `bytes`, for an engine that reads the body on behalf of the handler.
+   *
+   * @param declaredBytes Returns the length that the body has declared so far, or 0.
+   */
+  bytesOf(source: AsyncIterable<Uint8Array>, declaredBytes: () => number): Promise<Uint8Array> {
+    this.#declaredBytes = declaredBytes;
     return this.#readAll(source, (chunks) => Buffer.concat(chunks));
   }
 
@@ -88,7 +95,7 @@ export class Upload implements Uploader {
   async #read<T>(whole: () => T | Promise<T>, join: (chunks: Uint8Array[]) => T): Promise<T> {
     const sizeBytes = Number(this.#request.header("content-length")); // NaN if unknown
     if (sizeBytes > this.#limitBytes) return whole();
-    if (sizeBytes >= BUDGETED_BODY_BYTES) this.#enterBacklog(Math.min(sizeBytes, LARGE_BODY_BYTES));
+    if (sizeBytes >= BUDGETED_BODY_BYTES) this.#growBacklog(sizeBytes);
     if (sizeBytes < LARGE_BODY_BYTES) return whole();
     return this.#readAll(this.#request.chunks, join);
   }
@@ -100,11 +107,14 @@ export class Upload implements Uploader {
     });
   }
 
-  #enterBacklog(sizeBytes: number): void {
-    if (!uploadBacklog.allows(this.caller, sizeBytes))
+  /** Charges the start of a body of `sizeBytes`. */
+  #growBacklog(sizeBytes: number): void {
+    const addedBytes = Math.min(sizeBytes, LARGE_BODY_BYTES) - this.#backlogBytes;
+    if (addedBytes <= 0) return;
+    if (!uploadBacklog.allows(this.caller, addedBytes))
       throw rejection("overloaded", "too many uploads are in progress; retry later");
-    uploadBacklog.add(this.caller, sizeBytes);
-    this.#backlogBytes = sizeBytes;
+    uploadBacklog.add(this.caller, addedBytes);
+    this.#backlogBytes += addedBytes;
   }
 
   async #readChunks<T>(source: AsyncIterable<Uint8Array>, join: (chunks: Uint8Array[]) => T): Promise<T> {
@@ -115,7 +125,7 @@ export class Upload implements Uploader {
       sizeBytes += chunk.length;
       if (sizeBytes > this.#limitBytes)
         throw new HttpBodyError("too_large", `body is longer than ${this.#limitBytes} bytes`);
-      if (sizeBytes >= BUDGETED_BODY_BYTES && this.#backlogBytes === 0) this.#enterBacklog(LARGE_BODY_BYTES);
+      if (sizeBytes >= BUDGETED_BODY_BYTES) this.#growBacklog(Math.max(sizeBytes, this.#declaredBytes()));
       this.#chunks.push(chunk);
       if (sizeBytes < LARGE_BODY_BYTES) continue;
       const admitted = uploadBudget.reserve(this, sizeBytes - this.#reservedBytes);

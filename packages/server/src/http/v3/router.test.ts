@@ -2,11 +2,14 @@ import { ErrorCode, EtcdError } from "@kv/store";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { rejection } from "../../errors/rejection.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
+import { ReaderBudget } from "../call/reader-budget.ts";
+import { listen, unary } from "../engine/http2/grpc-listener.test.support.ts";
 import { discard } from "../engine/response-body.ts";
 import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { silentLogger } from "../testing/silent-logger.ts";
 import { startedServer } from "../testing/started-server.ts";
+import { V3Client } from "./client.test.support.ts";
 
 const base64 = (text: string): string => Buffer.from(text).toString("base64");
 const ALL = { key: "AA==", range_end: "AA==" };
@@ -228,4 +231,16 @@ describe("a large response", () => {
     await waiting;
     for (const response of unread) discard(response);
   });
+});
+
+test("a response that does not fit into the reader budget is rejected with a gRPC status", async () => {
+  const v3 = await V3Client.start();
+  const session = (await listen(v3.handler)).dial();
+  using _ = vi.spyOn(ReaderBudget.prototype, "track").mockReturnValue(false);
+  const message = "etcdserver: too many requests";
+
+  const { fields } = await unary(session, "/etcdserverpb.KV/Range", Buffer.of(0, 0, 0, 0, 3, 10, 1, 97));
+
+  expect(fields).toMatchObject({ "grpc-status": "14", "grpc-message": message });
+  expect(await v3.post("/kv/range", { key: "a" })).toMatchObject({ status: 503, code: 14, message });
 });

@@ -9,7 +9,7 @@ import { heapBytesOf, isLarge } from "../../entries/v3/schema.ts";
 import { DEFAULT_LIMITS, type V3Limits } from "../../entries/v3/v3-limits.ts";
 import { WireError } from "../../entries/v3/wire.ts";
 import { REJECTION_HEADER } from "../../errors/rejection-header.ts";
-import { withRejection } from "../../errors/rejection.ts";
+import { withRejection, type RejectionReason } from "../../errors/rejection.ts";
 import { etcdV3Error, GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import { verifiedUser } from "../../runtime/client-identity.ts";
@@ -48,11 +48,15 @@ export function isV3Request(request: HttpRequest): boolean {
   return JSON_PREFIX.test(request.path) || isGrpcCall(request);
 }
 
-/** Returns the response to a call that arrived before the member was ready. Clients retry it on another member. */
-export function v3Unavailable(request: HttpRequest, cause: string): HttpResponse {
+/** Returns the response to a call that the member cannot serve for now. Clients retry it on another member. */
+export function v3Unavailable(
+  request: HttpRequest,
+  cause: string,
+  reason: RejectionReason = "unavailable",
+): HttpResponse {
   const format = JSON_PREFIX.test(request.path) ? UNARY_JSON_FORMAT : GRPC_FORMAT;
   const response = format.fail(new V3Error(GrpcStatus.Unavailable, cause), 503);
-  return { ...response, headers: [...response.headers, [REJECTION_HEADER, "unavailable"]] };
+  return { ...response, headers: [...response.headers, [REJECTION_HEADER, reason]] };
 }
 
 /** Creates the handler for the requests that `isV3Request` accepts. `deps` is null on a server that is not a member. */

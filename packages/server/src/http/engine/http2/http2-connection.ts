@@ -17,8 +17,10 @@ import type { ConnectionContext } from "../kv/kv-connection.ts";
 import { HEAD_SIZE_MAX_BYTES, HEAD_TIME_MAX_MS, LINGER_MS } from "../limits.ts";
 import { parseTarget } from "../target.ts";
 import type { CallMetrics } from "./call-metrics.ts";
+import { ConcurrencyLimit } from "./concurrency-limit.ts";
 import { GRPC_TYPE, GrpcCode, grpcFailure, headerBlockOf } from "./grpc-status.ts";
 import {
+  ACTIVE_CALLS,
   FLUSH_MAX_MS,
   FREE_STREAMS,
   SESSION_COST,
@@ -31,7 +33,7 @@ import type { FrameWriter } from "./protocol/frame-writer.ts";
 import { FrameType, type ConnectionError } from "./protocol/frames.ts";
 import { METADATA_MAX_BYTES } from "./protocol/limits.ts";
 import { Session, type SessionListener } from "./protocol/session.ts";
-import { windowsFor, type Windows } from "./protocol/settings.ts";
+import { followsRaisedLimit, windowsFor } from "./protocol/settings.ts";
 import type { Stream } from "./protocol/stream.ts";
 import { StreamExchange, type StreamOwner } from "./stream-exchange.ts";
 import type { StreamInput } from "./stream-input.ts";
@@ -60,7 +62,7 @@ export function grpcTransport(
 ): Http2Transport {
   return {
     accepts: (settings) => !settings.equals(GATEWAY_SETTINGS) || servesV3(),
-    open: (socket, context, settings) => new Http2Connection(socket, context, windowsFor(settings), metrics),
+    open: (socket, context, settings) => new Http2Connection(socket, context, settings, metrics),
   };
 }
 
@@ -69,6 +71,7 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   readonly context: ConnectionContext;
   readonly writer: FrameWriter;
   readonly metrics: CallMetrics;
+  readonly concurrency: ConcurrencyLimit;
   isNew = true;
   pendingCount = 0;
   readonly #session: Session;
@@ -88,14 +91,21 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   #awaited: "ping" | "reply" | "flush" | "close" | null = null;
   #pingPayload: Buffer | null = null;
 
-  constructor(socket: Socket, context: ConnectionContext, windows: Windows, metrics: CallMetrics) {
+  constructor(socket: Socket, context: ConnectionContext, settings: Buffer, metrics: CallMetrics) {
     this.socket = socket;
     this.context = context;
     this.metrics = metrics;
-    this.#session = new Session(socket, context.batcher, this, windows);
+    // A proxy cannot tell which of its requests are parked at a member.
+    const isAdaptive = followsRaisedLimit(settings) && context.http2?.isForwarding !== true;
+    const streamLimit = isAdaptive ? ACTIVE_CALLS.min : ACTIVE_CALLS.max;
+    this.#session = new Session(socket, context.batcher, this, windowsFor(settings), streamLimit);
+    this.concurrency = new ConcurrencyLimit(streamLimit, context.deadlines, (count) =>
+      this.#session.limitStreams(count),
+    );
     this.writer = this.#session.writer;
     socket.once("close", () => {
       this.#session.end();
+      this.concurrency.close();
       context.deadlines.clear(this);
     });
     context.limit?.charge(socket, SESSION_COST);
@@ -237,6 +247,7 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
     const received = this.#received;
     if (opened.length > 0) this.#opened = [];
     if (received.length > 0) this.#received = [];
+    if (!this.socket.destroyed) this.concurrency.update();
     for (let at = 0; at < opened.length; at++) {
       const exchange = opened[at]!;
       // The slice's admission covers its first call.

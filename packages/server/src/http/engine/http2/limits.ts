@@ -4,6 +4,7 @@
 import { budgetBytes } from "../../../memory/allocation.ts";
 import { FairShare } from "../../../memory/fair-share.ts";
 import { processLimits } from "../../../memory/process-limits.ts";
+import { BACKLOG_BYTES } from "../../../memory/upload-budget.ts";
 
 /** The resident memory and the heap of a connection without streams. See docs/reference/resource-limits.md. */
 export const SESSION_COST = { residentBytes: 32_768, heapBytes: 8_192 } as const;
@@ -28,6 +29,21 @@ export const streamBudget: FairShare = new FairShare({
   reserve: STREAMS_BYTES / 4,
   share: STREAMS_BYTES / 16,
 });
+
+/** The most that one upload takes in the backlog: its start, its window, and the buffers that they are views of. */
+const UPLOAD_BACKLOG_BYTES = 262_144;
+
+const POOL_CALLS = Math.floor(BACKLOG_BYTES / UPLOAD_BACKLOG_BYTES);
+
+/** The concurrent calls that are not parked. See concurrency-limit.ts. */
+export const ACTIVE_CALLS: Readonly<Record<"pool" | "min" | "max", number>> = {
+  /** What the busy connections share. The upload backlog has space for this many uploads of any size. */
+  pool: POOL_CALLS,
+  /** What each connection gets. RFC 9113 recommends 100. */
+  min: Math.max(8, Math.min(100, Math.floor(POOL_CALLS / 16))),
+  /** As many calls with ordinary metadata as fit into the stream budget. */
+  max: Math.floor(STREAMS_BYTES / (STREAM_COST.residentBytes + 1_024)),
+};
 
 /** A whole response up to this size is part of `STREAM_COST`. The reader budget counts larger ones. */
 export const FREE_RESPONSE_BYTES = 4_096;

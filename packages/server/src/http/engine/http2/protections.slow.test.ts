@@ -4,6 +4,7 @@ import { setImmediate } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import type { HttpHandler, HttpRequest } from "@kv/rafthttp/http";
 import { expect, test, vi } from "vitest";
+import { rejectionReasonOf } from "../../../errors/rejection.ts";
 import { uploadBacklog, uploadBudget } from "../../../memory/upload-budget.ts";
 import { setVerifiedUser } from "../../../runtime/client-identity.ts";
 import { withResolvers } from "../../../runtime/with-resolvers.ts";
@@ -20,9 +21,11 @@ import { ConnectionLimit } from "../connection-limit.ts";
 import { OVERLOADED } from "../error-pages.ts";
 import { BODY_STEP_MS, HEAD_TIME_MAX_MS } from "../limits.ts";
 import { listenNode } from "../node/node.ts";
+import { GrpcCode, grpcFailure } from "./grpc-status.ts";
 import { grpcTransport } from "./http2-connection.ts";
 import { call, echo, listen, message, ok, roundTrip, unary, until } from "./grpc-listener.test.support.ts";
 import {
+  ACTIVE_CALLS,
   FLUSH_MAX_MS,
   FREE_RESPONSE_BYTES,
   FREE_STREAMS,
@@ -82,6 +85,56 @@ test("serves a thousand concurrent streams on one connection", async () => {
   const results = await Promise.all(calls.map(({ stream, result }) => (stream.end(message(1)), result())));
 
   expect(new Set(results.map(({ status }) => status))).toEqual(new Set(["0"]));
+});
+
+test("makes a burst wait in its client, although the stream budget has space for only a part of it", async () => {
+  const session = (await listen(echo)).dial();
+  await roundTrip(session);
+  using _ = fill(streamBudget, "127.0.0.1", 1.3 * ACTIVE_CALLS.pool * STREAM_COST.residentBytes);
+
+  const results = await Promise.all(
+    Array.from({ length: 3 * ACTIVE_CALLS.pool }, () => unary(session, "/unary")),
+  );
+
+  expect(new Set(results.map(({ status }) => status))).toEqual(new Set(["0"]));
+});
+
+test("serves a call after more blocked calls than a connection may have active", async () => {
+  const released = withResolvers<void>();
+  const { tracked, readers } = budgeted(async (request) => {
+    if (request.path === "/unlock") released.resolve();
+    const release = readers.reserve(request, 1);
+    await released.promise.finally(release);
+    return ok(null);
+  });
+  const session = (await listen(tracked)).dial();
+  const paths = [...Array.from({ length: ACTIVE_CALLS.pool + 200 }, () => "/lock"), "/unlock"];
+
+  const results = await Promise.all(paths.map((path) => unary(session, path)));
+
+  expect(new Set(results.map(({ status }) => status))).toEqual(new Set(["0"]));
+});
+
+test("announces its whole limit on streams to gRPC's C core, which misses a later increase", async () => {
+  const { dial } = await listen(echo);
+  const limitOf = async (settings: object) =>
+    (await once(dial({ settings }), "remoteSettings"))[0].maxConcurrentStreams;
+
+  expect(await limitOf({})).toBe(ACTIVE_CALLS.min);
+  expect(await limitOf({ customSettings: { 0xfe03: 1 } })).toBe(Math.min(65_536, ACTIVE_CALLS.max));
+});
+
+test("charges the upload backlog with the length that a message declares, or with more that arrives", async () => {
+  const { listener } = await listen(echo);
+  await using connection = await RawConnection.open(listener.url);
+  const start = message(20_000).toString("latin1", 0, 16_000);
+  const chargeAfter = async (frames: string) => {
+    for (const part of [frames, ""]) await sendAll(connection, part);
+    return Math.round(uploadBacklog.total / 10_000);
+  };
+
+  expect(await chargeAfter(START + frame(HEADERS, END_HEADERS, 1, CALL) + frame(DATA, 0, 1, start))).toBe(2);
+  expect(await chargeAfter(frame(DATA, 0, 1, "x".repeat(12_000)).repeat(2))).toBe(4);
 });
 
 test("rejects the streams of a user who has too many, and serves another user on the same host", async () => {
@@ -191,7 +244,13 @@ test("reads a large unary message within the upload budget", async () => {
 });
 
 const consume: HttpHandler = async ({ chunks }) => {
-  for await (const chunk of chunks) void chunk;
+  try {
+    for await (const chunk of chunks) void chunk;
+  } catch (error) {
+    if (rejectionReasonOf(error as Error) === "overloaded")
+      return grpcFailure(GrpcCode.ResourceExhausted, "overloaded");
+    throw error;
+  }
   return ok(null);
 };
 
@@ -201,24 +260,30 @@ test("counts a streamed message until it is complete, and rejects one that does 
 
   const many = Buffer.concat(Array.from({ length: 30 }, () => message(50_000)));
   expect((await unary(session, "/stream", many)).status).toBe("0");
-  expect((await unary(session, "/stream", message(1_000_000))).status).toBe(CALMED);
+  expect((await unary(session, "/stream", message(1_000_000))).status).toBe("8");
 });
 
 test("counts the overhead of tiny frames that the handler has not read", async () => {
   const { listener } = await listen(async ({ signal }) => (await once(signal, "abort"), ok(null)));
   await using connection = await RawConnection.open(listener.url);
   using _ = fill(uploadBacklog, "127.0.0.1", 30_000);
-  const reset = frame(RST_STREAM, 0, 1, "\0\0\0\x0b");
+  const { total } = uploadBacklog;
 
   // Frames that arrive together are joined.
   await sendAll(
     connection,
     START + frame(HEADERS, END_HEADERS, 1, CALL) + frame(DATA, 0, 1, "x").repeat(5_000),
   );
-  expect(connection.received).not.toContain(reset);
-  for (let i = 0; i < 200; i++) await sendAll(connection, frame(DATA, 0, 1, "x"));
+  const totals = [uploadBacklog.total];
+  for (let i = 0; i < 200; i++) {
+    await sendAll(connection, frame(DATA, 0, 1, "x"));
+    totals.push(uploadBacklog.total);
+  }
 
-  expect(connection.received).toContain(reset);
+  // The input grows until it does not fit, and is then discarded.
+  expect([totals[0], totals.at(-1)]).toEqual([total, total]);
+  expect(Math.max(...totals) - total).toBeGreaterThan(25_000);
+  expect(Math.max(...totals) - total).toBeLessThanOrEqual(30_000);
 });
 
 test("counts the input that arrives together with the headers", async () => {

@@ -11,6 +11,7 @@ import { BODY_STEP_MS } from "../limits.ts";
 import { chunksOf, discard, isStream, stopSource, type StreamBody } from "../response-body.ts";
 import type { Target } from "../target.ts";
 import type { CallCounter, CallMetrics } from "./call-metrics.ts";
+import type { ConcurrencyLimit } from "./concurrency-limit.ts";
 import {
   codeIn,
   fromHttpError,
@@ -44,6 +45,7 @@ export interface StreamOwner extends InputOwner {
   readonly socket: Socket;
   readonly writer: FrameWriter;
   readonly metrics: CallMetrics;
+  readonly concurrency: ConcurrencyLimit;
   /** The number of calls that wait for their handler's response. */
   pendingCount: number;
   /** Runs `task` when the scheduler has time for this connection. */
@@ -71,6 +73,7 @@ export class StreamExchange implements StreamListener, Expiring {
   /** The `performance.now()` at which the call's `grpc-timeout` ends, or null if it has none. */
   #timeoutAtMs: number | null = null;
   #hasDeadline = false;
+  #isParked = false;
   #controller: AbortController | null = null;
   #abortReason: HttpBodyError | null = null;
   #source: AsyncIterator<Uint8Array | string> | null = null;
@@ -95,6 +98,7 @@ export class StreamExchange implements StreamListener, Expiring {
     this.input = new StreamInput(stream, this.#request, owner, isGrpc);
     stream.listener = this;
     owner.pendingCount++;
+    owner.concurrency.onOpened();
     const timeout = isGrpc ? stream.headers.get("grpc-timeout") : undefined;
     if (timeout !== undefined) this.#setTimeout(timeout);
   }
@@ -133,6 +137,12 @@ export class StreamExchange implements StreamListener, Expiring {
 
   admitted(): Promise<void> {
     return new Promise((resolve) => this.#owner.admit(resolve));
+  }
+
+  park(): void {
+    if (this.#isParked || this.destroyed) return;
+    this.#isParked = true;
+    this.#owner.concurrency.onParked();
   }
 
   /** Drops a client that does not read. With this code, etcd's clients resume a watch but do not repeat a write. */
@@ -184,6 +194,7 @@ export class StreamExchange implements StreamListener, Expiring {
   }
 
   onClosed(reset: Http2Code | null): void {
+    this.#owner.concurrency.onClosed(this.#isParked);
     this.#counts?.finish(this.#codeAfter(reset), this.#startMs);
     if (this.#phase !== "ended") this.#abort(new HttpBodyError("aborted", "client went away"));
     this.#stop();
@@ -291,6 +302,7 @@ export class StreamExchange implements StreamListener, Expiring {
       if (Symbol.asyncIterator in body) {
         let missingBytes = 0;
         this.#source = body[Symbol.asyncIterator]();
+        if (!("resultBytes" in body)) this.park(); // see `MemoryHolder`: a complete result ends by itself
         if (this.#owner.context.isClosing) this.close();
         while (this.#source !== null) {
           const { done, value } = await this.#source.next();

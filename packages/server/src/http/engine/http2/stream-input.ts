@@ -35,8 +35,8 @@ export interface InputOwner {
 }
 
 /**
- * The request body of one stream. The stream is reset if the input stalls, or if that of a gRPC call does not fit into
- * the backlog. A plain request's handler gets an error instead, so that it responds as it does in HTTP/1.1.
+ * The request body of one stream. The stream is reset if the input stalls. If the input does not fit into the backlog,
+ * the handler gets an error, so that it responds with a status.
  */
 export class StreamInput implements Expiring {
   readonly #stream: Stream;
@@ -210,7 +210,6 @@ export class StreamInput implements Expiring {
     if (countedBytes === 0) this.#caller = clientIdentity(this.#request);
     uploadBacklog.add(this.#caller, addedBytes);
     if (addedBytes < 0 || uploadBacklog.allows(this.#caller, 0)) return;
-    if (this.#isGrpc) return this.#stream.close(Http2Code.EnhanceYourCalm);
     this.#failure = rejection("overloaded", "too many uploads are in progress; retry later");
     this.close();
   }

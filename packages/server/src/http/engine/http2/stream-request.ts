@@ -71,12 +71,13 @@ export class StreamRequest implements HttpRequest {
 
   /** Reads the body within the upload budget. gRPC declares no length, so a handler cannot tell that it is large. */
   body(limit: number): Uint8Array | Promise<Uint8Array> {
-    const whole = this.output.input.takeWhole(limit);
+    const { input } = this.output;
+    const whole = input.takeWhole(limit);
     if (whole !== null) return whole;
     if (!this.output.isGrpc && Number(this.header("content-length")) > limit)
       throw new HttpBodyError("too_large", `body is longer than ${limit} bytes`);
     const upload = new Upload(this, limit);
-    const body = upload.bytesOf(this.output.input.chunks(true));
+    const body = upload.bytesOf(input.chunks(true), () => input.declaredBytes);
     const release = (): void => upload.release();
     this.#releaseUpload = () => void body.then(release, release); // it may still be waiting for the budget
     return body;

@@ -9,7 +9,7 @@ export const METADATA_MAX_BYTES = 16_384;
  */
 export const HEADER_BLOCK_MAX = { bytes: 1_048_576, freeBytes: 65_536, frames: 128 } as const;
 
-/** Maximum streams of a connection. A gRPC client queues further calls, so the stream budget is usually lower. */
+/** Maximum streams of a connection. The announced limit is usually lower. */
 export const STREAMS_MAX = 65_536;
 
 /** Received DATA is returned to the connection's window in steps of this size. */

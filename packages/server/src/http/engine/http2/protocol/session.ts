@@ -11,7 +11,7 @@ import { DEFAULT_WINDOW_BYTES, INT31_MAX, NO_BYTES } from "./frames.ts";
 import type { HeaderList } from "./header-list.ts";
 import { HeaderReader } from "./header-reader.ts";
 import * as limits from "./limits.ts";
-import { ownSettings, SETTING_BYTES, type Windows } from "./settings.ts";
+import { encodeSettings, ownSettings, SETTING_BYTES, type Windows } from "./settings.ts";
 import { Stream, type StreamHost } from "./stream.ts";
 
 const PRIORITY_BYTES = 5;
@@ -60,6 +60,7 @@ export class Session implements StreamHost {
     batcher: Pick<WriteBatcher, "add">,
     listener: SessionListener,
     windows: Windows,
+    streamLimit: number = limits.STREAMS_MAX,
   ) {
     this.receiveWindowBytes = windows.streamBytes;
     this.#listener = listener;
@@ -69,7 +70,12 @@ export class Session implements StreamHost {
       this.#sendWaiting();
       listener.onWritten();
     });
-    this.writer.frame(FrameType.Settings, 0, 0, ownSettings(windows));
+    this.writer.frame(
+      FrameType.Settings,
+      0,
+      0,
+      ownSettings(windows, Math.min(streamLimit, limits.STREAMS_MAX)),
+    );
     this.writer.word(FrameType.WindowUpdate, 0, windows.connectionBytes - DEFAULT_WINDOW_BYTES);
   }
 
@@ -104,6 +110,14 @@ export class Session implements StreamHost {
       for (const [, stream] of this.streams) if (stream.output !== null) this.#waiting.add(stream);
     this.#hasWiderWindows = false;
     this.#sendWaiting();
+  }
+
+  /** Asks the client to keep at most `count` streams open. The session enforces only `STREAMS_MAX`. */
+  limitStreams(count: number): void {
+    if (this.#isEnded) return;
+    const setting = [Setting.MaxConcurrentStreams, Math.min(count, limits.STREAMS_MAX)] as const;
+    this.#allowedFrames++; // for the client's acknowledgement
+    this.writer.frame(FrameType.Settings, 0, 0, encodeSettings([setting]));
   }
 
   /** Sends GOAWAY, refuses new streams, and ends after the last open one. */

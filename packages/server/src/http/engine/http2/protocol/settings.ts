@@ -2,9 +2,11 @@
 
 import { HEAD_SIZE_MAX_BYTES } from "../../limits.ts";
 import { DEFAULT_WINDOW_BYTES, Setting } from "./frames.ts";
-import { STREAMS_MAX } from "./limits.ts";
 
 export const SETTING_BYTES = 6;
+
+/** A setting that only gRPC's C core sends. */
+const GRPC_TRUE_BINARY_METADATA = 0xfe03;
 
 /** How much a client may send without a WINDOW_UPDATE. */
 export interface Windows {
@@ -26,24 +28,40 @@ const PROXY_WINDOWS: Windows = { streamBytes: 2 ** 22, connectionBytes: 2 ** 30 
  * libraries announce no such limit, or 0.
  */
 export function windowsFor(settings: Buffer): Windows {
-  const values = new Map<number, number>();
-  for (let at = 0; at + SETTING_BYTES <= settings.length; at += SETTING_BYTES)
-    values.set(settings.readUInt16BE(at), settings.readUInt32BE(at + 2));
+  const values = valuesOf(settings);
   const hasSmallWindow = (values.get(Setting.InitialWindowSize) ?? 0) <= DEFAULT_WINDOW_BYTES + 1;
   return hasSmallWindow && (values.get(Setting.MaxConcurrentStreams) ?? 0) > 0
     ? PROXY_WINDOWS
     : USUAL_WINDOWS;
 }
 
-/** Returns the payload of the server's SETTINGS frame. */
-export function ownSettings({ streamBytes }: Windows): Buffer {
-  const settings = [
-    [Setting.MaxConcurrentStreams, STREAMS_MAX],
+/**
+ * Whether a client starts its queued calls if the server raises its limit on streams. gRPC's C core, as in grpcio 1.51,
+ * does so only when another call starts or ends.
+ */
+export function followsRaisedLimit(settings: Buffer): boolean {
+  return !valuesOf(settings).has(GRPC_TRUE_BINARY_METADATA);
+}
+
+/** Returns the payload of the server's first SETTINGS frame. */
+export function ownSettings({ streamBytes }: Windows, streamLimit: number): Buffer {
+  return encodeSettings([
+    [Setting.MaxConcurrentStreams, streamLimit],
     [Setting.InitialWindowSize, streamBytes],
     [Setting.MaxHeaderListSize, HEAD_SIZE_MAX_BYTES],
-  ] as const;
+  ]);
+}
+
+export function encodeSettings(settings: readonly (readonly [key: number, value: number])[]): Buffer {
   const payload = Buffer.alloc(settings.length * SETTING_BYTES);
   let at = 0;
   for (const [key, value] of settings) at = payload.writeUInt32BE(value, payload.writeUInt16BE(key, at));
   return payload;
+}
+
+function valuesOf(settings: Buffer): Map<number, number> {
+  const values = new Map<number, number>();
+  for (let at = 0; at + SETTING_BYTES <= settings.length; at += SETTING_BYTES)
+    values.set(settings.readUInt16BE(at), settings.readUInt32BE(at + 2));
+  return values;
 }

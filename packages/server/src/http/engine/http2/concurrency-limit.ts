@@ -1,0 +1,98 @@
+// Decides the SETTINGS_MAX_CONCURRENT_STREAMS of a connection, so that a burst of calls waits in its client instead of
+// exceeding the stream budget or the upload backlog. Hot path.
+//
+//   announced limit = parked calls + allowance
+//
+// A parked call, such as a watch or a lock's waiter, may last indefinitely, so it must not hold up the others. The
+// allowance covers the active calls. It grows while a client uses it, up to the connection's share of a pool. The limit
+// is advice: the budgets reject a client that ignores it.
+
+import { EAGER_BACKLOG_BYTES, uploadBacklog } from "../../../memory/upload-budget.ts";
+import type { Deadlines, Expiring } from "../kv/deadlines.ts";
+import { ACTIVE_CALLS } from "./limits.ts";
+
+const GROWTH_FACTOR = 4;
+
+/** A connection leaves the pool if it has not needed it for this long. */
+const IDLE_MS = 1_000;
+
+/** The connections of this process that share the pool. */
+let busyCount = 0;
+
+export class ConcurrencyLimit implements Expiring {
+  readonly #minCount: number;
+  readonly #deadlines: Deadlines;
+  readonly #announce: (limit: number) => void;
+  #allowance: number;
+  #announced: number;
+  #activeCount = 0;
+  #parkedCount = 0;
+  /** Whether a call has ended since the allowance last grew. By then, the backlog shows what the calls cost. */
+  #hasProgress = false;
+  #isBusy = false;
+  #hasNeededPool = false;
+
+  /** The session must have announced `minCount`, which is the smallest allowance. */
+  constructor(minCount: number, deadlines: Deadlines, announce: (limit: number) => void) {
+    this.#minCount = this.#allowance = this.#announced = minCount;
+    this.#deadlines = deadlines;
+    this.#announce = announce;
+  }
+
+  onOpened(): void {
+    this.#activeCount++;
+  }
+
+  onParked(): void {
+    this.onClosed(false);
+    this.#parkedCount++;
+    this.update();
+  }
+
+  onClosed(isParked: boolean): void {
+    if (isParked) this.#parkedCount--;
+    else this.#activeCount--;
+    this.#hasProgress = this.#isBusy;
+  }
+
+  /** Call it after each slice of input. It announces only a large change, to save frames. */
+  update(): void {
+    if (2 * this.#activeCount > this.#minCount) this.#usePool();
+    const freeCount = this.#announced - this.#parkedCount;
+    if (4 * Math.abs(freeCount - this.#allowance) <= this.#allowance) return;
+    this.#announced = this.#parkedCount + this.#allowance;
+    this.#announce(this.#announced);
+  }
+
+  expire(): void {
+    if (this.#hasNeededPool) this.#deadlines.set(this, IDLE_MS);
+    else this.close();
+    this.#hasNeededPool = false;
+    this.update();
+  }
+
+  /** Leaves the pool. It is idempotent. */
+  close(): void {
+    if (this.#isBusy) busyCount--;
+    this.#isBusy = this.#hasProgress = false;
+    this.#allowance = this.#minCount;
+    this.#deadlines.clear(this);
+  }
+
+  #usePool(): void {
+    if (!this.#isBusy) {
+      busyCount++;
+      this.#deadlines.set(this, IDLE_MS);
+    }
+    this.#isBusy = this.#hasNeededPool = true;
+    const mayGrow = this.#hasProgress && uploadBacklog.total <= EAGER_BACKLOG_BYTES;
+    if (mayGrow && 2 * this.#activeCount > this.#allowance) {
+      this.#allowance *= GROWTH_FACTOR;
+      this.#hasProgress = false;
+    }
+    this.#allowance = Math.max(
+      this.#minCount,
+      Math.min(this.#allowance, Math.floor(ACTIVE_CALLS.pool / busyCount)),
+    );
+  }
+}
