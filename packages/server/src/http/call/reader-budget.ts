@@ -188,7 +188,8 @@ export class ReaderBudget {
     const { socket, holder } = reader;
     socket.onChange = () => {
       if (socket.destroyed) this.#remove(reader);
-      else if (!this.#maybeHold(reader, socket.writableLength, holder)) this.#drop(reader, "dropped");
+      else if (!this.#maybeHold(reader, socket.unsharedBytes ?? socket.writableLength, holder))
+        this.#drop(reader, "dropped");
     };
     if (this.#maybeHold(reader, sizeBytes)) return true;
     if (request.method === "GET" || request.method === "HEAD" || isMarkedRead(request)) this.#reject(reader);
@@ -293,7 +294,7 @@ export class ReaderBudget {
     if (socket.destroyed || (reader.isWhole && pendingBytes === 0)) return this.#remove(reader);
     const retainedBytes = (holder.retainedBytes ?? 0) + this.#shareOf(holder.retainedFiles ?? []);
     const finiteBytes = Math.min(
-      pendingBytes + (holder.resultBytes ?? 0),
+      (socket.unsharedBytes ?? pendingBytes) + (holder.resultBytes ?? 0),
       this.#unreservedBytes * BUFFER_RATIO,
     );
     const cappedBytes = socket instanceof Socket ? Math.max(pendingBytes, finiteBytes) : finiteBytes;

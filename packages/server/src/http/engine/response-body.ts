@@ -7,6 +7,8 @@ import { CHUNK_SIZE_BYTES } from "./limits.ts";
 /** Where a response is written: an HTTP/1.1 connection, or one stream of an HTTP/2 connection. */
 export type ReaderOutput = Pick<Socket, "writableLength" | "bytesWritten" | "destroyed" | "remoteAddress"> & {
   destroy(): void;
+  /** A stream's part of `writableLength`, if other streams wait to send the same bytes. */
+  readonly unsharedBytes?: number;
   /** A stream calls this when it closes, and before and after it writes a large chunk. */
   onChange?: (() => void) | null;
   /** Tells a stream that its request may wait indefinitely, so that it does not hold up the connection's others. */

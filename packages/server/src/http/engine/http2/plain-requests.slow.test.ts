@@ -416,6 +416,39 @@ test("rejects large reads while unread responses fill the reader budget, and the
   expect(metrics.readerBytes).toBe(0);
 });
 
+test("counts an event once for all streams that wait to send it", async () => {
+  const event = "x".repeat(200_000);
+  async function* oneEvent(): AsyncGenerator<string> {
+    yield event;
+  }
+  const { tracked, clock, metrics } = budgeted(() => ok(oneEvent()));
+  const session = (await listen(tracked)).dial();
+  const watches = Array.from({ length: 30 }, () => open(session, "GET", "/"));
+  await Promise.all(watches.map(({ stream }) => once(stream, "response")));
+
+  for (let ms = 0; ms < 2_000; ms += 100) clock.advance(100);
+
+  expect(metrics.readerBytes).toBeLessThan(2 * event.length);
+  expect(metrics.readerBytes).toBeGreaterThanOrEqual(event.length);
+  for (const { result } of watches) expect((await result()).body).toHaveLength(event.length);
+});
+
+test("after an early response, discards the request's body for a minute instead of resetting the stream", async () => {
+  const { dial, clock } = await listen(() => ({ ...ok("denied"), status: 401 }));
+  const session = dial();
+  const [sending, stalled] = [open(session, "PUT", "/", {}, ""), open(session, "PUT", "/", {}, "")];
+  const results = Promise.all([sending.result(), stalled.result()]);
+  await Promise.all([once(sending.stream, "end"), once(stalled.stream, "end")]);
+  await roundTrip(session);
+
+  expect([sending.stream.closed, stalled.stream.closed]).toEqual([false, false]);
+  await once(sending.stream.end(Buffer.alloc(1_000_000)), "close");
+  clock.advance(BODY_STEP_MS + 1_000);
+
+  const complete = { status: 401, body: "denied", reset: constants.NGHTTP2_NO_ERROR };
+  expect(await results).toMatchObject([complete, complete]);
+});
+
 test("rejects a watch whose reservation does not fit into the reader budget", async () => {
   const { tracked } = budgeted(() => ok(Object.assign(endless(), { reservedBytes: 400_000 })));
   const session = (await listen(tracked)).dial();

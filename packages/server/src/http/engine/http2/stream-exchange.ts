@@ -7,7 +7,7 @@ import { chunkBytesOf } from "../../../runtime/split-chunk.ts";
 import { INTERNAL_ERROR } from "../error-pages.ts";
 import type { Expiring } from "../kv/deadlines.ts";
 import { areSafe } from "../kv/response-writer.ts";
-import { BODY_STEP_MS } from "../limits.ts";
+import { BODY_STEP_MS, CHUNK_SIZE_BYTES } from "../limits.ts";
 import { chunksOf, discard, isStream, stopSource, type StreamBody } from "../response-body.ts";
 import type { Target } from "../target.ts";
 import type { CallCounter, CallMetrics } from "./call-metrics.ts";
@@ -39,6 +39,12 @@ const TIMEOUT_RESPONSE = headerBlockOf([["content-type", GRPC_TYPE], ...TIMEOUT_
 
 /** A client resets a call at its own deadline. With jitter, the reset arrives up to this long before the member's. */
 const DEADLINE_JITTER_MS = 25;
+
+/** The number of streams that wait to send a part of each buffer. The watchers of an event share its bytes. */
+const sharerCounts = new WeakMap<ArrayBufferLike, number>();
+
+/** The latest long text of a plain response. The next watcher of the same event reuses its bytes. */
+let lastText: { readonly text: string; readonly bytes: Buffer } = { text: "", bytes: NO_BYTES };
 
 /** The connection of a stream. */
 export interface StreamOwner extends InputOwner {
@@ -125,6 +131,14 @@ export class StreamExchange implements StreamListener, Expiring {
     return this.#stream.output?.length ?? 0;
   }
 
+  get unsharedBytes(): number {
+    const { output } = this.#stream;
+    const count = output === null ? 0 : (sharerCounts.get(output.buffer) ?? 0);
+    return output === null || count < 2
+      ? this.writableLength
+      : Math.min(output.length, output.buffer.byteLength / count);
+  }
+
   /** Advances in large steps, so that a client cannot keep a response alive by reading a few bytes at a time. */
   get bytesWritten(): number {
     const unsentBytes = this.#stream.output === null ? 0 : this.writableLength - this.#stream.sentBytes;
@@ -151,7 +165,7 @@ export class StreamExchange implements StreamListener, Expiring {
     this.#owner.onDropped();
   }
 
-  /** Ends a call at its `grpc-timeout`, or drops a small response that the client gives no window for. */
+  /** Ends a call at its `grpc-timeout`, or a stream whose client neither takes a small response nor ends its request. */
   expire(): void {
     if (this.#phase === "ended" && this.writableLength <= FREE_RESPONSE_BYTES) return this.destroy();
     if (this.#stream.output !== null) return this.#stream.close(Http2Code.Cancel);
@@ -161,6 +175,7 @@ export class StreamExchange implements StreamListener, Expiring {
 
   /** Signals that the listener is closing. A pending response is still sent, but a stream ends. */
   close(): void {
+    if (this.#phase === "ended" && this.#stream.output === null) this.#stream.close(Http2Code.NoError);
     if (this.#phase === "ended") return;
     this.#abort(new ListenerClosingError());
     if (this.#source === null) return;
@@ -284,6 +299,7 @@ export class StreamExchange implements StreamListener, Expiring {
   #sendPlain(response: HttpResponse): void {
     const { body } = response;
     this.input.close(); // a watch must not keep its request in the upload backlog
+    this.#stream.discardInput();
     if (body === null || isBodiless(response) || this.#request.method === "HEAD") {
       discard(response);
       return this.#end(plainBlockOf(response), GrpcCode.Ok);
@@ -323,7 +339,7 @@ export class StreamExchange implements StreamListener, Expiring {
 
   #write(part: Uint8Array | string): boolean {
     if (this.#phase === "ended" || this.destroyed) return true;
-    const bytes = typeof part === "string" ? Buffer.from(part) : part;
+    const bytes = typeof part === "string" ? bytesOf(part) : part;
     this.#bodyBytes += bytes.length;
     if (this.isGrpc) this.#owner.metrics.sentBytes += bytes.length;
     return this.#stream.write(bytes);
@@ -332,8 +348,11 @@ export class StreamExchange implements StreamListener, Expiring {
   async #untilWritten(): Promise<void> {
     const isReported = this.isStreaming && this.writableLength > FREE_RESPONSE_BYTES;
     const written = new Promise<void>((resolve) => (this.#onWritten = resolve));
+    const shared = isReported && !this.isGrpc ? this.#stream.output?.buffer : undefined;
+    if (shared) sharerCounts.set(shared, (sharerCounts.get(shared) ?? 0) + 1);
     if (isReported) this.onChange?.();
     await written;
+    if (shared) sharerCounts.set(shared, (sharerCounts.get(shared) ?? 1) - 1);
     if (isReported) this.onChange?.();
   }
 
@@ -376,4 +395,10 @@ export class StreamExchange implements StreamListener, Expiring {
     streamBudget.add(this.#caller, -this.#costBytes);
     this.#owner.onFinished(this.#stream, this.#costBytes === 0);
   }
+}
+
+function bytesOf(text: string): Buffer {
+  if (text.length <= FREE_RESPONSE_BYTES || text.length > CHUNK_SIZE_BYTES) return Buffer.from(text);
+  if (text !== lastText.text) lastText = { text, bytes: Buffer.from(text) };
+  return lastText.bytes;
 }

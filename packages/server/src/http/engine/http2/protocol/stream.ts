@@ -46,6 +46,8 @@ export class Stream {
   /** What is missing of the request's content-length, or null if it has none. */
   #missingBytes: number | null;
   #trailers: Uint8Array | null = null;
+  #isDiscarding = false;
+  #isOutputEnded = false;
 
   constructor(id: number, headers: HeaderList, host: StreamHost) {
     const length = headers.get("content-length");
@@ -82,7 +84,18 @@ export class Stream {
     if (this.output !== null) return;
     if (block === NO_BYTES) this.#host.writer.frame(FrameType.Data, Flag.EndStream, this.id, block);
     else this.#host.writer.headers(this.id, block, true);
-    this.close(this.isInputEnded ? null : Http2Code.NoError);
+    this.#isOutputEnded = true;
+    if (this.isInputEnded) this.close(null);
+    else if (!this.#isDiscarding) this.close(Http2Code.NoError);
+  }
+
+  /**
+   * Discards the rest of the request. The stream then stays open after `end` until the request ends, because curl 7.88
+   * reports an error instead of a complete response if a reset follows it.
+   */
+  discardInput(): void {
+    this.#isDiscarding = true;
+    this.refillWindow();
   }
 
   /** Closes the stream, with RST_STREAM unless `code` is null. */
@@ -90,7 +103,7 @@ export class Stream {
     if (this.isClosed) return;
     this.isClosed = true;
     this.output = null;
-    this.#host.closeStream(this, code);
+    this.#host.closeStream(this, code !== null && this.#isOutputEnded ? Http2Code.NoError : code);
     this.listener?.onClosed(code);
   }
 
@@ -121,13 +134,15 @@ export class Stream {
     if ((this.#receiveWindow -= frameBytes) < 0) return this.close(Http2Code.FlowControl);
     if (this.#missingBytes !== null && (this.#missingBytes -= chunk.length) < 0)
       return this.close(Http2Code.Protocol);
+    if (this.#isDiscarding) this.refillWindow();
+    else if (chunk.length > 0) this.listener?.onInput(chunk);
     // No listener reads a frame that has only padding, so none would reopen the window.
-    if (chunk.length > 0) this.listener?.onInput(chunk);
     else this.openWindow(this.#receiveWindow + frameBytes, this.#receiveWindow + frameBytes);
   }
 
   onInputEnd(): void {
     if (this.isClosed) return;
+    if (this.#isOutputEnded) return this.close(null);
     if (this.#missingBytes !== null && this.#missingBytes > 0) return this.close(Http2Code.Protocol);
     this.isInputEnded = true;
     this.listener?.onInput(null);
