@@ -8,6 +8,8 @@ import { ACTIVE_CALLS } from "./limits.ts";
 
 const MIN = 8;
 
+const shareOf = (count: number) => Math.round(ACTIVE_CALLS.pool / count);
+
 /** A client that obeys the announced limit. */
 class Connection {
   announced = MIN;
@@ -66,7 +68,6 @@ test("parked calls never block a connection, and never widen its allowance", () 
 test("busy connections share the pool, and one that is idle or closed returns its share", () => {
   const clock = new ManualClock();
   const [first, idle, closed] = [new Connection(), new Connection(clock), new Connection()];
-  const shareOf = (count: number) => Math.round(ACTIVE_CALLS.pool / count);
 
   expect(burst([first]).map(shareOf)).toEqual([1]);
   expect(burst([first, idle, closed]).map(shareOf)).toEqual([3, 3, 3]);
