@@ -28,8 +28,8 @@ class Connection {
     this.limit.update();
   }
 
-  finish(): void {
-    for (; this.active > 0; this.active--) this.limit.onClosed(false);
+  finish(count = this.active): void {
+    for (const rest = this.active - count; this.active > rest; this.active--) this.limit.onClosed(false);
   }
 
   park(): void {
@@ -87,4 +87,18 @@ test("the allowance grows only after a call has ended, and while few uploads are
   uploadBacklog.add("other", EAGER_BACKLOG_BYTES + 1);
   onTestFinished(() => uploadBacklog.add("other", -EAGER_BACKLOG_BYTES - 1));
   expect(burst([connection])).toEqual([MIN]);
+});
+
+test("the allowance shrinks to what a slow member completes in two seconds", () => {
+  const clock = new ManualClock();
+  const connection = new Connection(clock);
+  burst([connection]);
+
+  for (let i = 0; i < 12; i++) {
+    connection.finish(5);
+    connection.fill();
+    clock.advance(250);
+  }
+
+  expect(connection.announced).toBe(40);
 });

@@ -4,17 +4,16 @@
 //   announced limit = parked calls + allowance
 //
 // A parked call, such as a watch or a lock's waiter, may last indefinitely, so it must not hold up the others. The
-// allowance covers the active calls. It grows while a client uses it, up to the connection's share of a pool. The limit
-// is advice: the budgets reject a client that ignores it.
+// allowance covers the active calls. It grows while a client uses it, up to the connection's share of a pool, and up to
+// what the member completes in two periods, so that no write waits in the member until it times out. The limit is
+// advice: the budgets reject a client that ignores it.
 
 import { EAGER_BACKLOG_BYTES, uploadBacklog } from "../../../memory/upload-budget.ts";
 import type { Deadlines, Expiring } from "../kv/deadlines.ts";
 import { ACTIVE_CALLS } from "./limits.ts";
 
-const GROWTH_FACTOR = 4;
-
-/** A connection leaves the pool if it has not needed it for this long. */
-const IDLE_MS = 1_000;
+/** The period over which completed calls are counted. A connection leaves the pool after one without a need for it. */
+const PERIOD_MS = 1_000;
 
 /** The connections of this process that share the pool. */
 let busyCount = 0;
@@ -27,8 +26,8 @@ export class ConcurrencyLimit implements Expiring {
   #announced: number;
   #activeCount = 0;
   #parkedCount = 0;
-  /** Whether a call has ended since the allowance last grew. By then, the backlog shows what the calls cost. */
-  #hasProgress = false;
+  /** The active calls that have ended or been parked in this period. */
+  #completedCount = 0;
   #isBusy = false;
   #hasNeededPool = false;
 
@@ -52,7 +51,7 @@ export class ConcurrencyLimit implements Expiring {
   onClosed(isParked: boolean): void {
     if (isParked) this.#parkedCount--;
     else this.#activeCount--;
-    this.#hasProgress = this.#isBusy;
+    if (!isParked && this.#isBusy) this.#completedCount++;
   }
 
   /** Call it after each slice of input. It announces only a large change, to save frames. */
@@ -65,8 +64,10 @@ export class ConcurrencyLimit implements Expiring {
   }
 
   expire(): void {
-    if (this.#hasNeededPool) this.#deadlines.set(this, IDLE_MS);
+    if (this.#hasNeededPool) this.#deadlines.set(this, PERIOD_MS);
     else this.close();
+    this.#allowance = Math.max(this.#minCount, Math.min(this.#allowance, 2 * this.#completedCount));
+    this.#completedCount = 0;
     this.#hasNeededPool = false;
     this.update();
   }
@@ -74,7 +75,7 @@ export class ConcurrencyLimit implements Expiring {
   /** Leaves the pool. It is idempotent. */
   close(): void {
     if (this.#isBusy) busyCount--;
-    this.#isBusy = this.#hasProgress = false;
+    this.#isBusy = false;
     this.#allowance = this.#minCount;
     this.#deadlines.clear(this);
   }
@@ -82,14 +83,11 @@ export class ConcurrencyLimit implements Expiring {
   #usePool(): void {
     if (!this.#isBusy) {
       busyCount++;
-      this.#deadlines.set(this, IDLE_MS);
+      this.#deadlines.set(this, PERIOD_MS);
     }
     this.#isBusy = this.#hasNeededPool = true;
-    const mayGrow = this.#hasProgress && uploadBacklog.total <= EAGER_BACKLOG_BYTES;
-    if (mayGrow && 2 * this.#activeCount > this.#allowance) {
-      this.#allowance *= GROWTH_FACTOR;
-      this.#hasProgress = false;
-    }
+    if (2 * this.#activeCount > this.#allowance && uploadBacklog.total <= EAGER_BACKLOG_BYTES)
+      this.#allowance = Math.max(this.#allowance, 2 * this.#completedCount);
     this.#allowance = Math.max(
       this.#minCount,
       Math.min(this.#allowance, Math.floor(ACTIVE_CALLS.pool / busyCount)),
