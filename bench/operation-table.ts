@@ -38,7 +38,11 @@ if (ETCD_35 === "")
 
 const lines: string[][] = [];
 for (const row of ROWS.filter(({ name }) => names.includes(name)))
-  for (const megabytes of numbers(options.megabytes)) lines.push(...(await measure(row, megabytes)));
+  for (const megabytes of numbers(options.megabytes)) {
+    const measured = await measure(row, megabytes);
+    for (const line of measured) console.error(line.join(" | "));
+    lines.push(...measured);
+  }
 const counts = ["Writes", "Failed calls", "Ended watches", "Lost sessions"];
 console.log(
   markdown(["Operation", "Server and client", "Data (MB)", ...counts, "Longest pause (ms)"], lines),
@@ -52,9 +56,11 @@ async function measure(row: Row, megabytes: number): Promise<string[][]> {
     for (const server of orderOf(applicable, round)) {
       console.error(`[${process.uptime().toFixed(0)} s] ${row.name} on ${server} with ${megabytes} MB`);
       const load = { contenders: CONTENDERS, ttlSeconds, outageMs: ttlSeconds * 1_000 + OUTAGE_MARGIN_MS };
-      const { violations, impacts } = await runRow(row, { server, megabytes, ...load });
-      for (const violation of violations) console.error(`FAILED: ${violation}`);
-      if (violations.length > 0) process.exitCode = 1;
+      const { violations, impacts, logs } = await runRow(row, { server, megabytes, ...load });
+      if (violations.length > 0) {
+        console.error([logs, ...violations.map((violation) => `FAILED: ${violation}`)].join("\n"));
+        process.exitCode = 1;
+      }
       samples.push(...impacts.map((impact) => ({ ...impact, server })));
     }
   }

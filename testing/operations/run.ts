@@ -27,6 +27,8 @@ export interface RunOptions extends Load {
   readonly outageMs: number;
   /** Default: the server's own. */
   readonly snapshotCount?: number;
+  /** Default: the server's own. */
+  readonly electionTimeoutMs?: number;
 }
 
 /** What a row needs from its cluster. */
@@ -179,8 +181,8 @@ export class Run implements AsyncDisposable {
     );
   }
 
-  /** Restarts the Go application with SIGKILL, because its token can make its calls hang in a restored etcd. */
-  async restartAfterRestoreToEtcd(): Promise<void> {
+  /** Restarts the Go application with SIGKILL, because its token can make its calls hang in a recovered etcd. */
+  async restartAfterEtcdRecovery(): Promise<void> {
     await this.go.kill();
     // Saves the wait for the lock's TTL.
     await this.etcdctl(await this.cluster.healthy(), "del", "--prefix", this.go.lock);
@@ -212,7 +214,9 @@ export class Run implements AsyncDisposable {
 
   async #settingsOf(member: Member, options: ClusterOptions): Promise<Record<string, string | number>> {
     const { hasRelays = false, snapshotCount = this.options.snapshotCount } = options;
+    const { electionTimeoutMs } = this.options;
     return {
+      ...(electionTimeoutMs !== undefined && { "election-timeout": electionTimeoutMs }),
       ...(snapshotCount !== undefined && { "snapshot-count": snapshotCount }),
       ...(hasRelays && { "listen-peer-urls": await this.#startRelay(member) }),
     };

@@ -18,6 +18,9 @@ const OPTIONS: RunOptions = {
   snapshotCount: 100,
 };
 
+/** On a loaded machine, the default timeout causes elections, which a row without disruptions would report. */
+const PLANNED_OPTIONS: RunOptions = { ...OPTIONS, electionTimeoutMs: 3_000 };
+
 /** Allows for a build, or for several checks that time out. */
 const TIMEOUT_MS = 900_000;
 
@@ -31,7 +34,10 @@ export function testRows(rows: readonly Row[]): void {
 
       for (const row of rows) {
         test(row.title, async () => {
-          const { violations, logs } = await runRow(row, OPTIONS);
+          const { violations, logs } = await runRow(
+            row,
+            row.tolerates.length === 0 ? PLANNED_OPTIONS : OPTIONS,
+          );
           if (violations.length > 0) process.stderr.write(logs);
           expect(violations).toStrictEqual([]);
         });

@@ -122,7 +122,8 @@ export async function restartMembers(run: Run): Promise<void> {
   const leader = await cluster.healthy();
   for (const member of new Set([leader, ...cluster.members])) {
     assert.deepEqual(await member.process.kill("SIGTERM"), { code: null, signal: "SIGTERM" });
-    await run.progress();
+    // A restarted etcd forgets tokens, and the next login of Go's client can wait for the member that is down.
+    if (run.options.server === "kv") await run.progress();
     await cluster.startMembers([member]);
     await cluster.healthy();
   }

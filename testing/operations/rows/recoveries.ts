@@ -67,7 +67,7 @@ export const RECOVERY_ROWS: readonly Row[] = [
       const isEtcd = cluster instanceof Etcd3Cluster;
       await restoreWithEtcdutl(cluster.members, await snapshotAndStop(run), ...(isEtcd ? BUMP : []));
       await cluster.startMembers(cluster.members);
-      if (isEtcd) await run.restartAfterRestoreToEtcd();
+      if (isEtcd) await run.restartAfterEtcdRecovery();
     },
   },
   {
@@ -162,13 +162,14 @@ async function catchUp(run: Run, member: Member): Promise<void> {
 }
 
 /** Follows "Recover from quorum loss" from step 3. The other members are stopped and empty. */
-async function forceNewCluster({ cluster }: Run, survivor: Member): Promise<void> {
+async function forceNewCluster(run: Run, survivor: Member): Promise<void> {
+  const { cluster } = run;
   const others = cluster.members.filter((member) => member !== survivor);
   if (cluster instanceof Etcd3Cluster) {
     await cluster.startMembers([survivor], "--force-new-cluster");
     for (const [at, member] of others.entries())
       await addToEtcd(cluster, [survivor, ...others.slice(0, at)], member);
-    return;
+    return run.restartAfterEtcdRecovery();
   }
   await cluster.configure(survivor, { "force-new-cluster": true });
   await cluster.startMembers([survivor]);

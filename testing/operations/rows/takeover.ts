@@ -27,7 +27,7 @@ export const TAKEOVER_ROWS: readonly Row[] = [
       await Promise.all([run.go.start(run.login), run.startKvApplication()]);
       await cluster.rollBack();
       await run.kv.kill(); // etcd does not serve its API
-      await run.restartAfterRestoreToEtcd();
+      await run.restartAfterEtcdRecovery();
     },
   },
 ];
