@@ -33,7 +33,7 @@ import type { FrameWriter } from "./protocol/frame-writer.ts";
 import { FrameType, type ConnectionError } from "./protocol/frames.ts";
 import { METADATA_MAX_BYTES } from "./protocol/limits.ts";
 import { Session, type SessionListener } from "./protocol/session.ts";
-import { followsRaisedLimit, windowsFor } from "./protocol/settings.ts";
+import { queuesCalls, windowsFor } from "./protocol/settings.ts";
 import type { Stream } from "./protocol/stream.ts";
 import { StreamExchange, type StreamOwner } from "./stream-exchange.ts";
 import type { StreamInput } from "./stream-input.ts";
@@ -95,8 +95,8 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
     this.socket = socket;
     this.context = context;
     this.metrics = metrics;
-    // A proxy cannot tell which of its requests are parked at a member.
-    const isAdaptive = followsRaisedLimit(settings) && context.http2?.isForwarding !== true;
+    // kvd's own proxy cannot tell which of its requests are parked at a member.
+    const isAdaptive = queuesCalls(settings) && context.http2?.isForwarding !== true;
     const streamLimit = isAdaptive ? ACTIVE_CALLS.min : ACTIVE_CALLS.max;
     this.#session = new Session(socket, context.batcher, this, windowsFor(settings), streamLimit);
     this.concurrency = new ConcurrencyLimit(streamLimit, context.deadlines, (count) =>

@@ -115,14 +115,20 @@ test("serves a call after more blocked calls than a connection may have active",
   expect(new Set(results.map(({ status }) => status))).toEqual(new Set(["0"]));
 });
 
-test("announces its whole limit on streams to gRPC's C core, which misses a later increase", async () => {
-  const { dial } = await listen(echo);
-  const limitOf = async (settings: object) =>
-    (await once(dial({ settings }), "remoteSettings"))[0].maxConcurrentStreams;
+test.each([
+  ["grpc-go", {}, ACTIVE_CALLS.min],
+  ["grpc-java", { enablePush: false, maxConcurrentStreams: 0, initialWindowSize: 2 ** 20 }, ACTIVE_CALLS.min],
+  ["gRPC's C core", { customSettings: { 0xfe03: 1 } }, ACTIVE_CALLS.max],
+  ["Go's net/http", { enablePush: false, initialWindowSize: 2 ** 22 }, ACTIVE_CALLS.max],
+  ["HAProxy", { enablePush: false, maxConcurrentStreams: 100 }, ACTIVE_CALLS.max],
+])(
+  "starts with a low limit on streams only for a client that queues its calls: %s",
+  async (_name, settings, limit) => {
+    const [{ maxConcurrentStreams }] = await once((await listen(echo)).dial({ settings }), "remoteSettings");
 
-  expect(await limitOf({})).toBe(ACTIVE_CALLS.min);
-  expect(await limitOf({ customSettings: { 0xfe03: 1 } })).toBe(Math.min(65_536, ACTIVE_CALLS.max));
-});
+    expect(maxConcurrentStreams).toBe(Math.min(65_536, limit));
+  },
+);
 
 test("charges the upload backlog with the length that a message declares, or with more that arrives", async () => {
   const { listener } = await listen(echo);

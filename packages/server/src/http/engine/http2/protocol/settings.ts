@@ -8,6 +8,9 @@ export const SETTING_BYTES = 6;
 /** A setting that only gRPC's C core sends. */
 const GRPC_TRUE_BINARY_METADATA = 0xfe03;
 
+/** The default stream window of Go's net/http. */
+const GO_WINDOW_BYTES = 2 ** 22;
+
 /** How much a client may send without a WINDOW_UPDATE. */
 export interface Windows {
   readonly streamBytes: number;
@@ -36,11 +39,17 @@ export function windowsFor(settings: Buffer): Windows {
 }
 
 /**
- * Whether a client starts its queued calls if the server raises its limit on streams. gRPC's C core, as in grpcio 1.51,
- * does so only when another call starts or ends.
+ * Whether a client queues its calls at the server's limit on streams, and starts them if that limit rises. These do not:
+ *
+ * - gRPC's C core, as in grpcio 1.51, starts a queued call only when another call starts or ends.
+ * - Go's net/http, as in Traefik 3.7, opens more connections, and fails some requests that it moves to them.
+ * - Other proxies open more connections too. Unlike gRPC libraries, they announce a limit on streams.
  */
-export function followsRaisedLimit(settings: Buffer): boolean {
-  return !valuesOf(settings).has(GRPC_TRUE_BINARY_METADATA);
+export function queuesCalls(settings: Buffer): boolean {
+  const values = valuesOf(settings);
+  const isGoHttp =
+    values.get(Setting.EnablePush) === 0 && values.get(Setting.InitialWindowSize) === GO_WINDOW_BYTES;
+  return !values.has(GRPC_TRUE_BINARY_METADATA) && !isGoHttp && !values.get(Setting.MaxConcurrentStreams);
 }
 
 /** Returns the payload of the server's first SETTINGS frame. */
