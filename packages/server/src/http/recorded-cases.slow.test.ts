@@ -3,7 +3,7 @@
 // Their quirks match etcd's.
 
 import { readdirSync } from "node:fs";
-import { beforeAll, expect, test } from "vitest";
+import { beforeAll, describe, expect, test } from "vitest";
 import type { Engine } from "./engine/engine.ts";
 import { listenKv } from "./engine/kv/kv.ts";
 import { listenNode } from "./engine/node/node.ts";
@@ -90,7 +90,6 @@ beforeAll(() => {
   for (const { title, recorded } of titled) {
     if (recorded.slow !== true) continue;
     slowRuns.set(title, runAlone(recorded));
-    slowRuns.set(`HTTP/2: ${title}`, runAlone(withoutFraming(recorded), listenThroughHttp2));
     for (const level of LEVELS)
       slowRuns.set(`${title} at level ${level}`, runAlone(recorded, listenKv, level));
   }
@@ -126,8 +125,16 @@ const overHttp2 = expectedToPass
   .filter(({ title }) => !OF_NODE_PARSER.has(title))
   .map(({ title, recorded }) => ({ title: `HTTP/2: ${title}`, recorded: withoutFraming(recorded) }));
 
-test.each(overHttp2)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title, recorded }) => {
-  expect(await (slowRuns.get(title) ?? runAlone(recorded, listenThroughHttp2))).toEqual([]);
+describe("over HTTP/2", () => {
+  // These start after the others, because too many concurrent cases delay each other's steps beyond their TTLs.
+  beforeAll(() => {
+    for (const { title, recorded } of overHttp2)
+      if (recorded.slow === true) slowRuns.set(title, runAlone(recorded, listenThroughHttp2));
+  });
+
+  test.each(overHttp2)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title, recorded }) => {
+    expect(await (slowRuns.get(title) ?? runAlone(recorded, listenThroughHttp2))).toEqual([]);
+  });
 });
 
 /** Removes the expectations about chunks and connections, which only HTTP/1.1 has. */
