@@ -130,7 +130,7 @@ test.runIf(hasOpenssl)("kvctl, @kv/client and a proxy work with a member that pr
   await expectPlainRoutes(proxy.clientUrl);
 });
 
-/** Where a load balancer listens and keeps its files, and the member behind it. */
+/** Where a load balancer listens and keeps its files, and the member that it forwards to. */
 interface Setup {
   readonly address: string;
   readonly dir: string;

@@ -29,7 +29,7 @@ afterEach(() => disk[Symbol.dispose]());
 /** Writes a directory as etcdutl 3.4 and 3.5 do: the members have no names. `own` is a position in `urls`. */
 async function restore(
   dataDir: string,
-  { urls = THREE.slice(0, 1), own = 0, edit = {}, entryCount = 0, walDir = "" } = {},
+  { urls = THREE.slice(0, 1), own = 0, firstId = 1, edit = {}, entryCount = 0, walDir = "" } = {},
 ) {
   const store = newStore();
   store.leases.grantFlat(LEASE, 600, null, 0);
@@ -38,9 +38,9 @@ async function restore(
   set(store, "/1/_hidden", "2");
   const cluster = newStore();
   for (const [at, url] of urls.entries())
-    set(cluster, `/0/members/${at + 1}/raftAttributes`, `{"peerURLs":["${url}"]}`);
+    set(cluster, `/0/members/${firstId + at}/raftAttributes`, `{"peerURLs":["${url}"]}`);
   const seed = {
-    metadata: { nodeId: parseNodeId(String(own + 1)), clusterId: ID },
+    metadata: { nodeId: parseNodeId(String(firstId + own)), clusterId: ID },
     meta: { index: urls.length + entryCount, term: 1, confState: { ...EMPTY_CONF_STATE, voters: [ID] } },
     state: cluster.freeze().encode({ pause: async () => {} }),
   };
@@ -85,6 +85,20 @@ test("three members become the voters of one cluster, with or without their peer
   const [{ clusterId }, voters] = [members[0]!, members.map(({ nodeId }) => nodeId)];
   expect(new Set(voters).size).toBe(3);
   expect(members).toEqual(voters.map((nodeId) => ({ nodeId, clusterId, voters })));
+});
+
+test("a restore with another cluster token shares no ID with the previous one", async () => {
+  const ids = [];
+  // etcdutl derives its member IDs from --initial-cluster-token, which it does not store.
+  for (const firstId of [1, 4]) {
+    const dataDir = join(disk.path, String(firstId));
+    await restore(dataDir, { urls: THREE, firstId });
+    await convert(dataDir, { initialAdvertisePeerUrls: [] });
+    const { clusterId, voters } = await identityOf(dataDir);
+    ids.push(clusterId, ...voters);
+  }
+
+  expect(new Set(ids).size).toBe(8);
 });
 
 test("a member keeps its identity after a power loss at any step", async () => {

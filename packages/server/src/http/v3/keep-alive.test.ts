@@ -54,6 +54,25 @@ test("an idle keep-alive stream fails without a leader only if it requires one",
   expect((await lenient.ended).status).toBe("0");
 });
 
+test("a keep-alive stream checks for outages only while it is open", async () => {
+  const v3 = await V3Client.start();
+  const { dial } = await listen(v3.handler);
+  const { stream, result } = call(dial(), "/etcdserverpb.Lease/LeaseKeepAlive", { hasleader: "true" });
+  const ended = result();
+  for (let i = 0; i < 3; i++) {
+    v3.api.clock.advance(10);
+    stream.write(RENEWAL);
+    await once(stream, "data");
+  }
+  stream.end();
+  expect((await ended).status).toBe("0");
+
+  const outage = vi.spyOn(v3.api.server.localState, "outage");
+  await v3.api.advance(1_000);
+
+  expect(outage).not.toHaveBeenCalled();
+});
+
 test("a keep-alive stream that requires a leader survives an election", async () => {
   const v3 = await V3Client.start();
   const { dial } = await listen(v3.handler);

@@ -169,6 +169,28 @@ describe("requests", () => {
     }
   });
 
+  test("shares no bytes between two events that got one revision, because the store went back", async () => {
+    const member = new V3Member();
+    const [older, newer] = ["o".repeat(100_000), "n".repeat(100_000)];
+    const stalledIn = async (key: string, value: string) => {
+      const startRevision = member.put(["/d/a", "/d/b"], value);
+      const client = member.open();
+      client.send(create(prefix(key), { startRevision }));
+      await client.take(1);
+      return client;
+    };
+    const rewound = await stalledIn("/d/", older);
+    member.restore(new V3Member());
+    const current = await stalledIn("/d/b", newer);
+
+    const responses = [...(await rewound.take(1)), ...(await current.take(1))];
+
+    expect(responses.map(({ events }) => events.map(({ kv }) => kv.value))).toEqual([
+      [older, older],
+      [newer],
+    ]);
+  });
+
   test("sends smaller chunks while many clients have not read theirs", async () => {
     const member = new V3Member();
     member.metrics.readerLimitBytes = 1_000_000;

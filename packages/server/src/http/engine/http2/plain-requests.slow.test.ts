@@ -433,6 +433,25 @@ test("counts an event once for all streams that wait to send it", async () => {
   for (const { result } of watches) expect((await result()).body).toHaveLength(event.length);
 });
 
+test("counts a shared event in full for as long as any stream waits to send it", async () => {
+  const event = "y".repeat(200_000);
+  async function* oneEvent(): AsyncGenerator<string> {
+    yield event;
+  }
+  const { tracked, clock, metrics } = budgeted(() => ok(oneEvent()));
+  const session = (await listen(tracked)).dial({ settings: { initialWindowSize: 0 } });
+  await roundTrip(session);
+  const watches = Array.from({ length: 4 }, () => open(session, "GET", "/"));
+  await Promise.all(watches.map(({ stream }) => once(stream, "response")));
+
+  for (const { stream } of watches) {
+    await roundTrip(session);
+    for (let ms = 0; ms < 2_000; ms += 100) clock.advance(100);
+    expect(metrics.readerBytes / event.length).toBeCloseTo(1, 1);
+    stream.close(constants.NGHTTP2_CANCEL);
+  }
+});
+
 test("after an early response, discards the request's body for a minute instead of resetting the stream", async () => {
   const { dial, clock } = await listen(() => ({ ...ok("denied"), status: 401 }));
   const session = dial();

@@ -115,6 +115,27 @@ test("serves a call after more blocked calls than a connection may have active",
   expect(new Set(results.map(({ status }) => status))).toEqual(new Set(["0"]));
 });
 
+test("a connection that closes during a burst returns its share of the concurrent calls", async () => {
+  const { dial } = await listen(echo);
+  for (let i = 0; i < 3; i++) {
+    const closing = dial();
+    for (let count = 0; count < ACTIVE_CALLS.min; count++) call(closing, "/unary");
+    await roundTrip(closing);
+    closing.destroy();
+    await until(() => expect(streamBudget.total).toBe(0));
+  }
+
+  const session = dial();
+  await roundTrip(session);
+  // These calls stay open, so that the connection uses most of its allowance.
+  for (let count = 0; count < 0.6 * ACTIVE_CALLS.pool; count++) {
+    call(session, "/unary");
+    await unary(session, "/unary");
+  }
+
+  expect(session.remoteSettings.maxConcurrentStreams).toBeGreaterThan(ACTIVE_CALLS.pool / 2);
+});
+
 test.each([
   ["grpc-go", {}, ACTIVE_CALLS.min],
   ["grpc-java", { enablePush: false, maxConcurrentStreams: 0, initialWindowSize: 2 ** 20 }, ACTIVE_CALLS.min],
@@ -129,6 +150,16 @@ test.each([
     expect(maxConcurrentStreams).toBe(Math.min(65_536, limit));
   },
 );
+
+test("does not buffer the input of a client that keeps sending while its handshake is held", async () => {
+  const http2 = { ...grpcTransport(() => true), ready: new Promise<void>(() => undefined) };
+  const { listener } = await listen(echo, { http2 });
+  await using connection = await RawConnection.open(listener.url);
+
+  await sendAll(connection, START + frame(PING, 0, 0, "12345678").repeat(200));
+
+  expect(connection.received.charCodeAt(3)).toBe(SETTINGS);
+});
 
 test("charges the upload backlog with the length that a message declares, or with more that arrives", async () => {
   const { listener } = await listen(echo);
