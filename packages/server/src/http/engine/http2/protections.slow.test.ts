@@ -130,7 +130,7 @@ test("a connection that closes during a burst returns its share of the concurren
   // These calls stay open, so that the connection uses most of its allowance.
   for (let count = 0; count < 0.6 * ACTIVE_CALLS.pool; count++) {
     call(session, "/unary");
-    await unary(session, "/unary");
+    await Promise.all([unary(session, "/unary"), unary(session, "/unary")]);
   }
 
   expect(session.remoteSettings.maxConcurrentStreams).toBeGreaterThan(ACTIVE_CALLS.pool / 2);
