@@ -299,14 +299,20 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "be1cf46b",
     name: "a member serves before its peers have fenced etcd",
-    edits: [["server/src/start/takeover/agreement.ts", "all.every((one) => one?.isFenced === true)", "true"]],
+    edits: [["server/src/start/takeover/agreement.ts", "one?.planId === planId && one.isFenced", "true"]],
     takeover: true,
     seed: 1,
   },
   {
     commit: "be1cf46b",
     name: "a member keeps its fence after it rejects a takeover",
-    edits: [["server/src/start/takeover/agreement.ts", "await this.#files.discard();", ""]],
+    edits: [
+      [
+        "server/src/start/takeover/agreement.ts",
+        "await this.#files.discard();\n    this.#isRejecting",
+        "this.#isRejecting",
+      ],
+    ],
     takeover: true,
     seed: 174,
   },

@@ -169,7 +169,11 @@ function openStream(context: HandlerContext, request: HttpRequest): HttpResponse
   if (kind !== "msgapp" && kind !== "message") return errorResponse(404, "invalid path", headers);
   const from = readNodeId(request.path.slice(slash + 1));
   if (from === null) return errorResponse(404, "invalid from", headers);
-  if (context.receiver.isRemoved(from)) return errorResponse(410, "removed member", headers);
+  if (context.receiver.isRemoved(from)) {
+    // The sender would ignore a response that has another log ID.
+    const withoutLogId = headers.filter(([name]) => name !== LOG_ID_HEADER);
+    return errorResponse(410, "removed member", withoutLogId);
+  }
   const peer = context.directory.peer(from);
   if (peer === null) {
     const urls = request.header("x-peerurls") ?? "";
@@ -237,7 +241,11 @@ function checkSender(
     });
     return errorResponse(412, "cluster ID mismatch", headers);
   }
-  if (!isOtherLog(context.receiver, request.header(LOG_ID_HEADER))) return null;
+  const [{ receiver }, logId] = [context, request.header(LOG_ID_HEADER)];
+  if (logId === undefined || !isOtherLog(receiver, logId)) return null;
+  // A member that a forced recovery has dropped must learn of its removal. An unrelated log must not stop any member.
+  const from = readNodeId(request.header("x-server-from") ?? "");
+  if (from !== null && receiver.isRemoved(from) && receiver.isRelatedLog?.(logId) === true) return null;
   return errorResponse(412, LOG_ID_MISMATCH, headers);
 }
 

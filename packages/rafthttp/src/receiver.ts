@@ -42,6 +42,8 @@ export interface RaftReceiver {
   removedByCluster(): void;
   /** Returns this member's log ID, or null while it is unknown. See log-id.ts. @internal */
   logId?(): string | null;
+  /** Whether only a forced recovery separates another log ID from this member's. @internal */
+  isRelatedLog?(logId: string): boolean;
   /**
    * Reports how a peer's log ID compares, before the first message of a stream or of another process's POSTs.
    *

@@ -56,6 +56,7 @@ export class RaftInbox {
         if (!guard.holds(message)) this.receive(message);
       },
       logId: () => logId.value,
+      isRelatedLog: (other) => logId.isRelated(other),
       handshake: guard.handshake,
       isRemoved: (id) => stack.isRemoved(id),
       reportUnreachable: (id) => stack.node.reportUnreachable(id),

@@ -51,7 +51,11 @@ export interface RaftStackDeps {
   ) => SenderCheck | null;
   /** Keeps out peers whose raft log differs. See start/checks/log-divergence.ts. */
   readonly divergence: {
-    readonly logId: { readonly value: string | null; settle(): Promise<void> };
+    readonly logId: {
+      readonly value: string | null;
+      isRelated(other: string): boolean;
+      settle(): Promise<void>;
+    };
     learnLogId(snapshotIndex: number): void;
     readonly guard: Pick<SenderCheck, "holds"> & Required<Pick<RaftReceiver, "handshake">>;
   };

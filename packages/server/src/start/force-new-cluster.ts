@@ -20,6 +20,8 @@ import { compareNodeIds, encodeConfChange } from "@kv/raft/codec";
 import type { Store } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
 import { previousPeers, mayForceNewCluster } from "./checks/force-new-cluster.ts";
+import { hashFirstRequest } from "./checks/log-digest.ts";
+import { drawLogId, openLogId, spliceLogId } from "./checks/log-id.ts";
 import { attributesPath, storedMembers } from "../cluster/cluster.ts";
 import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
@@ -84,6 +86,8 @@ export async function forceNewCluster(
     // etcd saves only the entries. With the hard state, a crash right after this leaves a single member.
     const batch = { hardState: memory.initialState().hardState, entries: hasFloor ? [] : appended };
     await stable.save({ ...batch, snapshot: null, mustSync: true, isLone: false });
+    // While the raft log has its first request, a joining member derives the log ID from that.
+    if (memory.firstIndex() > 1) await forkLogId(opened, context);
     // The member keeps its stored peer URLs. If they are stale, adding a second member loses quorum.
     const peerUrls = (fold.members.get(id)?.peerUrls ?? urls).join(",");
     const hint = "if peerUrls is stale, run kvctl member update before you add members";
@@ -91,6 +95,14 @@ export async function forceNewCluster(
     logger.notice("forced a single-member cluster: remove --force-new-cluster before the next start", fields);
   }
   return { memory, previousPeers: previousPeers(id, members, config) };
+}
+
+/** Keeps two recoveries from one copy apart. By the half that stays, the transport recognizes the dropped members. */
+async function forkLogId({ metadata, memory }: OpenedStorage, context: StartContext): Promise<void> {
+  const file = await openLogId(context, metadata.nodeId);
+  const previous = file?.stored ?? hashFirstRequest(memory);
+  if (previous !== null)
+    await file?.save({ member: metadata.nodeId, logId: spliceLogId(previous, drawLogId(context.random)) });
 }
 
 /**

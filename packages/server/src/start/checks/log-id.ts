@@ -4,6 +4,8 @@
 // - If it has the start of the log, the ID is a hash of the first request, which has a random request ID or a time.
 // - Otherwise it adopts the ID of its peers.
 // - If no member has either, as after a restore or an upgrade, the member with the lowest ID draws one.
+//
+// A takeover and a forced recovery each draw one half of the ID, and store it before the member starts.
 
 import { compareNodeIds, type NodeId } from "@kv/raft";
 import { z } from "zod";
@@ -47,6 +49,11 @@ export class LogId {
     return (this.#value ??= hashFirstRequest(this.#started.memory));
   }
 
+  /** Whether another ID has the same first half, which a forced recovery keeps. */
+  isRelated(other: string): boolean {
+    return this.value !== null && spliceLogId(other, this.value) === this.value;
+  }
+
   /** Looks for the ID among the applied entries, before a snapshot discards them. */
   findThrough(appliedIndex: number): void {
     this.#value ??= hashFirstRequest(this.#started.memory, appliedIndex);
@@ -80,5 +87,14 @@ export function chooseLogId(
   const [known, another] = new Set([...reports.values()].filter((report) => LOG_ID.test(report ?? "")));
   if (known !== undefined) return another === undefined ? known : null;
   const mayDraw = [...reports].every(([peer, report]) => report === "none" && compareNodeIds(own, peer) < 0);
-  return mayDraw ? hashOf(`${random(2 ** 32)} ${random(2 ** 32)}`) : null;
+  return mayDraw ? drawLogId(random) : null;
+}
+
+export function drawLogId(random: (n: number) => number): string {
+  return hashOf(`${random(2 ** 32)} ${random(2 ** 32)}`);
+}
+
+/** Returns the ID that has the first half of `head` and the second half of `tail`. */
+export function spliceLogId(head: string, tail: string): string {
+  return head.slice(0, head.length / 2) + tail.slice(tail.length / 2);
 }

@@ -5,6 +5,9 @@
 // Everything that can reject the takeover precedes the fence, so etcd can then start again on every member. No member
 // serves before all are fenced, so kvd and etcd never both accept writes. If etcd does run in between, the reports
 // change, and the members start over.
+//
+// The ID under which the source stages its snapshot becomes the log ID. It is partly random, because two restores of one
+// snapshot have equal reports.
 
 import type { NodeId } from "@kv/raft";
 import type { Store } from "@kv/store";
@@ -12,11 +15,11 @@ import type { StagedSwitch } from "@kv/wal/internal";
 import { levelInfo } from "../../config/feature-level.ts";
 import type { StartError } from "../../errors/fatal-errors.ts";
 import type { StartContext } from "../bootstrap.ts";
-import { openLogId } from "../checks/log-id.ts";
+import { drawLogId, openLogId, spliceLogId } from "../checks/log-id.ts";
 import { recordReplacement } from "../etcd3-marker.ts";
 import { pause, waitLogger } from "../waiting.ts";
 import { Converter, TAKEOVER_LEVEL } from "./converter.ts";
-import { decideTakeover, newestOf, takeoverError } from "./decide.ts";
+import { decideTakeover, isOfPlan, newestOf, takeoverError } from "./decide.ts";
 import type { EtcdPeer, EtcdReport, TakeoverPlan } from "./decide.ts";
 import {
   DownloadError,
@@ -24,6 +27,7 @@ import {
   queryPeer,
   takeoverHandler,
   type PeerState,
+  type Progress,
 } from "./peer-protocol.ts";
 
 /** Limits how long a member that rejects the takeover stays up for peers that still need its report. */
@@ -78,10 +82,7 @@ class Agreement {
       this.#context.onWaiting?.(takeoverHandler(progress, files));
     for (; ; await pause(this.#context, this.#isNearlyDone() ? FINAL_POLL_MS : undefined)) {
       const reports = await this.#poll();
-      const { planId, isFenced } = files;
-      // A peer that runs with the plan as its log ID has seen all members fenced.
-      const hasStarted = (peer: PeerState): boolean => peer.progress === null && peer.logId === planId;
-      if (isFenced && planId !== null && [...this.#peers.values()].some(hasStarted)) return planId;
+      if (files.planId !== null && this.#isSettled(reports)) return files.planId;
 
       const decision = decideTakeover(reports);
       if (decision.outcome !== "wait" && !newestOf(reports).members.some(({ id }) => id === own.id))
@@ -95,8 +96,25 @@ class Agreement {
           const peer = this.#peers.get(member.id);
           if (peer?.progress === null) this.#logWait(member, peer.reason);
         }
-      else if (await this.#advance(decision.plan)) return decision.plan.id;
+      else await this.#advance(decision.plan, reports);
+      if (files.planId !== null && this.#isSettled(reports)) return files.planId;
     }
+  }
+
+  /** Whether all members are fenced for the staged snapshot. Any of them may then have committed it. */
+  #isSettled(reports: readonly EtcdReport[]): boolean {
+    const { planId, isFenced } = this.#files;
+    if (!isFenced) return false;
+    // A peer that runs with that log ID has seen all members fenced.
+    if ([...this.#peers.values()].some((peer) => peer.progress === null && peer.logId === planId))
+      return true;
+    return this.#progressOfAll(reports).every((one) => one?.planId === planId && one.isFenced);
+  }
+
+  #progressOfAll(reports: readonly EtcdReport[]): (Pick<Progress, "planId" | "isFenced"> | null)[] {
+    return newestOf(reports).members.map(({ id }) =>
+      id === this.#own.id ? this.#files : (this.#peers.get(id)?.progress ?? null),
+    );
   }
 
   #isNearlyDone(): boolean {
@@ -121,32 +139,34 @@ class Agreement {
     }
   }
 
-  /** Takes the steps that the peers' progress allows. Returns whether all members are fenced. */
-  async #advance(plan: TakeoverPlan): Promise<boolean> {
+  /** Takes the steps that the peers' progress allows. */
+  async #advance(plan: TakeoverPlan, reports: readonly EtcdReport[]): Promise<void> {
     const [{ id: nodeId, clusterId }, files] = [this.#own, this.#files];
-    if (files.planId !== plan.id) {
-      await files.discard();
-      await this.#stage(plan);
-    }
-    const { voters, learners } = plan.meta.confState;
-    const all = [...voters, ...learners].map((id) => (id === nodeId ? files : this.#peers.get(id)?.progress));
-    if (!all.every((one) => one?.planId === plan.id)) return false;
-    if (!files.isFenced) {
-      await recordReplacement(this.#context);
-      await files.fence({ nodeId, clusterId }, plan.meta, levelInfo(TAKEOVER_LEVEL).walFormat);
-    }
-    return all.every((one) => one?.isFenced === true);
+    await (plan.source.id === nodeId ? this.#stage(plan) : this.#download(plan));
+    if (files.planId === null || files.isFenced) return;
+    if (!this.#progressOfAll(reports).every((one) => one?.planId === files.planId)) return;
+    await recordReplacement(this.#context);
+    await files.fence({ nodeId, clusterId }, plan.meta, levelInfo(TAKEOVER_LEVEL).walFormat);
   }
 
-  async #stage({ id, source, meta }: TakeoverPlan): Promise<void> {
-    const { config, logger } = this.#context;
-    if (source.id === this.#own.id) {
-      logger.info("writing the converted data");
-      return this.#files.stage(id, meta, this.#converter.encode(id));
-    }
-    this.#converter.release(id);
+  async #stage(plan: TakeoverPlan): Promise<void> {
+    const { logger, random } = this.#context;
+    if (isOfPlan(this.#files.planId, plan)) return;
+    await this.#files.discard();
+    logger.info("writing the converted data");
+    const id = plan.isIdDrawn ? spliceLogId(drawLogId(random), plan.id) : plan.id;
+    await this.#files.stage(id, plan.meta, this.#converter.encode(id));
+  }
+
+  async #download(plan: TakeoverPlan): Promise<void> {
+    const [{ config, logger }, { source }] = [this.#context, plan];
     const peer = this.#peers.get(source.id);
-    if (!peer?.progress || peer.progress.planId !== id) return;
+    if (!peer?.progress) return;
+    const id = peer.progress.planId;
+    if (isOfPlan(id, plan) && id === this.#files.planId) return;
+    await this.#files.discard();
+    this.#converter.release(null);
+    if (!isOfPlan(id, plan)) return;
     logger.info("downloading the converted data", { member: source.id, name: source.name });
     await this.#files.stageCopy(id, downloadStaged(peer.url, id, config)).catch((error: unknown) => {
       if (!(error instanceof DownloadError)) throw error;

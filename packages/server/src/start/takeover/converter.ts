@@ -35,7 +35,7 @@ export class Converter {
   }
 
   /** Returns the store if it is the state of a plan, which saves loading the snapshot. Frees any other data. */
-  release(planId: string): Store | null {
+  release(planId: string | null): Store | null {
     const store = this.#encoded?.planId === planId ? this.#encoded.store : null;
     this.#member = this.#encoded = null;
     return store;

@@ -7,6 +7,7 @@ import type { NodeId, SnapshotMeta } from "@kv/raft";
 import type { Member } from "../../api/server-api.ts";
 import { StartError } from "../../errors/fatal-errors.ts";
 import type { LogFields } from "../../runtime/logger.ts";
+import { spliceLogId } from "../checks/log-id.ts";
 import { hashOf } from "../checks/log-digest.ts";
 
 /** A member of the etcd cluster. */
@@ -29,12 +30,16 @@ export interface EtcdReport {
   readonly keyCount: number;
   /** The members at `commit`, sorted by ID. */
   readonly members: readonly EtcdPeer[];
+  /** Whether the member follows a source that has drawn a part of the plan's ID. kvd 1.3 does not. */
+  readonly acceptsDrawnId?: boolean | undefined;
 }
 
 /** What the members agree on. */
 export interface TakeoverPlan {
-  /** A hash of the reports. It becomes the ID of the new raft log. */
+  /** A hash of the reports. */
   readonly id: string;
+  /** Whether the source replaces the first half of `id` with random digits. The result is the ID of the new raft log. */
+  readonly isIdDrawn: boolean;
   readonly source: EtcdPeer;
   /** The position of the first snapshot, which is above all of etcd's indexes and terms. */
   readonly meta: SnapshotMeta;
@@ -117,7 +122,13 @@ export function decideTakeover(reports: readonly EtcdReport[]): TakeoverDecision
     one.keyCount,
   ]);
   const id = hashOf(JSON.stringify([first.clusterId, source.id, meta.index, inputs]));
-  return { outcome: "convert", plan: { id, source, meta } };
+  const isIdDrawn = all.every(({ acceptsDrawnId }) => acceptsDrawnId === true);
+  return { outcome: "convert", plan: { id, isIdDrawn, source, meta } };
+}
+
+/** Whether a snapshot that was staged under `stagedId` implements a plan. */
+export function isOfPlan(stagedId: string | null, { id, isIdDrawn }: TakeoverPlan): stagedId is string {
+  return stagedId !== null && stagedId === (isIdDrawn ? spliceLogId(stagedId, id) : id);
 }
 
 /** Returns the report with the most recent list of members. */

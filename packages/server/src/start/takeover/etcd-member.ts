@@ -96,6 +96,7 @@ async function read(paths: Paths, options: ReadOptions): Promise<EtcdMember> {
     revision,
     keyCount,
     members,
+    acceptsDrawnId: true,
   };
   return { report, store, v2KeyCount, removedIds };
 }

@@ -48,6 +48,7 @@ const PROGRESS: z.ZodType<Progress> = z.object({
     completeThrough: count,
     revision: count,
     keyCount: count,
+    acceptsDrawnId: z.boolean().optional(),
     members: z.array(
       z.object({
         id,
