@@ -1,6 +1,6 @@
 // Injects the faults of a plan into a cluster, and heals them.
 
-import { hasStarted } from "../../packages/server/src/start/checks/decide-start.ts";
+import { hasStarted } from "../../packages/server/src/guards/decide-start.ts";
 import { awaitStep } from "./agreement-steps.ts";
 import type { SimCluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";

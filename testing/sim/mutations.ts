@@ -31,7 +31,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "e77de7d5",
     name: "a restarted member serves reads before it has caught up",
-    edits: [["server/src/start/readiness.ts", 'return this.#isMet("state");', "return true;"]],
+    edits: [["server/src/member/readiness.ts", 'return this.#isMet("state");', "return true;"]],
     seed: 25,
   },
   {
@@ -57,19 +57,15 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "deedb372",
     name: "the divergence check stops a previous leader whose uncommitted entries are being replaced",
-    edits: [["server/src/start/checks/log-digest.ts", "log.initialState().hardState.commit", "Infinity"]],
+    edits: [["server/src/guards/log-digest.ts", "log.initialState().hardState.commit", "Infinity"]],
     seed: 694,
   },
   {
     commit: "2b36515b",
     name: "a member accepts a peer with another log ID",
     edits: [
-      [
-        "server/src/start/checks/log-id.ts",
-        "(this.#value ??= hashFirstRequest(this.#started.memory))",
-        "null",
-      ],
-      ["server/src/start/checks/log-divergence.ts", ": isAnachronism(", ": false && isAnachronism("],
+      ["server/src/guards/log-id.ts", "(this.#value ??= hashFirstRequest(this.#started.memory))", "null"],
+      ["server/src/guards/log-divergence.ts", ": isAnachronism(", ": false && isAnachronism("],
     ],
     seed: 160,
   },
@@ -88,9 +84,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "b37eb0e8",
     name: "a member that has lost its disk votes for a peer that starts after it",
-    edits: [
-      ["server/src/start/checks/first-contact.ts", 'deps.mode === "auto" || deps.hasPublished', "true"],
-    ],
+    edits: [["server/src/guards/first-contact.ts", 'deps.mode === "auto" || deps.hasPublished', "true"]],
     seed: 71,
   },
   {
@@ -98,7 +92,7 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "an empty member serves although a listed peer belongs to another running cluster",
     edits: [
       [
-        "server/src/start/checks/decide-start.ts",
+        "server/src/guards/decide-start.ts",
         "isRunning(probe) && probe.cluster?.clusterId !== clusterId",
         "false",
       ],

@@ -2,7 +2,7 @@
 // the operator builds the next generation from a backup or from one surviving disk.
 
 import { Readable } from "node:stream";
-import { restoreWith } from "../../packages/server/src/maintenance/restore.ts";
+import { restoreWith } from "../../packages/server/src/datadir/restore.ts";
 import { listOf, SimCluster } from "./cluster.ts";
 import { SimProcess } from "./environment/process.ts";
 import type { World } from "./environment/world.ts";

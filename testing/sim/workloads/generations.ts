@@ -1,7 +1,7 @@
 // Gives each generation of the cluster its own workload, because a recovery may lose writes. It also checks that
 // at most one cluster serves, and that no member returns under an ID whose data it has lost.
 
-import { StartReadiness } from "../../../packages/server/src/start/readiness.ts";
+import { StartReadiness } from "../../../packages/server/src/member/readiness.ts";
 import type { Incarnation } from "../machine.ts";
 import type { Recoveries } from "../recoveries.ts";
 import { filesOf, keysOf, read } from "./context.ts";

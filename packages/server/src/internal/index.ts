@@ -11,6 +11,6 @@ export { listenKv as kvEngine } from "../http/engine/kv/kv.ts";
 export { addressOf } from "../http/kv/address.ts";
 export { warningsOnly } from "../runtime/logger.ts";
 export { isHangupIgnored, isIgnoredByParent } from "../runtime/nohup.ts";
-export { DivergenceGuard, isOutvoted, type Comparison } from "../start/checks/divergence-guard.ts";
-export { MessageGate } from "../start/checks/message-gate.ts";
+export { DivergenceGuard, isOutvoted, type Comparison } from "../guards/divergence-guard.ts";
+export { MessageGate } from "../guards/message-gate.ts";
 export { committedEntries, entriesAppliedAtStart } from "../stored/committed.ts";

@@ -10,7 +10,7 @@ import { readDatabase, UnsupportedDatabaseError, withoutPauses } from "../backen
 import { surveyDatabase, type Survey } from "../backend/database-survey.ts";
 import type { DatabaseWriter } from "../backend/database-writer.ts";
 import { BackupError, checkedHeader, NO_TIME } from "./backup-format.ts";
-import type { LoadedBackup } from "./restore.ts";
+import type { LoadedBackup } from "../datadir/restore.ts";
 
 /** The content of a snapshot. */
 export interface EtcdSnapshot extends LoadedBackup {

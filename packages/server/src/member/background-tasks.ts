@@ -34,7 +34,7 @@ import { LeaseTicker } from "../propose/lease-ticker.ts";
 import type { Member } from "../api/server-api.ts";
 import { VersionMonitor } from "./version-monitor.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
-import { hashToken, recordToken } from "../start/join-tokens.ts";
+import { hashToken, recordToken } from "./join-tokens.ts";
 
 /** The pause between lease ticks during a mass expiry. A full tick takes a few milliseconds to apply. */
 const LEASE_BACKLOG_INTERVAL_MS = 10;

@@ -1,7 +1,7 @@
 // Serves a v2 request from the local store or proposes it, once the member is ready. Hot path.
 
 import { ErrorCode, EtcdError } from "@kv/store";
-import type { StartReadiness } from "../start/readiness.ts";
+import type { StartReadiness } from "./readiness.ts";
 import { waitUntilReady } from "../api/wait-ready.ts";
 import type { Counts } from "./collect-metrics.ts";
 import { tryReadIndex } from "../replication/read-index.ts";

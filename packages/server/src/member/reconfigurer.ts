@@ -7,7 +7,7 @@ import type { Recheck } from "../propose/conf-change-proposer.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import { MemberError, type Member, type MemberProbeResult, type Server } from "../api/server-api.ts";
 import { probePeer } from "../cluster/probe-peers.ts";
-import type { StartReadiness } from "../start/readiness.ts";
+import type { StartReadiness } from "./readiness.ts";
 import { urlsBeforeGrowing } from "../cluster/placeholder-urls.ts";
 import {
   checkAllConnected,

@@ -9,7 +9,7 @@ import { expect, test, vi } from "vitest";
 import { systemClock } from "../runtime/clock.ts";
 import type { ServerConfig } from "../config/config.ts";
 import { encodeBackup } from "../maintenance/backup-format.ts";
-import { restoreBackup, restoreWith } from "../maintenance/restore.ts";
+import { restoreBackup, restoreWith } from "../datadir/restore.ts";
 import { newRequest } from "../entries/v2/request.ts";
 import { silentLogger } from "../http/testing/silent-logger.ts";
 import { createServer } from "../server.ts";

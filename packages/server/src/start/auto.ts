@@ -6,7 +6,7 @@
 import type { NodeId } from "@kv/raft";
 import { fetchPeerRoute, type HttpRequest, type HttpResponse } from "@kv/rafthttp";
 import { z } from "zod";
-import { decideAuto } from "./checks/decide-auto.ts";
+import { decideAuto } from "../guards/decide-auto.ts";
 import { memberId } from "../cluster/member.ts";
 import { formatInitialCluster, isPeerUrl, otherInitialUrls, parsePeerUrls } from "../cluster/urls.ts";
 import { dialOptions, requestTimeoutMs, type ServerConfig, NO_PEER_URLS } from "../config/config.ts";
@@ -24,9 +24,9 @@ import {
   type EmptyReport,
 } from "../cluster/peer-reports.ts";
 import { probeUrls, slowLinkOptions, type PeerProbe } from "../cluster/probe-peers.ts";
-import { StateFile } from "./state-file.ts";
+import { StateFile } from "../datadir/state-file.ts";
 import { pause, waitingHandler, waitLogger } from "./waiting.ts";
-import { hashToken } from "./join-tokens.ts";
+import { hashToken } from "../member/join-tokens.ts";
 
 /**
  * How long a member listens before it proposes to bootstrap. If the cluster has grown beyond the list, the

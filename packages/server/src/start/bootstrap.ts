@@ -20,12 +20,12 @@ import {
   WalError,
 } from "@kv/wal";
 import type { DataDirPaths, FileSystem, OpenedStorage, StorageOptions } from "@kv/wal";
-import { checkDataDir, watchWalDir } from "./checks/data-dir.ts";
-import { firstStartFile } from "./checks/first-contact.ts";
+import { checkDataDir, watchWalDir } from "../datadir/inspect.ts";
+import { firstStartFile } from "../guards/first-contact.ts";
 import type { StartPlan, Bootstrapped } from "../replication/bootstrapped.ts";
-import { updateForceMarker } from "./checks/force-new-cluster.ts";
-import { openLogId } from "./checks/log-id.ts";
-import { checkRestored } from "./checks/restored.ts";
+import { updateForceMarker } from "./force-check.ts";
+import { openLogId } from "../guards/log-id.ts";
+import { checkRestored } from "./restored.ts";
 import { systemClock, type Clock } from "../runtime/clock.ts";
 import { NAMESPACES } from "../cluster/cluster.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
@@ -38,7 +38,7 @@ import { processLimits } from "../memory/process-limits.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
 import { joinStateFile, planAuto } from "./auto.ts";
-import { recordReplacement } from "./etcd3-marker.ts";
+import { recordReplacement } from "../datadir/markers.ts";
 import { openAfterEtcd35 } from "./etcd35-replay.ts";
 import { maybeConvertRestored } from "./etcdutl-restore.ts";
 import { forceNewCluster, maybeRaiseRestored } from "./force-new-cluster.ts";

@@ -15,9 +15,9 @@ import { NAMESPACES, storedMembers } from "../cluster/cluster.ts";
 import { StartError } from "../errors/fatal-errors.ts";
 import { BackupError } from "../maintenance/backup-format.ts";
 import { loadDatabase } from "../maintenance/etcd-snapshot.ts";
-import { restoreState, type Membership } from "../maintenance/restore.ts";
+import { restoreState, type Membership } from "../datadir/restore.ts";
 import type { StartContext } from "./bootstrap.ts";
-import { StateFile } from "./state-file.ts";
+import { StateFile } from "../datadir/state-file.ts";
 
 const RESTORED = z.object({
   members: z

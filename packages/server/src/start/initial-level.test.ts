@@ -9,7 +9,7 @@ import type { ServerConfig } from "../config/config.ts";
 import { encodeRequest } from "../entries/v2/request-codec.ts";
 import { newRequest, VERSION_PATH } from "../entries/v2/request.ts";
 import { silentLogger } from "../http/testing/silent-logger.ts";
-import { restoreBackup } from "../maintenance/restore.ts";
+import { restoreBackup } from "../datadir/restore.ts";
 import { createServer } from "../server.ts";
 import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
 

@@ -13,7 +13,7 @@ import { VERSION_PATH } from "../entries/v2/request.ts";
 import { StartError } from "../errors/fatal-errors.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import type { StartContext } from "./bootstrap.ts";
-import { StateFile } from "./state-file.ts";
+import { StateFile } from "../datadir/state-file.ts";
 
 const markerFile = (context: StartContext): StateFile<{ clusterId: string }> =>
   new StateFile(context, "initial-level", z.object({ clusterId: z.string() }));

@@ -1,7 +1,7 @@
 // Joins a running cluster: fetches its membership and finds this member in it.
 
 import type { RemoteCluster } from "@kv/rafthttp";
-import { decideStart, enforce } from "./checks/decide-start.ts";
+import { decideStart, enforce } from "../guards/decide-start.ts";
 import { compareBytewise, otherInitialUrls, sameUrls } from "../cluster/urls.ts";
 import { releaseOf } from "../config/config.ts";
 import { StartError } from "../errors/fatal-errors.ts";

@@ -2,7 +2,7 @@
 // --initial-cluster, without coordination.
 
 import { compareNodeIds, type NodeId } from "@kv/raft";
-import { decideStart, enforce, type LocalMembership } from "./checks/decide-start.ts";
+import { decideStart, enforce, type LocalMembership } from "../guards/decide-start.ts";
 import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/member.ts";
 import {
   formatInitialCluster,

@@ -8,8 +8,8 @@ import { z } from "zod";
 import { PowerLossModel } from "../../../../testing/support/power-loss.mjs";
 import { newRequest } from "../entries/v2/request.ts";
 import { memberConfig, startContext, startSingle } from "../server.test.support.ts";
-import { updateForceMarker } from "./checks/force-new-cluster.ts";
-import { StateFile } from "./state-file.ts";
+import { updateForceMarker } from "./force-check.ts";
+import { StateFile } from "../datadir/state-file.ts";
 
 let disk: PowerLossModel;
 

@@ -12,9 +12,9 @@ import { clientHandler } from "../http/client-handler.ts";
 import { bodyOf, fakeRequest } from "../http/testing/fake-request.ts";
 import { silentLogger } from "../http/testing/silent-logger.ts";
 import { readEtcdSnapshot } from "../maintenance/etcd-snapshot.ts";
-import { restoreBackup, restoreState } from "../maintenance/restore.ts";
+import { restoreBackup, restoreState } from "../datadir/restore.ts";
 import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
-import { findReplacementMarker } from "./etcd3-marker.ts";
+import { findReplacementMarker } from "../datadir/markers.ts";
 
 const FIXTURES = join(import.meta.dirname, "../../fixtures");
 const RELEASES = readdirSync(join(import.meta.dirname, "../../../../api/releases"));

@@ -11,5 +11,5 @@ export { summarizeRequest, summarizeTxn } from "../entries/summary.ts";
 export type { RequestSummary, TxnSummary } from "../entries/entry-kind.ts";
 export { BackupDecoder, BackupError, backupFileName } from "../maintenance/backup-format.ts";
 export type { BackupHeader } from "../maintenance/backup-format.ts";
-export { restoreBackup } from "../maintenance/restore.ts";
-export type { RestoreOptions, RestoreSummary } from "../maintenance/restore.ts";
+export { restoreBackup } from "../datadir/restore.ts";
+export type { RestoreOptions, RestoreSummary } from "../datadir/restore.ts";

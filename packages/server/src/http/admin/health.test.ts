@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { NONE } from "@kv/raft";
 import type { Server } from "../../api/server-api.ts";
-import { StartReadiness } from "../../start/readiness.ts";
+import { StartReadiness } from "../../member/readiness.ts";
 import { ManualClock } from "../../testing/manual-clock.ts";
 import { checkedHandler } from "../testing/leak-check.test.support.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";

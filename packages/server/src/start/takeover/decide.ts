@@ -7,8 +7,8 @@ import type { NodeId, SnapshotMeta } from "@kv/raft";
 import type { Member } from "../../api/server-api.ts";
 import { StartError } from "../../errors/fatal-errors.ts";
 import type { LogFields } from "../../runtime/logger.ts";
-import { spliceLogId } from "../checks/log-id.ts";
-import { hashOf } from "../checks/log-digest.ts";
+import { spliceLogId } from "../../guards/log-id.ts";
+import { hashOf } from "../../guards/log-digest.ts";
 
 /** A member of the etcd cluster. */
 export interface EtcdPeer extends Member {

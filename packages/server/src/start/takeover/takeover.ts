@@ -6,7 +6,7 @@ import { StagedSwitch } from "@kv/wal/internal";
 import { mayHaveV3Data } from "../../backend/database-loader.ts";
 import { StartError } from "../../errors/fatal-errors.ts";
 import type { StartContext } from "../bootstrap.ts";
-import { findReplacementMarker } from "../etcd3-marker.ts";
+import { findReplacementMarker } from "../../datadir/markers.ts";
 import { agreeOnTakeover } from "./agreement.ts";
 import { CORRUPT_HINT, takeoverError } from "./decide.ts";
 

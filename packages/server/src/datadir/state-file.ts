@@ -4,7 +4,7 @@ import { join } from "node:path";
 import type { z } from "zod";
 import { parseJsonObject } from "../cluster/member.ts";
 import { StartError } from "../errors/fatal-errors.ts";
-import type { StartContext } from "./bootstrap.ts";
+import type { StartContext } from "../start/bootstrap.ts";
 
 /** Changes are atomic and durable. Every method throws a {@link StartError} if the disk fails. */
 export class StateFile<T> {

@@ -3,17 +3,17 @@
 
 import type { Store } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
-import { storedMembers } from "../../cluster/cluster.ts";
-import { NO_PEER_URLS } from "../../config/config.ts";
-import { otherInitialUrls } from "../../cluster/urls.ts";
-import { StartError } from "../../errors/fatal-errors.ts";
-import { LAST_BACKUP_PATH } from "../../maintenance/backups.ts";
-import type { StartContext } from "../bootstrap.ts";
-import type { MemberReport } from "../../cluster/peer-reports.ts";
-import { probePeers, probeUrls } from "../../cluster/probe-peers.ts";
-import { waitingHandler } from "../waiting.ts";
-import { decideStart, enforce, hasStarted } from "./decide-start.ts";
-import { firstStartFile } from "./first-contact.ts";
+import { storedMembers } from "../cluster/cluster.ts";
+import { NO_PEER_URLS } from "../config/config.ts";
+import { otherInitialUrls } from "../cluster/urls.ts";
+import { StartError } from "../errors/fatal-errors.ts";
+import { LAST_BACKUP_PATH } from "../maintenance/backups.ts";
+import type { StartContext } from "./bootstrap.ts";
+import type { MemberReport } from "../cluster/peer-reports.ts";
+import { probePeers, probeUrls } from "../cluster/probe-peers.ts";
+import { waitingHandler } from "./waiting.ts";
+import { decideStart, enforce, hasStarted } from "../guards/decide-start.ts";
+import { firstStartFile } from "../guards/first-contact.ts";
 
 /** Returns false, without any check, unless the directory is unchanged since a restore. @throws {StartError} */
 export async function checkRestored(

@@ -3,16 +3,16 @@
 
 import type { Message, NodeId } from "@kv/raft";
 import { z } from "zod";
-import type { Member } from "../../api/server-api.ts";
-import { parseJsonObject } from "../../cluster/member.ts";
-import type { LogDigest } from "../../cluster/peer-reports.ts";
-import { probePeer, slowLinkOptions, type ProbeContext } from "../../cluster/probe-peers.ts";
-import type { ServerConfig } from "../../config/config.ts";
-import { ClusterDataError } from "../../errors/fatal-errors.ts";
-import type { Bootstrapped } from "../../replication/bootstrapped.ts";
-import type { Clock } from "../../runtime/clock.ts";
-import type { Logger } from "../../runtime/logger.ts";
-import { waitLogger } from "../waiting.ts";
+import type { Member } from "../api/server-api.ts";
+import { parseJsonObject } from "../cluster/member.ts";
+import type { LogDigest } from "../cluster/peer-reports.ts";
+import { probePeer, slowLinkOptions, type ProbeContext } from "../cluster/probe-peers.ts";
+import type { ServerConfig } from "../config/config.ts";
+import { ClusterDataError } from "../errors/fatal-errors.ts";
+import type { Bootstrapped } from "../replication/bootstrapped.ts";
+import type { Clock } from "../runtime/clock.ts";
+import type { Logger } from "../runtime/logger.ts";
+import { waitLogger } from "../start/waiting.ts";
 import { DivergenceGuard, isOutvoted, type Comparison } from "./divergence-guard.ts";
 import { digestLog, firstDifference, isAnachronism, lastSyncMs, type LogEnd } from "./log-digest.ts";
 import { chooseLogId, LOG_ID, LogId } from "./log-id.ts";

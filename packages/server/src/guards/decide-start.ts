@@ -2,13 +2,13 @@
 // does not respond proves nothing, because that is normal while a cluster starts.
 
 import type { NodeId } from "@kv/raft";
-import { featureLevelOf } from "../../config/feature-level.ts";
-import { isLowerRelease, NEWER_KVD_REQUIRED, requiresNewerKvd } from "../../cluster/versions.ts";
-import { RELEASE, type Release } from "../../config/config.ts";
-import { StartError, type ErrorFields, type StartErrorCode } from "../../errors/fatal-errors.ts";
-import type { Logger } from "../../runtime/logger.ts";
-import type { Member } from "../../api/server-api.ts";
-import type { PeerProbe } from "../../cluster/probe-peers.ts";
+import { featureLevelOf } from "../config/feature-level.ts";
+import { isLowerRelease, NEWER_KVD_REQUIRED, requiresNewerKvd } from "../cluster/versions.ts";
+import { RELEASE, type Release } from "../config/config.ts";
+import { StartError, type ErrorFields, type StartErrorCode } from "../errors/fatal-errors.ts";
+import type { Logger } from "../runtime/logger.ts";
+import type { Member } from "../api/server-api.ts";
+import type { PeerProbe } from "../cluster/probe-peers.ts";
 
 /**
  * `new` and `join` start without a WAL, and `restored` is the first start after a restore. `force` is before

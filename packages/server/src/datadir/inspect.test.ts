@@ -1,6 +1,6 @@
 import { posix, win32 } from "node:path";
 import { expect, test } from "vitest";
-import { isInside } from "./data-dir.ts";
+import { isInside } from "./inspect.ts";
 
 test.each([
   [posix, "/srv", "/srv", true],

@@ -8,17 +8,12 @@ import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { parseNodeId, type NodeId } from "@kv/raft";
 import { systemHosts } from "@kv/rafthttp";
-import { encodeMemberContext, newMember } from "../../cluster/member.ts";
-import type { ServerConfig } from "../../config/config.ts";
-import type { Member } from "../../api/server-api.ts";
-import { memberConfig, startContext, temporaryDirectory } from "../../server.test.support.ts";
-import type { StartContext } from "../bootstrap.ts";
-import {
-  detectSplitBrain,
-  previousPeers,
-  mayForceNewCluster,
-  updateForceMarker,
-} from "./force-new-cluster.ts";
+import { encodeMemberContext, newMember } from "../cluster/member.ts";
+import type { ServerConfig } from "../config/config.ts";
+import type { Member } from "../api/server-api.ts";
+import { memberConfig, startContext, temporaryDirectory } from "../server.test.support.ts";
+import type { StartContext } from "./bootstrap.ts";
+import { detectSplitBrain, previousPeers, mayForceNewCluster, updateForceMarker } from "./force-check.ts";
 
 const [OWN, OTHER, BACKUP, UNRELATED] = [
   parseNodeId("a"),

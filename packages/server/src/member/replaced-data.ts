@@ -13,11 +13,11 @@ import { otherInitialUrls } from "../cluster/urls.ts";
 import type { ServerConfig } from "../config/config.ts";
 import type { Clock } from "../runtime/clock.ts";
 import type { Logger } from "../runtime/logger.ts";
-import { joinStateFile, newNonce } from "./auto.ts";
-import { findSuccessor } from "./checks/decide-auto.ts";
-import { isInside } from "./checks/data-dir.ts";
-import { recordReplacement } from "./etcd3-marker.ts";
-import { startClock } from "./waiting.ts";
+import { joinStateFile, newNonce } from "../start/auto.ts";
+import { findSuccessor } from "../guards/decide-auto.ts";
+import { isInside } from "../datadir/inspect.ts";
+import { recordReplacement } from "../datadir/markers.ts";
+import { startClock } from "../start/waiting.ts";
 
 const POLL = { attempts: 40, intervalMs: 250 };
 

@@ -2,11 +2,11 @@
 // admission, and for a member that was removed. All are pure.
 
 import { compareNodeIds, type NodeId } from "@kv/raft";
-import { clusterId, newMember } from "../../cluster/member.ts";
-import { parseInitialCluster } from "../../cluster/urls.ts";
-import type { Member } from "../../api/server-api.ts";
-import type { EmptyReport, MemberReport } from "../../cluster/peer-reports.ts";
-import type { PeerProbe } from "../../cluster/probe-peers.ts";
+import { clusterId, newMember } from "../cluster/member.ts";
+import { parseInitialCluster } from "../cluster/urls.ts";
+import type { Member } from "../api/server-api.ts";
+import type { EmptyReport, MemberReport } from "../cluster/peer-reports.ts";
+import type { PeerProbe } from "../cluster/probe-peers.ts";
 import { hasStarted } from "./decide-start.ts";
 
 interface Wait {

@@ -5,8 +5,8 @@
 
 import { createHash } from "node:crypto";
 import { EntryType, type Entry, type MemoryStorage } from "@kv/raft";
-import type { LogDigest } from "../../cluster/peer-reports.ts";
-import { timeOf } from "../../entries/sync-time.ts";
+import type { LogDigest } from "../cluster/peer-reports.ts";
+import { timeOf } from "../entries/sync-time.ts";
 
 /**
  * The log's first entries are all sampled, because a new or restored cluster has no others; after that, one per

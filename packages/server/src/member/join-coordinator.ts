@@ -2,7 +2,7 @@
 // removed the member whose disk was lost, if any. Each step can be repeated, also by another leader.
 
 import { ConfChangeType, type NodeId } from "@kv/raft";
-import { decideAdmission, type MemberView } from "./checks/decide-auto.ts";
+import { decideAdmission, type MemberView } from "../guards/decide-auto.ts";
 import { audit } from "../auth/audit-record.ts";
 import type { Clock } from "../runtime/clock.ts";
 import { requestTimeoutMs, type ServerConfig, NO_PEER_URLS } from "../config/config.ts";

@@ -9,9 +9,9 @@
 
 import { compareNodeIds, type NodeId } from "@kv/raft";
 import { z } from "zod";
-import type { Bootstrapped } from "../../replication/bootstrapped.ts";
-import type { StartContext } from "../bootstrap.ts";
-import { StateFile } from "../state-file.ts";
+import type { Bootstrapped } from "../replication/bootstrapped.ts";
+import type { StartContext } from "../start/bootstrap.ts";
+import { StateFile } from "../datadir/state-file.ts";
 import { hashFirstRequest, hashOf } from "./log-digest.ts";
 
 /** Matches an ID, as opposed to the other values of `LogId.report`. */

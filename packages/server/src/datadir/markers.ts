@@ -4,7 +4,7 @@
 import { join } from "node:path";
 import type { FileSystem } from "@kv/wal";
 import { z } from "zod";
-import type { StartContext } from "./bootstrap.ts";
+import type { StartContext } from "../start/bootstrap.ts";
 import { StateFile } from "./state-file.ts";
 
 const NAME = "replace-etcd3";

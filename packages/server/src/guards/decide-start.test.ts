@@ -1,7 +1,7 @@
 import { parseNodeId } from "@kv/raft";
 import { expect, test } from "vitest";
-import type { Member } from "../../api/server-api.ts";
-import type { PeerProbe } from "../../cluster/probe-peers.ts";
+import type { Member } from "../api/server-api.ts";
+import type { PeerProbe } from "../cluster/probe-peers.ts";
 import { decideStart, type LocalMembership, type StartMode } from "./decide-start.ts";
 
 const [SAME, FOREIGN] = [parseNodeId("c1"), parseNodeId("c2")];

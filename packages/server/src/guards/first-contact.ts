@@ -12,22 +12,22 @@
 import type { Message, NodeId } from "@kv/raft";
 import type { HttpRequest } from "@kv/rafthttp";
 import { z } from "zod";
-import type { Clock } from "../../runtime/clock.ts";
-import { otherInitialUrls } from "../../cluster/urls.ts";
-import { requestTimeoutMs, type ServerConfig } from "../../config/config.ts";
-import { StartError } from "../../errors/fatal-errors.ts";
-import type { Logger } from "../../runtime/logger.ts";
-import type { Member } from "../../api/server-api.ts";
-import type { StartContext } from "../bootstrap.ts";
-import type { Bootstrapped, FirstStart } from "../../replication/bootstrapped.ts";
-import { membersSchema } from "../../cluster/peer-reports.ts";
-import { probePeer, type PeerProbe } from "../../cluster/probe-peers.ts";
-import { StateFile } from "../state-file.ts";
-import { waitLogger } from "../waiting.ts";
+import type { Clock } from "../runtime/clock.ts";
+import { otherInitialUrls } from "../cluster/urls.ts";
+import { requestTimeoutMs, type ServerConfig } from "../config/config.ts";
+import { StartError } from "../errors/fatal-errors.ts";
+import type { Logger } from "../runtime/logger.ts";
+import type { Member } from "../api/server-api.ts";
+import type { StartContext } from "../start/bootstrap.ts";
+import type { Bootstrapped, FirstStart } from "../replication/bootstrapped.ts";
+import { membersSchema } from "../cluster/peer-reports.ts";
+import { probePeer, type PeerProbe } from "../cluster/probe-peers.ts";
+import { StateFile } from "../datadir/state-file.ts";
+import { waitLogger } from "../start/waiting.ts";
 import { decideStart, hasStarted } from "./decide-start.ts";
-import type { RaftStack } from "../../replication/raft-stack.ts";
+import type { RaftStack } from "../replication/raft-stack.ts";
 import { MessageGate } from "./message-gate.ts";
-import type { SenderCheck } from "../../replication/raft-stack-deps.ts";
+import type { SenderCheck } from "../replication/raft-stack-deps.ts";
 
 /** Caps the senders, and the URLs of each, that request headers can register. */
 const REPORTED_MAX = 64;

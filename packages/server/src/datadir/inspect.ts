@@ -4,9 +4,9 @@
 import * as nodePath from "node:path";
 import { pathsOf, checkWalPresent, Wal, type FileSystem } from "@kv/wal";
 import { isWalFile } from "@kv/wal/internal";
-import { StartError } from "../../errors/fatal-errors.ts";
-import type { StartContext } from "../bootstrap.ts";
-import { checkV3Data } from "./v3-data.ts";
+import { StartError } from "../errors/fatal-errors.ts";
+import type { StartContext } from "../start/bootstrap.ts";
+import { checkV3Data } from "../start/checks/v3-data.ts";
 
 /** Returns whether there is a WAL to restart from. @throws {StartError | WalError} */
 export async function checkDataDir(context: StartContext): Promise<boolean> {

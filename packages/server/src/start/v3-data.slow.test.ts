@@ -1,10 +1,10 @@
 import { readdirSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { unpackArchive } from "../../../../../testing/support/unpack-archive.mjs";
-import { memberConfig, startSingle, temporaryDirectory } from "../../server.test.support.ts";
+import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
+import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
 
-const FIXTURES = join(import.meta.dirname, "../../../../../conformance/fixtures/disk");
+const FIXTURES = join(import.meta.dirname, "../../../../conformance/fixtures/disk");
 const LARGE_WAL = { timeout: 60_000 };
 
 function unpack(name: string, directory: string): string {

@@ -22,8 +22,8 @@ import { warningsOnly } from "../runtime/logger.ts";
 import { AGREEMENT_PATH } from "../replication/floor-agreement.ts";
 import { INDEX_BUMP, indexFloorAt, keepShortScale, recoveredIndex } from "../replication/index-floor.ts";
 import { startEpoch } from "../replication/recovery-epoch.ts";
-import { BackupDecoder, BackupError, type BackupHeader } from "./backup-format.ts";
-import { LAST_BACKUP_PATH } from "./backups.ts";
+import { BackupDecoder, BackupError, type BackupHeader } from "../maintenance/backup-format.ts";
+import { LAST_BACKUP_PATH } from "../maintenance/backups.ts";
 
 /** Options for {@link restoreBackup}. All members of a cluster need the same ones, except for paths and `name`. */
 export interface RestoreOptions {

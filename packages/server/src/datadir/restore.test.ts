@@ -6,7 +6,7 @@ import { NAMESPACES } from "../cluster/cluster.ts";
 import { clusterVersionAt } from "../config/feature-level.ts";
 import { newRequest, VERSION_PATH } from "../entries/v2/request.ts";
 import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
-import { encodeBackup } from "./backup-format.ts";
+import { encodeBackup } from "../maintenance/backup-format.ts";
 import { restoreBackup, type RestoreOptions } from "./restore.ts";
 
 const TIME = "2026-01-02T03:04:05.000Z";

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { nodeFileSystem } from "@kv/wal";
 import { expect, test } from "vitest";
 import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
-import { findReplacementMarker } from "./etcd3-marker.ts";
+import { findReplacementMarker } from "./markers.ts";
 
 const SWITCH = { replaceEtcd3: true, initialFeatureLevel: 2 } as const;
 

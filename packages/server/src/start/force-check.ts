@@ -4,16 +4,16 @@
 
 import { join } from "node:path";
 import type { Entry, NodeId } from "@kv/raft";
-import { attributesPath } from "../../cluster/cluster.ts";
-import type { ServerConfig } from "../../config/config.ts";
-import { reasonOf } from "../../errors/fatal-errors.ts";
-import type { Logger } from "../../runtime/logger.ts";
-import type { Member } from "../../api/server-api.ts";
-import type { StartContext } from "../bootstrap.ts";
-import { pollPeers, probePeers, type ProbeContext } from "../../cluster/probe-peers.ts";
-import { lookUpNames } from "../wait-for-dns.ts";
-import { mentionsPath } from "../../entries/summary.ts";
-import { decideStart, enforce, hasStarted, livePeers, type LocalMembership } from "./decide-start.ts";
+import { attributesPath } from "../cluster/cluster.ts";
+import type { ServerConfig } from "../config/config.ts";
+import { reasonOf } from "../errors/fatal-errors.ts";
+import type { Logger } from "../runtime/logger.ts";
+import type { Member } from "../api/server-api.ts";
+import type { StartContext } from "./bootstrap.ts";
+import { pollPeers, probePeers, type ProbeContext } from "../cluster/probe-peers.ts";
+import { lookUpNames } from "./wait-for-dns.ts";
+import { mentionsPath } from "../entries/summary.ts";
+import { decideStart, enforce, hasStarted, livePeers, type LocalMembership } from "../guards/decide-start.ts";
 
 /**
  * This file exists if the last start had the flag. Without it, a member that boots before its peers, as after
