@@ -192,14 +192,20 @@ test("the HTTP engines import nothing that knows keys, users or members", () => 
   expect(imports.filter(({ target }) => !allowed.test(target))).toStrictEqual([]);
 });
 
-test("no file that the client's client.ts imports leads back to it, even through types", () => {
-  const imports = relativeImports(join(ROOT, "packages/client"));
-  const reached = new Set(["src/client.ts"]);
-  for (const from of reached) for (const { file, target } of imports) if (file === from) reached.add(target);
+test.each([
+  ["packages/client", /^src\/client\.ts$/],
+  ["packages/server", /^src\/(start|datadir|guards)\//],
+])("in %s, no file that matches %s is in an import cycle, even through types", (folder, pattern) => {
+  const imports = Map.groupBy(relativeImports(join(ROOT, folder)), ({ file }) => file);
+  const files = [...imports.keys()].filter((file) => pattern.test(file));
+  const isInCycle = (file) => {
+    const reached = new Set(imports.get(file).map(({ target }) => target));
+    for (const from of reached) for (const { target } of imports.get(from) ?? []) reached.add(target);
+    return reached.has(file);
+  };
 
-  expect(reached).toContain("src/client-core.ts");
-  // Such a file takes a `ClientCore` instead of a `Client`.
-  expect(imports.filter(({ file, target }) => reached.has(file) && target === "src/client.ts")).toEqual([]);
+  expect(files).not.toHaveLength(0);
+  expect(files.filter(isInCycle)).toStrictEqual([]);
 });
 
 /** Returns every import in the non-test sources, with the importing file. */

@@ -84,7 +84,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "b37eb0e8",
     name: "a member that has lost its disk votes for a peer that starts after it",
-    edits: [["server/src/guards/first-contact.ts", 'deps.mode === "auto" || deps.hasPublished', "true"]],
+    edits: [["server/src/guards/first-contact.ts", 'deps.mode === "auto" || hasPublished', "true"]],
     seed: 71,
   },
   {

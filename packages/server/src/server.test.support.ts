@@ -8,7 +8,7 @@ import { systemClock } from "./runtime/clock.ts";
 import type { ServerConfig } from "./config/config.ts";
 import type { LogFields, Logger } from "./runtime/logger.ts";
 import { createServer, type EtcdServer } from "./server.ts";
-import type { StartContext } from "./start/bootstrap.ts";
+import type { StartContext } from "./start/context.ts";
 import { ManualClock } from "./testing/manual-clock.ts";
 
 export { ManualClock };

@@ -24,7 +24,7 @@ test.runIf(process.platform === "linux")(
 
     const opened = await StagedSwitch.open(paths, fileSystem);
     expect(await lockOpenFiles([segment.fd])).toStrictEqual({ kind: "busy" });
-    await opened?.close();
+    await opened.close();
 
     expect(await lockOpenFiles([segment.fd])).toStrictEqual({ kind: "held" });
     await expect(StagedSwitch.open(paths, fileSystem)).rejects.toMatchObject({ code: "E_LOCKED" });

@@ -45,10 +45,13 @@ export class StagedSwitch {
     this.#fileSystem = fileSystem;
   }
 
-  /** Returns null if the directory has neither etcd's database nor an unfinished switch. */
-  static async open(paths: DataDirPaths, fileSystem: FileSystem): Promise<StagedSwitch | null> {
-    const names = await listOrEmpty(fileSystem, paths.snap, "snapshot");
-    if (!names.some((name) => name === "db" || name.endsWith(COMMITTED))) return null;
+  /** Whether a directory has a switch of which only `finish` remains. It takes no lock. */
+  static async isCommitted({ snap }: DataDirPaths, fileSystem: FileSystem): Promise<boolean> {
+    return (await listOrEmpty(fileSystem, snap, "snapshot")).some((name) => name.endsWith(COMMITTED));
+  }
+
+  /** Locks a directory that has etcd's database or an unfinished switch. */
+  static async open(paths: DataDirPaths, fileSystem: FileSystem): Promise<StagedSwitch> {
     const opened = new StagedSwitch(paths, fileSystem);
     try {
       await opened.#lock();

@@ -5,6 +5,7 @@ import { readdir, rm, rmdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { nodeFileSystem } from "@kv/server";
 import type { ServerConfig } from "@kv/server";
+import { hasWal as findWal } from "@kv/server/internal/grpc";
 import { KvdError } from "../errors.ts";
 import { quote } from "../config/flag-set.ts";
 import type { Logger } from "../log/logger.ts";
@@ -45,15 +46,16 @@ export async function inspectDataDir(dir: string, logger: Logger): Promise<"memb
   return "proxy";
 }
 
-/** Whether a member has run from these directories before. The WAL then defines the membership. */
-export async function hasWal({
-  dataDir,
-  walDir,
-}: Pick<ServerConfig, "dataDir" | "walDir">): Promise<boolean> {
-  // The second path is etcd 2.0.0's layout, which @kv/server migrates.
-  const dirs = walDir === null ? [join(dataDir, "member", "wal"), join(dataDir, "wal")] : [walDir];
-  const names = await Promise.all(dirs.map(listDataDir));
-  return names.flat().some((name) => name.endsWith(".wal"));
+/** Whether a member has run from these directories before. @throws {KvdError} `E_DATA_DIR` */
+export function hasWal(config: Pick<ServerConfig, "dataDir" | "walDir">): Promise<boolean> {
+  return findWal(config, nodeFileSystem).catch((cause: unknown) => {
+    throw unreadable(config.walDir ?? config.dataDir, cause);
+  });
+}
+
+function unreadable(dir: string, cause: unknown): KvdError {
+  const fields = { code: "data-dir-unreadable" };
+  return new KvdError("E_DATA_DIR", `error listing data dir: ${dir}`, { fields, cause });
 }
 
 /**
@@ -67,10 +69,7 @@ async function listDataDir(dir: string): Promise<readonly string[]> {
   } catch (error) {
     if (!isSystemError(error)) throw error;
     if (error.code === "ENOENT") return [];
-    throw new KvdError("E_DATA_DIR", `error listing data dir: ${dir}`, {
-      fields: { code: "data-dir-unreadable" },
-      cause: error,
-    });
+    throw unreadable(dir, error);
   }
 }
 

@@ -122,3 +122,21 @@ export async function pollPeers<T>(
   }
   return null;
 }
+
+/**
+ * Returns the clock for the waits of a start. Peers on the real network respond in real time, whatever the
+ * member's clock does. These timers keep the process alive, because it may have no listener yet.
+ */
+export function startClock(clock: Clock, { peerNetwork = null }: DialConfig): Clock {
+  if (peerNetwork !== null) return clock;
+  return {
+    unixMs: () => clock.unixMs(),
+    unixNanos: () => clock.unixNanos(),
+    defer: (callback) => clock.defer(callback),
+    now: () => performance.now(),
+    after(delayMs, callback) {
+      const timer = setTimeout(callback, delayMs);
+      return () => clearTimeout(timer);
+    },
+  };
+}

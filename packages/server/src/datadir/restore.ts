@@ -11,19 +11,24 @@ import { Store, StoreDataError } from "@kv/store";
 import { checkDataDirEmpty, nodeFileSystem, seedDataDir, type FileSystem } from "@kv/wal";
 import type { Member } from "../api/server-api.ts";
 import { systemClock, type Clock } from "../runtime/clock.ts";
-import { attributesPath, MEMBERS, NAMESPACES, REMOVED } from "../cluster/cluster.ts";
+import { NAMESPACES } from "../cluster/cluster.ts";
 import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
-import { VERSION_PATH } from "../entries/v2/request.ts";
-import { clusterVersionAt, levelInfo, MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
-import { attributesJson, clusterId, memberId, newMember, raftAttributesJson } from "../cluster/member.ts";
+import { levelInfo, MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
+import { clusterId, memberId, newMember } from "../cluster/member.ts";
 import { NO_PEER_URLS } from "../config/config.ts";
 import { compareBytewise, parseInitialCluster, UrlError } from "../cluster/urls.ts";
 import { warningsOnly } from "../runtime/logger.ts";
 import { AGREEMENT_PATH } from "../replication/floor-agreement.ts";
 import { INDEX_BUMP, indexFloorAt, keepShortScale, recoveredIndex } from "../replication/index-floor.ts";
 import { startEpoch } from "../replication/recovery-epoch.ts";
-import { BackupDecoder, BackupError, type BackupHeader } from "../maintenance/backup-format.ts";
+import {
+  BackupDecoder,
+  BackupError,
+  type BackupHeader,
+  type LoadedBackup,
+} from "../maintenance/backup-format.ts";
 import { LAST_BACKUP_PATH } from "../maintenance/backups.ts";
+import { buildFirstSnapshot, firstConfState } from "./first-snapshot.ts";
 
 /** Options for {@link restoreBackup}. All members of a cluster need the same ones, except for paths and `name`. */
 export interface RestoreOptions {
@@ -74,16 +79,6 @@ export interface Membership {
   readonly members: readonly Pick<Member, "name" | "peerUrls">[];
   /** The element of `members` whose directory is written. */
   readonly own: Pick<Member, "name" | "peerUrls">;
-}
-
-/** The verified content of a backup or snapshot. */
-export interface LoadedBackup {
-  readonly store: Store;
-  readonly header: BackupHeader;
-  /** Identifies the content. */
-  readonly sha256: string;
-  /** Whether the leases restart with their full TTLs. Otherwise their keys get TTLs. */
-  readonly keepsLeases: boolean;
 }
 
 const SYSTEM: RestoreDeps = { fileSystem: nodeFileSystem, clock: systemClock, random: randomInt };
@@ -153,45 +148,41 @@ export async function restoreState(
     ...(isShortScale ? ["short scale"] : []), // which kvctl 1.2 ignores
   ];
   const token = isSingle ? `${clock.unixMs()}-${random(2 ** 47)}` : JSON.stringify(inputs);
-  const members = planned.members.map(({ name, peerUrls }) =>
-    newMember(memberId(peerUrls, token, null), peerUrls, name),
-  );
+  const members = planned.members.map(({ name, peerUrls }) => ({
+    ...newMember(memberId(peerUrls, token, null), peerUrls, name),
+    isLearner: false,
+  }));
 
-  const put = (path: string, value: string): void =>
-    void store.set(path, { dir: false, value, expiration: null, refresh: false });
   // Members that are restored separately have no common time except that of the backup.
   const nowMs = isSingle ? Math.floor(clock.unixMs()) : Date.parse(header.time);
-  if (keepsLeases) for (const { id } of store.leases.all()) store.leases.renew(id, null);
-  else store.leases.replaceWithTtls(BigInt(nowMs) * NANOS_PER_MS);
-  for (const path of [MEMBERS, REMOVED, TOKEN_KEY_PATH])
-    if (store.peekNode(path) !== null) store.delete(path, { dir: true, recursive: true });
-  for (const { id, name, peerUrls } of members) {
-    put(`${MEMBERS}/${id}/raftAttributes`, raftAttributesJson(peerUrls));
-    if (name !== "") put(attributesPath(id), attributesJson(name, []));
-  }
-  put(VERSION_PATH, clusterVersionAt(level));
-  store.featureLevel = level;
-  put(LAST_BACKUP_PATH, header.time);
-  if (!hasFloor) store.skipTo(Math.max(store.index, header.index + bumpIndex));
-  else if (isSingle)
-    startEpoch(store, recoveredIndex(store.index, indexFloorAt(store, clock.unixMs()), warningsOnly));
-  else {
-    // The bump serves an older kvd, which sets no floor. It must not overtake the clock, or each restore of
-    // this backup would start at the same index.
-    const bumped = header.index + bumpIndex;
-    const index = bumped < indexFloorAt(store, Date.parse(header.time)) ? bumped : store.index + 1;
-    put(AGREEMENT_PATH, String(index));
-    store.skipTo(index);
-  }
+  buildFirstSnapshot(store, {
+    cluster: { members, removedIds: [], level },
+    leases: keepsLeases ? "restart" : BigInt(nowMs) * NANOS_PER_MS,
+    tokenKey: "drop",
+    records: { [LAST_BACKUP_PATH]: header.time },
+    index() {
+      const bumped = header.index + bumpIndex;
+      if (!hasFloor) return store.skipTo(Math.max(store.index, bumped));
+      if (isSingle)
+        return startEpoch(
+          store,
+          recoveredIndex(store.index, indexFloorAt(store, clock.unixMs()), warningsOnly),
+        );
+      // The bump serves an older kvd, which sets no floor. It must not overtake the clock, or each restore of
+      // this backup would start at the same index.
+      const index = bumped < indexFloorAt(store, Date.parse(header.time)) ? bumped : store.index + 1;
+      store.set(AGREEMENT_PATH, { dir: false, value: String(index), expiration: null, refresh: false });
+      store.skipTo(index);
+    },
+  });
   if (store.index > INDEX_MAX) throw invalidOption(`the index bump would raise the index above ${INDEX_MAX}`);
 
-  const voters = members.map(({ id }) => id);
-  const metadata = { nodeId: memberId(planned.own.peerUrls, token, null), clusterId: clusterId(voters) };
-  const meta = {
-    index: header.raftIndex,
-    term: header.raftTerm,
-    confState: { voters, learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false },
+  const confState = firstConfState(members);
+  const metadata = {
+    nodeId: memberId(planned.own.peerUrls, token, null),
+    clusterId: clusterId(confState.voters),
   };
+  const meta = { index: header.raftIndex, term: header.raftTerm, confState };
   const state = store.freeze().encode({ pause, reuseBuffer: true });
   // Releases that know only level 1 stop at the format record, before they could take a newer snapshot for a corrupt one.
   const format = level > 1 ? levelInfo(level).walFormat : 1;

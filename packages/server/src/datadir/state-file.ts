@@ -1,23 +1,25 @@
 // Small JSON files in the member directory, which carry the progress of a first start across crashes.
 
 import { join } from "node:path";
+import type { DataDirPaths, FileSystem } from "@kv/wal";
 import type { z } from "zod";
 import { parseJsonObject } from "../cluster/member.ts";
 import { StartError } from "../errors/fatal-errors.ts";
-import type { StartContext } from "../start/bootstrap.ts";
+
+/** A data directory, and the file system that it is on. */
+export interface DataDir {
+  readonly paths: DataDirPaths;
+  readonly fileSystem: FileSystem;
+}
 
 /** Changes are atomic and durable. Every method throws a {@link StartError} if the disk fails. */
 export class StateFile<T> {
-  readonly #fileSystem: StartContext["fileSystem"];
+  readonly #fileSystem: FileSystem;
   readonly #directory: string;
   readonly #path: string;
   readonly #schema: z.ZodType<T>;
 
-  constructor(
-    { fileSystem, paths }: Pick<StartContext, "fileSystem" | "paths">,
-    name: string,
-    schema: z.ZodType<T>,
-  ) {
+  constructor({ fileSystem, paths }: DataDir, name: string, schema: z.ZodType<T>) {
     this.#fileSystem = fileSystem;
     this.#directory = paths.member;
     this.#path = join(paths.member, name);

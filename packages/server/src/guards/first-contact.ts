@@ -11,35 +11,26 @@
 
 import type { Message, NodeId } from "@kv/raft";
 import type { HttpRequest } from "@kv/rafthttp";
-import { z } from "zod";
 import type { Clock } from "../runtime/clock.ts";
 import { otherInitialUrls } from "../cluster/urls.ts";
 import { requestTimeoutMs, type ServerConfig } from "../config/config.ts";
 import { StartError } from "../errors/fatal-errors.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { Member } from "../api/server-api.ts";
-import type { StartContext } from "../start/bootstrap.ts";
-import type { Bootstrapped, FirstStart } from "../replication/bootstrapped.ts";
-import { membersSchema } from "../cluster/peer-reports.ts";
 import { probePeer, type PeerProbe } from "../cluster/probe-peers.ts";
-import { StateFile } from "../datadir/state-file.ts";
-import { waitLogger } from "../start/waiting.ts";
 import { decideStart, hasStarted } from "./decide-start.ts";
-import type { RaftStack } from "../replication/raft-stack.ts";
 import { MessageGate } from "./message-gate.ts";
-import type { SenderCheck } from "../replication/raft-stack-deps.ts";
+import { waitLogger } from "../runtime/wait-logger.ts";
 
 /** Caps the senders, and the URLs of each, that request headers can register. */
 const REPORTED_MAX = 64;
 const POLL_INTERVAL_MS = 1_000;
 
-/** The marker file. */
-export function firstStartFile(context: StartContext): StateFile<FirstStart> {
-  const schema = z.object({
-    mode: z.enum(["new", "join", "restored", "auto"]),
-    initialMembers: membersSchema,
-  });
-  return new StateFile(context, "first-start", schema);
+/** How a member that has not published yet was first started. */
+export interface FirstStart {
+  readonly mode: "new" | "join" | "restored" | "auto";
+  /** The members that it bootstrapped with. With `auto`, their IDs do not follow from the flags. */
+  readonly initialMembers: readonly Member[];
 }
 
 export interface FirstContactDeps {
@@ -49,8 +40,8 @@ export interface FirstContactDeps {
   readonly config: ServerConfig;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Whether the member's own raft log has its publication. etcd and older releases leave the marker in place. */
-  readonly hasPublished: boolean;
+  /** The members in its own raft log. etcd and older releases leave the marker in place after they have published. */
+  readonly loggedMembers: readonly Member[];
   readonly members: () => readonly Member[];
   readonly removeMarker: () => Promise<void>;
   /** Passes a message that was held to raft. */
@@ -58,26 +49,8 @@ export interface FirstContactDeps {
   readonly onFatal: (error: unknown) => void;
 }
 
-/** Starts the check. Returns null if the member has published before this start. */
-export function startFirstContact(
-  started: Bootstrapped,
-  stack: Pick<RaftStack, "cluster" | "loggedMembers">,
-  deps: Pick<FirstContactDeps, "config" | "clock" | "logger" | "deliver" | "onFatal">,
-): FirstContact | null {
-  const { id, clusterId, firstStart } = started;
-  if (firstStart === undefined) return null;
-  return new FirstContact({
-    ...firstStart,
-    ...deps,
-    id,
-    clusterId,
-    hasPublished: stack.loggedMembers()?.some((member) => member.id === id && hasStarted(member)) ?? false,
-    members: () => stack.cluster.members(),
-  });
-}
-
 /** Holds raft messages until their sender has been checked. */
-export class FirstContact implements SenderCheck {
+export class FirstContact {
   readonly #deps: FirstContactDeps;
   readonly #log: ReturnType<typeof waitLogger>;
   readonly #gate: MessageGate;
@@ -94,15 +67,18 @@ export class FirstContact implements SenderCheck {
       deliver: deps.deliver,
       onError: (error) => this.#fail(error),
     });
+    const hasPublished = deps.loggedMembers.some((member) => member.id === deps.id && hasStarted(member));
     // With `auto`, no two data directories have the same ID.
-    if (deps.mode === "auto" || deps.hasPublished) this.#gate.open();
+    if (deps.mode === "auto" || hasPublished) this.#gate.open();
     for (const url of otherInitialUrls(deps.config)) this.#poll(url);
   }
 
+  /** Whether the member must serve nothing, because a listed peer belongs to another running cluster. */
   get isWaiting(): boolean {
     return this.#gate.state !== "open" && this.#deps.clock.now() < this.#waitUntilMs;
   }
 
+  /** Records where the sender of a transport request can be queried. */
   observe(request: HttpRequest): void {
     if (this.#gate.state !== "checking" || request.header("x-etcd-cluster-id") !== this.#deps.clusterId)
       return;
@@ -111,16 +87,19 @@ export class FirstContact implements SenderCheck {
       this.#reportedUrls.set(from, urls.split(",", REPORTED_MAX));
   }
 
+  /** Returns false if raft may receive the message now. Otherwise it is delivered later or dropped. Hot path. */
   holds(message: Message): boolean {
     return this.isWaiting || this.#gate.holds(message);
   }
 
+  /** Ends the check once a leader is known. Await it before publishing. Never rejects. */
   async finish(): Promise<void> {
     if (this.#gate.state !== "closed")
       this.#finished ??= this.#pass().catch((error: unknown) => this.#fail(error));
     await this.#finished;
   }
 
+  /** Stops querying peers, and resolves when the data directory is no longer in use. */
   async stop(): Promise<void> {
     if (this.#gate.state === "checking") this.#gate.close();
     await this.#finished;

@@ -8,7 +8,7 @@ import { systemClock } from "../runtime/clock.ts";
 import { memberConfig, rememberingLogger, temporaryDirectory } from "../server.test.support.ts";
 import { hashOf } from "./log-digest.ts";
 import { DivergenceCheck, type DivergenceContext } from "./log-divergence.ts";
-import { openLogId } from "./log-id.ts";
+import { openLogId } from "../datadir/markers.ts";
 
 const [A, B, C] = [parseNodeId("a"), parseNodeId("b"), parseNodeId("c")];
 const [X, Y] = ["1".repeat(16), "2".repeat(16)];
@@ -16,9 +16,9 @@ const [X, Y] = ["1".repeat(16), "2".repeat(16)];
 test.each([null, B])("a stored log ID does not survive a start as %s", async (member) => {
   await using directory = await temporaryDirectory();
   const context = { fileSystem: nodeFileSystem, paths: pathsOf(directory.path) };
-  await (await openLogId(context, A))!.save({ member: A, logId: X });
+  await (await openLogId(context, A)).save({ member: A, logId: X });
   const stored = [];
-  for (const id of [A, member, A]) stored.push((await openLogId(context, id))!.stored);
+  for (const id of [A, member, A]) stored.push((await openLogId(context, id)).stored);
   expect(stored).toEqual([X, null, null]);
 });
 

@@ -9,13 +9,12 @@ import type { LogDigest } from "../cluster/peer-reports.ts";
 import { probePeer, slowLinkOptions, type ProbeContext } from "../cluster/probe-peers.ts";
 import type { ServerConfig } from "../config/config.ts";
 import { ClusterDataError } from "../errors/fatal-errors.ts";
-import type { Bootstrapped } from "../replication/bootstrapped.ts";
 import type { Clock } from "../runtime/clock.ts";
 import type { Logger } from "../runtime/logger.ts";
-import { waitLogger } from "../start/waiting.ts";
 import { DivergenceGuard, isOutvoted, type Comparison } from "./divergence-guard.ts";
 import { digestLog, firstDifference, isAnachronism, lastSyncMs, type LogEnd } from "./log-digest.ts";
-import { chooseLogId, LOG_ID, LogId } from "./log-id.ts";
+import { chooseLogId, LOG_ID, LogId, type StartedLog } from "./log-id.ts";
+import { waitLogger } from "../runtime/wait-logger.ts";
 
 const LEARN_INTERVAL_MS = 1_000;
 
@@ -29,7 +28,7 @@ export interface DivergenceContext extends ProbeContext {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly random: (n: number) => number;
-  readonly started: Pick<Bootstrapped, "id" | "memory" | "logId">;
+  readonly started: StartedLog;
   readonly members: () => readonly Member[];
   readonly learners: () => readonly NodeId[];
   /** The current leader, or `NONE`. */

@@ -7,38 +7,33 @@
 //
 // A takeover and a forced recovery each draw one half of the ID, and store it before the member starts.
 
-import { compareNodeIds, type NodeId } from "@kv/raft";
-import { z } from "zod";
-import type { Bootstrapped } from "../replication/bootstrapped.ts";
-import type { StartContext } from "../start/bootstrap.ts";
-import { StateFile } from "../datadir/state-file.ts";
+import { compareNodeIds, type MemoryStorage, type NodeId } from "@kv/raft";
 import { hashFirstRequest, hashOf } from "./log-digest.ts";
 
 /** Matches an ID, as opposed to the other values of `LogId.report`. */
 export const LOG_ID: RegExp = /^[0-9a-f]{16}$/;
 
-/** Reads the stored ID. A member without a WAL discards it, as does one whose directory had another owner. */
-export async function openLogId(
-  context: Pick<StartContext, "fileSystem" | "paths">,
-  member: NodeId | null,
-): Promise<Bootstrapped["logId"]> {
-  const file = new StateFile(
-    context,
-    "log-id",
-    z.object({ member: z.string(), logId: z.string().regex(LOG_ID) }),
-  );
-  const stored = await file.read();
-  if (stored !== null && stored.member !== member) await file.remove();
-  return { stored: stored?.member === member ? stored.logId : null, save: (record) => file.write(record) };
+/** The file member/log-id. */
+export interface LogIdFile {
+  readonly stored: string | null;
+  save(record: { member: string; logId: string }): Promise<void>;
+}
+
+/** The raft log that a member has started with. */
+export interface StartedLog {
+  readonly id: NodeId;
+  readonly memory: MemoryStorage;
+  /** Absent without a data directory. */
+  readonly logId?: LogIdFile | undefined;
 }
 
 /** One member's knowledge of the ID. */
 export class LogId {
-  readonly #started: Pick<Bootstrapped, "id" | "memory" | "logId">;
+  readonly #started: StartedLog;
   #value: string | null;
   #saved: Promise<void> | null;
 
-  constructor(started: Pick<Bootstrapped, "id" | "memory" | "logId">) {
+  constructor(started: StartedLog) {
     this.#started = started;
     this.#value = started.logId?.stored ?? null;
     this.#saved = this.#value === null ? null : Promise.resolve();

@@ -8,6 +8,7 @@
 
 import { createHash } from "node:crypto";
 import { parseJsonObject } from "../cluster/member.ts";
+import type { Store } from "@kv/store";
 
 /** The first line of a backup. */
 export interface BackupHeader {
@@ -154,4 +155,14 @@ function notABackup(): BackupError {
 
 function checksumMismatch(): BackupError {
   return new BackupError("E_CORRUPT", "the backup is corrupt: checksum mismatch");
+}
+
+/** The verified content of a backup or snapshot. */
+export interface LoadedBackup {
+  readonly store: Store;
+  readonly header: BackupHeader;
+  /** Identifies the content. */
+  readonly sha256: string;
+  /** Whether the leases restart with their full TTLs. Otherwise their keys get TTLs. */
+  readonly keepsLeases: boolean;
 }

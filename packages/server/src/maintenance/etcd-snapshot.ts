@@ -9,8 +9,7 @@ import { measureBolt, writeBolt } from "../backend/bolt-writer.ts";
 import { readDatabase, UnsupportedDatabaseError, withoutPauses } from "../backend/database-reader.ts";
 import { surveyDatabase, type Survey } from "../backend/database-survey.ts";
 import type { DatabaseWriter } from "../backend/database-writer.ts";
-import { BackupError, checkedHeader, NO_TIME } from "./backup-format.ts";
-import type { LoadedBackup } from "../datadir/restore.ts";
+import { BackupError, checkedHeader, NO_TIME, type LoadedBackup } from "./backup-format.ts";
 
 /** The content of a snapshot. */
 export interface EtcdSnapshot extends LoadedBackup {

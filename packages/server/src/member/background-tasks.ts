@@ -25,7 +25,7 @@ import { publishedUrls } from "../cluster/placeholder-urls.ts";
 import { publish } from "./publish.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import { encodeSync } from "../entries/v2/request-codec.ts";
-import { ANNOUNCE_INTERVAL_MS, announceCluster } from "../start/auto.ts";
+import { ANNOUNCE_INTERVAL_MS, announceCluster, hashToken } from "../cluster/announce.ts";
 import { AuthRecords } from "../auth/auth-records.ts";
 import { DirectorySweeper } from "../propose/directory-sweeper.ts";
 import type { LeaderLog } from "../propose/unapplied.ts";
@@ -34,7 +34,7 @@ import { LeaseTicker } from "../propose/lease-ticker.ts";
 import type { Member } from "../api/server-api.ts";
 import { VersionMonitor } from "./version-monitor.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
-import { hashToken, recordToken } from "./join-tokens.ts";
+import { recordToken } from "./join-tokens.ts";
 
 /** The pause between lease ticks during a mass expiry. A full tick takes a few milliseconds to apply. */
 const LEASE_BACKLOG_INTERVAL_MS = 10;

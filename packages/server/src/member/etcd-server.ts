@@ -5,7 +5,7 @@ import { NONE, type NodeId } from "@kv/raft";
 import type { HttpHandler } from "@kv/rafthttp";
 import { ErrorCode, EtcdError, type NodeFields, type StoreStats } from "@kv/store";
 import { nodeFileSystem } from "@kv/wal";
-import { detectSplitBrain } from "../start/force-check.ts";
+import { detectSplitBrain } from "../guards/split-brain.ts";
 import { AUTH_ENABLED_PATH } from "../entries/auth-paths.ts";
 import type { Bootstrapped } from "../replication/bootstrapped.ts";
 import { knowsNoMembers, pollMembers } from "./fetch-members.ts";
@@ -29,7 +29,7 @@ import { memberStatus } from "../cluster/member-status.ts";
 import { statusPoller } from "../cluster/status-poller.ts";
 import { shownToClients } from "../cluster/placeholder-urls.ts";
 import { DivergenceCheck } from "../guards/log-divergence.ts";
-import { pendingInitialLevel } from "../start/initial-level.ts";
+import { pendingInitialLevel } from "./version-monitor.ts";
 import { JoinCoordinator } from "./join-coordinator.ts";
 import { Reconfigurer } from "./reconfigurer.ts";
 import { recoveryEpochOf } from "../replication/recovery-epoch.ts";
@@ -63,7 +63,6 @@ import { Dispatcher } from "./dispatcher.ts";
 import type { HistoryStart, IndexAges } from "../api/status-api.ts";
 import type { ServerDeps } from "./server-deps.ts";
 import { Shutdown, type StopReason } from "./shutdown.ts";
-import { startFirstContact } from "../guards/first-contact.ts";
 import { setAsideIfReplaced } from "./replaced-data.ts";
 
 // A healthy cluster applies a SYNC entry every 500 ms. Missing three of them counts as unhealthy.
@@ -168,8 +167,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       random,
       stats: this.#stats,
       readCount: () => this.#counts.reads + this.#counts.recursiveReads,
-      startFirstContact: (stack, deliver) =>
-        startFirstContact(started, stack, { config, clock, logger, deliver, onFatal: abort }),
+      abort,
       divergence: this.#divergence,
       events: {
         onFatal: (error) => this.#shutdown.fatal(error),

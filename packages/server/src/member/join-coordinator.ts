@@ -11,11 +11,12 @@ import type { Logger } from "../runtime/logger.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import { newRequest } from "../entries/v2/request.ts";
 import type { Server } from "../api/server-api.ts";
-import { hashToken, isKnownToken, recordToken } from "./join-tokens.ts";
+import { isKnownToken, recordToken } from "./join-tokens.ts";
 import type { Admission, EmptyReport, MemberReport } from "../cluster/peer-reports.ts";
 import { probePeer, probePeers, slowLinkOptions } from "../cluster/probe-peers.ts";
 import { autoPromotePath } from "../cluster/cluster.ts";
 import { encodeMemberContext, newMember } from "../cluster/member.ts";
+import { hashToken } from "../cluster/announce.ts";
 
 export interface JoinCoordinatorDeps {
   readonly server: Required<

@@ -10,13 +10,9 @@ import type { EmptyReport } from "../cluster/peer-reports.ts";
 import { DEFAULT_CLUSTER_TOKEN, type ServerConfig } from "../config/config.ts";
 import { newRequest } from "../entries/v2/request.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
+import { hashToken } from "../cluster/announce.ts";
 
 type Stack = Pick<RaftStack, "cluster" | "proposals" | "store">;
-
-/** Hashes the cluster token, so that peers can compare it without disclosing it. */
-export function hashToken({ initialClusterToken }: Pick<ServerConfig, "initialClusterToken">): string {
-  return createHash("sha256").update(initialClusterToken).digest("hex");
-}
 
 /** Whether the joiner has the leader's token or a member's. The default token counts only for that member itself. */
 export function isKnownToken(

@@ -8,16 +8,20 @@ import type { NodeId } from "@kv/raft";
 import { pathsOf, type FileSystem } from "@kv/wal";
 import type { Member } from "../api/server-api.ts";
 import type { MemberReport } from "../cluster/peer-reports.ts";
-import { pollPeers, probeUrls, slowLinkOptions, type ProbeContext } from "../cluster/probe-peers.ts";
+import {
+  pollPeers,
+  probeUrls,
+  slowLinkOptions,
+  startClock,
+  type ProbeContext,
+} from "../cluster/probe-peers.ts";
 import { otherInitialUrls } from "../cluster/urls.ts";
 import type { ServerConfig } from "../config/config.ts";
 import type { Clock } from "../runtime/clock.ts";
 import type { Logger } from "../runtime/logger.ts";
-import { joinStateFile, newNonce } from "../start/auto.ts";
 import { findSuccessor } from "../guards/decide-auto.ts";
 import { isInside } from "../datadir/inspect.ts";
-import { recordReplacement } from "../datadir/markers.ts";
-import { startClock } from "../start/waiting.ts";
+import { marker, newNonce, recordReplacement } from "../datadir/markers.ts";
 
 const POLL = { attempts: 40, intervalMs: 250 };
 
@@ -66,7 +70,10 @@ export async function setAsideIfReplaced(removed: RemovedMember): Promise<boolea
   await moveInto(fileSystem, config.dataDir, ["member"], name);
   if (config.replaceEtcd3) await recordReplacement({ fileSystem, paths });
   // The contacts keep the empty member from bootstrapping a second cluster if its peers go down now.
-  await joinStateFile({ fileSystem, paths }).write({ nonce: newNonce(removed), contacts: urls });
+  await marker({ fileSystem, paths }, "join-state").write({
+    nonce: newNonce(removed.random),
+    contacts: urls,
+  });
   logger.warn("this data belongs to a member that was replaced; moved it aside to rejoin", {
     code: "replaced-data-moved",
     successor,

@@ -12,6 +12,7 @@ import { newRequest, VERSION_PATH } from "../entries/v2/request.ts";
 import type { Member } from "../api/server-api.ts";
 import { clusterVersionOf, isLowerRelease } from "../cluster/versions.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
+import type { RaftStack } from "../replication/raft-stack.ts";
 
 export interface VersionMonitorDeps {
   readonly id: NodeId;
@@ -151,4 +152,15 @@ export class VersionMonitor {
     }
     return lowest;
   }
+}
+
+/**
+ * Returns `level` if the cluster has no feature level yet, and otherwise 0. The WAL's mark covers a lower level
+ * that the member has stored but not applied yet.
+ */
+export function pendingInitialLevel(
+  level: number,
+  { cluster, formatGuard: { markedLevel } }: Pick<RaftStack, "cluster" | "formatGuard">,
+): number {
+  return cluster.featureLevel === 0 && (markedLevel === 0 || markedLevel === level) ? level : 0;
 }

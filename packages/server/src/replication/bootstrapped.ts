@@ -4,6 +4,8 @@ import type { BootstrapPeer, MemoryStorage, NodeId } from "@kv/raft";
 import type { Store } from "@kv/store";
 import type { Member } from "../api/server-api.ts";
 import type { MemberStorage } from "./storage.ts";
+import type { FirstStart } from "../guards/first-contact.ts";
+import type { LogIdFile } from "../guards/log-id.ts";
 
 /** A member's identity and the peers that it starts with. */
 export interface StartPlan {
@@ -30,24 +32,15 @@ export interface Bootstrapped extends StartPlan {
    */
   readonly initialLevel?: number;
   /**
-   * The file of start/checks/log-id.ts. Absent without a data directory.
+   * Absent without a data directory.
    *
    * @internal
    */
-  readonly logId?:
-    | { readonly stored: string | null; save(record: { member: string; logId: string }): Promise<void> }
-    | undefined;
+  readonly logId?: LogIdFile | undefined;
   /** The members that --force-new-cluster has just dropped. */
   readonly previousPeers?: readonly Member[];
   /** Set if the member has not published since it started without data. */
   readonly firstStart?:
     | { readonly mode: FirstStart["mode"]; readonly removeMarker: () => Promise<void> }
     | undefined;
-}
-
-/** How a member that has not published yet was first started. */
-export interface FirstStart {
-  readonly mode: "new" | "join" | "restored" | "auto";
-  /** The members that it bootstrapped with. With `auto`, their IDs do not follow from the flags. */
-  readonly initialMembers: readonly Member[];
 }

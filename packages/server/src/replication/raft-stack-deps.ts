@@ -1,11 +1,10 @@
 // What a raft stack needs from the server, and the events that it reports back.
 
-import type { Message, NodeId } from "@kv/raft";
-import type { HttpRequest, RaftReceiver } from "@kv/rafthttp";
+import type { NodeId } from "@kv/raft";
 import type { Clock } from "../runtime/clock.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { Stats } from "../stats/stats.ts";
-import type { RaftStack } from "./raft-stack.ts";
+import type { DivergenceCheck } from "../guards/log-divergence.ts";
 
 /** The events that a raft stack reports to the server. */
 export interface RaftStackEvents {
@@ -20,20 +19,6 @@ export interface RaftStackEvents {
   readonly onVersion: (version: string, previous: string | null) => void;
 }
 
-/** Checks each peer before raft receives its messages, while a member starts without data. */
-export interface SenderCheck {
-  /** Whether the member must serve nothing, because a listed peer belongs to another running cluster. */
-  readonly isWaiting: boolean;
-  /** Records where the sender of a transport request can be queried. */
-  observe(request: HttpRequest): void;
-  /** Returns false if raft may receive the message now. Otherwise it is delivered later or dropped. Hot path. */
-  holds(message: Message): boolean;
-  /** Ends the check once a leader is known. Await it before publishing. Never rejects. */
-  finish(): Promise<void>;
-  /** Stops querying peers, and resolves when the data directory is no longer in use. */
-  stop(): Promise<void>;
-}
-
 export interface RaftStackDeps {
   /** The server's logger. The transport logs to a child of `rootLogger`. */
   readonly logger: Logger;
@@ -44,20 +29,9 @@ export interface RaftStackDeps {
   readonly stats: Stats;
   /** Returns the number of reads that this member has served. */
   readonly readCount: () => number;
-  /** Called once, before raft starts. `deliver` passes a message that the check has held to raft. */
-  readonly startFirstContact: (
-    stack: Pick<RaftStack, "cluster" | "loggedMembers">,
-    deliver: (message: Message) => void,
-  ) => SenderCheck | null;
-  /** Keeps out peers whose raft log differs. See start/checks/log-divergence.ts. */
-  readonly divergence: {
-    readonly logId: {
-      readonly value: string | null;
-      isRelated(other: string): boolean;
-      settle(): Promise<void>;
-    };
-    learnLogId(snapshotIndex: number): void;
-    readonly guard: Pick<SenderCheck, "holds"> & Required<Pick<RaftReceiver, "handshake">>;
-  };
+  /** Keeps out peers whose raft log differs. */
+  readonly divergence: DivergenceCheck;
+  /** Stops the member with the error of a guard. */
+  readonly abort: (error: unknown) => void;
   readonly events: RaftStackEvents;
 }

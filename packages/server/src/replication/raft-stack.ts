@@ -51,7 +51,8 @@ import { Replay } from "./replay.ts";
 import { startNode } from "./start-node.ts";
 import { HISTORY_SNAPSHOT_BYTES, HISTORY_WAL_BYTES } from "./storage.ts";
 import { stateMachine } from "./state-machine.ts";
-import type { RaftStackDeps, SenderCheck } from "./raft-stack-deps.ts";
+import type { RaftStackDeps } from "./raft-stack-deps.ts";
+import { FirstContact } from "../guards/first-contact.ts";
 
 /** The number of possible starting points for request IDs, which are 256 IDs apart. */
 const REQUEST_ID_STARTS = 2 ** 40;
@@ -77,7 +78,7 @@ export class RaftStack {
   readonly inbox: RaftInbox;
   readonly disk: TimedSaves;
   /** Null if the member has published before this start. */
-  readonly firstContact: SenderCheck | null;
+  readonly firstContact: FirstContact | undefined;
   readonly fsyncDurations: DurationHistogram;
   /** The time of the last apply, in monotonic milliseconds. */
   appliedAtMs: number = Number.NEGATIVE_INFINITY;
@@ -247,7 +248,20 @@ export class RaftStack {
       fetchStatus: (url) =>
         fetchStatus(url, { timeoutMs, ...dialOptions(config), clusterId: started.clusterId }),
     });
-    this.firstContact = deps.startFirstContact(this, (message) => this.inbox.step(message));
+    this.firstContact =
+      started.firstStart &&
+      new FirstContact({
+        ...started.firstStart,
+        id: started.id,
+        clusterId: started.clusterId,
+        config,
+        clock,
+        logger,
+        loggedMembers: this.loggedMembers() ?? [],
+        members: () => this.cluster.members(),
+        deliver: (message) => this.inbox.step(message),
+        onFatal: deps.abort,
+      });
     const machine = stateMachine(this, {
       clock,
       yieldLoop: () => this.#yieldLoop(),

@@ -5,15 +5,13 @@
 
 import type { NodeId } from "@kv/raft";
 import { fetchPeerRoute, type HttpRequest, type HttpResponse } from "@kv/rafthttp";
-import { z } from "zod";
 import { decideAuto } from "../guards/decide-auto.ts";
 import { memberId } from "../cluster/member.ts";
 import { formatInitialCluster, isPeerUrl, otherInitialUrls, parsePeerUrls } from "../cluster/urls.ts";
-import { dialOptions, requestTimeoutMs, type ServerConfig, NO_PEER_URLS } from "../config/config.ts";
+import { dialOptions, requestTimeoutMs, NO_PEER_URLS } from "../config/config.ts";
 import { reasonOf, StartError } from "../errors/fatal-errors.ts";
 import { messageResponse, methodNotAllowed } from "../http/encoding/responses.ts";
-import type { Member } from "../api/server-api.ts";
-import type { StartContext } from "./bootstrap.ts";
+import type { StartContext } from "./context.ts";
 import type { StartPlan } from "../replication/bootstrapped.ts";
 import { bootstrapPlan, readInitialCluster, validateInitialCluster } from "./new-cluster.ts";
 import {
@@ -24,35 +22,15 @@ import {
   type EmptyReport,
 } from "../cluster/peer-reports.ts";
 import { probeUrls, slowLinkOptions, type PeerProbe } from "../cluster/probe-peers.ts";
-import { StateFile } from "../datadir/state-file.ts";
-import { pause, waitingHandler, waitLogger } from "./waiting.ts";
-import { hashToken } from "../member/join-tokens.ts";
+import { pause, waitingHandler } from "./waiting.ts";
+import { waitLogger } from "../runtime/wait-logger.ts";
+import { hashToken, LISTEN_MS } from "../cluster/announce.ts";
+import { marker, newNonce, type Markers } from "../datadir/markers.ts";
 
-/**
- * How long a member listens before it proposes to bootstrap. If the cluster has grown beyond the list, the
- * unlisted members dial this member's URL within this time.
- */
-const LISTEN_MS = 3_000;
-/** How often a running member calls {@link announceCluster}. */
-export const ANNOUNCE_INTERVAL_MS: number = LISTEN_MS / 3;
 /** Caps the URLs that peers can make this member poll. It is ample for a large cluster. */
 const CONTACTS_MAX = 64;
-const NONCE_RANGE = 2 ** 32;
 
-interface JoinState {
-  readonly nonce: string;
-  /** The peer URLs of a cluster that was found. It stops dialling once it has removed this member's old ID. */
-  readonly contacts: readonly string[];
-}
-
-/** Remove this file before raft starts. Otherwise a member that loses only its WAL would keep its ID. */
-export function joinStateFile(context: Pick<StartContext, "fileSystem" | "paths">): StateFile<JoinState> {
-  return new StateFile<JoinState>(
-    context,
-    "join-state",
-    z.object({ nonce: z.string(), contacts: z.array(z.string()) }),
-  );
-}
+type JoinState = Markers["join-state"];
 
 /** Waits, without a time limit, until this member has a place in a cluster. @throws {StartError} */
 export async function planAuto(context: StartContext): Promise<StartPlan> {
@@ -65,28 +43,8 @@ export async function planAuto(context: StartContext): Promise<StartPlan> {
       throw error;
     },
   );
-  const stored = await joinStateFile(context).read();
-  return new AutoStart(context, stored ?? { nonce: newNonce(context), contacts: [] }, mismatch).run();
-}
-
-/**
- * Announces a running cluster to the listed peers that are not its members, as after a removal or a recovery on
- * an unlisted member. No member dials them otherwise, so they could bootstrap a second cluster. Never rejects.
- */
-export async function announceCluster(config: ServerConfig, members: readonly Member[]): Promise<void> {
-  const absent = otherInitialUrls(config).filter(
-    (url) => !members.some(({ peerUrls }) => peerUrls.includes(url)),
-  );
-  if (absent.length === 0) return;
-  const query = new URLSearchParams({
-    tokenHash: hashToken(config),
-    peerUrls: config.initialAdvertisePeerUrls.join(),
-  });
-  const options = { ...dialOptions(config), timeoutMs: LISTEN_MS, method: "POST" } as const;
-  // Failures are expected, because these peers are usually down.
-  await Promise.allSettled(
-    absent.map((url) => fetchPeerRoute(url, `${ANNOUNCE_PATH}?${query.toString()}`, options)),
-  );
+  const stored = await marker(context, "join-state").read();
+  return new AutoStart(context, stored ?? { nonce: newNonce(context.random), contacts: [] }, mismatch).run();
 }
 
 class AutoStart {
@@ -159,7 +117,7 @@ class AutoStart {
       case "renew-id":
         break;
     }
-    await this.#save({ nonce: newNonce(this.#context) });
+    await this.#save({ nonce: newNonce(this.#context.random) });
     return null;
   }
 
@@ -221,12 +179,7 @@ class AutoStart {
 
   async #save(change: Partial<JoinState>): Promise<void> {
     const state = { ...this.#state, ...change };
-    await joinStateFile(this.#context).write(state);
+    await marker(this.#context, "join-state").write(state);
     this.#state = state;
   }
-}
-
-/** Returns the nonce from which an empty member derives its ID. */
-export function newNonce({ random }: Pick<StartContext, "random">): string {
-  return `${random(NONCE_RANGE)}-${random(NONCE_RANGE)}`;
 }

@@ -9,7 +9,7 @@ import type { OpenedStorage } from "@kv/wal";
 import { ETCD_35 } from "../cluster/cluster.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
 import { StoredState } from "../stored/stored-state.ts";
-import type { BootstrapDeps } from "./bootstrap.ts";
+import type { BootstrapDeps } from "./context.ts";
 
 /** Opens the storage, after writing that snapshot if etcd 3.5 dropped any update. */
 export async function openAfterEtcd35(

@@ -15,7 +15,8 @@ import {
   snapshotOf,
 } from "../maintenance/etcd-snapshot.test.support.ts";
 import { memberConfig, startContext, startSingle } from "../server.test.support.ts";
-import { maybeConvertRestored } from "./etcdutl-restore.ts";
+import { inspect } from "../datadir/inspect.ts";
+import { convertRestored } from "./etcdutl-restore.ts";
 
 const ID = parseNodeId("1");
 const THREE = [1, 2, 3].map((port) => `http://127.0.0.1:${port}`);
@@ -48,8 +49,11 @@ async function restore(
   writeFileSync(pathsOf(dataDir).v3Database, fileOf({ ...bucketsOf(await snapshotOf(store)), ...edit }));
 }
 
-const convert = (dataDir: string, options: Partial<ServerConfig> = {}) =>
-  maybeConvertRestored(startContext(memberConfig(dataDir, options)));
+async function convert(dataDir: string, options: Partial<ServerConfig> = {}): Promise<void> {
+  const context = startContext(memberConfig(dataDir, options));
+  const { etcdutlRestore } = await inspect(context);
+  if (etcdutlRestore !== null) await convertRestored(etcdutlRestore, context);
+}
 
 test("a member serves the keys and leases at higher revisions, after a power loss at any step", async () => {
   await restore(disk.path);

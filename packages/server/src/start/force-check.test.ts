@@ -12,8 +12,10 @@ import { encodeMemberContext, newMember } from "../cluster/member.ts";
 import type { ServerConfig } from "../config/config.ts";
 import type { Member } from "../api/server-api.ts";
 import { memberConfig, startContext, temporaryDirectory } from "../server.test.support.ts";
-import type { StartContext } from "./bootstrap.ts";
-import { detectSplitBrain, previousPeers, mayForceNewCluster, updateForceMarker } from "./force-check.ts";
+import type { StartContext } from "./context.ts";
+import { mayForceNewCluster } from "./force-check.ts";
+import { updateForceMarker } from "../datadir/markers.ts";
+import { detectSplitBrain, previousPeers } from "../guards/split-brain.ts";
 
 const [OWN, OTHER, BACKUP, UNRELATED] = [
   parseNodeId("a"),
@@ -130,10 +132,10 @@ test("ignores the flag if the previous start had it, except in a copy of a runni
     mayForceNewCluster({ ...IDS, members: [newMember(OWN, [ownUrl]), other] }, [], context);
 
   expect(await mayForce(DOWN)).toBe(true);
-  await updateForceMarker(context);
+  await updateForceMarker(context, true);
   expect(await mayForce(DOWN)).toBe(false);
   expect(await mayForce(await kvPeer(OWN, null))).toBe(true);
-  await updateForceMarker(contextOf(options));
+  await updateForceMarker(contextOf(options), false);
   expect(await mayForce(DOWN)).toBe(true);
 });
 

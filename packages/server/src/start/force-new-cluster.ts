@@ -19,11 +19,10 @@ import type { ConfState, Entry, HardState, NodeId, Snapshot } from "@kv/raft";
 import { compareNodeIds, encodeConfChange } from "@kv/raft/codec";
 import type { Store } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
-import { previousPeers, mayForceNewCluster } from "./force-check.ts";
+import { mayForceNewCluster } from "./force-check.ts";
 import { hashFirstRequest } from "../guards/log-digest.ts";
-import { drawLogId, openLogId, spliceLogId } from "../guards/log-id.ts";
+import { drawLogId, spliceLogId } from "../guards/log-id.ts";
 import { attributesPath, storedMembers } from "../cluster/cluster.ts";
-import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { ConfChangeFold } from "../cluster/conf-change-fold.ts";
 import { encodeMemberContext, encodePromotionContext } from "../cluster/member.ts";
@@ -33,8 +32,11 @@ import { indexFloorAt, keepShortScale, recoveredIndex } from "../replication/ind
 import { startEpoch } from "../replication/recovery-epoch.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
 import { StoredState } from "../stored/stored-state.ts";
-import type { StartContext } from "./bootstrap.ts";
+import type { StartContext } from "./context.ts";
 import type { Bootstrapped } from "../replication/bootstrapped.ts";
+import { buildFirstSnapshot, firstConfState } from "../datadir/first-snapshot.ts";
+import { openLogId } from "../datadir/markers.ts";
+import { previousPeers } from "../guards/split-brain.ts";
 
 interface RaftLog {
   readonly hardState: HardState;
@@ -100,9 +102,9 @@ export async function forceNewCluster(
 /** Keeps two recoveries from one copy apart. By the half that stays, the transport recognizes the dropped members. */
 async function forkLogId({ metadata, memory }: OpenedStorage, context: StartContext): Promise<void> {
   const file = await openLogId(context, metadata.nodeId);
-  const previous = file?.stored ?? hashFirstRequest(memory);
+  const previous = file.stored ?? hashFirstRequest(memory);
   if (previous !== null)
-    await file?.save({ member: metadata.nodeId, logId: spliceLogId(previous, drawLogId(context.random)) });
+    await file.save({ member: metadata.nodeId, logId: spliceLogId(previous, drawLogId(context.random)) });
 }
 
 /**
@@ -148,15 +150,18 @@ async function saveRaisedSnapshot(
     const message = "cannot force a new cluster from a member that was removed";
     throw new StartError("E_CLUSTER_CONFIG", message, { fields: { code: "force-removed-member" } });
   }
-  // Only a backup's new ID has no name. Every reader of that backup knows the key in it.
-  const isBackup = store.peekNode(attributesPath(nodeId)) === null;
-  if (isBackup && store.peekNode(TOKEN_KEY_PATH) !== null)
-    store.delete(TOKEN_KEY_PATH, { dir: false, recursive: false });
-  startEpoch(store, recoveredIndex(store.index, floor, logger));
+  buildFirstSnapshot(store, {
+    cluster: "keep",
+    leases: "keep",
+    // Only a backup's new ID has no name.
+    tokenKey: store.peekNode(attributesPath(nodeId)) === null ? "drop" : "keep",
+    records: {},
+    index: () => startEpoch(store, recoveredIndex(store.index, floor, logger)),
+  });
   const meta = {
     index: Math.max(hardState.commit, log.entries.at(-1)?.index ?? 0) + 1,
     term: hardState.term,
-    confState: { voters: [nodeId], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false },
+    confState: firstConfState([{ id: nodeId, isLearner: false }]),
   };
   let sizeBytes = 0;
   async function* chunks(): AsyncGenerator<Uint8Array> {

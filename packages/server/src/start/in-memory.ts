@@ -1,7 +1,7 @@
 // Bootstraps a single-member cluster that lives only in memory, with the same state as a first start on disk.
 
 import { MemoryStable, type SnapshotFiles } from "@kv/raft/node";
-import { emptyState } from "./bootstrap.ts";
+import { emptyState } from "./open-storage.ts";
 import type { Bootstrapped } from "../replication/bootstrapped.ts";
 import { withDefaults, type ServerConfig } from "../config/config.ts";
 import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/member.ts";

@@ -6,28 +6,23 @@
 import type { NodeId } from "@kv/raft";
 import type { Store } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
-import { z } from "zod";
 import { featureLevelOf } from "../config/feature-level.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { StartError } from "../errors/fatal-errors.ts";
-import type { RaftStack } from "../replication/raft-stack.ts";
-import type { StartContext } from "./bootstrap.ts";
-import { StateFile } from "../datadir/state-file.ts";
-
-const markerFile = (context: StartContext): StateFile<{ clusterId: string }> =>
-  new StateFile(context, "initial-level", z.object({ clusterId: z.string() }));
+import type { StartContext } from "./context.ts";
+import { marker } from "../datadir/markers.ts";
 
 /** Records that this member starts without data and with an initial level. Call it before creating the WAL. */
 export async function recordInitialLevel(context: StartContext, clusterId: NodeId): Promise<void> {
-  if (context.config.initialFeatureLevel) await markerFile(context).write({ clusterId });
+  if (context.config.initialFeatureLevel) await marker(context, "initial-level").write({ clusterId });
 }
 
 /** Returns the configured initial level if the member's data was created with one, and otherwise 0. */
 export async function readInitialLevel(context: StartContext, clusterId: NodeId): Promise<number> {
   const { initialFeatureLevel = 0 } = context.config;
   if (initialFeatureLevel === 0) return 0;
-  return (await markerFile(context).read())?.clusterId === clusterId ? initialFeatureLevel : 0;
+  return (await marker(context, "initial-level").read())?.clusterId === clusterId ? initialFeatureLevel : 0;
 }
 
 /**
@@ -43,15 +38,4 @@ export function checkAutoLevel({ log }: OpenedStorage, store: Store, { config }:
   const hint = "add --feature-level=2 to raise the data permanently, or start without auto";
   const fields = { code: "auto-needs-level", hint };
   throw new StartError("E_CLUSTER_CONFIG", "auto cannot use data of feature level 0", { fields });
-}
-
-/**
- * Returns `level` if the cluster has no feature level yet, and otherwise 0. The WAL's mark covers a lower level
- * that the member has stored but not applied yet.
- */
-export function pendingInitialLevel(
-  level: number,
-  { cluster, formatGuard: { markedLevel } }: Pick<RaftStack, "cluster" | "formatGuard">,
-): number {
-  return cluster.featureLevel === 0 && (markedLevel === 0 || markedLevel === level) ? level : 0;
 }

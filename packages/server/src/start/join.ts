@@ -6,7 +6,7 @@ import { compareBytewise, otherInitialUrls, sameUrls } from "../cluster/urls.ts"
 import { releaseOf } from "../config/config.ts";
 import { StartError } from "../errors/fatal-errors.ts";
 import type { Member } from "../api/server-api.ts";
-import type { StartContext } from "./bootstrap.ts";
+import type { StartContext } from "./context.ts";
 import type { StartPlan } from "../replication/bootstrapped.ts";
 import { readInitialCluster } from "./new-cluster.ts";
 import { probePeer, probePeers, type PeerProbe } from "../cluster/probe-peers.ts";

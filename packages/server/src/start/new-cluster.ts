@@ -15,11 +15,12 @@ import { requestTimeoutMs } from "../config/config.ts";
 import type { ServerConfig } from "../config/public-config.ts";
 import { StartError, type ErrorFields } from "../errors/fatal-errors.ts";
 import type { Member } from "../api/server-api.ts";
-import type { StartContext } from "./bootstrap.ts";
+import type { StartContext } from "./context.ts";
 import type { StartPlan } from "../replication/bootstrapped.ts";
 import { probePeer, type PeerProbe } from "../cluster/probe-peers.ts";
 import { waitForNames } from "./wait-for-dns.ts";
-import { pause, waitingHandler, waitLogger } from "./waiting.ts";
+import { pause, waitingHandler } from "./waiting.ts";
+import { waitLogger } from "../runtime/wait-logger.ts";
 
 /** While an older kvd restarts, it lists its members once it has a leader, or after some seconds without one. */
 const RESTARTING_PEER_TIMEOUT_MS = 10_000;

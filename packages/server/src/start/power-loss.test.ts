@@ -8,7 +8,7 @@ import { z } from "zod";
 import { PowerLossModel } from "../../../../testing/support/power-loss.mjs";
 import { newRequest } from "../entries/v2/request.ts";
 import { memberConfig, startContext, startSingle } from "../server.test.support.ts";
-import { updateForceMarker } from "./force-check.ts";
+import { updateForceMarker } from "../datadir/markers.ts";
 import { StateFile } from "../datadir/state-file.ts";
 
 let disk: PowerLossModel;
@@ -60,7 +60,7 @@ test("the marker of --force-new-cluster is created and removed durably", async (
   disk.restore({ member: null });
 
   for (const forceNewCluster of [true, false]) {
-    await updateForceMarker(startContext(memberConfig(disk.path, { forceNewCluster })));
+    await updateForceMarker(startContext(memberConfig(disk.path)), forceNewCluster);
     expect(Object.keys(disk.durable())).toHaveLength(forceNewCluster ? 2 : 1);
   }
 });

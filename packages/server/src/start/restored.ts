@@ -2,29 +2,26 @@
 // new member, although it is one.
 
 import type { Store } from "@kv/store";
-import type { OpenedStorage } from "@kv/wal";
+import type { WalMetadata } from "@kv/wal";
 import { storedMembers } from "../cluster/cluster.ts";
 import { NO_PEER_URLS } from "../config/config.ts";
 import { otherInitialUrls } from "../cluster/urls.ts";
 import { StartError } from "../errors/fatal-errors.ts";
-import { LAST_BACKUP_PATH } from "../maintenance/backups.ts";
-import type { StartContext } from "./bootstrap.ts";
+import type { StartContext } from "./context.ts";
 import type { MemberReport } from "../cluster/peer-reports.ts";
 import { probePeers, probeUrls } from "../cluster/probe-peers.ts";
 import { waitingHandler } from "./waiting.ts";
-import { decideStart, enforce, hasStarted } from "../guards/decide-start.ts";
-import { firstStartFile } from "../guards/first-contact.ts";
+import { decideStart, enforce } from "../guards/decide-start.ts";
+import { marker } from "../datadir/markers.ts";
 
-/** Returns false, without any check, unless the directory is unchanged since a restore. @throws {StartError} */
+/** @throws {StartError} */
 export async function checkRestored(
-  { metadata: { nodeId: id, clusterId }, log, snapshot }: OpenedStorage,
+  { nodeId: id, clusterId }: WalMetadata,
   store: Store,
   context: StartContext,
-): Promise<boolean> {
+): Promise<void> {
   const { config, logger } = context;
-  if (log.entries.length > 0 || log.hardState.term !== snapshot?.meta.term) return false;
   const members = storedMembers(store);
-  if (store.peek(LAST_BACKUP_PATH) === null || members.some(hasStarted)) return false;
   if (
     members[0]?.peerUrls[0] === NO_PEER_URLS[0] ||
     (members.length === 1 && config.initialClusterState === "auto")
@@ -34,8 +31,7 @@ export async function checkRestored(
   const peers = members.filter((member) => member.id !== id);
   const probes = await probePeers(peers, "logged", config);
   enforce(decideStart("restored", { id, clusterId, members }, probes), logger);
-  if (peers.length > 0) await firstStartFile(context).write({ mode: "restored", initialMembers: [] });
-  return true;
+  if (peers.length > 0) await marker(context, "first-start").write({ mode: "restored", initialMembers: [] });
 }
 
 /** Prevents each machine that was restored as a single member from running as a cluster of its own. */

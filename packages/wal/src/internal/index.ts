@@ -5,5 +5,6 @@
  * @module
  */
 
+export { listOrEmpty } from "../file-system.ts";
 export { isWalFile } from "../segment.ts";
 export { StagedSwitch } from "../staged-switch.ts";

@@ -10,6 +10,7 @@ export { GrpcCode, grpcFailure } from "../../http/engine/http2/grpc-status.ts";
 export { grpcTransport } from "../../http/engine/http2/http2-connection.ts";
 export { isGrpcCall } from "../../http/engine/http2/stream-request.ts";
 export { isV3Request, v3Unavailable } from "../../http/v3/router.ts";
+export { hasWal } from "../../datadir/inspect.ts";
 export { findReplacementMarker } from "../../datadir/markers.ts";
 export { GRPC_CODE_NAMES, type GrpcMetrics } from "../../stats/grpc-metrics.ts";
 export { PROGRESS_INTERVAL_MS } from "../../streams/watch-stream.ts";

@@ -14,12 +14,12 @@ import type { Store } from "@kv/store";
 import type { StagedSwitch } from "@kv/wal/internal";
 import { levelInfo } from "../../config/feature-level.ts";
 import type { StartError } from "../../errors/fatal-errors.ts";
-import type { StartContext } from "../bootstrap.ts";
-import { drawLogId, openLogId, spliceLogId } from "../../guards/log-id.ts";
-import { recordReplacement } from "../../datadir/markers.ts";
-import { pause, waitLogger } from "../waiting.ts";
+import type { StartContext } from "../context.ts";
+import { drawLogId, spliceLogId } from "../../guards/log-id.ts";
+import { marker, recordReplacement } from "../../datadir/markers.ts";
+import { pause } from "../waiting.ts";
 import { Converter, TAKEOVER_LEVEL } from "./converter.ts";
-import { decideTakeover, isOfPlan, newestOf, takeoverError } from "./decide.ts";
+import { decideTakeover, isOfPlan, newestOf } from "./decide.ts";
 import type { EtcdPeer, EtcdReport, TakeoverPlan } from "./decide.ts";
 import {
   DownloadError,
@@ -29,6 +29,8 @@ import {
   type PeerState,
   type Progress,
 } from "./peer-protocol.ts";
+import { waitLogger } from "../../runtime/wait-logger.ts";
+import { takeoverError } from "../../datadir/classify.ts";
 
 /** Limits how long a member that rejects the takeover stays up for peers that still need its report. */
 const REJECTION_GRACE_MS = 10_000;
@@ -46,7 +48,7 @@ export async function agreeOnTakeover(files: StagedSwitch, context: StartContext
       "start etcd with that flag, stop it, and start kvd without it",
     );
   const logId = await new Agreement(own, converter, files, context).run();
-  await (await openLogId(context, null))?.save({ member: own.id, logId });
+  await marker(context, "log-id").write({ member: own.id, logId });
   await files.commit(context.clock.unixMs());
   return converter.release(logId);
 }

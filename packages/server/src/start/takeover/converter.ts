@@ -2,16 +2,13 @@
 
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import { LEASE_LIMITS, type Store } from "@kv/store";
-import { attributesPath, MEMBERS, REMOVED } from "../../cluster/cluster.ts";
-import { attributesJson, raftAttributesJson } from "../../cluster/member.ts";
-import { clusterVersionAt } from "../../config/feature-level.ts";
 import { AUTH_ENABLED_PATH } from "../../entries/auth-paths.ts";
-import { VERSION_PATH } from "../../entries/v2/request.ts";
 import { allocate, budgetBytes } from "../../memory/allocation.ts";
 import { processLimits } from "../../memory/process-limits.ts";
-import type { StartContext } from "../bootstrap.ts";
+import type { StartContext } from "../context.ts";
 import type { EtcdReport } from "./decide.ts";
 import { readEtcdMember, type EtcdMember } from "./etcd-member.ts";
+import { buildFirstSnapshot } from "../../datadir/first-snapshot.ts";
 
 /** The feature level that serves the v3 API. */
 export const TAKEOVER_LEVEL = 2;
@@ -46,17 +43,8 @@ export class Converter {
     this.#encoded = null;
     const { store, report, removedIds } = this.#member ?? (await this.#read());
     [this.#member, this.#encoded] = [null, { planId, store }];
-    const put = (path: string, value: string): void =>
-      void store.set(path, { dir: false, value, expiration: null, refresh: false });
-    for (const { id, name, peerUrls, clientUrls, isLearner } of report.members) {
-      put(
-        `${MEMBERS}/${id}/raftAttributes`,
-        raftAttributesJson(peerUrls, isLearner ? { autoPromote: false } : null),
-      );
-      if (name !== "") put(attributesPath(id), attributesJson(name, clientUrls));
-    }
-    for (const id of removedIds) put(`${REMOVED}/${id}`, "");
-    put(VERSION_PATH, clusterVersionAt(TAKEOVER_LEVEL));
+    const cluster = { members: report.members, removedIds, level: TAKEOVER_LEVEL };
+    buildFirstSnapshot(store, { cluster, leases: "keep", tokenKey: "drop", records: {}, index: "keep" });
     yield* store.freezeWithLog().encode({ pause: this.#pause, reuseBuffer: true });
   }
 

@@ -4,16 +4,14 @@
 // etcd's writes. One database must therefore have every write that etcd may have acknowledged.
 
 import type { NodeId, SnapshotMeta } from "@kv/raft";
-import type { Member } from "../../api/server-api.ts";
-import { StartError } from "../../errors/fatal-errors.ts";
-import type { LogFields } from "../../runtime/logger.ts";
+import { takeoverError } from "../../datadir/classify.ts";
+import type { StartError } from "../../errors/fatal-errors.ts";
 import { spliceLogId } from "../../guards/log-id.ts";
 import { hashOf } from "../../guards/log-digest.ts";
+import { firstConfState, type FirstMember } from "../../datadir/first-snapshot.ts";
 
 /** A member of the etcd cluster. */
-export interface EtcdPeer extends Member {
-  readonly isLearner: boolean;
-}
+export type EtcdPeer = FirstMember;
 
 /** Describes the files of one etcd member. It changes only if etcd runs again. */
 export interface EtcdReport {
@@ -54,16 +52,6 @@ export type TakeoverDecision =
 export const RESTORE_HINT =
   "start etcd, save a snapshot from an intact member, and restore it on every member with etcdutl";
 
-/** The remedy if one member's files are corrupt. */
-export const CORRUPT_HINT =
-  "start etcd and replace this member, or restore a snapshot on every member with etcdutl";
-
-/** Creates the error of a takeover that has changed nothing. */
-export function takeoverError(reason: string, hint: string, details: LogFields = {}): StartError {
-  const fields = { code: "takeover-rejected", reason, ...details, hint };
-  return new StartError("E_V3_DATA", "cannot take over etcd's data", { fields });
-}
-
 /** Decides from at least one report. All must be from the same cluster. */
 export function decideTakeover(reports: readonly EtcdReport[]): TakeoverDecision {
   const { members, commit } = newestOf(reports);
@@ -100,18 +88,10 @@ export function decideTakeover(reports: readonly EtcdReport[]): TakeoverDecision
     return { outcome: "reject", error: takeoverError(reason, RESTORE_HINT, { members: states.join(", ") }) };
   }
 
-  const idsOf = (isLearner: boolean): NodeId[] =>
-    members.flatMap((member) => (member.isLearner === isLearner ? [member.id] : []));
   const meta = {
     index: Math.max(commit, ...ends.map(({ index }) => index)) + 1,
     term: Math.max(...all.map(({ term }) => term)) + 1,
-    confState: {
-      voters: idsOf(false),
-      learners: idsOf(true),
-      votersOutgoing: [],
-      learnersNext: [],
-      autoLeave: false,
-    },
+    confState: firstConfState(members),
   };
   const inputs = all.map((one) => [
     one.id,

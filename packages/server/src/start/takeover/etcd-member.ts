@@ -11,8 +11,9 @@ import { loadEtcdDatabase, readConsistentIndex, type LoadOptions } from "../../b
 import { UnsupportedDatabaseError } from "../../backend/database-reader.ts";
 import { REMOVED } from "../../cluster/cluster.ts";
 import { StoredState } from "../../stored/stored-state.ts";
-import { CORRUPT_HINT, takeoverError, RESTORE_HINT, type EtcdReport } from "./decide.ts";
+import { RESTORE_HINT, type EtcdReport } from "./decide.ts";
 import { catchUp, isInert, isV3Write } from "./etcd-entries.ts";
+import { CORRUPT_HINT, takeoverError } from "../../datadir/classify.ts";
 
 export interface ReadOptions extends Omit<LoadOptions, "v2" | "budgetBytes"> {
   /** Returns the memory for keys in a cluster of the given size. */
