@@ -8,7 +8,7 @@
 import { randomInt } from "node:crypto";
 import type { NodeId } from "@kv/raft";
 import { Store, StoreDataError } from "@kv/store";
-import { checkDataDirEmpty, nodeFileSystem, seedDataDir, type FileSystem } from "@kv/wal";
+import { checkDataDirEmpty, nodeFileSystem, pathsOf, seedDataDir, type FileSystem } from "@kv/wal";
 import type { Member } from "../api/server-api.ts";
 import { systemClock, type Clock } from "../runtime/clock.ts";
 import { NAMESPACES } from "../cluster/cluster.ts";
@@ -29,6 +29,7 @@ import {
 } from "../maintenance/backup-format.ts";
 import { LAST_BACKUP_PATH } from "../maintenance/backups.ts";
 import { buildFirstSnapshot, firstConfState } from "./first-snapshot.ts";
+import { marker } from "./markers.ts";
 
 /** Options for {@link restoreBackup}. All members of a cluster need the same ones, except for paths and `name`. */
 export interface RestoreOptions {
@@ -183,10 +184,14 @@ export async function restoreState(
     clusterId: clusterId(confState.voters),
   };
   const meta = { index: header.raftIndex, term: header.raftTerm, confState };
-  const state = store.freeze().encode({ pause, reuseBuffer: true });
+  // This runs under the directory's lock. An earlier restore with the same IDs may have left its log ID.
+  async function* state(): AsyncGenerator<Uint8Array> {
+    await marker({ paths: pathsOf(dataDir), fileSystem }, "log-id").remove();
+    yield* store.freeze().encode({ pause, reuseBuffer: true });
+  }
   // Releases that know only level 1 stop at the format record, before they could take a newer snapshot for a corrupt one.
   const format = level > 1 ? levelInfo(level).walFormat : 1;
-  await seedDataDir({ dataDir, walDir }, { metadata, meta, state, format, mayReplace }, fileSystem);
+  await seedDataDir({ dataDir, walDir }, { metadata, meta, state: state(), format, mayReplace }, fileSystem);
   const isAuthEnabled = store.peek("/2/enabled") === "true";
   return {
     backup: header,
