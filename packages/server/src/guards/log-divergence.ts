@@ -72,11 +72,18 @@ export class DivergenceCheck {
       isStopped: context.isCancelled,
       sleep: (delayMs) => new Promise((resolve) => void context.clock.after(delayMs, resolve)),
       deliver: context.deliver,
-      onDifference({ fields }, isStale) {
-        if (!isStale)
-          return warn("a peer has a different committed entry", { code: "peer-log-differs", ...fields });
-        const message = "a committed entry differs between this member and its peers";
-        context.onFatal(new ClusterDataError(message, { code: "log-divergence", ...fields }));
+      onDifference({ fields, isUnproven }, isStale) {
+        if (isStale) {
+          const message = isUnproven
+            ? "this member's raft log appears to be from an earlier cluster"
+            : "a committed entry differs between this member and its peers";
+          context.onFatal(new ClusterDataError(message, { code: "log-divergence", ...fields }));
+        } else if (isUnproven)
+          warn("ignoring a peer until its raft log can be compared", {
+            code: "peer-log-unverified",
+            ...fields,
+          });
+        else warn("a peer has a different committed entry", { code: "peer-log-differs", ...fields });
       },
       onError: context.onFatal,
     });
