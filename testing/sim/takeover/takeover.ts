@@ -44,7 +44,7 @@ export class Takeover {
     const deps = {
       network,
       random: (purpose: string) => world.random(purpose),
-      options: () => ({ replaceEtcd3: true, walDir: this.#walDir }),
+      options: () => ({ replaceEtcd3: true, enableV2: true, walDir: this.#walDir }),
       onStarted: () => void (this.#hasServed = true),
     };
     this.#machines = Array.from(

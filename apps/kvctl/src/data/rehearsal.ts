@@ -37,6 +37,9 @@ export interface TakeoverVerdict {
 
 const HAS_OBSTACLES: TakeoverVerdict = { outcome: "not possible", reason: "see the obstacles", hint: null };
 
+const V2_HINT =
+  "kvd needs --enable-v2=true to take over the v2 keys and users, or --enable-v2=false to omit them";
+
 /** A rehearsal takes several times as long as the rest of an inspection, so it is opt-in for larger directories. */
 const DEFAULT_MAX_BYTES = 100_000_000;
 
@@ -64,6 +67,7 @@ export class Rehearsal {
       }
       const { report } = await readEtcdMember(place, {
         fileSystem: nodeFileSystem,
+        enableV2: true,
         pause: setImmediate,
         budgetBytes(memberCount) {
           isSingle = memberCount === 1;
@@ -105,7 +109,7 @@ export class Rehearsal {
       return {
         outcome: "possible",
         reason: `kvd --replace-etcd3 would use the data of ${name || id}`,
-        hint: null,
+        hint: reports.some(({ v2 }) => v2 === "merged") ? V2_HINT : null,
       };
     }
     if (decision.outcome === "wait") {
@@ -136,7 +140,11 @@ export function takeoverReportOf({ obstacles, ...data }: Survey, isSingle: boole
 
 export function snapshotVerdict({ obstacles }: TakeoverReport): TakeoverVerdict {
   if (obstacles.length > 0) return HAS_OBSTACLES;
-  return { outcome: "possible", reason: "no obstacle in the v3 data; a snapshot has no v2 keys", hint: null };
+  return {
+    outcome: "possible",
+    reason: "no obstacle in the v3 data; a snapshot cannot show whether etcd also has v2 keys",
+    hint: "to find v2 keys, inspect a copy of each member's data directory",
+  };
 }
 
 /** Returns the lines of the text report. */

@@ -13,7 +13,7 @@ import { ETCD3_DEFAULTS, FLAGS, LIMIT_FLAGS } from "./flags.ts";
 import { gatewayOf } from "./gateway-config.ts";
 import type { GatewayConfig } from "./gateway-config.ts";
 import { modeWarnings } from "./mode-flags.ts";
-import { checkSwitch, dataDirOf, etcd3Value, ignoredSummary, watchProgressMsOf } from "./replace-etcd3.ts";
+import { checkSwitch, dataDirOf, etcd3Value, switchWarnings, watchProgressMsOf } from "./replace-etcd3.ts";
 import { clientCertUserOf, tlsFilesOf } from "./tls-config.ts";
 import type { FlagPrefix } from "./tls-config.ts";
 import type { ConfigWarning, ConsoleMode, EngineName, TlsFiles, UpstreamTimeouts } from "./types.ts";
@@ -169,6 +169,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
     forceNewCluster: flags.get("force-new-cluster"),
     takeOverV3Data: flags.get("take-over-v3-data"),
     ...(replaceEtcd3 && { replaceEtcd3 }),
+    ...(replaceEtcd3 && flags.isSet("enable-v2") && { enableV2: flags.get("enable-v2") }),
     etcd3Peers: flags.get("etcd3-peers"),
     featureLevel,
     ...(initialFeatureLevel > 0 && { initialFeatureLevel }),
@@ -211,7 +212,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
     proxyWarnings: modeWarnings(flags, "proxy"),
     warnings: [
       ...flags.warnings,
-      ...ignoredSummary(flags),
+      ...switchWarnings(flags),
       ...(flags.get("experimental-v3demo") ? [V3_WARNING] : []),
       ...(flags.get("gateway").length > 0 ? modeWarnings(flags, "gateway") : []),
       ...originWarnings(flags.get("cors")),

@@ -319,7 +319,7 @@ const TABLE = {
   "enable-v2": compatibility(
     boolean,
     "true",
-    "accepted for compatibility with etcd 3.4; the v2 API is always enabled",
+    "whether --replace-etcd3 takes over etcd's v2 keys; the v2 API is always enabled",
   ),
 } as const;
 

@@ -43,8 +43,19 @@ test.each(["--watch-progress-notify-interval", "--experimental-watch-progress-no
 
 test("lists the ignored settings in one warning", () => {
   expect(config("--memory-mlock --enable-v2=false --log-level warn --enable-pprof").warnings).toMatchObject([
-    { flag: "--enable-pprof,--enable-v2,--memory-mlock" },
+    { flag: "--enable-pprof,--memory-mlock" },
+    { flag: "--enable-v2", message: expect.stringContaining("takeover") },
   ]);
+});
+
+test("passes --enable-v2 to the takeover only if it is set", () => {
+  const flags = ["--enable-v2", "--enable-v2=false", "--name=a"];
+
+  expect(flags.map((flag) => config(flag).server.enableV2)).toStrictEqual([true, false, undefined]);
+});
+
+test("warns that the node engine leaves the programs without gRPC", () => {
+  expect(config("--http-engine=node").warnings).toMatchObject([{ code: "grpc-unavailable" }]);
 });
 
 test.each([

@@ -112,16 +112,31 @@ export function watchProgressMsOf(flags: FlagSet): number | undefined {
   return PROGRESS_FLAGS.map((name) => etcd3Value(flags, name, ETCD_DURATION)).find(Boolean);
 }
 
+/** Returns the warnings about settings with which kvd serves other APIs than etcd. */
+export function switchWarnings(flags: FlagSet): readonly ConfigWarning[] {
+  if (!flags.get(SWITCH)) return [];
+  const warnings = [...ignoredSummary(flags)];
+  // kvctl needs the v2 API.
+  if (!flags.get("enable-v2")) {
+    const message = "kvd still serves the v2 API; this flag only omits etcd's v2 keys from a takeover";
+    warnings.push({ message, code: "flag-ignored", flag: "--enable-v2" });
+  }
+  if (flags.get("http-engine") === "node") {
+    const message = "this HTTP engine serves no gRPC, so etcdctl and most etcd 3 clients cannot connect";
+    warnings.push({ message, code: "grpc-unavailable", flag: "--http-engine=node" });
+  }
+  return warnings;
+}
+
 /** Returns one warning for all settings that have no effect despite the switch. */
-export function ignoredSummary(flags: FlagSet): readonly ConfigWarning[] {
+function ignoredSummary(flags: FlagSet): readonly ConfigWarning[] {
   const names = new Set([...flags.ignored, ...flags.etcd3.keys()]);
   if (flags.get("enable-pprof")) names.add("enable-pprof");
-  if (!flags.get("enable-v2")) names.add("enable-v2"); // kvctl needs the v2 API
   const ignored = [...names].filter((name) => !APPLIED_WITH_SWITCH.has(name) && !IGNORED_FLAGS.has(name));
   // A watch's progress interval can only be shortened.
   if ((watchProgressMsOf(flags) ?? 0) > PROGRESS_INTERVAL_MS)
     ignored.push(...PROGRESS_FLAGS.filter((name) => names.has(name)));
-  if (!flags.get(SWITCH) || ignored.length === 0) return [];
+  if (ignored.length === 0) return [];
   const flag = ignored
     .toSorted()
     .map((name) => `--${name}`)

@@ -3,6 +3,7 @@
 // The store gets what etcd has served. If the database descends from a snapshot of kv, kv's own buckets are therefore
 // ignored: they would revive keys, leases and permissions that etcd's clients did not have.
 
+import { createHash } from "node:crypto";
 import type { Store } from "@kv/store";
 import { fillImage, mergeV2Tree, Tombstones, type KeyValue } from "@kv/store/internal";
 import type { FileSystem } from "@kv/wal";
@@ -39,6 +40,8 @@ export interface LoadedDatabase extends Survey {
   /** False if a rehearsal has omitted the v3 keys. */
   readonly hasKeys: boolean;
   readonly members: readonly V3Member[];
+  /** A hash of the current v3 keys with their values, revisions and leases. No compaction changes it. */
+  readonly keysHash: string;
 }
 
 /** The part of the time that the survey takes. */
@@ -74,7 +77,13 @@ export function loadEtcdDatabase(path: string, options: LoadOptions): Promise<Lo
     const keys: KeyValue[] = [];
     const tombstones = new Tombstones({ unknownThrough: 0, ranges: [] });
     let isOverBudget = false;
+    const hash = createHash("sha256");
     const onKey = (kv: KeyValue, neededBytes: number): void => {
+      // UTF-8 would turn all bytes that are not valid in it into one character.
+      hash.update(
+        `${kv.modRevision} ${kv.lease} ${kv.key.length} ${kv.value.length} ${kv.key}${kv.value}`,
+        "utf16le",
+      );
       isOverBudget ||= neededBytes > budgetBytes;
       if (!isOverBudget) keys.push(kv);
     };
@@ -84,11 +93,11 @@ export function loadEtcdDatabase(path: string, options: LoadOptions): Promise<Lo
       report(SURVEY_PERCENT * step.value);
       await pause();
     }
-    const survey = step.value;
+    const [survey, keysHash] = [step.value, hash.digest("hex")];
     const hasKeys = !isOverBudget && survey.neededBytes <= budgetBytes;
     onSurvey?.(survey, hasKeys);
     if (survey.obstacles[0] !== undefined) throw survey.obstacles[0];
-    if (!hasKeys && onSurvey) return { ...survey, store: emptyStore(0).store, hasKeys, members };
+    if (!hasKeys && onSurvey) return { ...survey, store: emptyStore(0).store, hasKeys, members, keysHash };
     if (!hasKeys) throw tooLarge(survey.neededBytes, budgetBytes, members);
     const store = await runSliced(
       buildStore(open, { revision: survey.revision, keys, tombstones }, options),
@@ -99,7 +108,7 @@ export function loadEtcdDatabase(path: string, options: LoadOptions): Promise<Lo
     );
     if (store.treeBytes > budgetBytes && !onSurvey) throw tooLarge(store.treeBytes, budgetBytes, members);
     report(100);
-    return { ...survey, store, hasKeys, members };
+    return { ...survey, store, hasKeys, members, keysHash };
   });
 }
 

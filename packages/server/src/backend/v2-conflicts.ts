@@ -11,6 +11,12 @@ import { UnsupportedDatabaseError } from "./record-reader.ts";
 /** An error shows this many names. */
 const EXAMPLES_MAX = 5;
 
+/** Counts the keys, including hidden ones, and the users and roles in etcd's v2 store. */
+export function countV2Data(v2: Store): { readonly v2Keys: number; readonly v2Accounts: number } {
+  const v2Accounts = recordNames(v2, USERS).length + recordNames(v2, ROLES).length;
+  return { v2Keys: v2.usage.at(KEYS_NAMESPACE)?.fileCount ?? 0, v2Accounts };
+}
+
 /** Compares the content of a database with the v2 store. */
 export class V2Conflicts {
   /** The number of v2 keys, including hidden ones. */
@@ -21,7 +27,7 @@ export class V2Conflicts {
 
   constructor(v2: Store) {
     this.#v2 = v2;
-    this.keyCount = v2.usage.at(KEYS_NAMESPACE)?.fileCount ?? 0;
+    this.keyCount = countV2Data(v2).v2Keys;
   }
 
   /** A v3 key collides if v2 has its path, or if a parent is a v2 key or has a TTL that would delete it. */
@@ -71,7 +77,10 @@ export class V2Conflicts {
 }
 
 function conflict(message: string, remedy: string): UnsupportedDatabaseError {
-  return new UnsupportedDatabaseError(message, `start etcd with --enable-v2, then ${remedy}`);
+  return new UnsupportedDatabaseError(
+    message,
+    `start etcd with --enable-v2, then ${remedy}; or omit all v2 data with kvd --enable-v2=false`,
+  );
 }
 
 function listOf(names: readonly string[], count: number = names.length): string {

@@ -85,6 +85,8 @@ export interface ServerConfig {
   readonly takeOverV3Data: boolean;
   /** @internal Converts etcd 3's data, and selects etcd 3's behavior where kv has another. Default: false. */
   readonly replaceEtcd3?: boolean;
+  /** @internal Whether etcd has served its v2 data. A takeover of such data requires the option. */
+  readonly enableV2?: boolean;
   /**
    * Announces an etcd 3 version, so that the member can serve v2 data in an etcd 3 cluster. Default: false.
    */
@@ -145,6 +147,7 @@ export function withDefaults({
   forceNewCluster = false,
   takeOverV3Data = false,
   replaceEtcd3 = false,
+  enableV2,
   etcd3Peers = false,
   featureLevel = 0,
   initialFeatureLevel,
@@ -222,6 +225,7 @@ export function withDefaults({
     etcd3Peers,
     featureLevel,
     ...(replaceEtcd3 && { replaceEtcd3 }),
+    ...(enableV2 !== undefined && { enableV2 }),
     ...(initialFeatureLevel ? { initialFeatureLevel } : {}),
     ...(maxTxnOps !== undefined && { maxTxnOps }),
     ...(maxRequestBytes !== undefined && { maxRequestBytes }),

@@ -19,7 +19,7 @@ import { drawLogId, spliceLogId } from "../../guards/log-id.ts";
 import { marker, recordReplacement } from "../../datadir/markers.ts";
 import { pause } from "../waiting.ts";
 import { Converter, TAKEOVER_LEVEL } from "./converter.ts";
-import { decideTakeover, isOfPlan, newestOf } from "./decide.ts";
+import { checkV2, decideTakeover, isOfPlan, newestOf } from "./decide.ts";
 import type { EtcdPeer, EtcdReport, TakeoverPlan } from "./decide.ts";
 import {
   DownloadError,
@@ -47,6 +47,9 @@ export async function agreeOnTakeover(files: StagedSwitch, context: StartContext
       "--force-new-cluster is set",
       "start etcd with that flag, stop it, and start kvd without it",
     );
+  // A takeover that has begun may not need the flag, so only the agreement can reject that.
+  const undecided = files.planId === null ? checkV2([own], own.members) : null;
+  if (undecided !== null) throw undecided;
   const logId = await new Agreement(own, converter, files, context).run();
   await marker(context, "log-id").write({ member: own.id, logId });
   await files.commit(context.clock.unixMs());
@@ -86,7 +89,10 @@ class Agreement {
       const reports = await this.#poll();
       if (files.planId !== null && this.#isSettled(reports)) return files.planId;
 
-      const decision = decideTakeover(reports);
+      const isBegun = this.#progressOfAll(reports).some(
+        (one) => one?.planId === files.planId && one.isFenced,
+      );
+      const decision = decideTakeover(reports, isBegun ? files.planId : null);
       if (decision.outcome !== "wait" && !newestOf(reports).members.some(({ id }) => id === own.id))
         throw takeoverError(
           "the cluster does not list this member",

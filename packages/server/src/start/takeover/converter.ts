@@ -49,7 +49,7 @@ export class Converter {
   }
 
   async #read(): Promise<EtcdMember> {
-    const { paths, fileSystem, logger, clock, now } = this.#context;
+    const { config, paths, fileSystem, logger, clock, now } = this.#context;
     let loggedAtMs = Number.NEGATIVE_INFINITY;
     const onProgress = (percent: number): void => {
       if (clock.now() - loggedAtMs < PROGRESS_INTERVAL_MS) return;
@@ -61,18 +61,25 @@ export class Converter {
       fileSystem,
       budgetBytes: (count) =>
         allocate(budgetBytes(processLimits(), count === 1 ? "single" : "clustered")).keysBytes,
+      enableV2: config.enableV2,
       now,
       pause: this.#pause,
       onProgress,
     });
-    const { report, v2KeyCount: v2Keys, store } = member;
+    const { report, v2Counts, store } = member;
+    const { v2Keys } = v2Counts;
     logger.info("read etcd's data", {
       keys: report.keyCount,
       v2Keys,
       revision: report.revision,
       raftIndex: report.commit,
     });
-    if (v2Keys > 0 && store.peek(AUTH_ENABLED_PATH) === "true")
+    if (report.v2 === "omitted")
+      logger.warn("omitting etcd's v2 data, which stays in its replaced files", {
+        code: "takeover-v2-omitted",
+        ...v2Counts,
+      });
+    if (report.v2 === "merged" && v2Keys > 0 && store.peek(AUTH_ENABLED_PATH) === "true")
       logger.warn("authentication applies to v2 and v3 clients alike", { code: "takeover-v2-auth", v2Keys });
     if (store.leases.all().length >= LEASE_LIMITS.count)
       logger.warn("etcd has more leases than kv grants", {

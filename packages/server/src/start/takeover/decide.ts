@@ -13,7 +13,7 @@ import { firstConfState, type FirstMember } from "../../datadir/first-snapshot.t
 /** A member of the etcd cluster. */
 export type EtcdPeer = FirstMember;
 
-/** Describes the files of one etcd member. It changes only if etcd runs again. */
+/** Describes the files of one etcd member. It changes only if etcd runs again, or kvd gets other flags. */
 export interface EtcdReport {
   readonly id: NodeId;
   readonly clusterId: NodeId;
@@ -30,6 +30,10 @@ export interface EtcdReport {
   readonly members: readonly EtcdPeer[];
   /** Whether the member follows a source that has drawn a part of the plan's ID. kvd 1.3 does not. */
   readonly acceptsDrawnId?: boolean | undefined;
+  /** A hash of the v3 keys at `revision`. kvd 1.3 reports none. */
+  readonly keysHash?: string | undefined;
+  /** What --enable-v2 does with the member's v2 keys, users and roles. kvd 1.3 merges any that it has. */
+  readonly v2?: "none" | "merged" | "omitted" | "undecided" | undefined;
 }
 
 /** What the members agree on. */
@@ -52,8 +56,14 @@ export type TakeoverDecision =
 export const RESTORE_HINT =
   "start etcd, save a snapshot from an intact member, and restore it on every member with etcdutl";
 
-/** Decides from at least one report. All must be from the same cluster. */
-export function decideTakeover(reports: readonly EtcdReport[]): TakeoverDecision {
+/**
+ * Decides from at least one report. All must be from the same cluster. `begunId` is the ID of a staged snapshot for which
+ * a member has fenced etcd. Such a takeover is finished as it was planned, possibly by an earlier release.
+ */
+export function decideTakeover(
+  reports: readonly EtcdReport[],
+  begunId: string | null = null,
+): TakeoverDecision {
   const { members, commit } = newestOf(reports);
   const missing = members.filter(({ id }) => !reports.some((report) => report.id === id));
   if (missing.length > 0) return { outcome: "wait", missing };
@@ -82,11 +92,12 @@ export function decideTakeover(reports: readonly EtcdReport[]): TakeoverDecision
     const hint = "start etcd on all members, write any key, and stop them with SIGTERM";
     return { outcome: "reject", error: takeoverError(reason, hint, { raftIndex: last.index }) };
   }
-  if (complete.some(({ revision, keyCount }) => revision !== first.revision || keyCount !== first.keyCount)) {
-    const states = complete.map((one) => `${one.id}: ${one.keyCount} keys at revision ${one.revision}`);
-    const reason = "the members have different data at the same raft index";
-    return { outcome: "reject", error: takeoverError(reason, RESTORE_HINT, { members: states.join(", ") }) };
-  }
+  const differing = findDifference(
+    complete,
+    ({ revision, keyCount }) => `${keyCount} keys at revision ${revision}`,
+    members,
+  );
+  if (differing !== null) return { outcome: "reject", error: differing };
 
   const meta = {
     index: Math.max(commit, ...ends.map(({ index }) => index)) + 1,
@@ -101,9 +112,73 @@ export function decideTakeover(reports: readonly EtcdReport[]): TakeoverDecision
     one.revision,
     one.keyCount,
   ]);
-  const id = hashOf(JSON.stringify([first.clusterId, source.id, meta.index, inputs]));
+  // A snapshot that was staged with the v2 data belongs to another plan.
+  const omission = first.v2 === "omitted" ? [first.v2] : [];
+  const id = hashOf(JSON.stringify([first.clusterId, source.id, meta.index, inputs, ...omission]));
   const isIdDrawn = all.every(({ acceptsDrawnId }) => acceptsDrawnId === true);
-  return { outcome: "convert", plan: { id, isIdDrawn, source, meta } };
+  const plan = { id, isIdDrawn, source, meta };
+  const error = isOfPlan(begunId, plan) ? null : (checkV2(all, members) ?? checkHashes(all, members));
+  return error === null ? { outcome: "convert", plan } : { outcome: "reject", error };
+}
+
+/** Returns an error unless the flags of the reporting members select the same v2 data. */
+export function checkV2(reports: readonly EtcdReport[], members: readonly EtcdPeer[]): StartError | null {
+  const having = (...choices: EtcdReport["v2"][]): string =>
+    namesOf(
+      reports.filter(({ v2 }) => choices.includes(v2)),
+      members,
+    );
+  const hint =
+    "on every member, set --enable-v2=true to take over the v2 data, or --enable-v2=false to omit it";
+  const [undecided, omitting, merging] = [
+    having("undecided"),
+    having("omitted"),
+    having("merged", undefined),
+  ];
+  if (undecided !== "")
+    return takeoverError("etcd has v2 keys or users, and --enable-v2 is not set", hint, {
+      members: undecided,
+    });
+  if (omitting === "" || merging === "") return null;
+  const reason = "some members would take over the v2 data, because of --enable-v2=true or an older kvd";
+  return takeoverError(reason, hint, { members: merging });
+}
+
+function checkHashes(reports: readonly EtcdReport[], members: readonly EtcdPeer[]): StartError | null {
+  const hashed = reports.filter(({ keysHash }) => keysHash !== undefined);
+  const describe = ({ revision, keysHash = "" }: EtcdReport): string =>
+    `hash ${keysHash.slice(0, 16)} at revision ${revision}`;
+  for (const { revision } of hashed) {
+    const error = findDifference(
+      hashed.filter((one) => one.revision === revision),
+      describe,
+      members,
+    );
+    if (error !== null) return error;
+  }
+  return null;
+}
+
+/** Returns an error unless all reports have one description. It names the members outside the majority, or else all. */
+function findDifference(
+  reports: readonly EtcdReport[],
+  describe: (report: EtcdReport) => string,
+  members: readonly EtcdPeer[],
+): StartError | null {
+  const odd = reports.filter(
+    (one) => reports.filter((other) => describe(other) === describe(one)).length <= reports.length / 2,
+  );
+  if (odd.length === 0) return null;
+  const states = reports.map((one) => `${namesOf([one], members)}: ${describe(one)}`).join(", ");
+  const hint = odd.length < reports.length ? "start etcd, and replace each odd member" : RESTORE_HINT;
+  return takeoverError("the members have different data", hint, {
+    odd: namesOf(odd, members),
+    members: states,
+  });
+}
+
+function namesOf(reports: readonly EtcdReport[], members: readonly EtcdPeer[]): string {
+  return reports.map(({ id }) => members.find((member) => member.id === id)?.name || id).join();
 }
 
 /** Whether a snapshot that was staged under `stagedId` implements a plan. */

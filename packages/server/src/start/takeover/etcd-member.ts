@@ -3,21 +3,24 @@
 
 import { EntryType, type Entry, type NodeId } from "@kv/raft";
 import { decodeConfChange } from "@kv/raft/codec";
-import type { Store } from "@kv/store";
+import { Store } from "@kv/store";
 import { scanLog, type DataDirPaths, type LogScan, type SnapshotPosition, type WalMetadata } from "@kv/wal";
 import { Snapshotter } from "@kv/wal/snap";
 import { BoltError } from "../../backend/bolt-reader.ts";
 import { loadEtcdDatabase, readConsistentIndex, type LoadOptions } from "../../backend/database-loader.ts";
 import { UnsupportedDatabaseError } from "../../backend/database-reader.ts";
-import { REMOVED } from "../../cluster/cluster.ts";
+import { NAMESPACES, REMOVED } from "../../cluster/cluster.ts";
 import { StoredState } from "../../stored/stored-state.ts";
 import { RESTORE_HINT, type EtcdReport } from "./decide.ts";
 import { catchUp, isInert, isV3Write } from "./etcd-entries.ts";
 import { CORRUPT_HINT, takeoverError } from "../../datadir/classify.ts";
+import { countV2Data } from "../../backend/v2-conflicts.ts";
 
 export interface ReadOptions extends Omit<LoadOptions, "v2" | "budgetBytes"> {
   /** Returns the memory for keys in a cluster of the given size. */
   readonly budgetBytes: (memberCount: number) => number;
+  /** The v2 data is read only if this is true. */
+  readonly enableV2: boolean | undefined;
 }
 
 /** The content of a member's directory. */
@@ -25,7 +28,8 @@ export interface EtcdMember {
   readonly report: EtcdReport;
   /** The keys, leases and accounts. They are valid only if `report.completeThrough` reaches `report.commit`. */
   readonly store: Store;
-  readonly v2KeyCount: number;
+  /** What etcd's v2 store has, whether or not `store` has it too. */
+  readonly v2Counts: ReturnType<typeof countV2Data>;
   readonly removedIds: readonly string[];
 }
 
@@ -62,8 +66,11 @@ async function read(paths: Paths, options: ReadOptions): Promise<EtcdMember> {
   const { state, metadata, lastApplied } = log;
   const removedIds = [...(state.store.peekNode(REMOVED)?.children?.keys() ?? [])];
   const budgetBytes = options.budgetBytes(state.members.length);
-  const database = await loadEtcdDatabase(paths.v3Database, { ...options, v2: state.store, budgetBytes });
-  const { store, revision, keyCount, v2KeyCount } = database;
+  const [{ enableV2 }, v2Counts] = [options, countV2Data(state.store)];
+  const v2 = enableV2 ? state.store : new Store({ namespaces: NAMESPACES, now: () => 0n });
+  if (!enableV2) v2.skipTo(state.store.index);
+  const database = await loadEtcdDatabase(paths.v3Database, { ...options, v2, budgetBytes });
+  const { store, revision, keyCount, keysHash, v2KeyCount } = database;
   // etcd 3.6 can accept a second learner, which `StoredState` rejects.
   if (
     database.members.some(({ id }) => [...log.changedIds].some((one) => one === id && !state.hasKnown(one)))
@@ -84,7 +91,7 @@ async function read(paths: Paths, options: ReadOptions): Promise<EtcdMember> {
     const attributes = { name: stored?.name || name, clientUrls: stored?.clientURLs ?? clientUrls };
     return { id, peerUrls, ...attributes, isLearner: state.learners.includes(id) };
   });
-  const report = {
+  const report: EtcdReport = {
     id: metadata.nodeId,
     clusterId: metadata.clusterId,
     term: Math.max(log.hardState.term, (uncommitted.at(-1) ?? lastApplied).term),
@@ -98,8 +105,17 @@ async function read(paths: Paths, options: ReadOptions): Promise<EtcdMember> {
     keyCount,
     members,
     acceptsDrawnId: true,
+    keysHash,
+    v2:
+      v2Counts.v2Keys + v2Counts.v2Accounts === 0
+        ? "none"
+        : enableV2 === undefined
+          ? "undecided"
+          : enableV2
+            ? "merged"
+            : "omitted",
   };
-  return { report, store, v2KeyCount, removedIds };
+  return { report, store, v2Counts, removedIds };
 }
 
 async function replayLog(

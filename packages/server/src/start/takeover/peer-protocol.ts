@@ -49,6 +49,8 @@ const PROGRESS: z.ZodType<Progress> = z.object({
     revision: count,
     keyCount: count,
     acceptsDrawnId: z.boolean().optional(),
+    keysHash: z.string().optional(),
+    v2: z.enum(["none", "merged", "omitted", "undecided"]).optional(),
     members: z.array(
       z.object({
         id,
