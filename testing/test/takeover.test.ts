@@ -4,7 +4,7 @@ import { EMPTY_CONF_STATE } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
 import { readLog } from "@kv/wal";
 import { Snapshotter } from "@kv/wal/snap";
-import { expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import { newRequest } from "../../packages/server/src/entries/v2/request.ts";
 import { StoredState } from "../../packages/server/src/stored/stored-state.ts";
 import { simulate } from "../sim/simulation.ts";
@@ -51,6 +51,8 @@ async function writeEtcdFiles(
 
 const filesOf = (host: Host) =>
   [...host.disk.content.files].map(([name, { bytes }]) => [name, bytes.toString("hex")]);
+
+const systemError = (code: string) => Object.assign(new Error(code), { code, syscall: "simulated" });
 
 test("a seed always has the same digest", async () => {
   const [first, second] = [
@@ -178,22 +180,43 @@ test("a database that precedes its member's raft snapshot is not the source", ()
     expect(a.read()).toBe("7");
   }));
 
-test.each(["/data/member", "/data/member/wal", "/data/member/snap"])(
-  "no file is renamed across the mount point %s",
+test.each(["/data/member/", "/data/member/wal/", "/data/member/snap/"])(
+  "a takeover finishes, and keeps etcd's files, if no file can leave the mount %s",
   (mount) =>
     scenario(async ({ a, run }) => {
       await writeEtcdFiles([a]);
       const { content } = a.disk;
-      const [status, rename] = [content.status.bind(content), vi.spyOn(content, "rename")];
-      content.status = (path) =>
-        status(path).then((found) => found && { ...found, deviceId: BigInt(path.startsWith(mount)) });
+      const [rename, before] = [content.rename.bind(content), filesOf(a)];
+      content.rename = async (from, to) => {
+        if (from.startsWith(mount) !== to.startsWith(mount)) throw systemError("EXDEV");
+        await rename(from, to);
+      };
       await run([a], REPLACE);
 
-      expect(
-        rename.mock.calls.filter(([from, to]) => from.startsWith(mount) !== to.startsWith(mount)),
-      ).toStrictEqual([]);
+      const aside = filesOf(a).filter(([name]) => name.includes("replaced-etcd3"));
+      expect(aside.map(([, bytes]) => bytes).toSorted()).toStrictEqual(
+        before.map(([, bytes]) => bytes).toSorted(),
+      );
+      expect(a.read()).toBe("7");
     }),
 );
+
+test("a takeover with --wal-dir finishes if the default WAL directory is read-only", () =>
+  scenario(async ({ a, run }) => {
+    await writeEtcdFiles([a]);
+    const { content } = a.disk;
+    await content.makeDirectory("/wal");
+    await content.rename(SEGMENT, SEGMENT.replace("/data/member", ""));
+    content.beforeOperation = (operation, file) => {
+      if (operation === "open" && file.startsWith("/data/member/wal/")) throw systemError("EROFS");
+    };
+    await run([a], { ...REPLACE, walDir: "/wal" });
+
+    expect([a.read(), filesOf(a).filter(([name]) => name.startsWith("/data/member/wal/"))]).toStrictEqual([
+      "7",
+      [],
+    ]);
+  }));
 
 test("a converted member does not start without its --wal-dir", () =>
   scenario(async ({ a, run, until }) => {

@@ -23,9 +23,11 @@ import { recreateFile, SegmentFile } from "./segment-file.ts";
 import { FENCE, segmentAt, UNFINISHED_SUFFIX } from "./segment.ts";
 import { snapshotName, writeSnapshot, type SnapshotChunks } from "./snap/snapshotter.ts";
 import { checkStateFile } from "./snap/state-reader.ts";
+import { mountPointsIn, unlessForbidden } from "./mounts.ts";
 
 const STAGED = ".staged";
 const COMMITTED = ".committed";
+const UNFINISHED = `takeover${UNFINISHED_SUFFIX}`;
 const FENCE_SEGMENT = { ...segmentAt(0, 0), name: FENCE };
 
 /** The switch of one locked data directory. Its methods throw a `WalError` or the system error. */
@@ -66,6 +68,15 @@ export class StagedSwitch {
   /** Whether only `finish` remains. */
   get isCommitted(): boolean {
     return this.#committedAt !== null;
+  }
+
+  /** Returns a file of etcd that is a mount point of its own, which `finish` could not move, or null. */
+  async findMountedFile(): Promise<string | null> {
+    if (this.#fileSystem.lockDirectory !== undefined) return null; // the directories are not on this machine
+    for (const directory of [this.#paths.snap, this.#paths.wal])
+      for (const path of await mountPointsIn(directory))
+        if ((await this.#fileSystem.status(path))?.isDirectory === false) return path;
+    return null;
   }
 
   /** Stages a snapshot of the given state. */
@@ -123,9 +134,10 @@ export class StagedSwitch {
     const { wal, snap } = this.#paths;
     const snapshot = join(snap, `${this.#committedAt}${COMMITTED}`);
     const meta = this.#meta ?? (await this.#verify(snapshot));
-    const [walTarget, snapTarget] = [await this.#asideOf(wal), await this.#asideOf(snap)];
+    const [walTarget, snapTarget] = [await this.#chooseAside(wal), await this.#chooseAside(snap)];
     if (this.isFenced) {
-      await this.#fenceDefaultDirectory();
+      // etcd cannot start in a default directory that is not writable.
+      await unlessForbidden(this.#fenceDefaultDirectory());
       await this.#moveAside(wal, walTarget, FENCE);
       await this.#moveAside(snap, snapTarget, basename(snapshot));
       await this.#rename(join(wal, FENCE), segmentAt(0, 0).name);
@@ -163,7 +175,7 @@ export class StagedSwitch {
     this.isFenced = (await fileSystem.status(join(wal, FENCE))) !== null;
     if (!this.isCommitted && this.planId === null) return;
     // The previous process may have been killed between a rename and its fsync.
-    const targets = this.isCommitted ? [await this.#asideOf(wal), await this.#asideOf(snap)] : [];
+    const targets = this.isCommitted ? [wal, snap].flatMap((one) => this.#asidesOf(one)) : [];
     for (const directory of [...targets, wal, snap])
       if ((await fileSystem.status(directory)) !== null) await fileSystem.syncDirectory(directory);
   }
@@ -180,7 +192,7 @@ export class StagedSwitch {
   }
 
   async #stage(planId: string, write: (file: FileHandle, path: string) => Promise<void>): Promise<void> {
-    const unfinished = join(this.#paths.snap, `takeover${UNFINISHED_SUFFIX}`);
+    const unfinished = join(this.#paths.snap, UNFINISHED);
     const file = await recreateFile(this.#fileSystem, unfinished);
     try {
       await write(file, unfinished);
@@ -210,17 +222,28 @@ export class StagedSwitch {
     await this.#fileSystem.syncDirectory(dirname(path));
   }
 
-  /** A directory that may be on another file system keeps etcd's files, under a name that the WAL ignores. */
-  async #asideOf(directory: string): Promise<string> {
-    const { member } = this.#paths;
+  /** The places for the files of one of etcd's directories: inside it under a name that the WAL ignores, or next to `member`. */
+  #asidesOf(directory: string): [inner: string, outer: string] {
     const name = `replaced-etcd3-${this.#committedAt}`;
-    const [own, top] = [
-      await this.#fileSystem.status(directory),
-      await this.#fileSystem.status(dirname(member)),
+    return [
+      join(directory, `.${name}`),
+      join(dirname(this.#paths.member), name, "member", basename(directory)),
     ];
-    return dirname(directory) === member && own?.deviceId === top?.deviceId
-      ? join(dirname(member), name, "member", basename(directory))
-      : join(directory, `.${name}`);
+  }
+
+  /** Tries the rename with an empty file, because bind mounts of one file system have the same device ID. */
+  async #chooseAside(directory: string): Promise<string> {
+    const [{ member }, fileSystem] = [this.#paths, this.#fileSystem];
+    const [inner, outer] = this.#asidesOf(directory);
+    if (dirname(directory) !== member || (await fileSystem.status(inner)) !== null) return inner;
+    const [from, to] = [
+      join(directory, UNFINISHED),
+      join(dirname(member), `replaced-etcd3${UNFINISHED_SUFFIX}`),
+    ];
+    await (await recreateFile(fileSystem, from)).close();
+    const canLeave = await unlessForbidden(fileSystem.rename(from, to));
+    await fileSystem.remove(canLeave ? to : from);
+    return canLeave ? outer : inner;
   }
 
   async #moveAside(directory: string, target: string, except: string): Promise<void> {
