@@ -182,3 +182,18 @@ test("errors name the path of a v3 key, but only at level 2", async () => {
   for (const key of ["/~relative/foo", "/a/~value"]) await older.client.keys.set(key, "1");
   for (const key of ["foo", "/a"]) expect((await older.run("get", key)).stderr).not.toContain("v3");
 });
+
+test("quota set names the path of the v3 keys that it misses, but only at level 2", async () => {
+  await using member = await new V3Member().start();
+  const stderrOf = async (directory: string) => (await member.run("quota", "set", directory, "1MiB")).stderr;
+  const warning = "does not cover the v3 keys under rel/, whose path is '/~relative/rel'\n";
+  expect(await stderrOf("rel/")).toContain(warning);
+  await member.client.keys.set("/rel/a", "1");
+  expect(await stderrOf("rel/")).toBe("");
+  await member.commit(put("rel/a", "1"));
+  expect(await stderrOf("rel")).toContain(warning);
+  for (const directory of ["/rel/", "/~relative/rel", "/"]) expect(await stderrOf(directory)).toBe("");
+
+  await using older = await new TestMember().start();
+  expect((await older.run("quota", "set", "rel/", "1MiB")).stderr).toBe("");
+});

@@ -1,14 +1,19 @@
 // Runs `quota set`, `quota list` and `quota remove`. Import this file lazily.
 
 import type { Client } from "@kv/client";
+import { pathOfKey } from "@kv/store/internal";
 import * as z from "zod/mini";
 import { usageError } from "../flags/flags.ts";
 import { parse } from "../cluster/responses.ts";
 import { ownerFlag } from "../cli/arguments.ts";
 import type { Call } from "../cli/command.ts";
+import type { Session } from "../connection/session.ts";
 import { bareMessage } from "../errors/format-error.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
+import { onOneLine } from "../io/escape.ts";
+import { shellWord } from "../io/shell-quote.ts";
 import { formatTable } from "../io/table.ts";
+import { isWithin, parentOf, rootOf, trimSlashes } from "../tree/key-path.ts";
 import { directoryPath, slowRequest } from "./requests.ts";
 import { formatShare, formatSize, parseSize } from "./sizes.ts";
 
@@ -38,6 +43,9 @@ export async function setQuota(call: Call): Promise<void> {
   warnIfUnenforced(call, response.unenforcedBy);
   if (kind !== "bytes") return;
   // The quota is set, so a failed check must not fail the command.
+  await warnIfV3KeysElsewhere(call, session, used).catch((error: unknown) =>
+    printer.warn(`cannot check whether the quota covers v3 keys: ${bareMessage(error)}`),
+  );
   await warnIfOvercommitted(call, client, signal).catch((error: unknown) =>
     printer.warn(`cannot compare the quotas with the memory budget: ${bareMessage(error)}`),
   );
@@ -72,6 +80,20 @@ export async function removeQuota(call: Call): Promise<void> {
   if (call.globals.output === "json")
     call.printer.json({ kind: user === undefined ? "bytes" : "leases", name });
   else call.printer.line(`Removed the quota of ${name}`);
+}
+
+/** Stays silent if only the quota's own directory is in use, because the caller then means that one. */
+async function warnIfV3KeysElsewhere(
+  { words, printer }: Call,
+  { client, signal }: Session,
+  usedBytes: number,
+): Promise<void> {
+  const prefix = `${trimSlashes(words[0] ?? "")}/`;
+  const path = parentOf(pathOfKey(`${prefix}x`));
+  if (isWithin(path, rootOf(prefix)) || (await client.features({ signal })).level < 2) return;
+  if (usedBytes > 0 && !(await client.txn().get(path).commit({ signal })).reads[0]) return;
+  const [keys, directory] = [prefix, path].map((text) => onOneLine(shellWord(text)));
+  printer.warn(`this quota does not cover the v3 keys under ${keys}, whose path is ${directory}`);
 }
 
 async function warnIfOvercommitted(
