@@ -46,6 +46,8 @@ export const COVERED = [
   "levelRaised",
   "levelNotRaised",
   "servedWithoutLostMachine",
+  "permittedWrite",
+  "revokedWriteAtLaggingMember",
   "diskLostWithNew",
   "diskLostWithExisting",
   "diskLostWithAuto",

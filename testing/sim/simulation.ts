@@ -18,6 +18,7 @@ import { minimize } from "./shared.ts";
 import { Takeover } from "./takeover/takeover.ts";
 import { isV3Seed, withV3 } from "./v3-plan.ts";
 import { Generations } from "./workloads/generations.ts";
+import { isRevocationSeed, Revocations } from "./workloads/revocations.ts";
 import type { Workload } from "./workloads/workload.ts";
 
 /** After the faults end, the cluster must accept a write within this time. A pause may last 7 s of it. */
@@ -61,7 +62,7 @@ export async function simulate(options: SimulationOptions): Promise<SimulationRe
     await world.run(() => new Takeover(world, options.seed).run());
     return resultOf(world, [], null);
   }
-  const hasHandlers = options.client === true || isV3Seed(options.seed);
+  const hasHandlers = options.client === true || isV3Seed(options.seed) || isRevocationSeed(options.seed);
   const restoreGlobals = hasHandlers ? virtualizeGlobals(world, options.client ? 0 : SLICE_PAUSE_MS) : null;
   return run(world, options).finally(restoreGlobals);
 }
@@ -77,6 +78,8 @@ function draw(
     : { shape: usual, plan: drawPlan(world.random("plan"), usual) };
   const plan = [0, 2, 5].includes(seed % 7) ? withLevelActions(base, world.random("level")) : base;
   if (client) return withClientFaults(world.random("client"), shape, plan);
+  if (isRevocationSeed(seed) && seed % 3 > 0)
+    return { shape: { ...shape, options: { ...shape.options, featureLevel: 2 } }, plan };
   return isV3Seed(seed) ? withV3(world.random("v3 plan"), shape, plan) : { shape, plan };
 }
 
@@ -88,6 +91,7 @@ async function run(world: World, options: SimulationOptions): Promise<Simulation
   const faults = new Faults(recoveries);
   const generations = new Generations(recoveries, isLifecycleSeed(seed));
   const applications = client ? new Applications(recoveries, actions) : null;
+  const revocations = !client && isRevocationSeed(seed) ? new Revocations(recoveries.cluster) : null;
   world.record(JSON.stringify(shape));
   for (const action of actions)
     world.at(action.atMs, () => {
@@ -105,6 +109,11 @@ async function run(world: World, options: SimulationOptions): Promise<Simulation
     recoveryMs = world.nowMs - shape.planEndMs;
     if (faults.lost?.isRetired === false) faults.lost.startAfter(0);
     await awaitConvergence(cluster, workload);
+    if (revocations !== null) {
+      await revocations.settle();
+      await awaitConvergence(cluster, workload);
+      revocations.check();
+    }
     if (applications !== null) {
       await applications.settle();
       await awaitConvergence(cluster, workload);

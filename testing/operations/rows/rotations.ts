@@ -30,7 +30,16 @@ export const ROTATION_ROWS: readonly Row[] = [
     async perform(run) {
       await run.start();
       const [member, first] = [run.members[0]!, run.login];
-      await run.addUser("second");
+      const as = async (login: Login, ...args: string[]): Promise<string> =>
+        etcdctl(
+          member.clientUrl,
+          login,
+          `--user=${login.user}:${await readFile(login.passwordFile, "utf8")}`,
+          ...args,
+        );
+      const lease = (await as(first, "lease", "grant", "3600")).split(" ")[1]!;
+      await as(first, "put", "/app/session", "first", `--lease=${lease}`);
+      const second = await run.addUser("second");
       await run.restartApplications([run.go]);
 
       // @kv/client can also rotate its password in place.
@@ -61,6 +70,11 @@ export const ROTATION_ROWS: readonly Row[] = [
       await run.etcdctl(member, "user", "delete", first.user);
       await run.progress();
       await assertRejectsPassword(first, await readFile(first.passwordFile, "utf8"));
+
+      // A program that reloads its credentials, as Patroni does, keeps its session.
+      assert.match(await as(second, "lease", "keep-alive", "--once", lease), /TTL\(3600\)/);
+      await as(second, "put", "/app/session", "second", `--lease=${lease}`);
+      await as(second, "lease", "revoke", lease);
     },
   },
   {

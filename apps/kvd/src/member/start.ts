@@ -182,6 +182,7 @@ export async function startMember(
       clientCertUser: config.clientCertUser !== false,
       jsonIgnoresCertUser: config.clientCertUser === "etcd3",
       etcd3Health: config.server.replaceEtcd3 === true,
+      readersHoldLeases: config.server.replaceEtcd3 === true,
       watchProgressMs: config.watchProgressMs,
       consulApi: config.consulApi,
       now: () => systemClock.unixNanos(),

@@ -95,6 +95,14 @@ export interface RequestContext {
   readonly signal: AbortSignal;
 }
 
+/**
+ * Throws if the caller of a membership change has lost its permission. It needs a quorum, so it runs after the safety
+ * checks, whose errors explain a quorum loss.
+ *
+ * @internal
+ */
+export type ConfirmAccess = () => Promise<void>;
+
 /** Tracks whether a member has caught up with its cluster after starting. */
 export interface Readiness {
   /** Whether the member has caught up. Once true, it stays true. */
@@ -233,18 +241,26 @@ export interface Server {
    * @throws {MemberError}
    */
   addMember(peerUrls: readonly string[]): Promise<Member>;
+  /** @internal */
+  addMember(peerUrls: readonly string[], confirm: ConfirmAccess): Promise<Member>;
   /**
    * Adds a voter, or a learner that is not promoted automatically, with the checks that etcd 3 applies by default.
    *
    * @internal
    */
-  addCheckedMember?(peerUrls: readonly string[], isLearner: boolean): Promise<Member>;
+  addCheckedMember?(
+    peerUrls: readonly string[],
+    isLearner: boolean,
+    confirm?: ConfirmAccess,
+  ): Promise<Member>;
   /**
    * Permanently removes a member. Resolves when this member has applied the change.
    *
    * @throws {MemberError}
    */
   removeMember(id: NodeId): Promise<void>;
+  /** @internal */
+  removeMember(id: NodeId, confirm: ConfirmAccess): Promise<void>;
   /**
    * Changes a member's peer URLs. Resolves when this member has applied the change.
    *

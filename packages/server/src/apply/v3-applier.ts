@@ -1,16 +1,15 @@
 // Applies V3 entries to the store. Hot path.
 
 import type { Store } from "@kv/store";
-import { holdsCheck } from "@kv/store/internal";
 import { LEASE_FENCE_PREFIX } from "../entries/auth-paths.ts";
-import { checkOf, type V3Outcome, type V3Request } from "../entries/v3/v3-request.ts";
+import { holdsGuards, type V3Outcome, type V3Request } from "../entries/v3/v3-request.ts";
 import { assert } from "../errors/assert.ts";
 
 /** Applies a decoded entry. `wantsResults` is true if a local client waits. */
 export function applyV3(store: Store, request: V3Request, wantsResults: boolean): V3Outcome {
-  const { txn, grant, guards } = request;
+  const { txn, grant } = request;
   const user = request.user?.name ?? null;
-  if (!guards.every((guard) => holdsCheck(checkOf(guard), store.peekNode(guard.path)))) return "guard-failed";
+  if (!holdsGuards(request, store)) return "guard-failed";
   if (txn !== undefined) {
     const mayAttach = (id: string): boolean =>
       store.leases.get(id, user) !== null && store.peekNode(LEASE_FENCE_PREFIX + id) === null;

@@ -77,7 +77,7 @@ export class Authorizer {
   /** The latest identity of each user, with what it depends on. The store returns new objects for changed records. */
   readonly #identities = new WeakMap<
     User,
-    { identity: Identity; v3?: Identity; roles: (Role | null)[]; hasValueFiles: boolean }
+    { identity: Identity; v3?: Identity; roles: (Role | null)[]; paths: string[]; hasValueFiles: boolean }
   >();
   readonly #store: AuthStore;
   readonly #passwords: Passwords;
@@ -118,11 +118,13 @@ export class Authorizer {
     if (credentials === null) {
       const guest = this.#store.role(GUEST_ROLE_NAME);
       // As in etcd 2.3.8, guests need no prefix pattern for a recursive request.
-      if (guest !== null && this.#allows(guest, { ...access, recursive: false })) return true;
-      return this.deny(null, access, from);
+      if (guest === null || !this.#allows(guest, { ...access, recursive: false }))
+        return this.deny(null, access, from);
+      if (access.isWrite) this.#store.guardWrites(from, this.#store.pathsOf(null));
+      return true;
     }
     const isAllowed = (user: User): boolean =>
-      this.#mayAccess(user, access) || this.deny(user.name, access, from);
+      this.#mayAccess(user, access, from) || this.deny(user.name, access, from);
     return this.#authenticated(credentials, from, isAllowed);
   }
 
@@ -144,16 +146,17 @@ export class Authorizer {
     if (!this.isEnabled) return OPEN;
     const credentials = this.#credentialsOf(authorization, from);
     if (credentials === null) {
+      this.#store.guardWrites(from, this.#store.pathsOf(null));
       return { kind: "guest", name: null, isRoot: false, ...this.#patternsOf([GUEST_ROLE_NAME]) };
     }
-    const users: User[] = [];
-    const isKnown = await this.#authenticated(credentials, from, (user) => users.push(user) > 0);
-    const [user] = users;
-    if (!isKnown || user === undefined) {
-      auditOf(from)?.deny();
-      return DENIED;
-    }
-    return this.#identityOf(user, isV3);
+    let identity = DENIED;
+    // The records must not change between the check of the password and the guards.
+    const isKnown = await this.#authenticated(credentials, from, (user) => {
+      identity = this.#identityOf(user, from, isV3);
+      return true;
+    });
+    if (!isKnown) auditOf(from)?.deny();
+    return identity;
   }
 
   /** Hashes a new password in the queue that also verifies passwords. */
@@ -174,7 +177,7 @@ export class Authorizer {
     if (!this.isEnabled) return OPEN;
     resetConnectionUser(from, true);
     const user = token && this.#store.userOf(token);
-    if (user !== null) return this.#identityOf(this.#verified(user, from), true);
+    if (user !== null) return this.#identityOf(this.#verified(user, from), from, true, true);
     this.#failLogin(token?.name ?? "", "invalid token", from);
     auditOf(from)?.deny();
     return DENIED;
@@ -214,16 +217,18 @@ export class Authorizer {
     return null;
   }
 
-  #identityOf(user: User, isV3: boolean): Identity {
+  /** Also makes the request's writes depend on the records from which the identity derives. */
+  #identityOf(user: User, from: Sender | null, isV3: boolean, hasToken = false): Identity {
     const { hasValueFiles } = this.#store;
     const roles = (user.roles ?? []).map((name) => this.#store.role(name));
     let known = this.#identities.get(user);
     if (known?.hasValueFiles !== hasValueFiles || known.roles.some((role, at) => role !== roles[at])) {
       const patterns = this.#patternsOf(user.roles ?? []);
       const identity = { kind: "user", name: user.name, isRoot: hasRootRole(user), ...patterns } as const;
-      known = { identity, roles, hasValueFiles };
+      known = { identity, roles, paths: this.#store.pathsOf(user), hasValueFiles };
       this.#identities.set(user, known);
     }
+    this.#store.guardWrites(from, known.paths, hasToken);
     return isV3 ? (known.v3 ??= { ...known.identity, ranges: rangeAccessOf(roles) }) : known.identity;
   }
 
@@ -283,10 +288,12 @@ export class Authorizer {
     return user;
   }
 
-  #mayAccess(user: User, access: KeyAccess): boolean {
+  #mayAccess(user: User, access: KeyAccess, from: Sender | null): boolean {
     for (const name of user.roles ?? []) {
       const role = this.#store.role(name);
-      if (role !== null && this.#allows(role, access)) return true;
+      if (role === null || !this.#allows(role, access)) continue;
+      if (access.isWrite) this.#store.guardWrites(from, this.#store.pathsOf({ ...user, roles: [name] }));
+      return true;
     }
     return false;
   }

@@ -73,6 +73,8 @@ export interface ClientHandlerDeps {
   readonly jsonIgnoresCertUser?: boolean;
   /** @internal Serves `/health` in etcd 3's format. */
   readonly etcd3Health?: boolean;
+  /** @internal Lets a user without write permissions hold a v3 lease, as in etcd 3. */
+  readonly readersHoldLeases?: boolean;
   /** @internal Shortens the interval of v3 progress notifications. Default: 5 seconds. */
   readonly watchProgressMs?: number | undefined;
   /** Serves Consul's `GET /v1/kv/KEY`. Default: false. */
@@ -112,7 +114,7 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     now: given.now ?? (() => systemClock.unixNanos()),
     logger: given.logger ?? warningsOnly,
   };
-  const { logger, watchProgressMs } = deps;
+  const { logger, watchProgressMs, readersHoldLeases } = deps;
   const bcrypt = installedBcrypt((reason) =>
     logger.warn("native bcrypt is not installed", { code: "bcrypt-fallback", reason }),
   );
@@ -166,7 +168,16 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
   const { v3, leases } = server;
   const v3Deps =
     v3 && leases && reads
-      ? { ...routeDeps, ...reads, v3, leases, readers, requests: new RequestBudget(v3), watchProgressMs }
+      ? {
+          ...routeDeps,
+          ...reads,
+          v3,
+          leases,
+          readers,
+          requests: new RequestBudget(v3),
+          watchProgressMs,
+          readersHoldLeases,
+        }
       : null;
   const serveV3 = v3Router(v3Deps === null ? [] : methodTable(v3Deps), v3Deps, deps.metrics?.grpc);
   const checks = serverChecks(server);

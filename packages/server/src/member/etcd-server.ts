@@ -36,6 +36,7 @@ import { recoveryEpochOf } from "../replication/recovery-epoch.ts";
 import { RaftStack } from "../replication/raft-stack.ts";
 import type { Request } from "../entries/v2/request.ts";
 import type {
+  ConfirmAccess,
   RequestContext,
   FollowerStats,
   Member,
@@ -405,17 +406,27 @@ export class EtcdServer implements Server, AsyncDisposable {
     return this.#config.etcd3Peers && isLedByEtcd && this.#stack.hasOwnState;
   }
 
-  addMember(peerUrls: readonly string[]): Promise<Member> {
-    return this.#reconfigurer.add(peerUrls, null);
+  addMember(peerUrls: readonly string[]): Promise<Member>;
+  /** @internal */
+  addMember(peerUrls: readonly string[], confirm: ConfirmAccess): Promise<Member>;
+  addMember(peerUrls: readonly string[], confirm?: ConfirmAccess): Promise<Member> {
+    return this.#reconfigurer.add(peerUrls, null, false, confirm);
   }
 
   /** @internal */
-  addCheckedMember(peerUrls: readonly string[], isLearner: boolean): Promise<Member> {
-    return this.#reconfigurer.add(peerUrls, isLearner ? { autoPromote: false } : null, true);
+  addCheckedMember(
+    peerUrls: readonly string[],
+    isLearner: boolean,
+    confirm?: ConfirmAccess,
+  ): Promise<Member> {
+    return this.#reconfigurer.add(peerUrls, isLearner ? { autoPromote: false } : null, true, confirm);
   }
 
-  removeMember(id: NodeId): Promise<void> {
-    return this.#reconfigurer.remove(id);
+  removeMember(id: NodeId): Promise<void>;
+  /** @internal */
+  removeMember(id: NodeId, confirm: ConfirmAccess): Promise<void>;
+  removeMember(id: NodeId, confirm?: ConfirmAccess): Promise<void> {
+    return this.#reconfigurer.remove(id, confirm);
   }
 
   updateMember(id: NodeId, peerUrls: readonly string[]): Promise<void> {

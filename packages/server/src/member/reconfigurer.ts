@@ -5,7 +5,13 @@ import type { Clock } from "../runtime/clock.ts";
 import type { ServerConfig } from "../config/config.ts";
 import type { Recheck } from "../propose/conf-change-proposer.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
-import { MemberError, type Member, type MemberProbeResult, type Server } from "../api/server-api.ts";
+import {
+  MemberError,
+  type ConfirmAccess,
+  type Member,
+  type MemberProbeResult,
+  type Server,
+} from "../api/server-api.ts";
 import { probePeer } from "../cluster/probe-peers.ts";
 import type { StartReadiness } from "./readiness.ts";
 import { urlsBeforeGrowing } from "../cluster/placeholder-urls.ts";
@@ -65,6 +71,7 @@ export class Reconfigurer {
     peerUrls: readonly string[],
     learner: LearnerOptions | null,
     wantsChecks: boolean = false,
+    confirm?: ConfirmAccess,
   ): Promise<Member> {
     const { server, config, clock, stack, readiness } = this.#deps;
     const urls = parsePeerUrls(peerUrls);
@@ -81,11 +88,12 @@ export class Reconfigurer {
     const isChecked = wantsChecks && (this.#isStrict || learner !== null);
     const recheck = isChecked ? this.#recheck(() => this.#checkAddition(urls, learner)) : undefined;
     await recheck?.();
+    if (confirm !== undefined) await confirm().then(recheck);
     await stack.membership.change(type, member.id, encodeMemberContext(member, learner), recheck);
     return member;
   }
 
-  async remove(id: NodeId): Promise<void> {
+  async remove(id: NodeId, confirm?: ConfirmAccess): Promise<void> {
     const { server, config, stack, readiness, isRemoved } = this.#deps;
     checkMemberId(id);
     if (!readiness.mayRead) await this.#whenMembersKnown();
@@ -97,6 +105,7 @@ export class Reconfigurer {
     try {
       const recheck = this.#isStrict ? this.#recheck(() => this.#checkRemoval(id, earlier)) : undefined;
       await recheck?.();
+      if (confirm !== undefined) await confirm().then(recheck);
       await stack.membership.change(ConfChangeType.RemoveNode, id, null, recheck);
     } catch (error) {
       // A member usually learns of its own removal from its peers, before it can apply the entry.

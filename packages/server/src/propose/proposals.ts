@@ -18,6 +18,7 @@
 
 import { ErrorCode, EtcdError, type Store } from "@kv/store";
 import type { SubmitOutcome } from "@kv/raft/node";
+import { accessGuardsOf, proposeGuarded } from "./access-guards.ts";
 import { cancelledError, isCancelled } from "./cancellation.ts";
 import type { IdGenerator } from "./id-generator.ts";
 import { ProposalWindow, WINDOWED_BYTES, type Held } from "./proposal-window.ts";
@@ -149,13 +150,21 @@ export class Proposals {
    * before the entry is proposed and executes when it is applied.
    *
    * @throws {EtcdError} as a rejection: a store error, or 300 on timeout, shutdown or overload.
+   * @throws {AccessChangedError} as a rejection, if the accounts that authorized `caller` have changed.
    * @throws {TypeError} like `validateRequest`.
    */
   propose<P extends Proposal>(request: P, caller?: RequestContext | null): Promise<Applied<P>>;
   propose(request: Proposal, caller: RequestContext | null = null): Promise<Applied> {
-    return this.#propose(request, caller, 1);
+    const guards = accessGuardsOf(caller);
+    if (guards === undefined) return this.#propose(request, caller, 1);
+    return proposeGuarded(request, guards, (guarded) => this.#propose(guarded, caller, 1));
   }
 
+  #propose<P extends Proposal>(
+    request: P,
+    caller: RequestContext | null,
+    attempt: number,
+  ): Promise<Applied<P>>;
   #propose(request: Proposal, caller: RequestContext | null, attempt: number): Promise<Applied> {
     const { admission } = this.#deps;
     if (this.#stopped) return Promise.reject(rejection("unavailable", STOPPED));

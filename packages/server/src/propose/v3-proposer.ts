@@ -200,7 +200,7 @@ function userOf(name: string | null): V3Request["user"] {
 
 function effectOf(outcome: V3Outcome): Exclude<V3Outcome, string> {
   if (typeof outcome !== "string") return outcome;
-  assert(outcome !== "guard-failed", "a write whose guards fail is admitted again");
+  assert(outcome !== "guard-failed", "a write whose guards fail is admitted or authorized again");
   if (outcome === "result-too-large") throw tooManyKeys();
   throw etcdV3Error(outcome === "move-denied" ? "permission-denied" : outcome);
 }

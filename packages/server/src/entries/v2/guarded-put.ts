@@ -30,14 +30,19 @@ export function guardPut(
     return { entry: newTxnRequest({}), finish };
   }
   if (putKindOf(request) !== "set" || request.dir || store.peek(path) === null) return null;
-  const { val: value, expiration } = request;
+  return {
+    entry: setAsTxn(request, checks),
+    finish: ({ event }) => (event === undefined ? null : { event, listing: null, watcher: null }),
+  };
+}
+
+/** Returns the transaction that records the same event as an unconditional PUT of a file. */
+export function setAsTxn(request: Request, checks: readonly TxnCheck[]): TxnRequest {
+  const { path, val: value, expiration } = request;
   // A transaction's keys expire `ttl` seconds after its `time`. An expiration that has overflowed means no TTL.
   const [ttl, time] = expiration <= 0n ? [0, 0n] : [1, expiration - NANOS_PER_SECOND];
   const write = { op: "set", path, value, ttl, lease: null, owner: null, recursive: false } as const;
-  return {
-    entry: newTxnRequest({ time, checks, reads: [path], writes: [write] }),
-    finish: ({ event }) => (event === undefined ? null : { event, listing: null, watcher: null }),
-  };
+  return newTxnRequest({ time, checks, reads: [path], writes: [write] });
 }
 
 /** Returns the error of a PUT if it were applied now. */

@@ -10,7 +10,14 @@ import { ENTRY_TXN } from "./key-messages.ts";
 import { decodeMessage, encodeFrame } from "./protobuf.ts";
 import { message, REPEATED } from "./schema.ts";
 import { flatBranchesOf } from "./v3-branches.ts";
-import { newV3Request, type V3Body, type V3Grant, type V3Guard, type V3Request } from "./v3-request.ts";
+import {
+  holdsGuards,
+  newV3Request,
+  type V3Body,
+  type V3Grant,
+  type V3Guard,
+  type V3Request,
+} from "./v3-request.ts";
 import { FRAME_HEADER_BYTES, WireError } from "./wire.ts";
 
 /** Field 2 with the text "V3". */
@@ -65,12 +72,13 @@ export const V3_KIND: EntryKind<V3Request> = {
     txn === undefined || operationsOf(txn).some(({ requestPut }) => requestPut !== undefined),
   branchesOf: ({ txn }, store) => (txn === undefined ? [{ changes: [] }] : flatBranchesOf(txn, store)),
   grantOwnersOf: ({ grant, user }) => (grant === undefined ? [] : [user?.name ?? null]),
-  guard(request, checks): GuardedWrite<V3Request> | null {
+  guard(request, checks, store): GuardedWrite<V3Request> | null {
     if (checks.length === 0) return null;
     const guards = checks.map(({ path, modifiedIndex }) => ({ path, modifiedIndex: modifiedIndex ?? 0 }));
     return {
-      entry: newV3Request({ ...request, guards }),
-      finish: (outcome) => (outcome === "guard-failed" ? null : outcome),
+      entry: newV3Request({ ...request, guards: [...request.guards, ...guards] }),
+      // If one of the request's own guards has failed, admitting it again cannot help.
+      finish: (outcome) => (outcome === "guard-failed" && holdsGuards(request, store) ? null : outcome),
     };
   },
   describe: (request) => ({ method: request.method, ...summaryOf(request) }),

@@ -1,8 +1,14 @@
 // The V3 request, which carries a transaction or a lease grant of etcd's v3 API through the raft log. Renewals and
 // revocations are TXN requests.
 
-import type { Lease, TxnCheck } from "@kv/store";
-import type { FlatFailure, FlatTxn, FlatTxnResponse, PutRequest } from "@kv/store/internal";
+import type { Lease, Store, TxnCheck } from "@kv/store";
+import {
+  holdsCheck,
+  type FlatFailure,
+  type FlatTxn,
+  type FlatTxnResponse,
+  type PutRequest,
+} from "@kv/store/internal";
 
 export interface V3Grant {
   readonly id: string | null;
@@ -12,7 +18,7 @@ export interface V3Grant {
   readonly floor: number;
 }
 
-/** A check of the admission gate: the store path must exist, and have `modifiedIndex` unless that is 0. */
+/** The store path must exist, and have `modifiedIndex` unless that is 0. */
 export interface V3Guard {
   readonly path: string;
   readonly modifiedIndex: number;
@@ -46,9 +52,9 @@ export function newV3Request({ txn, grant, user, guards = [] }: Partial<V3Body>)
   return { method: "V3", idHigh: 0, idLow: 0, txn, grant, user, guards };
 }
 
-/** Returns the put that is a request's only operation, if the request has no comparisons or guards. */
-export function solePutOf({ txn, guards }: V3Request): PutRequest | undefined {
-  if (txn === undefined || txn.compare.length + txn.failure.length + guards.length > 0) return undefined;
+/** Returns the put that is a request's only operation, if the request has no comparisons. */
+export function solePutOf({ txn }: V3Request): PutRequest | undefined {
+  if (txn === undefined || txn.compare.length + txn.failure.length > 0) return undefined;
   return txn.success.length === 1 ? txn.success[0]?.requestPut : undefined;
 }
 
@@ -59,9 +65,15 @@ export function solePutOf({ txn, guards }: V3Request): PutRequest | undefined {
 export function isVerbatim(request: V3Request): boolean {
   const put = solePutOf(request);
   if (put === undefined || put.lease !== null || request.user?.name.isWellFormed() === false) return false;
+  if (!request.guards.every(({ path }) => path.isWellFormed())) return false;
   return put.key.isWellFormed() && (typeof put.value !== "string" || put.value.isWellFormed());
 }
 
-export function checkOf({ path, modifiedIndex }: V3Guard): TxnCheck {
+/** Reports whether all guards of a request hold. */
+export function holdsGuards({ guards }: V3Request, store: Pick<Store, "peekNode">): boolean {
+  return guards.every((guard) => holdsCheck(checkOf(guard), store.peekNode(guard.path)));
+}
+
+function checkOf({ path, modifiedIndex }: V3Guard): TxnCheck {
   return { path, exists: true, value: null, modifiedIndex: modifiedIndex || null, createdIndex: null };
 }

@@ -1,17 +1,22 @@
 // One request with its caller. The declared routes and the v3 methods extend it. Hot path.
 //
 // Permissions can be revoked while a handler waits. A handler therefore states its check once, with `authorize`, and the
-// call repeats that check after each wait.
+// call repeats that check after each wait. This member may also lag, so a write has guards (propose/access-guards.ts) or
+// follows `confirmAccess`.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
 import type { LocalState } from "../../api/local-state.ts";
 import type { Server } from "../../api/server-api.ts";
+import { auditOf } from "../../auth/audit-record.ts";
 import { OPEN, type Authorizer, type Identity } from "../../auth/authorizer.ts";
 import { assert } from "../../errors/assert.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
+import { rejection } from "../../errors/rejection.ts";
+import { AccessChangedError, setAccessGuards } from "../../propose/access-guards.ts";
 import type { Logger } from "../../runtime/logger.ts";
 import type { StreamMetrics } from "../../streams/metrics.ts";
 import { Caller } from "./caller.ts";
+import { writeBarrier } from "./write-barrier.ts";
 
 /** The dependencies that the APIs share. */
 export interface CallDeps {
@@ -34,11 +39,16 @@ export type Access = "public" | "caller" | "root";
 /** Throws if the caller lacks a permission. */
 type Check = (caller: Caller) => void;
 
+/** Each failed attempt means that the caller's user or roles have changed again. */
+const ATTEMPTS_MAX = 64;
+
 /** A request while it is being served. */
 export abstract class Call {
   readonly request: HttpRequest;
   /** A request that fails at a read barrier has written nothing, whatever its method. */
   protected isAtBarrier = false;
+  /** Whether the call has passed a read barrier. */
+  protected hasCaughtUp = false;
   readonly #deps: CallDeps;
   readonly #access: Access;
   #caller: Caller | null;
@@ -107,6 +117,44 @@ export abstract class Call {
     return this.wait(this.catchUp());
   }
 
+  /** Authorizes the call again on the cluster's current accounts. Await it before a write whose entry has no guards. */
+  async confirmAccess(): Promise<void> {
+    if (this.#deps.authorizer.isEnabled)
+      await this.wait(this.#atBarrier(writeBarrier(this.#deps.server, this.request)));
+  }
+
+  /**
+   * Runs `attempt`, and repeats it with the caller's current permissions if it has relied on outdated ones. It must be
+   * safe to repeat after a write without effect.
+   */
+  retrying<T>(attempt: () => T | Promise<T>): T | Promise<T> {
+    return this.#caller?.identity === OPEN && !this.#deps.authorizer.isEnabled
+      ? attempt()
+      : this.#retry(attempt);
+  }
+
+  async #retry<T>(attempt: () => T | Promise<T>): Promise<T> {
+    const record = auditOf(this.request);
+    const facts = record && { isDenied: record.isDenied, keys: record.keys, deletes: record.deletes };
+    for (let count = 0; count < ATTEMPTS_MAX; count++) {
+      try {
+        if (count > 0) await this.authenticate();
+        return await attempt();
+      } catch (error) {
+        if (error instanceof AccessChangedError) setAccessGuards(this.request, undefined);
+        else if (this.isUnconfirmedDenial(error)) await this.catchUp();
+        else throw error;
+        if (record !== undefined) Object.assign(record, facts);
+      }
+    }
+    throw rejection("overloaded", "the caller's roles change too often; nothing was written");
+  }
+
+  /** Whether an error is a denial that must be decided again after a read barrier. */
+  protected isUnconfirmedDenial(_error: unknown): boolean {
+    return false;
+  }
+
   /** Authorizes a local read, and waits for the read barrier unless `stale` is set. Returns the latest caller. */
   async prepareRead(stale: boolean, check?: Check): Promise<Caller> {
     if (check !== undefined) this.authorize(check);
@@ -121,8 +169,13 @@ export abstract class Call {
   protected async catchUp(): Promise<void> {
     const { server } = this.#deps;
     if (server.readBarrier === undefined) throw new KvError(KvErrorCode.Unsupported, "linearizable reads");
+    return this.#atBarrier(server.readBarrier(this.request));
+  }
+
+  async #atBarrier(barrier: Promise<void>): Promise<void> {
     this.isAtBarrier = true;
-    await server.readBarrier(this.request);
+    await barrier;
     this.isAtBarrier = false;
+    this.hasCaughtUp = true;
   }
 }

@@ -1,7 +1,8 @@
 // Decides who may attach keys to a lease, renew it, revoke it and see its keys, for /kv/ and the v3 API. Hot path:
 // `authorizeRenewal`.
 
-import type { Lease } from "@kv/store";
+import { ErrorCode, EtcdError, type Lease } from "@kv/store";
+import { isV3Lease } from "@kv/store/internal";
 import type { LeaseService } from "../../api/txn-api.ts";
 import { auditOf, type AuditRecord } from "../../auth/audit-record.ts";
 import { isPermitted, type Identity } from "../../auth/authorizer.ts";
@@ -38,40 +39,76 @@ export function leaseUserOf({ isRoot, name }: Identity): string | null {
 }
 
 /**
- * Checks that the caller may attach keys to these leases. A key that the holder of an ownerless lease may not write
- * stops its renewals, so attaching one needs permission for the keys that would then expire.
+ * Like `leaseUserOf`, for one lease. A user who may write all keys of a v3 lease acts as its owner, so that a program keeps
+ * its lease when it moves to another user. A lease without keys, and one from /kv/, is only its owner's.
+ */
+export async function actingUser(call: Call, local: LocalLeases, id: string): Promise<string | null> {
+  return runSliced(actingUserOf(call, local, id));
+}
+
+function* actingUserOf(call: Call, local: LocalLeases, id: string): Generator<void, string | null, void> {
+  const [user, lease] = [leaseUserOf(call.caller.identity), local.get(id, null)];
+  if (lease === null || !isV3Lease(lease) || local.get(id, user) !== null) return user;
+  if (call.caller.identity.kind === "guest" || local.keyCountOf(id) === 0) return user;
+  try {
+    yield* requireKeys(call, local, lease);
+    return lease.owner;
+  } catch (error) {
+    // Each API reports this as it does any other user's lease.
+    if (error instanceof EtcdError && error.errorCode === ErrorCode.Unauthorized) return user;
+    throw error;
+  }
+}
+
+/**
+ * Checks that the caller may attach keys to these leases, and returns the user for the entry to compare with their owners.
+ * A key that the holder of a shared lease may not write stops its renewals, so attaching one needs permission for the keys
+ * that would then expire.
  */
 export async function authorizeAttach(
   call: Call,
   { local }: LeaseService,
   ids: ReadonlySet<string>,
-): Promise<void> {
+): Promise<string | null> {
+  const user = leaseUserOf(call.caller.identity);
   // A lagging member may not know a lease yet.
-  const shared = [...ids].filter((id) => (local.get(id, null)?.owner ?? null) === null);
-  if (shared.length === 0) return;
+  if ([...ids].every((id) => local.get(id, null)?.owner === user)) return user;
   await call.readBarrier();
   // One wait covers all leases, because each wait checks every key of the request again.
-  await call.wait(runSliced(requireSharedKeys(call, local, shared)));
+  return call.wait(runSliced(requireSharedKeys(call, local, ids)));
 }
 
 function* requireSharedKeys(
   call: Call,
   local: LocalLeases,
-  ids: readonly string[],
-): Generator<void, void, void> {
+  ids: ReadonlySet<string>,
+): Generator<void, string | null, void> {
+  const owners = new Set<string>();
+  let areUsable = true;
   for (const id of ids) {
-    const lease = local.get(id, null);
-    if (lease?.owner === null) yield* requireKeys(call, local, lease);
+    const lease = local.get(id, yield* actingUserOf(call, local, id));
+    if (lease === null) areUsable = false;
+    else if (lease.owner === null) yield* requireKeys(call, local, lease);
+    else owners.add(lease.owner);
   }
+  const [owner = leaseUserOf(call.caller.identity)] = areUsable ? owners : [];
+  // An entry names only one user.
+  return areUsable && owners.size > 1 ? null : owner;
 }
 
 /**
- * Checks that the caller may renew a lease. No read barrier is needed: a lagging member catches up by applying this
- * renewal, and denies the next one.
+ * Checks that the caller may renew a lease, and returns its `actingUser`. No read barrier is needed: a lagging member
+ * catches up by applying this renewal, and denies the next one.
  */
-export async function authorizeRenewal(call: Call, { local }: LeaseService, id: string): Promise<void> {
-  const lease = findLease(call, local, id);
+export async function authorizeRenewal(
+  call: Call,
+  { local }: LeaseService,
+  id: string,
+): Promise<string | null> {
+  const user = await actingUser(call, local, id);
+  const lease = findLease(call, local, id, user);
   if (lease !== null) await authorizeHolder(call, local, lease);
+  return user;
 }
 
 /** Checks that the caller may write all keys of a lease, and some key if it has none. */
@@ -87,9 +124,9 @@ export async function revokeLease(
   id: string,
   onPropose?: () => void,
 ): ReturnType<LeaseService["revoke"]> {
-  const caller = call.caller.identity.isRoot ? call.caller : await call.prepareRead(false);
-  const user = leaseUserOf(caller.identity);
-  const held = user === null ? null : usableLease(call, leases.local, id, server);
+  await call.confirmAccess();
+  const user = await actingUser(call, leases.local, id);
+  const held = user === null ? null : usableLease(call, leases.local, id, user, server);
   // Check before proposing too, so that a caller without permission cannot fence the lease.
   if (held !== null) await call.wait(runSliced(requireKeys(call, leases.local, held)));
   const authorize = held === null ? undefined : () => void [...requireKeys(call, leases.local, held)];
@@ -131,17 +168,23 @@ export function mayReadLeased(identity: Identity, path: string): boolean {
   return identity.isRoot || isPermitted(identity, { key: leasedKey(path), isWrite: false, recursive: false });
 }
 
-/** Returns the lease if the caller may use it. Only the audit log tells another user's lease from a missing one. */
-function findLease(call: Call, local: LocalLeases, id: string): Lease | null {
-  const lease = local.get(id, leaseUserOf(call.caller.identity));
+/** Returns the lease if `user` may use it. Only the audit log tells another user's lease from a missing one. */
+function findLease(call: Call, local: LocalLeases, id: string, user: string | null): Lease | null {
+  const lease = local.get(id, user);
   if (lease === null && local.get(id, null) !== null) auditOf(call.request)?.deny();
   return lease;
 }
 
-/** @throws {KvError} 600 at feature level 0, or 601 unless the lease exists and the caller may use it. */
-export function usableLease(call: Call, local: LocalLeases, id: string, server: CallDeps["server"]): Lease {
+/** @throws {KvError} 600 at feature level 0, or 601 unless the lease exists and `user` may use it. */
+export function usableLease(
+  call: Call,
+  local: LocalLeases,
+  id: string,
+  user: string | null,
+  server: CallDeps["server"],
+): Lease {
   requireFeatureLevel(server, 1);
-  const lease = findLease(call, local, id);
+  const lease = findLease(call, local, id, user);
   if (lease === null) throw leaseError("lease-not-found", id.slice(0, 32), server.etcdIndex);
   return lease;
 }

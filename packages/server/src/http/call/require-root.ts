@@ -1,7 +1,9 @@
 // Checks the root role on administrative routes outside /kv/.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
+import type { Server } from "../../api/server-api.ts";
 import type { Authorizer } from "../../auth/authorizer.ts";
+import { writeBarrier } from "./write-barrier.ts";
 
 /** The caller lacks the root role. */
 export class NotRootError extends Error {
@@ -19,4 +21,18 @@ export async function requireRoot(
   request: HttpRequest,
 ): Promise<void> {
   if (!(await authorizer.isRoot(request.header("authorization"), request))) throw new NotRootError();
+}
+
+/**
+ * Like `requireRoot`, on the cluster's current accounts. Await it before a change, because this member may lag.
+ *
+ * @throws {NotRootError | EtcdError} Error 300 if the read barrier times out.
+ */
+export async function confirmRoot(
+  authorizer: Pick<Authorizer, "isRoot" | "isEnabled">,
+  server: Server,
+  request: HttpRequest,
+): Promise<void> {
+  if (authorizer.isEnabled) await writeBarrier(server, request);
+  await requireRoot(authorizer, request);
 }

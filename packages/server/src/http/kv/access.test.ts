@@ -137,7 +137,10 @@ test.each<[line: string, role: string, body?: object | string]>([
     api.send("PUT /v2/auth/users/alice", { user: "alice", ...change }, "root");
   if (role === "root") await changeRoles({ grant: [role] });
   const barrier = vi.spyOn(api.server, "readBarrier");
-  barrier.mockImplementationOnce(async () => void (await changeRoles({ revoke: [role] })));
+  barrier.mockImplementationOnce(async () => {
+    await changeRoles({ revoke: [role] });
+    barrier.mockClear(); // the revocation has its own
+  });
 
   const [status] = await api.send(
     line.replace(LEASE, lease),
@@ -145,7 +148,7 @@ test.each<[line: string, role: string, body?: object | string]>([
     "alice",
   );
 
-  expect([status, barrier.mock.calls.length, api.server.peek("/1/alice/a")]).toEqual([401, 1, null]);
+  expect([status, barrier.mock.calls.length, api.server.peek("/1/alice/a")]).toEqual([401, 0, null]);
 });
 
 /** The routes by request line. Each test sends requests to its own member. */

@@ -14,7 +14,7 @@ import { ResultBody, type ResultText } from "../../streams/result-body.ts";
 import type { RouteCall } from "../routing/route-call.ts";
 import {
   authorizeRenewal,
-  leaseUserOf,
+  actingUser,
   mayReadLeased,
   revokeLease,
   usableLease,
@@ -116,16 +116,16 @@ export function leaseRoutes(deps: RouteDeps, reads: LocalReads | undefined): Rou
 }
 
 async function grant(call: RouteCall, leases: LeaseService, ttl: number): Promise<HttpResponse> {
-  call.caller.requireAny("write");
+  call.authorize((caller) => caller.requireAny("write"));
   audit(call.request, { keys: [] });
+  await call.confirmAccess();
   const { id } = await leases.grant(ttl, call.caller.identity.name, call.request);
   audit(call.request, { details: { lease: id, ttl } });
   return call.json({ id, ttl }, 201);
 }
 
 async function renew(call: RouteCall, leases: LeaseService): Promise<HttpResponse> {
-  const user = leaseUserOf(call.caller.identity);
-  if (user !== null) await authorizeRenewal(call, leases, call.param);
+  const user = call.caller.identity.isRoot ? null : await authorizeRenewal(call, leases, call.param);
   const { id, ttl } = await leases.renew(call.param, user);
   return call.jsonText(`{"id":"${id}","ttl":${ttl}}`);
 }
@@ -154,14 +154,16 @@ async function show(
 ): Promise<HttpResponse> {
   await call.prepareRead(stale);
   const { leases } = deps.server;
+  const user = leases ? await actingUser(call, leases.local, call.param) : null;
   const collect = async () => {
     const { ttl, remaining, paths } = leases
-      ? localStatus(call, leases, deps)
+      ? localStatus(call, leases, user, deps)
       : await externalStatus(call, deps);
     const readable = paths.filter((path) => mayReadLeased(call.caller.identity, path));
     return { chunks: leaseChunks({ id: call.param, ttl, remaining }, readable), buffer: readable };
   };
-  const keyCount = leases?.local.keyCountOf(usableLease(call, leases.local, call.param, deps.server).id) ?? 0;
+  const keyCount =
+    leases?.local.keyCountOf(usableLease(call, leases.local, call.param, user, deps.server).id) ?? 0;
   const body = await resultBody(call, reads, keyCount, collect);
   return { ...call.json({}), body };
 }
@@ -183,8 +185,13 @@ async function resultBody(
   );
 }
 
-function localStatus(call: RouteCall, { local }: LeaseService, deps: RouteDeps): LeaseStatus {
-  const lease = usableLease(call, local, call.param, deps.server);
+function localStatus(
+  call: RouteCall,
+  { local }: LeaseService,
+  user: string | null,
+  deps: RouteDeps,
+): LeaseStatus {
+  const lease = usableLease(call, local, call.param, user, deps.server);
   return { ttl: lease.ttl, remaining: local.remainingSeconds(lease), paths: local.keysOf(lease.id) };
 }
 

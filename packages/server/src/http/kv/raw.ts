@@ -23,6 +23,7 @@ import { cleanKey, storePath } from "../routing/coding.ts";
 import { compareFailed, CONDITION_HEADERS, conditionsOf, etagOf, writeIf } from "./conditions.ts";
 import { valuePathOf, writeMoved, type Written } from "./moved-key.ts";
 import { authorizeAttach, leaseUserOf } from "../call/lease-access.ts";
+import { needsBarrier } from "../call/write-barrier.ts";
 import { integer, invalidField, NON_ASCII, staleFlag, type BodyFormat } from "../routing/params.ts";
 import { BINARY, readFile, VALUE_HEADERS } from "../routing/raw-value.ts";
 import { route, type RouteDeps, type Route } from "../routing/route.ts";
@@ -205,6 +206,7 @@ async function decodeValue(request: Request, latin1: string): Promise<void> {
 }
 
 async function execute(call: RouteCall, request: Request, server: RouteDeps["server"]): Promise<Written> {
+  if (call.isAuthenticated && needsBarrier(server, request, call.request)) await call.confirmAccess();
   const { event } = await server.do(request, call.request);
   assert(event !== null, "a write results in an event");
   return { isCreated: event.prevNode === null, modifiedIndex: event.node.modifiedIndex };
@@ -218,8 +220,8 @@ async function attach(
   { txn, leases }: RouteDeps["server"],
 ): Promise<Written> {
   if (txn?.commit === undefined) throw new KvError(KvErrorCode.Unsupported, "leases; use a ttl");
-  const owner = leaseUserOf(call.caller.identity);
-  if (owner !== null && leases !== undefined) await authorizeAttach(call, leases, new Set([lease]));
+  let owner = leaseUserOf(call.caller.identity);
+  if (owner !== null && leases !== undefined) owner = await authorizeAttach(call, leases, new Set([lease]));
   const modifiedIndex = Number(prevIndex) || null;
   const check = { path, exists, value: null, modifiedIndex, createdIndex: null };
   const { index, reads, failure } = await txn.commit(

@@ -63,9 +63,9 @@ async function serve(
   call.authorize((caller) => authorize(caller, txn));
   if (stale) throw invalidField("stale is only for transactions without writes");
   if (service.commit === undefined) throw new KvError(KvErrorCode.Unsupported, "transactions with writes");
-  const owner = leaseUserOf(call.caller.identity);
+  let owner = leaseUserOf(call.caller.identity);
   if (owner !== null && leases !== undefined && txn.writes.some(({ lease }) => lease !== null))
-    await authorizeAttach(call, leases, new Set(txn.writes.flatMap(({ lease }) => lease ?? [])));
+    owner = await authorizeAttach(call, leases, new Set(txn.writes.flatMap(({ lease }) => lease ?? [])));
   const result = await service.commit(owner === null ? txn : withOwner(txn, owner), call.request);
   if (record !== undefined && result.failure === null) {
     record.index = result.index;

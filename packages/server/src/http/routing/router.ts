@@ -82,7 +82,9 @@ async function serve(
       }
       if (authorizer.isEnabled) await admit(route, call); // permissions may have been revoked during the upload
     }
-    const response = await route.handle(call, { query, body });
+    const { handle } = route;
+    if (route.access === "root" && route.method !== "GET") await call.confirmAccess();
+    const response = await call.retrying(() => handle(call, { query, body }));
     if (route.audit !== null && call.isAudited) logAction(route.audit, request, logger);
     return response;
   } catch (error) {

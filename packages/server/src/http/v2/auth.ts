@@ -28,7 +28,7 @@ import {
 } from "../encoding/responses.ts";
 import { KeyForm } from "./keys/key-form.ts";
 import { drainBody } from "../call/drain-body.ts";
-import { NotRootError, requireRoot } from "../call/require-root.ts";
+import { confirmRoot, NotRootError, requireRoot } from "../call/require-root.ts";
 import { withRejection } from "../../errors/rejection.ts";
 
 /** The first cluster version in which all members support auth. */
@@ -91,7 +91,7 @@ export class AuthHandler {
       if (request.method === "PUT")
         return isUser ? this.#putUser(request, name) : this.#putRole(request, name);
       await drainBody(request);
-      await requireRoot(this.#authorizer, request);
+      await confirmRoot(this.#authorizer, this.#server, request);
       await (isUser ? this.#store.deleteUser(name) : this.#store.deleteRole(name));
       return this.#empty();
     });
@@ -101,7 +101,7 @@ export class AuthHandler {
     if (request.method === "GET") return this.#json(200, `{"enabled":${this.#store.isEnabled}}`);
     return this.#asRoot(request, ITEM_METHODS, async () => {
       await drainBody(request);
-      await requireRoot(this.#authorizer, request);
+      await confirmRoot(this.#authorizer, this.#server, request);
       if (request.method === "PUT") await this.#store.enable();
       else await this.#store.disable();
       return this.#empty();
@@ -145,7 +145,7 @@ export class AuthHandler {
 
   async #putUser(request: HttpRequest, name: string): Promise<HttpResponse> {
     const change = await readBody(request, userChangeSchema);
-    await requireRoot(this.#authorizer, request);
+    await confirmRoot(this.#authorizer, this.#server, request);
     if (change === null) return this.#message(400, INVALID_JSON);
     if (change.name !== name) return this.#message(400, "User JSON name does not match the name in the URL");
     const { roles, grant, revoke } = change;
@@ -169,7 +169,7 @@ export class AuthHandler {
 
   async #putRole(request: HttpRequest, name: string): Promise<HttpResponse> {
     const role = await readBody(request, roleSchema);
-    await requireRoot(this.#authorizer, request);
+    await confirmRoot(this.#authorizer, this.#server, request);
     if (role === null) return this.#message(400, INVALID_JSON);
     if (role.name !== name) return this.#message(400, "Role JSON name does not match the name in the URL");
     audit(request, { details: { permissions: role.permissions, grant: role.grant, revoke: role.revoke } });

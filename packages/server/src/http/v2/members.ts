@@ -3,7 +3,7 @@
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
-import { quoteJson } from "@kv/store";
+import { EtcdError, quoteJson } from "@kv/store";
 import { audit } from "../../auth/audit-record.ts";
 import type { Authorizer } from "../../auth/authorizer.ts";
 import { QuorumLossError } from "../../cluster/reconfig-check.ts";
@@ -21,7 +21,7 @@ import {
 import { logChange } from "../call/audit-log.ts";
 import { MemberRequestError, readPeerUrls } from "./member-request.ts";
 import { drainBody } from "../call/drain-body.ts";
-import { NotRootError, requireRoot } from "../call/require-root.ts";
+import { confirmRoot, NotRootError, requireRoot } from "../call/require-root.ts";
 
 /** The errors whose message is returned to the client. */
 const STATUS: Readonly<Partial<Record<MemberErrorCode, number>>> = {
@@ -36,12 +36,12 @@ const STATUS: Readonly<Partial<Record<MemberErrorCode, number>>> = {
 export class MembersHandler {
   readonly #server: Server;
   readonly #logger: Logger;
-  readonly #authorizer: Pick<Authorizer, "isRoot">;
+  readonly #authorizer: Pick<Authorizer, "isRoot" | "isEnabled">;
   readonly #headers: HttpHeaders;
 
   constructor(
     server: Server,
-    deps: { readonly logger: Logger; readonly authorizer: Pick<Authorizer, "isRoot"> },
+    deps: { readonly logger: Logger; readonly authorizer: Pick<Authorizer, "isRoot" | "isEnabled"> },
   ) {
     this.#server = server;
     this.#authorizer = deps.authorizer;
@@ -90,7 +90,8 @@ export class MembersHandler {
   }
 
   async #add(request: HttpRequest): Promise<HttpResponse> {
-    return this.#json(201, memberJson(await this.#server.addMember(await this.#readPeerUrls(request))));
+    const urls = await this.#readPeerUrls(request);
+    return this.#json(201, memberJson(await this.#server.addMember(urls, () => this.#confirm(request))));
   }
 
   async #removeOrUpdate(request: HttpRequest, name: string): Promise<HttpResponse> {
@@ -101,8 +102,12 @@ export class MembersHandler {
       if (request.method === "DELETE") {
         await drainBody(request);
         await requireRoot(this.#authorizer, request);
-        await this.#server.removeMember(id);
-      } else await this.#server.updateMember(id, await this.#readPeerUrls(request));
+        await this.#server.removeMember(id, () => this.#confirm(request));
+      } else {
+        const urls = await this.#readPeerUrls(request);
+        await this.#confirm(request);
+        await this.#server.updateMember(id, urls);
+      }
       return { status: 204, headers: this.#headers, body: null };
     } catch (error) {
       const code = error instanceof MemberError ? error.code : null;
@@ -118,6 +123,10 @@ export class MembersHandler {
     audit(request, { details: { peerURLs: urls } });
     await requireRoot(this.#authorizer, request);
     return urls;
+  }
+
+  #confirm(request: HttpRequest): Promise<void> {
+    return confirmRoot(this.#authorizer, this.#server, request);
   }
 
   #json(status: number, json: string): HttpResponse {
@@ -145,7 +154,7 @@ export class MembersHandler {
         reason: error.code,
         error: error.message,
       });
-    } else {
+    } else if (!(error instanceof EtcdError)) {
       this.#logger.error("membership change failed unexpectedly", {
         code: "request-failed",
         error: String(error),

@@ -39,10 +39,10 @@ const SAMPLES: Record<string, [request: object, steps: string]> = {
   Resign: [{ leader: { name, key } }, "upload write"],
   Leader: [{ name: btoa("/alice/small") }, "upload count barrier read"],
   Observe: [{ name: btoa("/alice/vacant") }, "upload count barrier read park read"],
-  MemberAdd: [{}, "upload write"],
-  MemberPromote: [{}, "upload write"],
-  MemberUpdate: [{}, "upload write"],
-  MemberRemove: [{}, "upload write"],
+  MemberAdd: [{}, "upload barrier write"],
+  MemberPromote: [{}, "upload barrier write"],
+  MemberUpdate: [{}, "upload barrier write"],
+  MemberRemove: [{}, "upload barrier write"],
   MoveLeader: [{}, "upload write"],
   Snapshot: [{}, "upload barrier"],
   Defragment: [{}, "upload"],
@@ -169,7 +169,12 @@ async function steppedMember(role: string) {
   for (const method of ["commit", "grant"] as const) pauseBefore("write", server.v3, method);
   for (const method of ["renew", "revoke"] as const) pauseBefore("write", server.leases, method);
   // A single member cannot repeat these changes, so they have no effect here. member-methods.test.ts runs them.
-  const changeMembers = async () => (await onStep?.("write"), server.members()[0]);
+  const changeMembers = async (...args: unknown[]) => {
+    const confirm = args.at(-1);
+    if (typeof confirm === "function") await confirm();
+    await onStep?.("write");
+    return server.members()[0];
+  };
   Object.assign(server, {
     addCheckedMember: changeMembers,
     updateMember: changeMembers,

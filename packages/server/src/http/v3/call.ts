@@ -8,12 +8,13 @@ import type { Identity } from "../../auth/authorizer.ts";
 import { parseToken, type Token } from "../../auth/tokens.ts";
 import type { ResponseHeader } from "../../entries/v3/key-messages.ts";
 import { assert } from "../../errors/assert.ts";
-import { etcdV3Error } from "../../errors/v3-error.ts";
+import { etcdV3Error, GrpcStatus } from "../../errors/v3-error.ts";
 import { cancelledError, isCancelled } from "../../propose/cancellation.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 import { withResolvers } from "../../runtime/with-resolvers.ts";
 import type { SlotHolder } from "../../streams/listing-slots.ts";
 import { Call, type Access } from "../call/call.ts";
+import { v3ErrorOf } from "./errors.ts";
 import type { Format } from "./format.ts";
 import type { V3Deps } from "./method.ts";
 
@@ -36,6 +37,8 @@ export class V3Call extends Call {
   isWrite = false;
   /** Whether a write is retried after a leader change even if the client has gone. */
   isDetached = false;
+  /** Whether the call would fail without a quorum even if it were permitted. */
+  needsQuorum = false;
   /** Whether the metrics count the call as a write. */
   wantsWrite = false;
   /** Whether the call had no credentials while authentication was enabled. */
@@ -86,6 +89,12 @@ export class V3Call extends Call {
     if (identity.kind === "refused") throw etcdV3Error(isToken ? "invalid-token" : "auth-failed");
     this.isGuest = identity.kind === "guest";
     return identity;
+  }
+
+  /** `etcdctl endpoint health` takes a denial as proof of a quorum. A lagging member may also miss a new permission. */
+  protected override isUnconfirmedDenial(error: unknown): boolean {
+    if (!this.needsQuorum || this.hasCaughtUp || this.isWrite) return false;
+    return v3ErrorOf(error)?.status === GrpcStatus.PermissionDenied;
   }
 
   /** Call it just before proposing. It includes `markWrite`. */

@@ -1,5 +1,7 @@
 import { expect, test, vi } from "vitest";
+import { clientHandler } from "../client-handler.ts";
 import { bodyOf } from "../testing/fake-request.ts";
+import { silentLogger } from "../testing/silent-logger.ts";
 import { put, V3Client } from "./client.test.support.ts";
 
 const ID = "0000000000000001";
@@ -17,8 +19,8 @@ async function allowed(v3: V3Client, id: string, token?: string): Promise<string
   for (const [action, [path, body]] of Object.entries(calls)) {
     v3.records.length = 0;
     const reply = await v3.post(path, body, token);
-    if (reply["status"] === 200)
-      actions.push(Number((reply["result"] ?? reply).TTL) > 0 ? action : `${action}:expired`);
+    const isAlive = action === "attach" || action === "revoke" || Number((reply["result"] ?? reply).TTL) > 0;
+    if (reply["status"] === 200) actions.push(isAlive ? action : `${action}:expired`);
     else expect([reply["code"], v3.records.at(-1)?.["outcome"]], action).toEqual([token ? 7 : 3, "denied"]);
   }
   return actions.join();
@@ -33,20 +35,20 @@ async function withLease(keys: readonly string[]) {
 
 test.each([
   [[], "renew,ttl,list"],
-  [["/alice/a", "/alice/b"], "renew,ttl,list"],
-  [["/alice/a", "/exact"], "renew,ttl"],
+  [["/alice/a", "/alice/b"], "renew,ttl,list,attach,revoke"],
+  [["/alice/a", "/exact"], "renew,ttl,attach,revoke"],
   [["/alice/a", "/public/a"], "ttl,list"],
   [["/alice/a", "/secret"], ""],
   [[`/exact/${"1".repeat(20)}`], ""],
 ])("another user's lease with the keys %j allows %j, and never seems expired", async (keys, actions) => {
   const { v3, alice } = await withLease(keys);
   await v3.setRole("guest", ["/*"]);
+  await v3.admin("PUT /v2/auth/users/bob", { user: "bob", password: "secret" });
 
-  expect(await allowed(v3, "1", alice)).toBe(actions);
   expect(await allowed(v3, "1")).toBe("");
+  expect(await allowed(v3, "1", await v3.login("bob"))).toBe("");
+  expect(await allowed(v3, "1", alice)).toBe(actions);
   expect(v3.api.server.metrics().txns?.renewed).toBe(Number(actions.includes("renew")));
-  await v3.setRole("alice", []);
-  expect(await allowed(v3, "1", alice)).toBe("");
 });
 
 test("a lease from /kv/ stays with its owner, and a missing one is reported as such", async () => {
@@ -56,6 +58,65 @@ test("a lease from /kv/ stays with its owner, and a missing one is reported as s
   expect(await v3.post("/lease/revoke", { ID: 9 }, alice)).toMatchObject({ code: 5 });
   expect(await v3.post("/kv/put", { key: "/alice/a", lease: 9 }, alice)).toMatchObject({ code: 5 });
 });
+
+test("a user who may write a v3 lease's keys uses it through /kv/ too, and any other user finds no lease", async () => {
+  const { v3, root } = await withLease(["/alice/a"]);
+  const lines = [
+    `GET /kv/leases/${ID}`,
+    `POST /kv/leases/${ID}/renew`,
+    `PUT /kv/raw/alice/b?lease=${ID}`,
+    `DELETE /kv/leases/${ID}`,
+  ];
+  const statuses = async () => {
+    const all: number[] = [];
+    for (const line of lines) {
+      v3.api.clock.advance(10); // a renewal then needs no timer
+      all.push((await v3.api.send(line, undefined, "alice"))[0]);
+    }
+    return all;
+  };
+  await v3.post("/kv/put", { key: "/secret", lease: 1 }, root);
+  expect(await statuses()).toEqual([404, 404, 404, 404]);
+  await v3.post("/kv/deleterange", { key: "/secret" }, root);
+  expect(await statuses()).toEqual([200, 200, 201, 200]);
+});
+
+test("a transaction attaches keys to the leases of several owners only if it may use each", async () => {
+  const { v3, root, alice } = await withLease(["/alice/a"]);
+  await v3.post("/lease/grant", { ID: 2, TTL: 60 }, alice);
+  await v3.post("/lease/grant", { ID: 3, TTL: 60 }, root);
+  const attach = (...ids: number[]) =>
+    v3.post("/kv/txn", { success: ids.map((lease) => put(`/alice/${lease}`, { lease })) }, alice);
+
+  expect(await attach(1, 2, 3)).toMatchObject({ code: 7 });
+  expect(await attach(1, 2)).toMatchObject({ status: 200 });
+  expect(await v3.post("/kv/put", { key: "/alice/none", lease: 1, ignore_value: true }, alice)).toMatchObject(
+    {
+      message: "etcdserver: key not found",
+    },
+  );
+});
+
+test.each([false, true])(
+  "a read-only user holds a lease only in place of etcd 3 (%s)",
+  async (readersHoldLeases) => {
+    const { v3, root, alice } = await V3Client.withUsers();
+    await v3.setRole("alice", ["/alice/*"], []);
+    await v3.post("/lease/grant", { ID: 2, TTL: 60 }, root);
+    const handler = clientHandler(v3.api.server, { readersHoldLeases, logger: silentLogger });
+    const isAllowed = async (action: string, id: number, authorization = alice) => {
+      v3.api.clock.advance(10); // a renewal then needs no timer
+      const response = await handler(
+        v3.requestOf(`/lease/${action}`, `{"ID":${id},"TTL":60}`, { authorization }),
+      );
+      return /"TTL":"60"/.test(await bodyOf(response));
+    };
+
+    expect(await isAllowed("grant", 1)).toBe(readersHoldLeases);
+    expect(await isAllowed("keepalive", 1)).toBe(readersHoldLeases);
+    expect([await isAllowed("keepalive", 2), await isAllowed("grant", 3, "")]).toEqual([false, false]);
+  },
+);
 
 test("a lagging member catches up before it judges another user's lease", async () => {
   const { v3, root, alice } = await V3Client.withUsers();

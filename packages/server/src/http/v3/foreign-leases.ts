@@ -16,6 +16,11 @@ export function isOwnLease({ caller }: V3Call, id: string | null, { leases }: V3
   return leases.local.get(id ?? "", leaseUserOf(caller.identity)) !== null;
 }
 
+/** @throws {EtcdError} 110 unless the caller may hold a lease of its own. */
+export function requireHolder({ caller, isGuest }: V3Call, { readersHoldLeases }: V3Deps): void {
+  caller.requireAny("write", readersHoldLeases === true && !isGuest ? "read" : "write");
+}
+
 /**
  * Returns a lease, or null if it does not exist. For another user's lease, the caller must then check its keys.
  *

@@ -4,7 +4,7 @@
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { authorizeHolder, leaseUserOf } from "../call/lease-access.ts";
 import type { V3Call } from "./call.ts";
-import { isOwnLease, visibleLease } from "./foreign-leases.ts";
+import { isOwnLease, requireHolder, visibleLease } from "./foreign-leases.ts";
 import type { V3Deps } from "./method.ts";
 
 type Batch = readonly { readonly id: string | null }[];
@@ -46,13 +46,16 @@ async function authorizeBatch(
   deps: V3Deps,
 ): Promise<{ users: Map<string | null, string | null>; denials: Map<string | null, unknown> }> {
   const [users, denials] = [new Map<string | null, string | null>(), new Map<string | null, unknown>()];
+  const { local } = deps.leases;
   if (call.caller.identity.isRoot) return { users, denials };
   // A lagging member may know neither another user's lease nor its keys.
   if (batch.some(({ id }) => !isOwnLease(call, id, deps))) await call.readBarrier();
   for (const id of new Set(batch.map((request) => request.id))) {
     try {
       const lease = visibleLease(call, id, deps);
-      if (lease !== null) await authorizeHolder(call, deps.leases.local, lease);
+      const isOwnAndEmpty = lease?.owner === call.caller.identity.name && local.keyCountOf(id ?? "") === 0;
+      if (isOwnAndEmpty) requireHolder(call, deps);
+      else if (lease !== null) await authorizeHolder(call, local, lease);
       users.set(id, lease?.owner ?? leaseUserOf(call.caller.identity));
     } catch (error) {
       denials.set(id, error);

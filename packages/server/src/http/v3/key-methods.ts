@@ -14,7 +14,6 @@ import {
 } from "../../entries/v3/key-messages.ts";
 import { message } from "../../entries/v3/schema.ts";
 import { etcdV3Error, isEtcdV3Error } from "../../errors/v3-error.ts";
-import { leaseUserOf } from "../call/lease-access.ts";
 import type { V3Call } from "./call.ts";
 import { unary, type Method, type V3Deps } from "./method.ts";
 import { transact } from "./transact.ts";
@@ -51,8 +50,7 @@ export function keyMethods(deps: V3Deps): Method[] {
           // etcd reports a missing lease before a missing key here, but after it in a transaction.
           const { lease } = requestPut;
           if (lease === null || !isEtcdV3Error(error, "key-not-found")) throw error;
-          const hasLease = deps.leases.local.get(lease, leaseUserOf(call.caller.identity)) !== null;
-          throw hasLease ? error : etcdV3Error("lease-not-found");
+          throw deps.leases.local.get(lease, null) === null ? etcdV3Error("lease-not-found") : error;
         }
       },
       keysIn: ({ prevKv }) => (prevKv === undefined ? [] : [prevKv]),

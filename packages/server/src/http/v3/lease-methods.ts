@@ -9,7 +9,13 @@ import { runSliced } from "../../scheduling/time-slicing.ts";
 import { leasedKey } from "../../streams/node-json.ts";
 import { mayReadLeased, revokeLease } from "../call/lease-access.ts";
 import type { V3Call } from "./call.ts";
-import { authorizeInspection, isOwnLease, leaseFailureOf, visibleLease } from "./foreign-leases.ts";
+import {
+  authorizeInspection,
+  isOwnLease,
+  leaseFailureOf,
+  requireHolder,
+  visibleLease,
+} from "./foreign-leases.ts";
 import { GRPC_FORMAT } from "./grpc-format.ts";
 import { keepAlive } from "./keep-alive.ts";
 import { streaming, unary, type Method, type V3Deps } from "./method.ts";
@@ -139,18 +145,17 @@ export function leaseMethods(deps: V3Deps): Method[] {
 export async function grantLease(
   call: V3Call,
   { id, ttl }: WithId & { ttl: number },
-  { v3 }: V3Deps,
+  deps: V3Deps,
 ): ReturnType<V3Deps["v3"]["grant"]> {
-  const { caller, request } = call;
+  const { request } = call;
   call.markWrite();
   audit(request, { keys: [] });
-  caller.requireAny("write");
-  call.beginWrite();
-  const granted = await v3.grant(
-    { id, ttl, floor: leaseFloorOf(caller.identity) },
-    caller.identity.name,
-    request,
-  );
+  const granted = await call.retrying(() => {
+    const { identity } = call.caller;
+    requireHolder(call, deps);
+    call.beginWrite();
+    return deps.v3.grant({ id, ttl, floor: leaseFloorOf(identity) }, identity.name, request);
+  });
   audit(request, { details: { lease: granted.lease.id, ttl: granted.lease.ttl }, index: granted.revision });
   return granted;
 }

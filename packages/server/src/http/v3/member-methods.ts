@@ -3,7 +3,7 @@
 import type { NodeId } from "@kv/raft";
 import { nodeIdFromBigInt, nodeIdToBigInt } from "@kv/raft/codec";
 import { ErrorCode, EtcdError } from "@kv/store";
-import { MemberError, type Member } from "../../api/server-api.ts";
+import { MemberError, type ConfirmAccess, type Member } from "../../api/server-api.ts";
 import { audit } from "../../auth/audit-record.ts";
 import { QuorumLossError } from "../../cluster/reconfig-check.ts";
 import { UrlError } from "../../cluster/urls.ts";
@@ -54,12 +54,12 @@ export function memberMethods({ server, logger }: V3Deps): Method[] {
   const change = async <T>(
     call: V3Call,
     details: Record<string, unknown>,
-    run: () => Promise<T> | undefined,
+    run: (confirm: ConfirmAccess) => Promise<T> | undefined,
   ): Promise<T> => {
     audit(call.request, { details });
     call.beginWrite();
     try {
-      const result = await (run() ?? unsupported());
+      const result = await (run(() => call.confirmAccess()) ?? unsupported());
       logChange(call.request, logger, server.etcdIndex);
       return result;
     } catch (error) {
@@ -103,7 +103,9 @@ export function memberMethods({ server, logger }: V3Deps): Method[] {
       }),
       async handle(call, { peerUrls, isLearner }) {
         const details = { peerURLs: peerUrls, isLearner };
-        const member = await change(call, details, () => server.addCheckedMember?.(peerUrls, isLearner));
+        const member = await change(call, details, (confirm) =>
+          server.addCheckedMember?.(peerUrls, isLearner, confirm),
+        );
         audit(call.request, { details: { id: member.id, ...details } });
         return { ...list(call), member: messageOf(member) };
       },
@@ -116,7 +118,10 @@ export function memberMethods({ server, logger }: V3Deps): Method[] {
       response: MEMBERS_RESPONSE,
       async handle(call, request) {
         const id = nodeIdFromBigInt(request.id);
-        await change(call, { id }, () => server.maintenance?.promoteLearner?.(id));
+        await change(call, { id }, async (confirm) => {
+          await confirm();
+          await (server.maintenance?.promoteLearner?.(id) ?? unsupported());
+        });
         return list(call);
       },
     }),
@@ -131,8 +136,8 @@ export function memberMethods({ server, logger }: V3Deps): Method[] {
       response: MEMBERS_RESPONSE,
       async handle(call, request) {
         const id = nodeIdFromBigInt(request.id);
-        await change(call, { id, peerURLs: request.peerUrls }, () =>
-          server.updateMember(id, request.peerUrls),
+        await change(call, { id, peerURLs: request.peerUrls }, (confirm) =>
+          confirm().then(() => server.updateMember(id, request.peerUrls)),
         );
         return list(call);
       },
@@ -145,7 +150,7 @@ export function memberMethods({ server, logger }: V3Deps): Method[] {
       response: MEMBERS_RESPONSE,
       async handle(call, request) {
         const id = nodeIdFromBigInt(request.id);
-        await change(call, { id }, () => server.removeMember(id));
+        await change(call, { id }, (confirm) => server.removeMember(id, confirm));
         return list(call, id);
       },
     }),

@@ -17,6 +17,8 @@ export interface V3Deps extends CallDeps, LocalReads {
   readonly leases: LeaseService;
   readonly requests: RequestBudget;
   readonly readers: Pick<ReaderBudget, "reserve" | "mayReserve">;
+  /** Whether a user without write permissions may hold a lease, as in etcd 3. */
+  readonly readersHoldLeases?: boolean | undefined;
   readonly watchProgressMs?: number | undefined;
 }
 
@@ -37,6 +39,8 @@ export interface UnaryMethod<
 > extends Declaration<Request, Response> {
   /** Whether `--max-txn-ops` and `--max-request-bytes` raise the limits of its message. */
   readonly hasRaisedLimits?: boolean;
+  /** Whether a member serves it without a quorum. */
+  readonly isLocal?: boolean;
   handle(call: V3Call, request: Request): Partial<Response> | Promise<Partial<Response>>;
   /** Returns the keys in a large response, so that the reader budget can count what it keeps alive. */
   keysIn?(response: Response): readonly KeyValue[];

@@ -118,11 +118,16 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
       stream = streamed(body, call, deps, method);
       return stream;
     }
-    if (deps.authorizer.isEnabled) await admit(method, call);
+    call.needsQuorum = method.isLocal !== true;
+    if (deps.authorizer.isEnabled) await call.retrying(() => admit(method, call));
     const input = await readRequest(method, call, method.hasRaisedLimits ? deps.v3.limits() : DEFAULT_LIMITS);
     call.holdInput(heapBytesOf(method.request, input) - FREE_INPUT_BYTES.unary);
-    if (deps.authorizer.isEnabled) await admit(method, call); // permissions may have been revoked during the upload
-    const response = await method.handle(call, input);
+    const response = await call.retrying(() =>
+      // Permissions may have been revoked during the upload.
+      deps.authorizer.isEnabled
+        ? admit(method, call).then(() => method.handle(call, input))
+        : method.handle(call, input),
+    );
     if (isLarge(method.response, response)) {
       call.dropCheck();
       const chunks = format.chunks(method.response, response);
@@ -167,8 +172,8 @@ async function readRequest(
   const identity = access === "public" ? null : call.caller.identity;
   if (identity !== null && (identity.isRoot || hasAny(identity, "read") || hasAny(identity, "write")))
     return call.format.readOne(call.request, schema, limits);
-  return call.format.readOne(call.request, schema, UNPRIVILEGED_LIMITS).catch((error: unknown) => {
-    if (identity !== null && error instanceof V3Error) call.caller.requireRoot();
+  return call.format.readOne(call.request, schema, UNPRIVILEGED_LIMITS).catch(async (error: unknown) => {
+    if (identity !== null && error instanceof V3Error) await call.retrying(() => call.caller.requireRoot());
     throw error;
   });
 }

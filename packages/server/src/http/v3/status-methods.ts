@@ -78,6 +78,7 @@ export function statusMethods({ server }: V3Deps): Method[] {
       name: "/etcdserverpb.Maintenance/Defragment",
       paths: ["/maintenance/defragment"],
       access: "root",
+      isLocal: true,
       request: EMPTY,
       response: EMPTY,
       handle: () => ({}),

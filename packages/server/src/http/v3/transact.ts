@@ -11,6 +11,7 @@ import {
 import { audit, auditOf } from "../../auth/audit-record.ts";
 import { checkTxn } from "../../entries/v3/v3-limits.ts";
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
+import { detached } from "../../propose/access-guards.ts";
 import { QUICKLY_COUNTED_KEYS } from "../../propose/v3-proposer.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
 import { authorizeAttach, leaseUserOf } from "../call/lease-access.ts";
@@ -28,10 +29,16 @@ const PARTIAL_RESULT = "kv: the transaction was applied, but its results do not 
 const GROWTH_RATIO = 1.5;
 
 /** As in etcd, a transaction without writes is linearizable unless all its reads are serializable. */
-export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promise<FlatTxnResponse> {
+export function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promise<FlatTxnResponse> {
+  return Promise.resolve(call.retrying(() => attempt(call, txn, deps)));
+}
+
+async function attempt(call: V3Call, txn: FlatTxn, deps: V3Deps): Promise<FlatTxnResponse> {
   checkTxn(txn, deps.v3.limits());
   const operations = operationsOf(txn);
   const isWrite = mayWrite(txn);
+  const isStale = operations.length > 0 && operations.every(({ requestRange }) => requestRange?.serializable);
+  call.needsQuorum = !isStale;
   if (isWrite) call.markWrite();
   const record = isWrite ? auditOf(call.request) : undefined;
   const auditResult = record && auditTxn(record, txn);
@@ -40,14 +47,17 @@ export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promis
   const isRanged = operations.some((op) => (op.requestRange ?? op.requestDeleteRange)?.rangeEnd);
   if (isRanged) await admitResult(call, txn, deps);
   const leases = call.caller.identity.isRoot ? [] : operations.flatMap((op) => op.requestPut?.lease ?? []);
-  if (leases.length > 0) await authorizeAttach(call, deps.leases, new Set(leases));
+  const user =
+    leases.length > 0
+      ? await authorizeAttach(call, deps.leases, new Set(leases))
+      : leaseUserOf(call.caller.identity);
   if (isWrite) {
     call.beginWrite();
     try {
       const response = await deps.v3.commit(
         confined,
-        leaseUserOf(call.caller.identity),
-        call.isDetached ? undefined : call.request,
+        user,
+        call.isDetached ? detached(call.request) : call.request,
       );
       auditResult?.(response);
       if (!response.isPartial) return response;
@@ -57,7 +67,6 @@ export async function transact(call: V3Call, txn: FlatTxn, deps: V3Deps): Promis
       throw leaseFailureOf(error, call, leases, deps);
     }
   }
-  const isStale = operations.length > 0 && operations.every(({ requestRange }) => requestRange?.serializable);
   if (!isStale) await call.readBarrier();
   return deps.v3.read(txn, call.request, call.pace);
 }

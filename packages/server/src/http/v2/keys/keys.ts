@@ -10,6 +10,7 @@ import type { ReaderBudget } from "../../call/reader-budget.ts";
 import type { Server } from "../../../api/server-api.ts";
 import type { Result } from "../../../entries/v2/result.ts";
 import { measureInSlices } from "../../../entries/write-cost.ts";
+import { AccessChangedError, setAccessGuards } from "../../../propose/access-guards.ts";
 import type { CallDeps } from "../../call/call.ts";
 import {
   clusterIdHeader,
@@ -18,6 +19,7 @@ import {
   methodNotAllowed,
 } from "../../encoding/responses.ts";
 import { hasBody, drainBody } from "../../call/drain-body.ts";
+import { needsBarrier, writeBarrier } from "../../call/write-barrier.ts";
 import { isBudgeted, Upload } from "../../engine/upload.ts";
 import { auditKey, auditWrite } from "./key-audit.ts";
 import { invalidForm } from "./key-form.ts";
@@ -244,12 +246,37 @@ export class KeysHandler {
     key: string,
   ): HttpResponse | Promise<HttpResponse> {
     const isAllowed = this.#mayAccess(http, method, parsed, key);
-    if (isAllowed === true) return this.#execute(http, method, parsed);
+    if (isAllowed === true) return this.#executeAllowed(http, method, parsed, key);
     if (isAllowed === false) return this.#reject(unauthorized());
     return isAllowed.then(
-      (allowed) => (allowed ? this.#execute(http, method, parsed) : this.#reject(unauthorized())),
+      (allowed) => (allowed ? this.#executeAllowed(http, method, parsed, key) : this.#reject(unauthorized())),
       (error: unknown) => this.#reject(error),
     );
+  }
+
+  /** This member may lag, so a write that has no guards, or whose guards fail, is authorized again after a barrier. */
+  #executeAllowed(
+    http: HttpRequest,
+    method: KeyMethod,
+    parsed: KeyRequest,
+    key: string,
+  ): HttpResponse | Promise<HttpResponse> {
+    if (method === "GET" || method === "HEAD") return this.#execute(http, method, parsed);
+    const afterBarrier = async (): Promise<Result> => {
+      await writeBarrier(this.#server, http);
+      if (!(await this.#mayAccess(http, method, parsed, key))) throw unauthorized();
+      setAccessGuards(http, undefined);
+      return this.#server.do(parsed.request, http);
+    };
+    return this.#execute(http, method, parsed, async () => {
+      if (needsBarrier(this.#server, parsed.request, http)) return afterBarrier();
+      try {
+        return await this.#server.do(parsed.request, http);
+      } catch (error) {
+        if (error instanceof AccessChangedError) return afterBarrier();
+        throw error;
+      }
+    });
   }
 
   /**
@@ -268,7 +295,12 @@ export class KeysHandler {
   }
 
   /** Executes the request and records metrics, except for watches. */
-  #execute(http: HttpRequest, method: KeyMethod, parsed: KeyRequest): HttpResponse | Promise<HttpResponse> {
+  #execute(
+    http: HttpRequest,
+    method: KeyMethod,
+    parsed: KeyRequest,
+    write?: () => Promise<Result>,
+  ): HttpResponse | Promise<HttpResponse> {
     const { request } = parsed;
     const counts = request.wait
       ? null
@@ -276,7 +308,7 @@ export class KeysHandler {
     const startMs = performance.now();
     if (counts !== null) counts.received++;
     try {
-      const result = this.#server.do(request, http);
+      const result = write?.() ?? this.#server.do(request, http);
       if (!(result instanceof Promise)) return this.#succeed(http, parsed, result, counts, startMs);
       return result.then(
         (done) => this.#succeed(http, parsed, done, counts, startMs),

@@ -1,0 +1,283 @@
+// Sends every request that writes to a member that has yet to apply a change to the caller's account. The change is in the
+// raft log first, and a read barrier waits for it, as on a lagging member after the change has returned elsewhere.
+
+import { ErrorCode, EtcdError } from "@kv/store";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { TOKEN_KEY_PATH } from "../../entries/auth-paths.ts";
+import { newRequest, type Request } from "../../entries/v2/request.ts";
+import { routesOf, set, TestApi } from "../testing/api.test.support.ts";
+import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
+import { startedServer } from "../testing/started-server.ts";
+import { declaredMethods, put, V3Client } from "../v3/client.test.support.ts";
+
+const [USER, ROLE] = ["/2/users/alice", "/2/roles/alice"];
+const LEASE = "0000000000000001";
+const [key, name, peerURLs] = [btoa("/alice/a"), btoa("/alice/q"), ["http://127.0.0.1:3"]];
+
+/** These write nothing, only renew a lease, or run only on the leader. */
+const EXEMPT =
+  /\/(?:renew|Range|Compact|Watch|LeaseKeepAlive|LeaseTimeToLive|LeaseLeases|Leader|MoveLeader|Observe|Snapshot|Defragment|AuthStatus|\w+Get|\w+List)$/;
+
+/** The valid bodies of the declared routes and methods that require one. */
+const BODIES: Record<string, object | string> = {
+  "/kv/level": { level: 2 },
+  "/kv/txn": { checks: [{ key: "/alice/a", exists: true }], writes: [set("/alice/a")] },
+  "POST /kv/leases": { ttl: 60 },
+  "/kv/members": { peerURLs },
+  "/kv/members/promote": { id: "1" },
+  "PUT /kv/raw/*": "v",
+  "PUT /kv/quotas/bytes/*": { limit: 1_000_000 },
+  "PUT /kv/quotas/leases/:user": { limit: 9 },
+  "/kv/put": { key, value: btoa("v") },
+  "/kv/deleterange": { key },
+  "/etcdserverpb.KV/Txn": { success: [{ request_put: { key } }] },
+  "/lease/grant": { TTL: 60 },
+  "/lease/revoke": { ID: 1 },
+  "/lock/lock": { name, lease: 1 },
+  "/lock/unlock": { key },
+  "/election/campaign": { name },
+  "/election/proclaim": { leader: { name, key, lease: 1, rev: "CREATED" } },
+  "/election/resign": { leader: { name, key, rev: "CREATED" } },
+  "/cluster/member/remove": { ID: 1 },
+  "/cluster/member/add": { peerURLs, isLearner: true },
+};
+
+type Write = readonly [line: string, role: "alice" | "root", body?: object | string | undefined];
+
+/** The routes without declarations, and the variants that take another path to the raft log. */
+const OTHER_WRITES: readonly Write[] = [
+  ["PUT /v2/keys/alice/a?value=v", "alice"],
+  ["PUT /v2/keys/alice/new?value=v&ttl=60", "alice"],
+  ["PUT /v2/keys/alice/a?value=v&prevExist=true", "alice"],
+  ["PUT /v2/keys/alice/a?refresh=true&ttl=60", "alice"],
+  ["PUT /v2/keys/alice/new?dir=true", "alice"],
+  ["POST /v2/keys/alice/new?value=v", "alice"],
+  ["DELETE /v2/keys/alice/a", "alice"],
+  ["PUT /kv/raw/alice/a", "alice", "v".repeat(200_000)],
+  [`PUT /kv/raw/alice/a?lease=${LEASE}`, "alice", "v"],
+  ["PUT /kv/raw/alice/moved", "alice", "v"],
+  ["DELETE /kv/raw/alice/moved", "alice"],
+  ["PUT /v2/keys/alice/a?value=v", "root"],
+  [`DELETE /kv/leases/${LEASE}`, "root"],
+  ["POST /v3/lease/revoke", "root", { ID: 1 }],
+  ["PUT /v2/auth/users/new", "root", { user: "new", password: "secret", roles: ["root"] }],
+  ["PUT /v2/auth/users/root", "root", { user: "root", grant: ["alice"] }],
+  ["DELETE /v2/auth/users/new", "root"],
+  ["PUT /v2/auth/roles/new", "root", { role: "new" }],
+  ["DELETE /v2/auth/roles/guest", "root"],
+  ["DELETE /v2/auth/enable", "root"],
+  ["POST /v2/members", "root", { peerURLs }],
+  ["PUT /v2/members/1", "root", { peerURLs }],
+  ["DELETE /v2/members/1", "root"],
+];
+
+async function declaredWrites(): Promise<Write[]> {
+  await using server = await startedServer(2);
+  const routes = routesOf(server).filter(
+    ({ method, path }) => !/GET|HEAD/.test(method) && !EXEMPT.test(path),
+  );
+  const methods = (await declaredMethods()).filter(
+    ([id, { access }]) => access !== "public" && !EXEMPT.test(id),
+  );
+  return [
+    ...routes.map(({ method, path, access }): Write => {
+      const url = path.replace("/*", "/alice/a").replace(":id", LEASE).replace(/:\w+/, "alice");
+      const query = `${method} ${path}` === "DELETE /kv/leases" ? "?user=alice" : "";
+      const body = BODIES[`${method} ${path}`] ?? BODIES[path];
+      return [`${method} ${url}${query}`, access === "root" ? "root" : "alice", body];
+    }),
+    ...methods.map(([id, { paths, access }]): Write => {
+      const body = BODIES[id] ?? BODIES[paths[0] ?? ""] ?? {};
+      return [`POST /v3${paths[0]}`, access === "root" ? "root" : "alice", body];
+    }),
+  ];
+}
+
+const WRITES = [...(await declaredWrites()), ...OTHER_WRITES];
+
+const write = (path: string, val: string): Request => ({ ...newRequest("PUT", path), val });
+
+/** Starts a member on which alice has `role`, the lease 1 and some keys. */
+async function laggingMember(role: string) {
+  const { v3, alice: token } = await V3Client.withUsers();
+  const { server } = v3.api;
+  const user = { ...JSON.parse(server.peek(USER) ?? ""), roles: [role] };
+  await server.do(write(USER, JSON.stringify(user)));
+  await v3.post("/lease/grant", { ID: 1, TTL: 60 }, token);
+  await v3.post(
+    "/kv/txn",
+    {
+      success: ["a", "moved", "moved/x"].map((end) =>
+        put(`/alice/${end}`, { lease: Number(end === "moved/x") }),
+      ),
+    },
+    token,
+  );
+  const created = String(server.etcdIndex);
+  const readBarrier = server.readBarrier.bind(server);
+
+  /** Returns the status of a request that arrives before `change` is applied. */
+  const send = async ([line, , body]: Write, change: Request): Promise<number> => {
+    const [method = "", url = ""] = line.split(" ");
+    const text = typeof body === "object" ? JSON.stringify(body).replace("CREATED", created) : (body ?? "");
+    const headers = {
+      authorization: url.startsWith("/v3") ? token : `Basic ${btoa("alice:secret")}`,
+      "content-length": String(text.length),
+      ...(typeof body === "object" && { "content-type": "application/json" }),
+    };
+    const changing = server.do(change);
+    vi.spyOn(server, "readBarrier").mockImplementation(async () => (await changing, readBarrier()));
+    const response = await v3.handler(fakeRequest(method, url, { headers, body: text }));
+    await Promise.all([bodyOf(response), changing]);
+    return response.status;
+  };
+  const state = () => [server.leases.local.all(), server.members(), server.etcdIndex] as const;
+  return { v3, server, token, user, send, state };
+}
+
+test.for(WRITES)("%s by the role %s changes nothing after a revocation", async (request) => {
+  const [line, role] = request;
+  const { server, user, send, state } = await laggingMember(role);
+  const revocations = [
+    newRequest("DELETE", USER),
+    write(USER, JSON.stringify({ ...user, roles: [] })),
+    ...(role === "root" ? [] : [newRequest("DELETE", ROLE), write(ROLE, '{"role":"alice"}')]),
+    ...(line.includes("/v3") ? [newRequest("DELETE", TOKEN_KEY_PATH)] : []),
+  ];
+  for (const revocation of revocations) {
+    const undo = write(revocation.path, server.peek(revocation.path) ?? "");
+    const [leases, members, index] = state();
+
+    expect(await send(request, revocation)).toBeOneOf([401, 403]);
+
+    expect(state()).toEqual([leases, members, index + 1]);
+    await server.do(undo);
+  }
+});
+
+test.for(WRITES.filter(([, role]) => role === "alice"))(
+  "%s by the role %s succeeds after a change that keeps its permission",
+  async (request) => {
+    const { v3, server, send } = await laggingMember("alice");
+    const role = JSON.parse(server.peek(ROLE) ?? "");
+    role.permissions.kv.read.push("/more");
+
+    expect(await send(request, write(ROLE, JSON.stringify(role)))).toBeLessThan(300);
+    expect(v3.records.filter(({ outcome }) => outcome === "denied")).toEqual([]);
+  },
+);
+
+test.for<Write>([
+  [
+    "POST /kv/txn",
+    "alice",
+    { checks: [{ key: "/alice/a", exists: false }], reads: [{ key: "/alice/a" }], writes: [set("/alice/a")] },
+  ],
+  ["PUT /v2/keys/alice/moved?value=v", "alice"],
+])("%s does not reveal why it would have failed after a revocation", async (request) => {
+  const { server, send } = await laggingMember("alice");
+  expect(await send(request, write("/2/other", ""))).toBeOneOf([403, 412]);
+  expect(await send(request, newRequest("DELETE", ROLE))).toBe(401);
+  expect(server.peek("/1/alice/a")).toBe("v");
+});
+
+test("a write near a quota has the guards of both the quota and its caller", async () => {
+  const { v3, server, send } = await laggingMember("alice");
+  await v3.admin("PUT /kv/quotas/bytes/alice", { limit: 1 });
+  const role = server.peek(ROLE) ?? "";
+  for (const request of WRITES.filter(([line]) => /v3\/kv\/put|POST \/kv\/txn|a\?value=v$/.test(line))) {
+    expect(await send(request, write(ROLE, role)), request[0]).toBe(200);
+    expect(await send(request, newRequest("DELETE", ROLE)), request[0]).toBeOneOf([401, 403]);
+    await server.do(write(ROLE, role));
+  }
+});
+
+test("a guest's write depends on the guest role", async () => {
+  const { v3 } = await V3Client.withUsers();
+  for (const [line, body] of [["PUT /v2/keys/a"], ["POST /kv/txn", { writes: [set("/a")] }]] as const) {
+    await v3.setRole("guest", ["/*"]);
+    const revoking = v3.api.server.do(write("/2/roles/guest", '{"role":"guest"}'));
+    expect((await v3.api.send(line, body))[0]).toBe(401);
+    await revoking;
+  }
+});
+
+test.for<Write>([
+  ["POST /v3/kv/put", "alice", { key }],
+  ["POST /v3/kv/range", "alice", { key }],
+  ["POST /v3/lease/grant", "alice", { TTL: 60 }],
+  ["POST /v3/auth/user/list", "root", {}],
+])("%s succeeds with a role that the member has yet to see", async (request) => {
+  const { v3, user, send } = await laggingMember(request[1]);
+  await v3.api.server.do(write(USER, JSON.stringify({ ...user, roles: [] })));
+
+  expect(await send(request, write(USER, JSON.stringify(user)))).toBe(200);
+  expect(v3.records.filter(({ outcome }) => outcome === "denied")).toEqual([]);
+});
+
+test("without a quorum, only a v3 call that needs none is denied", async () => {
+  const { v3, alice } = await V3Client.withUsers();
+  vi.spyOn(v3.api.server, "readBarrier").mockRejectedValue(
+    new EtcdError(ErrorCode.RaftInternal, "timed out", 0),
+  );
+  const codeOf = async (path: string, body: object, token?: string) =>
+    (await v3.post(path, body, token))["code"];
+
+  expect(await codeOf("/kv/range", { key: "health" }, alice)).toBe(14);
+  expect(await codeOf("/kv/range", { key: "health" })).toBe(14);
+  expect(await codeOf("/kv/put", { key: "health" }, alice)).toBe(14);
+  expect(await codeOf("/kv/range", { key: "health", serializable: true }, alice)).toBe(7);
+  expect(await codeOf("/maintenance/defragment", {}, alice)).toBe(7);
+});
+
+test("a write whose client has gone during a long barrier is dropped", async () => {
+  await using api = await TestApi.start();
+  await api.enableAuth();
+  const client = new AbortController();
+  const now = vi.spyOn(performance, "now");
+  onTestFinished(() => now.mockRestore());
+  vi.spyOn(api.server, "readBarrier").mockImplementation(async () => {
+    now.mockReturnValue(performance.now() + 1_000);
+    client.abort();
+  });
+  const options = { headers: { authorization: `Basic ${btoa("root:secret")}` }, signal: client.signal };
+
+  await api.handler(fakeRequest("PUT", "/v2/keys/a?prevExist=false", options));
+
+  expect(api.server.peek("/1/a")).toBeNull();
+});
+
+test("key writes at level 0, and all writes without authentication, need no barrier", async () => {
+  await using api = await TestApi.start(0);
+  const barrier = vi.spyOn(api.server, "readBarrier");
+  await api.enableAuth();
+  expect((await api.send("POST /v2/keys/alice/a", undefined, "alice"))[0]).toBe(201);
+  expect((await api.send("PUT /kv/raw/alice/b", "v", "alice"))[0]).toBe(201);
+  expect(barrier).not.toHaveBeenCalled();
+  await api.send("PUT /v2/auth/roles/new", { role: "new" }, "root");
+  expect(barrier).toHaveBeenCalledOnce();
+});
+
+test("a v2 PUT with guards has the responses, events and counts of one without", async () => {
+  const queries = [
+    "/a?value=1",
+    "/a?value=2&ttl=5",
+    "/a?value=3",
+    "/a/b?value=4",
+    "/d/e?ttl=0",
+    "/d?value=5",
+    "/?value=6",
+    "/_h?value=%ff",
+  ];
+  const run = async (isEnabled: boolean) => {
+    await using api = await TestApi.start(2);
+    await api.enableAuth();
+    await api.server.do(write("/2/enabled", String(isEnabled)));
+    const { changes, index } = api.server.localState.store;
+    const replies = [];
+    for (const query of queries) replies.push(await api.send(`PUT /v2/keys${query}`, undefined, "root"));
+    const { setsSuccess, setsFail } = api.server.storeStats();
+    return { replies, events: [...changes.from(index + 1)], setsSuccess, setsFail };
+  };
+  expect(await run(true)).toEqual(await run(false));
+});
