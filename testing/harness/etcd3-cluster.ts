@@ -190,7 +190,7 @@ export class Etcd3Cluster implements AsyncDisposable {
     }
     await Promise.all(this.members.map((member) => member.process.exit()));
     onRejected?.();
-    await Promise.all(this.members.map((member) => ready(this.spawnEtcd(member, this.#privately(member)))));
+    await Promise.all(this.members.map((member) => ready(this.spawnEtcd(member, this.privately(member)))));
     const url = this.#privateUrls.get(this.members[0]!);
     await until("a write", () => this.etcdctl("put any-key 1", url), RECOVERY);
     for (const member of this.members) await member.process.kill("SIGTERM");
@@ -201,7 +201,7 @@ export class Etcd3Cluster implements AsyncDisposable {
   async rollBack(): Promise<void> {
     for (const member of this.members) {
       await member.process.kill("SIGTERM");
-      await ready(this.spawnKvd(member, this.#privately(member)));
+      await ready(this.spawnKvd(member, this.privately(member)));
     }
     const [url, file] = [this.#privateUrls.get(this.members[0]!), join(this.dir, "rollback.db")];
     await until("a linearizable read", () => this.etcdctl("get any-key", url), RECOVERY);
@@ -234,7 +234,8 @@ export class Etcd3Cluster implements AsyncDisposable {
     ];
   }
 
-  #privately(member: Member): string {
+  /** Returns the flag for a client URL that no program knows. */
+  privately(member: Member): string {
     return `--listen-client-urls=${this.#privateUrls.get(member)}`;
   }
 

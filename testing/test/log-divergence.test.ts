@@ -143,3 +143,41 @@ test("members that lack the log ID adopt that of a peer that was down, instead o
     }
     expect([a.error, b.error, c.error]).toEqual([null, null, null]);
   }));
+
+test.each(["new", "auto"] as const)(
+  "a cluster that is bootstrapped again with %s has another log ID",
+  (state) =>
+    scenario(async ({ a, b, c, run }) => {
+      const logIds = new Set();
+      for (let round = 0; round < 2; round++) {
+        for (const host of [a, b, c]) host.wipe();
+        await run([a, b, c], listing(state, [a, b, c]));
+        for (const { server } of [a, b, c]) logIds.add(server!.logId);
+      }
+
+      expect([logIds.size, logIds.has(null)]).toStrictEqual([2, false]);
+    }),
+);
+
+test.each([0, 1] as const)(
+  "the members that a forced recovery has dropped stop, despite its new log ID (level %i)",
+  (featureLevel) =>
+    scenario(async ({ a, b, c, run, sleep, until }) => {
+      const options = { ...listing("new", [a, b, c]), ...SHORT_LOG, featureLevel };
+      await run([a, b, c], options);
+      await sleep(15_000);
+      const logIds = new Set([a.server!.logId]);
+      for (const host of [a, b, c]) host.kill();
+      // The flag is left in place for a second start.
+      for (let round = 0; round < 2; round++) {
+        a.kill();
+        await run([a], { ...options, forceNewCluster: true });
+        logIds.add(a.server!.logId);
+      }
+      expect(logIds.size).toBe(2 + featureLevel);
+
+      for (const host of [b, c]) host.start(options);
+      await until(() => b.server !== null && c.server !== null);
+      expect(await Promise.all([b.server!.stopped, c.server!.stopped])).toStrictEqual(["removed", "removed"]);
+    }),
+);

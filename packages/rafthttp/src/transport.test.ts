@@ -662,6 +662,20 @@ describe("members with different log IDs", () => {
     expect(a.events.count(/^removed by cluster/)).toBe(0);
   });
 
+  test("report a removal if only a forced recovery separates the logs", async () => {
+    await using a = withLogId(await TestMember.start("a"), "1");
+    await using b = withLogId(await TestMember.start("b"), "2");
+    Object.assign(b.receiver, { isRelatedLog: (logId: string) => logId === "1" });
+    a.transport.addPeer(B, [b.url]);
+    await a.events.until(/^handshake b different/, 2);
+    expect(a.events.count(/^removed by cluster/)).toBe(0);
+
+    await using removed = withLogId(await TestMember.start("a"), "1");
+    b.receiver.removed.add(A);
+    removed.transport.addPeer(B, [b.url]);
+    await removed.events.until(/^removed by cluster/);
+  });
+
   test("exchange nothing on the streams that were opened before one of them knew its ID", async () => {
     await using a = withLogId(await TestMember.start("a"), "1");
     await using b = withLogId(await TestMember.start("b"), null);

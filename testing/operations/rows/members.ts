@@ -7,14 +7,11 @@ import { join } from "node:path";
 import process from "node:process";
 import { Etcd3Cluster } from "../../harness/etcd3-cluster.ts";
 import { initialCluster, type Member } from "../../harness/member.ts";
-import { outputOf } from "../../harness/programs.ts";
 import { until } from "../../harness/until.ts";
 import { fill, PROGRESS } from "../application.ts";
 import type { Row } from "../row.ts";
 import type { Cluster, Run } from "../run.ts";
-
-/** The commit of release 1.3.0. */
-const PREVIOUS_RELEASE = "508387ad";
+import { buildPreviousRelease } from "../../harness/previous-release.ts";
 
 /** Exceeds the 5,000 entries that kvd and etcd keep after a snapshot, plus ten snapshot intervals. */
 const LAG = { entries: 6_500, snapshotCount: 100 };
@@ -148,12 +145,4 @@ export async function addToEtcd(
     ...initialCluster([...running, member]),
     "--initial-cluster-state=existing",
   );
-}
-
-/** Builds the release in `dir` from this repository's history, and returns the path of its kvd. */
-async function buildPreviousRelease(dir: string): Promise<string> {
-  await outputOf("git", ["clone", "--quiet", "--no-checkout", join(import.meta.dirname, "../../.."), dir]);
-  await outputOf("git", ["-C", dir, "checkout", "--quiet", PREVIOUS_RELEASE]);
-  await outputOf("env", ["-C", dir, process.execPath, "scripts/bootstrap.mjs", "build"]);
-  return join(dir, "apps/kvd/dist/main.js");
 }

@@ -86,14 +86,17 @@ export const RECOVERY_ROWS: readonly Row[] = [
   },
   {
     name: "etcdutl-etcd-snapshot",
-    title: "etcdutl snapshot restore of a snapshot of etcd",
+    title: "etcdutl snapshot restore of a snapshot of etcd, and a disk from an earlier one",
     tolerates: DISRUPTIONS,
     async perform(run) {
       const cluster = await run.startEtcd();
       await run.go.start(run.login);
-      await restoreWithEtcdutl(cluster.members, await snapshotAndStop(run), ...BUMP);
+      const snapshot = await snapshotAndStop(run);
+      const stale = await rehearseRestore(cluster, snapshot);
+      await restoreWithEtcdutl(cluster.members, snapshot, ...BUMP);
       await cluster.startKvd();
       await run.startKvApplication();
+      await rejectStaleDisk(cluster, stale);
     },
   },
   {
@@ -154,6 +157,28 @@ async function snapshotAndStop(run: Run): Promise<string> {
     await run.etcdctl(member, "snapshot", "save", file);
   });
   return file;
+}
+
+/** Restores the snapshot a first time, where no application reaches it. Returns the first member's data directory. */
+async function rehearseRestore(cluster: Etcd3Cluster, snapshot: string): Promise<string> {
+  await restoreWithEtcdutl(cluster.members, snapshot, ...BUMP);
+  const started = cluster.members.map((member) => cluster.spawnKvd(member, cluster.privately(member)));
+  await Promise.all(started.map((kvd) => kvd.logged(IS_PUBLISHED, PROGRESS)));
+  await cluster.stop("SIGKILL");
+  const stale = join(cluster.dir, "stale");
+  await rename(cluster.members[0]!.dataDir, stale);
+  for (const member of cluster.members.slice(1)) await member.moveDataAside();
+  return stale;
+}
+
+/** Starts the first member on another data directory, waits until it exits, and starts it on its own again. */
+async function rejectStaleDisk(cluster: Etcd3Cluster, stale: string): Promise<void> {
+  const member = cluster.members[0]!;
+  await member.process.kill("SIGTERM");
+  const kvd = cluster.spawnKvd(member, cluster.privately(member), `--data-dir=${stale}`);
+  await kvd.logged(/code=log-divergence/, PROGRESS);
+  await kvd.exit();
+  await cluster.spawnKvd(member).logged(IS_PUBLISHED, PROGRESS);
 }
 
 /** Waits until a member's WAL records all earlier writes as committed. The second write persists the commit index. */

@@ -243,3 +243,31 @@ test("takes only what etcd has served from a snapshot of kv, and keeps the index
   expect(store.leases.all()).toEqual([]);
   expect([usesShortScale(store), usesShortScale(await takeOver(withKeys()))]).toEqual([false, true]);
 });
+
+test("the hash of the keys depends on every byte, but not on the compaction or the scan's memory", async () => {
+  const history = (last: Write) =>
+    eventsOf([
+      [["a", "1"]],
+      [
+        ["b", "2"],
+        ["c", "3"],
+      ],
+      [["a", null]],
+      [["b", "4"]],
+      [last],
+    ]);
+  const hashOf = async (last: Write, compactedAt = 0, options = {}) =>
+    (await load(databaseOf(history(last), compactedAt), options)).keysHash;
+  const writes: Write[] = [
+    ["d", "\udcfe"],
+    ["d", "\udcff"],
+    ["e", "\udcff"],
+    ["d\udcff", ""],
+    ["c", null],
+  ];
+
+  expect(new Set(await Promise.all(writes.map((write) => hashOf(write)))).size).toBe(writes.length);
+  for (const write of writes)
+    for (let compactedAt = 1; compactedAt <= 6; compactedAt++)
+      expect(await hashOf(write, compactedAt, { budgetBytes: 100, onSurvey() {} })).toBe(await hashOf(write));
+});

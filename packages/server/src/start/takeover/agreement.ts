@@ -44,7 +44,7 @@ export async function agreeOnTakeover(files: StagedSwitch, context: StartContext
   if (mounted !== null)
     throw takeoverError(`${mounted} is a mount point and cannot be moved`, "mount its directory instead");
   const converter = new Converter(context);
-  const own = await converter.report();
+  const { report: own, v2Counts } = await converter.report();
   if (context.config.forceNewCluster && own.members.length > 1)
     throw takeoverError(
       "--force-new-cluster is set",
@@ -53,7 +53,15 @@ export async function agreeOnTakeover(files: StagedSwitch, context: StartContext
   // A takeover that has begun may not need the flag, so only the agreement can reject that.
   const undecided = files.planId === null ? checkV2([own], own.members) : null;
   if (undecided !== null) throw undecided;
+  const fencedId = files.isFenced ? files.planId : null;
   const logId = await new Agreement(own, converter, files, context).run();
+  if (own.v2 === "omitted" && logId === fencedId) {
+    const message = "the takeover had begun already, and includes the v2 data if it did then";
+    context.logger.warn(message, { code: "flag-ignored", flag: "--enable-v2" });
+  } else if (own.v2 === "omitted") {
+    const message = "omitted etcd's v2 data, which stays in its replaced files";
+    context.logger.warn(message, { code: "takeover-v2-omitted", ...v2Counts });
+  }
   await marker(context, "log-id").write({ member: own.id, logId });
   await files.commit(context.clock.unixMs());
   return converter.release(logId);

@@ -6,7 +6,6 @@ import { AUTH_ENABLED_PATH } from "../../entries/auth-paths.ts";
 import { allocate, budgetBytes } from "../../memory/allocation.ts";
 import { processLimits } from "../../memory/process-limits.ts";
 import type { StartContext } from "../context.ts";
-import type { EtcdReport } from "./decide.ts";
 import { readEtcdMember, type EtcdMember } from "./etcd-member.ts";
 import { buildFirstSnapshot } from "../../datadir/first-snapshot.ts";
 
@@ -26,9 +25,9 @@ export class Converter {
   }
 
   /** Every member converts its own data, which also shows whether it has enough memory. @throws {StartError} */
-  async report(): Promise<EtcdReport> {
-    this.#member = await this.#read();
-    return this.#member.report;
+  async report(): Promise<Pick<EtcdMember, "report" | "v2Counts">> {
+    const { report, v2Counts } = (this.#member = await this.#read());
+    return { report, v2Counts };
   }
 
   /** Returns the store if it is the state of a plan, which saves loading the snapshot. Frees any other data. */
@@ -74,11 +73,6 @@ export class Converter {
       revision: report.revision,
       raftIndex: report.commit,
     });
-    if (report.v2 === "omitted")
-      logger.warn("omitting etcd's v2 data, which stays in its replaced files", {
-        code: "takeover-v2-omitted",
-        ...v2Counts,
-      });
     if (report.v2 === "merged" && v2Keys > 0 && store.peek(AUTH_ENABLED_PATH) === "true")
       logger.warn("authentication applies to v2 and v3 clients alike", { code: "takeover-v2-auth", v2Keys });
     if (store.leases.all().length >= LEASE_LIMITS.count)

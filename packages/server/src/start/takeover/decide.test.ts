@@ -2,7 +2,7 @@
 
 import { parseNodeId as id } from "@kv/raft/codec";
 import { expect, test } from "vitest";
-import { decideTakeover, type EtcdReport } from "./decide.ts";
+import { decideTakeover, isOfPlan, type EtcdReport } from "./decide.ts";
 
 /** A capital letter is a learner. */
 const membersOf = (names: string) =>
@@ -53,6 +53,16 @@ test.each([
     "in no database",
     [report("a", 5, 6), report("b", 5, 6), report("c", 5, 6, { term: 3, completeThrough: 6 })],
   ],
+  // Two of three voters are a majority, whatever the learner has.
+  [
+    "in no database",
+    [
+      report("a", 5, 6, listing("abcD")),
+      report("b", 5, 6, listing("abcD")),
+      report("c", 5, 5, listing("abcD")),
+      report("d", 5, 5, listing("abcD")),
+    ],
+  ],
   ["different data", [report("a", 5, 5), report("b", 5, 5, { revision: 4 }), report("c", 5, 5)]],
   ["different data", [report("a", 5, 5), report("b", 5, 5), report("c", 5, 5, { keyCount: 2 })]],
 ])("decides alike in any order: %s (%#)", (expected, reports) => {
@@ -66,4 +76,55 @@ test("makes another plan if the files of any member change", () => {
   );
 
   expect(new Set(decisions.flatMap((one) => (one.outcome === "convert" ? one.plan.id : []))).size).toBe(6);
+});
+
+const NEW = { acceptsDrawnId: true, keysHash: "x", v2: "none" } as const;
+
+/** Decides for three complete members. Null stands for kvd 1.3. */
+const decideFor = (changes: readonly (Partial<EtcdReport> | null)[], begunId?: string) =>
+  decideTakeover(
+    changes.map((change, at) => report("abc"[at]!, 5, 5, change ? { ...NEW, ...change } : {})),
+    begunId,
+  );
+
+function planOf(changes: readonly (Partial<EtcdReport> | null)[]) {
+  const decision = decideFor(changes);
+  if (decision.outcome !== "convert") throw new Error(decision.outcome);
+  return decision.plan;
+}
+
+const LAGGING = { commit: 4, completeThrough: 4 };
+
+test.each([
+  [[{}, { keysHash: "y" }, {}], { odd: "b" }],
+  [[{}, {}, { keyCount: 2 }], { odd: "c" }],
+  [[{}, {}, { keysHash: "y", ...LAGGING }], { odd: "c" }],
+  [[{ keysHash: "y" }, null, {}], { odd: "a,c" }],
+  [[{}, {}, { keysHash: "y", revision: 4, ...LAGGING }], null],
+  [[{}, null, {}], null],
+  [[{ v2: "merged" }, null, { v2: "merged" }], null],
+  [[{ v2: "omitted" }, null, { v2: "omitted" }], { members: "b" }],
+  [[{ v2: "omitted" }, { v2: "omitted" }, LAGGING], null],
+  [[{ v2: "merged" }, { v2: "merged" }, { v2: "undecided" }], { members: "c" }],
+] as const)("for the reports %j, the rejection has %j", (changes, fields) => {
+  expect(decideFor(changes)).toMatchObject(fields === null ? { outcome: "convert" } : { error: { fields } });
+});
+
+test("only a plan that has begun is exempt from the checks that kvd 1.3 lacks", () => {
+  const { id: begunId } = planOf([null, null, null]);
+  const changes = [{ v2: "undecided" }, { keysHash: "y" }, {}] as const;
+
+  expect([begunId, "0123456789abcdef"].map((one) => decideFor(changes, one).outcome)).toEqual([
+    "convert",
+    "reject",
+  ]);
+});
+
+test("the source draws a part of the ID only if all members accept that", () => {
+  const [drawn, mixed] = [planOf([{}, {}, {}]), planOf([{}, null, {}])];
+  const ids = [drawn.id, `00000000${drawn.id.slice(8)}`, `${drawn.id.slice(0, 8)}00000000`, null];
+
+  expect(mixed.id).toBe(planOf([null, null, null]).id);
+  expect(ids.map((one) => isOfPlan(one, drawn))).toEqual([true, true, false, false]);
+  expect(ids.map((one) => isOfPlan(one, mixed))).toEqual([true, false, false, false]);
 });

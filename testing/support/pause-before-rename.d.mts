@@ -1,0 +1,1 @@
+export function pauseBeforeRename(pattern: RegExp): string;
