@@ -532,9 +532,10 @@ test.each([
   });
   const argv = ["--no-sync", "--endpoints", server.url, "auth", "enable"];
 
-  const paths = (await stderrOnTerminal(argv)).matchAll(/role revoke guest --path '(.+)' --readwrite/g);
+  const stderr = await stderrOnTerminal(argv);
+  const paths = stderr.matchAll(/role revoke guest --path '(.+)' --readwrite/g);
   expect([...paths].map(([, path]) => path)).toEqual(expected);
-  expect(await run(argv)).toEqual({ exitCode: 0, stdout: "Authentication Enabled\n", stderr: "" });
+  expect(await run(argv)).toEqual({ exitCode: 0, stdout: "Authentication Enabled\n", stderr });
   expect(server.seen.filter((line) => line.startsWith("PUT"))).toHaveLength(2);
 });
 

@@ -36,6 +36,7 @@ test("warns that deleting the guest role denies clients without credentials", ()
 
   expect(lossWith("guest", known)).toContain("denied immediately");
   expect(lossWith("guest", { ...known, isEnabled: false })).toContain("full permissions");
+  expect(lossWith("guest", { ...known, isEnabled: false, hasNoDefaultGuest: true })).not.toContain("full");
   expect(lossWith("reader", known)).toBe(
     "bob will lose its permissions. A new role with this name would apply to them again.",
   );

@@ -21,6 +21,8 @@ export interface User {
 
 export interface Access {
   readonly isEnabled: boolean;
+  /** Whether enabling auth creates no guest role, as in a cluster that took over etcd 3's data. */
+  readonly hasNoDefaultGuest?: boolean;
   readonly users: readonly User[];
   readonly roles: readonly Role[];
 }
@@ -39,8 +41,9 @@ interface WireUser {
 }
 
 /** Describes the effect of deleting a role. `guest` is special: it applies to clients without credentials. */
-export function lossWith(role: string, { isEnabled, users }: Access): string {
+export function lossWith(role: string, { isEnabled, hasNoDefaultGuest, users }: Access): string {
   if (role === "guest") {
+    if (!isEnabled && hasNoDefaultGuest === true) return "This role is not in use.";
     return isEnabled
       ? "Clients without credentials will be denied immediately, including for reads."
       : "This role is not in use. Enabling authentication creates a new guest role with full permissions.";
@@ -56,13 +59,15 @@ export const access = signal<Access | null>(null);
 
 /** @throws {ApiError} */
 export async function readAccess(): Promise<void> {
-  const [{ enabled }, { users }, { roles }] = await Promise.all([
+  const [{ enabled }, { users }, { roles }, { features }] = await Promise.all([
     requestJson<{ enabled: boolean }>("/v2/auth/enable"),
     requestJson<{ users: readonly WireUser[] | null }>("/v2/auth/users"),
     requestJson<{ roles: readonly WireRole[] | null }>("/v2/auth/roles"),
+    requestJson<{ features?: readonly string[] }>("/kv/features"),
   ]);
   access.value = {
     isEnabled: enabled,
+    hasNoDefaultGuest: features?.includes("no-default-guest") === true,
     users: (users ?? []).map((user) => ({
       name: user.user,
       roles: (user.roles ?? []).map(({ role }) => role),

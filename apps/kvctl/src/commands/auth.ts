@@ -18,7 +18,7 @@ const enable = authCommand({
   read: noArguments,
   run: async (session, _input, printer) => {
     const { client, signal } = session;
-    const open = printer.isStderrTerminal ? await openToGuests(session) : [];
+    const open = await openToGuests(session);
     await client.auth.enable({ signal });
     if (open.length > 0) {
       printer.warn(
@@ -82,15 +82,16 @@ const ALL_KEYS = ["/*", "*"];
 
 /**
  * Returns the patterns that will let guests write all keys once authentication is enabled. If the guest role
- * is missing, the server creates it with full access.
+ * is missing, the server creates it with full access, unless the cluster took over etcd 3's data.
  */
 async function openToGuests({ client, signal }: Session): Promise<readonly string[]> {
   try {
     const { write } = (await client.auth.role("guest", { signal })).permissions;
     return ALL_KEYS.filter((pattern) => write.includes(pattern));
   } catch (error) {
-    if (error instanceof EtcdError) return error.status === 404 ? ALL_KEYS.slice(0, 1) : [];
-    if (error instanceof ClientError) return []; // the enable request will report the error
-    throw error;
+    if (!(error instanceof EtcdError || error instanceof ClientError)) throw error;
+    if (error instanceof ClientError || error.status !== 404) return []; // the enable request will report the error
   }
+  const report = await client.features({ signal }).catch(nullOnFailure);
+  return report?.features.includes("no-default-guest") === true ? [] : ALL_KEYS.slice(0, 1);
 }

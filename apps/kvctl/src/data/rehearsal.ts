@@ -171,6 +171,8 @@ export function takeoverLines(
       line("", `and ${data.heapMiB} MiB of heap (NODE_OPTIONS=--max-old-space-size=${data.heapMiB})`),
     );
     if (data.isAuthEnabled && data.v2KeyCount > 0) lines.push(line("", "v2 clients will also need a user"));
+    if (data.userCount > 0)
+      lines.push(line("", "certificates will log in to kvctl and the console only with --client-cert-user"));
     if (data.leaseCount >= LEASE_LIMITS.count)
       lines.push(line("", `kv grants no new lease until fewer than ${LEASE_LIMITS.count} remain`));
   }

@@ -14,7 +14,7 @@ import { gatewayOf } from "./gateway-config.ts";
 import type { GatewayConfig } from "./gateway-config.ts";
 import { modeWarnings } from "./mode-flags.ts";
 import { checkSwitch, dataDirOf, etcd3Value, switchWarnings, watchProgressMsOf } from "./replace-etcd3.ts";
-import { clientCertUserOf, tlsFilesOf } from "./tls-config.ts";
+import { clientCertUserOf, missingCertAuthOf, tlsFilesOf } from "./tls-config.ts";
 import type { FlagPrefix } from "./tls-config.ts";
 import type { ConfigWarning, ConsoleMode, EngineName, TlsFiles, UpstreamTimeouts } from "./types.ts";
 
@@ -56,7 +56,7 @@ export interface KvdConfig {
   readonly consulApi: boolean;
   readonly watchProgressMs?: number | undefined;
   readonly clientTls: TlsFiles;
-  /** Whether a client certificate's CN names the user. `etcd3` excludes the v3 JSON API, as etcd does. */
+  /** Whether a client certificate's CN names the user. With `etcd3`, only etcd's settings say so. */
   readonly clientCertUser: boolean | "etcd3";
   /** The audit log's file, `-` for stdout or "" for none, and the key prefixes that limit it. */
   readonly auditLog: { readonly path: string; readonly prefixes: readonly string[] };
@@ -143,6 +143,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
   if (flags.get("initial-cluster-state") === "auto") checkAuto(flags);
 
   const name = flags.get("name");
+  const missingCertAuth = missingCertAuthOf(flags, { "": listenClientUrls, "peer-": listenPeerUrls });
   const server: ServerConfig<"auto", 2> = Object.freeze({
     name,
     dataDir: dataDirOf(flags),
@@ -170,6 +171,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
     takeOverV3Data: flags.get("take-over-v3-data"),
     ...(replaceEtcd3 && { replaceEtcd3 }),
     ...(replaceEtcd3 && flags.isSet("enable-v2") && { enableV2: flags.get("enable-v2") }),
+    ...(missingCertAuth !== "" && { missingCertAuth }),
     etcd3Peers: flags.get("etcd3-peers"),
     featureLevel,
     ...(initialFeatureLevel > 0 && { initialFeatureLevel }),

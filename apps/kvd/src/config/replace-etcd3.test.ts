@@ -70,6 +70,20 @@ test.each([
 });
 
 test.each([
+  ["--trusted-ca-file=ca --peer-trusted-ca-file=ca", "--client-cert-auth,--peer-client-cert-auth"],
+  ["--trusted-ca-file=ca --client-cert-auth=false", "--client-cert-auth"],
+  ["--trusted-ca-file=ca --client-cert-auth", undefined],
+  ["--trusted-ca-file=ca --ca-file=ca", undefined],
+  ["--trusted-ca-file=ca --listen-client-urls=http://127.0.0.1:1", undefined],
+  ["--trusted-ca-file=ca --replace-etcd3", undefined],
+])("without the switch, %s lacks %s for etcd 3's mTLS", (line, missing) => {
+  const urls = ["listen-client", "advertise-client", "listen-peer"].map(
+    (name) => `--${name}-urls=https://127.0.0.1:1`,
+  );
+  expect(config(`--replace-etcd3=false ${urls.join(" ")} ${line}`).server.missingCertAuth).toBe(missing);
+});
+
+test.each([
   ["TLS_RSA_WITH_AES_128_CBC_SHA,TLS_RSA_WITH_RC4_128_SHA", { ciphers: "AES128-SHA" }],
   ["TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256", { ciphers: "ECDHE-ECDSA-CHACHA20-POLY1305" }],
   ["TLS_AES_128_GCM_SHA256", { minVersion: "TLSv1.3" }],

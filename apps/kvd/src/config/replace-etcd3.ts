@@ -58,9 +58,9 @@ export async function restoreSwitch(flags: FlagSet): Promise<void> {
       flags.warnings.push({ message, code: "replace-etcd3-unset", flag: `--${SWITCH}` });
     }
     flags.set(SWITCH, "true", `recorded in ${marker}`);
-  } else if (flags.get(SWITCH) && flags.get("client-cert-auth")) {
+  } else if (flags.get(SWITCH) && flags.get("client-cert-auth") && !flags.isSet("client-cert-user")) {
     flags.warnings.push({
-      message: "unlike in etcd, a certificate that is also valid for servers does not name a user",
+      message: "after a takeover, certificates log in to kvctl and the console only with --client-cert-user",
       code: "client-cert-user-ignored",
       flag: "--client-cert-auth",
     });

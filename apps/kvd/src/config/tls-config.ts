@@ -1,6 +1,7 @@
 // Builds the TLS settings from flags, and decides whether listeners require client certificates.
 
 import { verifyError } from "../errors.ts";
+import { isSecure, requiresClientCert } from "../tls/load.ts";
 import { cipherSuites } from "./cipher-suites.ts";
 import type { FlagSet } from "./flag-set.ts";
 import { text, word } from "./flag-values.ts";
@@ -60,6 +61,18 @@ function requiresCertificates(flags: FlagSet, prefix: FlagPrefix): boolean {
   if (hasCa && isFile && replacesEtcd3) return true;
   if (flags.isSet(`${prefix}client-cert-auth`)) return flags.get(`${prefix}client-cert-auth`);
   return hasCa && (isFile || replacesEtcd3);
+}
+
+/** Lists the flags that https listeners lack to require certificates as etcd 3 would, or returns "". */
+export function missingCertAuthOf(flags: FlagSet, urls: Record<FlagPrefix, readonly string[]>): string {
+  const isOpen = (prefix: FlagPrefix): boolean => {
+    const files = tlsFilesOf(flags, prefix);
+    return files.trustedCaFile !== "" && !requiresClientCert(files) && urls[prefix].some(isSecure);
+  };
+  return (["", "peer-"] as const)
+    .filter(isOpen)
+    .map((prefix) => `--${prefix}client-cert-auth`)
+    .join();
 }
 
 /** Requires an explicit CA, because with the system trust store any public CA could name a user. */

@@ -32,7 +32,7 @@ import { maybeTrustSystem } from "../tls/system-ca.ts";
 import { isSecure } from "../tls/load.ts";
 import type { TlsFiles } from "../config/types.ts";
 import type { TlsKind } from "../tls/load.ts";
-import { logRestoredAuthState } from "../diagnostics/auth-warnings.ts";
+import { certificateLoginCheck, logRestoredAuthState } from "../diagnostics/auth-warnings.ts";
 import { peerUrlChecks } from "../diagnostics/peer-url-checks.ts";
 import { processChecks } from "../diagnostics/process-checks.ts";
 import type { Running } from "../running.ts";
@@ -159,7 +159,11 @@ export async function startMember(
           );
           onWaiting?.();
         },
-        checks: [...processChecks(), ...peerUrlChecks(config.listenPeerUrls, (url) => peerTls.isFor(url))],
+        checks: [
+          certificateLoginCheck(config),
+          ...processChecks(),
+          ...peerUrlChecks(config.listenPeerUrls, (url) => peerTls.isFor(url)),
+        ],
       },
     );
     forPeers.serve(server.peerHandler);
@@ -180,7 +184,11 @@ export async function startMember(
       shutdown: shutdown.signal,
       getFastPath: true,
       clientCertUser: config.clientCertUser !== false,
-      jsonIgnoresCertUser: config.clientCertUser === "etcd3",
+      certificateRules: {
+        isExplicit: config.clientCertUser === true,
+        replacesEtcd3: config.server.replaceEtcd3 === true,
+        enablesV2: config.server.enableV2 === true,
+      },
       etcd3Health: config.server.replaceEtcd3 === true,
       readersHoldLeases: config.server.replaceEtcd3 === true,
       watchProgressMs: config.watchProgressMs,

@@ -196,7 +196,8 @@ describe.runIf(isInstalled("openssl", ["version"]))("--replace-etcd3", { timeout
     session.destroy();
     await once(session, "close");
     expect(chunks.join("")).toContain("root");
-    await server.logged(/also valid for servers/);
+    await server.logged(/only with --client-cert-user.*code=client-cert-user-ignored/);
+    await server.logged(/code=client-cert-user-implied/);
   });
 
   test("dials peers with the peer client certificate", async () => {

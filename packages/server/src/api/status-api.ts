@@ -21,6 +21,8 @@ export interface MemberStatus {
   readonly enforcesQuotas?: boolean;
   /** @internal Whether roles can have key ranges. Reported only on the peer port, from kv 1.3 on. */
   readonly supportsRanges?: boolean;
+  /** @internal Whether the cluster records a takeover of etcd 3. Reported only on the peer port. */
+  readonly isTakenOver?: boolean;
   readonly version: string;
   /** kvd's own version. Older releases do not report it. */
   readonly programVersion?: string | undefined;

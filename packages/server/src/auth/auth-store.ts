@@ -22,6 +22,7 @@ import {
   roleJson,
   type Role,
 } from "./role.ts";
+import { takeoverOf, type TakeoverRecord } from "./takeover-record.ts";
 import { isTokenValid, signToken, type Token } from "./tokens.ts";
 import { changedUser, ROOT_USER_NAME, userJson, withRootRole, type User, type UserChange } from "./user.ts";
 
@@ -74,6 +75,11 @@ export class AuthStore extends AuthRecords {
   /** Whether a file moves to `~value` if its key gets children. */
   get hasValueFiles(): boolean {
     return (this.#server.featureLevel ?? 0) >= 2;
+  }
+
+  /** Null unless the cluster took over etcd 3's data. */
+  get takeover(): TakeoverRecord | null {
+    return takeoverOf(this.#server);
   }
 
   /** Returns a token for a user whose password has been verified. A login creates the key if there is none. */
@@ -130,7 +136,8 @@ export class AuthStore extends AuthRecords {
   }
 
   /**
-   * Enables auth. A newly created guest role has full access until it is changed.
+   * Enables auth. If there is no guest role, it creates one with full access, as etcd 2 does, unless the cluster took
+   * over etcd 3's data.
    *
    * @throws {AuthError}
    */
@@ -141,7 +148,7 @@ export class AuthStore extends AuthRecords {
     if (this.user(ROOT_USER_NAME) === null) {
       throw new AuthError("E_AUTH_CONFLICT", "No root user available, please create one");
     }
-    if (this.role(GUEST_ROLE_NAME) === null) await this.createRole(NEW_GUEST_ROLE);
+    if (this.role(GUEST_ROLE_NAME) === null && this.takeover === null) await this.createRole(NEW_GUEST_ROLE);
     await this.#setSwitch("true");
   }
 

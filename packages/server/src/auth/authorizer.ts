@@ -8,7 +8,13 @@ import type { RequestContext } from "../api/server-api.ts";
 import { auditOf } from "./audit-record.ts";
 import { clientIdentity, resetConnectionUser, setVerifiedUser } from "../runtime/client-identity.ts";
 import type { AuthStore } from "./auth-store.ts";
-import { whyNotCertificateUser } from "./certificate-user.ts";
+import {
+  certificateClaimOf,
+  NEEDS_FLAG,
+  type Api,
+  type CertificateClaim,
+  type CertificateRules,
+} from "./certificate-user.ts";
 import { parseCredentials, type Credentials } from "./credentials.ts";
 import type { AuthFailureLog } from "./failure-log.ts";
 import type { Passwords } from "./passwords.ts";
@@ -28,6 +34,8 @@ export interface Identity {
   /** Key patterns. */
   readonly read: readonly string[];
   readonly write: readonly string[];
+  /** Set for a guest whom etcd 3 would treat as a user that does not exist, because of its certificate. */
+  readonly isUnknownUser?: true;
   /** Set from feature level 2 on, where `/a/~value` also has the permissions of `/a`. */
   readonly hasValueFiles?: true;
   /** Set only in a v3 call, for a user whose roles have ranges. */
@@ -58,11 +66,17 @@ export const OPEN: Identity = {
 };
 const DENIED: Identity = { kind: "refused", name: null, isRoot: false, read: [], write: [] };
 
+const certificatesNeedingFlag = new WeakSet<object>();
 const failedLogins = new WeakSet<object>();
 
 /** Returns whether a request had a wrong user name or password, as opposed to lacking a permission. */
 export function hasFailedLogin(request: object): boolean {
   return failedLogins.has(request);
+}
+
+/** Returns whether a request ran as a guest, although its certificate would log in with `--client-cert-user`. */
+export function needsCertificateFlag(request: object): boolean {
+  return certificatesNeedingFlag.has(request);
 }
 
 /**
@@ -72,8 +86,6 @@ export function hasFailedLogin(request: object): boolean {
 export class Authorizer {
   /** @internal Called whenever the credentials of a request have been verified. */
   onVerified: ((from: Sender, user: string) => void) | null = null;
-  /** @internal The paths on which a certificate names no user. */
-  pathsWithoutCertificateUsers: RegExp | null = null;
   /** The latest identity of each user, with what it depends on. The store returns new objects for changed records. */
   readonly #identities = new WeakMap<
     User,
@@ -82,16 +94,16 @@ export class Authorizer {
   readonly #store: AuthStore;
   readonly #passwords: Passwords;
   readonly #failures: AuthFailureLog | null;
-  readonly #hasCertificateUsers: boolean;
+  readonly #certificates: CertificateRules | null;
 
-  /** With `hasCertificateUsers`, the CN of the client certificate names the user of a request without credentials. */
+  /** With `certificates`, the CN of the client certificate names the user of a request without credentials. */
   constructor(
     store: AuthStore,
     passwords: Passwords,
     failures: AuthFailureLog | null = null,
-    hasCertificateUsers = false,
+    certificates: CertificateRules | null = null,
   ) {
-    this.#hasCertificateUsers = hasCertificateUsers;
+    this.#certificates = certificates;
     this.#failures = failures;
     this.#store = store;
     this.#passwords = passwords;
@@ -99,7 +111,7 @@ export class Authorizer {
 
   /** Whether a client certificate can name a user. @internal */
   get hasCertificateUsers(): boolean {
-    return this.#hasCertificateUsers;
+    return this.#certificates !== null;
   }
 
   /** Whether auth is enabled. If not, all requests are allowed. */
@@ -136,23 +148,33 @@ export class Authorizer {
 
   /**
    * Returns the caller's identity. Unlike `mayAccess`, it distinguishes bad credentials from missing
-   * permissions. With `isV3`, it includes the user's ranges.
+   * permissions. In the v3 API, it includes the user's ranges.
    */
   async identify(
     authorization: string | undefined,
     from: Sender | null = null,
-    isV3 = false,
+    api: Api = "http",
   ): Promise<Identity> {
     if (!this.isEnabled) return OPEN;
-    const credentials = this.#credentialsOf(authorization, from);
+    const claim = this.#claimOf(from, api);
+    const credentials = this.#credentialsOf(authorization, from, claim);
     if (credentials === null) {
       this.#store.guardWrites(from, this.#store.pathsOf(null));
-      return { kind: "guest", name: null, isRoot: false, ...this.#patternsOf([GUEST_ROLE_NAME]) };
+      const isUnknownUser = claim?.isBinding === true;
+      // A certificate without a CN keeps the guest role.
+      const patterns = this.#patternsOf(isUnknownUser && claim.name !== "" ? [] : [GUEST_ROLE_NAME]);
+      return {
+        kind: "guest",
+        name: null,
+        isRoot: false,
+        ...patterns,
+        ...(isUnknownUser && { isUnknownUser }),
+      };
     }
     let identity = DENIED;
     // The records must not change between the check of the password and the guards.
     const isKnown = await this.#authenticated(credentials, from, (user) => {
-      identity = this.#identityOf(user, from, isV3);
+      identity = this.#identityOf(user, from, api !== "http");
       return true;
     });
     if (!isKnown) auditOf(from)?.deny();
@@ -198,22 +220,26 @@ export class Authorizer {
     return false;
   }
 
-  /**
-   * Returns the Authorization header, or else the user that the certificate names, or null for a guest. As in
-   * etcd 3.4's v2 API, a certificate that names no user belongs to a guest.
-   */
-  #credentialsOf(authorization: string | undefined, from: Sender | null): string | User | null {
+  #claimOf(from: Sender | null, api: Api): CertificateClaim | null {
+    if (this.#certificates === null || from === null) return null;
+    return certificateClaimOf(from, api, this.#certificates, this.#store.takeover);
+  }
+
+  /** Returns the Authorization header, or else the existing user that the certificate names, or null. */
+  #credentialsOf(
+    authorization: string | undefined,
+    from: Sender | null,
+    claim: CertificateClaim | null = this.#claimOf(from, "http"),
+  ): string | User | null {
     const hasPassword = authorization !== undefined && authorization !== "";
     resetConnectionUser(from, hasPassword);
     if (hasPassword) return authorization;
-    if (!this.#hasCertificateUsers || from === null) return null;
-    const { commonName } = from.remote;
-    const user = commonName === undefined ? null : this.#store.user(commonName);
-    if (user === null || user.name !== commonName) return null;
-    const isExempt = "path" in from && this.pathsWithoutCertificateUsers?.test(String(from.path));
-    const reason = isExempt ? "this API requires a token or --client-cert-user" : whyNotCertificateUser(from);
-    if (reason === null) return user;
-    this.#failures?.ignoredCertificate(user.name, reason, from);
+    if (claim === null || from === null) return null;
+    const user = this.#store.user(claim.name);
+    if (user === null || user.name !== claim.name) return null;
+    if (claim.ignoredBecause === null) return user;
+    if (claim.ignoredBecause === NEEDS_FLAG) certificatesNeedingFlag.add(from);
+    this.#failures?.ignoredCertificate(user.name, claim.ignoredBecause, from);
     return null;
   }
 

@@ -8,6 +8,7 @@ import type { Store } from "@kv/store";
 import { fillImage, mergeV2Tree, Tombstones, type KeyValue } from "@kv/store/internal";
 import type { FileSystem } from "@kv/wal";
 import { importAccounts } from "../auth/etcd-accounts.ts";
+import { recordTakeover } from "../auth/takeover-record.ts";
 import { limitsFor } from "../memory/allocation.ts";
 import { markShortScale } from "../replication/index-floor.ts";
 import { runSliced } from "../scheduling/time-slicing.ts";
@@ -131,6 +132,7 @@ function* buildStore(
   if (v2 !== null) yield* mergeV2Tree(image, namespaces);
   if (!(yield* fillImage(image, keys, []))) throw new BoltError("the keys are inconsistent");
   importAccounts(store, accountsIn(open));
+  recordTakeover(store, v2);
   if (readKvMeta(open)?.isShortScale !== false) markShortScale(store);
   return store;
 }

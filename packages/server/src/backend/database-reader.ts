@@ -4,6 +4,7 @@
 import { Store, StoreImage } from "@kv/store";
 import { fillImage, STAT_NAMES, type KeyValue } from "@kv/store/internal";
 import { ETCD_ROLE, ETCD_USER, importAccounts, type EtcdAccounts } from "../auth/etcd-accounts.ts";
+import { recordTakeover } from "../auth/takeover-record.ts";
 import { NAMESPACES } from "../cluster/cluster.ts";
 import { checkedPathOf } from "../entries/v3/v3-limits.ts";
 import { V3Error } from "../errors/v3-error.ts";
@@ -74,6 +75,7 @@ export function readDatabase(open: OpenBucket, memoryBytes: number): Database {
     throw new BoltError("the keys are inconsistent");
   if (isCurrent) return { store, origin: meta, isOutdated: false };
   importAccounts(store, accounts);
+  recordTakeover(store, null);
   if (meta?.isShortScale !== false) markShortScale(store);
   return { store, origin: null, isOutdated: meta !== null };
 }

@@ -21,6 +21,7 @@ const statusSchema: z.ZodType<MemberStatus> = z.object({
   memoryBudgetBytes: count.exactOptional(),
   enforcesQuotas: z.boolean().exactOptional(),
   supportsRanges: z.boolean().exactOptional(),
+  isTakenOver: z.boolean().exactOptional(),
   version: z.string(),
   programVersion: z.string().optional(),
   featureLevel: count.optional(),

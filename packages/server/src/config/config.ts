@@ -87,6 +87,8 @@ export interface ServerConfig {
   readonly replaceEtcd3?: boolean;
   /** @internal Whether etcd has served its v2 data. A takeover of such data requires the option. */
   readonly enableV2?: boolean;
+  /** @internal The flags without which a port has a trusted CA, but requires no certificates. Default: none. */
+  readonly missingCertAuth?: string;
   /**
    * Announces an etcd 3 version, so that the member can serve v2 data in an etcd 3 cluster. Default: false.
    */
@@ -148,6 +150,7 @@ export function withDefaults({
   takeOverV3Data = false,
   replaceEtcd3 = false,
   enableV2,
+  missingCertAuth,
   etcd3Peers = false,
   featureLevel = 0,
   initialFeatureLevel,
@@ -226,6 +229,7 @@ export function withDefaults({
     featureLevel,
     ...(replaceEtcd3 && { replaceEtcd3 }),
     ...(enableV2 !== undefined && { enableV2 }),
+    ...(missingCertAuth !== undefined && { missingCertAuth }),
     ...(initialFeatureLevel ? { initialFeatureLevel } : {}),
     ...(maxTxnOps !== undefined && { maxTxnOps }),
     ...(maxRequestBytes !== undefined && { maxRequestBytes }),

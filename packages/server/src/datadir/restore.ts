@@ -24,6 +24,7 @@ import { startEpoch } from "../replication/recovery-epoch.ts";
 import {
   BackupDecoder,
   BackupError,
+  NO_TIME,
   type BackupHeader,
   type LoadedBackup,
 } from "../maintenance/backup-format.ts";
@@ -147,6 +148,8 @@ export async function restoreState(
     // A backup of kv 1.2 has the signing key. Its kvctl keeps that key, and so restores another state.
     ...(store.peekNode(TOKEN_KEY_PATH) === null ? [] : [TOKEN_KEY_PATH]),
     ...(isShortScale ? ["short scale"] : []), // which kvctl 1.2 ignores
+    // A snapshot that etcd wrote has no time. kvctl 1.3.0 restores it without the record of the takeover.
+    ...(header.time === NO_TIME ? ["takeover"] : []),
   ];
   const token = isSingle ? `${clock.unixMs()}-${random(2 ** 47)}` : JSON.stringify(inputs);
   const members = planned.members.map(({ name, peerUrls }) => ({

@@ -5,8 +5,9 @@ import { describeError, rejection, type RejectionReason } from "../errors/reject
 import { REJECTION_HEADER } from "../errors/rejection-header.ts";
 import { AuthStore } from "../auth/auth-store.ts";
 import { AuthFailureLog } from "../auth/failure-log.ts";
-import { Authorizer, hasFailedLogin } from "../auth/authorizer.ts";
+import { Authorizer, hasFailedLogin, needsCertificateFlag } from "../auth/authorizer.ts";
 import { installedBcrypt } from "../auth/bcrypt-fallback.ts";
+import { NEEDS_FLAG, type CertificateRules } from "../auth/certificate-user.ts";
 import { Passwords } from "../auth/passwords.ts";
 import { noteUncheckedPassword } from "../runtime/client-identity.ts";
 import { systemClock } from "../runtime/clock.ts";
@@ -30,6 +31,7 @@ import {
   messageResponse,
   notFound,
   textResponse,
+  withDenialHint,
 } from "./encoding/responses.ts";
 import { healthHandler, isProbePath, probeResponse, serverChecks } from "./admin/health.ts";
 import type { KeyMetrics } from "./v2/keys/key-metrics.ts";
@@ -47,7 +49,7 @@ import { isAlwaysServed, redirectBrowser, uiHandler } from "./ui/ui.ts";
 import { clientVersionHandler } from "./admin/version.ts";
 import { RequestBudget } from "./v3/request-budget.ts";
 import { methodTable } from "./v3/methods.ts";
-import { isV3Request, JSON_PREFIX, v3Router, v3Unavailable } from "./v3/router.ts";
+import { isV3Request, v3Router, v3Unavailable } from "./v3/router.ts";
 import { withLogId } from "./middleware/log-id-header.ts";
 import { whenReady } from "./middleware/when-ready.ts";
 
@@ -69,8 +71,8 @@ export interface ClientHandlerDeps {
    * apply to server certificates, or to requests from proxies or other websites. Default: false.
    */
   readonly clientCertUser?: boolean;
-  /** @internal Exempts the v3 JSON API from `clientCertUser`, as in etcd 3. */
-  readonly jsonIgnoresCertUser?: boolean;
+  /** @internal Refines `clientCertUser` for a member that replaces etcd 3. */
+  readonly certificateRules?: CertificateRules;
   /** @internal Serves `/health` in etcd 3's format. */
   readonly etcd3Health?: boolean;
   /** @internal Lets a user without write permissions hold a v3 lease, as in etcd 3. */
@@ -87,6 +89,8 @@ export interface ClientHandlerDeps {
   /** @deprecated Use `getFastPath`. */
   readonly repeatsReads?: boolean;
 }
+
+const OWN_CERTIFICATE_RULES: CertificateRules = { isExplicit: true, replacesEtcd3: false, enablesV2: false };
 
 const KEYS = "/v2/keys";
 const MEMBERS = "/v2/members";
@@ -124,9 +128,8 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     authStore,
     passwords,
     new AuthFailureLog(logger, () => systemClock.now()),
-    deps.clientCertUser,
+    deps.clientCertUser === true ? (deps.certificateRules ?? OWN_CERTIFICATE_RULES) : null,
   );
-  if (deps.jsonIgnoresCertUser) authorizer.pathsWithoutCertificateUsers = JSON_PREFIX;
   // Assign the connection to its user before the response, which a stalled upload or a queued listing delays.
   authorizer.onVerified = (request, user) => void server.usage?.clients.counterOf(request, user);
   const streamMetrics = deps.metrics?.streams ?? new StreamMetrics();
@@ -234,6 +237,8 @@ export function clientHandler(server: Server, given: Partial<ClientHandlerDeps> 
     // etcd's body is the same for a missing permission, but only a failed login is worth retrying with a new password.
     if (response.status === 401 && hasFailedLogin(request))
       response = { ...response, headers: [...response.headers, ["X-Kv-Login", "failed"]] };
+    if (response.status === 401 && needsCertificateFlag(request))
+      response = withDenialHint(response, NEEDS_FLAG);
     response = withLogId(server, request, response);
     if (readers.track(request, response)) return meter.count(request, response);
     discard(response);

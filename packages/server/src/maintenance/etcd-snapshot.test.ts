@@ -4,6 +4,7 @@ import { keyOfStorePath, textOf } from "@kv/store/internal";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { sampled } from "../../../../testing/support/sampled.mjs";
+import { recordTakeover, takeoverOf } from "../auth/takeover-record.ts";
 import { ETCD_LEASE, revisionBytes, uint64Bytes } from "../backend/records.ts";
 import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { KEY_VALUE } from "../entries/v3/key-messages.ts";
@@ -217,6 +218,20 @@ test.each([false, true])(
     expect([loaded.peek("/2/enabled"), usesShortScale(loaded)]).toEqual(["true", isShort]);
   },
 );
+
+test("a snapshot records a takeover if its cluster did, or if etcd has changed it", async () => {
+  const [store, v2] = [newStore(), newStore()];
+  set(v2, "/2/users/root", '{"user":"root"}');
+  recordTakeover(store, v2);
+  const changed = bucketsOf(SAMPLE);
+  changed.key.push(record(99, "/a"));
+  const snapshots = [SAMPLE, await snapshotOf(store), fileOf(changed)];
+  expect(snapshots.map((file) => takeoverOf(load(file).store))).toEqual([
+    null,
+    { hadV2Users: true },
+    { hadV2Users: false },
+  ]);
+});
 
 test("a bumped or compacted revision is kept, and outdates nothing", () => {
   const buckets = bucketsOf(SAMPLE);

@@ -49,6 +49,7 @@ import type {
 import type { Result } from "../entries/v2/result.ts";
 import { Stats } from "../stats/stats.ts";
 import { MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
+import { takeoverOf } from "../auth/takeover-record.ts";
 import { clusterVersionOf } from "../cluster/versions.ts";
 import type { LeaseService, TxnService } from "../api/txn-api.ts";
 import { TxnProposer } from "../propose/txn-proposer.ts";
@@ -255,6 +256,7 @@ export class EtcdServer implements Server, AsyncDisposable {
         memoryBudgetBytes: memory.budget.advertisedBytes,
         enforcesQuotas: true,
         supportsRanges: true,
+        ...(takeoverOf(this) !== null && { isTakenOver: true }),
       }),
       clients: () => ({ id: this.id, clients: usage.clients.report() }),
       past: () => this.#divergence.report(),

@@ -50,6 +50,7 @@ import { RaftInbox } from "./raft-inbox.ts";
 import { Replay } from "./replay.ts";
 import { startNode } from "./start-node.ts";
 import { HISTORY_SNAPSHOT_BYTES, HISTORY_WAL_BYTES } from "./storage.ts";
+import { checkTakeoverMtls } from "../auth/takeover-mtls.ts";
 import { stateMachine } from "./state-machine.ts";
 import type { RaftStackDeps } from "./raft-stack-deps.ts";
 import { FirstContact } from "../guards/first-contact.ts";
@@ -265,7 +266,10 @@ export class RaftStack {
     const machine = stateMachine(this, {
       clock,
       yieldLoop: () => this.#yieldLoop(),
-      onRestored: (index) => this.#restored(index),
+      onRestored: (index) => {
+        checkTakeoverMtls(this.store, config);
+        this.#restored(index);
+      },
     });
     this.node = startNode(this, {
       ...deps,

@@ -10,6 +10,7 @@ import { MemoryStorage } from "@kv/raft";
 import { Store } from "@kv/store";
 import { createStorage, reopenStorage, SEGMENT_SIZE_BYTES } from "@kv/wal";
 import type { OpenedStorage, StorageOptions } from "@kv/wal";
+import { checkPeersTakeoverMtls, checkTakeoverMtls } from "../auth/takeover-mtls.ts";
 import { NAMESPACES } from "../cluster/cluster.ts";
 import { NEWER_KVD_REQUIRED, requiresNewerKvd } from "../cluster/versions.ts";
 import { WATCH_HISTORY_BYTES } from "../config/config.ts";
@@ -41,6 +42,7 @@ export async function startEmpty(context: StartContext): Promise<Bootstrapped> {
   const fsyncDurations = slowHistogram();
   const mode = config.initialClusterState === "existing" ? "join" : config.initialClusterState;
   const plan = await PLANNERS[mode](context);
+  if (plan.peers === null) await checkPeersTakeoverMtls(plan, config);
   if (config.replaceEtcd3) await recordReplacement(context);
   if (mode === "auto" || plan.known.length > 1)
     await marker(context, "first-start").write({
@@ -94,6 +96,7 @@ export async function restart(context: StartContext, converted: Store | null): P
       // A large snapshot takes seconds to load, and the process must stay responsive.
       await store.recoverInSlices(state, { pause: () => yieldLoop() });
       checkClusterVersion(store.peek(VERSION_PATH));
+      checkTakeoverMtls(store, config);
       logger.info("recovered store from snapshot", { raftIndex: snapshot.meta.index });
     }
     const initialLevel = await readInitialLevel(context, metadata.clusterId);

@@ -20,6 +20,8 @@ export const TEXT_TYPE: readonly [string, string] = ["Content-Type", "text/plain
  */
 export const ACCEPT_EXPOSED = "*/*; expose=etcd-headers";
 
+const DENIAL = "Insufficient credentials";
+
 const NO_SNIFF: readonly [string, string] = ["X-Content-Type-Options", "nosniff"];
 
 /** Returns the cluster ID header. */
@@ -61,7 +63,15 @@ export function messageResponse(status: number, message: string, headers: HttpHe
 
 /** Returns the 401 for a request that requires root. */
 export function noRootResponse(): HttpResponse {
-  return messageResponse(401, "Insufficient credentials");
+  return messageResponse(401, DENIAL);
+}
+
+/** Adds a hint to the text of a 401, in either error format. */
+export function withDenialHint(response: HttpResponse, hint: string): HttpResponse {
+  const { body } = response;
+  return typeof body === "string"
+    ? { ...response, body: body.replace(DENIAL, `${DENIAL}: ${hint}`) }
+    : response;
 }
 
 /** Returns a 500 without details. */

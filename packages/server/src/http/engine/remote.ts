@@ -24,6 +24,7 @@ function identify(socket: TLSSocket): HttpRequest["remote"] {
   if (!socket.authorized || socket.authorizationError) return { address };
   const certificate: PeerCertificate | null = socket.getPeerCertificate(); // null once the socket has closed
   const commonName = certificate?.subject?.CN;
+  if (Array.isArray(commonName)) return { address, lastCommonName: String(commonName.at(-1)) };
   if (typeof commonName !== "string") return { address };
   return isForServers(certificate) ? { address, commonName, isServer: true } : { address, commonName };
 }

@@ -1,6 +1,7 @@
 // The route table of the /kv/ API.
 
 import { z } from "zod";
+import { takeoverOf } from "../../auth/takeover-record.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
 import { openApiDocument } from "./openapi/document.ts";
 import { fileRoutes } from "./files.ts";
@@ -60,7 +61,11 @@ export function routeTable(
       access: "public",
       audit: null,
       responses: () => ({ 200: z.object({ level: z.int().nonnegative(), features: z.array(z.string()) }) }),
-      handle: (call) => call.json({ level: deps.server.featureLevel ?? 0, features }),
+      handle: (call) =>
+        call.json({
+          level: deps.server.featureLevel ?? 0,
+          features: takeoverOf(deps.server) === null ? features : [...features, "no-default-guest"],
+        }),
     }),
     route({
       method: "GET",

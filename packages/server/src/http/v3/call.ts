@@ -16,6 +16,7 @@ import type { SlotHolder } from "../../streams/listing-slots.ts";
 import { Call, type Access } from "../call/call.ts";
 import { v3ErrorOf } from "./errors.ts";
 import type { Format } from "./format.ts";
+import { GRPC_FORMAT } from "./grpc-format.ts";
 import type { V3Deps } from "./method.ts";
 
 /**
@@ -41,8 +42,10 @@ export class V3Call extends Call {
   needsQuorum = false;
   /** Whether the metrics count the call as a write. */
   wantsWrite = false;
-  /** Whether the call had no credentials while authentication was enabled. */
+  /** Whether the call has no user although authentication is enabled. */
   isGuest = false;
+  /** Whether it is a guest's call that names no user at all, not even an unknown one. */
+  isAnonymous = false;
   /** The status code of the response, or null until it is decided. */
   code: number | null = null;
   /** Called if the client has stopped reading a response that holds a listing slot. */
@@ -85,9 +88,10 @@ export class V3Call extends Call {
     if (token !== null && token.index > server.etcdIndex) await this.catchUp();
     const identity = isToken
       ? authorizer.identifyToken(token, request)
-      : await authorizer.identify(text, request, true);
+      : await authorizer.identify(text, request, this.format === GRPC_FORMAT ? "grpc" : "v3-json");
     if (identity.kind === "refused") throw etcdV3Error(isToken ? "invalid-token" : "auth-failed");
     this.isGuest = identity.kind === "guest";
+    this.isAnonymous = this.isGuest && identity.isUnknownUser !== true;
     return identity;
   }
 

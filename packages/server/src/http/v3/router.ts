@@ -27,7 +27,7 @@ import { LargeResponse } from "./large-response.ts";
 import type { Method, StreamMethod, UnaryMethod, V3Deps } from "./method.ts";
 import { unlessOutage } from "./outages.ts";
 
-export const JSON_PREFIX: RegExp = /^\/v3(?:beta)?(?=\/)/;
+const JSON_PREFIX = /^\/v3(?:beta)?(?=\/)/;
 
 const NEEDS_UPGRADE =
   "kv: the v3 API requires feature level 2: run kvctl cluster upgrade --level 2, or set ETCDCTL_API=2 for etcdctl";
@@ -264,7 +264,7 @@ function errorOf(cause: unknown, call: V3Call, { logger }: V3Deps): V3Error {
   const error = v3ErrorOf(cause);
   if (error?.status === GrpcStatus.PermissionDenied) {
     auditOf(call.request)?.deny();
-    if (call.isGuest) return etcdV3Error("user-empty"); // etcd's clients then log in
+    if (call.isAnonymous) return etcdV3Error("user-empty"); // etcd's clients then log in
   }
   if (error !== null) return error;
   logger.error("request failed unexpectedly", { code: "request-failed", error: String(cause) });

@@ -50,6 +50,6 @@ async function permissionsOf(call: V3Call): Promise<Permissions> {
     if (mayReadRange(caller.identity, range)) return null;
     caller.logDenial(accessOf(range, false));
     auditOf(call.request)?.reportDenial?.();
-    return call.isGuest ? NO_USER : DENIED;
+    return call.isAnonymous ? NO_USER : DENIED;
   };
 }

@@ -5,6 +5,7 @@
  * @module
  */
 
+export { takeoverOf } from "../../auth/takeover-record.ts";
 export { healthResponse, NO_LEADER } from "../../http/admin/health.ts";
 export { GrpcCode, grpcFailure } from "../../http/engine/http2/grpc-status.ts";
 export { grpcTransport } from "../../http/engine/http2/http2-connection.ts";
