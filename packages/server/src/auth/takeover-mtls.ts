@@ -2,10 +2,10 @@
 // certificates, and a member without --replace-etcd3 follows that rule only if it has the cert-auth flags.
 
 import type { Store } from "@kv/store";
+import type { Member } from "../api/server-api.ts";
 import { probePeers, slowLinkOptions } from "../cluster/probe-peers.ts";
 import type { ServerConfig } from "../config/config.ts";
 import { StartError } from "../errors/fatal-errors.ts";
-import type { StartPlan } from "../replication/bootstrapped.ts";
 import { takeoverOf } from "./takeover-record.ts";
 
 type Config = Pick<ServerConfig, "missingCertAuth">;
@@ -21,7 +21,10 @@ export function checkTakeoverMtls(state: Pick<Store, "peek">, { missingCertAuth 
  *
  * @throws {StartError}
  */
-export async function checkPeersTakeoverMtls(plan: StartPlan, config: ServerConfig): Promise<void> {
+export async function checkPeersTakeoverMtls(
+  plan: { readonly id: string; readonly known: readonly Member[] },
+  config: ServerConfig,
+): Promise<void> {
   if (config.missingCertAuth === undefined) return;
   const peers = plan.known.filter(({ id }) => id !== plan.id);
   const probes = await probePeers(peers, "status", slowLinkOptions(config));
