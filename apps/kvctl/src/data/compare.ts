@@ -61,14 +61,11 @@ export async function compare(members: readonly Member[]): Promise<Comparison> {
   return { fits: different.length === 0, reasons, raftIndex, equal, different, behind };
 }
 
-/** Formats a comparison as text. */
-export function comparisonLines({
-  reasons,
-  raftIndex,
-  equal,
-  different,
-  behind,
-}: Comparison): readonly string[] {
+/** Formats a comparison as text. `keys` names what was compared. */
+export function comparisonLines(
+  { reasons, raftIndex, equal, different, behind }: Comparison,
+  keys: string = "keys",
+): readonly string[] {
   if (reasons.length > 0) return reasons;
   const compared = [...equal, ...different.map(({ directory }) => directory)];
   return [
@@ -79,7 +76,7 @@ export function comparisonLines({
     ...(raftIndex === null
       ? ["the keys cannot be compared: the directories have no raft index in common"]
       : []),
-    ...(equal.length > 1 ? [`same keys at entry ${raftIndex}: ${equal.join(", ")}`] : []),
+    ...(equal.length > 1 ? [`same ${keys} at entry ${raftIndex}: ${equal.join(", ")}`] : []),
     ...different.map(({ directory, paths }) => {
       return `DIFFERENT at entry ${raftIndex}: ${directory} and ${equal[0]}, at ${paths.join(", ")}`;
     }),

@@ -85,7 +85,11 @@ export async function inspectDirectories({ words, flags, globals, printer }: Cal
     printer.warn("--takeover found no data of etcd 3");
   if (isJson) printer.line(JSON.stringify({ directories, comparison, takeover } satisfies Inspection));
   else if (comparison !== null)
-    for (const line of ["", ...takeoverLines(undefined, takeover), ...comparisonLines(comparison)])
+    for (const line of [
+      "",
+      ...takeoverLines(undefined, takeover),
+      ...comparisonLines(comparison, takeover?.outcome === "not possible" ? "v2 keys" : "keys"),
+    ])
       printer.line(line);
 
   const found = new Set(directories.map(statusOf));

@@ -3,6 +3,7 @@ import { readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { budgetBytes } from "@kv/server/internal/memory";
 import { afterEach, expect, test, vi } from "vitest";
+import { unpackRecording } from "../../../../testing/support/etcd3-recordings.mjs";
 import { kvctl, temporaryDirectory, traceOf } from "./data.test.support.ts";
 
 vi.mock("@kv/server/internal/memory", { spy: true });
@@ -29,7 +30,10 @@ test.each([1e9, 1_000])(
       { status: "good", takeover: { data, obstacles: [] } },
     ]);
     expect("keys" in directories[1]).toBe(sizeBytes === 1e9);
-    expect(takeover.outcome).toBe("possible");
+    expect(takeover).toMatchObject({ outcome: "possible", hint: expect.stringMatching(/v2=true.*v2=false/) });
+    expect((await kvctl("data", "inspect", file)).stdout).toContain(
+      "cannot show whether etcd also has v2 keys",
+    );
     for (const source of [path, file])
       expect((await kvctl("data", "inspect", source)).stdout).toMatch(
         /v3 keys: 10 .*-space-size=64.*takeover +possible.*verdict +good\n$/s,
@@ -47,6 +51,17 @@ test("does not decide for members of different clusters, and reports kvd's error
   writeFileSync(join(path, "member/snap/db"), "no database");
   expect((await kvctl("data", "inspect", path)).stdout).toMatch(
     /obstacle +the database is corrupt.*\n +start etcd.*\ntakeover +not possible/,
+  );
+});
+
+test("names the member whose value differs", async () => {
+  using directory = temporaryDirectory();
+  const paths = unpackRecording("etcdutl-etcd-three", directory.path);
+  const file = join(paths[1], "member/snap/db");
+  writeFileSync(file, readFileSync(file, "latin1").replaceAll("*\u00017", "*\u00018"), "latin1");
+
+  expect((await kvctl("data", "inspect", ...paths)).stdout).toMatch(
+    /different data\n.*replace b\nsame v2 keys/,
   );
 });
 

@@ -125,13 +125,13 @@ describe("loading", () => {
   test("removes leftovers of an interrupted save and warns about unknown files", async () => {
     const disk = new SimulatedDisk();
     const warnings: string[] = [];
-    for (const name of ["0000000000000001-0000000000000030.snap.tmp", "tmp123", "db"]) {
+    for (const name of ["0000000000000001-0000000000000030.snap.tmp", "tmp123", "db", ".replaced-etcd3-1"]) {
       disk.overwrite(`${DIR}/${name}`, new Uint8Array(1));
     }
 
     expect(await on(disk, warnings).load()).toBeNull();
 
-    expect(names(disk)).toEqual(["db", "tmp123"]);
+    expect(names(disk)).toEqual([".replaced-etcd3-1", "db", "tmp123"]);
     expect(warnings).toEqual(["snapshot-dir-unknown-file"]);
   });
 

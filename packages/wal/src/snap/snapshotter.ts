@@ -37,8 +37,8 @@ const WRITE_BYTES = 1024 * 1024;
  */
 const SYNC_EVERY_BYTES = 4 * 1024 * 1024;
 
-/** Matches files that need no warning: etcd 3's database files and corrupt snapshots that were renamed. */
-const KNOWN_OTHERS = /^db$|\.snap\.db$|\.broken$/;
+/** Matches files that need no warning: etcd 3's database and replaced files, and corrupt snapshots that were renamed. */
+const KNOWN_OTHERS = /^db$|\.snap\.db$|\.broken$|^\.replaced-etcd3-/;
 
 /** A snapshot's state, as one buffer or as a sequence of chunks. */
 export type SnapshotChunks = Uint8Array | Iterable<Uint8Array> | AsyncIterable<Uint8Array>;

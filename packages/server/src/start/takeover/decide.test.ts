@@ -96,7 +96,7 @@ function planOf(changes: readonly (Partial<EtcdReport> | null)[]) {
 const LAGGING = { commit: 4, completeThrough: 4 };
 
 test.each([
-  [[{}, { keysHash: "y" }, {}], { odd: "b" }],
+  [[{}, { keysHash: "y" }, {}], { odd: "b", hint: "start etcd, and replace b" }],
   [[{}, {}, { keyCount: 2 }], { odd: "c" }],
   [[{}, {}, { keysHash: "y", ...LAGGING }], { odd: "c" }],
   [[{ keysHash: "y" }, null, {}], { odd: "a,c" }],

@@ -170,9 +170,10 @@ function findDifference(
   );
   if (odd.length === 0) return null;
   const states = reports.map((one) => `${namesOf([one], members)}: ${describe(one)}`).join(", ");
-  const hint = odd.length < reports.length ? "start etcd, and replace each odd member" : RESTORE_HINT;
+  const names = namesOf(odd, members);
+  const hint = odd.length < reports.length ? `start etcd, and replace ${names}` : RESTORE_HINT;
   return takeoverError("the members have different data", hint, {
-    odd: namesOf(odd, members),
+    odd: names,
     members: states,
   });
 }
