@@ -331,4 +331,16 @@ export const MUTATIONS: readonly Mutation[] = [
     takeover: true,
     seed: 137,
   },
+  {
+    commit: "f516f2d0",
+    name: "a write has no guards on its caller's accounts",
+    edits: [["server/src/propose/proposals.ts", "if (guards === undefined) return", "if (true) return"]],
+    seed: 10,
+  },
+  {
+    commit: "f516f2d0",
+    name: "a write without guards skips the read barrier",
+    edits: [["server/src/http/call/write-barrier.ts", "await server.readBarrier?.(request);", ""]],
+    seed: 10,
+  },
 ];

@@ -9,7 +9,7 @@ import { compareText, ErrorCode, EtcdError } from "@kv/store";
 import { newRequest, type Request } from "../entries/v2/request.ts";
 import type { Server } from "../api/server-api.ts";
 import { AUTH_ENABLED_PATH, TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
-import { AccessChangedError, setAccessGuards } from "../propose/access-guards.ts";
+import { setAccessGuards } from "../propose/access-guards.ts";
 import { AuthError } from "./auth-error.ts";
 import { AuthRecords, recordNames, recordPath, ROLES, USERS } from "./auth-records.ts";
 import type { Passwords } from "./passwords.ts";
@@ -99,23 +99,29 @@ export class AuthStore extends AuthRecords {
   }
 
   /** Returns the paths of the records that permit something to a user, or to a guest for null. */
-  pathsOf(user: User | null): string[] {
-    const names = user === null ? [GUEST_ROLE_NAME] : (user.roles ?? []);
-    const roles = names.filter((name) => name !== ROOT_ROLE_NAME && this.role(name) !== null);
-    return [...(user ? [recordPath(USERS, user.name)] : []), ...roles.map((name) => recordPath(ROLES, name))];
+  pathsOf(
+    user: User | null,
+    roles: readonly string[] = user ? (user.roles ?? []) : [GUEST_ROLE_NAME],
+  ): string[] {
+    const paths = user === null ? [] : [recordPath(USERS, user.name)];
+    for (const name of roles) {
+      const path = recordPath(ROLES, name);
+      if (name !== ROOT_ROLE_NAME && this.#server.peek(path) !== null) paths.push(path);
+    }
+    return paths;
   }
 
   /** Makes a request's writes depend on the current versions of some records. Reads pay only for the closure. */
   guardWrites(request: object | null, paths: readonly string[], hasToken: boolean = false): void {
     const { etcdIndex, localState, featureLevel = 0 } = this.#server;
     if (featureLevel === 0) return;
-    setAccessGuards(request, () =>
-      (hasToken ? [...paths, TOKEN_KEY_PATH] : paths).map((path) => {
+    setAccessGuards(request, () => {
+      const guards = (hasToken ? [...paths, TOKEN_KEY_PATH] : paths).map((path) => {
         const modifiedIndex = localState?.store.peekNode(path)?.modifiedIndex ?? Number.POSITIVE_INFINITY;
-        if (modifiedIndex > etcdIndex) throw new AccessChangedError();
         return { path, exists: true, value: null, modifiedIndex, createdIndex: null };
-      }),
-    );
+      });
+      return guards.every(({ modifiedIndex }) => modifiedIndex <= etcdIndex) ? guards : null;
+    });
   }
 
   #tokenKey(): string | null {

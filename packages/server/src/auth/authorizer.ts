@@ -318,7 +318,7 @@ export class Authorizer {
     for (const name of user.roles ?? []) {
       const role = this.#store.role(name);
       if (role === null || !this.#allows(role, access)) continue;
-      if (access.isWrite) this.#store.guardWrites(from, this.#store.pathsOf({ ...user, roles: [name] }));
+      if (access.isWrite) this.#store.guardWrites(from, this.#store.pathsOf(user, [name]));
       return true;
     }
     return false;

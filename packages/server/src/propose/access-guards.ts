@@ -20,8 +20,8 @@ const GUARDS = Symbol("access guards");
 /** A record's store path, and the index of its last change. */
 type AccessGuard = TxnCheck & V3Guard;
 
-/** Returns the guards of a write. @throws {AccessChangedError} If this member knows that one would fail. */
-type GuardSource = () => readonly AccessGuard[];
+/** Returns the guards of a write, or null if a record has changed since the request was authorized. */
+type GuardSource = () => readonly AccessGuard[] | null;
 
 interface Guarded {
   readonly [GUARDS]?: GuardSource | undefined;
@@ -64,21 +64,24 @@ export async function proposeGuarded(
   guardsOf: GuardSource,
   propose: <P extends Proposal>(request: P) => Promise<Applied<P>>,
 ): Promise<Applied> {
+  const isGuardable =
+    request.method === "TXN" ? request.leaseOps.length === 0 : request.method === "V3" || isSmallSet(request);
+  if (!isGuardable) return propose(request);
+  const guards = guardsOf();
+  if (guards === null) throw new AccessChangedError();
   if (request.method === "V3") {
-    const outcome = await propose(newV3Request({ ...request, guards: guardsOf() }));
+    const outcome = await propose(newV3Request({ ...request, guards }));
     if (outcome === "guard-failed") throw new AccessChangedError();
     return outcome;
   }
-  if (request.method !== "TXN" && isSmallSet(request)) {
-    const { txn, event } = await propose(setAsTxn(validateRequest(request), guardsOf()));
+  if (request.method !== "TXN") {
+    const { txn, event } = await propose(setAsTxn(validateRequest(request), guards));
     if (txn.failure?.part === "check") throw new AccessChangedError();
     if (txn.failure?.reason instanceof EtcdError) throw txn.failure.reason;
     assert(event !== undefined, "a set without a lease has a store error or an event");
     return { event, listing: null, watcher: null };
   }
-  if (request.method !== "TXN" || request.leaseOps.length > 0) return propose(request);
   // The guards go first, because the failure of a client's check reveals keys.
-  const guards = guardsOf();
   const outcome = await propose(newTxnRequest({ ...request, checks: [...guards, ...request.checks] }));
   const { failure } = outcome.txn;
   if (failure?.part !== "check") return outcome;

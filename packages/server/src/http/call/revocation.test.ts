@@ -192,6 +192,15 @@ test("a write near a quota has the guards of both the quota and its caller", asy
   }
 });
 
+test("no write of a large burst commits after a revocation", async () => {
+  const { server, send } = await laggingMember("alice");
+  const revocation = write(ROLE, '{"role":"alice"}');
+  const burst = Array.from({ length: 100 }, () => send(["PUT /v2/keys/alice/new", "alice"], revocation));
+
+  expect(new Set(await Promise.all(burst))).toEqual(new Set([401]));
+  expect(server.peek("/1/alice/new")).toBeNull();
+});
+
 test("a guest's write depends on the guest role", async () => {
   const { v3 } = await V3Client.withUsers();
   for (const [line, body] of [["PUT /v2/keys/a"], ["POST /kv/txn", { writes: [set("/a")] }]] as const) {

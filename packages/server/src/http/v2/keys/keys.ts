@@ -10,7 +10,7 @@ import type { ReaderBudget } from "../../call/reader-budget.ts";
 import type { Server } from "../../../api/server-api.ts";
 import type { Result } from "../../../entries/v2/result.ts";
 import { measureInSlices } from "../../../entries/write-cost.ts";
-import { AccessChangedError, setAccessGuards } from "../../../propose/access-guards.ts";
+import { AccessChangedError, accessGuardsOf, setAccessGuards } from "../../../propose/access-guards.ts";
 import type { CallDeps } from "../../call/call.ts";
 import {
   clusterIdHeader,
@@ -46,6 +46,9 @@ import { keyEventJsonWithoutNodes } from "./write-key-event.ts";
 /** Maximum size of a form body. */
 const FORM_SIZE_MAX_BYTES = 10_485_760;
 
+/** More concurrent writes than this share each read barrier, which then costs less than their guards (wrk, three members). */
+const SHARED_BARRIER_WRITES = 32;
+
 const FORM_TYPE = "application/x-www-form-urlencoded";
 const HEARTBEAT = { isRecorded: false };
 const ALLOW = "HEAD,GET,PUT,POST,DELETE";
@@ -65,6 +68,8 @@ export class KeysHandler {
   readonly #fanOut = new FanOut();
   #largeValues = new LargeValues();
   #listings = new Listings();
+  /** The authorized writes in progress. */
+  #writeCount = 0;
   /** The server's `reloadCount` when the two caches above were created. */
   #reloadCount: number | undefined;
   readonly #metrics: KeyMetrics;
@@ -261,20 +266,25 @@ export class KeysHandler {
     parsed: KeyRequest,
     key: string,
   ): HttpResponse | Promise<HttpResponse> {
-    if (method === "GET" || method === "HEAD") return this.#execute(http, method, parsed);
+    if (method === "GET" || method === "HEAD" || (this.#server.featureLevel ?? 0) === 0)
+      return this.#execute(http, method, parsed);
     const afterBarrier = async (): Promise<Result> => {
       await writeBarrier(this.#server, http);
-      if (!(await this.#mayAccess(http, method, parsed, key))) throw unauthorized();
+      const isUnchanged = (accessGuardsOf(http)?.() ?? null) !== null;
+      if (!isUnchanged && !(await this.#mayAccess(http, method, parsed, key))) throw unauthorized();
       setAccessGuards(http, undefined);
       return this.#server.do(parsed.request, http);
     };
     return this.#execute(http, method, parsed, async () => {
-      if (needsBarrier(this.#server, parsed.request, http)) return afterBarrier();
+      const isShared = ++this.#writeCount > SHARED_BARRIER_WRITES;
       try {
+        if (isShared || needsBarrier(this.#server, parsed.request, http)) return await afterBarrier();
         return await this.#server.do(parsed.request, http);
       } catch (error) {
-        if (error instanceof AccessChangedError) return afterBarrier();
+        if (error instanceof AccessChangedError) return await afterBarrier();
         throw error;
+      } finally {
+        this.#writeCount--;
       }
     });
   }
