@@ -22,7 +22,7 @@ const TIMEOUT_MS = 10_000;
 /** A way to write under a name: the feature level from which a revocation is final for it, and its request. */
 type Write = (name: string) => { level: number; line: string; body?: object };
 
-const KEY_WRITES: readonly Write[] = [
+const KEY_WRITES: readonly [Write, ...Write[]] = [
   (name) => ({ level: 1, line: `PUT /v2/keys/access/${name}?value=${name}` }),
   (name) => ({ level: 1, line: `PUT /v2/keys/access/${name}?value=${name}&prevExist=false` }),
   (name) => ({ level: 1, line: `PUT /kv/raw/access/${name}`, body: { name } }),
@@ -77,9 +77,9 @@ export class Revocations {
   }
 
   async #round(user: string): Promise<void> {
-    const { world, members } = this.#cluster;
+    const { world } = this.#cluster;
     const isAdmin = this.#random.chance(0.3);
-    const writes = isAdmin ? [...KEY_WRITES, ROLE_WRITE, ROLE_WRITE] : KEY_WRITES;
+    const writes: typeof KEY_WRITES = isAdmin ? [...KEY_WRITES, ROLE_WRITE, ROLE_WRITE] : KEY_WRITES;
     const [userPath, rolePath] = [`/2/users/${user}`, `/2/roles/${user}`];
     const grants = [
       put("/2/enabled", true),
@@ -87,7 +87,11 @@ export class Revocations {
       put(userPath, { user, roles: [isAdmin ? "root" : user] }),
     ];
     for (const grant of grants) if (!(await this.#commit(grant))) return;
-    void this.#send(this.#random.pick(members), user, this.#random.pick(writes)(`${user}-early`));
+    void this.#send(
+      this.#cluster.machine(this.#random.below(60)),
+      user,
+      this.#random.pick(writes)(`${user}-early`),
+    );
     await world.sleep(GRANTED_MS);
 
     const revocation = this.#random.pick([

@@ -241,8 +241,8 @@ export interface Server {
    * @throws {MemberError}
    */
   addMember(peerUrls: readonly string[]): Promise<Member>;
-  /** @internal */
-  addMember(peerUrls: readonly string[], confirm: ConfirmAccess): Promise<Member>;
+  /** Like `addMember`, for a client's request. @internal */
+  addConfirmedMember?(peerUrls: readonly string[], confirm: ConfirmAccess): Promise<Member>;
   /**
    * Adds a voter, or a learner that is not promoted automatically, with the checks that etcd 3 applies by default.
    *
@@ -259,8 +259,8 @@ export interface Server {
    * @throws {MemberError}
    */
   removeMember(id: NodeId): Promise<void>;
-  /** @internal */
-  removeMember(id: NodeId, confirm: ConfirmAccess): Promise<void>;
+  /** Like `removeMember`, for a client's request. @internal */
+  removeConfirmedMember?(id: NodeId, confirm: ConfirmAccess): Promise<void>;
   /**
    * Changes a member's peer URLs. Resolves when this member has applied the change.
    *

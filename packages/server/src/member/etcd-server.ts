@@ -408,10 +408,12 @@ export class EtcdServer implements Server, AsyncDisposable {
     return this.#config.etcd3Peers && isLedByEtcd && this.#stack.hasOwnState;
   }
 
-  addMember(peerUrls: readonly string[]): Promise<Member>;
+  addMember(peerUrls: readonly string[]): Promise<Member> {
+    return this.#reconfigurer.add(peerUrls, null);
+  }
+
   /** @internal */
-  addMember(peerUrls: readonly string[], confirm: ConfirmAccess): Promise<Member>;
-  addMember(peerUrls: readonly string[], confirm?: ConfirmAccess): Promise<Member> {
+  addConfirmedMember(peerUrls: readonly string[], confirm: ConfirmAccess): Promise<Member> {
     return this.#reconfigurer.add(peerUrls, null, false, confirm);
   }
 
@@ -424,10 +426,12 @@ export class EtcdServer implements Server, AsyncDisposable {
     return this.#reconfigurer.add(peerUrls, isLearner ? { autoPromote: false } : null, true, confirm);
   }
 
-  removeMember(id: NodeId): Promise<void>;
+  removeMember(id: NodeId): Promise<void> {
+    return this.#reconfigurer.remove(id);
+  }
+
   /** @internal */
-  removeMember(id: NodeId, confirm: ConfirmAccess): Promise<void>;
-  removeMember(id: NodeId, confirm?: ConfirmAccess): Promise<void> {
+  removeConfirmedMember(id: NodeId, confirm: ConfirmAccess): Promise<void> {
     return this.#reconfigurer.remove(id, confirm);
   }
 

@@ -91,7 +91,10 @@ export class MembersHandler {
 
   async #add(request: HttpRequest): Promise<HttpResponse> {
     const urls = await this.#readPeerUrls(request);
-    return this.#json(201, memberJson(await this.#server.addMember(urls, () => this.#confirm(request))));
+    const adding = this.#authorizer.isEnabled
+      ? this.#server.addConfirmedMember?.(urls, () => this.#confirm(request))
+      : undefined;
+    return this.#json(201, memberJson(await (adding ?? this.#server.addMember(urls))));
   }
 
   async #removeOrUpdate(request: HttpRequest, name: string): Promise<HttpResponse> {
@@ -102,7 +105,10 @@ export class MembersHandler {
       if (request.method === "DELETE") {
         await drainBody(request);
         await requireRoot(this.#authorizer, request);
-        await this.#server.removeMember(id, () => this.#confirm(request));
+        const removing = this.#authorizer.isEnabled
+          ? this.#server.removeConfirmedMember?.(id, () => this.#confirm(request))
+          : undefined;
+        await (removing ?? this.#server.removeMember(id));
       } else {
         const urls = await this.#readPeerUrls(request);
         await this.#confirm(request);

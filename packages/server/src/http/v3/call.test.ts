@@ -178,7 +178,7 @@ async function steppedMember(role: string) {
   Object.assign(server, {
     addCheckedMember: changeMembers,
     updateMember: changeMembers,
-    removeMember: changeMembers,
+    removeConfirmedMember: changeMembers,
   });
   Object.assign(server.maintenance, { promoteLearner: changeMembers, transferLeadership: changeMembers });
   const count = server.v3.keys.count.bind(server.v3.keys);

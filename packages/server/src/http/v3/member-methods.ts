@@ -150,7 +150,7 @@ export function memberMethods({ server, logger }: V3Deps): Method[] {
       response: MEMBERS_RESPONSE,
       async handle(call, request) {
         const id = nodeIdFromBigInt(request.id);
-        await change(call, { id }, (confirm) => server.removeMember(id, confirm));
+        await change(call, { id }, (confirm) => server.removeConfirmedMember?.(id, confirm));
         return list(call, id);
       },
     }),
