@@ -264,6 +264,8 @@ test("the hash of the keys depends on every byte, but not on the compaction or t
     ["e", "\udcff"],
     ["d\udcff", ""],
     ["c", null],
+    ["d", "\udcfe".repeat(1_000)],
+    ["d", "\udcff".repeat(1_000)],
   ];
 
   expect(new Set(await Promise.all(writes.map((write) => hashOf(write)))).size).toBe(writes.length);

@@ -5,7 +5,7 @@
 
 import { createHash } from "node:crypto";
 import type { Store } from "@kv/store";
-import { fillImage, mergeV2Tree, Tombstones, type KeyValue } from "@kv/store/internal";
+import { fillImage, mergeV2Tree, peekText, Tombstones, type KeyValue } from "@kv/store/internal";
 import type { FileSystem } from "@kv/wal";
 import { importAccounts } from "../auth/etcd-accounts.ts";
 import { recordTakeover } from "../auth/takeover-record.ts";
@@ -80,9 +80,10 @@ export function loadEtcdDatabase(path: string, options: LoadOptions): Promise<Lo
     let isOverBudget = false;
     const hash = createHash("sha256");
     const onKey = (kv: KeyValue, neededBytes: number): void => {
+      const value = peekText(kv.value);
       // UTF-8 would turn all bytes that are not valid in it into one character.
       hash.update(
-        `${kv.modRevision} ${kv.lease} ${kv.key.length} ${kv.value.length} ${kv.key}${kv.value}`,
+        `${kv.modRevision} ${kv.lease} ${kv.key.length} ${value.length} ${kv.key}${value}`,
         "utf16le",
       );
       isOverBudget ||= neededBytes > budgetBytes;

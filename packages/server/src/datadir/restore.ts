@@ -6,6 +6,7 @@
 // For the same reason, their index floor is left to the first leader: see replication/floor-agreement.ts.
 
 import { randomInt } from "node:crypto";
+import { join } from "node:path";
 import type { NodeId } from "@kv/raft";
 import { Store, StoreDataError } from "@kv/store";
 import { checkDataDirEmpty, nodeFileSystem, pathsOf, seedDataDir, type FileSystem } from "@kv/wal";
@@ -30,7 +31,8 @@ import {
 } from "../maintenance/backup-format.ts";
 import { LAST_BACKUP_PATH } from "../maintenance/backups.ts";
 import { buildFirstSnapshot, firstConfState } from "./first-snapshot.ts";
-import { marker } from "./markers.ts";
+import type { Markers } from "./markers.ts";
+import { removeDurably } from "./state-file.ts";
 
 /** Options for {@link restoreBackup}. All members of a cluster need the same ones, except for paths and `name`. */
 export interface RestoreOptions {
@@ -189,7 +191,8 @@ export async function restoreState(
   const meta = { index: header.raftIndex, term: header.raftTerm, confState };
   // This runs under the directory's lock. An earlier restore with the same IDs may have left its log ID.
   async function* state(): AsyncGenerator<Uint8Array> {
-    await marker({ paths: pathsOf(dataDir), fileSystem }, "log-id").remove();
+    // The table of markers would add all of zod to kvctl's bundle.
+    await removeDurably(fileSystem, join(pathsOf(dataDir).member, "log-id" satisfies keyof Markers));
     yield* store.freeze().encode({ pause, reuseBuffer: true });
   }
   // Releases that know only level 1 stop at the format record, before they could take a newer snapshot for a corrupt one.

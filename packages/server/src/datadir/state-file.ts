@@ -1,6 +1,6 @@
 // Small JSON files in the member directory, which carry the progress of a first start across crashes.
 
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import type { DataDirPaths, FileSystem } from "@kv/wal";
 import type { z } from "zod";
 import { parseJsonObject } from "../cluster/member.ts";
@@ -61,11 +61,7 @@ export class StateFile<T> {
   }
 
   remove(): Promise<void> {
-    return this.#access(async () => {
-      if ((await this.#fileSystem.status(this.#path)) !== null) await this.#fileSystem.remove(this.#path);
-      // An earlier process may have been killed between the two steps.
-      await this.#fileSystem.syncDirectory(this.#directory);
-    });
+    return this.#access(() => removeDurably(this.#fileSystem, this.#path));
   }
 
   #access<R>(operation: () => Promise<R>): Promise<R> {
@@ -74,4 +70,11 @@ export class StateFile<T> {
       throw new StartError("E_DATA_DIR", "cannot access data directory", { cause, fields });
     });
   }
+}
+
+/** Removes a file if it exists. @throws The system error. */
+export async function removeDurably(fileSystem: FileSystem, path: string): Promise<void> {
+  if ((await fileSystem.status(path)) !== null) await fileSystem.remove(path);
+  // An earlier process may have been killed between the two steps.
+  await fileSystem.syncDirectory(dirname(path));
 }

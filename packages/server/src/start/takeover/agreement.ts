@@ -40,9 +40,6 @@ const FINAL_POLL_MS = 50;
 
 /** Commits the switch. Returns the new state if it is in memory. @throws {StartError} If the takeover is rejected. */
 export async function agreeOnTakeover(files: StagedSwitch, context: StartContext): Promise<Store | null> {
-  const mounted = await files.findMountedFile();
-  if (mounted !== null)
-    throw takeoverError(`${mounted} is a mount point and cannot be moved`, "mount its directory instead");
   const converter = new Converter(context);
   const { report: own, v2Counts } = await converter.report();
   if (context.config.forceNewCluster && own.members.length > 1)

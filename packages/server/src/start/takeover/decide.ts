@@ -141,7 +141,7 @@ export function checkV2(reports: readonly EtcdReport[], members: readonly EtcdPe
     });
   if (omitting === "" || merging === "") return null;
   const reason = "some members would take over the v2 data, because of --enable-v2=true or an older kvd";
-  return takeoverError(reason, hint, { members: merging });
+  return takeoverError(reason, `upgrade any kvd 1.3, and ${hint}`, { members: merging });
 }
 
 function checkHashes(reports: readonly EtcdReport[], members: readonly EtcdPeer[]): StartError | null {

@@ -6,10 +6,17 @@ import { StagedSwitch } from "@kv/wal/internal";
 import { StartError } from "../../errors/fatal-errors.ts";
 import type { StartContext } from "../context.ts";
 import { agreeOnTakeover } from "./agreement.ts";
+import { takeoverError } from "../../datadir/classify.ts";
 
 /** Does or finishes the takeover. Returns the state of the new snapshot if it is in memory. @throws {StartError | WalError} */
 export function takeOver(context: StartContext): Promise<Store | null> {
   return withLockedFiles(context, async (files) => {
+    const mounted = await files.findMountedFile();
+    if (mounted !== null) {
+      // kvd 1.3 has committed without this check.
+      const hint = files.isCommitted ? "unmount it, and start kvd again" : "mount its directory instead";
+      throw takeoverError(`${mounted} is a mount point and cannot be moved`, hint);
+    }
     const store = files.isCommitted ? null : await agreeOnTakeover(files, context);
     context.logger.notice("took over etcd's data", { etcdFiles: (await files.finish()).join() });
     return store;
