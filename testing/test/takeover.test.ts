@@ -1,5 +1,6 @@
 // Tests takeovers of directories that the simulator does not produce.
 
+import { basename } from "node:path";
 import { EMPTY_CONF_STATE } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
 import { readLog } from "@kv/wal";
@@ -18,13 +19,14 @@ const DATABASE = "/data/member/snap/db";
 const SEGMENT = "/data/member/wal/0000000000000000-0000000000000000.wal";
 const REPLACE = { replaceEtcd3: true };
 
-/** Gives the hosts in `targets` the files of a cluster of `hosts` that has one key. */
+/** Gives the hosts in `targets` the files of a cluster of `hosts` that has one key, after any v2 writes to `v2Keys`. */
 async function writeEtcdFiles(
   hosts: readonly Host[],
   targets = hosts,
   removed: readonly Host[] = [],
+  v2Keys: readonly string[] = [],
 ): Promise<void> {
-  const [log, last] = [[] as ModelEntry[], 2 * hosts.length + removed.length + 1];
+  const [log, last] = [[] as ModelEntry[], 2 * hosts.length + removed.length + v2Keys.length + 1];
   const members = hosts.map(
     (machine) =>
       ({
@@ -39,6 +41,7 @@ async function writeEtcdFiles(
   for (const kind of ["add", "publish"] as const)
     for (const member of members) log.push({ kind, member, term: 1 });
   for (const host of removed) log.push({ kind: "remove", member: members[hosts.indexOf(host)], term: 1 });
+  for (const key of v2Keys) log.push({ kind: "v2", key, number: 1, term: 1 });
   log.push({ kind: "put", key: "/key", number: 7, term: 1 });
   for (const host of targets) {
     const member = members[hosts.indexOf(host)];
@@ -199,6 +202,53 @@ test.each(["/data/member/", "/data/member/wal/", "/data/member/snap/"])(
       );
       expect(a.read()).toBe("7");
     }),
+);
+
+test("etcd's files stay together if a mount is removed while they are being moved", () =>
+  scenario(async ({ a, run, until }) => {
+    await writeEtcdFiles([a]);
+    const { content } = a.disk;
+    content.overwrite("/data/member/snap/other", Buffer.from("other"));
+    const [mount, rename] = ["/data/member/snap/", content.rename.bind(content)];
+    content.rename = async (from, to) => {
+      if (from.startsWith(mount) !== to.startsWith(mount)) throw systemError("EXDEV");
+      if (filesOf(a).some(([name]) => name.startsWith(`${mount}.replaced-etcd3`))) throw systemError("EIO");
+      await rename(from, to);
+    };
+    a.start(REPLACE);
+    await until(() => a.error !== null);
+    content.rename = rename;
+    await run([a], REPLACE);
+
+    const aside = filesOf(a).filter(([name]) => name.startsWith(`${mount}.replaced-etcd3`));
+    expect(aside.map(([name]) => basename(name)).toSorted()).toStrictEqual(["db", "other"]);
+  }));
+
+// The model writes below /1, and etcd keeps its v2 accounts below /2.
+test.each(["/old", "/../2/users/app", "/../2/roles/app"])(
+  "a takeover needs --enable-v2 if the only v2 record is %s",
+  (key) =>
+    scenario(async ({ a, run, until }) => {
+      await writeEtcdFiles([a], [a], [], [key]);
+      a.start(REPLACE);
+      await until(() => a.error !== null || a.isVoter);
+      expect(a.error).toMatchObject({
+        fields: { reason: expect.stringContaining("--enable-v2 is not set") },
+      });
+
+      await run([a], { ...REPLACE, enableV2: false });
+      expect([a.server!.peek(`/1${key}`), a.hasLogged("takeover-v2-omitted")]).toStrictEqual([null, true]);
+    }),
+);
+
+test.each([true, false])("the index exceeds etcd's v2 index with --enable-v2=%s", (enableV2) =>
+  scenario(async ({ a, run }) => {
+    const v2Keys = Array.from({ length: 100 }, () => "/old");
+    await writeEtcdFiles([a], [a], [], v2Keys);
+    await run([a], { ...REPLACE, enableV2 });
+
+    expect(a.server!.etcdIndex).toBeGreaterThan(v2Keys.length);
+  }),
 );
 
 test("a takeover with --wal-dir finishes if the default WAL directory is read-only", () =>

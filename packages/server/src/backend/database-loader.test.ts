@@ -273,3 +273,13 @@ test("the hash of the keys depends on every byte, but not on the compaction or t
     for (let compactedAt = 1; compactedAt <= 6; compactedAt++)
       expect(await hashOf(write, compactedAt, { budgetBytes: 100, onSurvey() {} })).toBe(await hashOf(write));
 });
+
+test("the hash of the keys depends on each key's revision and lease", async () => {
+  const events = eventsOf([[["a", "1"]], [["b", "2"]], [["b", "3"]]]);
+  const changes = [{}, { modRevision: 3 }, { lease: "00000000000000a1" }, { lease: "00000000000000a2" }];
+  const hashes = new Set<string>();
+  for (const change of changes)
+    hashes.add((await load(databaseOf([{ ...events[0]!, ...change }, events[2]!]))).keysHash);
+
+  expect(hashes.size).toBe(changes.length);
+});

@@ -76,6 +76,22 @@ test.each<[string, string, object, object | null, Partial<DivergenceContext>?]>(
   }
 });
 
+test.each([
+  ["peer-log-unverified", "has no entry in common", LONGER],
+  ["peer-log-differs", "has a different entry", { 100: "9:b" }],
+])("a member logs only %s if a peer on kv 1.2 %s", async (code, _, older) => {
+  const lines: string[] = [];
+  const { guard } = await checkOf([() => older, () => SHORTER], {
+    clock: { ...systemClock, after: () => () => {} },
+    logger: rememberingLogger(lines),
+  });
+  guard.handshake(B, "unknown");
+  guard.holds(new Message(MessageType.Vote, A, B, 10));
+  await vi.waitUntil(() => lines.length > 0, 20_000);
+
+  expect(lines).toStrictEqual([expect.stringContaining(`[code=${code} `)]);
+});
+
 /** The check of A, which has committed the entries 2 to 200. B and C respond with `reports`, or not at all for null. */
 async function checkOf(reports: (() => object | null)[], overrides: Partial<DivergenceContext>) {
   const members = await Promise.all(
