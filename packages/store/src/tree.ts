@@ -90,12 +90,10 @@ export class Tree {
 
   /** Returns the node at a clean path, or null. */
   at(path: string): StoreNode | null {
-    let node: StoreNode | null = this.root;
-    for (const name of path === "/" ? [] : path.slice(1).split("/")) node = node?.children?.get(name) ?? null;
-    return node;
+    return path === "/" || (path !== "" && !path.endsWith("/")) ? this.look(path) : null;
   }
 
-  /** Like `at`, but does not allocate. Hot path. */
+  /** Like `at`, but ignores a trailing slash. It does not allocate. Hot path. */
   look(path: string): StoreNode | null {
     let node: StoreNode | undefined = this.root;
     for (let start = 1; start < path.length;) {

@@ -116,11 +116,13 @@ export class AuthStore extends AuthRecords {
     const { etcdIndex, localState, featureLevel = 0 } = this.#server;
     if (featureLevel === 0) return;
     setAccessGuards(request, () => {
-      const guards = (hasToken ? [...paths, TOKEN_KEY_PATH] : paths).map((path) => {
+      const guards = [];
+      for (const path of hasToken ? [...paths, TOKEN_KEY_PATH] : paths) {
         const modifiedIndex = localState?.store.peekNode(path)?.modifiedIndex ?? Number.POSITIVE_INFINITY;
-        return { path, exists: true, value: null, modifiedIndex, createdIndex: null };
-      });
-      return guards.every(({ modifiedIndex }) => modifiedIndex <= etcdIndex) ? guards : null;
+        if (modifiedIndex > etcdIndex) return null;
+        guards.push({ path, exists: null, value: null, modifiedIndex, createdIndex: null });
+      }
+      return guards;
     });
   }
 

@@ -1,7 +1,7 @@
 // Password hashing in etcd's format: bcrypt, `$2a$`, cost 10. A check takes 50 ms on the thread pool, which
 // the WAL also uses, so concurrency is limited and results are cached.
 
-import { createHmac, randomBytes } from "node:crypto";
+import { hash as hashOnce, randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { textToBytes } from "@kv/store";
 import { FairQueue } from "./fair-queue.ts";
@@ -49,13 +49,13 @@ export const nativeBcrypt: Bcrypt = {
 /**
  * Hashes and verifies passwords, two at a time with up to 256 queued, fairly across clients and users.
  *
- * Results are cached under an HMAC of the password and hash, so a client pays for one check. A changed
+ * Results are cached under an keyed hash of the password and hash, so a client pays for one check. A changed
  * password has a new hash, so no invalidation is needed. Wrong passwords are cached too: clients with a stale
  * password retry many times per second, and the JavaScript fallback blocks the event loop during a check.
  */
 export class Passwords {
   readonly #bcrypt: Bcrypt;
-  readonly #key = randomBytes(32);
+  readonly #key = randomBytes(32).toString("hex");
   /** Digests of correct passwords, in LRU order. */
   readonly #verified = new Set<string>();
   /** Digests of wrong passwords. Kept separately, so that guessing cannot evict correct ones. */
@@ -100,9 +100,12 @@ export class Passwords {
     }
   }
 
-  /** A hash contains no NUL, so the concatenation is unambiguous. */
+  /**
+   * A hash contains no NUL, so the concatenation is unambiguous. No digest leaves the process, so a secret prefix serves
+   * as well as an HMAC, which took a sixth of a v2 write's CPU time in a profile.
+   */
   #digest(password: string, hash: string): string {
-    return createHmac("sha256", this.#key).update(`${hash}\0${password}`).digest("base64url");
+    return hashOnce("sha256", `${this.#key}${hash}\0${password}`, "base64url");
   }
 }
 

@@ -24,7 +24,7 @@ type AccessGuard = TxnCheck & V3Guard;
 type GuardSource = () => readonly AccessGuard[] | null;
 
 interface Guarded {
-  readonly [GUARDS]?: GuardSource | undefined;
+  [GUARDS]?: GuardSource | undefined;
 }
 
 /** A write had no effect because its caller's user or roles have changed. It must be authorized again. */
@@ -34,7 +34,8 @@ export class AccessChangedError extends Error {
 
 /** Sets the guards of a request's writes. Undefined removes them. */
 export function setAccessGuards(request: object | null, guards: GuardSource | undefined): void {
-  if (request !== null) Reflect.set(request, GUARDS, guards);
+  const guarded: Guarded | null = request;
+  if (guarded !== null) guarded[GUARDS] = guards;
 }
 
 /** Returns undefined while authentication is disabled, and for the member's own writes. */

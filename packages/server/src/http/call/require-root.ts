@@ -24,7 +24,8 @@ export async function requireRoot(
 }
 
 /**
- * Like `requireRoot`, on the cluster's current accounts. Await it before a change, because this member may lag.
+ * Like `requireRoot`, on the cluster's current accounts. Await it before a change, because this member may lag. An account
+ * change waits even without authentication, which the cluster may have enabled since.
  *
  * @throws {NotRootError | EtcdError} Error 300 if the read barrier times out.
  */
@@ -32,7 +33,8 @@ export async function confirmRoot(
   authorizer: Pick<Authorizer, "isRoot" | "isEnabled">,
   server: Server,
   request: HttpRequest,
+  isAccountChange: boolean = true,
 ): Promise<void> {
-  if (authorizer.isEnabled) await writeBarrier(server, request);
+  if (isAccountChange || authorizer.isEnabled) await writeBarrier(server, request);
   await requireRoot(authorizer, request);
 }

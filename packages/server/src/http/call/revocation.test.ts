@@ -290,3 +290,21 @@ test("a v2 PUT with guards has the responses, events and counts of one without",
   };
   expect(await run(true)).toEqual(await run(false));
 });
+
+test.for(OTHER_WRITES.filter(([line]) => line.includes("/v2/auth/")))(
+  "%s without credentials changes nothing once authentication is enabled",
+  async ([line, , body]) => {
+    const { v3, server } = await laggingMember("alice");
+    const [method = "", url = ""] = line.split(" ");
+    await server.do(write("/2/enabled", "false"));
+    const [index, readBarrier] = [server.etcdIndex, server.readBarrier.bind(server)];
+    const enabling = server.do(write("/2/enabled", "true"));
+    vi.spyOn(server, "readBarrier").mockImplementation(async () => (await enabling, readBarrier()));
+    const headers = { "content-type": "application/json" };
+    const response = await v3.handler(
+      fakeRequest(method, url, { headers, body: JSON.stringify(body ?? {}) }),
+    );
+
+    expect([response.status, server.etcdIndex]).toEqual([401, index + 1]);
+  },
+);

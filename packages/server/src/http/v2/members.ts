@@ -132,7 +132,7 @@ export class MembersHandler {
   }
 
   #confirm(request: HttpRequest): Promise<void> {
-    return confirmRoot(this.#authorizer, this.#server, request);
+    return confirmRoot(this.#authorizer, this.#server, request, false);
   }
 
   #json(status: number, json: string): HttpResponse {

@@ -46,9 +46,6 @@ import { keyEventJsonWithoutNodes } from "./write-key-event.ts";
 /** Maximum size of a form body. */
 const FORM_SIZE_MAX_BYTES = 10_485_760;
 
-/** More concurrent writes than this share each read barrier, which then costs less than their guards (wrk, three members). */
-const SHARED_BARRIER_WRITES = 32;
-
 const FORM_TYPE = "application/x-www-form-urlencoded";
 const HEARTBEAT = { isRecorded: false };
 const ALLOW = "HEAD,GET,PUT,POST,DELETE";
@@ -68,8 +65,6 @@ export class KeysHandler {
   readonly #fanOut = new FanOut();
   #largeValues = new LargeValues();
   #listings = new Listings();
-  /** The authorized writes in progress. */
-  #writeCount = 0;
   /** The server's `reloadCount` when the two caches above were created. */
   #reloadCount: number | undefined;
   readonly #metrics: KeyMetrics;
@@ -275,18 +270,14 @@ export class KeysHandler {
       setAccessGuards(http, undefined);
       return this.#server.do(parsed.request, http);
     };
-    return this.#execute(http, method, parsed, async () => {
-      const isShared = ++this.#writeCount > SHARED_BARRIER_WRITES;
-      try {
-        if (isShared || needsBarrier(this.#server, parsed.request, http)) return await afterBarrier();
-        return await this.#server.do(parsed.request, http);
-      } catch (error) {
-        if (error instanceof AccessChangedError) return await afterBarrier();
+    if (needsBarrier(this.#server, parsed.request, http))
+      return this.#execute(http, method, parsed, afterBarrier);
+    return this.#execute(http, method, parsed, () =>
+      Promise.resolve(this.#server.do(parsed.request, http)).catch((error: unknown) => {
+        if (error instanceof AccessChangedError) return afterBarrier();
         throw error;
-      } finally {
-        this.#writeCount--;
-      }
-    });
+      }),
+    );
   }
 
   /**
