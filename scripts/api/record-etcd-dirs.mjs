@@ -38,7 +38,13 @@ function identity(recording, names, name) {
 }
 
 /** Runs members until each has logged `until`, and then `use`. */
-async function run(recording, names, commandOf, use = () => {}, { until = READY, signal = "SIGTERM" } = {}) {
+async function run(
+  recording,
+  names,
+  commandOf,
+  use = async () => {},
+  { until = READY, signal = "SIGTERM" } = {},
+) {
   const children = names.map((name) => {
     const [command, ...args] = commandOf(name);
     const [client, peer] = [urlOf(name, 2379), urlOf(name, 2380)];

@@ -83,7 +83,7 @@ test.each([
     const hosts = [a, b, c];
     await load("etcd-3.5-three", hosts);
     const before = hosts.map(filesOf);
-    for (const [at, host] of hosts.entries()) host.start(options[at]!);
+    for (const [at, host] of hosts.entries()) host.start(options[at]);
     await until(() => hosts.every(({ error }) => error !== null));
 
     const fields = { reason: expect.stringContaining(reason), hint: expect.stringMatching(/=true.*=false/) };
@@ -97,14 +97,14 @@ test.each([0, 1, 2])("all members name member %i if one of its values differs", 
     const hosts = [a, b, c];
     await load("etcdutl-etcd-three", hosts);
     // The field `value` of the record of /key.
-    const database = hosts[odd]!.disk.content.content("/data/member/snap/db");
+    const database = hosts[odd].disk.content.content("/data/member/snap/db");
     for (let at; (at = database.indexOf("\u0020\u0002\u002A\u00017")) !== -1;) database.write("8", at + 4);
     const before = hosts.map(filesOf);
     for (const host of hosts) host.start(REPLACE);
     await until(() => hosts.every(({ error }) => error !== null));
 
     expect(hosts.map(({ error }) => error)).toMatchObject(
-      hosts.map(() => ({ fields: { odd: hosts[odd]!.name } })),
+      hosts.map(() => ({ fields: { odd: hosts[odd].name } })),
     );
     expect(hosts.map(filesOf)).toStrictEqual(before);
   }),

@@ -49,7 +49,7 @@ export const nativeBcrypt: Bcrypt = {
 /**
  * Hashes and verifies passwords, two at a time with up to 256 queued, fairly across clients and users.
  *
- * Results are cached under an keyed hash of the password and hash, so a client pays for one check. A changed
+ * Results are cached under a keyed hash of the password and hash, so a client pays for one check. A changed
  * password has a new hash, so no invalidation is needed. Wrong passwords are cached too: clients with a stale
  * password retry many times per second, and the JavaScript fallback blocks the event loop during a check.
  */

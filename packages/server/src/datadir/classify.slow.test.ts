@@ -70,21 +70,22 @@ const RECORDINGS = [
   })),
 ];
 
+function codeOf(error: unknown): string {
+  if (error instanceof WalError) return `!${error.code}`;
+  if (error instanceof StartError) return `!${String(error.fields?.["code"])}`;
+  throw error;
+}
+
 async function classifyUnder(dataDir: string, flags: Partial<ServerConfig>): Promise<string> {
   const config = memberConfig(dataDir, {
     ...flags,
     walDir: flags.walDir ? join(dataDir, flags.walDir) : null,
   });
   const paths = pathsOf(dataDir, { walDir: config.walDir ?? "" });
-  const codeOf = (error: unknown): string => {
-    if (error instanceof WalError) return `!${error.code}`;
-    if (error instanceof StartError) return `!${String(error.fields?.["code"])}`;
-    throw error;
-  };
   try {
     const found = classify(await inspect({ config, paths, fileSystem: nodeFileSystem }), config);
     if (found.kind === "rejected") return codeOf(found.error);
-    const warnings = "warnings" in found ? found.warnings.map(([, { code }]) => `+${String(code)}`) : [];
+    const warnings = "warnings" in found ? found.warnings.map(([, { code }]) => `+${code}`) : [];
     return [found.kind, ...warnings].join(" ");
   } catch (error) {
     return codeOf(error);
