@@ -1,5 +1,19 @@
+import { createServer as createHttpServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { EMPTY_CONF_STATE, Message, MessageType, NONE } from "@kv/raft";
+import { encodeMessage } from "@kv/raft/codec";
 import { expect, test } from "vitest";
+import { fakeRequest } from "../http/testing/fake-request.ts";
 import { newStore } from "../maintenance/etcd-snapshot.test.support.ts";
+import { createServer } from "../server.ts";
+import {
+  advanceUntil,
+  ManualClock,
+  memberConfig,
+  rememberingLogger,
+  StoppableDisk,
+  temporaryDirectory,
+} from "../server.test.support.ts";
 import { checkTakeoverMtls } from "./takeover-mtls.ts";
 import { recordTakeover } from "./takeover-record.ts";
 
@@ -12,3 +26,65 @@ test("rejects a port without mTLS only in a cluster that took over etcd 3", () =
     expect.objectContaining({ fields: expect.objectContaining({ code: "takeover-mtls-required", missing }) }),
   );
 });
+
+test.for([
+  { isTakenOver: true, hasMtls: false, exits: true },
+  { isTakenOver: true, hasMtls: true, exits: false },
+  { isTakenOver: false, hasMtls: false, exits: false },
+])(
+  "a follower (mTLS: $hasMtls) that receives a snapshot (takeover: $isTakenOver) exits: $exits",
+  async ({ isTakenOver, hasMtls, exits }) => {
+    // A new member ignores raft messages until a peer has confirmed its cluster.
+    let report = "";
+    await using peer = createHttpServer((request, response) => {
+      if (request.url === "/kv/members" && report !== "") response.end(report);
+      else request.socket.destroy();
+    });
+    await new Promise<void>((resolve) => peer.listen(0, "127.0.0.1", resolve));
+    const { port } = peer.address() as AddressInfo;
+    await using directory = await temporaryDirectory();
+    const [clock, disk] = [new ManualClock(), new StoppableDisk()];
+    await using server = await createServer(
+      memberConfig(directory.path, {
+        initialCluster: `main=http://127.0.0.1:1,leader=http://127.0.0.1:${port}`,
+        ...(!hasMtls && { missingCertAuth: "--client-cert-auth" }),
+      }),
+      { clock, fileSystem: disk.fileSystem, logger: rememberingLogger([]) },
+    );
+    let failure: unknown = null;
+    server.stopped.catch((error: unknown) => (failure = error));
+    await advanceUntil({ clock, disk }, () => server.raftIndex >= 2);
+    report = JSON.stringify({ clusterId: server.clusterId, members: server.members() });
+    const voters = server.members().map(({ id }) => id);
+    const leader = voters.find((id) => id !== server.id) ?? NONE;
+    const store = newStore();
+    for (const id of voters) {
+      const path = `/0/members/${id}/raftAttributes`;
+      store.set(path, { dir: false, value: server.peek(path) ?? "", expiration: null, refresh: false });
+    }
+    if (isTakenOver) recordTakeover(store, null);
+    const message = new Message(MessageType.Snap, server.id, leader, 9);
+    const meta = { index: 100, term: 9, confState: { ...EMPTY_CONF_STATE, voters } };
+    message.snapshot = {
+      meta,
+      data: Buffer.concat([...store.freeze().slices()].filter((chunk) => chunk !== null)),
+    };
+    const headers = {
+      "x-etcd-cluster-id": server.clusterId,
+      "x-server-from": leader,
+      "x-server-version": server.version,
+    };
+
+    const response = await server.peerHandler({
+      ...fakeRequest("POST", "/raft", { headers }),
+      body: () => encodeMessage(message),
+    });
+    expect(response.status).toBe(204);
+    await advanceUntil({ clock, disk }, () => failure !== null || server.raftIndex === meta.index);
+    await server.close().catch(() => {});
+
+    expect({ failure }).toMatchObject({
+      failure: exits ? { cause: { fields: { code: "takeover-mtls-required" } } } : null,
+    });
+  },
+);

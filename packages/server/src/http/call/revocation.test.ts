@@ -1,10 +1,12 @@
 // Sends every request that writes to a member that has yet to apply a change to the caller's account. The change is in the
 // raft log first, and a read barrier waits for it, as on a lagging member after the change has returned elsewhere.
 
+import { NONE } from "@kv/raft";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { TOKEN_KEY_PATH } from "../../entries/auth-paths.ts";
 import { newRequest, type Request } from "../../entries/v2/request.ts";
+import { AccessChangedError, detached, setAccessGuards } from "../../propose/access-guards.ts";
 import { routesOf, set, TestApi } from "../testing/api.test.support.ts";
 import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
 import { startedServer } from "../testing/started-server.ts";
@@ -201,6 +203,55 @@ test("no write of a large burst commits after a revocation", async () => {
   expect(server.peek("/1/alice/new")).toBeNull();
 });
 
+test.for([1, 2] as const)("at level %i, a write depends on each role of its user", async (level) => {
+  await using api = await TestApi.start(level);
+  await api.enableAuth();
+  const { server } = api;
+  const roles = ["a", "b", "c"];
+  await server.do(write(USER, JSON.stringify({ ...JSON.parse(server.peek(USER) ?? ""), roles })));
+  for (const revoked of roles) {
+    for (const [line, body] of [
+      [`PUT /v2/keys/${revoked}/key`],
+      [`PUT /kv/raw/${revoked}/key`, "v"],
+      ["POST /kv/txn", { writes: [set(`/${revoked}/key`)] }],
+    ] as const) {
+      for (const role of roles)
+        await server.do(
+          write(
+            `/2/roles/${role}`,
+            JSON.stringify({ role, permissions: { kv: { read: [], write: [`/${role}/*`] } } }),
+          ),
+        );
+      expect((await api.send(line, body, "alice"))[0], line).toBeLessThan(300);
+      const index = server.etcdIndex;
+
+      const revoking = server.do(newRequest("DELETE", `/2/roles/${revoked}`));
+      expect((await api.send(line, body, "alice"))[0], line).toBe(401);
+
+      await revoking;
+      expect(server.etcdIndex, line).toBe(index + 1);
+    }
+  }
+});
+
+test.for([USER, ROLE, TOKEN_KEY_PATH])(
+  "a v3 write has no effect if the preceding entry deletes %s",
+  async (path) => {
+    const { v3, alice } = await V3Client.withUsers();
+    const { server } = v3.api;
+    const commit = server.v3.commit.bind(server.v3);
+    const spy = vi.spyOn(server.v3, "commit").mockImplementationOnce(async (...args) => {
+      const [, response] = await Promise.all([server.do(newRequest("DELETE", path)), commit(...args)]);
+      return response;
+    });
+
+    expect((await v3.post("/kv/put", { key: "/alice/a" }, alice))["status"]).toBeOneOf([401, 403]);
+
+    expect(spy).toHaveBeenCalledOnce();
+    expect(server.peek("/1/alice/a")).toBeNull();
+  },
+);
+
 test("a guest's write depends on the guest role", async () => {
   const { v3 } = await V3Client.withUsers();
   for (const [line, body] of [["PUT /v2/keys/a"], ["POST /kv/txn", { writes: [set("/a")] }]] as const) {
@@ -239,21 +290,51 @@ test("without a quorum, only a v3 call that needs none is denied", async () => {
   expect(await codeOf("/maintenance/defragment", {}, alice)).toBe(7);
 });
 
-test("a write whose client has gone during a long barrier is dropped", async () => {
+test.for([
+  { wait: "a long barrier", waitMs: 1_000, hasLeader: true, isGone: true, isWritten: false },
+  { wait: "a leader election", waitMs: 0, hasLeader: false, isGone: true, isWritten: false },
+  { wait: "a short barrier", waitMs: 0, hasLeader: true, isGone: true, isWritten: true },
+  { wait: "a long leader election", waitMs: 1_000, hasLeader: false, isGone: false, isWritten: true },
+])(
+  "a write after $wait (client gone: $isGone) is applied: $isWritten",
+  async ({ waitMs, hasLeader, isGone, isWritten }) => {
+    await using api = await TestApi.start();
+    await api.enableAuth();
+    const client = new AbortController();
+    const startMs = performance.now();
+    const now = vi.spyOn(performance, "now").mockReturnValue(startMs);
+    onTestFinished(() => now.mockRestore());
+    const leader = vi.spyOn(api.server, "leader", "get").mockReturnValue(hasLeader ? api.server.id : NONE);
+    vi.spyOn(api.server, "readBarrier").mockImplementation(async () => {
+      now.mockReturnValue(startMs + waitMs);
+      leader.mockRestore();
+      if (isGone) client.abort();
+    });
+    const options = { headers: { authorization: `Basic ${btoa("root:secret")}` }, signal: client.signal };
+
+    await api.handler(fakeRequest("PUT", "/v2/keys/a?prevExist=false", options));
+
+    expect(api.server.peek("/1/a") !== null).toBe(isWritten);
+  },
+);
+
+test("a write that outlives its client keeps the client's guards", async () => {
   await using api = await TestApi.start();
   await api.enableAuth();
-  const client = new AbortController();
-  const now = vi.spyOn(performance, "now");
-  onTestFinished(() => now.mockRestore());
-  vi.spyOn(api.server, "readBarrier").mockImplementation(async () => {
-    now.mockReturnValue(performance.now() + 1_000);
-    client.abort();
-  });
-  const options = { headers: { authorization: `Basic ${btoa("root:secret")}` }, signal: client.signal };
+  const { server } = api;
+  const { modifiedIndex } = server.localState.store.peekNode(ROLE)!;
+  const request = { signal: AbortSignal.abort() };
+  setAccessGuards(request, () => [
+    { path: ROLE, exists: true, value: null, modifiedIndex, createdIndex: null },
+  ]);
+  await server.do(write("/1/alice/a", "before"), detached(request));
 
-  await api.handler(fakeRequest("PUT", "/v2/keys/a?prevExist=false", options));
+  await server.do(newRequest("DELETE", ROLE));
 
-  expect(api.server.peek("/1/a")).toBeNull();
+  await expect(server.do(write("/1/alice/a", "after"), detached(request))).rejects.toThrow(
+    AccessChangedError,
+  );
+  expect(server.peek("/1/alice/a")).toBe("before");
 });
 
 test("key writes at level 0, and all writes without authentication, need no barrier", async () => {
