@@ -337,10 +337,10 @@ test("a write that outlives its client keeps the client's guards", async () => {
   expect(server.peek("/1/alice/a")).toBe("before");
 });
 
-test("key writes at level 0, and all writes without authentication, need no barrier", async () => {
+test("at level 0, a key write needs no barrier, and an account change does", async () => {
   await using api = await TestApi.start(0);
-  const barrier = vi.spyOn(api.server, "readBarrier");
   await api.enableAuth();
+  const barrier = vi.spyOn(api.server, "readBarrier");
   expect((await api.send("POST /v2/keys/alice/a", undefined, "alice"))[0]).toBe(201);
   expect((await api.send("PUT /kv/raw/alice/b", "v", "alice"))[0]).toBe(201);
   expect(barrier).not.toHaveBeenCalled();
