@@ -41,8 +41,6 @@ export interface HttpRequest {
     readonly address: string;
     /** The CN of the client certificate, if it was verified. */
     readonly commonName?: string;
-    /** @internal Replaces `commonName` if the certificate has several CNs. etcd uses the last one. @internal */
-    readonly lastCommonName?: string;
     /** True if that certificate can also identify a server, as a member's can. */
     readonly isServer?: boolean;
   };

@@ -2,6 +2,7 @@
 // and a proxy or a browser sends other parties' requests over its own. Hot path.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
+import type { Remote } from "../runtime/client-identity.ts";
 import type { TakeoverRecord } from "./takeover-record.ts";
 
 /** The API of a request. `http` is every API except v3. */
@@ -41,7 +42,7 @@ export function certificateClaimOf(
   rules: CertificateRules,
   takeover: TakeoverRecord | null,
 ): CertificateClaim | null {
-  const { commonName, lastCommonName = commonName, isServer } = request.remote;
+  const { commonName, lastCommonName = commonName, isServer }: Remote = request.remote;
   // etcd's own JSON gateway sends this header, together with the member's certificate.
   const isEtcdGrpc =
     api === "grpc" && rules.replacesEtcd3 && request.header("grpcgateway-accept") === undefined;

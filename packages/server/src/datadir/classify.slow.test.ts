@@ -72,7 +72,7 @@ const RECORDINGS = [
 
 function codeOf(error: unknown): string {
   if (error instanceof WalError) return `!${error.code}`;
-  if (error instanceof StartError) return `!${String(error.fields?.["code"])}`;
+  if (error instanceof StartError) return `!${error.fields?.["code"]}`;
   throw error;
 }
 

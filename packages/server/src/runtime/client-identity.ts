@@ -9,6 +9,9 @@ const USER = Symbol("verified user");
 /** No IP address starts with this, so a user cannot share the identity of an address. */
 const USER_PREFIX = "user:";
 
+/** `lastCommonName` replaces `commonName` if the certificate has several CNs. etcd uses the last one. */
+export type Remote = HttpRequest["remote"] & { readonly lastCommonName?: string };
+
 /** A request, its `RequestContext`, or a socket. */
 interface Source {
   /** Null on a socket whose latest request has a password that is wrong or not yet checked. */

@@ -2,23 +2,23 @@
 
 import type { Socket } from "node:net";
 import { TLSSocket, type PeerCertificate } from "node:tls";
-import type { HttpRequest } from "@kv/rafthttp/http";
+import type { Remote } from "../../runtime/client-identity.ts";
 
 /** The extended key usages `serverAuth` and `anyExtendedKeyUsage`. */
 const SERVER_USAGES = new Set(["1.3.6.1.5.5.7.3.1", "2.5.29.37.0"]);
 
 /** Decoding a certificate takes longer than serving a request, so each connection does it once. */
-const remotes = new WeakMap<Socket, HttpRequest["remote"]>();
+const remotes = new WeakMap<Socket, Remote>();
 
 /** Returns the remote address and, if the client certificate was verified, its common name. */
-export function remoteOf(socket: Socket): HttpRequest["remote"] {
+export function remoteOf(socket: Socket): Remote {
   if (!(socket instanceof TLSSocket)) return { address: socket.remoteAddress ?? "" }; // the socket caches it
   let remote = remotes.get(socket);
   if (remote === undefined) remotes.set(socket, (remote = identify(socket)));
   return remote;
 }
 
-function identify(socket: TLSSocket): HttpRequest["remote"] {
+function identify(socket: TLSSocket): Remote {
   const address = socket.remoteAddress ?? "";
   // A renegotiation with an invalid certificate sets the error but leaves `authorized` true.
   if (!socket.authorized || socket.authorizationError) return { address };
