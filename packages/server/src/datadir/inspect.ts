@@ -48,7 +48,7 @@ export interface DataDirFacts {
   /** The content of etcd 3's database. An unreadable one counts as `v3-data`. */
   readonly database: "missing" | "empty" | "v3-data";
   readonly etcdutlRestore: EtcdutlRestore | null;
-  /** Who wrote the last WAL segment. Null if that does not matter, or for etcd 2 and level 0, which leave no trace. */
+  /** The writer of the last WAL segment. Null if that does not matter, or for etcd 2 and level 0, which leave no trace. */
   readonly lastWriter: "kv" | "etcd3" | null;
   /** Whether kv has served the v2 keys alongside etcd's v3 data. Null if that does not matter. */
   readonly hasServedV2: boolean | null;
