@@ -119,12 +119,13 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
       return stream;
     }
     call.needsQuorum = method.isLocal !== true;
+    const admittedAt = deps.server.etcdIndex;
     if (deps.authorizer.isEnabled) await call.retrying(() => admit(method, call));
     const input = await readRequest(method, call, method.hasRaisedLimits ? deps.v3.limits() : DEFAULT_LIMITS);
     call.holdInput(heapBytesOf(method.request, input) - FREE_INPUT_BYTES.unary);
     const response = await call.retrying(() =>
-      // Permissions may have been revoked during the upload.
-      deps.authorizer.isEnabled
+      // Permissions may have been revoked during the upload, unless the store has not changed.
+      deps.authorizer.isEnabled && deps.server.etcdIndex !== admittedAt
         ? admit(method, call).then(() => method.handle(call, input))
         : method.handle(call, input),
     );
