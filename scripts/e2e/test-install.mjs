@@ -165,10 +165,12 @@ async function tryExecutable() {
 
   await check("the executable serves without Node, passwords included", () =>
     serves(bin, env, (kvctl) => {
-      kvctl("user", "add", "root:secret");
-      kvctl("auth", "enable");
-      kvctl("--username", "root:secret", "set", "/hello", "world");
-      return kvctl("--username", "root:secret", "get", "/hello") === "world\n";
+      // The executable hashes passwords in JavaScript, which can take longer than the default timeout on a busy machine.
+      const run = (...args) => kvctl("--timeout=30s", "--total-timeout=60s", ...args);
+      run("user", "add", "root:secret");
+      run("auth", "enable");
+      run("--username", "root:secret", "set", "/hello", "world");
+      return run("--username", "root:secret", "get", "/hello") === "world\n";
     }),
   );
   await check("the executable leaves a command's streams blocking", () =>
