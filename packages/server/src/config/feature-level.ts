@@ -10,6 +10,7 @@ const LEVELS = [
   { level: 0, clusterVersion: "2.3.0", walFormat: 1 },
   { level: 1, clusterVersion: "100.1.0", walFormat: 2 },
   { level: 2, clusterVersion: "100.2.0", walFormat: 3 },
+  { level: 3, clusterVersion: "100.3.0", walFormat: 4 },
 ] as const;
 
 /** A feature level that this release supports. */
