@@ -84,7 +84,7 @@ export class DiskStorage implements StableStorage {
   }
 
   /** See {@link Wal.raiseFormat}. */
-  raiseFormat(format: 2 | 3): Promise<void> {
+  raiseFormat(format: 2 | 3 | 4): Promise<void> {
     return this.#parts.wal.raiseFormat(format);
   }
 
