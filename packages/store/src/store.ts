@@ -96,6 +96,7 @@ export class Store {
       () => this.rules.tree,
       (action, files) => this.#writer.removeLeased(action, files),
       (action, files, floor) => this.#writer.removeV3Leased(action, files, floor),
+      () => this.featureLevel,
     );
   }
 

@@ -20,10 +20,13 @@ const PAUSE_MAX_MS = 500;
 /** An entry ends no further lease after this many leases and keys. */
 const ENTRY_ITEMS = 2_048;
 
+/** The most leases that a sweep examines. Any others wait for the next tick. */
+const ENDING_MAX = LEASE_LIMITS.count;
+
 export interface LeaseExpirerDeps extends LeaderLog {
   /** Monotonic milliseconds. */
   readonly now: () => number;
-  readonly leases: Pick<Store["leases"], "all" | "clockMs" | "get" | "keyCountOf">;
+  readonly leases: Pick<Store["leases"], "clockMs" | "dueBy" | "get" | "keyCountOf">;
 }
 
 /** The leader's own timers for leases. */
@@ -69,7 +72,7 @@ export class LeaseExpirer {
     const { clockMs } = leases;
     const limitMs = clockMs + LEASE_LIMITS.tickMs + SYNC_INTERVAL_MS;
     if (clockMs !== this.#ending.clockMs)
-      this.#ending = { clockMs, leases: leases.all().filter(({ deadlineMs }) => deadlineMs <= limitMs) };
+      this.#ending = { clockMs, leases: leases.dueBy(limitMs, ENDING_MAX) };
     return this.#ending.leases.filter(
       (lease) =>
         (this.#dueAtMs.get(lease) ?? Number.POSITIVE_INFINITY) <= this.#runningMs &&

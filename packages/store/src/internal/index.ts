@@ -33,5 +33,6 @@ export { Tombstones } from "../history/tombstones.ts";
 export { storedBytes } from "../memory-cost.ts";
 export { sortInSlices } from "../sorted-runs.ts";
 export { STAT_NAMES } from "../stats.ts";
+export { MANY_LEASES_LEVEL } from "../txn/leases.ts";
 export { isV3Lease } from "../txn/lease-table.ts";
 export { holds as holdsCheck } from "../txn/planner.ts";

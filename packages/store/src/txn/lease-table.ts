@@ -4,6 +4,7 @@
 import { assert } from "../assert.ts";
 import { LEASE_BYTES, stringBytes } from "../memory-cost.ts";
 import type { StoreNode } from "../node.ts";
+import { LeaseDeadlines } from "./lease-deadlines.ts";
 
 /** A lease. A renewal replaces the record, so a copy-on-write view can share it. */
 export interface Lease {
@@ -34,6 +35,8 @@ const NO_FILES: ReadonlySet<StoreNode> = new Set();
 export class LeaseTable {
   clockMs = 0;
   readonly #leases = new Map<string, Lease>();
+  /** @internal */
+  readonly deadlines: LeaseDeadlines = new LeaseDeadlines(this.#leases);
   /** The files of each lease that has any. */
   readonly #files = new Map<string, Set<StoreNode>>();
   readonly #countByOwner = new Map<string | null, number>();
@@ -67,7 +70,9 @@ export class LeaseTable {
 
   /** Adds a lease, or replaces its record. */
   put(lease: Lease): void {
-    if (!this.#leases.has(lease.id)) this.#count(lease, 1);
+    const previous = this.#leases.get(lease.id);
+    if (previous === undefined) this.#count(lease, 1);
+    if (previous === undefined || lease.deadlineMs < previous.deadlineMs) this.deadlines.add(lease);
     this.#leases.set(lease.id, lease);
   }
 
@@ -76,6 +81,7 @@ export class LeaseTable {
     assert(!this.#files.has(lease.id), "a lease is removed after its files");
     this.#leases.delete(lease.id);
     this.#count(lease, -1);
+    this.deadlines.trim();
   }
 
   #count(lease: Lease, change: 1 | -1): void {

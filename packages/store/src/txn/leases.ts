@@ -19,7 +19,7 @@ const SLICE = { nodes: 32_768, paths: 1_024 } as const;
 
 /** The limits of leases. They affect the result of applying an entry, so changing one needs a new feature level. */
 export const LEASE_LIMITS = {
-  /** The most leases in a store. */
+  /** The most leases in a store below feature level 3. From then on, the caller limits them. */
   count: 65_536,
   /** The most files on one lease: half the event history, so that watchers can follow its expiry. */
   keys: 512,
@@ -32,6 +32,12 @@ export const LEASE_LIMITS = {
 
 /** After a tick has removed this many files, the remaining leases wait for the next tick. */
 const EXPIRED_FILES_PER_TICK = 1_024;
+
+/** From this feature level on, the number of leases depends on memory, which only a proposer may consider. */
+export const MANY_LEASES_LEVEL = 3;
+
+/** From `MANY_LEASES_LEVEL` on, a tick also stops after this many leases, which may have no files. */
+const EXPIRED_LEASES_PER_TICK = 4_096;
 
 /**
  * The reason why a lease operation failed. `lease-not-found` includes another user's lease, `lease-exists` is an ID
@@ -78,10 +84,17 @@ export class Leases {
   readonly #tree: () => Tree;
   readonly #removeFiles: RemoveFiles;
   readonly #removeV3Files: RemoveV3Files | undefined;
+  readonly #featureLevel: () => number;
   #hasBacklog = false;
 
   /** @internal */
-  constructor(tree: () => Tree, removeFiles: RemoveFiles, removeV3Files?: RemoveV3Files) {
+  constructor(
+    tree: () => Tree,
+    removeFiles: RemoveFiles,
+    removeV3Files?: RemoveV3Files,
+    featureLevel: () => number = () => 0,
+  ) {
+    this.#featureLevel = featureLevel;
     this.#removeV3Files = removeV3Files;
     this.#tree = tree;
     this.#removeFiles = removeFiles;
@@ -97,7 +110,7 @@ export class Leases {
     return this.#tree().leases.clockMs;
   }
 
-  /** Whether the last tick reached its limit of files, and left leases that were due to the next tick. */
+  /** Whether the last tick reached its limit of files or leases, and left leases that were due to the next tick. */
   get hasBacklog(): boolean {
     return this.#hasBacklog;
   }
@@ -110,6 +123,15 @@ export class Leases {
   /** Returns all leases, oldest grant first. */
   all(): readonly Lease[] {
     return [...this.#tree().leases.leases.values()];
+  }
+
+  /**
+   * Returns up to `limit` leases whose deadline is at most `clockMs`, unordered.
+   *
+   * @internal
+   */
+  dueBy(clockMs: number, limit: number): readonly Lease[] {
+    return this.#tree().leases.deadlines.dueBy(clockMs, limit);
   }
 
   /** Returns the full paths of a lease's files in byte order. A lease above `LEASE_LIMITS.keys` is not sorted. */
@@ -149,7 +171,8 @@ export class Leases {
   grant(id: string, ttl: number, owner: string | null): Lease | LeaseFailure {
     const { leases } = this.#tree().leases;
     if (leases.has(id)) return "lease-exists";
-    return leases.size >= LEASE_LIMITS.count ? "too-many-leases" : this.#start(id, ttl, owner, undefined);
+    const isFull = leases.size >= LEASE_LIMITS.count && this.#featureLevel() < MANY_LEASES_LEVEL;
+    return isFull ? "too-many-leases" : this.#start(id, ttl, owner, undefined);
   }
 
   /**
@@ -183,17 +206,15 @@ export class Leases {
   advanceClock(elapsedMs: number): number {
     const table = this.#tree().leases;
     table.clockMs += Math.min(elapsedMs, LEASE_LIMITS.tickMs);
-    // Renewals far outnumber ticks, so one scan per tick is cheaper than keeping a heap in order.
-    const due: Lease[] = [];
-    for (const lease of table.leases.values()) if (lease.deadlineMs <= table.clockMs) due.push(lease);
-    due.sort((a, b) => a.deadlineMs - b.deadlineMs || (a.id < b.id ? -1 : 1));
+    const leasesMax = this.#featureLevel() < MANY_LEASES_LEVEL ? Infinity : EXPIRED_LEASES_PER_TICK;
     let [leaseCount, fileCount] = [0, 0];
-    for (const lease of due) {
-      if (fileCount >= EXPIRED_FILES_PER_TICK) break;
-      fileCount += this.#end(lease, "expire");
+    let due = table.deadlines.firstDue(table.clockMs);
+    while (due !== null && fileCount < EXPIRED_FILES_PER_TICK && leaseCount < leasesMax) {
+      fileCount += this.#end(due, "expire");
       leaseCount++;
+      due = table.deadlines.firstDue(table.clockMs);
     }
-    this.#hasBacklog = leaseCount < due.length;
+    this.#hasBacklog = due !== null;
     return leaseCount;
   }
 
