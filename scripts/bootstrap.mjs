@@ -27,7 +27,7 @@ const NODE_VERSION = "26.10.0";
 /** The fallback version. Linux builds of Node 25 and later need libatomic, which many systems lack. */
 const NODE_WITHOUT_LIBATOMIC = "24.24.0";
 const PNPM_MAJOR_MIN = 12;
-const NEWEST_FEATURE_LEVEL = 2;
+const NEWEST_FEATURE_LEVEL = 3;
 const { packageManager } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8"));
 const PNPM_VERSION = packageManager.split("@")[1];
 

@@ -17,8 +17,8 @@ x-settings: &settings
   ETCD_INITIAL_CLUSTER_STATE: auto
   ETCD_INITIAL_CLUSTER_TOKEN: compose-1
   ETCD_FEATURE_LEVEL: "1"
-  # A new cluster starts at level 2, which adds etcd's v3 API. Existing data is not raised to it.
-  ETCD_INITIAL_FEATURE_LEVEL: "2"
+  # A new cluster starts at level 3, which includes etcd's v3 API. Existing data is not raised to it.
+  ETCD_INITIAL_FEATURE_LEVEL: "3"
 
 services:
   kvd-a:

@@ -190,6 +190,7 @@ async function contentOf(dataDir: string) {
   const { key, lease, meta } = bucketsOf(readFileSync(paths.v3Database));
   const options = {
     fileSystem: nodeFileSystem,
+    level: 3,
     enableV2: true,
     budgetBytes: () => 1e9,
     pause: async () => {},

@@ -19,7 +19,7 @@ export { EtcdServer };
  * @throws {StartError} If the member cannot start. Nothing is left running.
  */
 export async function createServer(
-  options: ServerOptions<"auto", 2>,
+  options: ServerOptions<"auto", 2 | 3>,
   deps: Partial<ServerDeps> = {},
 ): Promise<EtcdServer> {
   const { clock = systemClock, fileSystem = nodeFileSystem, logger = warningsOnly } = deps;
@@ -46,7 +46,7 @@ export async function createServer(
  * and needs no peer URL.
  */
 export function createMemoryServer(
-  config: MemoryServerConfig<2>,
+  config: MemoryServerConfig<2 | 3>,
   deps: Omit<ServerDeps, "fileSystem">,
 ): EtcdServer {
   const clock = deps.clock ?? systemClock;

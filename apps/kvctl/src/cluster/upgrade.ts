@@ -13,7 +13,7 @@ const CONSEQUENCE =
 /** Runs `kvctl cluster upgrade`. */
 export async function upgradeCluster(call: Call): Promise<void> {
   const wanted = call.flags.integer("level") ?? 1;
-  if (wanted !== 1 && wanted !== 2) throw argumentError("--level must be 1 or 2");
+  if (wanted < 1 || wanted > 3) throw argumentError("--level must be 1, 2 or 3");
   const { level, endpoint } = await currentLevel(call);
   if (level >= wanted) return call.printer.line(`The cluster is already at feature level ${level}`);
   if (!call.flags.has("yes")) await confirmUpgrade(call, endpoint, wanted);

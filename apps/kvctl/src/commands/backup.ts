@@ -85,7 +85,7 @@ export const restore: Command = {
     {
       name: "level",
       kind: "integer",
-      help: "feature level; etcd 2.3 can open level 0 (default: the backup's)",
+      help: "feature level; etcd 2.3 can open level 0 (default: the backup's, or 3 if etcd wrote it)",
     },
   ],
   style: "members",

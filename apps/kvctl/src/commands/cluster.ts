@@ -29,10 +29,11 @@ const verify: Command = {
 const upgrade: Command = {
   name: "upgrade",
   usage: "",
-  summary: "permanently raise the feature level: 1 enables transactions and leases, 2 also etcd's v3 API",
+  summary:
+    "permanently raise the feature level: 1 adds transactions and leases, 2 etcd's v3 API, 3 large data",
   example: "kvctl cluster upgrade --yes",
   flags: [
-    { name: "level", kind: "integer", help: "1 or 2 (default: 1)" },
+    { name: "level", kind: "integer", help: "1, 2 or 3 (default: 1)" },
     { name: "yes", kind: "boolean", help: "do not ask for confirmation" },
   ],
   style: "members",

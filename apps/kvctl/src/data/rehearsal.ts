@@ -5,13 +5,13 @@ import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import {
   decideTakeover,
+  MAX_FEATURE_LEVEL,
   readEtcdMember,
   StartError,
   type EtcdReport,
   type Survey,
 } from "@kv/server/internal/backend";
-import { allocate, budgetBytes, limitsFor, processLimits } from "@kv/server/internal/memory";
-import { LEASE_LIMITS } from "@kv/store";
+import { allocate, budgetBytes, keysBytesFor, limitsFor, processLimits } from "@kv/server/internal/memory";
 import { nodeFileSystem } from "@kv/wal";
 import type { MemberPaths } from "./locate.ts";
 import { line } from "./report-text.ts";
@@ -67,6 +67,7 @@ export class Rehearsal {
       }
       const { report } = await readEtcdMember(place, {
         fileSystem: nodeFileSystem,
+        level: MAX_FEATURE_LEVEL,
         enableV2: true,
         pause: setImmediate,
         budgetBytes(memberCount) {
@@ -133,7 +134,10 @@ export function ownBudgetBytes(): number {
 
 export function takeoverReportOf({ obstacles, ...data }: Survey, isSingle: boolean): TakeoverReport {
   return {
-    data: { ...data, ...limitsFor(data.neededBytes, isSingle ? "single" : "clustered") },
+    data: {
+      ...data,
+      ...limitsFor(keysBytesFor(data.neededBytes, data.leaseCount), isSingle ? "single" : "clustered"),
+    },
     obstacles: obstacles.map(({ message, hint }) => ({ reason: message, hint })),
   };
 }
@@ -170,11 +174,11 @@ export function takeoverLines(
       ),
       line("", `and ${data.heapMiB} MiB of heap (NODE_OPTIONS=--max-old-space-size=${data.heapMiB})`),
     );
+    if (keysBytesFor(data.neededBytes, data.leaseCount) > data.neededBytes)
+      lines.push(line("", "the leases need that much; kvd rejects a takeover whose leases do not fit"));
     if (data.isAuthEnabled && data.v2KeyCount > 0) lines.push(line("", "v2 clients will also need a user"));
     if (data.userCount > 0)
       lines.push(line("", "certificates will log in to kvctl and the console only with --client-cert-user"));
-    if (data.leaseCount >= LEASE_LIMITS.count)
-      lines.push(line("", `kv grants no new lease until fewer than ${LEASE_LIMITS.count} remain`));
   }
   for (const { reason, hint } of report?.obstacles ?? [])
     lines.push(line("obstacle", reason), line("", hint));

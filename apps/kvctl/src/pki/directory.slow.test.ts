@@ -42,7 +42,8 @@ function changedSince(before: ReturnType<typeof contents>): string[] {
 
 describe("cluster init", () => {
   test.each([
-    ["a=10.0.0.1", ["feature-level: 1", "initial-feature-level: 2"]],
+    ["a=10.0.0.1", ["feature-level: 1", "initial-feature-level: 3"]],
+    ["--level 2 a=10.0.0.1", ["feature-level: 1", "initial-feature-level: 2"]],
     ["--level=1 a=10.0.0.1", ["feature-level: 1"]],
   ])("%s gives initial and later members the settings %j", async (line, expected) => {
     await init(line);

@@ -22,7 +22,7 @@ import type { OutputFile } from "./write-files.ts";
 
 const SETTINGS_FILE = "cluster.json";
 const DEFAULT_DAYS = 365;
-const NEWEST_LEVEL = 2;
+const NEWEST_LEVEL = 3;
 const PORT_MAX = 65_535;
 
 /** Runs `cluster init`. */

@@ -84,7 +84,7 @@ export function parseSettings(text: string): ClusterSettings {
     throw new Error("token and dataDir must be strings");
   if (typeof clientPort !== "number" || typeof peerPort !== "number")
     throw new Error("clientPort and peerPort must be numbers");
-  if (level !== 1 && level !== 2) throw new Error("level must be 1 or 2");
+  if (level !== 1 && level !== 2 && level !== 3) throw new Error("level must be 1, 2 or 3");
   if (!Array.isArray(initialCluster)) throw new Error("initialCluster must be a list");
   return { token, initialCluster: initialCluster.map(String), clientPort, peerPort, dataDir, level };
 }

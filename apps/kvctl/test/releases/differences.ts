@@ -11,6 +11,11 @@ const BARE_FRACTION: Difference = {
   cases: ["apply/yaml list items in other notations"],
 };
 
+const NEW_LEVEL: Difference = {
+  reason: "New default: a new cluster starts at feature level 3.",
+  cases: ["cluster/init at each level"],
+};
+
 /** The differences from each release's recording. */
 export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   "1.0.0": [
@@ -62,5 +67,6 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       cases: ["export/json: booleans and numbers", "export/json: lists", "export/json: TTLs"],
     },
   ],
-  "1.2.0": [BARE_FRACTION],
+  "1.2.0": [BARE_FRACTION, NEW_LEVEL],
+  "1.3.0": [NEW_LEVEL],
 };

@@ -19,9 +19,9 @@ test.each([
   expect(() => config("--initial-cluster-state=auto", "--feature-level=1", flag)).toThrow(message);
 });
 
-test.each(["--initial-feature-level=2", "--replace-etcd3"])("accepts the state auto with only %s", (flag) => {
+test.each(["--initial-feature-level=3", "--replace-etcd3"])("accepts the state auto with only %s", (flag) => {
   const { server } = config("--initial-cluster-state=auto", flag);
-  expect(server).toMatchObject({ featureLevel: 0, initialFeatureLevel: 2 });
+  expect(server).toMatchObject({ featureLevel: 0, initialFeatureLevel: 3 });
 });
 
 test("uses etcd's defaults without flags", () => {

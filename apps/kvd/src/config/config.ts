@@ -41,7 +41,7 @@ export interface ProxyConfig {
 
 /** The validated, frozen configuration of the process. */
 export interface KvdConfig {
-  readonly server: ServerConfig<"auto", 2>;
+  readonly server: ServerConfig<"auto", 2 | 3>;
   readonly listenPeerUrls: readonly string[];
   readonly listenClientUrls: readonly string[];
   /** Listeners that serve only probes and metrics. */
@@ -139,12 +139,14 @@ export function configFrom(flags: FlagSet): KvdConfig {
   const initialCluster = initialClusterOf(flags, initialAdvertisePeerUrls);
   if (!replaceEtcd3) assertSupported(flags);
   const featureLevel = levelOf(flags, "feature-level");
-  const initialFeatureLevel = levelOf(flags, "initial-feature-level");
+  // The default of --replace-etcd3 must not override an explicit level that serves the v3 API.
+  const isPinned = replaceEtcd3 && featureLevel === 2 && !flags.isSet("initial-feature-level");
+  const initialFeatureLevel = isPinned ? featureLevel : levelOf(flags, "initial-feature-level");
   if (flags.get("initial-cluster-state") === "auto") checkAuto(flags);
 
   const name = flags.get("name");
   const missingCertAuth = missingCertAuthOf(flags, { "": listenClientUrls, "peer-": listenPeerUrls });
-  const server: ServerConfig<"auto", 2> = Object.freeze({
+  const server: ServerConfig<"auto", 2 | 3> = Object.freeze({
     name,
     dataDir: dataDirOf(flags),
     walDir: flags.get("wal-dir") || null,
@@ -308,7 +310,7 @@ function mayBecomeProxy(flags: FlagSet): boolean {
   return flags.isSet("discovery") && flags.get("discovery-fallback") === "proxy";
 }
 
-function levelOf(flags: FlagSet, name: "feature-level" | "initial-feature-level"): 0 | 1 | 2 {
+function levelOf(flags: FlagSet, name: "feature-level" | "initial-feature-level"): 0 | 1 | 2 | 3 {
   const level = FEATURE_LEVELS[Number(flags.get(name))] ?? 0;
   if (level > 0 && flags.get("etcd3-peers"))
     throw verifyError(`--${name}=${level} cannot be combined with --etcd3-peers`);
@@ -326,7 +328,7 @@ function checkAuto(flags: FlagSet): void {
   // Level 1 cannot be undone, so it is never implied.
   if (flags.get("feature-level") === "0" && flags.get("initial-feature-level") === "0") {
     throw verifyError(
-      `--initial-cluster-state=auto requires --feature-level=1, or --initial-feature-level=2 for a new cluster${where}`,
+      `--initial-cluster-state=auto requires --feature-level=1, or --initial-feature-level=3 for a new cluster${where}`,
     );
   }
 }

@@ -152,7 +152,7 @@ const TABLE = {
   "feature-level": clustering(
     word(FEATURE_LEVELS.map(String)),
     "0",
-    "permanently raise the cluster to this feature level: 1 for transactions and leases, 2 also for etcd's v3 API",
+    "permanently raise the cluster to this feature level: 1 adds transactions and leases, 2 etcd's v3 API, 3 large data",
   ),
   "initial-feature-level": clustering(
     word(FEATURE_LEVELS.map(String)),
@@ -343,7 +343,7 @@ export const ETCD3_DEFAULTS: Readonly<Partial<Record<FlagName, string>>> = {
   "listen-peer-urls": "http://localhost:2380",
   "initial-advertise-peer-urls": "http://localhost:2380",
   "initial-cluster": "default=http://localhost:2380",
-  "initial-feature-level": "2",
+  "initial-feature-level": "3",
   "strict-reconfig-check": "true",
 };
 

@@ -15,11 +15,19 @@ test("selects etcd 3's defaults", () => {
     server: {
       initialCluster: "a=http://a:1",
       featureLevel: 0,
-      initialFeatureLevel: 2,
+      initialFeatureLevel: 3,
       strictReconfigCheck: true,
     },
     warnings: [],
   });
+});
+
+test.each([
+  ["--initial-feature-level=2", 2],
+  ["--feature-level=2", 2],
+  ["--feature-level=1", 3],
+])("with %s, new data gets level %i", (flag, level) => {
+  expect(config(flag).server.initialFeatureLevel).toBe(level);
 });
 
 test.each([

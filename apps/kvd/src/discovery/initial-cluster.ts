@@ -23,7 +23,10 @@ const DNS_OPTIONS = { timeout: 2_000, tries: 2 } as const;
  *
  * @throws {KvdError} `E_CLUSTER`
  */
-export async function withSrvCluster(config: KvdConfig, logger: Logger): Promise<ServerConfig<"auto", 2>> {
+export async function withSrvCluster(
+  config: KvdConfig,
+  logger: Logger,
+): Promise<ServerConfig<"auto", 2 | 3>> {
   const { server } = config;
   if (config.discoverySrv === "" || (await hasWal(server))) return server;
   const initialCluster = await srvCluster(config, logger);
@@ -42,10 +45,10 @@ export async function withSrvCluster(config: KvdConfig, logger: Logger): Promise
  * @throws {KvdError} `E_CLUSTER`, or an error of `joinThroughDiscovery`
  */
 export async function withDiscoveredCluster(
-  server: ServerConfig<"auto", 2>,
+  server: ServerConfig<"auto", 2 | 3>,
   config: KvdConfig,
   logger: Logger,
-): Promise<ServerConfig<"auto", 2>> {
+): Promise<ServerConfig<"auto", 2 | 3>> {
   const { discovery } = config;
   if (discovery.url === "") return server;
   if (await hasWal(server)) {

@@ -71,7 +71,9 @@ test(
     await using member = await startSingle(["--feature-level=1"]);
     const run = (...args: readonly string[]) => kvctl("--endpoints", member.clientUrl, ...args);
     await postJson(`${member.clientUrl}/kv/txn`, TXN);
-    await expect(run("cluster", "upgrade", "--level=3", "--yes")).rejects.toThrow("--level must be 1 or 2");
+    await expect(run("cluster", "upgrade", "--level=4", "--yes")).rejects.toThrow(
+      "--level must be 1, 2 or 3",
+    );
     expect(await run("cluster", "upgrade", "--yes")).toBe("The cluster is already at feature level 1\n");
     expect(await run("cluster", "upgrade", "--level=2", "--yes")).toBe("Raised the feature level to 2\n");
     expect(await run("cluster", "upgrade")).toBe("The cluster is already at feature level 2\n");

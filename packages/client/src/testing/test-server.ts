@@ -59,7 +59,7 @@ export interface TestServer extends AsyncDisposable {
 export async function startTestServer(
   options: {
     /** Level 0 rejects leases and transactions that write. Default: 1. */
-    readonly featureLevel?: 0 | 1 | 2;
+    readonly featureLevel?: 0 | 1 | 2 | 3;
   } = {},
 ): Promise<TestServer> {
   const clock = new RunningClock();

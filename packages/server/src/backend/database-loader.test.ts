@@ -73,6 +73,7 @@ function load(buckets: Partial<Buckets>, options: Partial<LoadOptions> = {}) {
   return loadEtcdDatabase("db", {
     fileSystem: fileSystemOf(buckets),
     v2: null,
+    level: 2,
     budgetBytes: 1e9,
     pause: async () => {},
     ...options,

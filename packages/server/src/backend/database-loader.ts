@@ -5,11 +5,18 @@
 
 import { createHash } from "node:crypto";
 import type { Store } from "@kv/store";
-import { fillImage, mergeV2Tree, peekText, Tombstones, type KeyValue } from "@kv/store/internal";
+import {
+  fillImage,
+  mergeV2Tree,
+  MANY_LEASES_LEVEL,
+  peekText,
+  Tombstones,
+  type KeyValue,
+} from "@kv/store/internal";
 import type { FileSystem } from "@kv/wal";
 import { importAccounts } from "../auth/etcd-accounts.ts";
 import { recordTakeover } from "../auth/takeover-record.ts";
-import { limitsFor } from "../memory/allocation.ts";
+import { keysBytesFor, leaseLimit, limitsFor } from "../memory/allocation.ts";
 import { markShortScale } from "../replication/index-floor.ts";
 import { runSliced } from "../scheduling/time-slicing.ts";
 import { BoltError, numberIn, openBolt, type OpenBolt, type OpenBucket } from "./bolt-reader.ts";
@@ -23,6 +30,8 @@ export interface LoadOptions {
   readonly fileSystem: FileSystem;
   /** etcd's v2 store at the committed index. */
   readonly v2: Store | null;
+  /** The feature level of the new cluster. */
+  readonly level: number;
   /** The limit for the store's `treeBytes`. */
   readonly budgetBytes: number;
   /** The clock of the store, if a member is to serve from it. */
@@ -68,7 +77,7 @@ export async function mayHaveV3Data(path: string, fileSystem: FileSystem): Promi
 
 /** @throws {BoltError | UnsupportedDatabaseError} */
 export function loadEtcdDatabase(path: string, options: LoadOptions): Promise<LoadedDatabase> {
-  const { fileSystem, v2, budgetBytes, pause, onProgress, onSurvey } = options;
+  const { fileSystem, v2, level, budgetBytes, pause, onProgress, onSurvey } = options;
   let reported = 0;
   const report = (percent: number): void => {
     if (Math.floor(percent) > reported) onProgress?.((reported = Math.floor(percent)));
@@ -100,7 +109,16 @@ export function loadEtcdDatabase(path: string, options: LoadOptions): Promise<Lo
     onSurvey?.(survey, hasKeys);
     if (survey.obstacles[0] !== undefined) throw survey.obstacles[0];
     if (!hasKeys && onSurvey) return { ...survey, store: emptyStore(0).store, hasKeys, members, keysHash };
-    if (!hasKeys) throw tooLarge(survey.neededBytes, budgetBytes, members);
+    const { leaseCount } = survey;
+    const reject = (reason: string, neededBytes: number): Error =>
+      tooLarge(reason, keysBytesFor(neededBytes, level < MANY_LEASES_LEVEL ? 0 : leaseCount), members);
+    if (!hasKeys) throw reject(overBudget(survey.neededBytes, budgetBytes), survey.neededBytes);
+    const limit = leaseLimit(budgetBytes, level);
+    if (level >= MANY_LEASES_LEVEL && leaseCount >= limit && !onSurvey)
+      throw reject(
+        `etcd has ${leaseCount} leases, but the memory budget allows ${limit}`,
+        survey.neededBytes,
+      );
     const store = await runSliced(
       buildStore(open, { revision: survey.revision, keys, tombstones }, options),
       () => {
@@ -108,7 +126,8 @@ export function loadEtcdDatabase(path: string, options: LoadOptions): Promise<Lo
         return pause();
       },
     );
-    if (store.treeBytes > budgetBytes && !onSurvey) throw tooLarge(store.treeBytes, budgetBytes, members);
+    if (store.treeBytes > budgetBytes && !onSurvey)
+      throw reject(overBudget(store.treeBytes, budgetBytes), store.treeBytes);
     report(100);
     return { ...survey, store, hasKeys, members, keysHash };
   });
@@ -117,10 +136,11 @@ export function loadEtcdDatabase(path: string, options: LoadOptions): Promise<Lo
 function* buildStore(
   open: OpenBucket,
   content: { revision: number; keys: KeyValue[]; tombstones: Tombstones },
-  { v2, now }: LoadOptions,
+  { v2, level, now }: LoadOptions,
 ): Generator<void, Store, void> {
   const { revision, keys, tombstones } = content;
   const { store, image } = emptyStore(v2 === null ? revision : Math.max(revision, v2.index) + 1, now);
+  store.featureLevel = level;
   tombstones.evictBefore(Infinity);
   store.changes.tombstones = tombstones;
   store.changes.favorSmallEvents(); // or the next write would invalidate the tombstones
@@ -138,10 +158,14 @@ function* buildStore(
   return store;
 }
 
-function tooLarge(neededBytes: number, budgetBytes: number, members: readonly V3Member[]): Error {
+function overBudget(neededBytes: number, budgetBytes: number): string {
+  return `the data needs ${Math.ceil(neededBytes / 2 ** 20)} MiB, but the memory budget for keys is ${Math.floor(budgetBytes / 2 ** 20)} MiB`;
+}
+
+function tooLarge(reason: string, neededBytes: number, members: readonly V3Member[]): Error {
   const { heapMiB, memoryMiB } = limitsFor(neededBytes, members.length === 1 ? "single" : "clustered");
   return new UnsupportedDatabaseError(
-    `the data needs ${Math.ceil(neededBytes / 2 ** 20)} MiB, but the memory budget for keys is ${Math.floor(budgetBytes / 2 ** 20)} MiB`,
+    reason,
     `give every member at least ${memoryMiB} MiB of memory, and set NODE_OPTIONS=--max-old-space-size=${heapMiB}`,
   );
 }

@@ -98,9 +98,10 @@ export interface ServerConfig {
    * connected and supports it. Raising the level cannot be undone, and etcd reads only level 0's data.
    * Default: 0, which leaves the level unchanged.
    */
-  readonly featureLevel?: 0 | 1 | 2;
+  readonly featureLevel?: 0 | 1 | 2 | 3;
   /**
-   * Like `featureLevel`, but only for a cluster that this member creates. Default: 0.
+   * Like `featureLevel`, but only for a cluster that this member creates or takes over. Level 3 falls back to 2 if
+   * another initial member supports no more. Default: 0.
    *
    * @internal
    */

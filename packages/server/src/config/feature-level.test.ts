@@ -23,7 +23,7 @@ test("raising the level takes one index and a snapshot, and survives a restart w
   const member = await startSingle(memberConfig(directory.path));
   const { server, lines } = member;
   expect(() => requireFeatureLevel(server, 1)).toThrow(expect.objectContaining({ errorCode: 600 }));
-  await expect(server.raiseFeatureLevel(3)).rejects.toMatchObject({ errorCode: 209 });
+  await expect(server.raiseFeatureLevel(4)).rejects.toMatchObject({ errorCode: 209 });
   const before = server.etcdIndex;
   const raised = Promise.all([server.raiseFeatureLevel(1), server.raiseFeatureLevel(1)]);
   await advanceUntil(member, () => lines.some((line) => line.includes("saved snapshot")));

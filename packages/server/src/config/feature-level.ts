@@ -1,6 +1,7 @@
 // Feature levels. Level 0 is compatible with etcd. Level 1 adds transactions and leases, and level 2 adds etcd's
-// v3 API. Each level has raft entries that etcd and older kv releases would skip, so raising the level locks those
-// programs out. Level N is stored as cluster version 100.N.0.
+// v3 API. Level 3 stores binary values raw, keeps the change log in snapshots, and limits leases by memory. Each level
+// has raft entries or files that etcd and older kv releases would misread, so raising the level locks those programs
+// out. Level N is stored as cluster version 100.N.0.
 
 import { assert } from "../errors/assert.ts";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
@@ -21,6 +22,9 @@ export const FEATURE_LEVELS: readonly FeatureLevel[] = Object.freeze(LEVELS.map(
 
 /** The highest feature level that this release supports. */
 export const MAX_FEATURE_LEVEL: number = FEATURE_LEVELS.length - 1;
+
+/** The lowest feature level that serves the v3 API, and so can hold etcd 3's data. */
+export const V3_LEVEL = 2;
 
 /** Returns the feature level that a cluster version stands for. etcd's versions are level 0. */
 export function featureLevelOf(clusterVersion: string | null): number {

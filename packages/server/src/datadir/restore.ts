@@ -14,7 +14,7 @@ import type { Member } from "../api/server-api.ts";
 import { systemClock, type Clock } from "../runtime/clock.ts";
 import { NAMESPACES } from "../cluster/cluster.ts";
 import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
-import { levelInfo, MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
+import { levelInfo, MAX_FEATURE_LEVEL, V3_LEVEL } from "../config/feature-level.ts";
 import { clusterId, memberId, newMember } from "../cluster/member.ts";
 import { NO_PEER_URLS } from "../config/config.ts";
 import { compareBytewise, parseInitialCluster, UrlError } from "../cluster/urls.ts";
@@ -50,7 +50,7 @@ export interface RestoreOptions {
    * From level 1 on, the default is a floor from the wall clock, with a warning on stderr if the clock is behind.
    */
   readonly bumpIndex?: number | undefined;
-  /** The feature level, at most that of the backup, which is the default. */
+  /** The feature level, at most that of the backup, which is the default. A snapshot that etcd wrote counts as level 3. */
   readonly level?: number | undefined;
 }
 
@@ -130,13 +130,15 @@ export async function restoreState(
   if (mayReplace === undefined) await checkDataDirEmpty({ dataDir, walDir }, fileSystem);
 
   const { store, header, sha256, keepsLeases } = await load(pause);
-  const { level = header.level } = options;
+  // etcd's own data has no level yet. Every member that is restored from it gets the same default.
+  const maxLevel = header.time === NO_TIME ? MAX_FEATURE_LEVEL : header.level;
+  const { level = maxLevel } = options;
   if (header.level > MAX_FEATURE_LEVEL)
     throw new BackupError("E_FORMAT", "the backup requires a newer kvctl");
-  if (!Number.isInteger(level) || level < 0 || level > header.level)
-    throw invalidOption(`the level must be between 0 and that of the backup, which is ${header.level}`);
-  if (keepsLeases && level < header.level)
-    throw invalidOption(`a snapshot of etcd 3 requires level ${header.level}`);
+  if (!Number.isInteger(level) || level < 0 || level > maxLevel)
+    throw invalidOption(`the level must be between 0 and that of the backup, which is ${maxLevel}`);
+  if (keepsLeases && level < V3_LEVEL)
+    throw invalidOption(`a snapshot of etcd 3 requires level ${V3_LEVEL} or higher`);
 
   const hasFloor = level > 0 && options.bumpIndex === undefined;
   const isSingle = planned.members.length === 1;

@@ -2,7 +2,6 @@
 
 import type { MemberStatus } from "../api/status-api.ts";
 import { NONE, type NodeId } from "@kv/raft";
-import { LEASE_LIMITS } from "@kv/store";
 import { quotaMetrics } from "../memory/quota-metrics.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import type { ServerMetrics } from "../stats/metrics.ts";
@@ -52,7 +51,7 @@ export function collectMetrics(stack: RaftStack, stats: Stats, counts: Counts): 
     })),
     txns: stack.applier.txns.counts(),
     leaseCount: store.leases.size,
-    leaseLimit: LEASE_LIMITS.count,
+    leaseLimit: stack.memory.budget.leaseLimit,
     quotas: quotaMetrics(stack.quotas),
     keyCount: store.fileCount,
     valueChars: store.valueChars,

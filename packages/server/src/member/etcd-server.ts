@@ -225,9 +225,10 @@ export class EtcdServer implements Server, AsyncDisposable {
       isRemoved: () => this.#shutdown.isRemoved,
     });
     const { store, proposals, memory, quotas } = this.#stack;
-    this.txn = this.leases = new TxnProposer({ server: this, store, proposals, clock, random });
+    const proposerDeps = { server: this, store, proposals, budget: memory.budget, clock, random };
+    this.txn = this.leases = new TxnProposer(proposerDeps);
     const limits = requestLimiter(config, memory.budget, logger);
-    this.v3 = new V3Proposer({ server: this, store, proposals, clock, random }, limits);
+    this.v3 = new V3Proposer(proposerDeps, limits);
     const usage = new MemberUsage({ server: this, stack: this.#stack, config, clock, random });
     this.usage = usage;
     const isStalled = applyStallDetector({

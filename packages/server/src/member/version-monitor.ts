@@ -4,7 +4,7 @@
 import type { NodeId } from "@kv/raft";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
 import { RELEASE, type Release } from "../config/config.ts";
-import { clusterVersionAt } from "../config/feature-level.ts";
+import { clusterVersionAt, V3_LEVEL } from "../config/feature-level.ts";
 import type { Cluster } from "../cluster/cluster.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { Proposals } from "../propose/proposals.ts";
@@ -155,12 +155,19 @@ export class VersionMonitor {
 }
 
 /**
- * Returns `level` if the cluster has no feature level yet, and otherwise 0. The WAL's mark covers a lower level
- * that the member has stored but not applied yet.
+ * Returns the level that a new cluster gets, or 0 if it has one already. That is `wanted`, or less if a peer supports
+ * only a lower level with the v3 API. The WAL's mark covers another level that the member has stored but not applied yet.
  */
 export function pendingInitialLevel(
-  level: number,
-  { cluster, formatGuard: { markedLevel } }: Pick<RaftStack, "cluster" | "formatGuard">,
+  wanted: number,
+  {
+    cluster,
+    transport,
+    formatGuard: { markedLevel },
+  }: Pick<RaftStack, "cluster" | "transport" | "formatGuard">,
 ): number {
-  return cluster.featureLevel === 0 && (markedLevel === 0 || markedLevel === level) ? level : 0;
+  if (cluster.featureLevel > 0) return 0;
+  const supported = cluster.members().map(({ id }) => transport.maxFeatureLevel(id) ?? wanted);
+  const level = Math.min(wanted, Math.max(V3_LEVEL, Math.min(...supported)));
+  return markedLevel === 0 || markedLevel === level ? level : 0;
 }

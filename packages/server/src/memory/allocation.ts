@@ -7,6 +7,8 @@
 // The rest of the memory is for the runtime, connections, requests in flight, garbage, and snapshots from the leader.
 // A new long-lived consumer takes its fraction from `allocate`, and evicts to stay within it.
 
+import { LEASE_BYTES, LEASE_LIMITS } from "@kv/store";
+import { MANY_LEASES_LEVEL } from "@kv/store/internal";
 import type { ProcessLimits } from "./process-limits.ts";
 
 const MIB = 1024 * 1024;
@@ -44,6 +46,9 @@ const SNAPSHOT_HEADROOM = { bytes: 48 * MIB, minRatio: 0.125, maxRatio: 0.25 };
 const KEYS_RATIO = 0.8;
 const HISTORY_RATIO = 0.2;
 const READERS_RATIO = 0.3;
+
+/** The fraction of the keys' budget that leases may take. */
+const LEASES_RATIO = 0.25;
 
 /** The fraction of the heap that the store leaves which gRPC connections may take. */
 const CONNECTIONS_HEAP_RATIO = 0.5;
@@ -89,6 +94,17 @@ export function allocate(sizeBytes: number): MemoryAreas {
     historyBytes: Math.floor(sizeBytes * HISTORY_RATIO),
     raftLogBytes: sizeBytes,
   };
+}
+
+/** Returns the most leases that a member grants, given the budget for keys. */
+export function leaseLimit(keysBytes: number, featureLevel: number): number {
+  const count = featureLevel < MANY_LEASES_LEVEL ? 0 : Math.floor((keysBytes * LEASES_RATIO) / LEASE_BYTES);
+  return Math.max(LEASE_LIMITS.count, count);
+}
+
+/** Returns the budget for keys that data needs at feature level 3. `usedBytes` includes its leases. */
+export function keysBytesFor(usedBytes: number, leaseCount: number): number {
+  return Math.max(usedBytes, leaseCount < LEASE_LIMITS.count ? 0 : (leaseCount * LEASE_BYTES) / LEASES_RATIO);
 }
 
 /** Returns how much stale data a snapshot may keep alive while the keys and the history take `usedBytes`. */

@@ -5,7 +5,14 @@
 
 import { FILE_BYTES, type Store } from "@kv/store";
 import type { Logger } from "../runtime/logger.ts";
-import { allocate, budgetBytes, MIN_LIMITS, retainedLimitBytes, type MemoryAreas } from "./allocation.ts";
+import {
+  allocate,
+  budgetBytes,
+  leaseLimit,
+  MIN_LIMITS,
+  retainedLimitBytes,
+  type MemoryAreas,
+} from "./allocation.ts";
 import type { ProcessLimits } from "./process-limits.ts";
 import type { Quota } from "./quota-table.ts";
 
@@ -80,6 +87,11 @@ export class MemoryBudget {
   /** The limits in force. */
   get limit(): MemoryAreas {
     return this.#limit;
+  }
+
+  /** The most leases that this member grants. */
+  get leaseLimit(): number {
+    return leaseLimit(this.#limit.keysBytes, this.#deps.store.featureLevel);
   }
 
   /** The smallest budget that a member advertises, including this one. */

@@ -15,6 +15,11 @@ export function leaseError(failure: LeaseFailure, id: string, index: number): Et
       `a lease can have at most ${LEASE_LIMITS.keys} keys`,
       index,
     );
-  const cause = `a cluster can have at most ${LEASE_LIMITS.count} leases`;
+  return tooManyLeases(LEASE_LIMITS.count, index);
+}
+
+/** Returns the error for a grant in a cluster that has `limit` leases. */
+export function tooManyLeases(limit: number, index: number): KvError {
+  const cause = `a cluster can have at most ${limit} leases`;
   return markRejected(new KvError(KvErrorCode.LimitExceeded, cause, index), "leases");
 }

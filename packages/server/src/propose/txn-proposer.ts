@@ -3,21 +3,15 @@
 // Renewals are the bulk of lease traffic, and an entry costs far more than the renewal in it, so they are batched.
 // Hot path: `renew`.
 
-import {
-  findOverlap,
-  LEASE_LIMITS,
-  type Lease,
-  type Store,
-  type Transaction,
-  type TxnResult,
-} from "@kv/store";
+import { findOverlap, type Lease, type Store, type Transaction, type TxnResult } from "@kv/store";
 import type { Clock } from "../runtime/clock.ts";
+import type { MemoryBudget } from "../memory/budget.ts";
 import { requireFeatureLevel } from "../config/feature-level.ts";
 import type { Proposals } from "./proposals.ts";
 import type { RequestContext, Server } from "../api/server-api.ts";
 import { waitUntilReady } from "../api/wait-ready.ts";
 import { withResolvers } from "../runtime/with-resolvers.ts";
-import { leaseError } from "./lease-errors.ts";
+import { leaseError, tooManyLeases } from "./lease-errors.ts";
 import { fenceCheck, fenceChecks, fenceWrite, translateFenceFailure } from "./lease-fence.ts";
 import type { LeaseService, TxnService } from "../api/txn-api.ts";
 import { AUTH_ENABLED_PATH } from "../entries/auth-paths.ts";
@@ -34,6 +28,7 @@ export interface TxnProposerDeps {
   readonly server: Pick<Server, "featureLevel" | "etcdIndex" | "readiness">;
   readonly store: Store;
   readonly proposals: Pick<Proposals, "propose">;
+  readonly budget: Pick<MemoryBudget, "leaseLimit">;
   readonly clock: Clock;
   /** Returns a random integer in [0, n). */
   readonly random: (n: number) => number;
@@ -77,11 +72,11 @@ export class TxnProposer implements TxnService, LeaseService {
   }
 
   async grant(ttl: number, owner: string | null, context?: RequestContext): Promise<Lease> {
-    const { store, random } = this.#deps;
+    const { store, budget, random } = this.#deps;
     checkLeaseTtl(ttl);
     const lease = randomLeaseId(random, store.featureLevel >= 2);
-    // The store checks this too, but clients that retry should not fill the raft log.
-    if (store.leases.size >= LEASE_LIMITS.count) throw leaseError("too-many-leases", lease, store.index);
+    // Members differ in memory, so from level 3 on the store applies every grant.
+    if (store.leases.size >= budget.leaseLimit) throw tooManyLeases(budget.leaseLimit, store.index);
     const request = newTxnRequest({ leaseOps: [{ op: "grant", lease, ttl, owner }] });
     return leaseIn(await this.#propose(request, context), 0, lease);
   }

@@ -1,7 +1,6 @@
 // Validates the transactions and lease grants of the v3 API, and reads them locally or proposes them as V3 entries.
 // Hot path.
 
-import { LEASE_LIMITS } from "@kv/store";
 import {
   forEachTxn,
   heldKeys,
@@ -31,7 +30,7 @@ import { retainedLimitBytes } from "../memory/allocation.ts";
 import { processLimits } from "../memory/process-limits.ts";
 import { nextIteration } from "../scheduling/time-slicing.ts";
 import { cancelledError, isCancelled } from "./cancellation.ts";
-import { leaseError } from "./lease-errors.ts";
+import { tooManyLeases } from "./lease-errors.ts";
 import { awaitFeatureLevel, randomLeaseId, type TxnProposerDeps } from "./txn-proposer.ts";
 
 /**
@@ -100,10 +99,10 @@ export class V3Proposer implements V3Service {
     owner: string | null,
     context?: RequestContext,
   ): ReturnType<V3Service["grant"]> {
-    const { store, random } = this.#deps;
+    const { store, budget, random } = this.#deps;
     if (request.ttl > LEASE_TTL.max) throw etcdV3Error("ttl-too-large");
     const id = request.id ?? randomLeaseId(random, true);
-    if (store.leases.size >= LEASE_LIMITS.count) throw leaseError("too-many-leases", id, store.index);
+    if (store.leases.size >= budget.leaseLimit) throw tooManyLeases(budget.leaseLimit, store.index);
     const grant = { id, ttl: Math.max(request.ttl, LEASE_TTL.min), floor: request.floor };
     const outcome = effectOf(await this.#propose(newV3Request({ grant, user: userOf(owner) }), context));
     assert("lease" in outcome, "a grant returns a lease");

@@ -11,7 +11,7 @@ import { newRequest, VERSION_PATH } from "../entries/v2/request.ts";
 import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
 
 const ID = parseNodeId("a");
-const VERSION = "100.3.0";
+const VERSION = "100.4.0";
 const FIELDS = { code: "newer-kvd-required", clusterVersion: VERSION };
 const SET_VERSION = { ...newRequest("PUT", VERSION_PATH), val: VERSION };
 

@@ -8,8 +8,8 @@ import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import type { MemberStorage } from "../replication/storage.ts";
 
-/** The configuration of an in-memory member. `MemoryServerConfig<2>` also allows that feature level. */
-export interface MemoryServerConfig<Level extends 2 = never> {
+/** The configuration of an in-memory member. `MemoryServerConfig<2 | 3>` also allows those feature levels. */
+export interface MemoryServerConfig<Level extends 2 | 3 = never> {
   readonly name: string;
   /** The client URLs to publish. */
   readonly advertiseClientUrls: readonly string[];
@@ -43,7 +43,7 @@ class InMemoryStorage extends MemoryStable implements MemberStorage {
 }
 
 /** Returns the initial state of an in-memory member. */
-export function bootstrapInMemory(config: MemoryServerConfig<2>, now: () => bigint): Bootstrapped {
+export function bootstrapInMemory(config: MemoryServerConfig<2 | 3>, now: () => bigint): Bootstrapped {
   const id = memberId(PEER_URLS, "", null);
   const member = newMember(id, PEER_URLS, config.name);
   return {
@@ -57,7 +57,7 @@ export function bootstrapInMemory(config: MemoryServerConfig<2>, now: () => bigi
 }
 
 /** Fills in the defaults of a member on disk. */
-export function memoryServerConfig(config: MemoryServerConfig<2>): ServerConfig {
+export function memoryServerConfig(config: MemoryServerConfig<2 | 3>): ServerConfig {
   const { name, advertiseClientUrls, featureLevel = 0 } = config;
   return withDefaults({
     name,

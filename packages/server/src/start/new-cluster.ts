@@ -56,13 +56,13 @@ export function bootstrapPlan(id: NodeId, members: readonly Member[]): StartPlan
  *
  * @throws {StartError} `E_CLUSTER_CONFIG`
  */
-export async function validateInitialCluster(config: ServerConfig<"auto", 2>): Promise<void> {
+export async function validateInitialCluster(config: ServerConfig<"auto", 2 | 3>): Promise<void> {
   const listed = readInitialCluster(config);
   const ownUrls = listed.get(config.name);
   if (ownUrls !== undefined && config.initialClusterState !== "existing") await checkOwnUrls(config, ownUrls);
 }
 
-async function checkOwnUrls(config: ServerConfig<"auto", 2>, ownUrls: readonly string[]): Promise<void> {
+async function checkOwnUrls(config: ServerConfig<"auto", 2 | 3>, ownUrls: readonly string[]): Promise<void> {
   const { name, initialAdvertisePeerUrls: advertised } = config;
   if (!(await sameUrls(ownUrls, advertised))) {
     // Cloned or unnamed machines share a name, which merges their URLs into one member.
@@ -82,7 +82,7 @@ export function readInitialCluster({
   initialCluster,
   initialClusterState,
   initialAdvertisePeerUrls,
-}: ServerConfig<"auto", 2>): ReadonlyMap<string, readonly string[]> {
+}: ServerConfig<"auto", 2 | 3>): ReadonlyMap<string, readonly string[]> {
   let cluster: ReadonlyMap<string, readonly string[]>;
   try {
     cluster = parseInitialCluster(initialCluster);
@@ -127,7 +127,7 @@ async function checkPeers(local: LocalMembership, context: StartContext): Promis
 
 async function probeMembers(
   url: string,
-  config: ServerConfig<"auto", 2>,
+  config: ServerConfig<"auto", 2 | 3>,
   memberCount: number,
 ): Promise<PeerProbe> {
   const peer = { peerUrls: [url] };

@@ -1,7 +1,8 @@
 // Diagnostic checks that warn before a shared limit rejects requests, and name its largest consumer.
 
-import { LEASE_LIMITS, type Store } from "@kv/store";
+import type { Store } from "@kv/store";
 import type { Check } from "../diagnostics/runner.ts";
+import { leaseLimit } from "../memory/allocation.ts";
 import type { MemoryBudget } from "../memory/budget.ts";
 import { usedRatio, type QuotaTable } from "../memory/quota-table.ts";
 import { largestConsumer } from "./largest-children.ts";
@@ -39,7 +40,7 @@ export function capacityChecks(
       severity: "warn",
       message: "at least 80% of the cluster's leases are in use",
       test() {
-        const [used, limit] = [store.leases.size, LEASE_LIMITS.count];
+        const [used, limit] = [store.leases.size, leaseLimit(budget.limit.keysBytes, store.featureLevel)];
         return used < limit * WARNING_RATIO ? null : { used, limit, ...largestLeaseOwner(store) };
       },
     },

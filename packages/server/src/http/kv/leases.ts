@@ -1,6 +1,7 @@
 // Serves /kv/leases. Hot path: `renew`.
 
 import type { HttpResponse } from "@kv/rafthttp/http";
+import { LEASE_LIMITS, type Lease } from "@kv/store";
 import { RESULT_KEY_BYTES } from "@kv/store/internal";
 import { z } from "zod";
 import { audit } from "../../auth/audit-record.ts";
@@ -214,19 +215,27 @@ async function list(
   return { ...call.json({}), body };
 }
 
-/** Collects in one step, so that the list is a consistent state. Serializing is the slow part. */
+/**
+ * Collects in one step, so that the list is a consistent state. Serializing is the slow part. Only level 3 allows so many
+ * leases that describing them would block the member; each is then described as of the time when it is sent.
+ */
 function collectLeases(local: LeaseService["local"]): ResultText {
-  const leases = local.all().map((lease) => ({
+  const leases = local.all();
+  const describe = (lease: Lease): object => ({
     id: lease.id,
     ttl: lease.ttl,
     remaining: local.remainingSeconds(lease),
     keyCount: local.keyCountOf(lease.id),
     owner: lease.owner?.toWellFormed(),
-  }));
+  });
+  const described = leases.length <= LEASE_LIMITS.count ? leases.map(describe) : null;
   function* chunks(): Generator<string, void, void> {
     yield '{"leases":[';
-    for (let start = 0; start < leases.length; start += SLICE_ITEMS)
-      yield (start > 0 ? "," : "") + JSON.stringify(leases.slice(start, start + SLICE_ITEMS)).slice(1, -1);
+    for (let start = 0; start < leases.length; start += SLICE_ITEMS) {
+      const end = start + SLICE_ITEMS;
+      const slice = described?.slice(start, end) ?? leases.slice(start, end).map(describe);
+      yield (start > 0 ? "," : "") + JSON.stringify(slice).slice(1, -1);
+    }
     yield "]}\n";
   }
   return { chunks: chunks() };

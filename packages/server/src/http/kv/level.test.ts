@@ -12,7 +12,7 @@ test("PUT /kv/level only raises the level, and only the peer port's /version sho
   const get = async (path: string, from = handler): Promise<unknown> =>
     JSON.parse(await bodyOf(await from(fakeRequest("GET", path))));
 
-  for (const body of ["", "{", '{"level":3}', '{"level":"1"}', '{"level":1,"x":1}'])
+  for (const body of ["", "{", '{"level":4}', '{"level":"1"}', '{"level":1,"x":1}'])
     expect(await put(body)).toBe(400);
   expect([await put('{"level":0}'), server.featureLevel]).toEqual([200, 0]);
   expect([await put('{"level":1}'), await put('{"level":1}'), await put('{"level":0}')]).toEqual([

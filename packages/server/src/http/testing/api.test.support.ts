@@ -25,7 +25,7 @@ export class TestApi implements AsyncDisposable {
   readonly server: EtcdServer;
   readonly handler: HttpHandler;
 
-  private constructor(featureLevel: 0 | 1 | 2) {
+  private constructor(featureLevel: 0 | 1 | 2 | 3) {
     const logger = rememberingLogger(this.lines);
     const config = { name: "memory", advertiseClientUrls: ["http://127.0.0.1:2379"], featureLevel };
     this.server = createMemoryServer(config, { logger, clock: this.clock });
@@ -37,7 +37,7 @@ export class TestApi implements AsyncDisposable {
     });
   }
 
-  static async start(featureLevel: 0 | 1 | 2 = 1): Promise<TestApi> {
+  static async start(featureLevel: 0 | 1 | 2 | 3 = 1): Promise<TestApi> {
     const api = new TestApi(featureLevel);
     while (!api.server.readiness.isReady || api.server.clusterVersion === null) await api.advance(100);
     return api;

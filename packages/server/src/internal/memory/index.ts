@@ -11,6 +11,7 @@ export {
   budgetBytes,
   connectionHeapBytes,
   connectionLimitBytes,
+  keysBytesFor,
   limitsFor,
 } from "../../memory/allocation.ts";
 export { processLimits } from "../../memory/process-limits.ts";

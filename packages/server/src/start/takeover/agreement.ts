@@ -18,7 +18,7 @@ import type { StartContext } from "../context.ts";
 import { drawLogId, spliceLogId } from "../../guards/log-id.ts";
 import { marker, recordReplacement } from "../../datadir/markers.ts";
 import { pause } from "../waiting.ts";
-import { Converter, TAKEOVER_LEVEL } from "./converter.ts";
+import { Converter } from "./converter.ts";
 import { checkV2, decideTakeover, isOfPlan, newestOf } from "./decide.ts";
 import type { EtcdPeer, EtcdReport, TakeoverPlan } from "./decide.ts";
 import {
@@ -158,11 +158,12 @@ class Agreement {
   /** Takes the steps that the peers' progress allows. */
   async #advance(plan: TakeoverPlan, reports: readonly EtcdReport[]): Promise<void> {
     const [{ id: nodeId, clusterId }, files] = [this.#own, this.#files];
+    await this.#converter.selectLevel(plan.level);
     await (plan.source.id === nodeId ? this.#stage(plan) : this.#download(plan));
     if (files.planId === null || files.isFenced) return;
     if (!this.#progressOfAll(reports).every((one) => one?.planId === files.planId)) return;
     await recordReplacement(this.#context);
-    await files.fence({ nodeId, clusterId }, plan.meta, levelInfo(TAKEOVER_LEVEL).walFormat);
+    await files.fence({ nodeId, clusterId }, plan.meta, levelInfo(plan.level).walFormat);
   }
 
   async #stage(plan: TakeoverPlan): Promise<void> {

@@ -2,6 +2,7 @@
 
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import { LEASE_LIMITS, type Store } from "@kv/store";
+import { V3_LEVEL } from "../../config/feature-level.ts";
 import { AUTH_ENABLED_PATH } from "../../entries/auth-paths.ts";
 import { allocate, budgetBytes } from "../../memory/allocation.ts";
 import { processLimits } from "../../memory/process-limits.ts";
@@ -9,25 +10,34 @@ import type { StartContext } from "../context.ts";
 import { readEtcdMember, type EtcdMember } from "./etcd-member.ts";
 import { buildFirstSnapshot } from "../../datadir/first-snapshot.ts";
 
-/** The feature level that serves the v3 API. */
-export const TAKEOVER_LEVEL = 2;
-
 const PROGRESS_INTERVAL_MS = 2_000;
 
 /** Holds the converted data from the member's report until it is known whether the cluster needs it. */
 export class Converter {
   readonly #context: StartContext;
+  #level: number;
   #member: EtcdMember | null = null;
   #encoded: { readonly planId: string; readonly store: Store } | null = null;
 
   constructor(context: StartContext) {
+    const { featureLevel = 0, initialFeatureLevel = 0 } = context.config;
     this.#context = context;
+    this.#level = Math.max(V3_LEVEL, featureLevel, initialFeatureLevel);
   }
 
   /** Every member converts its own data, which also shows whether it has enough memory. @throws {StartError} */
   async report(): Promise<Pick<EtcdMember, "report" | "v2Counts">> {
     const { report, v2Counts } = (this.#member = await this.#read());
-    return { report, v2Counts };
+    return { report: { ...report, level: this.#level }, v2Counts };
+  }
+
+  /** Converts the data again if the members agree on another level, at which it may not fit. @throws {StartError} */
+  async selectLevel(level: number): Promise<void> {
+    if (level === this.#level) return;
+    this.#context.logger.notice(`the members agree on feature level ${level}`);
+    this.#level = level;
+    this.release(null);
+    this.#member = await this.#read();
   }
 
   /** Returns the store if it is the state of a plan, which saves loading the snapshot. Frees any other data. */
@@ -42,7 +52,7 @@ export class Converter {
     this.#encoded = null;
     const { store, report, removedIds } = this.#member ?? (await this.#read());
     [this.#member, this.#encoded] = [null, { planId, store }];
-    const cluster = { members: report.members, removedIds, level: TAKEOVER_LEVEL };
+    const cluster = { members: report.members, removedIds, level: this.#level };
     buildFirstSnapshot(store, { cluster, leases: "keep", tokenKey: "drop", records: {}, index: "keep" });
     yield* store.freezeWithLog().encode({ pause: this.#pause, reuseBuffer: true });
   }
@@ -60,6 +70,7 @@ export class Converter {
       fileSystem,
       budgetBytes: (count) =>
         allocate(budgetBytes(processLimits(), count === 1 ? "single" : "clustered")).keysBytes,
+      level: this.#level,
       enableV2: config.enableV2,
       now,
       pause: this.#pause,
@@ -75,7 +86,7 @@ export class Converter {
     });
     if (report.v2 === "merged" && v2Keys > 0 && store.peek(AUTH_ENABLED_PATH) === "true")
       logger.warn("authentication applies to v2 and v3 clients alike", { code: "takeover-v2-auth", v2Keys });
-    if (store.leases.all().length >= LEASE_LIMITS.count)
+    if (this.#level === V3_LEVEL && store.leases.size >= LEASE_LIMITS.count)
       logger.warn("etcd has more leases than kv grants", {
         code: "takeover-lease-limit",
         limit: LEASE_LIMITS.count,

@@ -4,6 +4,7 @@
 // etcd's writes. One database must therefore have every write that etcd may have acknowledged.
 
 import type { NodeId, SnapshotMeta } from "@kv/raft";
+import { V3_LEVEL } from "../../config/feature-level.ts";
 import { takeoverError } from "../../datadir/classify.ts";
 import type { StartError } from "../../errors/fatal-errors.ts";
 import { spliceLogId } from "../../guards/log-id.ts";
@@ -30,6 +31,8 @@ export interface EtcdReport {
   readonly members: readonly EtcdPeer[];
   /** Whether the member follows a source that has drawn a part of the plan's ID. kvd 1.3 does not. */
   readonly acceptsDrawnId?: boolean | undefined;
+  /** The highest feature level that the member supports and its flags allow. kvd 1.3 reports none, and means 2. */
+  readonly level?: number | undefined;
   /** A hash of the v3 keys at `revision`. kvd 1.3 reports none. */
   readonly keysHash?: string | undefined;
   /** What --enable-v2 does with the member's v2 keys, users and roles. kvd 1.3 merges any that it has. */
@@ -43,6 +46,8 @@ export interface TakeoverPlan {
   /** Whether the source replaces the first half of `id` with random digits. The result is the ID of the new raft log. */
   readonly isIdDrawn: boolean;
   readonly source: EtcdPeer;
+  /** The feature level of the new cluster: the lowest that a member reports. */
+  readonly level: number;
   /** The position of the first snapshot, which is above all of etcd's indexes and terms. */
   readonly meta: SnapshotMeta;
 }
@@ -114,9 +119,15 @@ export function decideTakeover(
   ]);
   // A snapshot that was staged with the v2 data belongs to another plan.
   const omission = first.v2 === "omitted" ? [first.v2] : [];
-  const id = hashOf(JSON.stringify([first.clusterId, source.id, meta.index, inputs, ...omission]));
   const isIdDrawn = all.every(({ acceptsDrawnId }) => acceptsDrawnId === true);
-  const plan = { id, isIdDrawn, source, meta };
+  const planAt = (level: number): TakeoverPlan => {
+    // At level 2, the ID must equal that of kvd 1.3.
+    const choices = level === V3_LEVEL ? omission : [...omission, level];
+    const id = hashOf(JSON.stringify([first.clusterId, source.id, meta.index, inputs, ...choices]));
+    return { id, isIdDrawn, source, level, meta };
+  };
+  const isBegunAtV3Level = isOfPlan(begunId, planAt(V3_LEVEL));
+  const plan = planAt(isBegunAtV3Level ? V3_LEVEL : Math.min(...all.map(({ level = V3_LEVEL }) => level)));
   const error = isOfPlan(begunId, plan) ? null : (checkV2(all, members) ?? checkHashes(all, members));
   return error === null ? { outcome: "convert", plan } : { outcome: "reject", error };
 }

@@ -7,6 +7,7 @@ import { parseJsonObject } from "../../cluster/member.ts";
 import { LOGGED_MEMBERS_PATH, nodeIdSchema as id } from "../../cluster/peer-reports.ts";
 import { probePeer, slowLinkOptions } from "../../cluster/probe-peers.ts";
 import { dialOptions, type ServerConfig } from "../../config/config.ts";
+import { V3_LEVEL } from "../../config/feature-level.ts";
 import { reasonOf } from "../../errors/fatal-errors.ts";
 import { JSON_TYPE, messageResponse } from "../../http/encoding/responses.ts";
 import { waitingHandler } from "../waiting.ts";
@@ -49,6 +50,7 @@ const PROGRESS: z.ZodType<Progress> = z.object({
     revision: count,
     keyCount: count,
     acceptsDrawnId: z.boolean().optional(),
+    level: count.min(V3_LEVEL).optional(),
     keysHash: z.string().optional(),
     v2: z.enum(["none", "merged", "omitted", "undecided"]).optional(),
     members: z.array(
