@@ -2,18 +2,14 @@
 // batch, and all streams share the JSON of an event. Hot path.
 
 import type { ChangeLog, StoreEvent } from "@kv/store";
-import { valueLengthOf } from "@kv/store/internal";
+import { namesOfPath, UNINDEXED_EVENTS, valueLengthOf } from "@kv/store/internal";
 import { CHUNK_UNITS } from "./chunks.ts";
 import type { Feed } from "./feed.ts";
 import { eventJson, type Frames } from "./frames.ts";
-import { BLOCK_EVENTS, SkipIndex } from "./skip-index.ts";
+import { SEARCH_ITEM_WORK } from "./shared-search.ts";
 
 /** Comparisons of an event with a watched key per batch, which take about 0.2 ms. */
 const COMPARISONS_MAX = 8_192;
-
-/** The work of adding an event to the skip index, and of looking up a key in it, in comparisons. */
-const INDEX_WORK = 16;
-const LOOKUP_WORK = 128;
 
 /** A group with more UTF-16 units is serialized in parts by each stream, instead of being cached. */
 const LARGE_GROUP_UNITS = 262_144;
@@ -36,12 +32,13 @@ export interface Batch {
   readonly isGap: boolean;
 }
 
+type Groups = Generator<{ through: number; events: StoreEvent[] }, void, void>;
+
 /** Builds and caches batches. */
 export class BatchReader {
   /** Grows with the work done: by one for each comparison, and for each 8 serialized characters. */
   work: number = 0;
   readonly #log: ChangeLog;
-  readonly #skipIndex: SkipIndex;
   readonly #frames: Frames;
   readonly #batches = new Map<Feed, Map<number, Batch>>();
   readonly #events = new Map<StoreEvent, string>();
@@ -49,7 +46,6 @@ export class BatchReader {
 
   constructor(log: ChangeLog, frames: Frames) {
     this.#log = log;
-    this.#skipIndex = new SkipIndex(log);
     this.#frames = frames;
   }
 
@@ -64,32 +60,14 @@ export class BatchReader {
     return batch;
   }
 
-  /** Returns the first part of the log from `from` on that may concern these paths. It indexes the log up to `last`. */
-  nextRange(paths: readonly string[], from: number, last: number): ReturnType<SkipIndex["nextRange"]> {
-    this.work += INDEX_WORK * this.#skipIndex.extend(last) + LOOKUP_WORK * paths.length;
-    return this.#skipIndex.nextRange(paths, from);
-  }
-
-  /** Drops the caches. A cached batch stays correct, but a new one would reach further. */
+  /** Drops the caches. A cached batch stays correct unless the store goes back, but a new one would reach further. */
   clear(): void {
     this.#batches.clear();
     this.#events.clear();
     this.#cachedBytes = 0;
   }
 
-  /** Drops everything that was derived from the log, because its indexes may be reused. */
-  reset(): void {
-    this.clear();
-    this.#skipIndex.clear();
-  }
-
   #build(feed: Feed, from: number): Batch {
-    if (feed.lastMatch - from < BLOCK_EVENTS) return this.#scan(feed, from, Number.POSITIVE_INFINITY);
-    const range = this.nextRange(feed.filter.paths, from, feed.lastMatch);
-    return this.#scan(feed, range.from, range.through);
-  }
-
-  #scan(feed: Feed, from: number, last: number): Batch {
     const workLimit = this.work + COMPARISONS_MAX;
     let text = "";
     let gap: { from: number; through: number } | null = null;
@@ -106,7 +84,7 @@ export class BatchReader {
         if (unitsOf(events) > LARGE_GROUP_UNITS) return this.#batch(through, text, events);
         text += this.#frames.changes(through, events.map(this.#eventJson));
       }
-      if (text.length >= CHUNK_UNITS || this.work >= workLimit || through >= last) {
+      if (text.length >= CHUNK_UNITS || this.work >= workLimit) {
         covered = through;
         break;
       }
@@ -115,11 +93,27 @@ export class BatchReader {
     return { ...this.#batch(gap.through, this.#frames.gap(gap.from, gap.through), []), isGap: true };
   }
 
-  /** Yields each group up to the feed's last match, with its matching events. */
-  *#groups(feed: Feed, from: number): Generator<{ through: number; events: StoreEvent[] }, void, void> {
+  /** Yields the groups up to the feed's last match, with their matching events. Skipped groups appear as one. */
+  *#groups(feed: Feed, from: number): Groups {
+    const { lastMatch, filter } = feed;
+    if (lastMatch - from < UNINDEXED_EVENTS) {
+      yield* this.#scan(feed, from, lastMatch);
+      return;
+    }
+    const query = { names: filter.paths.flatMap((path) => namesOfPath(path, filter.recursive)) };
+    for (let next = from; next <= lastMatch;) {
+      const range = this.#log.nextRange(query, next, lastMatch);
+      this.work += SEARCH_ITEM_WORK * range.work;
+      if (range.from <= range.through) yield* this.#scan(feed, range.from, range.through);
+      else yield { through: range.from - 1, events: [] };
+      next = Math.max(range.from, range.through + 1);
+    }
+  }
+
+  *#scan(feed: Feed, from: number, last: number): Groups {
     let group = { through: 0, events: [] as StoreEvent[] };
     for (const event of this.#log.from(from)) {
-      if (event.groupThrough > feed.lastMatch) break;
+      if (event.groupThrough > last) break;
       if (event.groupThrough !== group.through) {
         if (group.through !== 0) yield group;
         group = { through: event.groupThrough, events: [] };

@@ -56,7 +56,7 @@ export class StreamHub {
     if (feed.subscribers.size > 0) return;
     feed.close();
     this.#feeds.delete(idOf(feed.filter));
-    if (scheduler.size === 0) batches.reset(); // without a feed, a rewind of the store would go unnoticed
+    if (scheduler.size === 0) batches.clear(); // without a feed, a rewind of the store would go unnoticed
   }
 }
 

@@ -1,6 +1,7 @@
 // Checks that a listing has not changed since an index, so that pages from any member form one consistent state.
 
 import type { StoreEvent } from "@kv/store";
+import { namesAround } from "@kv/store/internal";
 import type { LocalState } from "../api/local-state.ts";
 
 /** Events checked per slice, which take about a millisecond. */
@@ -23,11 +24,13 @@ export function* findChange(
 ): Generator<void, string | null, void> {
   const { since, through } = range;
   if (since > through) return `index ${since} is in the future`;
+  const query = { names: namesAround(range.path) };
   for (let checked = since; checked < through; yield) {
     if (checked + 1 < store.changes.startIndex) return `the history starts after index ${since}`;
+    const next = store.changes.nextRange(query, checked + 1, through);
     let count = 0;
-    let end = through;
-    for (const event of store.changes.from(checked + 1)) {
+    let end = Math.max(next.through, next.from - 1);
+    for (const event of store.changes.from(next.from)) {
       if (event.etcdIndex > end) break;
       if (changesListing(store, event, range)) return `changed at index ${event.etcdIndex}`;
       if (++count === SLICE_EVENTS) end = event.etcdIndex;

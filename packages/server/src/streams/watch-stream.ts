@@ -158,7 +158,7 @@ export class WatchStream
 
   rewind(): void {
     if (this.#position === "known") this.#position = "unknown";
-    this.#context.batches.reset();
+    this.#context.batches.clear();
     this.wake();
   }
 
@@ -215,16 +215,8 @@ export class WatchStream
   /** Moves the cursor into the log, with a gap only if an event may be lost. */
   #skipEvicted(): Chunk | null {
     const { local, batches } = this.#context;
-    const { filter, search, lastMatch } = this.#feed;
-    this.#search ??= search.find(
-      this.#cursor,
-      findQuietPaths(
-        local.store,
-        filter,
-        this.#cursor,
-        (path) => (from) => batches.nextRange([path], from, lastMatch),
-      ),
-    );
+    const { filter, search } = this.#feed;
+    this.#search ??= search.find(this.#cursor, findQuietPaths(local.store, filter, this.#cursor));
     const workLimit = batches.work + SEARCH_WORK;
     let step = this.#search.next();
     for (; step.done !== true; step = this.#search.next())

@@ -1,7 +1,7 @@
 // The visible files of the keys namespace as etcd 3's flat, ordered key space. It requires feature level 2.
 
 import { assert } from "../assert.ts";
-import type { Search, Skip } from "../history/quiet-span.ts";
+import type { Search } from "../history/quiet-span.ts";
 import type { Journal } from "../journal.ts";
 import { pathOf } from "../node.ts";
 import type { Now } from "../node-extern.ts";
@@ -96,8 +96,8 @@ export class FlatKeys {
   }
 
   /** See `findQuietKeys`. */
-  findQuiet(bounds: Bounds, since: number, skip?: Skip): Search<QuietKeys> {
-    return findQuietKeys(this.#rules, this.#journal.changes, bounds, since, skip);
+  findQuiet(bounds: Bounds, since: number): Search<QuietKeys> {
+    return findQuietKeys(this.#rules, this.#journal.changes, bounds, since);
   }
 
   /** See `hasLostDelete` in quiet-keys.ts. */

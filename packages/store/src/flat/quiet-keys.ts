@@ -3,16 +3,16 @@
 import { compareText } from "../byte-strings.ts";
 import type { StoreEvent } from "../event.ts";
 import type { ChangeLog } from "../history/change-log.ts";
+import { namesOfKeys, namesTouching, type Names } from "../history/names.ts";
 import {
   findQuietSpan,
   type Evidence,
   type QuietSpan,
   type Scope,
   type Search,
-  type Skip,
 } from "../history/quiet-span.ts";
 import type { ChangedRange } from "../history/range-summary.ts";
-import { deletedKeyOf, namesOfKeys, type Names } from "../history/tombstones.ts";
+import { deletedKeyOf } from "../history/tombstones.ts";
 import type { StoreNode } from "../node.ts";
 import type { Rules } from "../preconditions.ts";
 import { boundsTouchedBy, deletionOf, keyValueOfExtern, walkRemoved, type KeyChange } from "./key-changes.ts";
@@ -41,11 +41,10 @@ export function* findQuietKeys(
   log: ChangeLog,
   bounds: Bounds,
   since: number,
-  skip?: Skip,
 ): Search<QuietKeys> {
   const limit = since + 1;
   const scope = new KeyScope(rules, log, bounds, limit);
-  const { after, through, lastTombstones } = yield* findQuietSpan(rules, log, { scope, limit, skip });
+  const { after, through, lastTombstones } = yield* findQuietSpan(rules, log, { scope, limit });
   return {
     after,
     through,
@@ -67,6 +66,7 @@ function isOneKey({ from, to }: Bounds): boolean {
 
 class KeyScope implements Scope {
   readonly names: readonly Names[];
+  readonly eventNames: readonly Names[];
   readonly #rules: Rules;
   readonly #log: ChangeLog;
   readonly #bounds: Bounds;
@@ -77,6 +77,7 @@ class KeyScope implements Scope {
 
   constructor(rules: Rules, log: ChangeLog, bounds: Bounds, revision: number) {
     this.names = [namesOfKeys(bounds)];
+    this.eventNames = namesTouching(bounds);
     this.#rules = rules;
     this.#log = log;
     this.#bounds = bounds;

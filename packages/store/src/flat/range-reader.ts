@@ -1,10 +1,12 @@
 // Reads a range as of one revision, in slices while writes continue. Hot path.
 //
 // A key that has not changed since the revision is read from the tree. Before each slice, the reader follows the change
-// log, which gives the earlier state of all other keys.
+// log, which gives the earlier state of all other keys. It skips the events of other ranges, and the updates after its page.
 
 import { assert } from "../assert.ts";
+import type { LogQuery } from "../history/change-index.ts";
 import type { ChangeLog } from "../history/change-log.ts";
+import { namesOfKeys, namesTouching } from "../history/names.ts";
 import type { Rules } from "../preconditions.ts";
 import { RevisionGroup } from "./key-changes.ts";
 import { keyValueOf, resultKeyOf } from "./key-values.ts";
@@ -21,7 +23,7 @@ import {
 } from "./key-walk.ts";
 import { findQuietKeys } from "./quiet-keys.ts";
 import type { KeyRange, KeyValue, RangeRequest, RangeResponse } from "./requests.ts";
-import { modRevisionOf } from "./revisions.ts";
+import { createRevisionOf, modRevisionOf } from "./revisions.ts";
 import { passes, Selection, shown } from "./selection.ts";
 
 /** The number of events and changes that are followed between two pauses. */
@@ -50,15 +52,23 @@ export function* readRange(
   headerRevision: number,
 ): Generator<void, RangeResponse | "compacted", void> {
   const header = { revision: headerRevision };
-  if (request.rangeEnd === "" && (log === null || revision === rules.index)) {
-    const file = fileOf(rules, request.key);
-    const kv = file && keyValueOf(request.key, file);
+  const sole = request.rangeEnd === "" ? fileOf(rules, request.key) : null;
+  const isUnchanged =
+    sole !== null && modRevisionOf(sole) <= revision && revision + 1 >= (log?.startIndex ?? 0);
+  if (request.rangeEnd === "" && (log === null || revision === rules.index || isUnchanged)) {
+    const kv = sole && keyValueOf(request.key, sole);
     const kvs = kv === null || request.countOnly || !passes(kv, request) ? [] : [shown(kv, request)];
     return { header, kvs, more: false, count: kv === null ? 0 : 1 };
   }
   const bounds = boundsOf(request);
   const selection = new Selection(request);
-  const past = new PastKeys(bounds, revision, request.countOnly ? null : selection);
+  const keyCount = request.countOnly ? 0 : selection.decidingCount;
+  // Finding the end of the page costs as much as following that many events.
+  const to =
+    rules.index - revision > keyCount && log !== null
+      ? endOfPage(rules, bounds, revision, keyCount)
+      : bounds.to;
+  const past = new PastKeys(bounds, to, revision, request.countOnly ? null : selection);
   let position = 0;
   let count: number | null = null;
   for (let from: string | null = bounds.from; ; yield) {
@@ -75,7 +85,7 @@ export function* readRange(
       if (modRevisionOf(node) <= revision) run.push(resultKeyOf(prefix, name, node, position++));
       return selection.needsMore(run.length);
     };
-    from = walkKeys(spansIn(rules, { from, to: bounds.to }), budget, { file });
+    from = walkKeys(spansIn(rules, { from, to }), budget, { file });
     selection.add(run.splice(0), true);
     if (from === null) break;
     yield* selection.trim();
@@ -85,11 +95,27 @@ export function* readRange(
   return { header, kvs, more, count };
 }
 
+/** Returns a key before which the range had at least `keyCount` keys at a revision, or the range's end if one slice finds none. */
+function endOfPage(rules: Rules, bounds: Bounds, revision: number, keyCount: number): string | null {
+  if (keyCount === 0) return bounds.from;
+  let [end, leftCount] = [bounds.to, keyCount];
+  const file: Visitor["file"] = (key, node) => {
+    if (createRevisionOf(node) <= revision && --leftCount === 0) end = `${key}\0`;
+    return leftCount > 0;
+  };
+  const budget = sliceBudget();
+  if (keyCount < budget.left) walkKeys(spansIn(rules, bounds), budget, { file });
+  return end;
+}
+
 /** Finds the earlier state of the keys in a range that have changed since a revision. */
 class PastKeys {
   /** The number of keys created since the revision, less the number deleted. */
   growth = 0;
   readonly #bounds: Bounds;
+  /** The keys from here on are only counted. */
+  readonly #pageEnd: string | null;
+  #query: LogQuery | null = null;
   readonly #revision: number;
   /** Null if the read only counts. */
   readonly #selection: Selection | null;
@@ -98,7 +124,8 @@ class PastKeys {
   /** The events and changes since the last pause. */
   #work = 0;
 
-  constructor(bounds: Bounds, revision: number, selection: Selection | null) {
+  constructor(bounds: Bounds, pageEnd: string | null, revision: number, selection: Selection | null) {
+    this.#pageEnd = pageEnd;
     this.#bounds = bounds;
     this.#revision = this.#through = revision;
     this.#selection = selection;
@@ -112,16 +139,31 @@ class PastKeys {
         if (yield* this.#skipEvicted(rules, log)) continue;
         return false;
       }
-      for (const group of RevisionGroup.from(log, from)) {
-        const outcome = yield* this.#add(group);
-        if (outcome === "lost") return false;
-        if (outcome === "paused" || this.#work >= SLICE_ITEMS) break;
-      }
-      if (this.#through < from) return false;
-      if (this.#through < index) yield* this.#pause();
+      const range = log.nextRange((this.#query ??= this.#newQuery()), from, index);
+      this.#through = range.from - 1;
+      this.#work += range.work;
+      if (range.from <= range.through && !(yield* this.#addThrough(log, range.through))) return false;
+      if (this.#through < index && this.#work >= SLICE_ITEMS) yield* this.#pause();
     }
     this.#selection?.add(this.#found.splice(0), false);
     return true;
+  }
+
+  #newQuery(): LogQuery {
+    const bounds = this.#bounds;
+    const names = namesTouching({ from: bounds.from, to: this.#pageEnd });
+    return this.#pageEnd === bounds.to ? { names } : { names, counted: namesOfKeys(bounds) };
+  }
+
+  /** Follows the log through the revision `last`, or until a pause. Returns false if it lacks a change. */
+  *#addThrough(log: ChangeLog, last: number): Generator<void, boolean, void> {
+    const from = this.#through + 1;
+    for (const group of RevisionGroup.from(log, from)) {
+      const outcome = yield* this.#add(group);
+      if (outcome === "lost") return false;
+      if (outcome === "paused" || this.#work >= SLICE_ITEMS || this.#through >= last) break;
+    }
+    return this.#through >= from;
   }
 
   *#pause(): Generator<void, void, void> {

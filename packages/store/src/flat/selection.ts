@@ -33,6 +33,11 @@ export class Selection {
     return !this.#isLimitedByKey || this.#liveCount + count <= this.#limit;
   }
 
+  /** The number of keys, in key order, that decide the result. Infinity if any key of the range may be in it. */
+  get decidingCount(): number {
+    return this.#isLimitedByKey ? this.#limit + 1 : Number.POSITIVE_INFINITY;
+  }
+
   /** Adds keys from the tree, which are in key order, or earlier states of keys. A key may be added repeatedly. */
   add(kvs: KeyValue[], isLive: boolean): void {
     if (isLive) this.#liveCount += kvs.length;

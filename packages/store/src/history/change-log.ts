@@ -14,6 +14,7 @@ import { FILE_BYTES, storedBytes, stringBytes } from "../memory-cost.ts";
 import { descendantOf, detach, type NodeView, type StoreNode } from "../node.ts";
 import { pathsBelow } from "../tree.ts";
 import { subtreeBytes } from "../usage.ts";
+import { ChangeIndex, type LogQuery, type LogRange } from "./change-index.ts";
 import { LostEvent, PackedEvents } from "./packed-events.ts";
 import { Payloads, type Content, type Payload } from "./payloads.ts";
 import { Timestamps, type Timestamp } from "./timestamps.ts";
@@ -63,6 +64,7 @@ export class ChangeLog {
   generation: object = {};
   #recent: EventHistory;
   #older = new PackedEvents();
+  #index = new ChangeIndex(this);
   #timestamps = new Timestamps();
   #payloads = new Payloads();
   /** The payloads of the events in the v2 history. */
@@ -162,6 +164,16 @@ export class ChangeLog {
   }
 
   /**
+   * Returns the first part of the log from the index `from` through `last` that may have events for a query. It takes a
+   * millisecond or two at most, and returns an empty range if it needs longer. The next write makes room for its index.
+   *
+   * @internal
+   */
+  nextRange(query: LogQuery, from: number, last: number): LogRange {
+    return this.#index.nextRange(query, from, last, this.#recent.lastIndex);
+  }
+
+  /**
    * Reports whether a watch on the clean `path` receives an event of this log. If a removed directory's content
    * is no longer known, its removal matches every path under it.
    */
@@ -227,6 +239,7 @@ export class ChangeLog {
    * @internal
    */
   add(event: StoreEvent, removed: StoreNode | null): void {
+    if (event.etcdIndex === this.#recent.lastIndex) this.#index.forget(event.etcdIndex); // see `Store.follow`
     this.#recent.add(event);
     if (this.#favorsSmallEvents) this.tombstones.add(event, removed);
     else this.tombstones.unknownThrough = event.groupThrough;
@@ -281,6 +294,7 @@ export class ChangeLog {
     const previous = this.#recent;
     const [oldest] = recent.from(0);
     this.generation = {};
+    this.#index = new ChangeIndex(this);
     this.#recent = recent;
     recent.onEvict = this.#addOlder;
     // The snapshot skips SYNC entries, so its changes would get the time of a much later one.
@@ -344,6 +358,7 @@ export class ChangeLog {
   get #localBytes(): number {
     return (
       this.#older.sizeBytes +
+      this.#index.sizeBytes +
       this.#payloads.sizeBytes +
       this.#timestamps.sizeBytes +
       this.tombstones.sizeBytes
@@ -431,6 +446,7 @@ export class ChangeLog {
     this.#startIndex = this.#older.shift() + 1;
     this.#timestamps.evictBefore(this.#startIndex - 1);
     this.tombstones.evictBefore(this.#startIndex);
+    this.#index.evictBefore(this.#startIndex);
   }
 
   #dropHeaviest(): void {

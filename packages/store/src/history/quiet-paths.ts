@@ -6,15 +6,8 @@ import { modRevisionOf } from "../flat/revisions.ts";
 import { descendantOf, StoreNode, type NodeView } from "../node.ts";
 import { isBelow, isHiddenName } from "../path.ts";
 import type { Store } from "../store.ts";
-import {
-  findQuietSpan,
-  SLICE_ITEMS,
-  type Evidence,
-  type Scope,
-  type Search,
-  type Skip,
-} from "./quiet-span.ts";
-import { namesOfPath, type Names } from "./tombstones.ts";
+import { namesOfPath, type Names } from "./names.ts";
+import { findQuietSpan, SLICE_ITEMS, type Evidence, type Scope, type Search } from "./quiet-span.ts";
 
 type Source = Pick<Store, "index" | "changes" | "peekNode">;
 
@@ -23,12 +16,11 @@ export function* findQuietPaths(
   store: Source,
   { paths, recursive }: { readonly paths: readonly string[]; readonly recursive: boolean },
   since: number,
-  skipFor?: (path: string) => Skip,
 ): Search {
   let [after, through] = [0, store.index];
   for (const path of paths) {
     const scope = new PathScope(store, path, recursive);
-    const span = yield* findQuietSpan(store, store.changes, { scope, limit: since, skip: skipFor?.(path) });
+    const span = yield* findQuietSpan(store, store.changes, { scope, limit: since });
     if (span.after > since) return { after: span.after, through: span.after };
     [after, through] = [Math.max(after, span.after), Math.min(through, span.through)];
   }
@@ -37,12 +29,13 @@ export function* findQuietPaths(
 
 class PathScope implements Scope {
   readonly names: readonly Names[];
+  readonly eventNames: readonly Names[];
   readonly #store: Source;
   readonly #path: string;
   readonly #recursive: boolean;
 
   constructor(store: Source, path: string, recursive: boolean) {
-    this.names = namesOfPath(path, recursive);
+    this.names = this.eventNames = namesOfPath(path, recursive);
     this.#store = store;
     this.#path = path;
     this.#recursive = recursive;

@@ -3,9 +3,7 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { compareText } from "../byte-strings.ts";
-import { EtcdError } from "../errors.ts";
 import {
-  ALL,
   apply,
   bytesOf,
   changesSince,
@@ -19,97 +17,22 @@ import {
 import { boundsOf } from "../flat/key-walk.ts";
 import type { KeyRange } from "../flat/requests.ts";
 import type { Store } from "../store.ts";
+import {
+  anyWrites,
+  attempt,
+  below,
+  flatWrites,
+  one,
+  PATHS,
+  PLAIN_KEYS,
+  RANGES,
+  times,
+  TREE,
+  treeWrites,
+  type Write,
+} from "./history.test.support.ts";
 import { findQuietPaths } from "./quiet-paths.ts";
 import type { Search } from "./quiet-span.ts";
-
-type Write = (store: Store) => unknown;
-
-const LONG = `/d/${"é".repeat(200)}`;
-const TREE = { dir: true, recursive: true };
-const one = (key: string): KeyRange => ({ key, rangeEnd: "" });
-const below = (key: string): KeyRange => ({ key: `${key}/`, rangeEnd: `${key}0` });
-
-/** No key is the directory of another, so the answers are exact. */
-const PLAIN_KEYS = [
-  "/a/b",
-  "/a/c/d",
-  "/a-b",
-  "/a/_x",
-  "/a/",
-  "/d/\u{10000}",
-  "/d/\uffff",
-  "/d/\udcff",
-  "a/b",
-  "!",
-];
-const KEYS = [...PLAIN_KEYS, "/a", "/a/c", "a", `${LONG}1`, `${LONG}2`];
-const RANGES = [
-  ALL,
-  ...KEYS.map(one),
-  ...["/a", "/a/c", "/d", "a"].map(below),
-  { key: "/a/c", rangeEnd: "/d/\u{10000}" },
-];
-const PATHS = [
-  "/a",
-  "/a/b",
-  "/a/c",
-  "/a/c/d",
-  "/a/_h",
-  "/a/_h/x",
-  "/a/~value",
-  "/d",
-  "/~relative",
-  "/~relative/a/b",
-].map((path) => `/1${path}`);
-
-function flatWrites(keys: readonly string[]): fc.Arbitrary<Write> {
-  const some = fc.shuffledSubarray([...keys], { minLength: 1, maxLength: 3 });
-  return fc.oneof(
-    some.map(
-      (all): Write =>
-        (store) =>
-          apply(store, ...all.map((key) => put(key, `${store.index}`))),
-    ),
-    some.map(
-      (all): Write =>
-        (store) =>
-          apply(store, ...all.map((key, at) => (at === 1 ? put(key) : del(key)))),
-    ),
-    fc.constantFrom(...RANGES).map(
-      (keyRange): Write =>
-        (store) =>
-          apply(store, del(keyRange.key, keyRange.rangeEnd)),
-    ),
-    fc.constantFrom("/1/a", "/1/a/c", "/1/d").map(
-      (path): Write =>
-        (store) =>
-          store.delete(path, TREE),
-    ),
-  );
-}
-
-const treeWrites = fc.constantFrom(...PATHS).chain((path) =>
-  fc.constantFrom<Write>(
-    (store) => store.set(path, { ...FILE, value: "v" }),
-    (store) => store.set(path, { ...FILE, value: "", dir: true }),
-    (store) => store.set(path, { ...FILE, value: "", dir: true, refresh: true }),
-    (store) => store.update(path, { ...FILE, value: "" }),
-    (store) => store.update(path, { ...FILE, value: "", refresh: true }),
-    (store) => store.delete(path, TREE),
-    (store) => times(18, (at) => store.set(`${path}/${at}`, { ...FILE, value: "v" })),
-    (store) => {
-      const write = { op: "set", value: "v", ttl: 0, lease: null, recursive: false, owner: null } as const;
-      const writes = [{ ...write, path: "/1/a", op: "delete", recursive: true } as const, { ...write, path }];
-      return store.transact({ checks: [], reads: [], writes, time: 0n });
-    },
-  ),
-);
-
-const anyWrites = fc.oneof(flatWrites(KEYS), treeWrites);
-
-function times(count: number, write: (at: number) => unknown): void {
-  for (let at = 0; at < count; at++) write(at);
-}
 
 function member(historyBytes: number, level = 2): Store {
   const store = newStore(level);
@@ -154,11 +77,7 @@ class Pair {
 
   write(write: Write, noiseCount: number): void {
     for (const store of [this.full, this.small]) {
-      try {
-        write(store);
-      } catch (error) {
-        if (!(error instanceof EtcdError)) throw error;
-      }
+      attempt(write, store);
       if (store === this.full) this.revisions.push(Math.max(0, store.index - 1), store.index);
       times(noiseCount, () => store.set("/0/noise", { ...FILE, value: "" }));
     }
@@ -204,7 +123,7 @@ function checkKeys(pair: Pair, keyRange: KeyRange, since: number, between?: () =
 }
 
 describe("with random writes and snapshots", { timeout: 300_000 }, () => {
-  const someRanges = fc.shuffledSubarray(RANGES, { minLength: 4, maxLength: 4 });
+  const someRanges = fc.shuffledSubarray([...RANGES], { minLength: 4, maxLength: 4 });
 
   test("a range can continue exactly if no later revision has lost a change, and reads as it was", () => {
     const property = fc.property(stepsOf(flatWrites(PLAIN_KEYS)), someRanges, (steps, ranges) => {

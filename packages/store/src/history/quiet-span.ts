@@ -7,8 +7,8 @@
 import type { StoreEvent } from "../event.ts";
 import { StoreNode } from "../node.ts";
 import type { ChangeLog } from "./change-log.ts";
+import type { Names } from "./names.ts";
 import type { ChangedRange } from "./range-summary.ts";
-import type { Names } from "./tombstones.ts";
 
 /** The most events or nodes in one slice. */
 export const SLICE_ITEMS = 2_048;
@@ -28,12 +28,11 @@ export interface QuietSpan {
 /** Yields the number of items in each slice of work. The store may change in between. */
 export type Search<Result = QuietSpan> = Generator<number, Result, void>;
 
-/** Returns the first part of the log from an index on that may concern the keys. */
-export type Skip = (from: number) => { readonly from: number; readonly through: number };
-
 /** The keys of a search. Its methods report revisions to the evidence. */
 export interface Scope {
+  /** The names of its tombstones, and of its events in the change index. */
   readonly names: readonly Names[];
+  readonly eventNames: readonly Names[];
   visitTree(evidence: Evidence): Search<void>;
   isTouchedBy(event: StoreEvent): boolean;
   /** Visits an event that touches the scope. `removed` is the directory that it removed, if any. */
@@ -85,13 +84,13 @@ export class Evidence implements QuietSpan {
 export function* findQuietSpan(
   store: { readonly index: number },
   log: ChangeLog,
-  { scope, limit, skip }: { readonly scope: Scope; readonly limit: number; readonly skip: Skip | undefined },
+  { scope, limit }: { readonly scope: Scope; readonly limit: number },
 ): Search<Evidence> {
   yield LOOKUP_ITEMS * scope.names.length;
   for (let attempt = 1; ; attempt++) {
     const evidence = new Evidence(log, store.index);
     const startedAt = store.index;
-    for (const count of gather(store, log, scope, evidence, skip)) {
+    for (const count of gather(store, log, scope, evidence)) {
       if (evidence.after > limit) return evidence.assumeChanged();
       yield count;
     }
@@ -113,14 +112,14 @@ function* gather(
   log: ChangeLog,
   scope: Scope,
   evidence: Evidence,
-  skip: Skip = (from) => ({ from, through: Number.POSITIVE_INFINITY }),
 ): Search<void> {
   yield* scope.visitTree(evidence);
   const { index } = store;
   for (let next = 0; next <= index && evidence.writtenAt >= log.startIndex;) {
-    const { from, through } = skip(Math.max(next, log.startIndex));
+    const start = Math.max(next, log.startIndex);
+    const { from, through, work } = log.nextRange({ names: scope.eventNames }, start, store.index);
     const visits: Search<void>[] = [];
-    let count = 0;
+    let count = work;
     next = Number.POSITIVE_INFINITY;
     for (const event of log.from(from)) {
       if (event.etcdIndex > Math.min(through, from + SLICE_ITEMS)) {

@@ -1,24 +1,18 @@
 // Remembers the changes that leave no revision in the tree, after the change log has evicted them. Nearly all are
-// deletes. Hot path.
+// deletes. A tombstone has one of the names in names.ts. Hot path.
 //
 // Tombstones are collected in batches, each with a summary of everything up to its end. The summary as of any revision in
 // the log is then that of one batch, plus a part of the next one.
-//
-// Flat keys and paths sort differently, so a tombstone has one of three kinds of name:
-//
-//   /1KEY    a flat key
-//   2PATH    any other change at a store path, which here has 2 hidden components
-//   *PATH    a removed directory whose content is not listed
 
 import { storedValueOf } from "../binary-extern.ts";
-import { bytesToText, textToBytes } from "../byte-strings.ts";
+import { bytesToText } from "../byte-strings.ts";
 import type { StoreEvent } from "../event.ts";
-import { boundsBelow, keyPrefixOf } from "../flat/key-changes.ts";
+import { keyPrefixOf } from "../flat/key-changes.ts";
 import { KEYS_ROOT, keyOfStorePath } from "../flat/key-mapping.ts";
-import type { Bounds } from "../flat/key-walk.ts";
 import { valueFileOf } from "../flat/slots.ts";
 import { descendantOf, type StoreNode } from "../node.ts";
 import { pathsBelow } from "../tree.ts";
+import { END, NAME_MAX_BYTES, nameOf, withHiddenCount, type Names } from "./names.ts";
 import { summarize, type ChangedRange } from "./range-summary.ts";
 
 const BATCH_LENGTH = 2_048;
@@ -26,21 +20,11 @@ const BATCH_LENGTH = 2_048;
 /** A tombstone with the header of its name, and with its share of a summary. */
 const TOMBSTONE_BYTES = 112;
 
-/** Longer names are cut off. */
-const NAME_MAX_BYTES = 256;
-
 /** A removed directory with up to this many descendants gets a tombstone for each. */
 const LISTED_NODES_MAX = 16;
 
-/** Sorts after every byte. */
-const END = "\u0100";
-
 /** Matches a store path that is the name of its flat key. */
 const PLAIN_KEY = /^\/1(?:\/[ -.0-^`-}][ -.0-}]*)+$/;
-const NON_ASCII = /[\u0080-\uffff]/;
-
-/** The names from `from` up to but not including `to`. */
-export type Names = readonly [from: string, to: string];
 
 /** The tombstones through one revision. */
 export interface TombstoneSummary {
@@ -171,51 +155,8 @@ export class Tombstones {
   }
 }
 
-/** Returns the names of a range of flat keys. */
-export function namesOfKeys({ from, to }: Bounds): Names {
-  return to === null
-    ? [nameOf(KEYS_ROOT + from), KEYS_ROOT + END]
-    : between(KEYS_ROOT + from, KEYS_ROOT + to);
-}
-
-/** Returns the names of the changes that a watch on a store path receives. */
-export function namesOfPath(path: string, recursive: boolean): Names[] {
-  const [own, key] = [withHiddenCount(path), keyOfStorePath(path)];
-  const names = [only(own)];
-  for (let end = path.indexOf("/", 1); end > 0; end = path.indexOf("/", end + 1)) {
-    names.push(only(`*${path.slice(0, end)}`));
-    if (end > NAME_MAX_BYTES) break;
-  }
-  if (key !== null) names.push(only(KEYS_ROOT + key));
-  if (!recursive) return names;
-  names.push(between(`${own}/`, `${own}0`));
-  if (path === KEYS_ROOT) names.push(namesOfKeys({ from: "", to: null }));
-  else if (key !== null) names.push(...boundsBelow(path).map(namesOfKeys));
-  return names;
-}
-
 /** Returns the flat key that a tombstone has deleted, or null if it may stand for more than that. */
 export function deletedKeyOf({ first, last }: ChangedRange): string | null {
   if (first !== last || first.length >= NAME_MAX_BYTES) return null;
   return bytesToText(Uint8Array.from(first.slice(KEYS_ROOT.length), (byte) => byte.charCodeAt(0)));
-}
-
-/** A recursive watch receives the descendants that have as many hidden components as its own path. */
-function withHiddenCount(path: string): string {
-  return `${path.split("/_").length - 1}${path}`;
-}
-
-function only(text: string): Names {
-  return between(text, `${text}\0`);
-}
-
-function between(from: string, to: string): Names {
-  const end = nameOf(to);
-  return [nameOf(from), end.length < NAME_MAX_BYTES ? end : end + END];
-}
-
-/** Returns the first bytes of a text as one character each, so that the native comparison is in byte order. */
-function nameOf(text: string): string {
-  if (text.length <= NAME_MAX_BYTES && !NON_ASCII.test(text)) return text;
-  return String.fromCharCode(...textToBytes(text.slice(0, NAME_MAX_BYTES + 1)).subarray(0, NAME_MAX_BYTES));
 }

@@ -27,6 +27,8 @@ export { boundsOf, includes, type Bounds } from "../flat/key-walk.ts";
 export type { QuietKeys } from "../flat/quiet-keys.ts";
 export * from "../flat/requests.ts";
 export { heldKeys, visitedKeys } from "../flat/selection.ts";
+export { UNINDEXED_EVENTS } from "../history/change-index.ts";
+export { namesAround, namesOfPath, namesTouching } from "../history/names.ts";
 export { findQuietPaths } from "../history/quiet-paths.ts";
 export type { QuietSpan, Search } from "../history/quiet-span.ts";
 export { Tombstones } from "../history/tombstones.ts";

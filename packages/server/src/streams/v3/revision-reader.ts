@@ -1,10 +1,11 @@
 // Reads the changes of a key range from the change log, and encodes them. All watches share the recently read
 // revisions and the bytes of their events. Hot path.
 
-import { compareText } from "@kv/store";
+import type { ChangeLog } from "@kv/store";
 import {
   includes,
-  pathOfKey,
+  namesTouching,
+  UNINDEXED_EVENTS,
   type Bounds,
   type KeyChange,
   type QuietKeys,
@@ -12,9 +13,7 @@ import {
 } from "@kv/store/internal";
 import type { LocalState } from "../../api/local-state.ts";
 import type { V3Service } from "../../api/v3-api.ts";
-import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { SEARCH_ITEM_WORK } from "../shared-search.ts";
-import { BLOCK_EVENTS, SkipIndex } from "../skip-index.ts";
 import type { RangeFeed } from "./range-feeds.ts";
 import { STEP_BYTES, type UnsentOutput } from "./unsent-output.ts";
 import type { WatchCodec } from "./watch-codec.ts";
@@ -24,7 +23,6 @@ const ALL_KEYS: Bounds = { from: "", to: null };
 /** Work in the units of `BatchReader.work`. An item is a change, a request or a response. */
 export const ITEM_WORK = 128;
 const SCAN_WORK = 4;
-const INDEX_WORK = 16;
 const LOOKUP_WORK = 8_192;
 
 /** A batch ends with the revision that reaches this work. */
@@ -54,7 +52,7 @@ export class RevisionReader {
   work: number = 0;
   readonly #keys: V3Service["keys"];
   readonly #clock: LocalState["clock"];
-  readonly #skipIndex: SkipIndex;
+  readonly #log: ChangeLog;
   readonly #unsent: UnsentOutput;
   /** The first revision from each index on, with the changes of all keys. */
   readonly #revisions = new Map<number, Batch>();
@@ -67,7 +65,7 @@ export class RevisionReader {
     this.#unsent = unsent;
     this.#keys = keys;
     this.#clock = clock;
-    this.#skipIndex = new SkipIndex(store.changes);
+    this.#log = store.changes;
   }
 
   /**
@@ -76,15 +74,18 @@ export class RevisionReader {
    */
   read(bounds: Bounds, from: number, last: number): Batch {
     if (this.#cachedUnits > CACHE_MAX_UNITS) this.#clear();
-    let [through, end] = [from - 1, last];
-    if (last - from >= BLOCK_EVENTS) {
-      const range = this.#nextRange(bounds, from, last);
-      [through, end] = [Math.min(range.from - 1, last), Math.min(range.through, last)];
-    }
+    const query = last - from < UNINDEXED_EVENTS ? null : { names: namesTouching(bounds) };
+    let [through, end] = [from - 1, query === null ? last : from - 1];
     const changes: KeyChange[] = [];
     const workLimit = this.work + BATCH_WORK;
     const limitUnits = this.#unsent.stepBytes;
-    for (let units = 0; through < end && units < limitUnits && this.work < workLimit;) {
+    for (let units = 0; through < last && units < limitUnits && this.work < workLimit;) {
+      if (query !== null && through >= end) {
+        const range = this.#log.nextRange(query, through + 1, last);
+        this.work += ITEM_WORK + SEARCH_ITEM_WORK * range.work;
+        [through, end] = [range.from - 1, range.through];
+        if (through >= end) break;
+      }
       const next = this.#revisions.get(through + 1) ?? this.#load(through + 1);
       if (next === null || next.through > last) return { through: last, changes, group: null };
       if (next.group !== null) return through < from ? next : { through, changes, group: null };
@@ -103,8 +104,7 @@ export class RevisionReader {
 
   /** Finds out whether the log has evicted a change of a feed after `cursor`. Yields where it may pause. */
   *findQuiet(feed: RangeFeed, cursor: number): Generator<null, QuietKeys, void> {
-    const { bounds, lastMatch } = feed;
-    const own = this.#keys.findQuiet(bounds, cursor, (from) => this.#nextRange(bounds, from, lastMatch));
+    const own = this.#keys.findQuiet(feed.bounds, cursor);
     for (const search = feed.search.find(cursor, own); ; yield null) {
       const step = search.next();
       if (step.done === true) return step.value;
@@ -141,13 +141,7 @@ export class RevisionReader {
   /** Drops everything that was derived from the log, because its indexes may be reused. */
   reset(): void {
     this.#clear();
-    this.#skipIndex.clear();
     this.#unsent.reset();
-  }
-
-  #nextRange(bounds: Bounds, from: number, last: number): ReturnType<SkipIndex["nextRange"]> {
-    this.work += INDEX_WORK * this.#skipIndex.extend(last) + ITEM_WORK;
-    return this.#skipIndex.nextRange([pathAround(bounds)], from);
   }
 
   #clear(): void {
@@ -185,16 +179,4 @@ export function sharedIdOf(change: KeyChange, codec: WatchCodec, hasPrevKv: bool
 
 function unitsOf({ kv, prevKv }: KeyChange): number {
   return CHANGE_UNITS + kv.key.length + kv.value.length + (prevKv?.value.length ?? 0);
-}
-
-/** Returns the deepest store path at or below which all keys of a range are. */
-function pathAround({ from, to }: Bounds): string {
-  if (to === `${from}\0`) return KEYS_NAMESPACE + pathOfKey(from);
-  if (to === null) return KEYS_NAMESPACE;
-  let shared = 0;
-  while (shared < from.length && from[shared] === to[shared]) shared++;
-  // The keys that start with `a/` end before `a0`.
-  const isPrefix = from[shared] === "/" && compareText(to, `${from.slice(0, shared)}0`) <= 0;
-  const prefix = from.slice(0, isPrefix ? shared + 1 : from.slice(0, shared).lastIndexOf("/") + 1);
-  return prefix === "" ? KEYS_NAMESPACE : KEYS_NAMESPACE + pathOfKey(`${prefix}x`).slice(0, -2);
 }
