@@ -1,15 +1,22 @@
 // Keeps a value that is not UTF-8 as its bytes, so that the v3 API need not convert it to text and back. Hot path.
 //
-// Everything that the store shows or counts is defined by a value's text (byte-strings.ts), and both forms give the same
-// results. Members may therefore hold one value in different forms.
+// Everything that the store shows is defined by a value's text (byte-strings.ts), and all forms give the same results.
+// Members may therefore hold one value in different forms. Only a `RawValue` counts less memory than its text.
 
-import { bytesToText, compareText, sequenceLength } from "./byte-strings.ts";
+import { bytesToText, compareText, sequenceLength, textToBytes } from "./byte-strings.ts";
+import { latin1Of, writeLatin1 } from "./latin1.ts";
+
+/** From this feature level on, the store keeps binary values as `RawValue`, and kv's own snapshots have their bytes. */
+export const RAW_VALUES_LEVEL = 3;
 
 /** Converting a shorter value to text is cheap. */
 export const BINARY_MIN_BYTES = 128;
 
 /** The heap of a `BinaryValue` without its string. */
-const OBJECT_BYTES = 48;
+export const OBJECT_BYTES = 48;
+
+/** Matches a lone surrogate that is not a stray byte. */
+const NO_CHARACTER = /[\ud800-\udc7f\udd00-\udfff]/u;
 
 const HIGH_BITS = 0x8080_8080 | 0;
 
@@ -40,7 +47,26 @@ export class BinaryValue {
   }
 }
 
-/** Returns the text of a value. A binary value keeps that form from then on. */
+/** A binary value that always keeps its bytes, and therefore counts each of them once. */
+export class RawValue extends BinaryValue {
+  override toString(): string {
+    return peekText(this);
+  }
+}
+
+/** Returns the form that a value has from `RAW_VALUES_LEVEL` on. It depends only on the value's text. */
+export function rawFormOf(value: StoredValue): string | RawValue {
+  if (value instanceof RawValue) return value;
+  if (typeof value !== "string")
+    return value.isBytes ? new RawValue(value.content, value.length) : rawFormOf(value.content);
+  if (2 * value.length < BINARY_MIN_BYTES || value.isWellFormed()) return value;
+  const binary = binaryOf(textToBytes(value), latin1Of);
+  // Bytes cannot represent other lone surrogates, or stray bytes that together are valid UTF-8.
+  if (binary?.length !== value.length || NO_CHARACTER.test(value)) return value;
+  return new RawValue(binary.content, binary.length);
+}
+
+/** Returns the text of a value. A `BinaryValue` keeps that form from then on, unless it is a `RawValue`. */
 export function textOf(value: StoredValue): string {
   return typeof value === "string" ? value : value.toString();
 }
@@ -51,7 +77,7 @@ export function peekText(value: StoredValue): string {
   const { content, isBytes } = value;
   if (!isBytes) return content;
   const bytes = new Uint8Array(content.length);
-  for (let at = 0; at < bytes.length; at++) bytes[at] = content.charCodeAt(at);
+  writeLatin1(bytes, 0, content);
   return bytesToText(bytes);
 }
 
@@ -65,7 +91,7 @@ export function compareValues(a: StoredValue, b: StoredValue): number {
 /**
  * Returns the binary form of invalid UTF-8, or null if its text would be smaller.
  *
- * @param toLatin1 Returns one character per byte. The store cannot use `Buffer`, which does that fastest.
+ * @param toLatin1 Returns one character per byte.
  */
 export function binaryOf<T extends Uint8Array>(bytes: T, toLatin1: (bytes: T) => string): BinaryValue | null {
   if (bytes.length < BINARY_MIN_BYTES) return null;

@@ -1,11 +1,13 @@
 // An incremental JSON parser over bytes, because a snapshot can exceed the maximum string length. Integers
 // are parsed exactly or rejected.
 
-import { BINARY_MIN_BYTES, type StoredValue } from "./binary-value.ts";
+import { BINARY_MIN_BYTES, binaryOf, RawValue, type StoredValue } from "./binary-value.ts";
 import { StoreDataError } from "./errors.ts";
+import { latin1Of } from "./latin1.ts";
 import { unquoteBinary } from "./unquote-binary.ts";
 
 const QUOTE = 0x22;
+const HASH = 0x23;
 const BACKSLASH = 0x5c;
 const SMALL_D = 0x64;
 const SMALL_U = 0x75;
@@ -29,6 +31,8 @@ const NO_CHARACTERS = /[\ud800-\udc7f\udd00-\udfff]/gu;
 
 /** A pull parser for one JSON document. Every method throws {@link StoreDataError} on unexpected input. */
 export class JsonReader {
+  /** Whether the document has announced that a value may be `#LENGTH:BYTES` instead of a string. */
+  hasRawValues = false;
   /** The input buffer. `add` discards the consumed part. */
   #bytes: Uint8Array;
   /** The number of bytes discarded so far. */
@@ -235,10 +239,27 @@ export class JsonReader {
 
   /** Reads a string in the form that the store keeps for a value. */
   value(): StoredValue {
+    if (this.#isAtRawValue()) return this.#rawValue();
     const isPlain = this.#scanString();
     const [start, end] = [this.#stringStart, this.#offset - 1];
     const mayBeBinary = this.#hasSurrogate && end - start >= BINARY_MIN_BYTES;
     return (mayBeBinary ? unquoteBinary(this.#bytes, start, end) : null) ?? this.#scannedText(isPlain);
+  }
+
+  #isAtRawValue(): boolean {
+    return this.hasRawValues && this.#peek() === HASH;
+  }
+
+  #rawValue(): RawValue {
+    this.#offset++;
+    const sizeBytes = this.integer();
+    this.#expect(0x3a, "a colon");
+    if (sizeBytes > this.unreadBytes) throw this.error("E_SYNTAX", "unterminated raw value");
+    const end = this.#offset + sizeBytes;
+    const value = sizeBytes < 0 ? null : binaryOf(this.#bytes.subarray(this.#offset, end), latin1Of);
+    if (value === null) throw this.error("E_SHAPE", "invalid raw value");
+    this.#offset = end;
+    return new RawValue(value.content, value.length);
   }
 
   #scannedText(isPlain: boolean): string {
@@ -266,7 +287,8 @@ export class JsonReader {
       case 0x66:
         return this.#word("false");
     }
-    this.#skipNumber();
+    if (this.#isAtRawValue()) this.#rawValue();
+    else this.#skipNumber();
   }
 
   /** Checks that only whitespace remains. */

@@ -1,6 +1,7 @@
 // Writes snapshot JSON directly as bytes. Building strings for a million nodes would create a gigabyte of
 // garbage and cause GC pauses. Hot path.
 
+import { writeLatin1 } from "./latin1.ts";
 import { QUOTE_SLACK_BYTES, quoteBinaryInto } from "./quote-binary.ts";
 import { QUOTED_UNIT_MAX_BYTES, quoteJson, quoteJsonInto, quoteStored } from "./quote-json.ts";
 
@@ -94,6 +95,13 @@ export class JsonWriter {
     );
     this.#length += sizeBytes;
     return next;
+  }
+
+  /** Appends one byte per character, verbatim. */
+  latin1(latin1: string): void {
+    this.#reserve(latin1.length);
+    writeLatin1(this.#bytes, this.#length, latin1);
+    this.#length += latin1.length;
   }
 
   /** Appends a non-negative integer. */

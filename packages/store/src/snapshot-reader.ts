@@ -195,11 +195,12 @@ function readMember(reader: JsonReader, name: string, found: Partial<SnapshotSta
   else reader.skip();
 }
 
-/** Reads etcd's number, or `"kvN"` for feature level N. */
+/** Reads etcd's number, or `"kvN"` for feature level N. `"kvN-raw"` announces raw values. */
 function readVersion(reader: JsonReader): Pick<SnapshotState, "version" | "featureLevel"> {
   if (!reader.isAtString()) return { version: reader.integer(), featureLevel: 0 };
-  const level = /^kv([1-9]\d{0,8})$/.exec(reader.string())?.[1];
+  const [, level, raw] = /^kv([1-9]\d{0,8})(-raw)?$/.exec(reader.string()) ?? [];
   if (level === undefined) throw shapeError(reader, "expected a snapshot version");
+  reader.hasRawValues = raw !== undefined;
   return { version: 2, featureLevel: Number(level) };
 }
 

@@ -1,7 +1,7 @@
 // Encodes a copy-on-write view of the store (see cow-view.ts) in slices while writes continue.
 
 import { assert } from "./assert.ts";
-import type { StoredValue } from "./binary-value.ts";
+import { RAW_VALUES_LEVEL, rawFormOf, RawValue, type StoredValue } from "./binary-value.ts";
 import { childrenAt, type Children } from "./cow-children.ts";
 import {
   createRevisionOf,
@@ -41,9 +41,11 @@ const VALUE_CHUNK_UNITS = 64 * 1024;
 
 const SLASH = 0x2f;
 
-const ROOT = ascii('{"Root":{"Path":"/');
+const ROOT = ascii('"Root":{"Path":"/');
 const ROOT_PREFIX = ascii("/");
 const QUOTE = ascii('"');
+const HASH = ascii("#");
+const COLON = ascii(":");
 const COMMA = ascii(",");
 const PATH = ascii(':{"Path":"');
 const CREATED_INDEX = ascii('","CreatedIndex":');
@@ -69,6 +71,8 @@ export interface FrozenParts {
   readonly log?: SavedLog | undefined;
   /** @internal */
   readonly secretPath?: string | undefined;
+  /** Whether only kv reads the snapshot, so that it need not be JSON. @internal */
+  readonly allowsRawValues?: boolean;
   /** Returns the index from which the store's history is complete now. */
   readonly liveStartIndex?: () => number;
   readonly stats: StoreStats;
@@ -106,6 +110,11 @@ export class FrozenStore {
   readonly #leases: readonly Lease[];
   readonly #leaseClockMs: number;
   readonly #out = new JsonWriter(SLICE_BYTES + SPARE_BYTES);
+  /**
+   * Whether a `RawValue` is written as `#LENGTH:BYTES` instead of a string. Such a snapshot starts with its version, so
+   * that a release that cannot read it stops there.
+   */
+  readonly #isRaw: boolean;
   #reuseBuffer = false;
   #isStateOnly = false;
   #items = 0;
@@ -122,6 +131,7 @@ export class FrozenStore {
     this.#secret = parts.secretPath === undefined ? null : tree.look(parts.secretPath);
     this.#view = new CowView(tree, parts.index);
     this.#parts = parts;
+    this.#isRaw = parts.allowsRawValues === true && (parts.featureLevel ?? 0) >= RAW_VALUES_LEVEL;
     this.#evicted = new EvictedKeys(parts.history, parts.log?.directories);
     this.#leases = [...tree.leases.leases.values()];
     this.#leaseClockMs = tree.leases.clockMs;
@@ -164,6 +174,8 @@ export class FrozenStore {
     assert(!this.#isEncoding, "a frozen store is encoded once");
     this.#isEncoding = true;
     try {
+      const { index, stats, featureLevel = 0 } = this.#parts;
+      this.#out.text(this.#isRaw ? `{"CurrentVersion":"kv${featureLevel}-raw",` : "{");
       yield* this.#encodeTree();
       yield* this.#encodeLeases();
       if (this.#isStateOnly) {
@@ -173,9 +185,9 @@ export class FrozenStore {
       yield* this.#encodeHistory();
       if (this.#parts.log)
         for (const parts of savedLogToJson(this.#parts.log)) yield* this.#encodeItem(parts);
-      const { index, stats, featureLevel = 0 } = this.#parts;
       const version = featureLevel > 0 ? `"kv${featureLevel}"` : this.#parts.version;
-      this.#out.text(`,"CurrentIndex":${index},"Stats":${statsToJson(stats)},"CurrentVersion":${version}}`);
+      this.#out.text(`,"CurrentIndex":${index},"Stats":${statsToJson(stats)}`);
+      this.#out.text(this.#isRaw ? "}" : `,"CurrentVersion":${version}}`);
       yield this.#out.take(this.#reuseBuffer);
     } finally {
       this.close();
@@ -213,7 +225,9 @@ export class FrozenStore {
         const pathEnd = out.length;
         const prefix = node.children === null ? null : withSlash(out.written(pathStart, pathEnd));
         let fields = this.#putFields(node);
-        const { stored: value, lease } = fields;
+        const { stored, lease } = fields;
+        // Equal trees produce equal output, whichever form they hold a value in.
+        const value = this.#isRaw ? rawFormOf(stored) : stored;
         if (typeof value === "string" && value.length <= VALUE_CHUNK_UNITS) out.string(value);
         else {
           yield* this.#encodeLongValue(value);
@@ -273,6 +287,7 @@ export class FrozenStore {
   }
 
   *#encodeLongValue(value: StoredValue): Generator<Uint8Array | null, void, void> {
+    if (this.#isRaw && value instanceof RawValue) return yield* this.#encodeRawValue(value);
     const { content, isBytes } = typeof value === "string" ? { content: value, isBytes: false } : value;
     this.#out.raw(QUOTE);
     for (let start = 0; start < content.length;) {
@@ -283,6 +298,16 @@ export class FrozenStore {
       start = end;
     }
     this.#out.raw(QUOTE);
+  }
+
+  *#encodeRawValue({ content }: RawValue): Generator<Uint8Array | null, void, void> {
+    this.#out.raw(HASH);
+    this.#out.number(content.length);
+    this.#out.raw(COLON);
+    for (let start = 0; start < content.length; start += VALUE_CHUNK_UNITS) {
+      this.#out.latin1(content.slice(start, start + VALUE_CHUNK_UNITS));
+      if (this.#isSliceFull()) yield this.#endSlice();
+    }
   }
 
   *#childrenOf(directory: StoreNode): Generator<Uint8Array | null, Children, void> {

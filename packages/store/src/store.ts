@@ -282,12 +282,25 @@ export class Store {
    * @param skipTo Shows the store as after {@link Store.skipTo}. Discard such a view if the store is written.
    */
   freeze(skipTo?: number): FrozenStore {
-    const history = skipTo === undefined ? this.#journal.history : EventHistory.after(skipTo);
-    return this.#freeze(history, { index: skipTo ?? this.#journal.reachedIndex() });
+    return this.#freezeAt(skipTo, false);
   }
 
   /**
-   * Like `freeze`, for a snapshot from which a member continues. At feature level 0, a snapshot stays equal to etcd's. From
+   * Like `freeze`, for a snapshot that only kv reads. From level 3 on, it has binary values as bytes and is not JSON.
+   *
+   * @internal
+   */
+  freezeRaw(skipTo?: number): FrozenStore {
+    return this.#freezeAt(skipTo, true);
+  }
+
+  #freezeAt(skipTo: number | undefined, allowsRawValues: boolean): FrozenStore {
+    const history = skipTo === undefined ? this.#journal.history : EventHistory.after(skipTo);
+    return this.#freeze(history, { index: skipTo ?? this.#journal.reachedIndex(), allowsRawValues });
+  }
+
+  /**
+   * Like `freezeRaw`, for a snapshot from which a member continues. At feature level 0, a snapshot stays equal to etcd's. From
    * level 2 on, it has only the newest events that fit into `historyBytes` of memory.
    *
    * @internal
@@ -299,7 +312,7 @@ export class Store {
   }
 
   /**
-   * Like `freeze`, without the file at a clean path, and with empty values in its events.
+   * Like `freezeRaw`, without the file at a clean path, and with empty values in its events.
    *
    * @internal
    */
@@ -315,6 +328,7 @@ export class Store {
       history: history.state(),
       liveStartIndex: () => this.#journal.history.startIndex,
       stats: { ...this.rules.stats },
+      allowsRawValues: true,
       ...parts,
     });
   }

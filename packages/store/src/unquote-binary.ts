@@ -2,12 +2,10 @@
 
 import { binaryOf, type BinaryValue } from "./binary-value.ts";
 import { isStrayByte } from "./byte-strings.ts";
+import { latin1Of } from "./latin1.ts";
 
 const BACKSLASH = 0x5c;
 const SMALL_U = 0x75;
-
-/** The number of characters converted per call. They are passed as arguments, so they must fit on the stack. */
-const CHUNK_BYTES = 4_096;
 
 /** For the character after a backslash, the byte that it stands for, or 0. */
 const SHORT_ESCAPES = new Uint8Array(256);
@@ -55,11 +53,4 @@ export function unquoteBinary(json: Uint8Array, start: number, end: number): Bin
 function codeAt(json: Uint8Array, at: number): number {
   const high = (DIGITS[json[at]!]! << 12) | (DIGITS[json[at + 1]!]! << 8);
   return high | (DIGITS[json[at + 2]!]! << 4) | DIGITS[json[at + 3]!]!;
-}
-
-function latin1Of(bytes: Uint8Array): string {
-  const parts: string[] = [];
-  for (let at = 0; at < bytes.length; at += CHUNK_BYTES)
-    parts.push(Reflect.apply(String.fromCharCode, null, bytes.subarray(at, at + CHUNK_BYTES)));
-  return parts.join("");
 }

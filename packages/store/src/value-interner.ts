@@ -2,7 +2,7 @@
 // and replaced it, and in every refresh event. The original store shared one string. Without deduplication, a
 // member with large values would need several times the memory after a restart and could run out.
 
-import type { StoredValue } from "./binary-value.ts";
+import { RawValue, type StoredValue } from "./binary-value.ts";
 import type { Tree } from "./tree.ts";
 
 /** Interns the values of the history being parsed. */
@@ -26,7 +26,8 @@ export class ValueInterner {
   }
 }
 
-/** Equal values of one snapshot have the same form. */
+/** Values are shared only in the same form, which decides their cost. */
 function isSame(a: StoredValue | undefined, b: StoredValue): boolean {
-  return typeof a === "object" && typeof b === "object" ? a.content === b.content : a === b;
+  if (typeof a !== "object" || typeof b !== "object") return a === b;
+  return a.content === b.content && a instanceof RawValue === b instanceof RawValue;
 }

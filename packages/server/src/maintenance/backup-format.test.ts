@@ -62,7 +62,7 @@ test("rejects every flipped bit, and appended bytes", async () => {
 });
 
 test("tells other files and newer formats from corruption", () => {
-  for (const text of ['{"key":"/a"}\n', "x".repeat(10_000), "text", '{"format":"kv-backup","version":2}\n'])
+  for (const text of ['{"key":"/a"}\n', "x".repeat(10_000), "text", '{"format":"kv-backup","version":3}\n'])
     expect(failureOf(Buffer.from(text))).toBe("E_FORMAT");
 });
 

@@ -4,11 +4,15 @@
 //   {"Root":…}                             the store's snapshot, with hidden keys and password hashes
 //   {"sha256":"…"}                         the checksum of the first two lines, including their newlines
 //
+// Version 2 is written from feature level 3 on. Its snapshot has binary values as bytes, which may be newlines, so the
+// checksum line is found by its distance from the end.
+//
 // Both directions stream, because the snapshot can be larger than any buffer.
 
 import { createHash } from "node:crypto";
 import { parseJsonObject } from "../cluster/member.ts";
 import type { Store } from "@kv/store";
+import { RAW_VALUES_LEVEL } from "@kv/store/internal";
 
 /** The first line of a backup. */
 export interface BackupHeader {
@@ -40,11 +44,14 @@ export class BackupError extends Error {
 export const NO_TIME = "1970-01-01T00:00:00.000Z";
 
 const FORMAT = "kv-backup";
-const VERSION = 1;
+const [JSON_VERSION, RAW_VERSION] = [1, 2];
 const NEWLINE = 0x0a;
 
 /** The longest header or checksum line. It bounds the memory that a file of another format can use. */
 const LINE_BYTES_MAX = 4_096;
+
+/** The newline after the snapshot, and the checksum line. */
+const TRAILER_BYTES = 1 + checksumLine("0".repeat(64)).length;
 
 /** Returns the file name of a backup. Names sort by time. */
 export function backupFileName({ time, index }: BackupHeader): string {
@@ -56,7 +63,8 @@ export async function* encodeBackup(
   header: BackupHeader,
   snapshot: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<Uint8Array, void, void> {
-  const first = Buffer.from(`${JSON.stringify({ format: FORMAT, version: VERSION, ...header })}\n`);
+  const version = header.level >= RAW_VALUES_LEVEL ? RAW_VERSION : JSON_VERSION;
+  const first = Buffer.from(`${JSON.stringify({ format: FORMAT, version, ...header })}\n`);
   const hash = createHash("sha256").update(first);
   yield first;
   for await (const chunk of snapshot) {
@@ -71,21 +79,23 @@ export class BackupDecoder {
   readonly #hash = createHash("sha256");
   #header: BackupHeader | null = null;
   #isSnapshotComplete = false;
-  /** The header or checksum line so far. */
+  #isRaw = false;
+  /** The header or checksum line so far. In a raw snapshot, the last bytes, which may be the trailer. */
   #line: Buffer = Buffer.alloc(0);
 
-  /** Consumes the next chunk, and returns the part of it that belongs to the snapshot. */
+  /** Consumes the next chunk, and returns the next part of the snapshot. */
   push(chunk: Uint8Array): Uint8Array {
     let rest = chunk;
     if (this.#header === null) {
       const end = rest.indexOf(NEWLINE) + 1;
       if (!this.#append(end === 0 ? rest : rest.subarray(0, end))) throw notABackup();
       if (end === 0) return rest.subarray(0, 0);
-      this.#header = parseHeader(this.#line.toString());
+      [this.#header, this.#isRaw] = parseHeader(this.#line.toString());
       this.#hash.update(this.#line);
       this.#line = Buffer.alloc(0);
       rest = rest.subarray(end);
     }
+    if (this.#isRaw) return this.#pushRaw(rest);
     let snapshot = rest.subarray(0, 0);
     if (!this.#isSnapshotComplete) {
       const end = Buffer.from(rest.buffer, rest.byteOffset, rest.length).indexOf(NEWLINE);
@@ -100,6 +110,7 @@ export class BackupDecoder {
 
   /** Checks that the backup is complete and intact. Call it once, after the last chunk. */
   end(): BackupHeader & { readonly sha256: string } {
+    if (this.#isRaw) this.#endRaw();
     const sha256 = this.#hash.digest("hex");
     const [expected, actual] = [checksumLine(sha256), this.#line.toString()];
     if (this.#header === null && !`{"format":"${FORMAT}"`.startsWith(actual.slice(0, 21))) throw notABackup();
@@ -107,6 +118,21 @@ export class BackupDecoder {
       throw new BackupError("E_TRUNCATED", "the backup is truncated");
     if (actual !== expected) throw checksumMismatch();
     return { ...this.#header, sha256 };
+  }
+
+  #pushRaw(chunk: Uint8Array): Uint8Array {
+    const bytes = Buffer.concat([this.#line, chunk]);
+    const snapshot = bytes.subarray(0, Math.max(0, bytes.length - TRAILER_BYTES));
+    this.#line = Buffer.from(bytes.subarray(snapshot.length));
+    this.#hash.update(snapshot);
+    return snapshot;
+  }
+
+  /** Leaves the checksum line, or nothing if the file ends before it. */
+  #endRaw(): void {
+    const start = this.#line.indexOf('\n{"sha256":"') + 1 || this.#line.length;
+    this.#hash.update(this.#line.subarray(0, start));
+    this.#line = this.#line.subarray(start);
   }
 
   /** Returns false if the line would be too long. */
@@ -117,11 +143,13 @@ export class BackupDecoder {
   }
 }
 
-function parseHeader(line: string): BackupHeader {
+function parseHeader(line: string): [header: BackupHeader, isRaw: boolean] {
   const fields = parseJsonObject(line);
   if (fields?.["format"] !== FORMAT) throw notABackup();
-  if (fields["version"] !== VERSION) throw new BackupError("E_FORMAT", "the backup requires a newer kvctl");
-  return checkedHeader(fields);
+  const { version } = fields;
+  if (version !== JSON_VERSION && version !== RAW_VERSION)
+    throw new BackupError("E_FORMAT", "the backup requires a newer kvctl");
+  return [checkedHeader(fields), version === RAW_VERSION];
 }
 
 /** @throws {BackupError} If a field is missing or invalid. */

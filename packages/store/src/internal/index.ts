@@ -7,7 +7,15 @@
  */
 
 export { asExtern, storedValueOf, valueLengthOf } from "../binary-extern.ts";
-export { binaryOf, BinaryValue, compareValues, peekText, textOf, type StoredValue } from "../binary-value.ts";
+export {
+  binaryOf,
+  BinaryValue,
+  compareValues,
+  peekText,
+  RAW_VALUES_LEVEL,
+  textOf,
+  type StoredValue,
+} from "../binary-value.ts";
 export { writeByteString } from "../byte-strings.ts";
 export type { FlatKeys } from "../flat/flat-keys.ts";
 export { FrozenKeys, type ExtraNode } from "../flat/frozen-keys.ts";
