@@ -1,7 +1,7 @@
 // Builds the `NodeExtern` of a binary value. To callers it is a plain object with the value's text, but the store and the
 // v3 API read the value without converting it. Hot path.
 
-import type { BinaryValue, StoredValue } from "./binary-value.ts";
+import { BinaryValue, RawValue, textOf, type StoredValue } from "./binary-value.ts";
 import type { NodeExtern } from "./node-extern.ts";
 import type { NodeView } from "./node.ts";
 
@@ -49,6 +49,26 @@ export function storedValueOf(node: ValueHolder | null): StoredValue | null {
 /** Returns the length of a node's text without converting it, or 0 if there is none. */
 export function valueLengthOf(node: ValueHolder | null): number {
   return storedValueOf(node)?.length ?? 0;
+}
+
+/** Returns a node's text, or its raw value, whose text a reader must not keep while it waits. */
+export function textOrRawOf(node: ValueHolder): string | RawValue | null {
+  const value = storedValueOf(node);
+  return value === null || value instanceof RawValue ? value : textOf(value);
+}
+
+/** Like `{ ...node, ...changes }`, which would convert a binary value to text and keep it. */
+export function copyExtern(node: NodeExtern, changes: Partial<ExternFields>): NodeExtern {
+  const value = storedValueOf(node);
+  if (!(value instanceof BinaryValue)) return asExtern({ ...node, ...changes });
+  const { key, dir, expiration, ttl, nodes, modifiedIndex, createdIndex, lease } = node;
+  const { createRevision = 0, modRevision = 0, version } = node;
+  const fields = { key, value, dir, expiration, ttl, nodes, modifiedIndex, createdIndex, lease };
+  return asExtern({
+    ...fields,
+    ...(version !== undefined && { createRevision, modRevision, version }),
+    ...changes,
+  });
 }
 
 /** Adds the property `value` to a plain object. */

@@ -3,7 +3,7 @@
 // Everything that the store shows is defined by a value's text (byte-strings.ts), and all forms give the same results.
 // Members may therefore hold one value in different forms. Only a `RawValue` counts less memory than its text.
 
-import { bytesToText, compareText, sequenceLength, textToBytes } from "./byte-strings.ts";
+import { compareText, decodeWithStrayBytes, sequenceLength, textToBytes } from "./byte-strings.ts";
 import { latin1Of, writeLatin1 } from "./latin1.ts";
 
 /** From this feature level on, the store keeps binary values as `RawValue`, and kv's own snapshots have their bytes. */
@@ -49,10 +49,32 @@ export class BinaryValue {
 
 /** A binary value that always keeps its bytes, and therefore counts each of them once. */
 export class RawValue extends BinaryValue {
+  /** Returns the text, which no budget counts. A caller that waits must use `textSlices` instead. */
   override toString(): string {
-    return peekText(this);
+    let recent = recentTexts?.deref();
+    if (recent === undefined) recentTexts = new WeakRef((recent = []));
+    const known = recent.find(({ value }) => value === this);
+    if (known !== undefined) return known.text;
+    const text = peekText(this);
+    if (recent.push({ value: this, text }) > RECENT_TEXTS) recent.shift();
+    return text;
+  }
+
+  /** Yields the text in slices of about `sizeBytes` bytes, without splitting a character. */
+  *textSlices(sizeBytes: number): Generator<string, void, void> {
+    const { content } = this;
+    for (let [start, end] = [0, 0]; start < content.length; start = end) {
+      end = start + sizeBytes;
+      // A character has at most three continuation bytes.
+      for (const last = end + 3; end < last && (content.charCodeAt(end) & 0xc0) === 0x80;) end++;
+      yield decodeLatin1(content.slice(start, end));
+    }
   }
 }
+
+/** The last texts of raw values, because printing an event reads its two values repeatedly. Any full GC frees them. */
+let recentTexts: WeakRef<{ readonly value: RawValue; readonly text: string }[]> | undefined;
+const RECENT_TEXTS = 2;
 
 /** Returns the form that a value has from `RAW_VALUES_LEVEL` on. It depends only on the value's text. */
 export function rawFormOf(value: StoredValue): string | RawValue {
@@ -75,10 +97,18 @@ export function textOf(value: StoredValue): string {
 export function peekText(value: StoredValue): string {
   if (typeof value === "string") return value;
   const { content, isBytes } = value;
-  if (!isBytes) return content;
-  const bytes = new Uint8Array(content.length);
-  writeLatin1(bytes, 0, content);
-  return bytesToText(bytes);
+  return isBytes ? decodeLatin1(content) : content;
+}
+
+function decodeLatin1(latin1: string): string {
+  const bytes = new Uint8Array(latin1.length);
+  writeLatin1(bytes, 0, latin1);
+  return decodeWithStrayBytes(bytes);
+}
+
+/** Reports whether a value has this text. It converts only a value of the same length. */
+export function hasText(value: StoredValue, text: string): boolean {
+  return value.length === text.length && textOf(value) === text;
 }
 
 /** Compares two values like `compareText`. */

@@ -89,7 +89,7 @@ export function isStrayByte(code: number): boolean {
 const CHUNK_UNITS = 1_024;
 
 /** Decodes in one pass and builds the string in chunks, which stays fast even if every byte is stray. */
-function decodeWithStrayBytes(bytes: Uint8Array): string {
+export function decodeWithStrayBytes(bytes: Uint8Array): string {
   // Passing a typed array as arguments costs three times as much as a plain array.
   const units: number[] = [];
   let text = "";

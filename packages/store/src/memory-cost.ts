@@ -1,10 +1,10 @@
-// Estimates the memory that nodes and events occupy. The estimate depends only on the content, so it is the
-// same on every member, and it does not distinguish heap strings from external strings. Hot path.
+// Estimates the memory that nodes and events occupy. The estimate depends only on the content and the feature level, so
+// it is the same on every member, and it does not distinguish heap strings from external strings. Hot path.
 //
 // The constants were measured with V8's heap space statistics after a full GC, on 64-bit Node.js 26.
 
 import { storedValueOf } from "./binary-extern.ts";
-import type { StoredValue } from "./binary-value.ts";
+import { OBJECT_BYTES, RawValue, type StoredValue } from "./binary-value.ts";
 import type { StoreEvent } from "./event.ts";
 import type { NodeExtern } from "./node-extern.ts";
 import type { StoreNode } from "./node.ts";
@@ -42,11 +42,22 @@ export function stringBytes(text: string): number {
   return storedBytes(text);
 }
 
-/** Returns `stringBytes` of a value's text. The text of a binary value has a stray byte, which takes two bytes. */
+/**
+ * Returns `stringBytes` of a value's text, or less for a raw value. The text of a binary value has a stray byte, which
+ * takes two bytes.
+ */
 export function storedBytes(value: StoredValue): number {
   const { length } = value;
   if (length < INSPECTED_UNITS) return 2 * length;
-  const sizeBytes = typeof value !== "string" || TWO_BYTE_CHARACTER.test(value) ? 2 * length : length;
+  const textBytes = pagedBytes(
+    typeof value !== "string" || TWO_BYTE_CHARACTER.test(value) ? 2 * length : length,
+  );
+  return value instanceof RawValue
+    ? Math.min(textBytes, OBJECT_BYTES + pagedBytes(value.content.length))
+    : textBytes;
+}
+
+function pagedBytes(sizeBytes: number): number {
   if (sizeBytes < PACKED_BYTES) return sizeBytes;
   if (sizeBytes > PAGE_BYTES / 2) return sizeBytes + LARGE_OBJECT_OVERHEAD_BYTES;
   return Math.ceil(PAGE_BYTES / Math.floor((PAGE_BYTES - PAGE_HEADER_BYTES) / sizeBytes));

@@ -6,6 +6,7 @@
 // It behaves like etcd 2.3.8, except where a comment notes a deliberate difference. Hot path.
 
 import { assert } from "./assert.ts";
+import { RAW_VALUES_LEVEL } from "./binary-value.ts";
 import { StoreEvent } from "./event.ts";
 import { EventHistory, SNAPSHOT_HISTORY_BYTES } from "./event-history.ts";
 import { FlatKeys } from "./flat/flat-keys.ts";
@@ -35,6 +36,7 @@ import { readSnapshot, readSnapshotInSlices, type SnapshotState } from "./snapsh
 import { Rules } from "./preconditions.ts";
 import type { StoreStats } from "./stats.ts";
 import type { UnixNanos } from "./timestamp.ts";
+import type { Tree } from "./tree.ts";
 import { Leases } from "./txn/leases.ts";
 import type { Transaction, TxnResult } from "./txn/transaction.ts";
 import { StoreUsage } from "./usage.ts";
@@ -61,11 +63,6 @@ export class Store {
   readonly rules: Rules;
   /** The leases. A file joins one through `transact`, and any other write or a removal detaches it. */
   readonly leases: Leases;
-  /**
-   * The feature level that snapshots are marked with. Above 0, `CurrentVersion` is a string such as `"kv1"`,
-   * which etcd and older releases fail to parse. Recovering from a snapshot sets it.
-   */
-  featureLevel = 0;
   /** The v2 history, extended by older events if it is given a limit. */
   readonly changes: ChangeLog;
   /** @internal */
@@ -77,6 +74,7 @@ export class Store {
   readonly #writer: TreeWriter;
   /** The snapshot format version, stored as `CurrentVersion`. */
   #version = 2;
+  #featureLevel = 0;
 
   constructor(options: StoreOptions) {
     this.#now = options.now;
@@ -98,6 +96,28 @@ export class Store {
       (action, files, floor) => this.#writer.removeV3Leased(action, files, floor),
       () => this.featureLevel,
     );
+  }
+
+  /**
+   * The feature level that snapshots are marked with. Above 0, `CurrentVersion` is a string such as `"kv1"`,
+   * which etcd and older releases fail to parse. Recovering from a snapshot sets it.
+   *
+   * From level 3 on, each byte of a binary value counts once. If a large store is raised to that level, `treeBytes`
+   * falls with each `reclaim`.
+   */
+  get featureLevel(): number {
+    return this.#featureLevel;
+  }
+
+  set featureLevel(level: number) {
+    this.#featureLevel = level;
+    this.#applyLevel(this.rules.tree);
+  }
+
+  #applyLevel(tree: Tree): void {
+    const isRaw = this.#featureLevel >= RAW_VALUES_LEVEL;
+    tree.keepRawValues(isRaw);
+    this.changes.countsOneValue = isRaw;
   }
 
   /** The number of successful writes and expirations so far: `X-Etcd-Index`. */
@@ -135,9 +155,12 @@ export class Store {
     this.#journal.limitHistory(limitBytes);
   }
 
-  /** Releases some nodes of removed directories, in less than a millisecond. `deleteExpired` does the same. */
+  /**
+   * Releases some nodes of removed directories and converts some values after a raise to level 3, in about a
+   * millisecond. `deleteExpired` does the same.
+   */
   reclaim(): void {
-    this.rules.tree.size.settle();
+    this.rules.tree.reclaim();
   }
 
   /** Returns a file, or a directory with its visible children. */
@@ -360,7 +383,8 @@ export class Store {
   #take(state: SnapshotState): void {
     this.rules.stats = state.stats;
     this.#version = state.version;
-    this.featureLevel = state.featureLevel;
+    this.#featureLevel = state.featureLevel;
+    this.#applyLevel(state.tree);
     this.#journal.replace(state.tree, new EventHistory(state.history), state.index, state.log);
   }
 
@@ -369,6 +393,7 @@ export class Store {
    * kept.
    */
   adopt({ tree, history, index }: StoreImage): void {
+    this.#applyLevel(tree);
     this.#journal.replace(tree, history, index);
   }
 

@@ -2,6 +2,7 @@
 // Hot path.
 
 import { assert } from "./assert.ts";
+import { hasText } from "./binary-value.ts";
 import type { Action, StoreEvent } from "./event.ts";
 import { advanceRevisions, writeFile } from "./file-writer.ts";
 import { GroupWriter } from "./flat/group-writer.ts";
@@ -135,7 +136,7 @@ export class TreeWriter {
   }
 
   deleteExpired(cutoff: UnixNanos): void {
-    this.#rules.tree.size.settle();
+    this.#rules.tree.reclaim();
     for (;;) {
       const node = this.#rules.tree.expiring.top();
       if (node === null || node.expiration === null || node.expiration > cutoff) return;
@@ -176,7 +177,7 @@ export class TreeWriter {
     for (const step of steps) {
       const file = step.write.op === "set" ? fileOf(this.#rules, keyOfStorePath(step.path) ?? "") : null;
       if (file === null) continue;
-      const isSame = file.value === step.write.value && (file.lease ?? null) === step.write.lease;
+      const isSame = hasText(file.stored, step.write.value) && (file.lease ?? null) === step.write.lease;
       replaced.set(step, {
         ...revisionsOf(file),
         lease: file.lease,

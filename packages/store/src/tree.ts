@@ -2,9 +2,10 @@
 // events and watchers are in store.ts. Hot path.
 
 import { assert } from "./assert.ts";
-import type { StoredValue } from "./binary-value.ts";
+import { rawFormOf, type StoredValue } from "./binary-value.ts";
 import { EtcdError, ErrorCode } from "./errors.ts";
 import { newDirectory, pathOf, StoreNode } from "./node.ts";
+import { RawConversion } from "./raw-conversion.ts";
 import type { UnixNanos } from "./timestamp.ts";
 import { TreeSize } from "./tree-size.ts";
 import { TtlHeap } from "./ttl-heap.ts";
@@ -51,10 +52,31 @@ export class Tree {
   readonly listeners: Set<ChangeListener> = new Set();
   /** Whether the store has switched to another tree, so that only views keep this one alive. */
   isReplaced = false;
+  #keepsRawValues = false;
+  #conversion: RawConversion | null = null;
 
   /** `root` must have no children. */
   constructor(root: StoreNode = newDirectory("", null, 0)) {
     this.root = root;
+  }
+
+  /** Sets whether binary values are written as `RawValue`. `reclaim` converts the existing ones. */
+  keepRawValues(isRaw: boolean): void {
+    if (isRaw === this.#keepsRawValues) return;
+    this.#keepsRawValues = isRaw;
+    this.#conversion = isRaw ? new RawConversion(this.root, this.size) : null;
+    this.reclaim();
+  }
+
+  /** Returns the form in which the tree would keep a value. */
+  formOf(value: StoredValue): StoredValue {
+    return this.#keepsRawValues ? rawFormOf(value) : value;
+  }
+
+  /** Does one slice of the deferred work that lowers the memory estimate. */
+  reclaim(): void {
+    this.size.settle();
+    if (this.#conversion?.step() === true) this.#conversion = null;
   }
 
   /**
@@ -150,7 +172,7 @@ export class Tree {
     const name = nameIn(path, start, path.length);
     const node = content.dir
       ? newDirectory(name, parent, index)
-      : new StoreNode(name, parent, index, content.value, null);
+      : new StoreNode(name, parent, index, this.formOf(content.value), null);
     putInto(parent, node);
     for (const listener of this.listeners) listener.added(node);
     this.size.added(node);
@@ -169,9 +191,10 @@ export class Tree {
     if (node.children === null) {
       this.leases.forget(node);
       node.lease = undefined;
-      const growthBytes = this.size.rewritten(node.stored, value);
+      const stored = this.formOf(value);
+      const growthBytes = this.size.rewritten(node.stored, stored);
       if (growthBytes !== 0) addToAncestors(node, growthBytes, 0, 0);
-      node.stored = value;
+      node.stored = stored;
       node.modifiedIndex = index;
     }
     this.#renew(node, expiration);

@@ -2,6 +2,7 @@
 // constant time and a write updates three numbers per ancestor. Hot path.
 
 import { withBinaryValue } from "./binary-extern.ts";
+import type { StoredValue } from "./binary-value.ts";
 import { nodeBytes } from "./memory-cost.ts";
 import type { StoreNode } from "./node.ts";
 import { isHiddenName } from "./path.ts";
@@ -27,6 +28,11 @@ export class StoreUsage {
   /** The live number of leases of each owner that has any. */
   get leasesByOwner(): ReadonlyMap<string | null, number> {
     return this.#tree().leases.countByOwner;
+  }
+
+  /** Returns the form in which the store would keep a value, which decides its cost. */
+  formOf(value: StoredValue): StoredValue {
+    return this.#tree().formOf(value);
   }
 
   /** Returns null if the path does not exist. */

@@ -96,7 +96,7 @@ export async function decodeBackup(
     const { store, header, sha256 } = content;
     return {
       header: { ...header, sha256 },
-      snapshot: [...store.freeze().slices()].filter((chunk) => chunk !== null),
+      snapshot: [...store.freezeRaw().slices()].filter((chunk) => chunk !== null),
     };
   }
   return await decodeChunks(content);

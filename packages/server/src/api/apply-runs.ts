@@ -25,10 +25,8 @@ export function isMarkKey(key: string): boolean {
 
 /** Returns the indexes in an import's mark, or null for another node. That of its first write identifies the import. */
 export function importMarkOf(node: { readonly key: string; readonly value: string | null }): number[] | null {
-  const { key, value } = node;
-  return key.endsWith(IMPORT_KEY) && value !== null && IMPORT_MARK.test(value)
-    ? value.split(" ").map(Number)
-    : null;
+  const value = node.key.endsWith(IMPORT_KEY) ? node.value : null;
+  return value !== null && IMPORT_MARK.test(value) ? value.split(" ").map(Number) : null;
 }
 
 /**

@@ -18,9 +18,9 @@ const CLAIM_VALUE_MAX_UNITS = 64;
 export function isLockKey(
   node: Pick<NodeExtern, "key" | "value" | "lease"> & { readonly expiration: unknown },
 ): boolean {
-  const { key, value, expiration, lease } = node;
+  const { key, expiration, lease } = node;
   const expires = (expiration ?? lease) !== undefined;
-  return (expires && LOCK_VALUE.test(value ?? "") && IN_ORDER_NAME.test(key)) || isV3Contender(node);
+  return (expires && IN_ORDER_NAME.test(key) && LOCK_VALUE.test(node.value ?? "")) || isV3Contender(node);
 }
 
 /** Reports whether a key is named like the items that a queue appends. */

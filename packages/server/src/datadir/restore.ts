@@ -195,7 +195,7 @@ export async function restoreState(
   async function* state(): AsyncGenerator<Uint8Array> {
     // The table of markers would add all of zod to kvctl's bundle.
     await removeDurably(fileSystem, join(pathsOf(dataDir).member, "log-id" satisfies keyof Markers));
-    yield* store.freeze().encode({ pause, reuseBuffer: true });
+    yield* store.freezeRaw().encode({ pause, reuseBuffer: true });
   }
   // Releases that know only level 1 stop at the format record, before they could take a newer snapshot for a corrupt one.
   const format = level > 1 ? levelInfo(level).walFormat : 1;

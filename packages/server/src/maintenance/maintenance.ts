@@ -67,7 +67,7 @@ export class MemberMaintenance implements Maintenance {
       clock,
       logger,
       propose,
-      freeze: () => store.freeze(),
+      freeze: () => store.freezeRaw(),
       appliedIndex: () => applier.index,
       members: () => cluster.members(),
       fetchReport: (member, raftIndex) => this.#fetchReport(member, raftIndex),

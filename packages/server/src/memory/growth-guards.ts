@@ -39,7 +39,7 @@ export class GrowthGuards {
   ): number {
     for (const path of parents) this.#requireExistence(path);
     for (const path of overwritten) {
-      if (this.#isRetry && this.#store.peek(path) !== null) this.#requireExistence(path);
+      if (this.#isRetry && this.#store.peekNode(path)?.children === null) this.#requireExistence(path);
       else this.#requireUnchanged(path);
     }
     // Guard only enough deleted keys to offset the bytes that the request adds. This keeps the checks smaller

@@ -13,16 +13,19 @@ export class MemberMemory {
   readonly gate: AdmissionGate;
   readonly pacer: GcPacer;
   readonly #peers: PeerBudgets;
+  readonly #store: MemoryBudgetDeps["store"];
 
   constructor(deps: MemoryBudgetDeps & PeerBudgetsDeps & { readonly quotas: QuotaTable }) {
+    this.#store = deps.store;
     this.#peers = new PeerBudgets(deps);
     this.budget = new MemoryBudget(deps, this.#peers.current());
     this.gate = new AdmissionGate(deps.store, deps.quotas, this.budget);
     this.pacer = new GcPacer(deps.limits.residentBytes);
   }
 
-  /** Follows membership changes and paces GC. Call it several times per second. */
+  /** Follows membership changes, reclaims memory and paces GC. Call it several times per second. */
   tick(): void {
+    this.#store.reclaim();
     this.pacer.tick();
     this.gate.tick();
     this.budget.setPeers(this.#peers.current());

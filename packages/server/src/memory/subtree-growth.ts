@@ -1,7 +1,7 @@
 // Predicts by how many bytes a request would grow a subtree of the local store. Hot path.
 
 import { DIRECTORY_BYTES, stringBytes, type Store } from "@kv/store";
-import { BinaryValue, peekText, storedValueOf, type StoredValue } from "@kv/store/internal";
+import { BinaryValue, peekText, RawValue, type StoredValue, storedValueOf } from "@kv/store/internal";
 import type { Change } from "../entries/changes.ts";
 import { contentBytes, escapeBound, escapeBytes } from "../entries/write-cost.ts";
 
@@ -42,7 +42,7 @@ export function subtreeGrowth(
   const deleted: string[] = [];
   let created: Set<string> | undefined;
   let growthBytes = 0;
-  for (const { op, path, value } of changes) {
+  for (const { op, path, value: written } of changes) {
     if (op === "delete") {
       const target = isWithin(root, path) ? root : path;
       if (!isWithin(target, root)) continue;
@@ -53,6 +53,7 @@ export function subtreeGrowth(
       continue;
     }
     if (!isWithin(path, root)) continue;
+    const value = written && usage.formOf(written);
     const existing = op === "append" ? null : surviving(usage, deleted, path);
     if (existing !== null) {
       const addedBytes = Math.max(
@@ -113,7 +114,11 @@ function overwriteGrowth(previous: StoredValue | null, value: StoredValue | null
   const growthBytes = contentBytes(value) - contentBytes(previous);
   if (growthBytes <= 0 || value === null) return growthBytes;
   // A shorter value can cost more, because short strings count two bytes per character. It must still pass.
-  return Buffer.byteLength(peekText(value)) <= Buffer.byteLength(peekText(previous)) ? 0 : growthBytes;
+  return lengthOf(value) <= lengthOf(previous) ? 0 : growthBytes;
+}
+
+function lengthOf(value: StoredValue): number {
+  return value instanceof RawValue ? value.content.length : Buffer.byteLength(peekText(value));
 }
 
 /** Returns the cost that the store assigns to a node, without its children. */

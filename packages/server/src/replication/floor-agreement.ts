@@ -127,7 +127,7 @@ export class FloorAgreement {
     this.#isInstalling = true;
     const pause = (): Promise<void> => new Promise((resolve) => clock.defer(resolve));
     const chunks: Uint8Array[] = [];
-    for await (const chunk of store.freeze(floor).encode({ pause })) chunks.push(chunk);
+    for await (const chunk of store.freezeRaw(floor).encode({ pause })) chunks.push(chunk);
     this.#isInstalling = false;
     if (!isDue()) return;
     const message = this.#messageFromLeader(MessageType.Snap, term);

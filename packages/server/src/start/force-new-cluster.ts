@@ -165,7 +165,7 @@ async function saveRaisedSnapshot(
   };
   let sizeBytes = 0;
   async function* chunks(): AsyncGenerator<Uint8Array> {
-    for await (const chunk of store.freeze().encode({ pause: yieldLoop, reuseBuffer: true })) {
+    for await (const chunk of store.freezeRaw().encode({ pause: yieldLoop, reuseBuffer: true })) {
       sizeBytes += chunk.length;
       yield chunk;
     }

@@ -2,6 +2,7 @@
 // event loop or is held in memory twice.
 
 import { textToBytes } from "@kv/store";
+import { textOrRawOf, type RawValue } from "@kv/store/internal";
 import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
 import { sliceEnd } from "../scheduling/time-slicing.ts";
 import { concatenate, keyPieces, type WalkedNode } from "./key-pieces.ts";
@@ -13,9 +14,13 @@ export const CHUNK_UNITS = 65_536;
 /** Longer keys and values are split, because each of thousands of paused readers may keep its latest part alive. */
 export const PART_UNITS = 4_096;
 
+/** A part of a byte string. */
+type Piece = string | RawValue;
+
 /** Yields `nodeJson(node)` in parts. */
 export function* nodeParts(node: WalkedNode): Generator<string, void, void> {
-  const { key, value } = node;
+  const { key } = node;
+  const value = textOrRawOf(node);
   if (key.length <= PART_UNITS && (value === null || value.length <= PART_UNITS)) {
     yield nodeJson(node);
     return;
@@ -27,8 +32,8 @@ export function* nodeParts(node: WalkedNode): Generator<string, void, void> {
 }
 
 /** Yields a field as `textJson` would. `start` ends with the field's name. */
-function* fieldParts(start: string, pieces: readonly string[]): Generator<string, void, void> {
-  const isText = pieces.every((piece) => piece.isWellFormed());
+function* fieldParts(start: string, pieces: readonly Piece[]): Generator<string, void, void> {
+  const isText = pieces.every((piece): piece is string => typeof piece === "string" && piece.isWellFormed());
   yield isText ? `${start}":"` : `${start}Base64":"`;
   yield* isText ? escapedParts(pieces) : base64Parts(pieces);
   yield '"';
@@ -56,11 +61,11 @@ function* longQuotedParts(before: string, pieces: readonly string[]): Generator<
 }
 
 /** Yields the base64 of a byte string in parts. */
-export function* base64Parts(pieces: readonly string[]): Generator<string, void, void> {
+export function* base64Parts(pieces: readonly Piece[]): Generator<string, void, void> {
   let carry: Buffer = Buffer.alloc(0);
-  for (const slice of slicesOf(pieces, PART_UNITS)) {
+  for (const slice of byteSlicesOf(pieces, PART_UNITS)) {
     // Base64 can be split only after a multiple of three bytes.
-    const bytes = Buffer.concat([carry, textToBytes(slice)]);
+    const bytes = Buffer.concat([carry, slice]);
     carry = bytes.subarray(bytes.length - (bytes.length % 3));
     yield bytes.toString("base64", 0, bytes.length - carry.length);
   }
@@ -68,8 +73,17 @@ export function* base64Parts(pieces: readonly string[]): Generator<string, void,
 }
 
 /** Yields the bytes of a byte string in chunks. */
-export function* byteChunks(value: string): Generator<Uint8Array, void, void> {
-  for (const slice of slicesOf([value], CHUNK_UNITS)) yield textToBytes(slice);
+export function byteChunks(value: Piece): Generator<Uint8Array, void, void> {
+  return byteSlicesOf([value], CHUNK_UNITS);
+}
+
+function* byteSlicesOf(pieces: readonly Piece[], units: number): Generator<Uint8Array, void, void> {
+  for (const piece of pieces) {
+    if (typeof piece === "string") for (const slice of slicesOf([piece], units)) yield textToBytes(slice);
+    else
+      for (let at = 0; at < piece.content.length; at += units)
+        yield Buffer.from(piece.content.slice(at, at + units), "latin1");
+  }
 }
 
 function* slicesOf(pieces: readonly string[], units: number): Generator<string, void, void> {

@@ -2,7 +2,7 @@
 // records, and kvctl derives the same ones when it replays a WAL.
 
 import type { Action, ChangeLog, NodeExtern, NodeView, StoreEvent } from "@kv/store";
-import { homeOf, isMove, VALUE_NAME } from "@kv/store/internal";
+import { asExtern, copyExtern, homeOf, isMove, storedValueOf, VALUE_NAME } from "@kv/store/internal";
 import { importMarkOf, isMarkKey, runMarkOf, VERSION_KEY, type RunMark } from "../api/apply-runs.ts";
 
 /** The keys whose history is read. */
@@ -73,7 +73,7 @@ export function recordsOf(log: ChangeLog, event: StoreEvent, scope: HistoryScope
   const isReadable =
     filter === undefined || filter.includes(key) || (event.isDirectoryRemoval() && filter.leadsInto(key));
   if (isHidden) {
-    const isPermanent = !expires(prevNode ?? node) || (node.value !== null && !expires(node));
+    const isPermanent = !expires(prevNode ?? node) || (storedValueOf(node) !== null && !expires(node));
     if (isReadable && isPermanent && !isMarkKey(key)) records.push({ type: "hidden", index, through });
   } else if (
     isReadable &&
@@ -105,7 +105,7 @@ function isBeforeMove({ node, prevNode }: StoreEvent, path: string): boolean {
 }
 
 function renamed({ node, prevNode }: StoreEvent, key: string): Pick<StoreEvent, "node" | "prevNode"> {
-  return { node: { ...node, key }, prevNode: prevNode && { ...prevNode, key } };
+  return { node: copyExtern(node, { key }), prevNode: prevNode && copyExtern(prevNode, { key }) };
 }
 
 /** The last result of `writesOutside` for each reader, so that a group is scanned only once. */
@@ -175,9 +175,9 @@ function* removalRecords(
 function externOf(node: NodeView, key: string): NodeExtern {
   const { expiration, modifiedIndex, createdIndex, lease } = node;
   const dir = node.children !== null;
-  const value = dir ? null : node.value;
+  const value = dir ? null : storedValueOf(node);
   const extern = { key, value, dir, expiration, ttl: 0, nodes: null, modifiedIndex, createdIndex };
-  return lease === undefined ? extern : { ...extern, lease };
+  return asExtern(lease === undefined ? extern : { ...extern, lease });
 }
 
 function expires(node: NodeExtern | null): boolean {

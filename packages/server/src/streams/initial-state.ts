@@ -1,6 +1,7 @@
 // Reads the state of a watch's keys at one index, for a stream with `initial=true`.
 
 import { EtcdError, FILE_BYTES, Listing, type NodeExtern, type StoreEvent } from "@kv/store";
+import { copyExtern, valueLengthOf } from "@kv/store/internal";
 import { overwrittenFiles } from "../memory/memory-holder.ts";
 import type { WatchFilter } from "./feed.ts";
 import type { LocalState } from "../api/local-state.ts";
@@ -86,11 +87,11 @@ export class InitialState {
       this.#listings.push(read);
       return;
     }
-    for (const node of this.#recursive ? walkNodes(read) : [{ ...read.node, nodes: null }]) {
+    for (const node of this.#recursive ? walkNodes(read) : [copyExtern(read.node, { nodes: null })]) {
       if (node === null) continue;
       this.#parts.push(node);
       this.#copies.push(node);
-      this.#copiedUnits += NODE_UNITS + node.key.length + (node.value?.length ?? 0);
+      this.#copiedUnits += NODE_UNITS + node.key.length + valueLengthOf(node);
     }
   }
 }

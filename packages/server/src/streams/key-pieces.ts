@@ -4,6 +4,7 @@
 // copy alive while its reader is paused. A key can have a megabyte, so a few readers could fill a small heap.
 
 import type { NodeExtern } from "@kv/store";
+import { copyExtern } from "@kv/store/internal";
 
 /** A node that a walk has produced. */
 export interface WalkedNode extends NodeExtern {
@@ -13,13 +14,10 @@ export interface WalkedNode extends NodeExtern {
 
 /** Returns a node that builds its key on each access, so that a copy lives only as long as the reader's variable. */
 export function withKeyPieces(node: NodeExtern, pieces: readonly string[]): WalkedNode {
-  return {
-    ...node,
-    keyPieces: pieces,
-    get key() {
-      return concatenate(pieces);
-    },
-  };
+  return Object.defineProperties(copyExtern(node, {}), {
+    keyPieces: { value: pieces, enumerable: true },
+    key: { get: () => concatenate(pieces) },
+  });
 }
 
 /** Returns `node.key.slice(start, end)` in pieces, without copying it. */

@@ -1,6 +1,7 @@
 // Serializes store nodes as the JSON of the /kv/ API. Hot path: runs for each streamed node.
 
 import { formatTimestamp, textToBytes, type NodeExtern } from "@kv/store";
+import { textOrRawOf } from "@kv/store/internal";
 import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
 
 /** For short text, a scan for anything but unescaped ASCII costs less than a call of `JSON.stringify`. */
@@ -10,7 +11,10 @@ const NOT_PLAIN = /[^ !#-[\]-~]/;
 /** Serializes a node on one line, without its children. The fields are those of v2, in the same order. */
 export function nodeJson(node: NodeExtern): string {
   let json = `{${textJson("key", clientKey(node.key))}`;
-  if (node.value !== null) json += `,${textJson("value", node.value)}`;
+  const value = textOrRawOf(node);
+  if (typeof value === "string") json += `,${textJson("value", value)}`;
+  else if (value !== null)
+    json += `,"valueBase64":"${Buffer.from(value.content, "latin1").toString("base64")}"`;
   return json + nodeJsonEnd(node);
 }
 
@@ -27,6 +31,13 @@ export function nodeJsonEnd(node: NodeExtern): string {
 export function textJson(name: "key" | "value", value: string): string {
   if (value.length < SHORT_UNITS && !NOT_PLAIN.test(value)) return `"${name}":"${value}"`;
   return value.isWellFormed() ? `"${name}":${JSON.stringify(value)}` : `"${name}Base64":"${toBase64(value)}"`;
+}
+
+/** Returns the first units of a node's text, without converting all of a raw value. */
+export function valueStart(node: NodeExtern, units: number): string | null {
+  const value = textOrRawOf(node);
+  const [start] = value === null || typeof value === "string" ? [value] : value.textSlices(3 * units);
+  return start?.slice(0, units) ?? null;
 }
 
 /** Encodes a byte string as base64. */

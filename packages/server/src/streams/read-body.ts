@@ -1,6 +1,7 @@
 // Builds the response body for a local read: whole if that takes one slice of work, and streamed otherwise.
 
 import { textToBytes, type Listing, type StoreEvent } from "@kv/store";
+import { textOrRawOf } from "@kv/store/internal";
 import { byteChunks, CHUNK_UNITS, chunksOf } from "./chunks.ts";
 import { ListingBody } from "./listing-body.ts";
 import { ListingSlots, type SpareHeap } from "./listing-slots.ts";
@@ -78,8 +79,11 @@ export function valueBody(
   file: StoreEvent,
   request: { readonly signal: AbortSignal },
 ): string | Uint8Array | Promise<ListingBody> {
-  const value = file.node.value ?? "";
-  if (value.length <= CHUNK_UNITS) return value.isWellFormed() ? value : textToBytes(value);
+  const value = textOrRawOf(file.node) ?? "";
+  if (value.length <= CHUNK_UNITS) {
+    if (typeof value !== "string") return Buffer.from(value.content, "latin1");
+    return value.isWellFormed() ? value : textToBytes(value);
+  }
   const body = new ListingBody(slots, { read: () => file, chunks: () => byteChunks(value) });
   return body.open(local.store, file, request.signal).then(() => body);
 }

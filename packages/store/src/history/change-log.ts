@@ -62,6 +62,13 @@ export class ChangeLog {
    * @internal
    */
   generation: object = {};
+  /**
+   * Whether an older event counts only the larger of its values. It shares the new value with the tree or with the key's
+   * next event, and the previous value with the event before.
+   *
+   * @internal
+   */
+  countsOneValue = false;
   #recent: EventHistory;
   #older = new PackedEvents();
   #index = new ChangeIndex(this);
@@ -396,7 +403,15 @@ export class ChangeLog {
   #maybeAddValues(event: StoreEvent): void {
     const units = valueLengthOf(event.node) + valueLengthOf(event.prevNode);
     if (units >= LARGE_UNITS && this.#favorsSmallEvents)
-      this.#recentPayloads.set(event, this.#payloads.add(event, valueBytesOf(event)));
+      this.#recentPayloads.set(
+        event,
+        this.#payloads.add(event, valueBytesOf(event) - this.#sharedBytesOf(event)),
+      );
+  }
+
+  #sharedBytesOf({ node, prevNode }: StoreEvent): number {
+    if (!this.countsOneValue) return 0;
+    return Math.min(storedBytes(storedValueOf(node) ?? ""), storedBytes(storedValueOf(prevNode) ?? ""));
   }
 
   #addDirectory(event: StoreEvent, directory: StoreNode): void {
@@ -428,7 +443,7 @@ export class ChangeLog {
 
   readonly #addOlder = (event: StoreEvent, costBytes: number): void => {
     const payload = this.#recentPayloads.size === 0 ? undefined : this.#recentPayloads.get(event);
-    if (payload === undefined) return this.#older.push(event, costBytes, null);
+    if (payload === undefined) return this.#older.push(event, costBytes - this.#sharedBytesOf(event), null);
     this.#recentPayloads.delete(event);
     payload.recentEvent = null;
     if (payload.content === null) {

@@ -6,13 +6,15 @@
  * @module
  */
 
-export { asExtern, storedValueOf, valueLengthOf } from "../binary-extern.ts";
+export { asExtern, copyExtern, storedValueOf, textOrRawOf, valueLengthOf } from "../binary-extern.ts";
 export {
   binaryOf,
   BinaryValue,
   compareValues,
   peekText,
   RAW_VALUES_LEVEL,
+  rawFormOf,
+  RawValue,
   textOf,
   type StoredValue,
 } from "../binary-value.ts";

@@ -3,6 +3,7 @@
 // Writes may not overlap, so each can be validated against the current tree. The exception is a write that follows a
 // recursive delete at or above its path. It meets an empty subtree, where it cannot fail. Hot path.
 
+import { hasText } from "../binary-value.ts";
 import { ErrorCode, EtcdError } from "../errors.ts";
 import { soleFileOf } from "../flat/slots.ts";
 import type { NodeView, StoreNode } from "../node.ts";
@@ -78,7 +79,7 @@ export function holds(check: TxnCheck, node: NodeView | null): boolean {
   const { exists, value, modifiedIndex, createdIndex } = check;
   return (
     (exists === null || exists === (node !== null)) &&
-    (value === null || (node?.children === null && node.value === value)) &&
+    (value === null || (node?.children === null && hasText(node.stored ?? node.value, value))) &&
     (modifiedIndex === null || node?.modifiedIndex === modifiedIndex) &&
     (createdIndex === null || node?.createdIndex === createdIndex)
   );

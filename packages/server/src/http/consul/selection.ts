@@ -3,6 +3,7 @@
 // The file `/a/b` is Consul's key `a/b`. Directories do not appear. A prefix is plain text, so `a` also selects `a2/b`.
 
 import type { Listing, NodeExtern, StoreEvent } from "@kv/store";
+import { textOrRawOf } from "@kv/store/internal";
 import { isPermitted, type Identity } from "../../auth/authorizer.ts";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { base64Parts, quotedParts } from "../../streams/chunks.ts";
@@ -88,8 +89,9 @@ export class Selection {
 
 /** Yields the part of an entry that follows its key. */
 function* entryEndParts(node: NodeExtern): Generator<string, void, void> {
-  const quote = node.value ? '"' : "";
+  const value = textOrRawOf(node);
+  const quote = value ? '"' : "";
   yield `,"Flags":0,"Value":${quote}`;
-  yield* node.value ? base64Parts([node.value]) : ["null"];
+  yield* value ? base64Parts([value]) : ["null"];
   yield `${quote},"CreateIndex":${node.createdIndex},"ModifyIndex":${node.modifiedIndex}}`;
 }

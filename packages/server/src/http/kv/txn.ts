@@ -2,6 +2,7 @@
 
 import type { HttpResponse } from "@kv/rafthttp/http";
 import type { NodeExtern, Transaction, TxnResult } from "@kv/store";
+import { valueLengthOf } from "@kv/store/internal";
 import { z } from "zod";
 import { assert } from "../../errors/assert.ts";
 import { auditOf } from "../../auth/audit-record.ts";
@@ -121,7 +122,7 @@ function withReads(
 }
 
 function isLarge(reads: readonly (NodeExtern | null)[]): boolean {
-  return reads.reduce((sum, node) => sum + (node?.value?.length ?? 0), 0) > SLICE_UNITS;
+  return reads.reduce((sum, node) => sum + valueLengthOf(node), 0) > SLICE_UNITS;
 }
 
 function* bodyParts(head: string, reads: readonly (NodeExtern | null)[]): Generator<string, void, void> {

@@ -2,10 +2,10 @@
 // pages, because a heartbeat changes a key's remaining time without a watch event.
 
 import type { NodeExtern } from "@kv/store";
-import { isV3Contender, keyOfStorePath, VALUE_NAME } from "@kv/store/internal";
+import { copyExtern, isV3Contender, keyOfStorePath, VALUE_NAME, valueLengthOf } from "@kv/store/internal";
 import { byLockOrder, isLockKey } from "../../api/recipe-keys.ts";
 import type { Server } from "../../api/server-api.ts";
-import { clientKey } from "../../streams/node-json.ts";
+import { clientKey, valueStart } from "../../streams/node-json.ts";
 import type { RouteCall } from "../routing/route-call.ts";
 import { leaseUserOf } from "../call/lease-access.ts";
 import { PREVIEW_UNITS, type KeyReader } from "./key-reader.ts";
@@ -51,7 +51,7 @@ export async function listInstances(
     sorted: true,
     node(node) {
       // A v3 service that names its key after its lease looks like a candidate in an election.
-      const isLock = isV3Contender(node) ? node.value === "" : isLockKey(node);
+      const isLock = isV3Contender(node) ? valueLengthOf(node) === 0 : isLockKey(node);
       if (node.dir || isLock || !matches(node)) return;
       if (node.key.length > KEY_UNITS_MAX) {
         tooLongCount++;
@@ -121,12 +121,12 @@ function withPosition(node: NodeExtern, { v3 }: Server): NodeExtern {
   const key = isV3Contender(node) ? keyOfStorePath(node.key) : null;
   if (key === null) return node;
   const createRevision = v3?.keys.get(key)?.createRevision ?? node.createdIndex;
-  return { ...node, createdIndex: createRevision, createRevision };
+  return Object.assign(copyExtern(node, { createdIndex: createRevision }), { createRevision });
 }
 
 function filterOf({ text }: PageQuery): (node: NodeExtern) => boolean {
   const pattern = searchPattern(text);
-  return ({ key, value }) => text === "" || pattern.test(clientKey(key)) || pattern.test(value ?? "");
+  return (node) => text === "" || pattern.test(clientKey(node.key)) || pattern.test(node.value ?? "");
 }
 
 function parentOf({ key }: NodeExtern): string {
@@ -135,12 +135,12 @@ function parentOf({ key }: NodeExtern): string {
 
 /** Like `GET /kv/leases/ID`, this does not reveal the remaining time of another user's lease. */
 function rowOf(node: NodeExtern, { caller }: RouteCall, { leases }: Server): object {
-  const { key, value, createdIndex, expiration, ttl, lease: id } = node;
+  const { key, createdIndex, expiration, ttl, lease: id } = node;
   const lease = id === undefined ? null : leases?.local.get(id, leaseUserOf(caller.identity));
   const secondsLeft = expiration === null ? null : Math.max(0, ttl);
   return {
     key: clientKey(key),
-    value: value?.slice(0, PREVIEW_UNITS) ?? "",
+    value: valueStart(node, PREVIEW_UNITS) ?? "",
     createdIndex,
     lease: id ?? null,
     remaining: lease ? leases?.local.remainingSeconds(lease) : secondsLeft,

@@ -7,6 +7,7 @@ import { clientIdentity } from "../../runtime/client-identity.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { assert } from "../../errors/assert.ts";
 import { escapedParts } from "../../streams/chunks.ts";
+import { valueStart } from "../../streams/node-json.ts";
 import { closeRead, walkNodes } from "../../streams/node-walk.ts";
 import { textBody, type LocalReads } from "../../streams/read-body.ts";
 import type { RouteCall } from "../routing/route-call.ts";
@@ -64,7 +65,7 @@ function* nameParts(read: StoreEvent | Listing): Generator<string | null, void, 
     const path = node.keyPieces?.at(-1) ?? node.key;
     yield* escapedParts([path.slice(path.lastIndexOf("/") + 1)]);
     yield node.dir ? '/"' : '"';
-    if (count <= PREVIEWS_MAX) previews.push(JSON.stringify(node.value?.slice(0, PREVIEW_UNITS) ?? null));
+    if (count <= PREVIEWS_MAX) previews.push(JSON.stringify(valueStart(node, PREVIEW_UNITS)));
   }
   yield `],"beginnings":${count > PREVIEWS_MAX ? "null" : `[${previews.join(",")}]`}}`;
 }

@@ -67,5 +67,10 @@ export function searchPattern(text: string): RegExp {
 
 function around({ index, input, 0: text }: RegExpExecArray): readonly [string, string, string] {
   const end = index + text.length;
-  return [input.slice(Math.max(0, index - AROUND_UNITS), index), text, input.slice(end, end + AROUND_UNITS)];
+  // A slice would keep the whole text of a raw value alive.
+  return structuredClone([
+    input.slice(Math.max(0, index - AROUND_UNITS), index),
+    text,
+    input.slice(end, end + AROUND_UNITS),
+  ]);
 }

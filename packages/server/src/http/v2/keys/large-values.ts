@@ -3,6 +3,7 @@
 // keep them on first use, because allocation costs more than quoting. Hot path.
 
 import { quoteJson, type NodeExtern, type StoreEvent } from "@kv/store";
+import { textOrRawOf, valueLengthOf } from "@kv/store/internal";
 import { sizeOf } from "../../engine/response-body.ts";
 import { EventLines } from "./event-lines.ts";
 import { ResponseCache } from "./response-cache.ts";
@@ -81,12 +82,12 @@ export class LargeValues {
   }
 
   #quoted(node: LongNode, isCacheable: boolean): Chunks | Promise<Quoted> {
-    const { key, value } = node;
-    const last = this.#kept.find(key);
+    const last = this.#kept.find(node.key);
     const kept = last !== null && isVersionOf(last, node) ? last.quoted : null;
-    if (kept === "plain") return ['"', value, '"'];
+    if (kept === "plain") return ['"', node.value, '"'];
     if (kept !== null && kept !== "once") return kept;
-    if (value.length > SLICE_UNITS) return this.#quotedLater(node, isCacheable);
+    if (valueLengthOf(node) > SLICE_UNITS) return this.#quotedLater(node, isCacheable);
+    const { value } = node;
     if (kept === "once" && isCacheable) return this.#keep(node, [...quotedSlices(value)]);
     const quoted = quoteJson(value);
     if (isCacheable) this.#remember(node, quoted);
@@ -96,7 +97,7 @@ export class LargeValues {
   #quotedLater(node: LongNode, isCacheable: boolean): Promise<Quoted> {
     const inflight = this.#inflight.get(node.key);
     if (inflight !== undefined && isVersionOf(inflight, node)) return inflight.quoted;
-    const quoted = Promise.resolve(quotedText(node.value));
+    const quoted = Promise.resolve(quotedText(textOrRawOf(node) ?? ""));
     return isCacheable ? this.#share(node, quoted) : quoted;
   }
 
@@ -137,13 +138,9 @@ async function bodyLater(
 
 /** Reports whether serializing the event in one step would block the event loop for too long. */
 export function isVeryLong({ node, prevNode }: StoreEvent): boolean {
-  return lengthOf(node) > SLICE_UNITS || (prevNode !== null && lengthOf(prevNode) > SLICE_UNITS);
+  return valueLengthOf(node) > SLICE_UNITS || valueLengthOf(prevNode) > SLICE_UNITS;
 }
 
 function isLong(node: NodeExtern): node is LongNode {
-  return lengthOf(node) >= LONG_VALUE_UNITS;
-}
-
-function lengthOf({ value }: NodeExtern): number {
-  return value === null ? 0 : value.length;
+  return valueLengthOf(node) >= LONG_VALUE_UNITS;
 }

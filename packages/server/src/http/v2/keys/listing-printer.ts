@@ -2,6 +2,7 @@
 // produced node by node, and each directory's key prefix is built only once. Hot path.
 
 import { formatTimestamp, quoteJson, type ListingSink, type NodeFields } from "@kv/store";
+import { textOrRawOf, valueLengthOf } from "@kv/store/internal";
 import { quotedSlices } from "../../encoding/quoted-text.ts";
 import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
 import { KEYS_NAMESPACE } from "../../../entries/v2/request.ts";
@@ -42,10 +43,10 @@ export class ListingPrinter implements ListingSink {
     const key = `${this.#separator}${this.#keyPrefixes.at(-1) ?? ""}${escaped(name)}"`;
     const time = fields.expiration === null ? "" : this.#time(fields.expiration, ttl);
     this.#separator = ",";
-    if (fields.value.length > SLICE_UNITS) {
+    if (valueLengthOf(fields) > SLICE_UNITS) {
       this.#text += `${key},"value":`;
       this.#encode();
-      this.#late.push(quotedSlices(fields.value));
+      this.#late.push(quotedSlices(textOrRawOf(fields) ?? ""));
       this.#text = time + indexes(fields);
     } else this.#text += `${key},"value":${quoteJson(fields.value)}${time}${indexes(fields)}`;
   }
