@@ -18,7 +18,7 @@ async function intervals(
     close: () => {},
     // eslint-disable-next-line @typescript-eslint/require-await -- as the real one
     encode: async function* () {
-      yield new Uint8Array(stateBytes);
+      yield { length: stateBytes }; // only the size matters
     },
   } as unknown as FrozenStore;
   const snapshots = new Snapshots(
@@ -56,7 +56,7 @@ test("snapshots a large store less often", async () => {
   expect(await intervals(2_048 * 300, 100, 700)).toEqual([301, 301]);
 });
 
-test("snapshots at least every 10 × snapshotCount entries", async () => {
+test("snapshots a store below 32 MiB at least every 10 × snapshotCount entries", async () => {
   expect(await intervals(2_048 * 5_000, 100, 2_100)).toEqual([1_001, 1_001]);
 });
 
@@ -64,6 +64,18 @@ test("does not delay the snapshot of a large store if the entries are large", as
   const megabyte = new Uint8Array(1024 * 1024); // shared by all entries
   expect(await intervals(100 * 1024 * 1024, 20, 140, megabyte)).toEqual([65, 65]);
   expect(await intervals(100 * 1024 * 1024, 80, 170, megabyte)).toEqual([81, 81]);
+});
+
+test.each([64, 512, 8_192])("writes 4 bytes per byte of raft log for a store of %i MiB", async (sizeMiB) => {
+  const data = new Uint8Array(256 * 1024 - 256); // an entry takes 256 bytes more
+  expect(await intervals(sizeMiB * 1024 * 1024, 5, 2 * sizeMiB + 2, data)).toEqual([
+    sizeMiB + 1,
+    sizeMiB + 1,
+  ]);
+});
+
+test("a large store does not wait beyond the raft log's memory limit", async () => {
+  expect(await intervals(2 ** 30, 5, 25, new Uint8Array(100_000), 2_000_000)).toEqual([10, 10]);
 });
 
 test("a snapshot is taken when the raft log reaches half of its memory limit", async () => {

@@ -8,8 +8,14 @@ import { CATCH_UP } from "../config/config.ts";
 import type { Logger } from "../runtime/logger.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 
-/** The longest snapshot interval, as a multiple of `snapshotCount`. */
+/** The longest snapshot interval of a small state, as a multiple of `snapshotCount`. */
 const MAX_STRETCH = 10;
+
+/**
+ * A state above `minBytes` also waits until the new entries take `logRatio` of its size. Snapshots then write at most
+ * four bytes per byte of raft log, however large the state is, and a restart replays a proportional amount.
+ */
+const LARGE_STATE = { minBytes: 32 * 1024 * 1024, logRatio: 0.25 };
 
 /** Fractions of the raft log's memory limit: entries kept for slow followers, and entries that trigger a snapshot. */
 const KEPT_RATIO = 0.25;
@@ -140,9 +146,10 @@ export class Snapshots {
   }
 
   /** Records a snapshot from the leader, which postpones the next local one. */
-  received(index: number): void {
+  received(index: number, stateBytes: number): void {
     this.#deps.logger.info("recovered store from a snapshot of the leader", { raftIndex: index });
     this.#lastIndex = Math.max(this.#lastIndex, index);
+    this.#stateBytes = stateBytes;
     this.#featureLevel = this.#appliedLevel;
     this.#logBytes = 0;
   }
@@ -172,13 +179,16 @@ export class Snapshots {
     const { snapshotCount, logLimitBytes } = this.#deps;
     if (this.#appliedLevel > this.#featureLevel) return true;
     const entryCount = index - this.#lastIndex;
+    const maxMemoryBytes = logLimitBytes() * TRIGGER_RATIO;
+    const minMemoryBytes = Math.min(this.#stateBytes * LARGE_STATE.logRatio, maxMemoryBytes);
+    if (this.#stateBytes > LARGE_STATE.minBytes && this.#memoryBytes(index) <= minMemoryBytes) return false;
     if (entryCount > snapshotCount * MAX_STRETCH) return true;
     return isSnapshotDue({
       entryCount,
       logBytes: this.#logBytes,
       stateBytes: this.#stateBytes,
       minEntries: snapshotCount + 1,
-      maxMemoryBytes: logLimitBytes() * TRIGGER_RATIO,
+      maxMemoryBytes,
     });
   }
 
