@@ -23,6 +23,7 @@ import type { ApplyConfChangeResult, ProposeResult, StepResult } from "./results
 import { readStatus, type Status } from "./status.ts";
 import { stepDown } from "./step-leader.ts";
 import {
+  type Snapshot,
   EntryType,
   NONE,
   Role,
@@ -81,6 +82,11 @@ export class RawNode {
   /** The leader's ID, or "0" if no leader is known. */
   get lead(): NodeId {
     return this.#raft.lead;
+  }
+
+  /** The snapshot from the leader that raft has accepted and that is not durable yet. @internal */
+  get unstableSnapshot(): Snapshot | null {
+    return this.#raft.log.unstable.snapshot;
   }
 
   /** The highest index known to be committed. */

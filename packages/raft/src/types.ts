@@ -82,6 +82,13 @@ export interface SnapshotSource {
    * it throws before yielding the last chunk, so a consumer never forwards a complete but corrupt snapshot.
    */
   read(): AsyncIterable<Uint8Array>;
+  /**
+   * Set if the data of an incoming snapshot is in a temporary file. The storage may discard the file until the node
+   * claims it, and the node then treats the message as lost.
+   *
+   * @internal
+   */
+  readonly spool?: { isDiscarded(): boolean; claim(): void; discard(): void };
 }
 
 /** The state machine's contents at `meta.index`. An index of 0 means that there is no snapshot. */

@@ -67,6 +67,17 @@ export class ByteQueue {
     return bytes;
   }
 
+  /** Returns a copy of the next `sizeBytes` bytes, and leaves them in the queue. */
+  peek(sizeBytes: number): Uint8Array {
+    const bytes = this.take(sizeBytes);
+    if (sizeBytes === 0) return bytes;
+    if (this.#headOffset > 0) this.#chunks[0] = this.#chunks[0]!.subarray(this.#headOffset);
+    this.#chunks.unshift(bytes);
+    this.#headOffset = 0;
+    this.#length += sizeBytes;
+    return bytes;
+  }
+
   /** Fills `bytes` from the queue. `length` must be at least `bytes.length`. */
   copyInto(bytes: Uint8Array): void {
     const sizeBytes = bytes.length;

@@ -10,9 +10,8 @@ import type { SendingType } from "./stats.ts";
 export const MESSAGE_LIMIT_BYTES: number = 512 * 1024 * 1024;
 
 /**
- * The maximum size of a POSTed message. A snapshot holds all keys plus the last 1000 events with their old
- * and new values, and a member that cannot receive it never catches up. 4 GiB is the largest buffer in Node
- * 20.
+ * The maximum size of a POSTed message that is buffered, as a snapshot is without `spoolSnapshot`. 4 GiB is the
+ * largest buffer in Node 20.
  */
 export const POST_LIMIT_BYTES: number = 4 * 1024 * 1024 * 1024;
 

@@ -3,6 +3,7 @@
 
 import { MessageType, type Message, type NodeId } from "@kv/raft";
 import { decodeMessage, parseNodeId } from "@kv/raft/codec";
+import { BodyReader } from "./body-reader.ts";
 import {
   CAPABILITY_LEVEL,
   CAPABILITY_HEADER,
@@ -22,14 +23,16 @@ import {
 } from "./http.ts";
 import type { WarningLimiter } from "./log.ts";
 import { isOtherLog, LOG_ID_HEADER, LOG_ID_MISMATCH, logIdHeader, reportHandshake } from "./log-id.ts";
-import { MergedSnapshotReader } from "./merged-snapshot.ts";
 import type { Peer } from "./peer.ts";
 import type { Remote } from "./remote.ts";
 import { probeResponse } from "./probing.ts";
 import { PROCESS_HEADER } from "./duplicate-member.ts";
 import { deliver } from "./receiver.ts";
+import { CHECKSUM_HEADER } from "./snapshot-body.ts";
 import { areCompatible, UNANNOUNCED_VERSION } from "./versions.ts";
 
+/** The largest database that etcd 3 supports. */
+const DATABASE_LIMIT_BYTES = 8 * 1024 ** 3;
 const STREAM_PREFIX = "/raft/stream/";
 const OWN_CAPABILITY: readonly [string, string] = [CAPABILITY_HEADER, CAPABILITY_LEVEL];
 
@@ -64,11 +67,12 @@ async function post(context: HandlerContext, request: HttpRequest): Promise<Http
   const rejection = checkSender(context, request, headers);
   if (rejection !== null) return rejection;
   observeSender(context, request);
-  const receive = request.path === "/raft" ? receiveMessage : receiveMergedSnapshot;
+  if (request.path !== "/raft") return receiveMergedSnapshot(context, request, headers);
+  const receive = context.receiver.spoolSnapshot === undefined ? receiveBuffered : receiveStreamed;
   return receive(context, request, headers);
 }
 
-async function receiveMessage(
+async function receiveBuffered(
   context: HandlerContext,
   request: HttpRequest,
   headers: HttpHeaders,
@@ -78,43 +82,88 @@ async function receiveMessage(
     body = ownBytes(await request.body(POST_LIMIT_BYTES));
   } catch (error) {
     if (!(error instanceof HttpBodyError)) throw error;
+    if (error.code === "too_large") warnSnapshotRejected(context, request, error.message);
     return errorResponse(400, "error reading raft message", headers);
   }
   let message: Message;
   try {
     message = decodeMessage(body);
   } catch (error) {
-    context.warnings.warn("failed to decode raft message", {
-      code: "peer-message-invalid",
-      address: request.remote.address,
-      reason: reasonOf(error),
-    });
-    return errorResponse(400, "error unmarshaling raft message", headers);
+    return rejectUndecodable(context, request, error, headers);
   }
   return processMessage(context, message, body.length, headers);
 }
 
-// Only members with v3 storage use this route. The body is a message followed by a v3 database, which is
-// dropped.
+async function receiveStreamed(
+  context: HandlerContext,
+  request: HttpRequest,
+  headers: HttpHeaders,
+): Promise<HttpResponse> {
+  const body = new BodyReader(request.chunks, request.header(CHECKSUM_HEADER) === "crc32");
+  let message: Message;
+  try {
+    message = await body.readMessage(null, context.receiver.spoolSnapshot);
+  } catch (error) {
+    if (body.isSnapshot) {
+      warnSnapshotRejected(context, request, reasonOf(error));
+      return errorResponse(400, `failed to receive snapshot (${reasonOf(error)})`, headers);
+    }
+    if (error instanceof HttpBodyError) return errorResponse(400, "error reading raft message", headers);
+    return rejectUndecodable(context, request, error, headers);
+  }
+  return processMessage(context, message, body.position, headers);
+}
+
+// Only members with v3 storage use this route. The body is a big-endian length, a message, and a v3 database,
+// which is dropped.
 async function receiveMergedSnapshot(
   context: HandlerContext,
   request: HttpRequest,
   headers: HttpHeaders,
 ): Promise<HttpResponse> {
-  const snapshot = new MergedSnapshotReader(request.chunks);
+  const reject = (status: number, reason: string): HttpResponse => {
+    warnSnapshotRejected(context, request, reason);
+    return errorResponse(status, reason, headers);
+  };
+  const body = new BodyReader(request.chunks);
   let message: Message;
+  let sizeBytes: number;
   try {
-    message = await snapshot.readMessage();
+    sizeBytes = await body.readLength();
+    message = await body.readMessage(sizeBytes, context.receiver.spoolSnapshot);
   } catch (error) {
-    return errorResponse(400, `failed to decode raft message (${reasonOf(error)})`, headers);
+    return reject(400, `failed to decode raft message (${reasonOf(error)})`);
   }
-  if (message.type !== MessageType.Snap) return errorResponse(400, "wrong raft message type", headers);
+  if (message.type !== MessageType.Snap) return reject(400, "wrong raft message type");
   try {
-    await snapshot.skipDatabase();
+    await body.skipRest(DATABASE_LIMIT_BYTES);
   } catch (error) {
-    return errorResponse(500, `failed to save database snapshot (${reasonOf(error)})`, headers);
+    message.snapshot.source?.spool?.discard();
+    return reject(500, `failed to save database snapshot (${reasonOf(error)})`);
   }
-  return processMessage(context, message, snapshot.messageBytes, headers);
+  return processMessage(context, message, sizeBytes, headers);
+}
+
+function rejectUndecodable(
+  { warnings }: HandlerContext,
+  { remote: { address } }: HttpRequest,
+  error: unknown,
+  headers: HttpHeaders,
+): HttpResponse {
+  warnings.warn("failed to decode raft message", {
+    code: "peer-message-invalid",
+    address,
+    reason: reasonOf(error),
+  });
+  return errorResponse(400, "error unmarshaling raft message", headers);
+}
+
+function warnSnapshotRejected({ warnings }: HandlerContext, request: HttpRequest, reason: string): void {
+  warnings.warn("rejected snapshot from peer", {
+    code: "snapshot-rejected",
+    address: request.remote.address,
+    reason,
+  });
 }
 
 function processMessage(
@@ -128,6 +177,14 @@ function processMessage(
     rejection = deliver(context, message, sizeBytes);
   } catch (error) {
     rejection = reasonOf(error);
+  }
+  if (rejection !== null && message.type === MessageType.Snap) {
+    message.snapshot.source?.spool?.discard();
+    context.warnings.warn("rejected snapshot from peer", {
+      code: "snapshot-rejected",
+      from: message.from,
+      reason: rejection,
+    });
   }
   switch (rejection) {
     case null:
@@ -246,6 +303,12 @@ function checkSender(
   // A member that a forced recovery has dropped must learn of its removal. An unrelated log must not stop any member.
   const from = readNodeId(request.header("x-server-from") ?? "");
   if (from !== null && receiver.isRemoved(from) && receiver.isRelatedLog?.(logId) === true) return null;
+  if (request.method === "POST")
+    context.warnings.warn("rejected request from a peer with another raft log", {
+      code: "peer-message-rejected",
+      address,
+      reason: LOG_ID_MISMATCH,
+    });
   return errorResponse(412, LOG_ID_MISMATCH, headers);
 }
 

@@ -3,6 +3,7 @@
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { Server as HttpsServer } from "node:https";
+import { Readable } from "node:stream";
 import type { AddressInfo } from "node:net";
 import type { Message, NodeId } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
@@ -12,9 +13,17 @@ import { HttpBodyError, type HttpHandler, type HttpRequest } from "./http.ts";
 import type { Logger } from "./log.ts";
 import type { RaftReceiver } from "./receiver.ts";
 import type { PeerStats } from "./stats.ts";
+import type { SpoolSnapshot } from "./body-reader.ts";
 import { HttpTransport, type HttpTransportOptions } from "./transport.ts";
 
 export const CLUSTER: NodeId = parseNodeId("c1");
+
+/** Stands in for the disk that receives a snapshot. */
+export const spoolInMemory: SpoolSnapshot = async (state) => {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of state) chunks.push(Buffer.from(chunk));
+  return { sizeBytes: Buffer.concat(chunks).length, read: () => Readable.from(chunks) };
+};
 
 /** A clock that moves only in `advance`. */
 export class ManualClock implements Clock {

@@ -12,7 +12,7 @@ import { logIdHeader } from "./log-id.ts";
 import type { PeerStatus } from "./peer-status.ts";
 import { reportLost } from "./receiver.ts";
 import { readText } from "./response-text.ts";
-import { messageSlices } from "./snapshot-body.ts";
+import { CHECKSUM_BYTES, CHECKSUM_HEADER, messageSlices, withChecksum } from "./snapshot-body.ts";
 import type { UrlPicker } from "./url-picker.ts";
 
 /** The maximum number of queued messages. */
@@ -118,8 +118,10 @@ export class Pipeline {
     signal: AbortSignal,
     idleTimeout: IdleTimeout,
   ): Promise<void> {
-    const sizeBytes = messageSize(message);
     const isSnapshot = message.type === MessageType.Snap;
+    const hasState = message.snapshot.data !== null || message.snapshot.source !== undefined;
+    const hasChecksum = isSnapshot && hasState && this.#target.capabilities?.dialect === "kv";
+    const sizeBytes = messageSize(message) + (hasChecksum ? CHECKSUM_BYTES : 0);
     if (message.type === MessageType.App) this.#context.stats.sentAppend(this.#target.id, sizeBytes);
     const response = await this.#context.dispatcher.request({
       origin,
@@ -130,9 +132,15 @@ export class Pipeline {
         ...logIdHeader(this.#context.receiver),
         "content-type": "application/protobuf",
         "content-length": String(sizeBytes),
+        ...(hasChecksum && { [CHECKSUM_HEADER]: "crc32" }),
       },
       body: isSnapshot
-        ? Readable.from(trackProgress(messageSlices(message), idleTimeout))
+        ? Readable.from(
+            trackProgress(
+              hasChecksum ? withChecksum(messageSlices(message)) : messageSlices(message),
+              idleTimeout,
+            ),
+          )
         : encodeMessage(message),
       signal,
       headersTimeout: 0, // the signal enforces the timeout
@@ -165,12 +173,18 @@ export class Pipeline {
     const reason = reasonOf(failure);
     picker.reportFailure(origin);
     status.deactivate(reason);
-    warnings.warn("failed to send message to peer", {
-      code: "peer-send-failed",
-      peer: id,
-      url: origin,
-      reason,
-    });
+    // Each text has its own rate limit, so other failures do not hide a snapshot's.
+    warnings.warn(
+      message.type === MessageType.Snap
+        ? "failed to send snapshot to peer"
+        : "failed to send message to peer",
+      {
+        code: "peer-send-failed",
+        peer: id,
+        url: origin,
+        reason,
+      },
+    );
     reportLost(this.#context, id, message, this.sendingType);
   }
 }

@@ -1,6 +1,7 @@
 // The interface to raft. Every received message passes through `deliver`, whichever channel it arrived on.
 
 import { MessageType, NONE, type Message, type NodeId } from "@kv/raft";
+import type { SpoolSnapshot } from "./body-reader.ts";
 import type { PeerProtocol } from "./capabilities.ts";
 import type { PeerStats, SendingType } from "./stats.ts";
 
@@ -40,6 +41,8 @@ export interface RaftReceiver {
    * Reports that a peer rejected this member as removed. The member must stop. May be called more than once.
    */
   removedByCluster(): void;
+  /** If set, a snapshot streams to disk, and `process` gets it with a `source` instead of `data`. @internal */
+  readonly spoolSnapshot?: SpoolSnapshot | undefined;
   /** Returns this member's log ID, or null while it is unknown. See log-id.ts. @internal */
   logId?(): string | null;
   /** Whether only a forced recovery separates another log ID from this member's. @internal */

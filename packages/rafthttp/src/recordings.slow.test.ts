@@ -4,6 +4,7 @@
 // Two things are not covered: the entry streams of 2.0.13, which 2.3 no longer supports, and re-encoding
 // whole messages of 3.4.23, which encodes an empty ConfState differently.
 
+import { buffer } from "node:stream/consumers";
 import { createHash } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -14,7 +15,8 @@ import { isLinkHeartbeat, type FrameDecoder, type FrameEncoder } from "./frames.
 import { MessageDecoder, MessageEncoder } from "./frames-message.ts";
 import { MsgappV2Decoder, MsgappV2Encoder } from "./frames-msgappv2.ts";
 import { decodeMembersJson, encodeMembersJson } from "./members-json.ts";
-import { MergedSnapshotReader } from "./merged-snapshot.ts";
+import { spoolInMemory } from "./member.test.support.ts";
+import { BodyReader } from "./body-reader.ts";
 import { areCompatible } from "./versions.ts";
 
 // KV_FIXTURES overrides the folder of recordings.
@@ -182,12 +184,13 @@ test("reads the message of a 3.4.23 merged snapshot for several chunk sizes", as
     throw new Error("the recording has a merged snapshot");
 
   for (const chunkBytes of [1000, 65_536, 1_000_000]) {
-    const reader = new MergedSnapshotReader(inChunks(exchange.requestBytes, chunkBytes));
-    const message = await reader.readMessage();
-    await reader.skipDatabase();
+    const reader = new BodyReader(inChunks(exchange.requestBytes, chunkBytes));
+    const message = await reader.readMessage(await reader.readLength(), spoolInMemory);
+    await reader.skipRest(Number.POSITIVE_INFINITY);
+    message.snapshot = { meta: message.snapshot.meta, data: await buffer(message.snapshot.source!.read()) };
 
     expect(describeMessage(message)).toEqual(asDescribed(recorded.message));
-    expect(reader.messageBytes).toBe(recorded.messageLength);
+    expect(reader.position - 8).toBe(recorded.messageLength);
   }
 });
 

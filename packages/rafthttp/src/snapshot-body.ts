@@ -1,11 +1,38 @@
 // Encodes a message as a request body without copying its large fields. A snapshot is streamed from memory or
 // from its file, possibly to several followers concurrently.
 
+import { crc32 } from "node:zlib";
 import type { Message, SnapshotSource } from "@kv/raft";
 import { writeMessage, Writer } from "@kv/raft/codec";
 
 /** The size of each write. Byte fields smaller than this are copied into a shared buffer. */
 const SLICE_BYTES = 256 * 1024;
+
+/** The last field of a snapshot for a kv member: the CRC-32 of all bytes before it. Earlier releases skip it. */
+const CHECKSUM_FIELD = 1000;
+/** Announces that field, because corruption could otherwise hide it. */
+export const CHECKSUM_HEADER = "x-kv-checksum";
+/** The encoded size of that field. */
+export const CHECKSUM_BYTES = 7;
+
+/** Encodes the checksum field. */
+export function checksumField(crc: number): Uint8Array {
+  const writer = new Writer(CHECKSUM_BYTES);
+  writer.bytes(CHECKSUM_FIELD, Uint8Array.of(crc >>> 24, crc >>> 16, crc >>> 8, crc));
+  return writer.view();
+}
+
+/** Passes an encoded message through, and appends the checksum field. */
+export async function* withChecksum(
+  slices: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array, void, undefined> {
+  let crc = 0;
+  for await (const slice of slices) {
+    crc = crc32(slice, crc);
+    yield slice;
+  }
+  yield checksumField(crc);
+}
 
 /**
  * Yields the bytes of `encodeMessage` in slices. Large slices are views of the message's own bytes. If the

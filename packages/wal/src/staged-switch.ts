@@ -21,7 +21,8 @@ import { listSegments, readFile } from "./log-reader.ts";
 import type { WalMetadata } from "./record.ts";
 import { recreateFile, SegmentFile } from "./segment-file.ts";
 import { FENCE, segmentAt, UNFINISHED_SUFFIX } from "./segment.ts";
-import { snapshotName, writeSnapshot, type SnapshotChunks } from "./snap/snapshotter.ts";
+import { writeSnapshot, type SnapshotChunks } from "./snap/snapshot-writer.ts";
+import { snapshotName } from "./snap/snapshotter.ts";
 import { checkStateFile } from "./snap/state-reader.ts";
 import { mountPointsIn, unlessForbidden } from "./mounts.ts";
 
@@ -81,7 +82,7 @@ export class StagedSwitch {
 
   /** Stages a snapshot of the given state. */
   stage(planId: string, meta: SnapshotMeta, state: SnapshotChunks): Promise<void> {
-    return this.#stage(planId, (file) => writeSnapshot(file, meta, state));
+    return this.#stage(planId, async (file) => void (await writeSnapshot(file, meta, state)));
   }
 
   /** Stages a copy of another member's file, from the results of its `readStaged`. */

@@ -223,6 +223,8 @@ export class Loop {
     // Append the leader's held proposals before a forwarded one. If a lease renewal overtook entries that measure
     // earlier time, the lease would expire early.
     if (message.type === MessageType.Prop && raft.role === Role.Leader) proposals.flush(raft);
+    const spool = message.type === MessageType.Snap ? message.snapshot.source?.spool : undefined;
+    if (spool?.isDiscarded() === true) return;
     // Earlier entries must not be applied on top of the snapshot's configuration.
     if (message.type === MessageType.Snap && !apply.isIdle) {
       this.#heldSnapshot = message;
@@ -234,6 +236,8 @@ export class Loop {
     }
     reporter.metrics.receivedMessages++;
     const outcome = raft.step(message);
+    if (spool !== undefined && raft.unstableSnapshot === message.snapshot) spool.claim();
+    else spool?.discard();
     sender.onResponse(message);
     if (message.type === MessageType.TimeoutNow) this.#timeoutNow = { message, commit: raft.commit };
     if (outcome.ok) return;

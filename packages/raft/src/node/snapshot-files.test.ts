@@ -1,6 +1,7 @@
 // Tests chunked snapshots and `snapshotFiles`.
 
 import { expect, onTestFinished, test } from "vitest";
+import { Message, MessageType } from "../message.ts";
 import { EMPTY_CONF_STATE, type SnapshotMeta, type SnapshotSource } from "../types.ts";
 import { bytes, Cluster, readAll, TestDisk, text, type Member } from "./cluster.test.support.ts";
 import { WriteSerializer } from "./write-serializer.ts";
@@ -317,4 +318,31 @@ test("retains the entries after a snapshot while the follower is writing it", as
 
   expect(late.machine.restored.map(({ data }) => text(data))).toEqual(["first"]);
   expect(late.machine.values).toEqual(["second", "third"]);
+});
+
+test.each([
+  ["claims a spooled snapshot that it installs", 100, false, ["claim"]],
+  ["discards a spooled snapshot that is obsolete", 1, false, ["discard"]],
+  ["drops a snapshot whose spooled file is gone", 100, true, []],
+])("a follower %s", async (_, index, isDiscarded, expected) => {
+  const three = await cluster(3, new TestFiles());
+  const { node: leader } = await three.elect();
+  const { node } = three.member("3");
+  await three.settle();
+  const calls: string[] = [];
+  const spool = {
+    isDiscarded: () => isDiscarded,
+    claim: () => calls.push("claim"),
+    discard: () => calls.push("discard"),
+  };
+  const message = new Message(MessageType.Snap, node.id, leader.id, leader.term);
+  const meta = { index, term: leader.term, confState: leader.appliedConfState };
+  message.snapshot = { meta, data: bytes("[]"), source: { sizeBytes: 2, read: () => inChunks("[]"), spool } };
+  three.cut(three.member("3"));
+
+  node.step(message);
+  await three.settle();
+
+  expect(calls).toEqual(expected);
+  expect(node.appliedIndex === 100).toBe(calls.includes("claim"));
 });

@@ -14,14 +14,27 @@
 //
 // An older kvd does not hold its proposals. Its first write cancels the agreement.
 
-import { EntryType, Message, MessageType, NONE, Role, type MemoryStorage, type NodeId } from "@kv/raft";
+import { buffer } from "node:stream/consumers";
+import {
+  EntryType,
+  Message,
+  MessageType,
+  NONE,
+  Role,
+  type MemoryStorage,
+  type NodeId,
+  type Snapshot,
+  type SnapshotMeta,
+} from "@kv/raft";
 import type { RaftNode } from "@kv/raft/node";
 import type { Store } from "@kv/store";
+import { WalError } from "@kv/wal";
 import type { Clock } from "../runtime/clock.ts";
 import type { Logger } from "../runtime/logger.ts";
 import { decodeRequest, encodeRequest } from "../entries/v2/request-codec.ts";
 import { newRequest } from "../entries/v2/request.ts";
 import { indexFloorAt, recoveredIndex } from "./index-floor.ts";
+import type { MemberStorage } from "./storage.ts";
 
 /**
  * Holds `etcdIndex` after a restore, and `etcdIndex/floor/raftIndex/term` after step 2. It is in effect only
@@ -39,6 +52,7 @@ export interface FloorAgreementDeps {
   readonly store: Store;
   /** The durable part of the raft log. */
   readonly memory: MemoryStorage;
+  readonly spoolSnapshot?: MemberStorage["spoolSnapshot"];
   readonly node: () => RaftNode;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -126,16 +140,25 @@ export class FloorAgreement {
     if (!isDue()) return;
     this.#isInstalling = true;
     const pause = (): Promise<void> => new Promise((resolve) => clock.defer(resolve));
-    const chunks: Uint8Array[] = [];
-    for await (const chunk of store.freezeRaw(floor).encode({ pause })) chunks.push(chunk);
+    const meta = { index, term, confState: node().appliedConfState };
+    const snapshot = await this.#buffer(meta, store.freezeRaw(floor).encode({ pause }));
     this.#isInstalling = false;
-    if (!isDue()) return;
+    if (snapshot === null || !isDue()) return snapshot?.source?.spool?.discard();
     const message = this.#messageFromLeader(MessageType.Snap, term);
-    message.snapshot = {
-      meta: { index, term, confState: node().appliedConfState },
-      data: Buffer.concat(chunks),
-    };
+    message.snapshot = snapshot;
     node().step(message);
+  }
+
+  /** Stores the state like a snapshot from a leader. Returns null if the member stops meanwhile. */
+  async #buffer(meta: SnapshotMeta, state: AsyncIterable<Uint8Array>): Promise<Snapshot | null> {
+    const { spoolSnapshot } = this.#deps;
+    if (spoolSnapshot === undefined) return { meta, data: await buffer(state) };
+    try {
+      return { meta, data: null, source: await spoolSnapshot(state, () => meta) };
+    } catch (error) {
+      if (error instanceof WalError && error.code === "E_CLOSED") return null;
+      throw error;
+    }
   }
 
   /** Creates a message that raft accepts as a leader's. If this member leads, that requires a later term. */

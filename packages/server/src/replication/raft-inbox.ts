@@ -2,9 +2,11 @@
 
 import { MessageType, type Message } from "@kv/raft";
 import { forwardedProposals, type RaftReceiver } from "@kv/rafthttp";
+import { WalError } from "@kv/wal";
 import type { PreVoteFallback } from "./prevote-fallback.ts";
 import type { RaftStack } from "./raft-stack.ts";
 import type { RaftStackDeps } from "./raft-stack-deps.ts";
+import type { MemberStorage } from "./storage.ts";
 
 type Parts = Pick<
   RaftStack,
@@ -41,7 +43,7 @@ export class RaftInbox {
   }
 
   /** Returns the callbacks for the transport. */
-  receiver(): RaftReceiver {
+  receiver({ spoolSnapshot }: Pick<MemberStorage, "spoolSnapshot">): RaftReceiver {
     const stack = this.#stack;
     const { guard, logId } = this.#deps.divergence;
     const forwarded = forwardedProposals({
@@ -55,6 +57,13 @@ export class RaftInbox {
       process: (message) => {
         if (!guard.holds(message)) this.receive(message);
       },
+      spoolSnapshot:
+        spoolSnapshot &&
+        ((state, meta) =>
+          spoolSnapshot(state, meta).catch((error: unknown) => {
+            if (error instanceof WalError && error.code === "E_FAILED") this.#deps.events.onFatal(error);
+            throw error;
+          })),
       logId: () => logId.value,
       isRelatedLog: (other) => logId.isRelated(other),
       handshake: guard.handshake,

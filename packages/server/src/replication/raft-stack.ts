@@ -116,6 +116,7 @@ export class RaftStack {
       id: this.id,
       store: this.store,
       memory: started.memory,
+      spoolSnapshot: started.storage.spoolSnapshot,
       node: () => this.node,
       clock,
       logger,
@@ -228,7 +229,7 @@ export class RaftStack {
     this.transport = openTransport(config, {
       id: this.id,
       cluster: this.cluster,
-      receiver: this.inbox.receiver(),
+      receiver: this.inbox.receiver(started.storage),
       stats,
       clock,
       rootLogger,
@@ -401,7 +402,7 @@ export class RaftStack {
   #restored(index: number): void {
     this.proposals.replacedThrough(this.applier.term);
     this.membership.replacedThrough(this.applier.term);
-    this.snapshots.received(index);
+    this.snapshots.received(index, stateBytesOf(this.#started.memory.snapshot()));
     this.restoredIndex = index;
     this.#peers.replace(this.#others());
     this.compatMode.changed();

@@ -2,6 +2,7 @@
 
 import { EntryType } from "@kv/raft";
 import type { AsyncStateMachine } from "@kv/raft/node";
+import { stateOf } from "@kv/wal/internal";
 import type { Clock } from "../runtime/clock.ts";
 import type { RaftStack } from "./raft-stack.ts";
 
@@ -63,9 +64,10 @@ export function stateMachine(
       return NO_RESULTS;
     },
     applyConfChange: (change) => stack.applier.applyConfChange(change),
-    restore: async ({ meta, data }) => {
+    restore: async (snapshot) => {
+      const { meta } = snapshot;
       // Restore incrementally, so that heartbeats continue. Reads see the old state meanwhile.
-      await stack.store.recoverInSlices(data ?? new Uint8Array(), { pause: yieldLoop });
+      await stack.store.recoverInSlices(stateOf(snapshot), { pause: yieldLoop });
       stack.cluster.recover();
       stack.applier.restored(meta);
       onRestored(meta.index);

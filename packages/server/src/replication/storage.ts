@@ -27,6 +27,8 @@ export interface MemberStorage extends StableStorage {
   hasLog(): Promise<boolean>;
   /** @internal Absent without a data directory. */
   readonly listFiles?: DiskStorage["listFiles"];
+  /** @internal Absent without a data directory. */
+  readonly spoolSnapshot?: DiskStorage["spoolSnapshot"];
 }
 
 /** Adapts the storage of `@kv/wal`. */
@@ -39,6 +41,7 @@ export function diskStorage(
     fsyncDurations,
     hasLog,
     snapshotFiles: disk.snapshotFiles,
+    spoolSnapshot: disk.spoolSnapshot,
     save: (batch) => disk.save(batch),
     saveSnapshot: (snapshot) => disk.saveSnapshot(snapshot),
     raiseFormat: (format) => disk.raiseFormat(format),

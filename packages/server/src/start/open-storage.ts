@@ -9,6 +9,7 @@ import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import { MemoryStorage } from "@kv/raft";
 import { Store } from "@kv/store";
 import { createStorage, reopenStorage, SEGMENT_SIZE_BYTES } from "@kv/wal";
+import { stateOf } from "@kv/wal/internal";
 import type { OpenedStorage, StorageOptions } from "@kv/wal";
 import { checkPeersTakeoverMtls, checkTakeoverMtls } from "../auth/takeover-mtls.ts";
 import { NAMESPACES } from "../cluster/cluster.ts";
@@ -87,14 +88,9 @@ export async function restart(context: StartContext, converted: Store | null): P
     const plan = opened.isNew && !config.forceNewCluster ? await resumeBootstrap(opened, context) : null;
     const store = converted ?? new Store({ namespaces: NAMESPACES, now });
     if (snapshot !== null && converted === null) {
-      const state =
-        snapshot.source?.readReusingBuffer?.() ??
-        snapshot.source?.read() ??
-        snapshot.data ??
-        new Uint8Array();
       store.changes.limit(config.watchHistoryBytes ?? WATCH_HISTORY_BYTES); // for its removed directories
       // A large snapshot takes seconds to load, and the process must stay responsive.
-      await store.recoverInSlices(state, { pause: () => yieldLoop() });
+      await store.recoverInSlices(stateOf(snapshot), { pause: () => yieldLoop() });
       checkClusterVersion(store.peek(VERSION_PATH));
       checkTakeoverMtls(store, config);
       logger.info("recovered store from snapshot", { raftIndex: snapshot.meta.index });

@@ -8,3 +8,4 @@
 export { listOrEmpty } from "../file-system.ts";
 export { isWalFile } from "../segment.ts";
 export { StagedSwitch } from "../staged-switch.ts";
+export { stateOf } from "../snap/state-reader.ts";

@@ -5,6 +5,7 @@
  */
 
 export { Snapshotter } from "./snapshotter.ts";
-export type { SnapshotChunks, SnapshotterDeps } from "./snapshotter.ts";
+export type { SnapshotterDeps } from "./snapshotter.ts";
+export type { SnapshotChunks } from "./snapshot-writer.ts";
 export { readSnapshots } from "./inspect.ts";
 export type { ExaminedSnapshot } from "./inspect.ts";

@@ -4,6 +4,8 @@
 //   crc | length of the rest | length of the state | state, in chunks | metadata
 //   '---------- header, 18 bytes ------------------'
 //                              '-------------- covered by the crc --------------'
+//
+// From 32 GiB on, the two lengths take the whole header, and the CRC field follows the metadata.
 
 import { decodeSnapshot, encodeSnapshot, Reader } from "@kv/raft/codec";
 import type { Snapshot, SnapshotMeta } from "@kv/raft";
@@ -17,6 +19,10 @@ const FIELD_BYTES = 1 + VARINT_BYTES;
 
 /** The size of the header that precedes the state. */
 export const HEAD_BYTES: number = 3 * FIELD_BYTES;
+/** The size of the CRC field at the end of a wide file. */
+export const TRAILER_BYTES: number = FIELD_BYTES;
+/** The size of each length field of a wide file. */
+const WIDE_FIELD_BYTES = HEAD_BYTES / 2;
 /** The largest length that fits in a five-byte varint. */
 const LENGTH_MAX_BYTES = 2 ** 35 - 1;
 
@@ -26,20 +32,28 @@ export function encodeSnapshotTail(meta: SnapshotMeta): Uint8Array {
 }
 
 /**
- * Encodes the file header.
+ * Encodes the file header, and the trailer, which is empty unless the file is wide.
  *
  * @param tail The bytes after the state. `crc` covers the state followed by the tail.
  */
-export function encodeSnapshotHead(stateBytes: number, tail: Uint8Array, crc: number): Uint8Array {
+export function encodeSnapshotFrame(
+  stateBytes: number,
+  tail: Uint8Array,
+  crc: number,
+  isWide: boolean = FIELD_BYTES + stateBytes + tail.length > LENGTH_MAX_BYTES,
+): { readonly head: Uint8Array; readonly trailer: Uint8Array } {
   const followingBytes = stateBytes + tail.length;
-  if (FIELD_BYTES + followingBytes > LENGTH_MAX_BYTES)
-    throw new RangeError("the snapshot is larger than 32 GiB");
-  const head = new Uint8Array(HEAD_BYTES);
-  putField(head, 2 * FIELD_BYTES, STATE_TAG, stateBytes);
-  const headCrc = crc32c(head.subarray(2 * FIELD_BYTES), 0);
-  putField(head, 0, CRC_TAG, combineCrc32c(headCrc, crc, followingBytes));
-  putField(head, FIELD_BYTES, CONTENT_TAG, FIELD_BYTES + followingBytes);
-  return head;
+  const fieldBytes = isWide ? WIDE_FIELD_BYTES : FIELD_BYTES;
+  const state = encodeField(STATE_TAG, stateBytes, fieldBytes);
+  const content = encodeField(CONTENT_TAG, fieldBytes + followingBytes, fieldBytes);
+  const crcField = encodeCrc(combineCrc32c(crc32c(state, 0), crc, followingBytes));
+  if (isWide) return { head: Buffer.concat([content, state]), trailer: crcField };
+  return { head: Buffer.concat([crcField, content, state]), trailer: new Uint8Array() };
+}
+
+/** Encodes the CRC field. */
+export function encodeCrc(crc: number): Uint8Array {
+  return encodeField(CRC_TAG, crc, FIELD_BYTES);
 }
 
 /**
@@ -47,14 +61,15 @@ export function encodeSnapshotHead(stateBytes: number, tail: Uint8Array, crc: nu
  * writes directly to the final name and uses minimal varints, which need a fifth byte only above 256 MB.
  */
 export function wasSyncedFirst(bytes: Uint8Array): boolean {
+  if (bytes[0] === CONTENT_TAG) return true;
   const length = bytes.subarray(FIELD_BYTES + 1, FIELD_BYTES + VARINT_BYTES);
   return bytes[FIELD_BYTES] === CONTENT_TAG && length.every((byte) => byte >= 0x80);
 }
 
 /** The offsets, lengths and checksum in a snapshot file's header. */
 export interface SnapshotLayout {
-  /** The CRC of everything from `contentStart` to the end of the file. */
-  readonly crc: number;
+  /** The CRC of the content, or null if it follows the content. */
+  readonly crc: number | null;
   readonly contentStart: number;
   readonly contentBytes: number;
   readonly stateStart: number;
@@ -67,7 +82,7 @@ export interface SnapshotLayout {
  * @throws {Error} If the bytes are not the header of a snapshot that has a state.
  */
 export function readSnapshotLayout(start: Uint8Array): SnapshotLayout {
-  const [crc, contentField] = numberAfter(start, 0, CRC_TAG);
+  const [crc, contentField] = start[0] === CONTENT_TAG ? [null, 0] : numberAfter(start, 0, CRC_TAG);
   const [contentBytes, contentStart] = numberAfter(start, contentField, CONTENT_TAG);
   const [stateBytes, stateStart] = numberAfter(start, contentStart, STATE_TAG);
   return { crc, contentStart, contentBytes, stateStart, stateBytes };
@@ -77,7 +92,7 @@ export function readSnapshotLayout(start: Uint8Array): SnapshotLayout {
 function numberAfter(bytes: Uint8Array, offset: number, tag: number): [value: number, next: number] {
   if (bytes[offset] !== tag) throw new Error("the file does not begin like a snapshot");
   let value = 0;
-  for (let i = 1; i <= VARINT_BYTES; i++) {
+  for (let i = 1; i < WIDE_FIELD_BYTES; i++) {
     const byte = bytes[offset + i] ?? 0;
     value += (byte & 127) * 128 ** (i - 1);
     if (byte < 128) return [value, offset + i + 1];
@@ -105,12 +120,14 @@ export function decodeSnapshotFile(bytes: Uint8Array): Snapshot {
   return decodeSnapshot(content);
 }
 
-function putField(target: Uint8Array, start: number, tag: number, value: number): void {
-  target[start] = tag;
+function encodeField(tag: number, value: number, sizeBytes: number): Uint8Array {
+  const field = new Uint8Array(sizeBytes);
+  field[0] = tag;
   let rest = value;
-  for (let i = 1; i < VARINT_BYTES; i++) {
-    target[start + i] = (rest % 128) | 128;
+  for (let i = 1; i < sizeBytes - 1; i++) {
+    field[i] = (rest % 128) | 128;
     rest = Math.floor(rest / 128);
   }
-  target[start + VARINT_BYTES] = rest;
+  field[sizeBytes - 1] = rest;
+  return field;
 }

@@ -68,6 +68,22 @@ describe("a saved snapshot", () => {
     expect(Buffer.compare((await on(disk).load())!.data!, data)).toBe(0);
   });
 
+  test("is not read into memory if it is large and corrupt", async () => {
+    const disk = new SimulatedDisk();
+    await on(disk).save(metaAt(1), new Uint8Array(5));
+    disk.overwrite(`${DIR}/0000000000000002-0000000000000002.snap`, new Uint8Array(17 * 1024 * 1024));
+    let largeOpenCount = 0;
+    disk.beforeOperation = (operation, file) => {
+      if (operation === "open" && file.endsWith("2.snap")) largeOpenCount++;
+    };
+    const warnings: string[] = [];
+
+    const snapshot = await on(disk, warnings).load({ lazySnapshot: true });
+
+    expect([snapshot?.meta.index, warnings, largeOpenCount]).toEqual([1, ["snapshot-corrupt"], 1]);
+    expect(names(disk).at(-1)).toMatch(/\.broken$/);
+  });
+
   test.each([1, 256 * 1024, 600_000])("of %i bytes can be loaded lazily", async (sizeBytes) => {
     const disk = new SimulatedDisk();
     const state = new Uint8Array(sizeBytes).map((_, i) => i % 251);

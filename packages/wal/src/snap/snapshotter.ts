@@ -4,44 +4,31 @@
 
 import * as path from "node:path";
 import type { SnapshotMeta, SnapshotSource } from "@kv/raft";
-import { assert, assertBytes } from "../assert.ts";
-import { crc32c } from "../crc32c.ts";
+import { assert } from "../assert.ts";
 import { reasonOf, WalError } from "../errors.ts";
-import { listOrEmpty, removeIfPresent, SNAPSHOT_MODE, syncFile, writeAll } from "../file-system.ts";
-import type { FileHandle, FileSystem } from "../file-system.ts";
+import { listOrEmpty, removeIfPresent, SNAPSHOT_MODE, syncFile } from "../file-system.ts";
+import type { FileSystem } from "../file-system.ts";
 import { readFile } from "../log-reader.ts";
 import { purgeOldest } from "../purge.ts";
 import { BROKEN_SUFFIX, hex16, UNFINISHED_SUFFIX } from "../segment.ts";
 import { recreateFile } from "../segment-file.ts";
 import { StoredFile } from "../stored-file.ts";
 import type { WalLogger } from "../options.ts";
-import {
-  decodeSnapshotFile,
-  encodeSnapshotHead,
-  encodeSnapshotTail,
-  HEAD_BYTES,
-  wasSyncedFirst,
-} from "./snapshot-file.ts";
+import { decodeSnapshotFile, wasSyncedFirst } from "./snapshot-file.ts";
+import { writeSnapshot, type SnapshotChunks } from "./snapshot-writer.ts";
+import { Spool } from "./spool.ts";
 import { selectForHistory, type HistoryRetention } from "./history-retention.ts";
 import { IncrementalDeleter } from "./incremental-delete.ts";
-import { checkStateFile, readState, type StoredSnapshot } from "./state-reader.ts";
+import { checkStateFile, readState, stateSource, type StoredSnapshot } from "./state-reader.ts";
 
 const SUFFIX = ".snap";
 const NAME = /^[0-9a-f]{16}-[0-9a-f]{16}\.snap$/;
 
-/** The maximum size of one write, which keeps each checksum call under a millisecond. */
-const WRITE_BYTES = 1024 * 1024;
-/**
- * Fsync periodically: one fsync of 200 MB stalls the WAL's fsync for 100 ms, one of a few MiB for 10 to 15
- * ms.
- */
-const SYNC_EVERY_BYTES = 4 * 1024 * 1024;
+/** A larger file that cannot be streamed is corrupt, because neither etcd nor kv writes another layout. */
+const FALLBACK_MAX_BYTES = 16 * 1024 * 1024;
 
 /** Matches files that need no warning: etcd 3's database and replaced files, and corrupt snapshots that were renamed. */
 const KNOWN_OTHERS = /^db$|\.snap\.db$|\.broken$|^\.replaced-etcd3-/;
-
-/** A snapshot's state, as one buffer or as a sequence of chunks. */
-export type SnapshotChunks = Uint8Array | Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
 /** The dependencies of a `Snapshotter`. */
 export interface SnapshotterDeps {
@@ -51,6 +38,8 @@ export interface SnapshotterDeps {
 
 /** Saves and loads snapshots. At most one `save` may be in flight. */
 export class Snapshotter {
+  /** @internal */
+  readonly spool: Spool;
   readonly #directory: string;
   readonly #fileSystem: FileSystem;
   readonly #logger: WalLogger | null;
@@ -62,6 +51,7 @@ export class Snapshotter {
     this.#fileSystem = deps.fileSystem;
     this.#logger = deps.logger ?? null;
     this.#deleter = new IncrementalDeleter(deps.fileSystem);
+    this.spool = new Spool(this.#directory, deps.fileSystem, this.#logger);
   }
 
   /**
@@ -86,7 +76,7 @@ export class Snapshotter {
     const isLazy = (options.lazySnapshot ?? options.leavesState) === true;
     for (const name of (await this.#names(readOnly)).toReversed()) {
       const found = isLazy ? await this.#findFile(name, readOnly) : null;
-      const snapshot = found ?? (await this.#loadFile(name, readOnly));
+      const snapshot = found ?? (await this.#loadFile(name, readOnly, isLazy));
       if (snapshot !== null) return snapshot;
     }
     return null;
@@ -97,22 +87,41 @@ export class Snapshotter {
    *
    * @throws {WalError} `E_FAILED`. The partial file is removed.
    */
-  async save(meta: SnapshotMeta, data: SnapshotChunks): Promise<void> {
-    assert(!this.#isSaving, "at most one snapshot is being saved");
-    assert(meta.index > 0, "a snapshot covers at least one entry");
-    this.#isSaving = true;
-    const finished = this.#fileOf(meta);
-    const unfinished = finished + UNFINISHED_SUFFIX;
-    let leftOver = unfinished;
-    try {
+  save(meta: SnapshotMeta, data: SnapshotChunks): Promise<void> {
+    const unfinished = this.#fileOf(meta) + UNFINISHED_SUFFIX;
+    return this.#publish(meta, unfinished, async () => {
       await this.#fileSystem.makeDirectory(this.#directory);
-      const isNew = (await this.#fileSystem.status(finished)) === null;
       const file = await recreateFile(this.#fileSystem, unfinished, SNAPSHOT_MODE);
       try {
         await writeSnapshot(file, meta, data);
       } finally {
         await file.close();
       }
+    });
+  }
+
+  /**
+   * Like `save`, but only renames the file if `source` is from `spool`.
+   *
+   * @internal
+   */
+  async saveFrom(meta: SnapshotMeta, source: SnapshotSource): Promise<void> {
+    const isMoved = await this.spool.move(source, this.#fileOf(meta), (file) =>
+      this.#publish(meta, file, null),
+    );
+    if (!isMoved) await this.save(meta, source.read());
+  }
+
+  /** Gives a file its final name, after `write` has created it. */
+  async #publish(meta: SnapshotMeta, unfinished: string, write: (() => Promise<void>) | null): Promise<void> {
+    assert(!this.#isSaving, "at most one snapshot is being saved");
+    assert(meta.index > 0, "a snapshot covers at least one entry");
+    this.#isSaving = true;
+    const finished = this.#fileOf(meta);
+    let leftOver = unfinished;
+    try {
+      await write?.();
+      const isNew = (await this.#fileSystem.status(finished)) === null;
       await this.#fileSystem.rename(unfinished, finished);
       if (isNew) leftOver = finished;
       await this.#fileSystem.syncDirectory(this.#directory);
@@ -124,6 +133,7 @@ export class Snapshotter {
     } finally {
       this.#isSaving = false;
     }
+    this.spool.discardThrough(meta.index);
   }
 
   /**
@@ -215,24 +225,19 @@ export class Snapshotter {
     const found = await checkStateFile(this.#fileSystem, file);
     if (found === null) return null;
     const { meta, stateBytes, head } = found;
-    const readReusingBuffer = (): AsyncIterable<Uint8Array> =>
-      readState(this.#fileSystem, file, stateBytes, true);
-    const source = {
-      sizeBytes: stateBytes,
-      read: () => readState(this.#fileSystem, file, stateBytes),
-      readReusingBuffer,
-      readLent: readReusingBuffer,
-    };
+    const source = stateSource(this.#fileSystem, () => file, stateBytes);
     if (!readOnly) await this.#secure(file, head, meta, source.read());
     return { meta, data: null, source };
   }
 
-  async #loadFile(name: string, readOnly: boolean): Promise<StoredSnapshot | null> {
+  async #loadFile(name: string, readOnly: boolean, isFallback: boolean): Promise<StoredSnapshot | null> {
     const file = path.join(this.#directory, name);
-    const bytes = await readFile(this.#fileSystem, file);
+    const isTooLarge =
+      isFallback && ((await this.#fileSystem.status(file))?.sizeBytes ?? 0) > FALLBACK_MAX_BYTES;
+    const bytes = isTooLarge ? null : await readFile(this.#fileSystem, file);
     const snapshot = this.#decode(name, bytes);
     if (readOnly) return snapshot;
-    if (snapshot !== null) {
+    if (bytes !== null && snapshot !== null) {
       await this.#secure(file, bytes, snapshot.meta, snapshot.data ?? new Uint8Array());
       return snapshot;
     }
@@ -244,8 +249,9 @@ export class Snapshotter {
     return null;
   }
 
-  #decode(name: string, bytes: Uint8Array): StoredSnapshot | null {
+  #decode(name: string, bytes: Uint8Array | null): StoredSnapshot | null {
     try {
+      if (bytes === null) throw new Error("its length or checksum is wrong");
       const { meta, data } = decodeSnapshotFile(bytes);
       return { meta, data };
     } catch (error) {
@@ -272,33 +278,4 @@ export class Snapshotter {
 /** Returns the name of a snapshot's file. */
 export function snapshotName({ term, index }: SnapshotMeta): string {
   return `${hex16(term)}-${hex16(index)}${SUFFIX}`;
-}
-
-/** Streams the body of a snapshot file, then writes its header and fsyncs it. */
-export async function writeSnapshot(
-  file: FileHandle,
-  meta: SnapshotMeta,
-  data: SnapshotChunks,
-): Promise<void> {
-  let sizeBytes = HEAD_BYTES;
-  let syncedBytes = 0;
-  let bodyCrc = 0;
-  const append = async (chunk: Uint8Array): Promise<void> => {
-    assertBytes(chunk);
-    for (let start = 0; start < chunk.length; start += WRITE_BYTES) {
-      const part = chunk.subarray(start, start + WRITE_BYTES);
-      bodyCrc = crc32c(part, bodyCrc);
-      await writeAll(file, part, sizeBytes);
-      sizeBytes += part.length;
-      if (sizeBytes - syncedBytes < SYNC_EVERY_BYTES) continue;
-      await file.datasync();
-      syncedBytes = sizeBytes;
-    }
-  };
-  const tail = encodeSnapshotTail(meta);
-  for await (const chunk of data instanceof Uint8Array ? [data] : data) await append(chunk);
-  const stateBytes = sizeBytes - HEAD_BYTES;
-  await append(tail);
-  await writeAll(file, encodeSnapshotHead(stateBytes, tail, bodyCrc), 0);
-  await file.datasync();
 }

@@ -8,7 +8,13 @@ import { crc32c } from "../crc32c.ts";
 import { WalError } from "../errors.ts";
 import { SNAPSHOT_MODE, withFile } from "../file-system.ts";
 import type { FileHandle, FileSystem } from "../file-system.ts";
-import { HEAD_BYTES, readSnapshotLayout, type SnapshotLayout } from "./snapshot-file.ts";
+import {
+  encodeCrc,
+  HEAD_BYTES,
+  readSnapshotLayout,
+  TRAILER_BYTES,
+  type SnapshotLayout,
+} from "./snapshot-file.ts";
 
 /** The size of each chunk. */
 const CHUNK_BYTES = 1024 * 1024;
@@ -71,6 +77,19 @@ export interface StateSource extends SnapshotSource {
   readLent(): AsyncIterable<Uint8Array>;
 }
 
+/** Returns a source for the state in a file. Each read calls `file`, because a spooled file is renamed. */
+export function stateSource(fileSystem: FileSystem, file: () => string, sizeBytes: number): StateSource {
+  const readReusingBuffer = (): AsyncIterable<Uint8Array> => readState(fileSystem, file(), sizeBytes, true);
+  const read = (): AsyncIterable<Uint8Array> => readState(fileSystem, file(), sizeBytes);
+  return { sizeBytes, read, readReusingBuffer, readLent: readReusingBuffer };
+}
+
+/** Returns a snapshot's state, wherever it is. The caller must not retain a chunk after requesting the next. */
+export function stateOf(snapshot: Snapshot): Uint8Array | AsyncIterable<Uint8Array> {
+  const source: (SnapshotSource & Partial<StateSource>) | undefined = snapshot.source;
+  return source?.readReusingBuffer?.() ?? source?.read() ?? snapshot.data ?? new Uint8Array();
+}
+
 /** The snapshot that a node starts from. */
 export interface StoredSnapshot extends Snapshot {
   readonly source?: StateSource;
@@ -103,16 +122,24 @@ async function checkFile(handle: FileHandle, sizeBytes: number): Promise<StateFi
   if (sizeBytes < HEAD_BYTES) return null;
   const head = await readChunk(handle, 0, HEAD_BYTES);
   const layout = layoutIn(head);
-  if (layout === null || layout.contentStart + layout.contentBytes !== sizeBytes) return null;
-  const { crc, contentStart, stateStart, stateBytes } = layout;
+  if (layout === null) return null;
+  const { contentStart, stateStart, stateBytes } = layout;
+  const contentEnd = contentStart + layout.contentBytes;
+  if (contentEnd + (layout.crc === null ? TRAILER_BYTES : 0) !== sizeBytes) return null;
   const tailStart = stateStart + stateBytes;
-  const tailBytes = sizeBytes - tailStart;
+  const tailBytes = contentEnd - tailStart;
   if (tailBytes < 0 || tailBytes > TAIL_MAX_BYTES) return null;
   let actual = 0;
-  for await (const chunk of chunksOf(handle, contentStart, sizeBytes, true)) actual = crc32c(chunk, actual);
-  if (actual !== crc) return null;
+  for await (const chunk of chunksOf(handle, contentStart, contentEnd, true)) actual = crc32c(chunk, actual);
+  if (!(await hasCrc(handle, layout, actual))) return null;
   const { meta, data } = decodeSnapshot(await readChunk(handle, tailStart, tailBytes));
   return data === null ? { meta, stateBytes, head } : null;
+}
+
+async function hasCrc(handle: FileHandle, layout: SnapshotLayout, actual: number): Promise<boolean> {
+  if (layout.crc !== null) return layout.crc === actual;
+  const trailer = await readChunk(handle, layout.contentStart + layout.contentBytes, TRAILER_BYTES);
+  return Buffer.compare(trailer, encodeCrc(actual)) === 0;
 }
 
 function layoutIn(head: Uint8Array): SnapshotLayout | null {
@@ -129,13 +156,14 @@ async function* readChecked(
   reuseBuffer: boolean,
 ): AsyncGenerator<Uint8Array> {
   const start = await readChunk(handle, 0, HEAD_BYTES);
-  const { crc, contentStart, contentBytes, stateStart, stateBytes } = readSnapshotLayout(start);
+  const layout = readSnapshotLayout(start);
+  const { contentStart, contentBytes, stateStart, stateBytes } = layout;
   if (stateBytes !== sizeBytes) throw new Error(`it has ${stateBytes} bytes instead of ${sizeBytes}`);
   let actual = crc32c(start.subarray(contentStart, stateStart), 0);
   const stateEnd = stateStart + stateBytes;
   const checkTail = async (): Promise<void> => {
     const tail = await readChunk(handle, stateEnd, contentStart + contentBytes - stateEnd);
-    if (crc32c(tail, actual) !== crc) throw new Error("its checksum is wrong");
+    if (!(await hasCrc(handle, layout, crc32c(tail, actual)))) throw new Error("its checksum is wrong");
   };
   if (stateBytes === 0) await checkTail();
   let leftBytes = stateBytes;

@@ -6,7 +6,8 @@ import type { SaveBatch, SnapshotFiles, StableStorage } from "@kv/raft/node";
 import { reasonOf } from "../errors.ts";
 import type { DirectoryLock } from "../lock.ts";
 import type { WalLogger, SaveOptions } from "../options.ts";
-import type { SnapshotChunks, Snapshotter } from "../snap/snapshotter.ts";
+import type { Snapshotter } from "../snap/snapshotter.ts";
+import type { SpoolSnapshot } from "../snap/spool.ts";
 import { replayInChunks, type StoredFile } from "../stored-file.ts";
 import type { Wal } from "../wal.ts";
 import type { SnapshotPosition } from "../record.ts";
@@ -59,12 +60,15 @@ export class DiskStorage implements StableStorage {
    * send a snapshot from its `source`, as `@kv/rafthttp` does.
    */
   readonly snapshotFiles: SnapshotFiles;
+  /** Writes an incoming snapshot to a temporary file, which `save` then renames. @internal */
+  readonly spoolSnapshot: SpoolSnapshot;
   readonly #parts: DiskParts;
 
   constructor(parts: DiskParts) {
     this.#parts = parts;
+    this.spoolSnapshot = parts.snapshotter.spool.receive;
     this.snapshotFiles = {
-      save: (meta, state) => this.#saveOwn(meta, state),
+      save: (meta, state) => this.#saveFile(meta, () => parts.snapshotter.save(meta, state)),
       source: (meta, sizeBytes) => parts.snapshotter.source(meta, sizeBytes),
     };
   }
@@ -79,8 +83,13 @@ export class DiskStorage implements StableStorage {
    * Durably saves a snapshot, first its WAL record and then its file. Then purges files beyond the retention
    * limits.
    */
-  saveSnapshot(snapshot: Snapshot): Promise<void> {
-    return this.#saveOwn(snapshot.meta, snapshot.data ?? new Uint8Array());
+  saveSnapshot({ meta, data, source }: Snapshot): Promise<void> {
+    const { snapshotter } = this.#parts;
+    return this.#saveFile(meta, () =>
+      data === null && source !== undefined
+        ? snapshotter.saveFrom(meta, source)
+        : snapshotter.save(meta, data ?? new Uint8Array()),
+    );
   }
 
   /** See {@link Wal.raiseFormat}. */
@@ -88,11 +97,10 @@ export class DiskStorage implements StableStorage {
     return this.#parts.wal.raiseFormat(format);
   }
 
-  async #saveOwn(meta: SnapshotMeta, state: SnapshotChunks): Promise<void> {
-    const { wal, snapshotter, kept, logger } = this.#parts;
-    const { index, term } = meta;
+  async #saveFile({ index, term }: SnapshotMeta, save: () => Promise<void>): Promise<void> {
+    const { wal, kept, logger } = this.#parts;
     await wal.saveSnapshotRecord({ index, term });
-    await snapshotter.save(meta, state);
+    await save();
     await wal.release(index);
     try {
       await this.purge(kept);
@@ -151,6 +159,7 @@ export class DiskStorage implements StableStorage {
     const { wal, snapshotter, lock } = this.#parts;
     snapshotter.stopThrottling();
     try {
+      await snapshotter.spool.close();
       await wal.close();
     } finally {
       await lock?.release();
