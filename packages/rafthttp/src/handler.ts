@@ -33,6 +33,8 @@ import { areCompatible, UNANNOUNCED_VERSION } from "./versions.ts";
 
 /** The largest database that etcd 3 supports. */
 const DATABASE_LIMIT_BYTES = 8 * 1024 ** 3;
+/** A body up to this size takes one socket read, so streaming it saves no memory. */
+const BUFFERED_MAX_BYTES = 64 * 1024;
 const STREAM_PREFIX = "/raft/stream/";
 const OWN_CAPABILITY: readonly [string, string] = [CAPABILITY_HEADER, CAPABILITY_LEVEL];
 
@@ -68,8 +70,18 @@ async function post(context: HandlerContext, request: HttpRequest): Promise<Http
   if (rejection !== null) return rejection;
   observeSender(context, request);
   if (request.path !== "/raft") return receiveMergedSnapshot(context, request, headers);
-  const receive = context.receiver.spoolSnapshot === undefined ? receiveBuffered : receiveStreamed;
+  const receive =
+    context.receiver.spoolSnapshot !== undefined && needsStreaming(request)
+      ? receiveStreamed
+      : receiveBuffered;
   return receive(context, request, headers);
+}
+
+/** Whether the body may be large, or has a checksum to verify. */
+function needsStreaming(request: HttpRequest): boolean {
+  if (request.header(CHECKSUM_HEADER) !== undefined || request.header("transfer-encoding") !== undefined)
+    return true;
+  return Number(request.header("content-length")) > BUFFERED_MAX_BYTES;
 }
 
 async function receiveBuffered(
