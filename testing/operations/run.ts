@@ -42,6 +42,8 @@ interface ClusterOptions {
 interface KvOptions extends ClusterOptions {
   readonly command?: Command;
   readonly state?: "auto" | "new";
+  /** The feature level of the new cluster. Default: that of `kvctl cluster init`. */
+  readonly level?: number;
 }
 
 /** The prefix of the data that the cluster holds from the start. */
@@ -108,9 +110,10 @@ export class Run implements AsyncDisposable {
   }
 
   /** Starts a cluster from `kvctl cluster init`, and both applications. */
-  async startKv({ command, state = "auto", ...options }: KvOptions = {}): Promise<SecureCluster> {
+  async startKv({ command, state = "auto", level, ...options }: KvOptions = {}): Promise<SecureCluster> {
     const settingsOf = async (member: Member) => ({
       "initial-cluster-state": state,
+      ...(level !== undefined && { "initial-feature-level": level }),
       ...(await this.#settingsOf(member, options)),
     });
     const cluster = this.#stack.use(await SecureCluster.start({ command, settingsOf }));

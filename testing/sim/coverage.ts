@@ -95,10 +95,12 @@ export const COVERED = [
   "streamGap",
   "statesCompared",
   "tokenAfterRecovery",
-  // Feature level 2
+  // Feature levels 2 and 3
   "upgradedFrom0",
   "upgradedFrom1",
+  "upgradedFrom2",
   "endedAtLevel2",
+  "endedAtLevel3",
   "v3CompareSucceeded",
   "v3CompareFailed",
   "v3Transferred",

@@ -124,7 +124,7 @@ export class Operator {
   }
 
   /** Asks a member once to raise the feature level. */
-  raiseFeatureLevel({ running }: Machine, level: 1 | 2): void {
+  raiseFeatureLevel({ running }: Machine, level: 1 | 2 | 3): void {
     const raise = async ({ server, machine }: Incarnation): Promise<void> => {
       try {
         const previous = server.featureLevel;
@@ -132,6 +132,7 @@ export class Operator {
         this.#raisedLevel = Math.max(this.#raisedLevel, level);
         if (level === 2 && previous < 2)
           this.#world.count(previous === 0 ? "upgradedFrom0" : "upgradedFrom1");
+        if (level === 3 && previous === 2) this.#world.count("upgradedFrom2");
       } catch (error) {
         if (!(error instanceof KvError || error instanceof EtcdError)) throw error;
         this.#world.count("levelNotRaised");

@@ -21,6 +21,8 @@ export interface Shape {
   readonly startSpreadMs: number;
   /** The founders' --initial-cluster-state. With `existing`, each has `new` until it has run. */
   readonly state: "new" | "existing" | "auto";
+  /** Whether v3 clients also write binary values, which level 3 stores differently. */
+  readonly hasBinaryValues?: boolean;
   /** Whether the plan takes the cluster to feature level 2 and has v3 clients. */
   readonly hasV3?: boolean;
   /** Whether the change log, and the history in a snapshot, hold only about 25 events. */
@@ -95,7 +97,7 @@ type SimpleFault =
     }
   /** All disks are lost except that of the target. */
   | { readonly kind: "forceNewCluster"; readonly target: Target; readonly crashAt: number }
-  | { readonly kind: "raiseLevel"; readonly target: Target; readonly level?: 2 }
+  | { readonly kind: "raiseLevel"; readonly target: Target; readonly level?: 2 | 3 }
   | { readonly kind: "backup"; readonly target: Target }
   | { readonly kind: "removeMember" | "updateMember"; readonly target: Target };
 

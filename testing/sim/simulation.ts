@@ -16,7 +16,7 @@ import { drawPlan, drawShape, withLevelActions, type Shape } from "./plan.ts";
 import { Recoveries } from "./recoveries.ts";
 import { minimize } from "./shared.ts";
 import { Takeover } from "./takeover/takeover.ts";
-import { isV3Seed, withV3 } from "./v3-plan.ts";
+import { isLevel3Seed, isV3Seed, withLevel3, withV3 } from "./v3-plan.ts";
 import { Generations } from "./workloads/generations.ts";
 import { isRevocationSeed, Revocations } from "./workloads/revocations.ts";
 import type { Workload } from "./workloads/workload.ts";
@@ -80,7 +80,10 @@ function draw(
   if (client) return withClientFaults(world.random("client"), shape, plan);
   if (isRevocationSeed(seed) && seed % 3 > 0)
     return { shape: { ...shape, options: { ...shape.options, featureLevel: 2 } }, plan };
-  return isV3Seed(seed) ? withV3(world.random("v3 plan"), shape, plan) : { shape, plan };
+  if (!isV3Seed(seed)) return { shape, plan };
+  const v3 = withV3(world.random("v3 plan"), shape, plan);
+  // A lifecycle plan has chosen the faults that its recoveries can tolerate.
+  return isLevel3Seed(seed) ? withLevel3(world.random("level 3"), v3, !isLifecycleSeed(seed)) : v3;
 }
 
 async function run(world: World, options: SimulationOptions): Promise<SimulationResult> {

@@ -1,4 +1,4 @@
-// Takes an ordinary or lifecycle plan to feature level 2, and adds clients of all three APIs on the same keys.
+// Takes an ordinary or lifecycle plan to feature level 2 or 3, and adds clients of all three APIs on the same keys.
 
 import { drawTarget, TXN_KINDS, type Action, type Operation, type Shape, type Step } from "./plan.ts";
 import type { RandomStream } from "./shared.ts";
@@ -60,4 +60,43 @@ export function withV3(
     shape: { ...shape, hasTinyLog: random.chance(0.75) },
     plan: [...plan, ...steps.map((step, i) => ({ ...step, number: plan.length + i }))],
   };
+}
+
+/** Whether a seed's v3 plan continues to level 3, as two in three do. */
+export function isLevel3Seed(seed: number): boolean {
+  return seed % 3 !== 1;
+}
+
+/**
+ * Takes the result of `withV3` to level 3. Half of the clusters that would start at level 2 start there, and the others are
+ * upgraded under load. With `hasCrashes`, members crash during the first attempts.
+ */
+export function withLevel3(
+  random: RandomStream,
+  { shape: usual, plan }: { shape: Shape; plan: Action[] },
+  hasCrashes: boolean,
+): { shape: Shape; plan: Action[] } {
+  const shape = { ...usual, hasBinaryValues: true };
+  const { planEndMs, options } = shape;
+  const setting = (["featureLevel", "initialFeatureLevel"] as const).find((name) => options[name] === 2);
+  if (setting !== undefined && random.chance(0.5))
+    return { shape: { ...shape, options: { ...options, [setting]: 3 } }, plan };
+
+  const steps: (Step & { atMs: number })[] = [];
+  const firstMs = random.between(Math.floor(planEndMs / 2), Math.floor(planEndMs * 0.75));
+  for (let atMs = firstMs; atMs < planEndMs; atMs += UPGRADE_INTERVAL_MS) {
+    steps.push({ atMs, fault: { kind: "raiseLevel", target: drawTarget(random), level: 3 } });
+    if (!hasCrashes || atMs > firstMs + UPGRADE_INTERVAL_MS) continue;
+    const [target, exit, downMs] = [drawTarget(random), "kill", random.between(50, 600)] as const;
+    const soonMs = Math.min(planEndMs, atMs + random.between(0, 4 * shape.latencyMs + 10));
+    steps.push(
+      random.pick<Step & { atMs: number }>([
+        // The next disk operations write the format record and the entry.
+        { atMs, fault: { kind: "crashInDiskOperation", target, nth: random.between(1, 6) } },
+        { atMs: soonMs, fault: { kind: "restart", target, exit, downMs } },
+        { atMs: soonMs, fault: { kind: "restartAll", exit, downMs } },
+      ]),
+    );
+  }
+  return { shape, plan: [...plan, ...steps.map((step, i) => ({ ...step, number: plan.length + i }))] };
 }

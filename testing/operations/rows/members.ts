@@ -1,4 +1,5 @@
-// The rows that affect one member at a time: docs/operate/rolling-upgrade.md, docs/operate/membership.md and failures.
+// The rows that affect one member at a time: rolling-upgrade.md, feature-levels.md and membership.md in docs/operate,
+// and failures.
 
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -38,9 +39,27 @@ export const MEMBER_ROWS: readonly Row[] = [
       await using stack = new AsyncDisposableStack();
       const dir = await mkdtemp(join(tmpdir(), "kv-release-"));
       stack.defer(() => rm(dir, { recursive: true, force: true }));
-      const cluster = await run.startKv({ command: [process.execPath, await buildPreviousRelease(dir)] });
+      const command = [process.execPath, await buildPreviousRelease(dir)] as const;
+      const cluster = await run.startKv({ command, level: 2 });
       await run.kvctl("backup", "--to", join(cluster.dir, "backups"));
       await restartMembers(run);
+    },
+  },
+  {
+    name: "level",
+    title: "the upgrade from feature level 2 to 3",
+    tolerates: [],
+    async perform(run) {
+      const cluster = await run.startKv({ level: 2 });
+      await run.kvctl("backup", "--to", join(cluster.dir, "backups"));
+      assert.match(
+        await run.kvctl("cluster", "upgrade", "--level=3", "--yes"),
+        /^Raised the feature level to 3/,
+      );
+      await run.progress();
+      // The members load files of both levels.
+      await restartMembers(run);
+      assert.match(await run.kvctl("cluster", "verify"), /All members have the same state/);
     },
   },
   {

@@ -78,7 +78,7 @@ export const RECOVERY_ROWS: readonly Row[] = [
       const cluster = await run.startEtcd();
       await run.go.start(run.login);
       await run.kvctl("restore", await snapshotAndStop(run), "--data-dir", cluster.members[0]!.dataDir);
-      const flags = ["--initial-cluster-state=auto", "--initial-feature-level=2", "--client-cert-user"];
+      const flags = ["--initial-cluster-state=auto", "--initial-feature-level=3", "--client-cert-user"];
       const started = cluster.members.map((member) => member.spawn([...cluster.flagsOf(member), ...flags]));
       await Promise.all(started.map((kvd) => kvd.logged(IS_PUBLISHED, PROGRESS)));
       await run.startKvApplication();

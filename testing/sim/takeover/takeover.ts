@@ -44,7 +44,12 @@ export class Takeover {
     const deps = {
       network,
       random: (purpose: string) => world.random(purpose),
-      options: () => ({ replaceEtcd3: true, enableV2: true, walDir: this.#walDir }),
+      options: () => ({
+        replaceEtcd3: true,
+        initialFeatureLevel: 3 as const,
+        enableV2: true,
+        walDir: this.#walDir,
+      }),
       onStarted: () => void (this.#hasServed = true),
     };
     this.#machines = Array.from(
@@ -203,7 +208,7 @@ export class Takeover {
         server.members().length,
         server.featureLevel,
       ];
-      if (!isDeepStrictEqual(identity, [id, CLUSTER_ID, learners, members.length, 2]))
+      if (!isDeepStrictEqual(identity, [id, CLUSTER_ID, learners, members.length, 3]))
         world.violate("identity", `${machine.name} is ${JSON.stringify(identity)}`);
       const aside = [...machine.disk.content.files].filter(([name]) => name.includes("replaced-etcd3-"));
       if (

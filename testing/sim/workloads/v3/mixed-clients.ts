@@ -40,6 +40,9 @@ interface Shared {
   readonly leases: Leases;
 }
 
+/** Stands for 128 bytes that are not UTF-8, which is the shortest value that the store keeps as bytes. */
+const BINARY_SUFFIX = "\udcff".repeat(128);
+
 /** The clients that a cluster has only if its plan takes it to level 2. */
 export class MixedClients {
   readonly #context: WorkloadContext;
@@ -68,7 +71,7 @@ export class MixedClients {
     if (cluster.shape.hasTinyLog === true) world.count("tinyLogChecked");
     const members = cluster.members.flatMap(({ running }) => running ?? []);
     if (members.some(({ server }) => server.featureLevel < 2)) return;
-    world.count("endedAtLevel2");
+    world.count(members.some(({ server }) => server.featureLevel < 3) ? "endedAtLevel2" : "endedAtLevel3");
     for (const member of members) {
       const states = [new Map(keysOf(member).map((kv) => [kv.key, kv])), model.at(member.server.etcdIndex)];
       const [actual, expected] = states.map((state) =>
@@ -199,9 +202,10 @@ export class MixedClients {
       ? random.pick([RANGES[1]!, RANGES[2]!, RANGES[3]!, RANGES[5]!])
       : null;
     const keys = new Set([random.pick(TREE_KEYS), random.pick(TREE_KEYS)]);
+    const suffix = this.#context.cluster.shape.hasBinaryValues === true ? BINARY_SUFFIX : "";
     const writes: RequestOp[] = [...keys]
       .filter((key) => deletion === null || !includes(deletion, key))
-      .map((key) => put(key, `${this.#context.log.nextValue()}`, { prevKv: true }));
+      .map((key) => put(key, `${this.#context.log.nextValue()}${suffix}`, { prevKv: true }));
     if (deletion !== null)
       writes.splice(random.below(3), 0, del(deletion.key, deletion.rangeEnd, { prevKv: true }));
     const read = range(RANGES[1]!);
