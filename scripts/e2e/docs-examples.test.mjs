@@ -34,7 +34,7 @@ const PREREQUISITES = new Map([
 const CLUSTER = `a$ export ETCD_NAME=a IP=10.0.0.1
 b$ export ETCD_NAME=b IP=10.0.0.2
 c$ export ETCD_NAME=c IP=10.0.0.3
-abc$ export ETCD_DATA_DIR=/var/lib/kvd/default ETCD_FEATURE_LEVEL=1 ETCD_INITIAL_FEATURE_LEVEL=2 \\
+abc$ export ETCD_DATA_DIR=/var/lib/kvd/default ETCD_FEATURE_LEVEL=1 ETCD_INITIAL_FEATURE_LEVEL=3 \\
   ETCD_INITIAL_CLUSTER_STATE=auto ETCD_INITIAL_CLUSTER_TOKEN=production-1 \\
   ETCD_LISTEN_CLIENT_URLS=http://$IP:2379 ETCD_ADVERTISE_CLIENT_URLS=http://$IP:2379 \\
   ETCD_LISTEN_PEER_URLS=http://$IP:2380 ETCD_INITIAL_ADVERTISE_PEER_URLS=http://$IP:2380 \\
@@ -42,7 +42,7 @@ abc$ export ETCD_DATA_DIR=/var/lib/kvd/default ETCD_FEATURE_LEVEL=1 ETCD_INITIAL
 $ export ETCDCTL_ENDPOINTS=http://10.0.0.1:2379,http://10.0.0.2:2379,http://10.0.0.3:2379
 a$ export ETCDCTL_ENDPOINTS=http://10.0.0.1:2379
 abc$ kvd
-$ for n in 1 2 3; do until curl -s http://10.0.0.$n:2379/kv/features | grep -q '"level":2'; do sleep 0.2; done; done`;
+$ for n in 1 2 3; do until curl -s http://10.0.0.$n:2379/kv/features | grep -q '"level":3'; do sleep 0.2; done; done`;
 const NEEDS_CLUSTER =
   /^docs\/operate\/(membership|rolling-upgrade|backup-restore|undo|disaster-recovery)\.md$/;
 
