@@ -56,6 +56,7 @@ describe.skipIf(ETCD_35 === "")("a takeover together with 1.3.0", { timeout: 300
     );
     const current = cluster.members.find((member) => !old.includes(member))!;
     const features = await cluster.send("GET", `${current.clientUrl}/kv/features`);
+    expect(features).toContain('"level":2');
     expect(features.includes("no-default-guest")).toBe(converter === "this build");
     const warnings = () => current.process.log.match(/code=client-cert-user-implied/g)?.length ?? 0;
     await expect.poll(warnings, { timeout: PATIENT.timeoutMs }).toBe(converter === "1.3.0" ? 1 : 0);

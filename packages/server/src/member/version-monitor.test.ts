@@ -8,7 +8,7 @@ import { newMember } from "../cluster/member.ts";
 import { Proposals } from "../propose/proposals.ts";
 import { decodeRequest } from "../entries/v2/request-codec.ts";
 import { rememberingLogger } from "../server.test.support.ts";
-import { VersionMonitor } from "./version-monitor.ts";
+import { pendingInitialLevel, VersionMonitor } from "./version-monitor.ts";
 import { clusterVersionOf, isLowerRelease, isVersion } from "../cluster/versions.ts";
 
 const OWN = parseNodeId("1");
@@ -97,3 +97,22 @@ test.each([
 
   expect(polled).toEqual(expected);
 });
+
+test.each([
+  { wanted: 3, peers: [3, null], markedLevel: 0, level: 3 },
+  { wanted: 3, peers: [3, 2], markedLevel: 0, level: 2 },
+  { wanted: 3, peers: [3, 2], markedLevel: 2, level: 2 },
+  { wanted: 3, peers: [3, 1], markedLevel: 0, level: 2 },
+  { wanted: 3, peers: [3, 3], markedLevel: 2, level: 0 },
+  { wanted: 1, peers: [3, 3], markedLevel: 0, level: 1 },
+])(
+  "initial level $wanted with peers $peers and a WAL of level $markedLevel gives $level",
+  ({ wanted, peers, markedLevel, level }) => {
+    const stack = {
+      cluster: { featureLevel: 0, members: () => peers.map((_, id) => ({ id })) },
+      transport: { maxFeatureLevel: (id: number) => peers[id] },
+      formatGuard: { markedLevel },
+    };
+    expect(pendingInitialLevel(wanted, stack as never)).toBe(level);
+  },
+);

@@ -30,15 +30,22 @@ test("new data gets the initial level, also if the first start ends before an el
   expect(await levelAfterStart(directory.path, { ...INITIAL, featureLevel: 1 })).toBe(2);
 });
 
+test("a cluster keeps its level if its initial level is raised later", async () => {
+  await using directory = await temporaryDirectory();
+  expect(await levelAfterStart(directory.path, INITIAL)).toBe(2);
+  expect(await levelAfterStart(directory.path, { initialFeatureLevel: 3 })).toBe(2);
+});
+
 test.for([
   ["a016240", 0],
   ["1.0.0", 0],
   ["1.1.0/level-1", 1],
+  ["1.3.0/level-2", 2],
 ] as const)("the data of %s stays at level %i", async ([release, level]) => {
   await using directory = await temporaryDirectory();
   unpackArchive(join(FIXTURES, release, "data.tar.gz"), directory.path);
 
-  expect(await levelAfterStart(directory.path, INITIAL)).toBe(level);
+  expect(await levelAfterStart(directory.path, { initialFeatureLevel: 3 })).toBe(level);
 });
 
 test("a backup keeps its level if it is restored in place of a cluster with an initial level", async () => {

@@ -128,3 +128,24 @@ test("the source draws a part of the ID only if all members accept that", () => 
   expect(ids.map((one) => isOfPlan(one, drawn))).toEqual([true, true, false, false]);
   expect(ids.map((one) => isOfPlan(one, mixed))).toEqual([true, false, false, false]);
 });
+
+function planAt(levels: readonly (number | undefined)[], begunId: string | null = null) {
+  const decision = decideTakeover(
+    levels.map((level, at) => report("abc"[at]!, 5, 5, { level })),
+    begunId,
+  );
+  if (decision.outcome !== "convert") throw new Error(decision.outcome);
+  return decision.plan;
+}
+
+test("selects level 3 only if all members report it, and finishes a takeover that began at level 2", () => {
+  const previous = planAt([undefined, undefined, undefined]);
+  const plan = planAt([3, 3, 3]);
+  expect([previous.level, plan.level, isOfPlan(previous.id, plan)]).toEqual([2, 3, false]);
+  expect([planAt([3, undefined, 3]), planAt([3, 3, 2]), planAt([3, 3, 3], previous.id)]).toEqual([
+    previous,
+    previous,
+    previous,
+  ]);
+  expect(planAt([3, 3, 3], plan.id)).toEqual(plan);
+});
