@@ -5,6 +5,7 @@ import { budgetBytes } from "@kv/server/internal/memory";
 import { afterEach, expect, test, vi } from "vitest";
 import { unpackRecording } from "../../../../testing/support/etcd3-recordings.mjs";
 import { kvctl, temporaryDirectory, traceOf } from "./data.test.support.ts";
+import { takeoverLines, takeoverReportOf } from "./rehearsal.ts";
 
 vi.mock("@kv/server/internal/memory", { spy: true });
 afterEach(() => void vi.mocked(budgetBytes).mockReset());
@@ -41,6 +42,42 @@ test.each([1e9, 1_000])(
     expect(traceOf(path)).toEqual(before);
   },
 );
+
+test("names the memory with which many leases fit", () => {
+  const counts = { revision: 1, keyCount: 0, v2KeyCount: 0, userCount: 0, roleCount: 0 };
+  const survey = { ...counts, leaseCount: 100_000, neededBytes: 4e7, isAuthEnabled: false, obstacles: [] };
+
+  expect(takeoverLines(takeoverReportOf(survey, false), undefined).join("\n")).toMatch(
+    /-space-size=584\)\n +the leases need that much/,
+  );
+});
+
+test("restores a snapshot of etcd at level 3 or 2, and members agree only at the same level", async () => {
+  using directory = temporaryDirectory("v3423-mixed-v3");
+  const file = join(directory.path, "snapshot.db");
+  const database = readFileSync(join(directory.path, "data/member/snap/db"));
+  writeFileSync(file, Buffer.concat([database, createHash("sha256").update(database).digest()]));
+  const cluster = "--initial-cluster=a=http://a:2380,b=http://b:2380,c=http://c:2380";
+  const restore = (name: string, ...flags: string[]) =>
+    kvctl(
+      "-o",
+      "json",
+      "restore",
+      file,
+      "--data-dir",
+      join(directory.path, name),
+      `--name=${name}`,
+      cluster,
+      ...flags,
+    );
+
+  expect((await restore("a", "--level=1")).stderr).toContain("requires level 2 or higher");
+  const results = [await restore("a"), await restore("b"), await restore("c", "--level=2")];
+
+  const [a, b, c] = results.map(({ stdout }) => JSON.parse(stdout));
+  expect([a.level, b.level, c.level]).toEqual([3, 3, 2]);
+  expect([b.clusterId === a.clusterId, c.clusterId === a.clusterId]).toEqual([true, false]);
+});
 
 test("does not decide for members of different clusters, and reports kvd's error as an obstacle", async () => {
   using first = temporaryDirectory("v3423-mixed-v3");

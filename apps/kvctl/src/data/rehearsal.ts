@@ -5,13 +5,14 @@ import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import {
   decideTakeover,
+  keysBytesFor,
   MAX_FEATURE_LEVEL,
   readEtcdMember,
   StartError,
   type EtcdReport,
   type Survey,
 } from "@kv/server/internal/backend";
-import { allocate, budgetBytes, keysBytesFor, limitsFor, processLimits } from "@kv/server/internal/memory";
+import { allocate, budgetBytes, limitsFor, processLimits } from "@kv/server/internal/memory";
 import { nodeFileSystem } from "@kv/wal";
 import type { MemberPaths } from "./locate.ts";
 import { line } from "./report-text.ts";

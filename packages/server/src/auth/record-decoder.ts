@@ -2,11 +2,12 @@
 
 import type { z } from "zod";
 import { decodeJson } from "./go-json.ts";
+import { CACHE_SIZES } from "../memory/allocation.ts";
 
 /** The cache is cleared when it reaches this size. */
 const KEPT_LIMIT = 1_024;
 /** Each grant leaves a previous version of its role in the cache, so their total length is limited too. */
-const KEPT_UNITS_LIMIT = 8 * 2 ** 20;
+const KEPT_UNITS_LIMIT = CACHE_SIZES.accounts;
 
 /** A caching JSON decoder for one schema. */
 export class RecordDecoder<T> {

@@ -16,7 +16,8 @@ import {
 import type { FileSystem } from "@kv/wal";
 import { importAccounts } from "../auth/etcd-accounts.ts";
 import { recordTakeover } from "../auth/takeover-record.ts";
-import { keysBytesFor, leaseLimit, limitsFor } from "../memory/allocation.ts";
+import { limitsFor } from "../memory/allocation.ts";
+import { keysBytesFor, leaseLimit } from "../memory/lease-limit.ts";
 import { markShortScale } from "../replication/index-floor.ts";
 import { runSliced } from "../scheduling/time-slicing.ts";
 import { BoltError, numberIn, openBolt, type OpenBolt, type OpenBucket } from "./bolt-reader.ts";

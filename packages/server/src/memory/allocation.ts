@@ -1,14 +1,15 @@
-// Derives the memory budget from the limits of the process, and divides it between its consumers.
+// The ledger of a member's memory. It derives the budget from the limits of the process, and has the size of every
+// pool and cache. A new long-lived consumer takes its figure from this file, and gets a row in `ledgerOf`.
 //
-//   budget:   | keys 80 % | event history 20 % |   estimated by @kv/store, wherever V8 puts the strings
-//   raft log: | as much again |                    entry payloads, outside the heap
-//   readers:  | 30 % of the clustered budget |     what responses buffer or keep alive
+//   stored:     keys 80 % and event history 20 % of the budget, as @kv/store estimates them; the raft log as much again
+//   pools:      fractions of the clustered budget for what clients send and read, and the rest for their connections
+//   spare heap: what the store leaves, which several short-lived consumers are each offered
+//   caches:     fixed sizes
 //
-// The rest of the memory is for the runtime, connections, requests in flight, garbage, and snapshots from the leader.
-// A new long-lived consumer takes its fraction from `allocate`, and evicts to stay within it.
+// The runtime and the stored data can all be full indefinitely, so they fit into the memory. The other rows are
+// overcommitted on purpose: each fills under another kind of load, and drains within seconds or drops its slowest
+// clients. Strict shares would reject ordinary bursts while most of the memory is idle. See `OVERCOMMITMENT`.
 
-import { LEASE_BYTES, LEASE_LIMITS } from "@kv/store";
-import { MANY_LEASES_LEVEL } from "@kv/store/internal";
 import type { ProcessLimits } from "./process-limits.ts";
 
 const MIB = 1024 * 1024;
@@ -48,7 +49,50 @@ const HISTORY_RATIO = 0.2;
 const READERS_RATIO = 0.3;
 
 /** The fraction of the keys' budget that leases may take. */
-const LEASES_RATIO = 0.25;
+export const LEASES_RATIO = 0.25;
+
+/** What responses may hold until slow readers are dropped, in multiples of the readers' limit. See `FairShare`. */
+export const READERS_OVERLOAD = { limit: 2, reserve: 1, share: 0.5 } as const;
+
+/** The copies of its body that a request holds, from socket chunks to the raft entry. */
+const UPLOAD_COPIES = 5;
+
+/** These fractions of the uploads' pool keep one caller's uploads from delaying other callers' small uploads. */
+export const UPLOAD_FAIR_RATIOS = { reserve: 0.5, share: 0.25 } as const;
+
+/** The fractions of `retainedLimitBytes` that other consumers are offered while a snapshot may take all of it. */
+export const SPARE_HEAP_RATIOS = { decodedRequests: 1, writeResponses: 1, listings: 0.5 } as const;
+
+/** A caller whose decoded requests take at most `share` bytes continues from the reserve. */
+export const DECODED_REQUESTS: Omit<Pool, "limit"> = { reserve: 2 * MIB, share: MIB / 2 };
+
+type Cache =
+  | "v2Responses"
+  | "v2EventLines"
+  | "listingBodies"
+  | "watchBatches"
+  | "v3WatchBatches"
+  | "accounts"
+  | "auditRepeats";
+
+/** The capacity of each cache, in bytes or UTF-16 units. Caches of a few thousand small entries count as runtime. */
+export const CACHE_SIZES: Readonly<Record<Cache, number>> = {
+  /** v2 listings have one such cache, and large v2 values another. */
+  v2Responses: 16 * MIB,
+  v2EventLines: 4 * MIB,
+  listingBodies: 8 * MIB,
+  watchBatches: 4 * MIB,
+  v3WatchBatches: 8 * MIB,
+  /** Decoded users have one such cache, and decoded roles another. */
+  accounts: 8 * MIB,
+  auditRepeats: MIB,
+};
+
+/**
+ * The intended bounds of the ledger, in multiples of the memory of a process whose heap limit is half of it: `lasting`
+ * for the runtime and the stored data, and `sum` for all rows.
+ */
+export const OVERCOMMITMENT = { lasting: 0.9, sum: 2.7 } as const;
 
 /** The fraction of the heap that the store leaves which gRPC connections may take. */
 const CONNECTIONS_HEAP_RATIO = 0.5;
@@ -96,17 +140,6 @@ export function allocate(sizeBytes: number): MemoryAreas {
   };
 }
 
-/** Returns the most leases that a member grants, given the budget for keys. */
-export function leaseLimit(keysBytes: number, featureLevel: number): number {
-  const count = featureLevel < MANY_LEASES_LEVEL ? 0 : Math.floor((keysBytes * LEASES_RATIO) / LEASE_BYTES);
-  return Math.max(LEASE_LIMITS.count, count);
-}
-
-/** Returns the budget for keys that data needs at feature level 3. `usedBytes` includes its leases. */
-export function keysBytesFor(usedBytes: number, leaseCount: number): number {
-  return Math.max(usedBytes, leaseCount < LEASE_LIMITS.count ? 0 : (leaseCount * LEASE_BYTES) / LEASES_RATIO);
-}
-
 /** Returns how much stale data a snapshot may keep alive while the keys and the history take `usedBytes`. */
 export function retainedLimitBytes(limits: ProcessLimits, usedBytes: number): number {
   const heapBytes = Math.max(MIN_BUDGET_BYTES, limits.heapBytes - BASE_HEAP_BYTES);
@@ -142,4 +175,65 @@ export function connectionHeapBytes(limits: ProcessLimits, usedBytes: number): n
 /** Returns the size of WAL segments. A restart reads whole segments into memory, so they must fit the budget too. */
 export function walSegmentBytes(limits: ProcessLimits, defaultBytes: number): number {
   return Math.min(defaultBytes, Math.max(MIN_BUDGET_BYTES, Math.floor(limits.residentBytes / 32)));
+}
+
+/** The limits of a pool that callers share. See `FairShare`. It holds at most `limit` plus `reserve`. */
+interface Pool {
+  readonly limit: number;
+  readonly reserve: number;
+  readonly share: number;
+}
+
+/** Returns the pools that all listeners and members of a process share. */
+export function processPools(
+  limits: ProcessLimits,
+): Readonly<Record<"uploads" | "backlog" | "streams", Pool>> {
+  const sizeBytes = budgetBytes(limits, "clustered");
+  const poolOf = (limit: number, reserve: number, share: number): Pool => ({
+    limit,
+    reserve: limit * reserve,
+    share: limit * share,
+  });
+  return {
+    // Large request bodies. The pool is small, because each takes `UPLOAD_COPIES` times its size.
+    uploads: poolOf(sizeBytes / 10, UPLOAD_FAIR_RATIOS.reserve, UPLOAD_FAIR_RATIOS.share),
+    // The starts of bodies have one such pool, and large request heads another.
+    backlog: poolOf(Math.max(16 * MIB, sizeBytes / 4), 1 / 2, 1 / 8),
+    // HTTP/2 streams. The minimum is 2,048 of them.
+    streams: poolOf(Math.max(32 * MIB, sizeBytes / 2), 1 / 4, 1 / 16),
+  };
+}
+
+/** Returns the most bytes that each consumer can take on a member whose store is full, and their sum. */
+export function ledgerOf(
+  limits: ProcessLimits,
+  mode: BudgetMode,
+): {
+  readonly rows: Readonly<Record<"lasting" | "transient", Readonly<Record<string, number>>>>;
+  readonly sumBytes: number;
+} {
+  const stored = allocate(budgetBytes(limits, mode));
+  const storeBytes = stored.keysBytes + stored.historyBytes;
+  const { uploads, backlog, streams } = processPools(limits);
+  const spareBytes = retainedLimitBytes(limits, storeBytes);
+  const lasting = { runtime: BASE_RESIDENT_BYTES, ...stored };
+  const transient = {
+    // Includes `connectionHeapBytes`.
+    connections: connectionLimitBytes(limits, storeBytes + stored.raftLogBytes),
+    readers: readerLimitBytes(limits) * (READERS_OVERLOAD.limit + READERS_OVERLOAD.reserve),
+    uploads: (uploads.limit + uploads.reserve) * UPLOAD_COPIES,
+    bodyBacklog: backlog.limit + backlog.reserve,
+    headBacklog: backlog.limit + backlog.reserve,
+    streams: streams.limit + streams.reserve,
+    storeFromLeader: mode === "clustered" ? storeBytes : 0,
+    staleSnapshotData: spareBytes,
+    decodedRequests: spareBytes * SPARE_HEAP_RATIOS.decodedRequests + DECODED_REQUESTS.reserve,
+    writeResponses: spareBytes * SPARE_HEAP_RATIOS.writeResponses,
+    listings: Math.max(spareBytes, readerLimitBytes(limits)) * SPARE_HEAP_RATIOS.listings,
+    ...CACHE_SIZES,
+    v2Responses: 2 * CACHE_SIZES.v2Responses,
+    accounts: 2 * CACHE_SIZES.accounts,
+  };
+  const sumBytes = [lasting, transient].flatMap(Object.values<number>).reduce((sum, bytes) => sum + bytes);
+  return { rows: { lasting, transient }, sumBytes };
 }

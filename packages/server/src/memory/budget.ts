@@ -5,14 +5,8 @@
 
 import { FILE_BYTES, type Store } from "@kv/store";
 import type { Logger } from "../runtime/logger.ts";
-import {
-  allocate,
-  budgetBytes,
-  leaseLimit,
-  MIN_LIMITS,
-  retainedLimitBytes,
-  type MemoryAreas,
-} from "./allocation.ts";
+import { allocate, budgetBytes, MIN_LIMITS, retainedLimitBytes, type MemoryAreas } from "./allocation.ts";
+import { leaseLimit } from "./lease-limit.ts";
 import type { ProcessLimits } from "./process-limits.ts";
 import type { Quota } from "./quota-table.ts";
 

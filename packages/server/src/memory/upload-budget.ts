@@ -3,22 +3,12 @@
 
 import { ChurnMap } from "../runtime/churn-map.ts";
 import { systemClock, type Clock } from "../runtime/clock.ts";
-import { budgetBytes } from "./allocation.ts";
+import { processPools, UPLOAD_FAIR_RATIOS } from "./allocation.ts";
 import { GcPacer } from "./gc-pacer.ts";
 import { processLimits } from "./process-limits.ts";
 import { FairShare } from "./fair-share.ts";
 
-/**
- * The fraction of memory for uploads. It is small, because a request holds about five copies of its body,
- * from socket chunks to the raft entry.
- */
-const BUDGET_RATIO = 1 / 10;
-
-/**
- * The `FairShare` reserve and share, as fractions of the capacity. They keep one caller's uploads from
- * delaying other callers' small uploads.
- */
-const FAIR_RATIOS = { reserve: 1 / 2, share: 1 / 4 };
+const POOLS = processPools(processLimits());
 
 /** The minimum throughput of an upload while other uploads wait for the budget. */
 const MIN_PROGRESS = { sizeBytes: 1024 * 1024, intervalMs: 5_000 };
@@ -53,8 +43,8 @@ export class UploadBudget {
   ) {
     this.#used = new FairShare({
       limit: capacityBytes,
-      reserve: capacityBytes * FAIR_RATIOS.reserve,
-      share: capacityBytes * FAIR_RATIOS.share,
+      reserve: capacityBytes * UPLOAD_FAIR_RATIOS.reserve,
+      share: capacityBytes * UPLOAD_FAIR_RATIOS.share,
     });
     this.#pacer = pacer;
     this.#clock = clock;
@@ -124,25 +114,18 @@ export class UploadBudget {
 
 /** The budget of this process, which all its listeners and members share. */
 export const uploadBudget: UploadBudget = new UploadBudget(
-  budgetBytes(processLimits(), "clustered") * BUDGET_RATIO,
+  POOLS.uploads.limit,
   new GcPacer(processLimits().residentBytes),
 );
-
-/** The limit of `uploadBacklog`, and that of `headBacklog`. */
-export const BACKLOG_BYTES: number = Math.max(
-  16 * 1024 * 1024,
-  budgetBytes(processLimits(), "clustered") / 4,
-);
-const BACKLOG_LIMITS = { limit: BACKLOG_BYTES, reserve: BACKLOG_BYTES / 2, share: BACKLOG_BYTES / 8 };
 
 /**
  * Counts the start of each body, which an engine has buffered before backpressure can take effect. Waiting would not
  * free these bytes, so a body that does not fit is rejected.
  */
-export const uploadBacklog: FairShare = new FairShare(BACKLOG_LIMITS);
+export const uploadBacklog: FairShare = new FairShare(POOLS.backlog);
 
 /** A gRPC client may send a large message without waiting for the handler while `uploadBacklog` stays below this. */
-export const EAGER_BACKLOG_BYTES: number = BACKLOG_BYTES / 8;
+export const EAGER_BACKLOG_BYTES: number = POOLS.backlog.limit / 8;
 
 /** Counts large request heads. It is separate, because watches hold theirs indefinitely and must not block uploads. */
-export const headBacklog: FairShare = new FairShare(BACKLOG_LIMITS);
+export const headBacklog: FairShare = new FairShare(POOLS.backlog);

@@ -7,6 +7,7 @@ import { CHUNK_UNITS } from "./chunks.ts";
 import type { Feed } from "./feed.ts";
 import { eventJson, type Frames } from "./frames.ts";
 import { SEARCH_ITEM_WORK } from "./shared-search.ts";
+import { CACHE_SIZES } from "../memory/allocation.ts";
 
 /** Comparisons of an event with a watched key per batch, which take about 0.2 ms. */
 const COMPARISONS_MAX = 8_192;
@@ -18,7 +19,7 @@ const LARGE_GROUP_UNITS = 262_144;
 const EVENT_UNITS = 160;
 
 /** The caches are cleared at this size. */
-const CACHE_MAX_BYTES = 4 * 1024 * 1024;
+const CACHE_MAX_BYTES = CACHE_SIZES.watchBatches;
 
 /** The frames for a range of indexes. */
 export interface Batch {

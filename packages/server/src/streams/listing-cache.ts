@@ -3,9 +3,10 @@
 
 import { Listing, type StoreEvent } from "@kv/store";
 import type { ListOptions } from "./listing-lines.ts";
+import { CACHE_SIZES } from "../memory/allocation.ts";
 
 /** The limit for all entries, including those that are still being filled. */
-const CAPACITY_BYTES = 8 * 1024 * 1024;
+const CAPACITY_BYTES = CACHE_SIZES.listingBodies;
 
 /** Occurs only in a node with a TTL, because quotes in keys and values are escaped. Its `ttl` changes with time. */
 const TTL_MARKER = ',"expiration":"';

@@ -5,6 +5,7 @@ import type { LocalState } from "../api/local-state.ts";
 import type { V3Service } from "../api/v3-api.ts";
 import type { StreamMetrics } from "./metrics.ts";
 import { FairShare } from "../memory/fair-share.ts";
+import { SPARE_HEAP_RATIOS } from "../memory/allocation.ts";
 
 /** If 16 slots are taken, each further caller still gets 4, so stalled readers delay only their own listings. */
 const SLOTS = { limit: 16, share: 4, reserve: 48 };
@@ -54,7 +55,7 @@ export class ListingSlots {
   ) {
     this.#bytes = new FairShare({
       get limit() {
-        return Math.max(limitBytes, heap?.spareHeapBytes ?? 0) / 2;
+        return Math.max(limitBytes, heap?.spareHeapBytes ?? 0) * SPARE_HEAP_RATIOS.listings;
       },
       reserve: limitBytes / 2,
       share: limitBytes / 8,

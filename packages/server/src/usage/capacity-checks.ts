@@ -2,7 +2,7 @@
 
 import type { Store } from "@kv/store";
 import type { Check } from "../diagnostics/runner.ts";
-import { leaseLimit } from "../memory/allocation.ts";
+import { leaseLimit } from "../memory/lease-limit.ts";
 import type { MemoryBudget } from "../memory/budget.ts";
 import { usedRatio, type QuotaTable } from "../memory/quota-table.ts";
 import { largestConsumer } from "./largest-children.ts";

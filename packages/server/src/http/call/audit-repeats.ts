@@ -4,6 +4,7 @@
 // interval ends. `WarningLimiter` does not fit: it forgets the source of what it suppresses, and it cannot flush.
 
 import type { Clock } from "../../runtime/clock.ts";
+import { CACHE_SIZES } from "../../memory/allocation.ts";
 
 /** The identical records per interval that keep their own lines, so that a few retries stay in order. */
 const BURST = 10;
@@ -12,7 +13,7 @@ const BURST = 10;
 const INTERVAL_MS = 10_000;
 
 /** The total length of the remembered records, of which about 5,000 typical ones fit. More end the interval early. */
-const REMEMBERED_MAX_UNITS = 1_048_576;
+const REMEMBERED_MAX_UNITS = CACHE_SIZES.auditRepeats;
 
 /** Writes audit records, with one summary for the repeats of each. */
 export class AuditRepeats {

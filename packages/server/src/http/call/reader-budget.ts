@@ -19,6 +19,7 @@ import type { StreamMetrics } from "../../streams/metrics.ts";
 import { FairShare } from "../../memory/fair-share.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 import { isMarkedRead } from "./request-meter.ts";
+import { READERS_OVERLOAD } from "../../memory/allocation.ts";
 
 const SAMPLE_INTERVAL_MS = 100;
 
@@ -29,7 +30,7 @@ const SAMPLE_READERS = 4_096;
 const GRACE_MS = 1_000;
 
 /** Far above the budget, a client that has read nothing for this long loses the rest of its grace period. */
-const OVERLOAD = { ratio: 2, unreadMs: 200 };
+const OVERLOAD = { ratio: READERS_OVERLOAD.limit, unreadMs: 200 };
 
 /** A connection that accepts none of its pending output for this long is closed. */
 const UNREAD_MAX_MS = 60_000;
@@ -120,8 +121,8 @@ export class ReaderBudget {
     });
     this.#held = new FairShare({
       limit: limitBytes * OVERLOAD.ratio,
-      reserve: limitBytes,
-      share: limitBytes / 2,
+      reserve: limitBytes * READERS_OVERLOAD.reserve,
+      share: limitBytes * READERS_OVERLOAD.share,
     });
     deps.metrics.readerLimitBytes = deps.limitBytes;
   }

@@ -5,6 +5,7 @@ import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import { OWN_KEY_UNITS, type V3Call } from "./call.ts";
 import type { V3Deps } from "./method.ts";
+import { SPARE_HEAP_RATIOS } from "../../memory/allocation.ts";
 
 /** One key is sampled for each such part of the values, and for each 1/64 of them at most. */
 const SAMPLE_MIN_BYTES = 65_536;
@@ -74,7 +75,8 @@ export class LargeResponse implements AsyncIterableIterator<Chunk>, MemoryHolder
   }
 
   get retainedBytes(): number {
-    return Math.max(0, this.#replacedBytes - (this.#cancelGrace === null ? 0 : this.#deps.v3.spareHeapBytes));
+    const spareBytes = this.#cancelGrace === null ? 0 : this.#deps.v3.spareHeapBytes;
+    return Math.max(0, this.#replacedBytes - spareBytes * SPARE_HEAP_RATIOS.writeResponses);
   }
 
   get #replacedBytes(): number {

@@ -3,9 +3,7 @@
 
 import { etcdV3Error } from "../../errors/v3-error.ts";
 import { FairShare } from "../../memory/fair-share.ts";
-
-/** A caller with at most `share` continues from the reserve. */
-const FAIR_BYTES = { reserve: 2 * 1024 * 1024, share: 512 * 1024 };
+import { DECODED_REQUESTS, SPARE_HEAP_RATIOS } from "../../memory/allocation.ts";
 
 /** The requests of one member. */
 export class RequestBudget {
@@ -14,9 +12,9 @@ export class RequestBudget {
   /** Requests may use the heap that the store leaves. */
   constructor(v3: { readonly spareHeapBytes: number }) {
     this.#held = new FairShare({
-      ...FAIR_BYTES,
+      ...DECODED_REQUESTS,
       get limit() {
-        return v3.spareHeapBytes;
+        return v3.spareHeapBytes * SPARE_HEAP_RATIOS.decodedRequests;
       },
     });
   }
@@ -24,7 +22,7 @@ export class RequestBudget {
   /** Returns a function to call once, which releases the bytes. @throws {V3Error} If other requests leave no space. */
   hold(caller: string, sizeBytes: number): () => void {
     // A request of any size fits while there is space at all.
-    if (!this.#held.allows(caller, Math.min(sizeBytes, FAIR_BYTES.share + 1)))
+    if (!this.#held.allows(caller, Math.min(sizeBytes, DECODED_REQUESTS.share + 1)))
       throw etcdV3Error("too-many-requests");
     this.#held.add(caller, sizeBytes);
     return () => this.#held.add(caller, -sizeBytes);

@@ -11,7 +11,6 @@ export {
   budgetBytes,
   connectionHeapBytes,
   connectionLimitBytes,
-  keysBytesFor,
   limitsFor,
 } from "../../memory/allocation.ts";
 export { processLimits } from "../../memory/process-limits.ts";

@@ -17,6 +17,7 @@ import { SEARCH_ITEM_WORK } from "../shared-search.ts";
 import type { RangeFeed } from "./range-feeds.ts";
 import { STEP_BYTES, type UnsentOutput } from "./unsent-output.ts";
 import type { WatchCodec } from "./watch-codec.ts";
+import { CACHE_SIZES } from "../../memory/allocation.ts";
 
 const ALL_KEYS: Bounds = { from: "", to: null };
 
@@ -36,7 +37,7 @@ const SHARED_UNITS_MAX = 4 * 1024 * 1024;
 const CHANGE_UNITS = 160;
 
 /** The caches are cleared at this size or age. */
-const CACHE_MAX_UNITS = 8 * 1024 * 1024;
+const CACHE_MAX_UNITS = CACHE_SIZES.v3WatchBatches;
 const CACHE_MAX_MS = 1_000;
 
 /** The changes of a range, through the revision `through`. */

@@ -1,10 +1,9 @@
 // The memory that gRPC connections and calls may take. The protocol's limits are in protocol/limits.ts, and the
 // deadlines are those of HTTP/1.1, in ../limits.ts.
 
-import { budgetBytes } from "../../../memory/allocation.ts";
+import { processPools } from "../../../memory/allocation.ts";
 import { FairShare } from "../../../memory/fair-share.ts";
 import { processLimits } from "../../../memory/process-limits.ts";
-import { BACKLOG_BYTES } from "../../../memory/upload-budget.ts";
 
 /** The resident memory and the heap of a connection without streams. See docs/reference/resource-limits.md. */
 export const SESSION_COST = { residentBytes: 32_768, heapBytes: 8_192 } as const;
@@ -18,22 +17,15 @@ export const UPSTREAM_BYTES = 262_144;
 /** The connection limit covers this many streams of each connection, so that every client can authenticate. */
 export const FREE_STREAMS = 4;
 
-const STREAMS_BYTES = Math.max(
-  2_048 * STREAM_COST.residentBytes,
-  budgetBytes(processLimits(), "clustered") / 2,
-);
+const POOLS = processPools(processLimits());
 
 /** Counts the further streams of each client in this process. */
-export const streamBudget: FairShare = new FairShare({
-  limit: STREAMS_BYTES,
-  reserve: STREAMS_BYTES / 4,
-  share: STREAMS_BYTES / 16,
-});
+export const streamBudget: FairShare = new FairShare(POOLS.streams);
 
 /** The most that one upload takes in the backlog: its start, its window, and the buffers that they are views of. */
 const UPLOAD_BACKLOG_BYTES = 262_144;
 
-const POOL_CALLS = Math.floor(BACKLOG_BYTES / UPLOAD_BACKLOG_BYTES);
+const POOL_CALLS = Math.floor(POOLS.backlog.limit / UPLOAD_BACKLOG_BYTES);
 
 /** The concurrent calls that are not parked. See concurrency-limit.ts. */
 export const ACTIVE_CALLS: Readonly<Record<"pool" | "min" | "max", number>> = {
@@ -42,7 +34,7 @@ export const ACTIVE_CALLS: Readonly<Record<"pool" | "min" | "max", number>> = {
   /** What each connection gets. RFC 9113 recommends 100. */
   min: Math.max(8, Math.min(100, Math.floor(POOL_CALLS / 16))),
   /** As many calls with ordinary metadata as fit into the stream budget. */
-  max: Math.floor(STREAMS_BYTES / (STREAM_COST.residentBytes + 1_024)),
+  max: Math.floor(POOLS.streams.limit / (STREAM_COST.residentBytes + 1_024)),
 };
 
 /** A whole response up to this size is part of `STREAM_COST`. The reader budget counts larger ones. */

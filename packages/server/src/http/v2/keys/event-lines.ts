@@ -4,12 +4,13 @@
 
 import type { StoreEvent } from "@kv/store";
 import { keyEventJson } from "./write-key-event.ts";
+import { CACHE_SIZES } from "../../../memory/allocation.ts";
 
 /** Lines up to this length stay cached for the lifetime of their event. */
 const SHORT_LINE_UNITS = 1_024;
 
 /** Total length of cached long lines. All watchers consume an event within a few event-loop iterations. */
-const CAPACITY_UNITS = 4 * 1024 * 1024;
+const CAPACITY_UNITS = CACHE_SIZES.v2EventLines;
 
 /** Caches the serialized lines of recent events. */
 export class EventLines {

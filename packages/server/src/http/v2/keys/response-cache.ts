@@ -1,7 +1,9 @@
 // A size-bounded LRU cache for response bodies and their large parts. Hot path.
 
+import { CACHE_SIZES } from "../../../memory/allocation.ts";
+
 /** Capacity of one cache, including keys. */
-const CAPACITY_BYTES = 16 * 1024 * 1024;
+const CAPACITY_BYTES = CACHE_SIZES.v2Responses;
 
 /** A cache entry. Callers add the fields that they need to detect staleness. */
 interface Kept {

@@ -1,0 +1,48 @@
+import { LEASE_LIMITS, type Store } from "@kv/store";
+import { expect, test, vi } from "vitest";
+import { startedServer } from "../http/testing/started-server.ts";
+import { allocate, budgetBytes, limitsFor } from "./allocation.ts";
+import { keysBytesFor, leaseLimit } from "./lease-limit.ts";
+import { processLimits } from "./process-limits.ts";
+
+vi.mock(import("./process-limits.ts"), async (original) => ({
+  ...(await original()),
+  processLimits: () => ({ heapBytes: 300 * 2 ** 20, residentBytes: 600 * 2 ** 20 }),
+}));
+
+test.each([
+  [4e8, 2, 65_536],
+  [4e8, 3, 250_000],
+  [4e7, 3, 65_536],
+])("a key budget of %i bytes at level %i allows %i leases", (keysBytes, level, count) => {
+  expect(leaseLimit(keysBytes, level)).toBe(count);
+});
+
+test.each([65_536, 1_000_000])("the limits that are named for %i leases allow more", (count) => {
+  const { heapMiB, memoryMiB } = limitsFor(keysBytesFor(0, count), "clustered");
+  const limits = { heapBytes: heapMiB * 2 ** 20, residentBytes: memoryMiB * 2 ** 20 };
+
+  expect(leaseLimit(allocate(budgetBytes(limits, "clustered")).keysBytes, 3)).toBeGreaterThan(count);
+});
+
+test.each([2, 3] as const)(
+  "at level %i, both APIs grant leases up to the limit that the metrics show",
+  async (level) => {
+    await using server = await startedServer(level);
+    const limit = leaseLimit(allocate(budgetBytes(processLimits(), "single")).keysBytes, level);
+    const leases = server.leases.local as Store["leases"];
+    while (leases.size < limit - 2) leases.grantFlat(`${leases.size}`, 600, null, 0);
+    const grants = [
+      () => server.leases.grant(600, null),
+      () => server.v3.grant({ id: null, ttl: 600, floor: 0 }, null),
+    ];
+
+    for (const grant of grants) await grant();
+
+    for (const grant of grants)
+      await expect(grant()).rejects.toMatchObject({
+        etcdCause: `a cluster can have at most ${limit} leases`,
+      });
+    expect([server.metrics().leaseLimit, limit > LEASE_LIMITS.count]).toEqual([limit, level === 3]);
+  },
+);
