@@ -19,7 +19,7 @@ import {
 import { allocate, budgetBytes, limitsFor } from "../memory/allocation.ts";
 import { usesShortScale } from "../replication/index-floor.ts";
 import { loadEtcdDatabase, mayHaveV3Data, type LoadOptions } from "./database-loader.ts";
-import { revisionBytes } from "./records.ts";
+import { ETCD_LEASE, revisionBytes } from "./records.ts";
 
 /** A null value deletes the key. */
 type Write = readonly [key: string, value: string | null];
@@ -170,6 +170,28 @@ test("rejects data above the budget, and names limits that suffice", async () =>
   const limits = { heapBytes: heapMiB * 2 ** 20, residentBytes: memoryMiB * 2 ** 20 };
   expect(allocate(budgetBytes(limits, "clustered")).keysBytes / 1e9).toBeCloseTo(1.25);
 });
+
+test.each([2, 3])("estimates the memory of binary values at level %i", async (level) => {
+  const value = "\udcff".repeat(4_000);
+  const database = databaseOf(eventsOf([Array.from({ length: 100 }, (_, at) => [`/${at}`, value])]));
+  const { store, neededBytes } = await load(database, { level });
+  expect(neededBytes / store.treeBytes).toBeCloseTo(1, 1);
+  expect(Math.round(neededBytes / 400_000)).toBe(level === 2 ? 2 : 1);
+});
+
+test("at level 3, rejects leases above a quarter of the budget, and names limits that suffice", async () => {
+  const lease = Array.from({ length: 70_000 }, (_, at): [Buffer, Buffer] => {
+    const id = (at + 1).toString(16).padStart(16, "0");
+    return [Buffer.from(id, "hex"), Buffer.from(encodeFrame(ETCD_LEASE, { id, ttl: 60 }).subarray(5))];
+  });
+  const database = { ...withKeys(), lease };
+  await expect(load(database, { level: 3, budgetBytes: 1.1e8 })).rejects.toMatchObject({
+    message: "etcd has 70000 leases, but the memory budget allows 68750",
+    hint: expect.stringContaining(`--max-old-space-size=${limitsFor(70_000 * 1_600, "clustered").heapMiB}`),
+  });
+  for (const options of [{ level: 3, budgetBytes: 1.2e8 }, { budgetBytes: 1.1e8 }])
+    expect((await load(database, options)).store.leases.size).toBe(70_000);
+}, 60_000);
 
 test("keeps v2's nodes, and shows no watcher a change as of the other API's index", async () => {
   const v2 = v2Store(

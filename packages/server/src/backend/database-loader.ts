@@ -99,7 +99,14 @@ export function loadEtcdDatabase(path: string, options: LoadOptions): Promise<Lo
       isOverBudget ||= neededBytes > budgetBytes;
       if (!isOverBudget) keys.push(kv);
     };
-    const work = surveyDatabase(open, { v2, onKey, tombstones, fileBytes, memoryBytes: budgetBytes / 2 });
+    const work = surveyDatabase(open, {
+      v2,
+      level,
+      onKey,
+      tombstones,
+      fileBytes,
+      memoryBytes: budgetBytes / 2,
+    });
     let step = work.next();
     for (; step.done !== true; step = work.next()) {
       report(SURVEY_PERCENT * step.value);

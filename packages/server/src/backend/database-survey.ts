@@ -2,7 +2,7 @@
 // in kvctl both use it. It retains no key, so the data may be larger than the heap.
 
 import { LEASE_BYTES, type Store } from "@kv/store";
-import { pathOfKey, type KeyValue } from "@kv/store/internal";
+import { pathOfKey, RAW_VALUES_LEVEL, rawFormOf, type KeyValue } from "@kv/store/internal";
 import { AuthError } from "../auth/auth-error.ts";
 import { importAccounts } from "../auth/etcd-accounts.ts";
 import { message } from "../entries/v3/schema.ts";
@@ -32,6 +32,8 @@ export interface Survey {
 
 interface SurveyOptions extends Omit<ScanOptions, "onKey"> {
   readonly v2: Store | null;
+  /** The feature level at which the values are counted. */
+  readonly level: number;
   /** Receives each key, and the memory that is needed so far. */
   readonly onKey?: (kv: KeyValue, neededBytes: number) => void;
 }
@@ -76,7 +78,7 @@ export function* surveyDatabase(open: OpenBucket, options: SurveyOptions): Gener
     const path = pathOfKey(kv.key);
     keyCount++;
     depthError ??= depthErrorOf(kv.key);
-    tree.add(path, kv.value);
+    tree.add(path, options.level < RAW_VALUES_LEVEL ? kv.value : rawFormOf(kv.value));
     conflicts?.addKey(kv.key, path);
     options.onKey?.(kv, otherBytes + tree.sizeBytes);
   };
