@@ -18,7 +18,12 @@ import (
 
 	"go.etcd.io/etcd/clientv3"
 	"go.etcd.io/etcd/clientv3/concurrency"
+	"go.etcd.io/etcd/etcdserver/api/v3rpc/rpctypes"
+	pb "go.etcd.io/etcd/etcdserver/etcdserverpb"
 	"go.etcd.io/etcd/pkg/transport"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 const (
@@ -97,9 +102,43 @@ func connect() *clientv3.Client {
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: settings.Endpoints, TLS: tls, Username: settings.User, Password: string(password),
 		DialTimeout: callTimeout,
+		DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(closeRejectedWatches)},
 	})
 	must(err)
 	return client
+}
+
+// closeRejectedWatches avoids a panic in client 3.4. If a lagging etcd member rejects a watch's new token, the client opens
+// a second stream and leaves the first open. When etcd stops, it resumes the watch once for each stream, and panics on the
+// second response. kv never rejects a watch in this way, so its streams are unaffected.
+func closeRejectedWatches(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string,
+	open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	stream, err := open(ctx, desc, conn, method, options...)
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	return closingStream{stream, cancel}, nil
+}
+
+type closingStream struct {
+	grpc.ClientStream
+	cancel context.CancelFunc
+}
+
+func (stream closingStream) RecvMsg(message interface{}) error {
+	err := stream.ClientStream.RecvMsg(message)
+	if response, isWatch := message.(*pb.WatchResponse); isWatch && err == nil {
+		switch response.CancelReason {
+		case rpctypes.ErrGRPCInvalidAuthToken.Error(), rpctypes.ErrGRPCAuthOldRevision.Error():
+			err = status.Error(codes.Unavailable, response.CancelReason)
+		}
+	}
+	if err != nil {
+		stream.cancel()
+	}
+	return err
 }
 
 func fill(client *clientv3.Client) {
