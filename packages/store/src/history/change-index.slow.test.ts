@@ -105,6 +105,16 @@ test("a past read returns what the same read returned at that revision", () => {
   fc.assert(property, { seed: 1, numRuns: sampled(20) });
 });
 
+test("a past read within a transaction's indexes returns the state before that transaction", () => {
+  const store = newStore();
+  const { revision } = apply(store, put("/a")).header;
+  apply(store, put("/a"), put("/b"), put("/c"));
+
+  expect(read(store, { ...one("/a"), revision: revision + 1 }).kvs).toMatchObject([
+    { modRevision: revision },
+  ]);
+});
+
 const PODS = { key: "pod-", rangeEnd: "pod." };
 
 test.each([

@@ -54,6 +54,10 @@ export class ChangeIndex {
 
   /** Implements `ChangeLog.nextRange`. `lastIndex` is that of the log's newest event. */
   nextRange(query: LogQuery, from: number, last: number, lastIndex: number): LogRange {
+    // A group is one revision, so a v3 reader that starts within it also needs its earlier events.
+    const first = from <= last ? this.#eventFrom(from) : undefined;
+    if (first !== undefined && first.groupFrom < from)
+      return { from, through: Math.min(first.groupThrough, last), work: 1 };
     let [work, hasBuilt] = [0, false];
     for (let next = from; next <= last;) {
       if (work >= CALL_WORK || !this.#blocks.has(blockStartOf(next))) {
