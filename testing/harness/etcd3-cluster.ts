@@ -118,7 +118,7 @@ export class Etcd3Cluster implements AsyncDisposable {
 
   /** Starts an etcdctl command that keeps running. */
   spawnEtcdctl(line: string, url: string): ServerProcess {
-    return new ServerProcess([...etcdctlFlags(url, this.root), ...line.split(" ")], { command: [ETCDCTL] });
+    return spawnEtcdctl(url, this.root, ...line.split(" "));
   }
 
   /** Sends an HTTP request with a certificate that names no user. Throws unless it succeeds. */
@@ -250,6 +250,11 @@ export class Etcd3Cluster implements AsyncDisposable {
 /** Runs etcdctl 3.5 with a client certificate, and returns its stdout. Throws unless it succeeds. */
 export function etcdctl(url: string, files: ClientFiles, ...args: readonly string[]): Promise<string> {
   return outputOf(ETCDCTL, [...etcdctlFlags(url, files), ...args]);
+}
+
+/** Like `etcdctl`, for a command that keeps running. */
+export function spawnEtcdctl(url: string, files: ClientFiles, ...args: readonly string[]): ServerProcess {
+  return new ServerProcess([...etcdctlFlags(url, files), ...args], { command: [ETCDCTL] });
 }
 
 /** Restores a snapshot into the data directory of every member. */

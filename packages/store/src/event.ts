@@ -13,6 +13,22 @@ export type Action =
   | "compareAndDelete"
   | "expire";
 
+const ACTIONS: ReadonlySet<string> = new Set<Action>([
+  "get",
+  "set",
+  "create",
+  "update",
+  "delete",
+  "compareAndSwap",
+  "compareAndDelete",
+  "expire",
+]);
+
+/** Reports whether a text is the name of an action. */
+export function isAction(text: string): text is Action {
+  return ACTIONS.has(text);
+}
+
 /** The consecutive store indexes of changes that were applied atomically. */
 export interface EventGroup {
   /** The index of the first change. */

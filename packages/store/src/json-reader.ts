@@ -64,6 +64,11 @@ export class JsonReader {
     this.#isOpen = bytes === null;
   }
 
+  /** The number of bytes consumed. */
+  get position(): number {
+    return this.#goneBytes + this.#offset;
+  }
+
   get unreadBytes(): number {
     return this.#bytes.length - this.#offset;
   }

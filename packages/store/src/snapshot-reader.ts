@@ -4,10 +4,11 @@
 import { asExtern } from "./binary-extern.ts";
 import type { StoredValue } from "./binary-value.ts";
 import type { StoreDataError } from "./errors.ts";
-import { StoreEvent, type Action } from "./event.ts";
+import { isAction, StoreEvent } from "./event.ts";
 import type { HistoryState } from "./event-history.ts";
 import type { Revisions } from "./flat/revisions.ts";
-import type { SavedLog } from "./history/change-log.ts";
+import type { ChangeLog, SavedLog } from "./history/change-log.ts";
+import { LogReader } from "./history/log-reader.ts";
 import { readTombstones, RemovedDirectory } from "./history/saved-log-json.ts";
 import { JsonReader } from "./json-reader.ts";
 import type { NodeExtern } from "./node-extern.ts";
@@ -33,23 +34,18 @@ export interface SnapshotState {
 /** The number of events parsed per slice. */
 const SLICE_EVENTS = 32;
 
+/** The bytes of a change log parsed per slice: up to 1,000 events. */
+const SLICE_LOG_BYTES = 48 * 1024;
+
 /** The number of leases or removed nodes parsed per slice. */
 const SLICE_ITEMS = 1_024;
 
-const ACTIONS: ReadonlySet<string> = new Set<Action>([
-  "get",
-  "set",
-  "create",
-  "update",
-  "delete",
-  "compareAndSwap",
-  "compareAndDelete",
-  "expire",
-]);
-
-/** @throws {StoreDataError} If `data` is not a valid snapshot. */
-export function readSnapshot(data: Uint8Array): SnapshotState {
-  const reading = slicesOf(new JsonReader(data));
+/**
+ * @param target The log whose limits apply to that of the snapshot.
+ * @throws {StoreDataError} If `data` is not a valid snapshot.
+ */
+export function readSnapshot(data: Uint8Array, target: ChangeLog): SnapshotState {
+  const reading = slicesOf(new JsonReader(data), target);
   for (;;) {
     const step = reading.next();
     if (step.done === true) return step.value;
@@ -62,12 +58,13 @@ export function readSnapshot(data: Uint8Array): SnapshotState {
  */
 export async function readSnapshotInSlices(
   data: Uint8Array | AsyncIterable<Uint8Array>,
+  target: ChangeLog,
   pause: () => Promise<void>,
 ): Promise<SnapshotState> {
   const isWhole = data instanceof Uint8Array;
   const reader = new JsonReader(isWhole ? data : null);
   const chunks = isWhole ? null : data[Symbol.asyncIterator]();
-  const reading = slicesOf(reader);
+  const reading = slicesOf(reader, target);
   try {
     for (;;) {
       const step = reading.next();
@@ -93,35 +90,38 @@ async function addMore(reader: JsonReader, chunks: AsyncIterator<Uint8Array>): P
 /** Yields "slice" at the end of a slice, and "more" if it needs more input. */
 type Slices<Result> = Generator<"slice" | "more", Result, void>;
 
-function* slicesOf(reader: JsonReader): Slices<SnapshotState> {
+function* slicesOf(reader: JsonReader, target: ChangeLog): Slices<SnapshotState> {
   const found: Partial<SnapshotStateFields> = {};
   const leases: Lease[] = [];
   let leaseClockMs = 0;
   let tombstones: SavedLog["tombstones"] = null;
   const directories = new Map<number, RemovedDirectory>();
+  let loaded = undefined as ChangeLog | undefined;
   yield* object(reader, function* (name) {
     if (name === "Root") found.tree = yield* readTree(reader);
     else if (name === "Leases") yield* readLeases(reader, leases);
     else if (name === "LeaseClock") leaseClockMs = yield* whole(reader, () => reader.integer());
     else if (name === "Tombstones") tombstones = yield* whole(reader, () => readTombstones(reader));
     else if (name === "RemovedDirectories") yield* readDirectories(reader, directories);
+    else if (name === "ChangeLog")
+      loaded = yield* readLog(reader, required(reader, found.tree, "Root"), target);
     else if (name === "WatcherHub")
       found.history = yield* readHub(reader, new ValueInterner(found.tree ?? null));
     else yield* whole(reader, () => readMember(reader, name, found));
   });
   yield* whole(reader, () => reader.end());
   const tree = required(reader, found.tree, "Root");
-  const history = required(reader, found.history, "WatcherHub");
+  const history = loaded?.recent.state() ?? required(reader, found.history, "WatcherHub");
   const index = required(reader, found.index, "CurrentIndex");
   // The history may end before the store index (see `isConsistent`), but not after it.
-  if (history.size > 0 && history.lastIndex > index) {
+  if ((history.size > 0 || loaded !== undefined) && history.lastIndex > index) {
     throw shapeError(reader, "an event history that goes beyond the store index");
   }
   tree.leases.clockMs = leaseClockMs;
   for (const lease of leases) tree.leases.put(lease);
   if (!tree.leases.isConsistent()) throw shapeError(reader, "a node with an invalid lease");
   const { stats = newStats(), version = 0, featureLevel = 0 } = found;
-  return { tree, history, log: { tombstones, directories }, stats, index, version, featureLevel };
+  return { tree, history, log: { tombstones, directories, loaded }, stats, index, version, featureLevel };
 }
 
 type SnapshotStateFields = { -readonly [K in keyof SnapshotState]: SnapshotState[K] };
@@ -171,6 +171,20 @@ function* readLeases(reader: JsonReader, leases: Lease[]): Slices<void> {
   while (yield* whole(reader, () => reader.nextItem())) {
     leases.push(yield* whole(reader, () => readLease(reader)));
     if (leases.length % SLICE_ITEMS === 0) yield "slice";
+  }
+}
+
+function* readLog(reader: JsonReader, tree: Tree, target: ChangeLog): Slices<ChangeLog> {
+  const rows = new LogReader(reader, tree, target);
+  const parseNext = (): (() => void) | null => (reader.nextItem() ? rows.parseRow() : null);
+  yield* whole(reader, () => reader.enterArray());
+  for (let sliceStart = reader.position; ;) {
+    const apply = yield* whole(reader, parseNext);
+    if (apply === null) return rows.finish();
+    apply();
+    if (reader.position - sliceStart < SLICE_LOG_BYTES) continue;
+    sliceStart = reader.position;
+    yield "slice";
   }
 }
 
@@ -332,10 +346,6 @@ function readStats(reader: JsonReader): StoreStats {
     else stats[counter] = reader.count();
   });
   return stats;
-}
-
-function isAction(text: string): text is Action {
-  return ACTIONS.has(text);
 }
 
 function isMember<T extends object>(record: T, name: string): name is Extract<keyof T, string> {

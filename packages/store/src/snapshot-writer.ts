@@ -16,6 +16,8 @@ import { StoreEvent } from "./event.ts";
 import type { HistoryState } from "./event-history.ts";
 import { EvictedKeys } from "./evicted-keys.ts";
 import type { SavedLog } from "./history/change-log.ts";
+import type { FrozenLog } from "./history/frozen-log.ts";
+import { LogWriter } from "./history/log-writer.ts";
 import { savedLogToJson } from "./history/saved-log-json.ts";
 import { ascii, JsonWriter } from "./json-writer.ts";
 import type { StoreNode } from "./node.ts";
@@ -69,6 +71,8 @@ export interface FrozenParts {
   readonly history: HistoryState;
   /** @internal */
   readonly log?: SavedLog | undefined;
+  /** Is written in place of `history` and `log`. @internal */
+  readonly wholeLog?: FrozenLog;
   /** @internal */
   readonly secretPath?: string | undefined;
   /** Whether only kv reads the snapshot, so that it need not be JSON. @internal */
@@ -102,6 +106,7 @@ export class FrozenStore {
    * @internal
    */
   hasShortSlices: boolean = false;
+  readonly #tree: Tree;
   readonly #root: StoreNode;
   readonly #secret: StoreNode | null;
   readonly #view: CowView;
@@ -127,6 +132,7 @@ export class FrozenStore {
    */
   constructor(tree: Tree, parts: FrozenParts) {
     this.index = parts.index;
+    this.#tree = tree;
     this.#root = tree.root;
     this.#secret = parts.secretPath === undefined ? null : tree.look(parts.secretPath);
     this.#view = new CowView(tree, parts.index);
@@ -140,7 +146,7 @@ export class FrozenStore {
   /** Estimated memory of the overwritten and removed data that the view keeps alive, and of the keys of evicted events. */
   get retainedBytes(): number {
     const evictedBytes = this.#evicted?.bytesBefore(this.#parts.liveStartIndex?.() ?? 0) ?? 0;
-    return this.#view.retainedBytes() + evictedBytes;
+    return this.#view.retainedBytes() + evictedBytes + (this.#parts.wholeLog?.retainedBytes ?? 0);
   }
 
   /**
@@ -182,7 +188,7 @@ export class FrozenStore {
         yield this.#out.take(this.#reuseBuffer);
         return;
       }
-      yield* this.#encodeHistory();
+      yield* this.#parts.wholeLog ? this.#encodeLog(this.#parts.wholeLog) : this.#encodeHistory();
       if (this.#parts.log)
         for (const parts of savedLogToJson(this.#parts.log)) yield* this.#encodeItem(parts);
       const version = featureLevel > 0 ? `"kv${featureLevel}"` : this.#parts.version;
@@ -197,6 +203,7 @@ export class FrozenStore {
   /** Releases the view without encoding it. It is safe to call this twice. */
   close(): void {
     this.#view.close();
+    this.#parts.wholeLog?.close();
     this.#evicted = null;
   }
 
@@ -274,6 +281,17 @@ export class FrozenStore {
     }
     this.#out.text(`],"Size":${size},"Front":${front},"Back":${back},"Capacity":${events.length}}`);
     this.#out.text(`,"StartIndex":${startIndex},"LastIndex":${lastIndex}}}`);
+  }
+
+  *#encodeLog(log: FrozenLog): Generator<Uint8Array | null, void, void> {
+    const valueInTree = (path: string): StoredValue | undefined => {
+      const node = this.#tree.look(path);
+      return node !== null && this.#view.existed(node) ? this.#view.fieldsOf(node).stored : undefined;
+    };
+    for (const value of new LogWriter(this.#out, valueInTree).write(log)) {
+      if (value !== null) yield* this.#encodeItem([{ value }]);
+      else if (this.#isSliceFull()) yield this.#endSlice();
+    }
   }
 
   *#encodeItem(parts: readonly JsonPart[]): Generator<Uint8Array | null, void, void> {

@@ -13,6 +13,7 @@ import { FlatKeys } from "./flat/flat-keys.ts";
 import { REVISIONS_LEVEL } from "./flat/revisions.ts";
 import { FrozenStore, type FrozenParts } from "./snapshot-writer.ts";
 import type { ChangeLog } from "./history/change-log.ts";
+import { DURABLE_LOG_LEVEL } from "./history/frozen-log.ts";
 import type { StoreImage } from "./image.ts";
 import { isLarge, Listing, type Page } from "./listing.ts";
 import { addNamespaces, namespacePaths } from "./namespaces.ts";
@@ -118,6 +119,7 @@ export class Store {
     const isRaw = this.#featureLevel >= RAW_VALUES_LEVEL;
     tree.keepRawValues(isRaw);
     this.changes.countsOneValue = isRaw;
+    this.changes.isDurable = this.#featureLevel >= DURABLE_LOG_LEVEL;
   }
 
   /** The number of successful writes and expirations so far: `X-Etcd-Index`. */
@@ -324,14 +326,18 @@ export class Store {
 
   /**
    * Like `freezeRaw`, for a snapshot from which a member continues. At feature level 0, a snapshot stays equal to etcd's. From
-   * level 2 on, it has only the newest events that fit into `historyBytes` of memory.
+   * level 2 on, it has only the newest events that fit into `historyBytes` of memory. From level 3 on, it has the
+   * whole change log, and that limit or the log's own applies only to the large values of the v2 history.
    *
    * @internal
    */
   freezeWithLog(historyBytes: number = SNAPSHOT_HISTORY_BYTES): FrozenStore {
-    const { featureLevel } = this;
-    const history = this.#journal.history.newest(featureLevel >= REVISIONS_LEVEL ? historyBytes : Infinity);
-    return this.#freeze(history, { log: featureLevel > 0 ? this.changes.save(history) : undefined });
+    const { featureLevel, changes } = this;
+    const history = this.#journal.history.newest(
+      featureLevel >= REVISIONS_LEVEL ? changes.savedBytes(historyBytes) : Infinity,
+    );
+    if (changes.isDurable) return this.#freeze(history, { wholeLog: changes.freeze(history) });
+    return this.#freeze(history, { log: featureLevel > 0 ? changes.save(history) : undefined });
   }
 
   /**
@@ -363,7 +369,7 @@ export class Store {
    * @throws {StoreDataError} If `data` is not a valid snapshot. The store is left unchanged.
    */
   recover(data: Uint8Array): void {
-    this.#take(readSnapshot(data));
+    this.#take(readSnapshot(data, this.changes));
   }
 
   /**
@@ -377,7 +383,7 @@ export class Store {
     data: Uint8Array | AsyncIterable<Uint8Array>,
     options: { readonly pause: () => Promise<void> },
   ): Promise<void> {
-    this.#take(await readSnapshotInSlices(data, options.pause));
+    this.#take(await readSnapshotInSlices(data, this.changes, options.pause));
   }
 
   #take(state: SnapshotState): void {

@@ -19,7 +19,7 @@ export class ValueInterner {
   /** Returns a known value equal to `value`, which `key` had at `modifiedIndex`, or else `value` itself. */
   intern(key: string, modifiedIndex: number, value: StoredValue): StoredValue {
     const known = [this.#byIndex.get(modifiedIndex), this.#last.get(key), this.#tree?.look(key)?.stored];
-    const shared = known.find((one) => isSame(one, value)) ?? value;
+    const shared = known.find((one) => isSameValue(one, value)) ?? value;
     this.#byIndex.set(modifiedIndex, shared);
     this.#last.set(key, shared);
     return shared;
@@ -27,7 +27,7 @@ export class ValueInterner {
 }
 
 /** Values are shared only in the same form, which decides their cost. */
-function isSame(a: StoredValue | undefined, b: StoredValue): boolean {
+export function isSameValue(a: StoredValue | undefined, b: StoredValue): boolean {
   if (typeof a !== "object" || typeof b !== "object") return a === b;
   return a.content === b.content && a instanceof RawValue === b instanceof RawValue;
 }

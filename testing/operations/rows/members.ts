@@ -6,7 +6,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
-import { Etcd3Cluster } from "../../harness/etcd3-cluster.ts";
+import { Etcd3Cluster, spawnEtcdctl } from "../../harness/etcd3-cluster.ts";
 import { initialCluster, type Member } from "../../harness/member.ts";
 import { until } from "../../harness/until.ts";
 import { fill, PROGRESS } from "../application.ts";
@@ -97,10 +97,26 @@ export const MEMBER_ROWS: readonly Row[] = [
     async perform(run) {
       const cluster = await run.start({ snapshotCount: LAG.snapshotCount });
       const follower = await followerOf(cluster);
+      // The applications fail over, but this watch knows only the follower.
+      await using watch = spawnEtcdctl(
+        follower.clientUrl,
+        cluster.root,
+        "watch",
+        "--rev=1",
+        "--prefix",
+        "/local/",
+      );
+      const delivery = (key: string) =>
+        until(`the event of ${key}`, () => watch.output.includes(key) || null, PROGRESS);
+      await run.etcdctl(follower, "put", "/local/seen", "");
+      await delivery("/local/seen");
+      const leader = await cluster.healthy();
       await follower.crash();
+      await run.etcdctl(leader, "put", "/local/missed", "");
       await fill(run.login, "/app/missed/", LAG.entries, 2);
       await cluster.startMembers([follower]);
       await follower.process.logged(INSTALLED_SNAPSHOT, PROGRESS);
+      await delivery("/local/missed");
     },
   },
   {

@@ -196,6 +196,8 @@ export class RaftStack {
           deps.divergence.learnLogId(this.applier.index);
           return this.store.freezeWithLog();
         },
+        savedEventCount: () =>
+          this.store.changes.isDurable ? this.store.index - this.store.changes.startIndex : 0,
         featureLevel: () => this.cluster.featureLevel,
         confState: () => this.node.appliedConfState,
         save: (index, confState, state, keep) =>

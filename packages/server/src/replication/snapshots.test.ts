@@ -12,6 +12,7 @@ async function intervals(
   entries: number,
   data: Uint8Array | null = null,
   logLimitBytes: number = Number.POSITIVE_INFINITY,
+  savedEventCount: number = 0,
 ): Promise<number[]> {
   const taken: number[] = [];
   const frozen = {
@@ -28,6 +29,7 @@ async function intervals(
       retainedLimitBytes: () => Number.POSITIVE_INFINITY,
       logger: { info: () => {} } as never,
       freeze: () => frozen,
+      savedEventCount: () => savedEventCount,
       confState: () => CONF_STATE,
       save: async (index, _, state) => {
         taken.push(index);
@@ -80,6 +82,14 @@ test("a large store does not wait beyond the raft log's memory limit", async () 
 
 test("a snapshot is taken when the raft log reaches half of its memory limit", async () => {
   expect(await intervals(1_000, 10_000, 25, new Uint8Array(100_000), 2_000_000)).toEqual([10, 10]);
+});
+
+const intervalsWith = (eventCount: number) => intervals(1_000, 100, 1_100, null, Infinity, eventCount);
+
+test("a long change log postpones a snapshot, but not beyond 10 × snapshotCount entries", async () => {
+  expect((await intervalsWith(16_000))[0]).toBe(101);
+  expect(await intervalsWith(16_884)).toEqual([500, 500]);
+  expect(await intervalsWith(70_000)).toEqual([1_001]);
 });
 
 test("waits instead of failing while the node restores a snapshot from the leader", async () => {

@@ -17,6 +17,12 @@ const MAX_STRETCH = 10;
  */
 const LARGE_STATE = { minBytes: 32 * 1024 * 1024, logRatio: 0.25 };
 
+/**
+ * A longer change log postpones the snapshot by one entry for each further event. Writing an event takes 2 to 3 µs, so
+ * writing the default log after every 10,000 entries would cost each small put as much as seven events.
+ */
+const SMALL_LOG_EVENTS = 16_384;
+
 /** Fractions of the raft log's memory limit: entries kept for slow followers, and entries that trigger a snapshot. */
 const KEPT_RATIO = 0.25;
 const TRIGGER_RATIO = 0.5;
@@ -48,6 +54,8 @@ export interface SnapshotsDeps {
   readonly retainedLimitBytes: () => number;
   readonly logger: Logger;
   readonly freeze: () => FrozenStore;
+  /** The number of events that a snapshot would have from the change log. Default: 0. */
+  readonly savedEventCount?: () => number;
   /** The applied feature level. Raising it triggers a snapshot, which older programs cannot load. */
   readonly featureLevel?: () => number;
   /** The configuration as of the applied index. */
@@ -187,7 +195,7 @@ export class Snapshots {
       entryCount,
       logBytes: this.#logBytes,
       stateBytes: this.#stateBytes,
-      minEntries: snapshotCount + 1,
+      minEntries: Math.max(snapshotCount + 1, (this.#deps.savedEventCount?.() ?? 0) - SMALL_LOG_EVENTS),
       maxMemoryBytes,
     });
   }

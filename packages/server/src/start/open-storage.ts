@@ -21,7 +21,7 @@ import { marker, openLogId, recordReplacement, updateForceMarker } from "../data
 import { clusterVersionIn } from "../entries/summary.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { StartError } from "../errors/fatal-errors.ts";
-import { walSegmentBytes } from "../memory/allocation.ts";
+import { allocate, budgetBytes, walSegmentBytes } from "../memory/allocation.ts";
 import { processLimits } from "../memory/process-limits.ts";
 import type { Bootstrapped, StartPlan } from "../replication/bootstrapped.ts";
 import { diskStorage } from "../replication/storage.ts";
@@ -88,7 +88,10 @@ export async function restart(context: StartContext, converted: Store | null): P
     const plan = opened.isNew && !config.forceNewCluster ? await resumeBootstrap(opened, context) : null;
     const store = converted ?? new Store({ namespaces: NAMESPACES, now });
     if (snapshot !== null && converted === null) {
-      store.changes.limit(config.watchHistoryBytes ?? WATCH_HISTORY_BYTES); // for its removed directories
+      // The snapshot's change log is loaded within these limits. It may be from a leader with more memory.
+      store.limitHistory(allocate(budgetBytes(processLimits(), "single")).historyBytes);
+      store.changes.favorSmallEvents();
+      store.changes.limit(config.watchHistoryBytes ?? WATCH_HISTORY_BYTES);
       // A large snapshot takes seconds to load, and the process must stay responsive.
       await store.recoverInSlices(stateOf(snapshot), { pause: () => yieldLoop() });
       checkClusterVersion(store.peek(VERSION_PATH));

@@ -1,5 +1,6 @@
 // Extends the v2 event history with older events, the contents of removed directories and the leader's clock, for
-// watch streams and for undoing changes. These are local: a member's snapshot has only the `SavedLog`. Hot path.
+// watch streams and for undoing changes. These are outside the state hash. A member's snapshot has
+// all of them from feature level 3 on, and only the `SavedLog` below it. Hot path.
 //
 //   oldest  [ older events, limited in bytes ][ EventHistory, the last 1,000 ]  newest
 //
@@ -9,12 +10,13 @@
 
 import { storedValueOf, valueLengthOf } from "../binary-extern.ts";
 import type { StoreEvent } from "../event.ts";
-import { HISTORY_CAPACITY, matches, type EventHistory } from "../event-history.ts";
+import { HISTORY_CAPACITY, matches, EventHistory } from "../event-history.ts";
 import { FILE_BYTES, storedBytes, stringBytes } from "../memory-cost.ts";
 import { descendantOf, detach, type NodeView, type StoreNode } from "../node.ts";
 import { pathsBelow } from "../tree.ts";
 import { subtreeBytes } from "../usage.ts";
 import { ChangeIndex, type LogQuery, type LogRange } from "./change-index.ts";
+import { FrozenLog, type LogStart, type SavedEvent } from "./frozen-log.ts";
 import { LostEvent, PackedEvents } from "./packed-events.ts";
 import { Payloads, type Content, type Payload } from "./payloads.ts";
 import { Timestamps, type Timestamp } from "./timestamps.ts";
@@ -25,6 +27,9 @@ const RESERVE_RATIO = 0.25;
 
 /** The fraction of the reserve that payloads can always use. The rest is for small events. */
 const PAYLOAD_RATIO = 0.75;
+
+/** The fraction of the limit that the summary of evicted tombstones can use from feature level 3 on. */
+const TOMBSTONE_RATIO = 0.125;
 
 /** An event's values are a payload if together they have this many UTF-16 units. */
 const LARGE_UNITS = 8_192;
@@ -44,6 +49,8 @@ export interface SavedLog {
   readonly tombstones: TombstoneSummary | null;
   /** The directories that events of the v2 history have removed, by index. */
   readonly directories: ReadonlyMap<number, { readonly path: string; readonly directory: StoreNode }>;
+  /** From feature level 3 on, the whole log that a snapshot had. The other fields are then empty. */
+  readonly loaded?: ChangeLog | undefined;
 }
 
 /** The changes that a store remembers, in index order. */
@@ -69,13 +76,20 @@ export class ChangeLog {
    * @internal
    */
   countsOneValue = false;
+  /**
+   * Whether snapshots have the whole log, which then needs a summary only of the tombstones that it has evicted.
+   *
+   * @internal
+   */
+  isDurable = false;
+  readonly #views = new Set<FrozenLog>();
   #recent: EventHistory;
   #older = new PackedEvents();
   #index = new ChangeIndex(this);
   #timestamps = new Timestamps();
   #payloads = new Payloads();
   /** The payloads of the events in the v2 history. */
-  readonly #recentPayloads = new Map<StoreEvent, Payload>();
+  #recentPayloads = new Map<StoreEvent, Payload>();
   /** The payloads of the directory removals that `from` has rebuilt. */
   readonly #rebuiltPayloads = new WeakMap<StoreEvent, Payload>();
   #directoryBytes = 0;
@@ -155,13 +169,7 @@ export class ChangeLog {
   /** Iterates over the events from index `since` on, including refreshes. Do not write during iteration. */
   *from(since: number): Generator<StoreEvent, void, void> {
     const older = this.#older;
-    let start = 0;
-    for (let end = older.length; start < end;) {
-      const middle = (start + end) >>> 1;
-      if (older.indexAt(middle) < since) start = middle + 1;
-      else end = middle;
-    }
-    for (; start < older.length; start++) {
+    for (let start = older.positionOf(since); start < older.length; start++) {
       const event = older.at(start);
       const payload = older.payloadAt(start);
       if (payload?.content?.kind === "directory") this.#rebuiltPayloads.set(event, payload);
@@ -248,6 +256,7 @@ export class ChangeLog {
   add(event: StoreEvent, removed: StoreNode | null): void {
     if (event.etcdIndex === this.#recent.lastIndex) this.#index.forget(event.etcdIndex); // see `Store.follow`
     this.#recent.add(event);
+    this.tombstones.limitBytes = this.#tombstoneLimitBytes;
     if (this.#favorsSmallEvents) this.tombstones.add(event, removed);
     else this.tombstones.unknownThrough = event.groupThrough;
     if (removed === null) this.#maybeAddValues(event);
@@ -272,15 +281,87 @@ export class ChangeLog {
    * @internal
    */
   save(history: EventHistory): SavedLog {
-    const directories = [...this.#recentPayloads].flatMap(([{ etcdIndex, node }, { content }]) =>
-      content?.kind === "directory" && etcdIndex >= history.startIndex
-        ? [[etcdIndex, { path: node.key, directory: content.directory }] as const]
-        : [],
-    );
     return {
       tombstones: this.tombstones.summaryBefore(startOf(history)),
-      directories: new Map(directories),
+      directories: this.#directoriesIn(history),
     };
+  }
+
+  /**
+   * Returns a view of the whole log. Before the v2 history's part `newest`, it omits the large values of that history.
+   *
+   * @internal
+   */
+  freeze(newest: EventHistory): FrozenLog {
+    const older = this.#older;
+    const recent = Array.from(this.#recent.from(0), (event): SavedEvent => {
+      const content = this.#contentOf(event);
+      const isLost = event.etcdIndex < newest.startIndex && isLarge(event);
+      return { event, removed: content?.kind === "directory" ? content.directory : null, isLost };
+    });
+    const start = {
+      firstIndex: Math.min(
+        this.#startIndex,
+        this.#recent.startIndex,
+        older.length > 0 ? older.indexAt(0) : Infinity,
+      ),
+      startIndex: this.#startIndex,
+      untimedThrough: this.#untimedThrough,
+      tombstones: this.tombstones.summaryBefore(this.#startIndex),
+    };
+    const close = (): void => void this.#views.delete(view);
+    const view = new FrozenLog({ start, timestamps: this.#timestamps.copy(), close }, older, recent);
+    this.#views.add(view);
+    return view;
+  }
+
+  /**
+   * The limit of the v2 history's part whose values `freeze` should keep, given the least that a snapshot has.
+   *
+   * @internal
+   */
+  savedBytes(minBytes: number): number {
+    return this.isDurable ? Math.max(minBytes, this.#limitBytes) : minBytes;
+  }
+
+  /**
+   * Returns a log with the same limits, into which `load` adds the events of a snapshot.
+   *
+   * @internal
+   */
+  emptyCopy({ firstIndex, startIndex, untimedThrough, tombstones }: LogStart): ChangeLog {
+    const log = new ChangeLog(firstIndex === 0 ? new EventHistory() : EventHistory.after(firstIndex - 1));
+    log.#recent.limit(this.#recent.limitBytes);
+    log.#limitBytes = this.#limitBytes;
+    log.#favorsSmallEvents = this.#favorsSmallEvents;
+    log.isDurable = log.countsOneValue = true;
+    log.#startIndex = startIndex;
+    log.#untimedThrough = untimedThrough;
+    log.tombstones = new Tombstones(tombstones, log.#tombstoneLimitBytes);
+    return log;
+  }
+
+  /**
+   * Appends an event of a snapshot.
+   *
+   * @internal
+   */
+  load({ event, removed, isLost }: SavedEvent): void {
+    this.#recent.add(event);
+    if (event.etcdIndex >= this.#startIndex) this.tombstones.add(event, removed);
+    if (isLost) this.#loseNewest(event);
+    else if (removed === null) this.#maybeAddValues(event);
+    else this.#addDirectory(event, removed);
+    this.trim();
+  }
+
+  /**
+   * The v2 history.
+   *
+   * @internal
+   */
+  get recent(): EventHistory {
+    return this.#recent;
   }
 
   /**
@@ -299,11 +380,41 @@ export class ChangeLog {
    */
   restore(recent: EventHistory, isContinuation: boolean, saved: SavedLog | undefined): void {
     const previous = this.#recent;
-    const [oldest] = recent.from(0);
+    const loaded = saved?.loaded;
     this.generation = {};
     this.#index = new ChangeIndex(this);
     this.#recent = recent;
     recent.onEvict = this.#addOlder;
+    if (loaded === undefined) this.#extend(previous, isContinuation, saved);
+    else if (isContinuation && this.#startIndex < loaded.#startIndex) {
+      this.#extend(previous, true, { tombstones: null, directories: loaded.#directoriesIn(recent) });
+      this.#takeTimestamps(loaded, Math.max(loaded.#untimedThrough, loaded.#startIndex - 1));
+    } else this.#takeOver(loaded);
+    for (const listener of this.listeners) listener(null);
+  }
+
+  #takeOver(loaded: ChangeLog): void {
+    this.#older = loaded.#older;
+    this.#payloads = loaded.#payloads;
+    this.#recentPayloads = loaded.#recentPayloads;
+    this.#directoryBytes = loaded.#directoryBytes;
+    this.#recentDirectoryBytes = loaded.#recentDirectoryBytes;
+    this.#startIndex = loaded.#startIndex;
+    this.#droppedThrough = loaded.#droppedThrough;
+    this.tombstones = loaded.tombstones;
+    this.#takeTimestamps(loaded, loaded.#untimedThrough);
+  }
+
+  #takeTimestamps(loaded: ChangeLog, untimedThrough: number): void {
+    this.#timestamps = loaded.#timestamps;
+    this.#timestamps.evictBefore(loaded.#startIndex - 1);
+    this.#untimedThrough = untimedThrough;
+  }
+
+  /** Builds the log from the new v2 history, and from the `previous` one and the older events if it continues them. */
+  #extend(previous: EventHistory, isContinuation: boolean, saved: SavedLog | undefined): void {
+    const recent = this.#recent;
+    const [oldest] = recent.from(0);
     // The snapshot skips SYNC entries, so its changes would get the time of a much later one.
     this.#timestamps = new Timestamps();
     this.#untimedThrough = recent.lastIndex;
@@ -313,8 +424,10 @@ export class ChangeLog {
       for (const payload of this.#recentPayloads.values()) this.#drop(payload);
       // The snapshot's history may reach further back than the one that it replaces.
       const older = this.#older;
-      for (; older.length > 0 && older.indexAt(older.length - 1) >= boundary; older.pop())
+      for (; older.length > 0 && older.indexAt(older.length - 1) >= boundary; older.pop()) {
+        for (const view of this.#views) view.retainThrough(Number.POSITIVE_INFINITY);
         this.#drop(older.payloadAt(older.length - 1));
+      }
     } else {
       this.#older = new PackedEvents();
       this.#payloads = new Payloads();
@@ -335,7 +448,6 @@ export class ChangeLog {
       if (removed === undefined) this.#maybeAddValues(event);
       else this.#addDirectory(event, removed);
     }
-    for (const listener of this.listeners) listener(null);
   }
 
   /**
@@ -387,13 +499,27 @@ export class ChangeLog {
     return Math.max(0, limitBytes - this.#reserveBytes);
   }
 
+  get #tombstoneLimitBytes(): number | null {
+    return this.isDurable ? Math.min(this.#limitBytes, this.#recent.limitBytes) * TOMBSTONE_RATIO : null;
+  }
+
   /** Streams need values but not directories, so directories may displace only half as many events. */
   #exceedsShare(valueBytes: number, directoryBytes: number): boolean {
     if (!this.#favorsSmallEvents) return directoryBytes > 0;
     return (
-      valueBytes + directoryBytes > this.#reserveBytes * PAYLOAD_RATIO &&
+      valueBytes + directoryBytes >
+        Math.max(0, this.#reserveBytes - this.tombstones.summaryBytes) * PAYLOAD_RATIO &&
       valueBytes + 2 * directoryBytes > this.#freeBytes
     );
+  }
+
+  #directoriesIn(history: EventHistory): SavedLog["directories"] {
+    const directories = [...this.#recentPayloads].flatMap(([{ etcdIndex, node }, { content }]) =>
+      content?.kind === "directory" && etcdIndex >= history.startIndex
+        ? [[etcdIndex, { path: node.key, directory: content.directory }] as const]
+        : [],
+    );
+    return new Map(directories);
   }
 
   #contentOf(event: StoreEvent): Content | null {
@@ -401,8 +527,7 @@ export class ChangeLog {
   }
 
   #maybeAddValues(event: StoreEvent): void {
-    const units = valueLengthOf(event.node) + valueLengthOf(event.prevNode);
-    if (units >= LARGE_UNITS && this.#favorsSmallEvents)
+    if (this.#favorsSmallEvents && isLarge(event))
       this.#recentPayloads.set(
         event,
         this.#payloads.add(event, valueBytesOf(event) - this.#sharedBytesOf(event)),
@@ -412,6 +537,16 @@ export class ChangeLog {
   #sharedBytesOf({ node, prevNode }: StoreEvent): number {
     if (!this.countsOneValue) return 0;
     return Math.min(storedBytes(storedValueOf(node) ?? ""), storedBytes(storedValueOf(prevNode) ?? ""));
+  }
+
+  /** The v2 history has no events without values, so it starts after this one. So does a log whose readers expect none. */
+  #loseNewest(event: StoreEvent): void {
+    const payload = this.#payloads.add(event, 1);
+    this.#recentPayloads.set(event, payload);
+    this.#recent.evictBefore(event.etcdIndex + 1);
+    this.#drop(payload);
+    this.#droppedThrough = event.groupThrough;
+    if (!this.#favorsSmallEvents) while (this.#older.length > 0) this.#evictOldest();
   }
 
   #addDirectory(event: StoreEvent, directory: StoreNode): void {
@@ -457,6 +592,7 @@ export class ChangeLog {
   };
 
   #evictOldest(): void {
+    if (this.#views.size > 0) for (const view of this.#views) view.retainThrough(this.#older.indexAt(0));
     this.#drop(this.#older.payloadAt(0));
     this.#startIndex = this.#older.shift() + 1;
     this.#timestamps.evictBefore(this.#startIndex - 1);
@@ -490,6 +626,10 @@ function startOf(history: EventHistory): number {
   const [oldest] = history.from(0);
   const isPartial = oldest !== undefined && oldest.groupFrom < oldest.etcdIndex;
   return Math.max(1, history.startIndex, isPartial ? oldest.groupThrough + 1 : 0);
+}
+
+function isLarge({ node, prevNode }: StoreEvent): boolean {
+  return valueLengthOf(node) + valueLengthOf(prevNode) >= LARGE_UNITS;
 }
 
 function valueBytesOf({ node, prevNode }: StoreEvent): number {

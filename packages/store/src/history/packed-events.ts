@@ -74,6 +74,17 @@ export class PackedEvents {
     return this.#numbers[this.#slotOf(position) * NUMBERS + 3]!;
   }
 
+  /** Returns the number of events before an index. */
+  positionOf(index: number): number {
+    let start = 0;
+    for (let end = this.length; start < end;) {
+      const middle = (start + end) >>> 1;
+      if (this.indexAt(middle) < index) start = middle + 1;
+      else end = middle;
+    }
+    return start;
+  }
+
   /* oxlint-disable typescript/no-unsafe-type-assertion -- `push` has put a field of this type at each offset */
 
   payloadAt(position: number): Payload | null {

@@ -86,7 +86,7 @@ export function* findQuietSpan(
   log: ChangeLog,
   { scope, limit }: { readonly scope: Scope; readonly limit: number },
 ): Search<Evidence> {
-  yield LOOKUP_ITEMS * scope.names.length;
+  yield LOOKUP_ITEMS * scope.names.length * log.tombstones.lookupCost;
   for (let attempt = 1; ; attempt++) {
     const evidence = new Evidence(log, store.index);
     const startedAt = store.index;

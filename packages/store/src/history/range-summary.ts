@@ -4,11 +4,11 @@
 // If the list is full, neighbours merge only where it is crowded, and the most similar ones first. Generated names, such
 // as those of a lock's contenders, therefore merge with each other long before they cover another directory.
 
-/** The most ranges in a summary. */
+/** The most ranges in a summary, unless the caller allows more. */
 export const RANGES_MAX = 4_096;
 
-/** The longest prefix of this many ranges counts as crowded. */
-const CROWD = Math.floor(RANGES_MAX / 3);
+/** The longest prefix of this fraction of a full summary counts as crowded. */
+const CROWD_RATIO = 1 / 3;
 
 /** The distance between the positions at which a crowd is looked for. */
 const CROWD_STRIDE = 128;
@@ -24,8 +24,12 @@ export interface ChangedRange {
 }
 
 /** Returns a summary of both lists, sorted by `first`. Its ranges may overlap. */
-export function summarize(summary: readonly ChangedRange[], added: readonly ChangedRange[]): ChangedRange[] {
-  const fewer = summary.length + added.length > RANGES_MAX ? mergeSiblings(added) : added;
+export function summarize(
+  summary: readonly ChangedRange[],
+  added: readonly ChangedRange[],
+  rangesMax: number = RANGES_MAX,
+): ChangedRange[] {
+  const fewer = summary.length + added.length > rangesMax ? mergeSiblings(added) : added;
   const ranges = summary.concat(fewer); // overwritten below, which is faster than pushing
   let [at, count] = [0, 0];
   for (const range of fewer.toSorted((a, b) => (a.first < b.first ? -1 : 1))) {
@@ -36,7 +40,7 @@ export function summarize(summary: readonly ChangedRange[], added: readonly Chan
   }
   while (at < summary.length) ranges[count++] = summary[at++]!;
   ranges.length = count;
-  while (ranges.length > RANGES_MAX) mergeCrowd(ranges);
+  while (ranges.length > rangesMax) mergeCrowd(ranges, Math.floor(rangesMax * CROWD_RATIO));
   return ranges;
 }
 
@@ -75,10 +79,10 @@ function positionAfter(ranges: readonly ChangedRange[], name: string, start: num
 }
 
 /** Removes at least half of the ranges that have the crowded prefix. */
-function mergeCrowd(ranges: ChangedRange[]): void {
+function mergeCrowd(ranges: ChangedRange[], crowd: number): void {
   let [start, prefixLength] = [0, 0];
-  for (let at = 0; at + CROWD < ranges.length; at += CROWD_STRIDE) {
-    const length = sharedLength(ranges[at]!.first, ranges[at + CROWD]!.first, 0);
+  for (let at = 0; at + crowd < ranges.length; at += CROWD_STRIDE) {
+    const length = sharedLength(ranges[at]!.first, ranges[at + crowd]!.first, 0);
     if (length > prefixLength) [start, prefixLength] = [at, length];
   }
   const end = positionAfter(ranges, `${ranges[start]!.first.slice(0, prefixLength)}\uffff`, start);

@@ -38,23 +38,32 @@ export function* savedLogToJson({
   }
   let opening = ',"RemovedDirectories":{';
   for (const [index, { path, directory }] of directories) {
-    yield [`${opening}"${index}":[`, ...partsOf(directory, path)];
-    const parents = [{ path, directory }];
-    for (let parent = parents.pop(); parent !== undefined; parent = parents.pop()) {
-      for (const node of parent.directory.children?.values() ?? []) {
-        yield [",", ...partsOf(node, `${parent.path}/${node.name}`)];
-        if (node.isDirectory) parents.push({ path: `${parent.path}/${node.name}`, directory: node });
-      }
+    let separator = `${opening}"${index}":[`;
+    for (const node of removedNodes(directory, path)) {
+      yield [separator, ...nodeToJsonParts(node)];
+      separator = ",";
     }
     opening = "],";
   }
   if (directories.size > 0) yield ["]}"];
 }
 
+/** Yields a directory that was at `path` and its descendants, parents first. */
+export function* removedNodes(directory: StoreNode, path: string): Generator<NodeExtern, void, void> {
+  yield removedExtern(directory, path);
+  const parents = [{ path, directory }];
+  for (let parent = parents.pop(); parent !== undefined; parent = parents.pop()) {
+    for (const node of parent.directory.children?.values() ?? []) {
+      yield removedExtern(node, `${parent.path}/${node.name}`);
+      if (node.isDirectory) parents.push({ path: `${parent.path}/${node.name}`, directory: node });
+    }
+  }
+}
+
 /** The clock makes `ttl` 0, which is omitted. */
-function partsOf(node: StoreNode, path: string): readonly JsonPart[] {
+function removedExtern(node: StoreNode, path: string): NodeExtern {
   const show = hasDefaultRevisions(node) ? externOf : versionedExternOf;
-  return nodeToJsonParts(show(node, path, () => node.expiration ?? 0n));
+  return show(node, path, () => node.expiration ?? 0n);
 }
 
 export function readTombstones(reader: JsonReader): TombstoneSummary {

@@ -49,6 +49,12 @@ export class Timestamps {
     this.#start = 0;
   }
 
+  copy(): Timestamps {
+    const copy = new Timestamps();
+    copy.#numbers = this.#numbers.slice(this.#start);
+    return copy;
+  }
+
   *[Symbol.iterator](): Generator<Timestamp, void, void> {
     for (let at = this.#start; at < this.#numbers.length; at += 2)
       yield { index: this.#numbers[at]!, unixMs: this.#numbers[at + 1]! };

@@ -2,7 +2,8 @@
 // deletes. A tombstone has one of the names in names.ts. Hot path.
 //
 // Tombstones are collected in batches, each with a summary of everything up to its end. The summary as of any revision in
-// the log is then that of one batch, plus a part of the next one.
+// the log is then that of one batch, plus a part of the next one. From feature level 3 on, snapshots need only the
+// summary at the log's start. There is then one summary, which grows with the log's limit and absorbs each evicted batch.
 
 import { storedValueOf } from "../binary-extern.ts";
 import { bytesToText } from "../byte-strings.ts";
@@ -13,9 +14,12 @@ import { valueFileOf } from "../flat/slots.ts";
 import { descendantOf, type StoreNode } from "../node.ts";
 import { pathsBelow } from "../tree.ts";
 import { END, NAME_MAX_BYTES, nameOf, withHiddenCount, type Names } from "./names.ts";
-import { summarize, type ChangedRange } from "./range-summary.ts";
+import { RANGES_MAX, summarize, type ChangedRange } from "./range-summary.ts";
 
 const BATCH_LENGTH = 2_048;
+
+/** Adding a batch to a summary of this many ranges takes a few milliseconds. */
+const SUMMARY_RANGES_MAX = 65_536;
 
 /** A tombstone with the header of its name, and with its share of a summary. */
 const TOMBSTONE_BYTES = 112;
@@ -37,7 +41,8 @@ export interface TombstoneSummary {
 
 interface Batch {
   readonly tombstones: readonly ChangedRange[];
-  readonly summary: readonly ChangedRange[];
+  /** Null if the summary is computed when the batch is evicted. */
+  readonly summary: readonly ChangedRange[] | null;
   readonly through: number;
   readonly sizeBytes: number;
 }
@@ -46,18 +51,36 @@ interface Batch {
 export class Tombstones {
   unknownThrough: number;
   unversionedThrough: number;
+  /** The memory that the summary may use, or null if each batch has a summary of `RANGES_MAX` ranges. */
+  limitBytes: number | null;
+  /** The memory of the summary's ranges beyond `RANGES_MAX`. */
+  summaryBytes = 0;
   /** The memory that evicting events releases. It omits the first and the last batch. */
-  sizeBytes = 0;
+  #batchBytes = 0;
   /** Covers everything before the first batch. */
-  #summary: readonly ChangedRange[];
+  #summary: readonly ChangedRange[] = [];
   readonly #batches: Batch[] = [];
   #open: ChangedRange[] = [];
   #openBytes = 0;
 
-  constructor({ unknownThrough, unversionedThrough = 0, ranges }: TombstoneSummary) {
+  constructor(
+    { unknownThrough, unversionedThrough = 0, ranges }: TombstoneSummary,
+    limitBytes: number | null = null,
+  ) {
+    this.limitBytes = limitBytes;
     this.unversionedThrough = unversionedThrough;
     this.unknownThrough = unknownThrough;
-    this.#summary = ranges;
+    this.#setSummary(limitBytes === null ? ranges : this.#summarize(ranges, []));
+  }
+
+  /** The memory that counts towards the log's limit. */
+  get sizeBytes(): number {
+    return this.#batchBytes + this.summaryBytes;
+  }
+
+  /** The cost of one call of `evicted` per name, as a multiple of that for a summary of `RANGES_MAX` ranges. */
+  get lookupCost(): number {
+    return Math.max(1, Math.ceil(this.#summary.length / RANGES_MAX));
   }
 
   /** Adds the tombstones of an event, if it needs any. `removed` is the directory that it removed, if that is known. */
@@ -88,8 +111,9 @@ export class Tombstones {
   evictBefore(startIndex: number): void {
     const batches = this.#batches;
     while (batches.length > 0 && batches[0]!.through < startIndex) {
-      this.#summary = batches.shift()!.summary;
-      this.sizeBytes -= batches[0]?.sizeBytes ?? 0;
+      const { summary, tombstones } = batches.shift()!;
+      this.#setSummary(summary ?? this.#summarize(this.#summary, tombstones));
+      this.#batchBytes -= batches[0]?.sizeBytes ?? 0;
     }
   }
 
@@ -106,12 +130,30 @@ export class Tombstones {
 
   /** Returns what a log that starts at `startIndex` needs. */
   summaryBefore(startIndex: number): TombstoneSummary {
-    const at = this.#batches.findLastIndex(({ through }) => through < startIndex);
-    const rest = (this.#batches[at + 1]?.tombstones ?? this.#open).filter(
+    let [summary, next] = [this.#summary, 0];
+    for (
+      let batch = this.#batches[0];
+      batch !== undefined && batch.through < startIndex;
+      batch = this.#batches[++next]
+    )
+      summary = batch.summary ?? this.#summarize(summary, batch.tombstones);
+    const rest = (this.#batches[next]?.tombstones ?? this.#open).filter(
       ({ revision }) => revision < startIndex,
     );
-    const ranges = summarize(this.#batches[at]?.summary ?? this.#summary, rest);
+    const ranges = this.#summarize(summary, rest);
     return { unknownThrough: this.unknownThrough, unversionedThrough: this.unversionedThrough, ranges };
+  }
+
+  #summarize(summary: readonly ChangedRange[], added: readonly ChangedRange[]): ChangedRange[] {
+    const averageBytes = (bytesOf(summary) + bytesOf(added)) / (summary.length + added.length) || 1;
+    const rangesMax = RANGES_MAX + Math.floor((this.limitBytes ?? 0) / averageBytes);
+    return summarize(summary, added, Math.min(rangesMax, SUMMARY_RANGES_MAX));
+  }
+
+  #setSummary(summary: readonly ChangedRange[]): void {
+    const excessCount = summary.length - RANGES_MAX;
+    this.#summary = summary;
+    this.summaryBytes = excessCount > 0 ? Math.round((bytesOf(summary) * excessCount) / summary.length) : 0;
   }
 
   #addDirectory({ node, prevNode, groupThrough: revision }: StoreEvent, removed: StoreNode | null): void {
@@ -148,11 +190,19 @@ export class Tombstones {
   #push(first: string, revision: number, last: string = first): void {
     this.#openBytes += TOMBSTONE_BYTES + first.length;
     if (this.#open.push({ first, last, revision }) < BATCH_LENGTH) return;
-    const summary = summarize(this.#batches.at(-1)?.summary ?? this.#summary, this.#open);
+    const previous = this.#batches.length === 0 ? this.#summary : this.#batches.at(-1)!.summary;
+    const summary = this.limitBytes === null && previous !== null ? summarize(previous, this.#open) : null;
     const batch = { tombstones: this.#open, summary, through: revision, sizeBytes: this.#openBytes };
-    if (this.#batches.push(batch) > 1) this.sizeBytes += batch.sizeBytes;
+    if (this.#batches.push(batch) > 1) this.#batchBytes += batch.sizeBytes;
     [this.#open, this.#openBytes] = [[], 0];
   }
+}
+
+function bytesOf(ranges: readonly ChangedRange[]): number {
+  let sizeBytes = 0;
+  for (const { first, last } of ranges)
+    sizeBytes += TOMBSTONE_BYTES + first.length + (last === first ? 0 : last.length);
+  return sizeBytes;
 }
 
 /** Returns the flat key that a tombstone has deleted, or null if it may stand for more than that. */
