@@ -1,6 +1,8 @@
 // Compares who has access to etcd 3 and to the kvd that has taken over its data.
 
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { connect } from "node:http2";
 import { join } from "node:path";
 import process from "node:process";
 import { Agent, request } from "undici";
@@ -67,10 +69,12 @@ describe.skipIf(ETCD_35 === "")("access after a takeover", { timeout: 300_000 },
     const access = () =>
       byKind(kinds, async (files) => ({
         grpc: await Promise.all(CALLS.map((line) => outcomeOf(member, files, line))),
+        emptyToken: await statusWithEmptyToken(member, files),
         http: await readsOverHttp(files),
       }));
     const before = await access();
     expect(before["two-names"]?.grpc.slice(0, 2)).toEqual(["ok", "permission denied"]);
+    expect(before["root"]?.emptyToken).toBe("16");
 
     await restart(cluster, "--http-engine=node"); // which serves no gRPC
     expect(await readsOverHttp(cluster.root)).not.toContain(true);
@@ -206,6 +210,27 @@ function outcomeOf({ clientUrl }: Member, files: ClientFiles, line: string): Pro
     () => "ok",
     (error: unknown) => /etcdserver: ([\w ]+)/.exec(String(error))?.[1] ?? String(error),
   );
+}
+
+/** Returns the gRPC status of a read of the key `a`, as Go's client 3.4 sends it while it logs in again. */
+async function statusWithEmptyToken({ clientUrl }: Member, files: ClientFiles): Promise<unknown> {
+  const [ca, cert, key] = [files.ca, files.cert, files.key].map((file) => readFileSync(file));
+  const session = connect(clientUrl, { ca, cert, key });
+  try {
+    const stream = session.request({
+      ":method": "POST",
+      ":path": "/etcdserverpb.KV/Range",
+      "content-type": "application/grpc",
+      token: "",
+    });
+    let status: unknown;
+    for (const event of ["response", "trailers"])
+      stream.on(event, (fields) => (status = fields["grpc-status"]));
+    await once(stream.end("\0\0\0\0\u0003\n\u0001a").resume(), "close");
+    return status;
+  } finally {
+    session.destroy();
+  }
 }
 
 async function send(

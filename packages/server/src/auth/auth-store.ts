@@ -6,6 +6,7 @@
 
 import { randomBytes } from "node:crypto";
 import { compareText, ErrorCode, EtcdError } from "@kv/store";
+import type { Proposal } from "../entries/kinds.ts";
 import { newRequest, type Request } from "../entries/v2/request.ts";
 import type { Server } from "../api/server-api.ts";
 import { AUTH_ENABLED_PATH, TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
@@ -36,7 +37,14 @@ export type AuthServer = Pick<
   Server,
   "peek" | "names" | "do" | "etcdIndex" | "reloadCount" | "featureLevel"
 > &
-  Partial<Pick<Server, "clusterId" | "localState">>;
+  Partial<Pick<Server, "clusterId" | "localState" | "leases">>;
+
+/** The paths of the records that permit a caller's writes. @internal */
+export interface GuardedPaths {
+  readonly all: readonly string[];
+  /** Returns those that suffice for one entry, or null for all. */
+  readonly of?: (entry: Proposal) => readonly string[] | null;
+}
 
 /**
  * One member's view of the cluster's users, roles and enabled flag.
@@ -111,19 +119,25 @@ export class AuthStore extends AuthRecords {
     return paths;
   }
 
-  /** Makes a request's writes depend on the current versions of some records. Reads pay only for the closure. */
-  guardWrites(request: object | null, paths: readonly string[], hasToken: boolean = false): void {
+  /** Makes a request's writes depend on the current versions of some records. Reads pay only for the closure. @internal */
+  guardWrites(request: object | null, paths: GuardedPaths, hasToken: boolean = false): void {
     const { etcdIndex, localState, featureLevel = 0 } = this.#server;
     if (featureLevel === 0) return;
-    setAccessGuards(request, () => {
+    setAccessGuards(request, (entry) => {
+      const relied = (entry && paths.of?.(entry)) ?? paths.all;
       const guards = [];
-      for (const path of hasToken ? [...paths, TOKEN_KEY_PATH] : paths) {
+      for (const path of hasToken ? [...relied, TOKEN_KEY_PATH] : relied) {
         const modifiedIndex = localState?.store.peekNode(path)?.modifiedIndex ?? Number.POSITIVE_INFINITY;
         if (modifiedIndex > etcdIndex) return null;
         guards.push({ path, exists: null, value: null, modifiedIndex, createdIndex: null });
       }
       return guards;
     });
+  }
+
+  /** Reports whether this member knows a lease as a user's own. @internal */
+  ownsLease(user: User, id: string): boolean {
+    return this.#server.leases?.local.get(id, null)?.owner === user.name;
   }
 
   #tokenKey(): string | null {

@@ -2,12 +2,11 @@
 // enabled it is synchronous for cached passwords.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
-import { homeOf, keyOfPath } from "@kv/store/internal";
 import { cancelledError, isCancelled } from "../propose/cancellation.ts";
 import type { RequestContext } from "../api/server-api.ts";
 import { auditOf } from "./audit-record.ts";
 import { clientIdentity, resetConnectionUser, setVerifiedUser } from "../runtime/client-identity.ts";
-import type { AuthStore } from "./auth-store.ts";
+import type { AuthStore, GuardedPaths } from "./auth-store.ts";
 import {
   certificateClaimOf,
   NEEDS_FLAG,
@@ -18,40 +17,24 @@ import {
 import { parseCredentials, type Credentials } from "./credentials.ts";
 import type { AuthFailureLog } from "./failure-log.ts";
 import type { Passwords } from "./passwords.ts";
-import { coversPath } from "./key-patterns.ts";
-import type { RangeSet } from "./range-set.ts";
+import { atHome, isPermitted, type Identity } from "./identity.ts";
+import { reliedPaths, type RoleGrant } from "./relied-roles.ts";
 import { rangeAccessOf } from "./role-ranges.ts";
 import { allows, GUEST_ROLE_NAME, ROOT_ROLE, ROOT_ROLE_NAME, type KeyAccess, type Role } from "./role.ts";
 import type { Token } from "./tokens.ts";
 import type { User } from "./user.ts";
 
-/** The caller of a request and its permissions. */
-export interface Identity {
-  /** `open`: auth is disabled. `guest`: no credentials. `refused`: invalid credentials. */
-  readonly kind: "open" | "guest" | "user" | "refused";
-  readonly name: string | null;
-  readonly isRoot: boolean;
-  /** Key patterns. */
-  readonly read: readonly string[];
-  readonly write: readonly string[];
-  /** Set for a guest whom etcd 3 would treat as a user that does not exist, because of its certificate. */
-  readonly isUnknownUser?: true;
-  /** Set from feature level 2 on, where `/a/~value` also has the permissions of `/a`. */
-  readonly hasValueFiles?: true;
-  /** Set only in a v3 call, for a user whose roles have ranges. */
-  readonly ranges?: RangeAccess | undefined;
-}
-
-/** The keys that a user's ranges and patterns permit together. */
-export interface RangeAccess {
-  readonly read: RangeSet;
-  readonly write: RangeSet;
-  /** The part of `write` that needs no pattern. */
-  readonly writeByRange: RangeSet;
-}
-
 /** The parts of a request that authorization needs besides the credentials. */
 type Sender = Pick<HttpRequest, "method" | "remote" | "header"> & RequestContext;
+
+/** A user's identity, with what it depends on. */
+interface KnownIdentity {
+  readonly identity: Identity;
+  v3?: Identity;
+  readonly roles: readonly (Role | null)[];
+  readonly paths: GuardedPaths;
+  readonly hasValueFiles: boolean;
+}
 
 /** The time of ten password checks. After a restart the cache is empty, so waits can reach seconds. */
 const USUAL_WAIT_MS = 500;
@@ -86,11 +69,8 @@ export function needsCertificateFlag(request: object): boolean {
 export class Authorizer {
   /** @internal Called whenever the credentials of a request have been verified. */
   onVerified: ((from: Sender, user: string) => void) | null = null;
-  /** The latest identity of each user, with what it depends on. The store returns new objects for changed records. */
-  readonly #identities = new WeakMap<
-    User,
-    { identity: Identity; v3?: Identity; roles: (Role | null)[]; paths: string[]; hasValueFiles: boolean }
-  >();
+  /** The latest identity of each user. The store returns new objects for changed records. */
+  readonly #identities = new WeakMap<User, KnownIdentity>();
   readonly #store: AuthStore;
   readonly #passwords: Passwords;
   readonly #failures: AuthFailureLog | null;
@@ -114,6 +94,11 @@ export class Authorizer {
     return this.#certificates !== null;
   }
 
+  /** Whether etcd's rule for gRPC applies to a request, so that any certificate names its user. @internal */
+  isBoundToCertificate(from: Sender, api: Api): boolean {
+    return this.#claimOf(from, api)?.isBinding === true;
+  }
+
   /** Whether auth is enabled. If not, all requests are allowed. */
   get isEnabled(): boolean {
     return this.#store.isEnabled;
@@ -132,7 +117,7 @@ export class Authorizer {
       // As in etcd 2.3.8, guests need no prefix pattern for a recursive request.
       if (guest === null || !this.#allows(guest, { ...access, recursive: false }))
         return this.deny(null, access, from);
-      if (access.isWrite) this.#store.guardWrites(from, this.#store.pathsOf(null));
+      if (access.isWrite) this.#store.guardWrites(from, { all: this.#store.pathsOf(null) });
       return true;
     }
     const isAllowed = (user: User): boolean =>
@@ -159,7 +144,7 @@ export class Authorizer {
     const claim = this.#claimOf(from, api);
     const credentials = this.#credentialsOf(authorization, from, claim);
     if (credentials === null) {
-      this.#store.guardWrites(from, this.#store.pathsOf(null));
+      this.#store.guardWrites(from, { all: this.#store.pathsOf(null) });
       const isUnknownUser = claim?.isBinding === true;
       // A certificate without a CN keeps the guest role.
       const patterns = this.#patternsOf(isUnknownUser && claim.name !== "" ? [] : [GUEST_ROLE_NAME]);
@@ -251,11 +236,24 @@ export class Authorizer {
     if (known?.hasValueFiles !== hasValueFiles || known.roles.some((role, at) => role !== roles[at])) {
       const patterns = this.#patternsOf(user.roles ?? []);
       const identity = { kind: "user", name: user.name, isRoot: hasRootRole(user), ...patterns } as const;
-      known = { identity, roles, paths: this.#store.pathsOf(user), hasValueFiles };
+      known = { identity, roles, paths: this.#guardedPathsOf(user), hasValueFiles };
       this.#identities.set(user, known);
     }
     this.#store.guardWrites(from, known.paths, hasToken);
     return isV3 ? (known.v3 ??= { ...known.identity, ranges: rangeAccessOf(roles) }) : known.identity;
+  }
+
+  #guardedPathsOf(user: User): GuardedPaths {
+    const all = this.#store.pathsOf(user);
+    if (user.roles === null || user.roles.length < 2) return { all };
+    const grants = user.roles.map((name): RoleGrant => {
+      const isRoot = name === ROOT_ROLE_NAME;
+      const identity = { kind: "user", name: user.name, isRoot, ...this.#patternsOf([name]) } as const;
+      const v3 = { ...identity, ranges: rangeAccessOf([this.#store.role(name)]) };
+      return { identity, v3, paths: this.#store.pathsOf(user, [name]) };
+    });
+    const isOwn = (lease: string | null): boolean => lease === null || this.#store.ownsLease(user, lease);
+    return { all, of: (entry) => reliedPaths(entry, grants, isOwn) };
   }
 
   #patternsOf(roleNames: readonly string[]): Pick<Identity, "read" | "write" | "hasValueFiles"> {
@@ -318,7 +316,7 @@ export class Authorizer {
     for (const name of user.roles ?? []) {
       const role = this.#store.role(name);
       if (role === null || !this.#allows(role, access)) continue;
-      if (access.isWrite) this.#store.guardWrites(from, this.#store.pathsOf(user, [name]));
+      if (access.isWrite) this.#store.guardWrites(from, { all: this.#store.pathsOf(user, [name]) });
       return true;
     }
     return false;
@@ -327,31 +325,6 @@ export class Authorizer {
   #allows(role: Role, access: KeyAccess): boolean {
     return allows(role, access) || (this.#store.hasValueFiles && allows(role, atHome(access)));
   }
-}
-
-/** Like `Authorizer.permits`, but does not log a denial. Use it to filter keys that the caller did not name. */
-export function isPermitted(identity: Identity, access: KeyAccess): boolean {
-  if (identity.isRoot) return true;
-  if (identity.ranges !== undefined && !access.recursive) {
-    const key = keyOfPath(access.key);
-    if (key !== null && identity.ranges[access.isWrite ? "write" : "read"].covers({ key, rangeEnd: "" }))
-      return true;
-  }
-  const patterns = access.isWrite ? identity.write : identity.read;
-  return (
-    coversPath(patterns, access) || (identity.hasValueFiles === true && coversPath(patterns, atHome(access)))
-  );
-}
-
-/** Reports whether an identity has a permission for some key. */
-export function hasAny(identity: Identity, kind: "read" | "write"): boolean {
-  return identity[kind].length > 0 || (identity.ranges?.[kind].bounds.length ?? 0) > 0;
-}
-
-/** Returns the access to `/a` for one to `/a/~value`. A trailing slash is kept. */
-function atHome(access: KeyAccess): KeyAccess {
-  const { key } = access;
-  return { ...access, key: key.endsWith("/") ? `${homeOf(key.slice(0, -1))}/` : homeOf(key) };
 }
 
 function hasRootRole({ roles }: User): boolean {

@@ -3,7 +3,7 @@ import { boundsOf, includes, pathOfKey } from "@kv/store/internal";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { sampled } from "../../../../testing/support/sampled.mjs";
-import type { Identity } from "./authorizer.ts";
+import type { Identity } from "./identity.ts";
 import { leaseFloorOf, mayReadRange, rangesOfPattern, writeFloorOf } from "./key-ranges.ts";
 import { allows } from "./role.ts";
 

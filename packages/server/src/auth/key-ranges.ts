@@ -7,7 +7,7 @@
 
 import { bytesToText, compareText, textToBytes } from "@kv/store";
 import { boundsOf, includes, keyOfPath, pathOfKey, type KeyRange } from "@kv/store/internal";
-import type { Identity } from "./authorizer.ts";
+import type { Identity } from "./identity.ts";
 import { coversPath } from "./key-patterns.ts";
 import { RangeSet } from "./range-set.ts";
 

@@ -2,7 +2,7 @@
 
 import { compareText } from "@kv/store";
 import { boundsOf, includes, type KeyRange } from "@kv/store/internal";
-import type { RangeAccess } from "./authorizer.ts";
+import type { RangeAccess } from "./identity.ts";
 import { rangesOfPattern } from "./key-ranges.ts";
 import { RangeSet } from "./range-set.ts";
 import type { RangePermission, Role } from "./role.ts";

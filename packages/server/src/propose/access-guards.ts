@@ -21,7 +21,7 @@ const GUARDS = Symbol("access guards");
 type AccessGuard = TxnCheck & V3Guard;
 
 /** Returns the guards of a write, or null if a record has changed since the request was authorized. */
-type GuardSource = () => readonly AccessGuard[] | null;
+type GuardSource = (request?: Proposal) => readonly AccessGuard[] | null;
 
 interface Guarded {
   [GUARDS]?: GuardSource | undefined;
@@ -68,7 +68,7 @@ export async function proposeGuarded(
   const isGuardable =
     request.method === "TXN" ? request.leaseOps.length === 0 : request.method === "V3" || isSmallSet(request);
   if (!isGuardable) return propose(request);
-  const guards = guardsOf();
+  const guards = guardsOf(request);
   if (guards === null) throw new AccessChangedError();
   if (request.method === "V3") {
     const outcome = await propose(newV3Request({ ...request, guards }));

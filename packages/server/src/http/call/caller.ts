@@ -3,7 +3,8 @@
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { auditOf } from "../../auth/audit-record.ts";
-import { hasAny, type Authorizer, type Identity } from "../../auth/authorizer.ts";
+import type { Authorizer } from "../../auth/authorizer.ts";
+import { hasAny, type Identity } from "../../auth/identity.ts";
 import type { KeyAccess } from "../../auth/role.ts";
 
 /** An authenticated user or a guest, with the permissions that it had at authentication. */

@@ -5,7 +5,7 @@ import { ErrorCode, EtcdError, type Lease } from "@kv/store";
 import { isV3Lease } from "@kv/store/internal";
 import type { LeaseService } from "../../api/txn-api.ts";
 import { auditOf, type AuditRecord } from "../../auth/audit-record.ts";
-import { isPermitted, type Identity } from "../../auth/authorizer.ts";
+import { isPermitted, type Identity } from "../../auth/identity.ts";
 import { segmentsOf } from "../../auth/key-ranges.ts";
 import { requireFeatureLevel } from "../../config/feature-level.ts";
 import { leaseError } from "../../propose/lease-errors.ts";

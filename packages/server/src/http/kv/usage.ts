@@ -5,7 +5,7 @@ import { z } from "zod";
 import type { QuotaKind, QuotaStatus, UsageService } from "../../api/usage-api.ts";
 import { audit } from "../../auth/audit-record.ts";
 import { recordPath, USERS } from "../../auth/auth-records.ts";
-import { isPermitted, type Identity } from "../../auth/authorizer.ts";
+import { isPermitted, type Identity } from "../../auth/identity.ts";
 import type { KeyAccess } from "../../auth/role.ts";
 import { clientRowsSchema } from "../../usage/client-rows.ts";
 import type { RouteCall } from "../routing/route-call.ts";

@@ -4,7 +4,7 @@
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { RESULT_KEY_BYTES } from "@kv/store/internal";
 import { auditOf } from "../../auth/audit-record.ts";
-import type { Identity } from "../../auth/authorizer.ts";
+import type { Identity } from "../../auth/identity.ts";
 import { parseToken, type Token } from "../../auth/tokens.ts";
 import type { ResponseHeader } from "../../entries/v3/key-messages.ts";
 import { assert } from "../../errors/assert.ts";
@@ -82,13 +82,18 @@ export class V3Call extends Call {
   protected override async identify(): Promise<Identity> {
     const { request } = this;
     const { authorizer, server } = this.#deps;
-    const text = this.format.metadata(request, "token") || request.header("authorization") || "";
-    const isToken = text !== "" && !/^basic /i.test(text) && authorizer.isEnabled;
+    const api = this.format === GRPC_FORMAT ? "grpc" : "v3-json";
+    const field = this.format.metadata(request, "token");
+    const text = field || request.header("authorization") || "";
+    // Go's client 3.4 sends an empty token while it logs in again. etcd rejects it, and does not use the certificate.
+    const hasToken =
+      text === "" ? field === "" && authorizer.isBoundToCertificate(request, api) : !/^basic /i.test(text);
+    const isToken = hasToken && authorizer.isEnabled;
     const token = isToken ? (this.#token ??= parseToken(text)) : null;
     if (token !== null && token.index > server.etcdIndex) await this.catchUp();
     const identity = isToken
       ? authorizer.identifyToken(token, request)
-      : await authorizer.identify(text, request, this.format === GRPC_FORMAT ? "grpc" : "v3-json");
+      : await authorizer.identify(text, request, api);
     if (identity.kind === "refused") throw etcdV3Error(isToken ? "invalid-token" : "auth-failed");
     this.isGuest = identity.kind === "guest";
     this.isAnonymous = this.isGuest && identity.isUnknownUser !== true;
