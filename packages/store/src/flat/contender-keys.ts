@@ -8,7 +8,7 @@ export function isV3Contender({ key, lease = "" }: { key: string; lease?: string
 /** Reports whether a file is an empty contender, as the key of a v3 lock is. */
 export function isV3LockKey(
   key: string,
-  { value, lease }: { value: string | null; lease?: string | undefined },
+  file: { value: string | null; lease?: string | undefined },
 ): boolean {
-  return value === "" && isV3Contender({ key, lease });
+  return isV3Contender({ key, lease: file.lease }) && file.value === "";
 }
