@@ -64,6 +64,8 @@ const rowsAt = (past: number): Row[] => [
   [`${WATCH}&from=${past + 1}`],
   [`${WATCH}&initial=true`],
   ["GET /kv/history/d?recursive=true"],
+  ["GET /v2/keys/largest"],
+  ["GET /kv/raw/largest"],
   ["LeaseTimeToLive", { id: LEASE, keys: true }],
   [`GET /kv/leases/${LEASE}`],
   ["Txn", txnOf(128, () => ({ requestRange: ALL }))],
@@ -102,6 +104,7 @@ const rowsAt = (past: number): Row[] => [
   ..."Compact LeaseLeases AuthStatus MemberList Status Alarm Defragment Snapshot"
     .split(" ")
     .map((name): Row => [name]),
+  ["GET /v2/keys/d?recursive=true"],
   ["GET /kv/list/d?recursive=true"],
   ["GET /kv/targets/d"],
   ["GET /kv/usage/d"],
@@ -116,7 +119,7 @@ const rowsAt = (past: number): Row[] => [
     [`PUT /kv/quotas/${name}`, { limit: 1 }],
     [`DELETE /kv/quotas/${name}`],
   ]),
-  ["PUT /kv/level", { level: 2 }],
+  ["PUT /kv/level", { level: 3 }],
   ["POST /kv/members", { peerURLs: times(100_000, () => "invalid") }],
   ["POST /kv/members/promote", { id: "1" }],
   ["MemberAdd", { peerUrls: times(100_000, () => "invalid") }],
@@ -137,7 +140,7 @@ const REMOVALS: Row[] = [
   ["POST /kv/txn", { writes: [{ op: "delete", key: "/d", recursive: true }] }],
 ];
 
-const ENDLESS = /^(Watch|Observe|Lock|Campaign|GET .kv.watch|GET .v2)/;
+const ENDLESS = /^(Watch|Observe|Lock|Campaign|GET .kv.watch|GET .v2.*wait)/;
 
 /** Returns a function that sends a row as one of the clients. Its outcome is `ok`, `cancelled` or an error's text. */
 function senderOf(
@@ -191,7 +194,7 @@ test(
       ETCD_MAX_TXN_OPS: "1000000",
       ETCD_MAX_REQUEST_BYTES: "1000000000",
     };
-    await member.start([...initialCluster([member]), "--feature-level=2"]);
+    await member.start([...initialCluster([member]), "--feature-level=3"]);
     const send = (...row: Row) => senderOf(member.clientUrl, row)(0);
     await until("the v3 API", async () => (await send("Put", { key: "k" })) === "ok" || null);
     const budget = budgetBytes({ heapBytes: HEAP_MB * 2 ** 20, residentBytes: Infinity }, "clustered");
@@ -221,7 +224,7 @@ test.each(Object.entries(CONTENTS).slice(0, IS_LONG ? undefined : 1))(
   async (_, { key, value, perTxn }) => {
     await using member = await newMember("single");
     member.env = { NODE_OPTIONS: `--max-old-space-size=${HEAP_MB}` };
-    await member.start([...initialCluster([member]), "--feature-level=2"]);
+    await member.start([...initialCluster([member]), "--feature-level=3"]);
     const send = (...row: Row) => senderOf(member.clientUrl, row)(0);
     // oxlint-disable-next-line typescript/no-explicit-any -- the test reads arbitrary fields
     const json = async (path: string, init = {}): Promise<any> =>
@@ -277,7 +280,7 @@ test.each(Object.entries(CONTENTS).slice(0, IS_LONG ? undefined : 1))(
       .soft([...METHODS.keys(), ...routes.filter((route) => route.includes(" /kv/"))].filter(isMissing))
       .toEqual([]);
 
-    for (const [call, input] of IS_LONG ? rows : rows.slice(0, 18)) {
+    for (const [call, input] of IS_LONG ? rows : rows.slice(0, 20)) {
       const files = call.endsWith("FILE") && (await json("/kv/files"));
       await flood(
         files ? [call.replace("FILE", `${files.segments[0].name}?member=${files.member}`)] : [call, input!],

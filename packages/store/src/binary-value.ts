@@ -15,8 +15,9 @@ export const BINARY_MIN_BYTES = 128;
 /** The heap of a `BinaryValue` without its string. */
 export const OBJECT_BYTES = 48;
 
-/** Matches a lone surrogate that is not a stray byte. */
+/** Matches a lone surrogate that is not a stray byte. It is encoded as U+FFFD, which is faster to find. */
 const NO_CHARACTER = /[\ud800-\udc7f\udd00-\udfff]/u;
+const REPLACEMENT_BYTES = "\xef\xbf\xbd";
 
 const HIGH_BITS = 0x8080_8080 | 0;
 
@@ -84,7 +85,8 @@ export function rawFormOf(value: StoredValue): string | RawValue {
   if (2 * value.length < BINARY_MIN_BYTES || value.isWellFormed()) return value;
   const binary = binaryOf(textToBytes(value), latin1Of);
   // Bytes cannot represent other lone surrogates, or stray bytes that together are valid UTF-8.
-  if (binary?.length !== value.length || NO_CHARACTER.test(value)) return value;
+  if (binary?.length !== value.length) return value;
+  if (binary.content.includes(REPLACEMENT_BYTES) && NO_CHARACTER.test(value)) return value;
   return new RawValue(binary.content, binary.length);
 }
 

@@ -9,8 +9,8 @@ import { addToAncestors } from "./usage.ts";
 /** The number of nodes per slice, which takes one or two milliseconds. */
 const SLICE_NODES = 10_000;
 
-/** Scanning this many UTF-16 units of a text takes about as long as visiting a node. */
-const NODE_UNITS = 64;
+/** The UTF-16 units of a text that take about as long as visiting a node. */
+const NODE_UNITS = { scanned: 512, converted: 32 };
 
 /** A walk over a tree that may change between slices. Values that are written meanwhile are raw already. */
 export class RawConversion {
@@ -33,7 +33,7 @@ export class RawConversion {
       if (next === undefined) return true;
       if (next.done === true) open.pop();
       else if (next.value.children !== null) this.#enter(next.value);
-      else left -= this.#convert(next.value) / NODE_UNITS;
+      else left -= this.#convert(next.value);
     }
     return false;
   }
@@ -42,7 +42,7 @@ export class RawConversion {
     if (directory.children !== null) this.#open.push({ directory, children: directory.children.values() });
   }
 
-  /** Returns the number of units that it may have scanned. */
+  /** Returns the work that it has done, in nodes. */
   #convert(file: StoreNode): number {
     const { stored } = file;
     const raw = rawFormOf(stored);
@@ -50,7 +50,8 @@ export class RawConversion {
       addToAncestors(file, this.#size.rewritten(stored, raw), 0, 0);
       file.stored = raw;
     }
-    return typeof stored === "string" || !stored.isBytes ? stored.length : 0;
+    if (typeof stored !== "string" && stored.isBytes) return 0;
+    return stored.length / (raw === stored ? NODE_UNITS.scanned : NODE_UNITS.converted);
   }
 }
 

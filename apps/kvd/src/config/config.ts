@@ -158,6 +158,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
     maxWals: flags.get("max-wals"),
     keepsWalHistory: !flags.isSet("max-wals"),
     watchHistoryBytes: flags.get("watch-history-bytes"),
+    raisesWatchHistory: !flags.isSet("watch-history-bytes"),
     maxTxnOps: flags.get("max-txn-ops"),
     maxRequestBytes: flags.get("max-request-bytes"),
     initialCluster,

@@ -90,7 +90,7 @@ const TABLE = {
   "watch-history-bytes": member(
     unsigned,
     "33554432",
-    "memory for the events from which /kv/watch can resume; the memory budget may lower it",
+    "memory for the events from which /kv/watch can resume; if unset, 64 MiB at feature level 3; the memory budget may lower it",
   ),
   "max-txn-ops": member(
     requestLimit,

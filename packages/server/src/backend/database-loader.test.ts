@@ -158,6 +158,14 @@ test("loads a database whose deleted keys exceed the budget, and resumes watches
   expect(percents.at(-1)).toBe(100);
 });
 
+test("counts binary values once at level 3", async () => {
+  const value = "\udcff".repeat(3_000);
+  const database = databaseOf(eventsOf(Array.from({ length: 500 }, (_, at) => [[`k${at}`, value]])));
+  const { store, neededBytes } = await load(database, { level: 3, budgetBytes: 2 ** 21 });
+  expect(neededBytes / store.treeBytes).toBeCloseTo(1, 1);
+  await expect(load(database, { level: 2, budgetBytes: 2 ** 21 })).rejects.toThrow("the data needs 4 MiB");
+});
+
 test("rejects data above the budget, and names limits that suffice", async () => {
   const database = withKeys(...Array.from({ length: 5_000 }, (_, at) => `app/${at}/a/b/c/d/e/f/g/key`));
   const { store, neededBytes } = await load(database);

@@ -1,6 +1,7 @@
 // The configuration of a member. kvd builds it from flags and environment variables, with stricter
 // validation.
 
+import type { Store } from "@kv/store";
 import type { FetchOptions, PeerNetwork, PeerTlsSource } from "@kv/rafthttp";
 import { FEATURE_LEVELS, type FeatureLevel } from "./feature-level.ts";
 
@@ -24,9 +25,15 @@ export interface ServerConfig {
   readonly walSegmentBytes?: number | null;
   /**
    * The memory for the events from which `/kv/watch` can resume. The memory budget may lower it. With 0, only the
-   * 1,000 events of the v2 history are kept. Default: 32 MiB.
+   * 1,000 events of the v2 history are kept. Default: 32 MiB, and 64 MiB from feature level 3 on.
    */
   readonly watchHistoryBytes?: number;
+  /**
+   * Whether level 3 raises `watchHistoryBytes` to its own default. Default: true unless `watchHistoryBytes` is set.
+   *
+   * @internal
+   */
+  readonly raisesWatchHistory?: boolean;
   readonly heartbeatMs: number;
   readonly electionMs: number;
   /**
@@ -128,6 +135,8 @@ export function withDefaults({
   snapshotCatchUpEntries = CATCH_UP.keepEntries,
   walSegmentBytes = null,
   watchHistoryBytes = WATCH_HISTORY_BYTES,
+  watchHistoryBytes: explicitHistoryBytes,
+  raisesWatchHistory = explicitHistoryBytes === undefined,
   heartbeatMs = 100,
   electionMs = 1_000,
   maxSnapshots = 5,
@@ -208,6 +217,7 @@ export function withDefaults({
     snapshotCatchUpEntries,
     walSegmentBytes,
     watchHistoryBytes,
+    raisesWatchHistory,
     heartbeatMs,
     electionMs,
     maxSnapshots,
@@ -257,7 +267,16 @@ export const CATCH_UP: { readonly keepEntries: number; readonly keepBytes: numbe
 };
 
 /** The default of `watchHistoryBytes`: about 60,000 small events. */
-export const WATCH_HISTORY_BYTES: number = 32 * 1024 * 1024;
+const WATCH_HISTORY_BYTES: number = 32 * 1024 * 1024;
+
+/** The default from feature level 3 on: 12,000 writes of 4 KB. */
+const LEVEL_3_HISTORY_BYTES = 64 * 1024 * 1024;
+
+/** Applies the configured limit to a store's change log. */
+export function limitChangeLog({ changes }: Store, config: ServerConfig): void {
+  changes.level3LimitBytes = config.raisesWatchHistory === true ? LEVEL_3_HISTORY_BYTES : 0;
+  changes.limit(config.watchHistoryBytes ?? WATCH_HISTORY_BYTES);
+}
 
 /** How often the leader proposes a SYNC entry with its time, which expires keys. */
 export const SYNC_INTERVAL_MS = 500;

@@ -1,5 +1,6 @@
 import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { buffer } from "node:stream/consumers";
 import { Store } from "@kv/store";
 import { expect, test } from "vitest";
 import { NAMESPACES } from "../cluster/cluster.ts";
@@ -106,6 +107,27 @@ test("a directory that was restored as a single member does not start with a clu
       fields: { code: "restored-as-single-member" },
     },
   );
+});
+
+test.each([
+  [3, '{"CurrentVersion":"kv3-raw",', `#400:${"\xff\n".repeat(200)}`],
+  [2, '"CurrentVersion":"kv2"}', `"${"\\udcff\\n".repeat(200)}"`],
+])("a backup with raw values is restored at level %i in that level's format", async (level, mark, stored) => {
+  await using directory = await temporaryDirectory();
+  const value = "\udcff\n".repeat(200);
+  const store = new Store({ namespaces: NAMESPACES, now: () => 0n });
+  store.featureLevel = 3;
+  store.set("/1/binary", { dir: false, value, expiration: null, refresh: false });
+  const header = { level: 3, clusterId: "c1", raftIndex: 40, raftTerm: 3, index: store.index, time: TIME };
+  const file = await buffer(encodeBackup(header, store.freezeRaw().encode({ pause: async () => {} })));
+
+  await restore(file, { dataDir: directory.path, level });
+
+  const snapshot = await snapshotIn(directory.path);
+  expect(snapshot).toContain(mark);
+  expect(snapshot).toContain(`"Value":${stored},`);
+  await using server = (await startSingle(memberConfig(directory.path))).server;
+  expect([server.featureLevel, server.peek("/1/binary")]).toStrictEqual([level, value]);
 });
 
 test("level 0 resets both version marks", async () => {

@@ -11,13 +11,18 @@ const header = {
 };
 const SNAPSHOT = Buffer.from('{"Root":"\xff\\n"}', "latin1");
 
-async function* snapshot(): AsyncGenerator<Uint8Array> {
-  yield* [SNAPSHOT.subarray(0, 4), SNAPSHOT.subarray(4)];
+const RAW_SNAPSHOT = Buffer.from(`{"Root":#200:${"\n\xff".repeat(100)}}`, "latin1");
+
+const LEVELS = [2, 3];
+const snapshotAt = (level: number): Buffer => (level < 3 ? SNAPSHOT : RAW_SNAPSHOT);
+
+async function* halves(bytes: Buffer): AsyncGenerator<Uint8Array> {
+  yield* [bytes.subarray(0, 4), bytes.subarray(4)];
 }
 
-async function encoded(): Promise<Buffer> {
+async function encoded(level: number): Promise<Buffer> {
   const chunks: Uint8Array[] = [];
-  for await (const chunk of encodeBackup(header, snapshot())) chunks.push(chunk);
+  for await (const chunk of encodeBackup({ ...header, level }, halves(snapshotAt(level)))) chunks.push(chunk);
   return Buffer.concat(chunks);
 }
 
@@ -39,26 +44,31 @@ function failureOf(file: Buffer): string | null {
   }
 }
 
-test("decodes the header and the snapshot at any chunk size", async () => {
-  const file = await encoded();
+test.each(LEVELS)("decodes the header and the snapshot at any chunk size (level %i)", async (level) => {
+  const file = await encoded(level);
   for (let size = 1; size <= file.length; size++)
-    expect(decode(file, size)).toMatchObject({ ...header, snapshot: SNAPSHOT });
+    expect(decode(file, size)).toMatchObject({ ...header, level, snapshot: snapshotAt(level) });
 });
 
-test("reports every prefix of a backup as truncated", async () => {
-  const file = await encoded();
+test.each(LEVELS)("reports every prefix of a backup as truncated (level %i)", async (level) => {
+  const file = await encoded(level);
   for (let size = 0; size < file.length; size++)
     expect(failureOf(file.subarray(0, size))).toBe("E_TRUNCATED");
 });
 
-test("rejects every flipped bit, and appended bytes", async () => {
-  const file = await encoded();
+test.each(LEVELS)("rejects every flipped bit, and appended bytes (level %i)", async (level) => {
+  const file = await encoded(level);
   for (let bit = 0; bit < 8 * file.length; bit++) {
     const flipped = Buffer.from(file);
     flipped.writeUInt8(file.readUInt8(bit >> 3) ^ (1 << (bit & 7)), bit >> 3);
     expect(failureOf(flipped)).not.toBeNull();
   }
   expect(failureOf(Buffer.concat([file, file]))).toBe("E_CORRUPT");
+});
+
+test("only a backup of level 3 has the version that earlier releases reject", async () => {
+  expect(String(await encoded(2))).toMatch(/^{"format":"kv-backup","version":1,/);
+  expect(String(await encoded(3))).toMatch(/^{"format":"kv-backup","version":2,/);
 });
 
 test("tells other files and newer formats from corruption", () => {

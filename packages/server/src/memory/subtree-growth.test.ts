@@ -12,17 +12,18 @@ const write = fc.record({
   path: fc
     .array(fc.constantFrom("a", "ab", "_h"), { minLength: 1, maxLength: 4 })
     .map((names) => `/1/${names.join("/")}`),
-  value: fc.constantFrom("", "short", "x".repeat(300), "€".repeat(5_000)),
+  value: fc.constantFrom("", "short", "x".repeat(300), "€".repeat(5_000), "\udcff".repeat(16_000)),
   ttl: fc.constant(0),
   lease: fc.constant(null),
   owner: fc.constant(null),
   recursive: fc.constant(true),
 });
 
-test("predicts the exact growth of every transaction that succeeds", () => {
+test.each([0, 3])("predicts the exact growth of every transaction that succeeds (level %i)", (level) => {
   const transactions = fc.array(fc.array(write, { maxLength: 4 }), { minLength: 20 });
   const property = fc.property(transactions, (all) => {
     const store = new Store({ namespaces: ["/1"], now: () => 0n });
+    store.featureLevel = level;
     const sizeOf = (root: string): number => store.usage.at(root)?.sizeBytes ?? 0;
     for (const writes of all) {
       const request = newTxnRequest({ writes });

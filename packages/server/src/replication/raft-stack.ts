@@ -21,7 +21,7 @@ import {
   dialOptions,
   releaseOf,
   requestTimeoutMs,
-  WATCH_HISTORY_BYTES,
+  limitChangeLog,
   type ServerConfig,
 } from "../config/config.ts";
 import { MemberMemory } from "../memory/member-memory.ts";
@@ -123,7 +123,7 @@ export class RaftStack {
       onFatal: events.onFatal,
     });
     this.store.changes.favorSmallEvents();
-    this.store.changes.limit(config.watchHistoryBytes ?? WATCH_HISTORY_BYTES);
+    limitChangeLog(this.store, config);
     this.cluster = new Cluster(started.clusterId, this.store, {
       onVersion: events.onVersion,
       ownVersion: releaseOf(config).version,

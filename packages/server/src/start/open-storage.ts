@@ -14,7 +14,7 @@ import type { OpenedStorage, StorageOptions } from "@kv/wal";
 import { checkPeersTakeoverMtls, checkTakeoverMtls } from "../auth/takeover-mtls.ts";
 import { NAMESPACES } from "../cluster/cluster.ts";
 import { NEWER_KVD_REQUIRED, requiresNewerKvd } from "../cluster/versions.ts";
-import { WATCH_HISTORY_BYTES } from "../config/config.ts";
+import { limitChangeLog } from "../config/config.ts";
 import { isRestored } from "../datadir/classify.ts";
 import { watchWalDir } from "../datadir/inspect.ts";
 import { marker, openLogId, recordReplacement, updateForceMarker } from "../datadir/markers.ts";
@@ -91,7 +91,7 @@ export async function restart(context: StartContext, converted: Store | null): P
       // The snapshot's change log is loaded within these limits. It may be from a leader with more memory.
       store.limitHistory(allocate(budgetBytes(processLimits(), "single")).historyBytes);
       store.changes.favorSmallEvents();
-      store.changes.limit(config.watchHistoryBytes ?? WATCH_HISTORY_BYTES);
+      limitChangeLog(store, config);
       // A large snapshot takes seconds to load, and the process must stay responsive.
       await store.recoverInSlices(stateOf(snapshot), { pause: () => yieldLoop() });
       checkClusterVersion(store.peek(VERSION_PATH));

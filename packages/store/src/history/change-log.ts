@@ -31,7 +31,7 @@ const PAYLOAD_RATIO = 0.75;
 /** The fraction of the limit that the summary of evicted tombstones can use from feature level 3 on. */
 const TOMBSTONE_RATIO = 0.125;
 
-/** An event's values are a payload if together they have this many UTF-16 units. */
+/** An event's values are a payload if those that count have this many UTF-16 units. */
 const LARGE_UNITS = 8_192;
 
 /** The most that the removed directories of the v2 history can claim beyond the log's own limit. */
@@ -82,6 +82,12 @@ export class ChangeLog {
    * @internal
    */
   isDurable = false;
+  /**
+   * The least limit from feature level 3 on.
+   *
+   * @internal
+   */
+  level3LimitBytes = 0;
   readonly #views = new Set<FrozenLog>();
   #recent: EventHistory;
   #older = new PackedEvents();
@@ -296,7 +302,7 @@ export class ChangeLog {
     const older = this.#older;
     const recent = Array.from(this.#recent.from(0), (event): SavedEvent => {
       const content = this.#contentOf(event);
-      const isLost = event.etcdIndex < newest.startIndex && isLarge(event);
+      const isLost = event.etcdIndex < newest.startIndex && this.#isLarge(event);
       return { event, removed: content?.kind === "directory" ? content.directory : null, isLost };
     });
     const start = {
@@ -321,7 +327,7 @@ export class ChangeLog {
    * @internal
    */
   savedBytes(minBytes: number): number {
-    return this.isDurable ? Math.max(minBytes, this.#limitBytes) : minBytes;
+    return this.isDurable ? Math.max(minBytes, this.#limitBytes, this.level3LimitBytes) : minBytes;
   }
 
   /**
@@ -333,6 +339,7 @@ export class ChangeLog {
     const log = new ChangeLog(firstIndex === 0 ? new EventHistory() : EventHistory.after(firstIndex - 1));
     log.#recent.limit(this.#recent.limitBytes);
     log.#limitBytes = this.#limitBytes;
+    log.level3LimitBytes = this.level3LimitBytes;
     log.#favorsSmallEvents = this.#favorsSmallEvents;
     log.isDurable = log.countsOneValue = true;
     log.#startIndex = startIndex;
@@ -484,13 +491,20 @@ export class ChangeLog {
     );
   }
 
+  get #effectiveLimitBytes(): number {
+    return Math.min(
+      Math.max(this.#limitBytes, this.countsOneValue ? this.level3LimitBytes : 0),
+      this.#recent.limitBytes,
+    );
+  }
+
   /** What the v2 history leaves of the limit. */
   get #freeBytes(): number {
-    return Math.max(0, Math.min(this.#limitBytes, this.#recent.limitBytes) - this.#recent.sizeBytes);
+    return Math.max(0, this.#effectiveLimitBytes - this.#recent.sizeBytes);
   }
 
   get #reserveBytes(): number {
-    return this.#favorsSmallEvents ? Math.min(this.#limitBytes, this.#recent.limitBytes) * RESERVE_RATIO : 0;
+    return this.#favorsSmallEvents ? this.#effectiveLimitBytes * RESERVE_RATIO : 0;
   }
 
   /** `Store.watch` needs removed directories whatever the log's limit, so they get the rest of the store's reserve. */
@@ -500,7 +514,7 @@ export class ChangeLog {
   }
 
   get #tombstoneLimitBytes(): number | null {
-    return this.isDurable ? Math.min(this.#limitBytes, this.#recent.limitBytes) * TOMBSTONE_RATIO : null;
+    return this.isDurable ? this.#effectiveLimitBytes * TOMBSTONE_RATIO : null;
   }
 
   /** Streams need values but not directories, so directories may displace only half as many events. */
@@ -527,11 +541,17 @@ export class ChangeLog {
   }
 
   #maybeAddValues(event: StoreEvent): void {
-    if (this.#favorsSmallEvents && isLarge(event))
+    if (this.#favorsSmallEvents && this.#isLarge(event))
       this.#recentPayloads.set(
         event,
         this.#payloads.add(event, valueBytesOf(event) - this.#sharedBytesOf(event)),
       );
+  }
+
+  #isLarge({ node, prevNode }: StoreEvent): boolean {
+    const length = valueLengthOf(node);
+    const prevLength = valueLengthOf(prevNode);
+    return (this.countsOneValue ? Math.max(length, prevLength) : length + prevLength) >= LARGE_UNITS;
   }
 
   #sharedBytesOf({ node, prevNode }: StoreEvent): number {
@@ -626,10 +646,6 @@ function startOf(history: EventHistory): number {
   const [oldest] = history.from(0);
   const isPartial = oldest !== undefined && oldest.groupFrom < oldest.etcdIndex;
   return Math.max(1, history.startIndex, isPartial ? oldest.groupThrough + 1 : 0);
-}
-
-function isLarge({ node, prevNode }: StoreEvent): boolean {
-  return valueLengthOf(node) + valueLengthOf(prevNode) >= LARGE_UNITS;
 }
 
 function valueBytesOf({ node, prevNode }: StoreEvent): number {
