@@ -188,6 +188,15 @@ test.each([
   expect(() => loaded(Buffer.from(SNAPSHOT.toString("latin1").replace(from, to), "latin1"))).toThrow(message);
 });
 
+async function outcomeOf(load: () => Store | Promise<Store>): Promise<string> {
+  try {
+    return textOf((await load()).freezeRaw());
+  } catch (error) {
+    if (!(error instanceof StoreDataError)) throw error;
+    return error.code;
+  }
+}
+
 test("a corrupt snapshot loads or fails with a StoreDataError, whole or in chunks alike", async () => {
   const text = SNAPSHOT.toString("latin1");
   const nearValues = [...text.matchAll(/kv3-raw|#\d+:|.,"/gs)].map(({ index }) => index);
@@ -212,14 +221,6 @@ test("a corrupt snapshot loads or fails with a StoreDataError, whole or in chunk
     minLength: 1,
     maxLength: 3,
   });
-  async function outcomeOf(load: () => Store | Promise<Store>): Promise<string> {
-    try {
-      return textOf((await load()).freezeRaw());
-    } catch (error) {
-      if (!(error instanceof StoreDataError)) throw error;
-      return error.code;
-    }
-  }
   const property = fc.asyncProperty(edits, fc.integer({ min: 1, max: 700 }), async (all, chunkBytes) => {
     let edited = text;
     for (const [at, count, insert] of all) edited = edited.slice(0, at) + insert + edited.slice(at + count);

@@ -305,7 +305,10 @@ export class FrozenStore {
   }
 
   *#encodeLongValue(value: StoredValue): Generator<Uint8Array | null, void, void> {
-    if (this.#isRaw && value instanceof RawValue) return yield* this.#encodeRawValue(value);
+    if (this.#isRaw && value instanceof RawValue) {
+      yield* this.#encodeRawValue(value);
+      return;
+    }
     const { content, isBytes } = typeof value === "string" ? { content: value, isBytes: false } : value;
     this.#out.raw(QUOTE);
     for (let start = 0; start < content.length;) {

@@ -60,7 +60,7 @@ export class Tree {
     this.root = root;
   }
 
-  /** Sets whether binary values are written as `RawValue`. `reclaim` converts the existing ones. */
+  /** Sets whether binary values are written as `RawValue`. `reclaim` converts the existing ones. @internal */
   keepRawValues(isRaw: boolean): void {
     if (isRaw === this.#keepsRawValues) return;
     this.#keepsRawValues = isRaw;
@@ -68,12 +68,12 @@ export class Tree {
     this.reclaim();
   }
 
-  /** Returns the form in which the tree would keep a value. */
+  /** Returns the form in which the tree would keep a value. @internal */
   formOf(value: StoredValue): StoredValue {
     return this.#keepsRawValues ? rawFormOf(value) : value;
   }
 
-  /** Does one slice of the deferred work that lowers the memory estimate. */
+  /** Does one slice of the deferred work that lowers the memory estimate. @internal */
   reclaim(): void {
     this.size.settle();
     if (this.#conversion?.step() === true) this.#conversion = null;

@@ -38,6 +38,7 @@ test("uses etcd's defaults without flags", () => {
       maxWals: 5,
       keepsWalHistory: true,
       watchHistoryBytes: 33_554_432,
+      raisesWatchHistory: true,
       maxTxnOps: 128,
       maxRequestBytes: 1_572_864,
       initialCluster: "default=http://localhost:2380,default=http://localhost:7001",
