@@ -1,5 +1,6 @@
 // The rows of docs/migrate/replace-etcd-3.md. Neither may lose a write.
 
+import assert from "node:assert/strict";
 import { DISRUPTIONS } from "../application.ts";
 import type { Row } from "../row.ts";
 
@@ -13,6 +14,7 @@ export const TAKEOVER_ROWS: readonly Row[] = [
       await run.go.start(run.login);
       await cluster.stop();
       await cluster.takeOver();
+      assert.match(await run.kvctl("cluster", "upgrade"), /already at feature level 3/);
       await run.startKvApplication();
     },
   },

@@ -74,8 +74,8 @@ describe("release 1.3.0", { timeout: 300_000 }, () => {
     await client.keys.set("/app/leased", "1", { lease: lease.id });
     expect((await client.keys.get("/app/leased")).node.value).toBe("1");
     await lease.revoke();
-    await client.keys.set("/app/copy", (await client.keys.get("/app/binary")).node.value ?? "");
-    expect(await v3(member, "range", { key: btoa("/app/copy") })).toMatchObject({ kvs: [{ value: BINARY }] });
+    // The v2 API replaces bytes that are not UTF-8.
+    expect((await client.keys.get("/app/binary")).node.value).toBe(Buffer.from(BINARY, "base64").toString());
   });
 
   test("opens a backup of level 3 that is restored at level 2", async () => {
@@ -100,6 +100,6 @@ describe("release 1.3.0", { timeout: 300_000 }, () => {
     expect(await v3(restored, "range", { key })).toMatchObject({ kvs: [{ value: BINARY, version: "2" }] });
     await member.crash();
     await member.spawn([], [process.execPath, previous]).exit();
-    expect(member.process.log).toContain("newer kvd");
+    expect(member.process.log).toContain("code=newer-kvd-required");
   });
 });
