@@ -18,6 +18,8 @@ export class NameIndex<T extends Named> {
   readonly #blocks: T[][] = [[]];
   /** The weights of the blocks that `sum` has added up and that have not changed since. */
   #weights: Map<T[], number> | null = null;
+  /** Where the last node was deleted. The delete of a range finds its next node there. */
+  #deletedAt = { number: 0, offset: 0 };
 
   add(node: T): void {
     const { number, block, offset } = this.#seek(node.name);
@@ -28,9 +30,15 @@ export class NameIndex<T extends Named> {
   }
 
   delete({ name }: Named): void {
-    const { number, block, offset } = this.#seek(name);
+    const last = this.#deletedAt;
+    const isNext = this.#blocks[last.number]?.[last.offset]?.name === name;
+    const { number, offset } = isNext ? last : this.#seek(name);
+    const block = this.#blocks[number]!;
     this.#weights?.delete(block);
-    if (block[offset]?.name === name) block.splice(offset, 1);
+    if (block[offset]?.name !== name) return;
+    if (offset === 0) block.shift();
+    else block.splice(offset, 1);
+    if (!isNext) this.#deletedAt = { number, offset };
     if (block.length === 0 && this.#blocks.length > 1) this.#blocks.splice(number, 1);
   }
 

@@ -58,7 +58,11 @@ export function* sortInSlices<T>(items: T[], compare: (a: T, b: T) => number): G
 /** A longer text is computed again for each comparison. */
 const KEPT_TEXT_UNITS = 512;
 
-/** Sorts by a unique text that is computed for each item. It holds only a few texts at a time. */
+/** The memory of the texts that are sorted together, and of each text besides its characters. */
+const RUN_BYTES = 16 * 1024 * 1024;
+const KEYED_BYTES = 96;
+
+/** Sorts by a unique text that is computed for each item. It limits the texts that it holds at a time. */
 export function sortByComputedText<T>(items: Iterable<T>, compute: (item: T) => string): T[] {
   const keyed = (item: T): Keyed<T> => {
     const text = compute(item);
@@ -69,8 +73,14 @@ export function sortByComputedText<T>(items: Iterable<T>, compute: (item: T) => 
     (a, b) => compareText(textOf(a.next), textOf(b.next)) < 0,
   );
   const sorted = [...items];
-  for (let start = 0; start < sorted.length; start += RUN_ITEMS) {
-    const run = sortByText(sorted.slice(start, start + RUN_ITEMS).map(keyed), textOf).map(({ item }) => item);
+  for (let next = 0; next < sorted.length; ) {
+    const texts: Keyed<T>[] = [];
+    for (let sizeBytes = 0; next < sorted.length && sizeBytes < RUN_BYTES; next++) {
+      const one = keyed(sorted[next]!);
+      texts.push(one);
+      sizeBytes += KEYED_BYTES + 2 * (one.text ?? "").length;
+    }
+    const run = sortByText(texts, textOf).map(({ item }) => item);
     if (run.length === sorted.length) return run;
     const rest = run.toReversed();
     heap.add({ next: keyed(rest.pop()!), rest });

@@ -48,6 +48,7 @@ export class TreeSize {
 
   /** Records the removal of a node and its descendants, and subtracts up to `nodeCount` nodes now. */
   removed(node: StoreNode, nodeCount: number = SLICE_NODES): void {
+    if (node.children === null && this.#removed.length === 0 && nodeCount > 0) return this.#subtract(node);
     this.#removed.push([node].values());
     this.settle(nodeCount);
   }
@@ -64,12 +65,15 @@ export class TreeSize {
         open.pop();
         continue;
       }
-      this.#sizeBytes -= nodeBytes(next.value);
+      this.#subtract(next.value);
       if (next.value.children !== null) open.push(next.value.children.values());
-      else {
-        this.#fileCount--;
-        this.#valueChars -= next.value.stored.length;
-      }
     }
+  }
+
+  #subtract(node: StoreNode): void {
+    this.#sizeBytes -= nodeBytes(node);
+    if (node.children !== null) return;
+    this.#fileCount--;
+    this.#valueChars -= node.stored.length;
   }
 }
