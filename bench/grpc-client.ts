@@ -28,8 +28,8 @@ export interface Call {
 }
 
 /** Encodes a PutRequest. */
-export function putCall(key: string, value: string | Buffer): Call {
-  const frame = new Writer().bytes(1, Buffer.from(key)).bytes(2, Buffer.from(value)).frame();
+export function putCall(key: string, value: string | Buffer, lease: number = 0): Call {
+  const frame = new Writer().bytes(1, Buffer.from(key)).bytes(2, Buffer.from(value)).number(3, lease).frame();
   return { path: "/etcdserverpb.KV/Put", frame };
 }
 

@@ -26,6 +26,7 @@ const BENCHMARKS = new Map([
   ["page", [file("main"), ...PAGE_OPTIONS]],
   ["recipes", [FROM_SOURCE, file("recipes")]],
   ["render", [file("render")]],
+  ["size", [file("size")]],
   ["snapshot", [file("snapshot")]],
   ["starts", [file("starts")]],
   ["takeover", [file("takeover")]],

@@ -13,7 +13,10 @@ const INTERVAL = { minMs: 20, maxMs: 250, share: 0.1 };
 export async function until<T>(
   what: string,
   poll: () => T | null | Promise<T | null>,
-  { timeoutMs = 15_000 }: { readonly timeoutMs?: number } = {},
+  {
+    timeoutMs = 15_000,
+    maxIntervalMs = INTERVAL.maxMs,
+  }: { readonly timeoutMs?: number; readonly maxIntervalMs?: number } = {},
 ): Promise<T> {
   const startMs = performance.now();
   let failure: unknown = null;
@@ -27,6 +30,6 @@ export async function until<T>(
     }
     const waitedMs = performance.now() - startMs;
     if (waitedMs > timeoutMs) throw new Error(`waited ${timeoutMs} ms for ${what}`, { cause: failure });
-    await delay(Math.min(INTERVAL.maxMs, Math.max(INTERVAL.minMs, waitedMs * INTERVAL.share)));
+    await delay(Math.min(maxIntervalMs, Math.max(INTERVAL.minMs, waitedMs * INTERVAL.share)));
   }
 }

@@ -73,7 +73,7 @@ export function sortByComputedText<T>(items: Iterable<T>, compute: (item: T) => 
     (a, b) => compareText(textOf(a.next), textOf(b.next)) < 0,
   );
   const sorted = [...items];
-  for (let next = 0; next < sorted.length; ) {
+  for (let next = 0; next < sorted.length;) {
     const texts: Keyed<T>[] = [];
     for (let sizeBytes = 0; next < sorted.length && sizeBytes < RUN_BYTES; next++) {
       const one = keyed(sorted[next]!);
