@@ -42,8 +42,6 @@ interface Head {
 
 /** Reads one request body. All methods throw a `TransportError` for malformed input, and pass on the body's errors. */
 export class BodyReader {
-  /** Whether the message starts like a snapshot. */
-  isSnapshot = false;
   /** The number of bytes that have been consumed. */
   position = 0;
   readonly #chunks: AsyncIterator<Uint8Array>;
@@ -63,14 +61,22 @@ export class BodyReader {
     return this.#queue.takeUint64();
   }
 
+  /** Reports whether a snapshot comes next, without consuming it. */
+  async isAtSnapshot(): Promise<boolean> {
+    if (this.#hasChecksum) return true;
+    if (!(await this.#fill(2))) return false;
+    const [tag, type] = this.#queue.peek(2);
+    return tag === TYPE_TAG && type === MessageType.Snap;
+  }
+
   /** Reads a message of `sizeBytes`, or up to the end of the body if that is null. Without `spool`, it is buffered. */
   async readMessage(sizeBytes: number | null, spool: SpoolSnapshot | undefined): Promise<Message> {
-    if (spool === undefined) return decodeFramedMessage(await this.#readRest(sizeBytes, POST_LIMIT_BYTES));
+    if (spool === undefined || !(await this.isAtSnapshot()))
+      return decodeFramedMessage(await this.#readRest(sizeBytes, POST_LIMIT_BYTES));
     const end = sizeBytes === null ? null : this.position + sizeBytes;
     await this.#fill(Math.min(HEAD_BYTES, sizeBytes ?? HEAD_BYTES));
     const start = this.#queue.peek(Math.min(HEAD_BYTES, sizeBytes ?? HEAD_BYTES, this.#queue.length));
-    this.isSnapshot = this.#hasChecksum || (start[0] === TYPE_TAG && start[1] === MessageType.Snap);
-    const head = this.isSnapshot ? parseHead(start) : null;
+    const head = parseHead(start);
     if (head === null && this.#hasChecksum) throw new TransportError("E_FRAME", "malformed snapshot");
     if (head === null) return this.readMessage(sizeBytes, undefined);
     const decoded: { message?: Message } = {};

@@ -13,7 +13,7 @@ import {
 } from "./capabilities.ts";
 import type { TransportContext } from "./context.ts";
 import { reasonOf } from "./errors.ts";
-import { POST_LIMIT_BYTES } from "./frames.ts";
+import { checkLength, POST_LIMIT_BYTES } from "./frames.ts";
 import {
   HttpBodyError,
   type HttpHandler,
@@ -113,10 +113,13 @@ async function receiveStreamed(
 ): Promise<HttpResponse> {
   const body = new BodyReader(request.chunks, request.header(CHECKSUM_HEADER) === "crc32");
   let message: Message;
+  let isSnapshot = false;
   try {
+    isSnapshot = await body.isAtSnapshot();
+    if (!isSnapshot) checkLength(Number(request.header("content-length") ?? 0), POST_LIMIT_BYTES);
     message = await body.readMessage(null, context.receiver.spoolSnapshot);
   } catch (error) {
-    if (body.isSnapshot) {
+    if (isSnapshot) {
       warnSnapshotRejected(context, request, reasonOf(error));
       return errorResponse(400, `failed to receive snapshot (${reasonOf(error)})`, headers);
     }

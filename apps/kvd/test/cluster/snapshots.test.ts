@@ -62,6 +62,11 @@ test.each(["the sender", "the receiver"])(
     }
     const files = await readdir(join(late.dataDir, "member", "snap"));
     expect(files.filter((name) => name.endsWith(".snap"))).not.toStrictEqual([]);
+    await until("the removal of the partial snapshot", async () =>
+      (await readdir(join(late.dataDir, "member", "snap"))).some((name) => name.startsWith("incoming-"))
+        ? null
+        : true,
+    );
   },
 );
 

@@ -1,7 +1,7 @@
 // Sends malformed and forged requests to the peer ports of a running cluster. Each must get the right
 // response and leave the members unaffected.
 
-import { readFile } from "node:fs/promises";
+import { readdir, readFile } from "node:fs/promises";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { connect } from "node:net";
@@ -99,6 +99,16 @@ describe.each(["kv", "node"])("with --http-engine=%s", (engine) => {
     const response = await fetch(`${leader.peerUrl}/raft/snapshot`, { method: "POST", headers, body });
 
     expect(`${response.status} ${await response.text()}`).toMatch(/^400 failed to decode raft message/);
+  });
+
+  test("logs a truncated snapshot and removes its file", async () => {
+    const head = [8, 7, 74, ...varint(HUGE), 10, ...varint(HUGE - 100n)];
+    const body = Buffer.concat([Uint8Array.from(head), new Uint8Array(3_000_000)]);
+
+    expect(await post(follower, body)).toBe("400 failed to receive snapshot (unexpected EOF)\n");
+
+    await follower.process.logged(/code=snapshot-rejected/);
+    expect(await readdir(`${follower.dataDir}/member/snap`)).toStrictEqual([]);
   });
 
   test("survives a truncated request body", async () => {

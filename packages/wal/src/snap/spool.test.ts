@@ -83,6 +83,16 @@ test.each(["open", "write", "datasync"] as const)(
   },
 );
 
+test("a periodic fsync that fails in the background fails the transfer", async () => {
+  const disk = new SimulatedDisk();
+  const { stable } = await open(disk);
+  disk.failOnce("datasync");
+
+  await expect(receive(stable, 7, Readable.from([new Uint8Array(5 * 1024 * 1024)]))).rejects.toMatchObject({
+    code: "E_FAILED",
+  });
+});
+
 test("startup removes an unsaved snapshot and keeps the previous one", async () => {
   const disk = new SimulatedDisk();
   const { stable } = await open(disk);

@@ -90,18 +90,20 @@ export class Spool {
 
   async #receive(state: AsyncIterable<Uint8Array>, meta: () => SnapshotMeta): Promise<StateSource> {
     const file = path.join(this.#directory, `incoming-${++this.#fileCount}.snap${UNFINISHED_SUFFIX}`);
-    const input = { hasFailed: false };
+    const input: { error?: unknown } = {};
     let sizeBytes: number;
     try {
       const handle = await recreateFile(this.#fileSystem, file, SNAPSHOT_MODE);
       try {
-        sizeBytes = await writeSnapshot(handle, meta, this.#untilClosed(state, input));
+        sizeBytes = await writeSnapshot(handle, meta, this.#untilClosed(state, input), true);
       } finally {
         await handle.close();
       }
     } catch (cause) {
       await this.#remove(file);
-      throw input.hasFailed ? cause : new WalError("E_FAILED", "the snapshot cannot be saved", { cause });
+      throw cause === input.error
+        ? cause
+        : new WalError("E_FAILED", "the snapshot cannot be saved", { cause });
     }
     for (const [source, { isClaimed }] of this.#spooled) if (!isClaimed) this.#discard(source);
     return this.#add({ index: meta().index, file, isClaimed: false, isDiscarded: false }, sizeBytes);
@@ -110,7 +112,7 @@ export class Spool {
   /** Passes chunks through. `close` does not wait for the next one, because the sender may have stalled. */
   async *#untilClosed(
     state: AsyncIterable<Uint8Array>,
-    input: { hasFailed: boolean },
+    input: { error?: unknown },
   ): AsyncGenerator<Uint8Array> {
     const chunks = state[Symbol.asyncIterator]();
     for (;;) {
@@ -121,7 +123,7 @@ export class Spool {
         else chunks.next().then(resolve, reject);
       })
         .catch((error: unknown) => {
-          input.hasFailed = true;
+          input.error = error;
           throw error;
         })
         .finally(() => this.#interrupts.delete(interrupt));
