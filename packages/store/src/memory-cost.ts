@@ -15,7 +15,7 @@ export const FILE_BYTES = 220;
 /** A directory without the characters of its name: a node and its child table. */
 export const DIRECTORY_BYTES = 400;
 
-/** A lease without its owner's name: the record, its ID, two map entries and a small set of files. */
+/** A lease without its owner's name: the record, its ID, its index entries and a small set of files. */
 export const LEASE_BYTES = 400;
 
 /** An event with two nodes, without the characters of their keys and values. */

@@ -118,7 +118,10 @@ function* slicesOf(reader: JsonReader, target: ChangeLog): Slices<SnapshotState>
     throw shapeError(reader, "an event history that goes beyond the store index");
   }
   tree.leases.clockMs = leaseClockMs;
-  for (const lease of leases) tree.leases.put(lease);
+  for (const [at, lease] of leases.entries()) {
+    tree.leases.put(lease);
+    if ((at + 1) % SLICE_ITEMS === 0) yield "slice";
+  }
   if (!tree.leases.isConsistent()) throw shapeError(reader, "a node with an invalid lease");
   const { stats = newStats(), version = 0, featureLevel = 0 } = found;
   return { tree, history, log: { tombstones, directories, loaded }, stats, index, version, featureLevel };

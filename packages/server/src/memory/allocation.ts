@@ -189,11 +189,6 @@ export function processPools(
   limits: ProcessLimits,
 ): Readonly<Record<"uploads" | "backlog" | "streams", Pool>> {
   const sizeBytes = budgetBytes(limits, "clustered");
-  const poolOf = (limit: number, reserve: number, share: number): Pool => ({
-    limit,
-    reserve: limit * reserve,
-    share: limit * share,
-  });
   return {
     // Large request bodies. The pool is small, because each takes `UPLOAD_COPIES` times its size.
     uploads: poolOf(sizeBytes / 10, UPLOAD_FAIR_RATIOS.reserve, UPLOAD_FAIR_RATIOS.share),
@@ -202,6 +197,10 @@ export function processPools(
     // HTTP/2 streams. The minimum is 2,048 of them.
     streams: poolOf(Math.max(32 * MIB, sizeBytes / 2), 1 / 4, 1 / 16),
   };
+}
+
+function poolOf(limit: number, reserveRatio: number, shareRatio: number): Pool {
+  return { limit, reserve: limit * reserveRatio, share: limit * shareRatio };
 }
 
 /** Returns the most bytes that each consumer can take on a member whose store is full, and their sum. */

@@ -30,31 +30,25 @@ test("finds the same leases as a scan, after any grants, renewals and removals",
   fc.assert(property, { numRuns: 50 });
 });
 
-test("visits no lease that is not due, and forgets ended ones", () => {
-  let lookups = 0;
-  const leases = new (class extends Map<string, Lease> {
-    override get(id: string): Lease | undefined {
-      lookups++;
-      return super.get(id);
-    }
-  })();
-  const deadlines = new LeaseDeadlines(leases);
-  const kept = leaseOf(-1, 200);
-  leases.set(kept.id, kept);
-  deadlines.add(kept);
-  for (let id = 0; id < 20_000; id++) {
-    deadlines.add(leaseOf(id, 100));
-    deadlines.trim();
-  }
+test("reads only the first lease if none is due", () => {
+  let readCount = 0;
+  const deadlines = new LeaseDeadlines();
+  for (let id = 0; id < 1_000; id++)
+    deadlines.put({
+      ...leaseOf(id, 0),
+      get deadlineMs() {
+        readCount++;
+        return 100 + id;
+      },
+    });
+  readCount = 0;
 
-  expect([deadlines.firstDue(99), deadlines.dueBy(99, Infinity), lookups]).toEqual([null, [], 0]);
-  expect(deadlines.firstDue(200)).toBe(kept);
-  expect(lookups).toBeLessThan(2_000);
+  expect([deadlines.firstDue(99), deadlines.dueBy(99, Infinity), readCount]).toEqual([null, [], 2]);
 });
 
 test.each([
   [2, "too-many-leases", LEASE_LIMITS.count],
-  [3, { id: "more" }, 4_096],
+  [3, { id: "more" }, 1_024],
 ])(
   "at level %i, one more grant returns %j, and a tick ends %i leases without keys",
   (level, result, count) => {

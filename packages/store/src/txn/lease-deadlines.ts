@@ -1,62 +1,53 @@
-// Orders leases by deadline, so that a tick does not visit leases that are not due.
-//
-// Renewals far outnumber ticks, so they leave the heap alone. Each lease has a record in it whose deadline is at most
-// the current one. An outdated record is replaced or dropped when it reaches the top.
+// Orders leases by deadline and ID, so that a tick does not visit leases that are not due. Hot path: `put`.
 
 import { MinHeap } from "../min-heap.ts";
 import type { Lease } from "./lease-table.ts";
 
-/** The heap is rebuilt if ended leases outnumber the others by this much. */
-const ENDED_SLACK = 1_024;
+/** A renewal replaces the lease's record, so its position in the heap is kept here. */
+interface Slot {
+  lease: Lease;
+  position: number;
+}
 
-/** An index of a map of leases. */
+/** A priority queue of leases. */
 export class LeaseDeadlines {
-  readonly #leases: ReadonlyMap<string, Lease>;
-  #heap = new MinHeap(isBefore);
+  readonly #slots = new Map<string, Slot>();
+  readonly #heap = new MinHeap<Slot>(isBefore, (slot, position) => (slot.position = position));
 
-  constructor(leases: ReadonlyMap<string, Lease>) {
-    this.#leases = leases;
+  /** Adds a lease, or replaces its record. */
+  put(lease: Lease): void {
+    let slot = this.#slots.get(lease.id);
+    if (slot === undefined) this.#slots.set(lease.id, (slot = { lease, position: this.#heap.items.length }));
+    else slot.lease = lease;
+    this.#heap.settle(slot, slot.position);
   }
 
-  /** Call it after a lease is added, or its deadline has become earlier. */
-  add(lease: Lease): void {
-    this.#heap.add(lease);
+  delete(id: string): void {
+    const slot = this.#slots.get(id);
+    if (slot !== undefined) this.#heap.removeAt(slot.position);
+    this.#slots.delete(id);
   }
 
-  /** Call it after a lease is removed. */
-  trim(): void {
-    if (this.#heap.items.length <= 2 * this.#leases.size + ENDED_SLACK) return;
-    this.#heap = new MinHeap(isBefore);
-    for (const lease of this.#leases.values()) this.#heap.add(lease);
-  }
-
-  /** Returns the first lease in the order of deadline and ID, or null if it is not due at `clockMs`. */
+  /** Returns the first lease, or null if it is not due at `clockMs`. */
   firstDue(clockMs: number): Lease | null {
-    const heap = this.#heap;
-    for (let top = heap.items[0]; top !== undefined && top.deadlineMs <= clockMs; top = heap.items[0]) {
-      const lease = this.#leases.get(top.id);
-      if (lease === top) return lease;
-      if (lease === undefined) heap.removeAt(0);
-      else heap.settle(lease, 0);
-    }
-    return null;
+    const lease = this.#heap.items[0]?.lease;
+    return lease !== undefined && lease.deadlineMs <= clockMs ? lease : null;
   }
 
   /** Returns up to `limit` leases that are due at `clockMs`, unordered. */
   dueBy(clockMs: number, limit: number): Lease[] {
-    const due = new Set<Lease>();
+    const due: Lease[] = [];
     const positions = [0];
-    for (let at = positions.pop(); at !== undefined && due.size < limit; at = positions.pop()) {
-      const record = this.#heap.items[at];
-      if (record === undefined || record.deadlineMs > clockMs) continue;
-      const lease = this.#leases.get(record.id);
-      if (lease !== undefined && lease.deadlineMs <= clockMs) due.add(lease);
+    for (let at = positions.pop(); at !== undefined && due.length < limit; at = positions.pop()) {
+      const lease = this.#heap.items[at]?.lease;
+      if (lease === undefined || lease.deadlineMs > clockMs) continue;
+      due.push(lease);
       positions.push(2 * at + 2, 2 * at + 1);
     }
-    return [...due];
+    return due;
   }
 }
 
-function isBefore(a: Lease, b: Lease): boolean {
+function isBefore({ lease: a }: Slot, { lease: b }: Slot): boolean {
   return a.deadlineMs === b.deadlineMs ? a.id < b.id : a.deadlineMs < b.deadlineMs;
 }

@@ -36,7 +36,7 @@ export class LeaseTable {
   clockMs = 0;
   readonly #leases = new Map<string, Lease>();
   /** @internal */
-  readonly deadlines: LeaseDeadlines = new LeaseDeadlines(this.#leases);
+  readonly deadlines: LeaseDeadlines = new LeaseDeadlines();
   /** The files of each lease that has any. */
   readonly #files = new Map<string, Set<StoreNode>>();
   readonly #countByOwner = new Map<string | null, number>();
@@ -70,9 +70,8 @@ export class LeaseTable {
 
   /** Adds a lease, or replaces its record. */
   put(lease: Lease): void {
-    const previous = this.#leases.get(lease.id);
-    if (previous === undefined) this.#count(lease, 1);
-    if (previous === undefined || lease.deadlineMs < previous.deadlineMs) this.deadlines.add(lease);
+    if (!this.#leases.has(lease.id)) this.#count(lease, 1);
+    this.deadlines.put(lease);
     this.#leases.set(lease.id, lease);
   }
 
@@ -81,7 +80,7 @@ export class LeaseTable {
     assert(!this.#files.has(lease.id), "a lease is removed after its files");
     this.#leases.delete(lease.id);
     this.#count(lease, -1);
-    this.deadlines.trim();
+    this.deadlines.delete(lease.id);
   }
 
   #count(lease: Lease, change: 1 | -1): void {

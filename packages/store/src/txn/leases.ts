@@ -37,7 +37,7 @@ const EXPIRED_FILES_PER_TICK = 1_024;
 export const MANY_LEASES_LEVEL = 3;
 
 /** From `MANY_LEASES_LEVEL` on, a tick also stops after this many leases, which may have no files. */
-const EXPIRED_LEASES_PER_TICK = 4_096;
+const EXPIRED_LEASES_PER_TICK = 1_024;
 
 /**
  * The reason why a lease operation failed. `lease-not-found` includes another user's lease, `lease-exists` is an ID
