@@ -111,3 +111,21 @@ test.each<[string, (member: V3Member) => Promise<unknown>, unknown]>([
   expect(await read(member)).toEqual(expected);
   expect(readCount() - firstCount).toBeLessThan(50);
 });
+
+test("open watches continue while a member installs a level 3 snapshot", async () => {
+  const [leader, follower] = [new V3Member(), new V3Member()];
+  for (const member of [leader, follower]) {
+    member.store.featureLevel = 3;
+    member.put("/app/seen");
+  }
+  const [stream, client] = [follower.watch(["/app"]), follower.open()];
+  await stream.until("progress");
+  await client.request(create(prefix("/app/")));
+  leader.put("/app/missed");
+  leader.fill("/other", 3_000);
+
+  follower.restore(leader);
+
+  expect(brief(await stream.next())).toBe("changes c1-2 /app/missed");
+  expect(await client.next()).toMatch(/^0@\d+ \+\/app\/missed$/);
+});

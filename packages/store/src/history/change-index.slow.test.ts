@@ -153,11 +153,23 @@ test("the index counts towards the log's limit until its events are evicted", ()
   addNoise(store, 10_000, false);
   const plainBytes = store.historyBytes;
   visited(store, namesOfPath("/1/a", true), store.changes.startIndex);
-  expect(store.historyBytes).toBeGreaterThan(1.05 * plainBytes);
+  expect(store.historyBytes).toBeGreaterThan(1.03 * plainBytes);
   addNoise(store, 1, false);
   expect(store.historyBytes).toBeLessThanOrEqual(2 ** 21);
   addNoise(store, 10_000, false);
   expect(store.historyBytes).toBe(plainBytes);
+});
+
+test.each([4_096, 2 ** 21])("a read evicts nothing from a member's full log of %d bytes", (limitBytes) => {
+  const store = newStore();
+  store.changes.favorSmallEvents();
+  store.changes.limit(limitBytes);
+  times(8_000, (at) => apply(store, put(`/${at % 9}`, "x".repeat(at % 100 === 0 ? 50_000 : 1))));
+  const [{ startIndex, droppedThrough }, { historyBytes }] = [store.changes, store];
+  visited(store, namesOfPath("/1/a", true), startIndex);
+  store.changes.trim();
+  expect([store.changes.startIndex, store.changes.droppedThrough]).toEqual([startIndex, droppedThrough]);
+  expect(store.historyBytes).toBe(historyBytes);
 });
 
 test("finds the events of a snapshot, and those that a mirror adds at an index that it has indexed", () => {

@@ -25,6 +25,9 @@ const ENTRIES_PER_WORK = 64;
 /** A block with its arrays; a slot in each of them, with spare capacity; and the header of a name. */
 const BYTES = { block: 320, entry: 36, name: 24 };
 
+/** The blocks of the v2 history. Like the open batch of tombstones, they are a fixed cost of the log. */
+const FIXED_BYTES = 2 * (BYTES.block + BLOCK_INDEXES * BYTES.entry);
+
 /** The events that a reader needs. */
 export interface LogQuery {
   readonly names: readonly Names[];
@@ -42,7 +45,7 @@ export interface LogRange {
 
 /** The index of one change log. */
 export class ChangeIndex {
-  sizeBytes = 0;
+  #sizeBytes = 0;
   readonly #log: ChangeLog;
   /** By their first index. */
   readonly #blocks = new Map<number, Block>();
@@ -50,6 +53,14 @@ export class ChangeIndex {
 
   constructor(log: ChangeLog) {
     this.#log = log;
+  }
+
+  /**
+   * Returns the memory that counts towards the log's limit. It includes entries for `reservedCount` events even before they
+   * are built, so that a read does not evict the events that it reads.
+   */
+  chargedBytes(reservedCount: number): number {
+    return Math.max(this.#sizeBytes - FIXED_BYTES, reservedCount * BYTES.entry);
   }
 
   /** Implements `ChangeLog.nextRange`. `lastIndex` is that of the log's newest event. */
@@ -93,7 +104,7 @@ export class ChangeIndex {
 
   /** Drops the block of an index. */
   forget(index: number): void {
-    this.sizeBytes -= this.#blocks.get(blockStartOf(index))?.sizeBytes ?? 0;
+    this.#sizeBytes -= this.#blocks.get(blockStartOf(index))?.sizeBytes ?? 0;
     this.#blocks.delete(blockStartOf(index));
   }
 
@@ -106,7 +117,7 @@ export class ChangeIndex {
     let block = this.#blocks.get(start);
     if (block === undefined) {
       this.#blocks.set(start, (block = new Block(start)));
-      this.sizeBytes += block.sizeBytes;
+      this.#sizeBytes += block.sizeBytes;
     }
     return block;
   }
@@ -118,7 +129,7 @@ export class ChangeIndex {
     let count = 0;
     for (const event of this.#log.from(block.through + 1)) {
       if (event.etcdIndex > through) break;
-      this.sizeBytes += block.add(event);
+      this.#sizeBytes += block.add(event);
       count++;
     }
     block.seal(through);

@@ -186,7 +186,7 @@ export class ChangeLog {
 
   /**
    * Returns the first part of the log from the index `from` through `last` that may have events for a query. It takes a
-   * millisecond or two at most, and returns an empty range if it needs longer. The next write makes room for its index.
+   * millisecond or two at most, and returns an empty range if it needs longer.
    *
    * @internal
    */
@@ -484,7 +484,7 @@ export class ChangeLog {
   get #localBytes(): number {
     return (
       this.#older.sizeBytes +
-      this.#index.sizeBytes +
+      this.#index.chargedBytes(this.#favorsSmallEvents ? this.#older.length : 0) +
       this.#payloads.sizeBytes +
       this.#timestamps.sizeBytes +
       this.tombstones.sizeBytes
