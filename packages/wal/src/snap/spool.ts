@@ -37,7 +37,7 @@ export class Spool {
   /** Transfers and removals in progress. They never reject. */
   readonly #operations = new Set<Promise<unknown>>();
   /** Interrupts the transfers that wait for a chunk. */
-  readonly #interrupts = new Set<() => void>();
+  readonly #interrupts = new Set<(error: WalError) => void>();
   #fileCount = 0;
   #isClosed = false;
 
@@ -82,7 +82,7 @@ export class Spool {
   /** Aborts the transfers and removes all files. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    for (const interrupt of this.#interrupts) interrupt();
+    for (const interrupt of this.#interrupts) interrupt(closedError());
     await Promise.all(this.#operations);
     this.discardThrough(Number.POSITIVE_INFINITY);
     await Promise.all(this.#operations);
@@ -116,20 +116,24 @@ export class Spool {
   ): AsyncGenerator<Uint8Array> {
     const chunks = state[Symbol.asyncIterator]();
     for (;;) {
-      let interrupt = (): void => {};
-      const { done, value } = await new Promise<IteratorResult<Uint8Array, unknown>>((resolve, reject) => {
-        this.#interrupts.add((interrupt = () => reject(closedError())));
-        if (this.#isClosed) interrupt();
-        else chunks.next().then(resolve, reject);
-      })
-        .catch((error: unknown) => {
-          input.error = error;
-          throw error;
-        })
-        .finally(() => this.#interrupts.delete(interrupt));
+      const { done, value } = await this.#next(chunks).catch((error: unknown) => {
+        input.error = error;
+        throw error;
+      });
       if (done === true) return;
       yield value;
     }
+  }
+
+  #next(chunks: AsyncIterator<Uint8Array>): Promise<IteratorResult<Uint8Array, unknown>> {
+    if (this.#isClosed) return Promise.reject(closedError());
+    return new Promise((resolve, reject) => {
+      this.#interrupts.add(reject);
+      void chunks
+        .next()
+        .then(resolve, reject)
+        .finally(() => this.#interrupts.delete(reject));
+    });
   }
 
   #add(spooled: Spooled, sizeBytes: number): StateSource {

@@ -81,12 +81,13 @@ export interface StateSource extends SnapshotSource {
 export function stateSource(fileSystem: FileSystem, file: () => string, sizeBytes: number): StateSource {
   const readReusingBuffer = (): AsyncIterable<Uint8Array> => readState(fileSystem, file(), sizeBytes, true);
   const read = (): AsyncIterable<Uint8Array> => readState(fileSystem, file(), sizeBytes);
-  return { sizeBytes, read, readReusingBuffer, readLent: readReusingBuffer };
+  const source = { sizeBytes, read, readReusingBuffer, readLent: readReusingBuffer };
+  return source;
 }
 
 /** Returns a snapshot's state, wherever it is. The caller must not retain a chunk after requesting the next. */
 export function stateOf(snapshot: Snapshot): Uint8Array | AsyncIterable<Uint8Array> {
-  const source: (SnapshotSource & Partial<StateSource>) | undefined = snapshot.source;
+  const source: (SnapshotSource & Pick<StateSource, "readReusingBuffer">) | undefined = snapshot.source;
   return source?.readReusingBuffer?.() ?? source?.read() ?? snapshot.data ?? new Uint8Array();
 }
 

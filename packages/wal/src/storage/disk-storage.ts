@@ -83,7 +83,8 @@ export class DiskStorage implements StableStorage {
    * Durably saves a snapshot, first its WAL record and then its file. Then purges files beyond the retention
    * limits.
    */
-  saveSnapshot({ meta, data, source }: Snapshot): Promise<void> {
+  saveSnapshot(snapshot: Snapshot): Promise<void> {
+    const { meta, data, source } = snapshot;
     const { snapshotter } = this.#parts;
     return this.#saveFile(meta, () =>
       data === null && source !== undefined
