@@ -22,7 +22,8 @@ const TABLE = {
     kv: ["@kv/raft"],
     npm: ["undici"],
     // The package resolves host names itself, to keep DNS off the thread pool that fsync uses.
-    node: ["crypto", "dns", "dns/promises", "net", "stream", "stream/promises", "tls"],
+    // zlib provides the CRC-32 of a snapshot transfer.
+    node: ["crypto", "dns", "dns/promises", "net", "stream", "stream/promises", "tls", "zlib"],
   },
   "@kv/server": {
     kv: ["@kv/raft", "@kv/rafthttp", "@kv/store", "@kv/wal"],
