@@ -88,7 +88,7 @@ const intervalsWith = (eventCount: number) => intervals(1_000, 100, 1_100, null,
 
 test("a long change log postpones a snapshot, but not beyond 10 × snapshotCount entries", async () => {
   expect((await intervalsWith(16_000))[0]).toBe(101);
-  expect(await intervalsWith(16_884)).toEqual([500, 500]);
+  expect(await intervalsWith(16_634)).toEqual([500, 500]);
   expect(await intervalsWith(70_000)).toEqual([1_001]);
 });
 

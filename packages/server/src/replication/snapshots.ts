@@ -18,10 +18,10 @@ const MAX_STRETCH = 10;
 const LARGE_STATE = { minBytes: 32 * 1024 * 1024, logRatio: 0.25 };
 
 /**
- * A longer change log postpones the snapshot by one entry for each further event. Writing an event takes 2 to 3 µs, so
- * writing the default log after every 10,000 entries would cost each small put as much as seven events.
+ * Each event of the change log beyond `minEvents` postpones the snapshot by `entriesPerEvent`. Writing an event takes 2 µs
+ * and a small put 15 µs, so writing the default log after every 10,000 entries would double the cost of a put.
  */
-const SMALL_LOG_EVENTS = 16_384;
+const LONG_LOG = { minEvents: 16_384, entriesPerEvent: 2 };
 
 /** Fractions of the raft log's memory limit: entries kept for slow followers, and entries that trigger a snapshot. */
 const KEPT_RATIO = 0.25;
@@ -191,11 +191,12 @@ export class Snapshots {
     const minMemoryBytes = Math.min(this.#stateBytes * LARGE_STATE.logRatio, maxMemoryBytes);
     if (this.#stateBytes > LARGE_STATE.minBytes && this.#memoryBytes(index) <= minMemoryBytes) return false;
     if (entryCount > snapshotCount * MAX_STRETCH) return true;
+    const excessEvents = (this.#deps.savedEventCount?.() ?? 0) - LONG_LOG.minEvents;
     return isSnapshotDue({
       entryCount,
       logBytes: this.#logBytes,
       stateBytes: this.#stateBytes,
-      minEntries: Math.max(snapshotCount + 1, (this.#deps.savedEventCount?.() ?? 0) - SMALL_LOG_EVENTS),
+      minEntries: Math.max(snapshotCount + 1, excessEvents * LONG_LOG.entriesPerEvent),
       maxMemoryBytes,
     });
   }
