@@ -4,7 +4,7 @@ import { expect, test, vi } from "vitest";
 import { limitChangeLog, withDefaults } from "../config/config.ts";
 import { newRequest } from "../entries/v2/request.ts";
 import { TestApi } from "./testing/api.test.support.ts";
-import { fakeRequest } from "./testing/fake-request.ts";
+import { bodyOf, fakeRequest } from "./testing/fake-request.ts";
 
 const PATTERN = '\udcff"é€😀\udc80\n';
 const FILES = { short: PATTERN.repeat(30), long: PATTERN.repeat(3_000), huge: PATTERN.repeat(40_000) };
@@ -46,6 +46,19 @@ test.each([
     expect(api.server.localState.store.peekNode(`/1/d/${name}`)?.stored).toMatchObject({
       content: Buffer.from(textToBytes(value)).toString("latin1"),
     });
+});
+
+test.each([
+  [2, "application/x-ndjson"],
+  [3, "application/octet-stream"],
+] as const)("a backup of level %i is served as %s", async (level, type) => {
+  await using api = await TestApi.start(level);
+  const response = await api.handler(fakeRequest("GET", "/kv/backup?record=false"));
+  const text = bodyOf(response);
+  await api.advance(500);
+
+  expect(response.headers).toContainEqual(["Content-Type", type]);
+  expect((await text).includes('{"CurrentVersion":"kv3-raw"')).toBe(level === 3);
 });
 
 test.each([

@@ -1,4 +1,4 @@
-// The backup file format: three lines of JSON.
+// The backup file format. Version 1 is three lines of JSON.
 //
 //   {"format":"kv-backup","version":1,…}   the header
 //   {"Root":…}                             the store's snapshot, with hidden keys and password hashes

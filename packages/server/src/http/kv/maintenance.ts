@@ -1,6 +1,7 @@
 // The routes for operators: backups, state comparison, leader transfer and learners. As for membership changes
 // in /v2, the caller must be root while authentication is enabled. Listing the members needs no credentials.
 
+import { RAW_VALUES_LEVEL } from "@kv/store/internal";
 import type { NodeId } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
 import type { HttpResponse } from "@kv/rafthttp/http";
@@ -47,7 +48,10 @@ export function maintenanceRoutes(deps: RouteDeps): Route[] {
       audit: "exported",
       query: backupQuery,
       responses: () => ({
-        200: ["application/x-ndjson", "Three lines: a header, the snapshot and their SHA-256."],
+        200: [
+          "application/x-ndjson",
+          "A header line, the snapshot, and a line with their SHA-256. At level 3, it is application/octet-stream.",
+        ],
       }),
       handle: maintenance ? (call, { query }) => sendBackup(call, query, maintenance, deps) : null,
     }),
@@ -145,7 +149,10 @@ async function sendBackup(
   // A stale backup may hold data of any age, so it must not silence the stale-backup alert.
   const body = maintenance.openBackup({ record: record && !stale });
   const headers = [
-    ["Content-Type", "application/x-ndjson"],
+    [
+      "Content-Type",
+      (server.featureLevel ?? 0) < RAW_VALUES_LEVEL ? "application/x-ndjson" : "application/octet-stream",
+    ],
     ["Content-Disposition", `attachment; filename="${body.fileName}"`],
     ["Cache-Control", "no-store"],
     clusterIdHeader(server.clusterId),
