@@ -201,6 +201,6 @@ function scrambled(at: number): string {
 }
 
 function randomValue(sizeBytes: number): Buffer {
-  const start = randomInt(NOISE.length - sizeBytes);
-  return NOISE.subarray(start, start + sizeBytes);
+  const offset = randomInt(NOISE.length - sizeBytes);
+  return NOISE.subarray(offset, offset + sizeBytes);
 }
