@@ -110,6 +110,7 @@ export class Store {
     return this.#featureLevel;
   }
 
+  /** Sets the level. The store converts its existing binary values during later calls of `reclaim`. */
   set featureLevel(level: number) {
     this.#featureLevel = level;
     this.#applyLevel(this.rules.tree);
