@@ -83,14 +83,17 @@ test.each(["open", "write", "datasync"] as const)(
   },
 );
 
-test("a periodic fsync that fails in the background fails the transfer", async () => {
+// Linux reports a write error to only one fsync, so the success of a later one proves nothing.
+test.each([1, 2, 3, 4])("a transfer fails if only fsync number %i of 4 fails", async (failing) => {
   const disk = new SimulatedDisk();
   const { stable } = await open(disk);
-  disk.failOnce("datasync");
+  disk.failOnce("datasync", failing);
 
-  await expect(receive(stable, 7, Readable.from([new Uint8Array(5 * 1024 * 1024)]))).rejects.toMatchObject({
+  await expect(receive(stable, 7, Readable.from([new Uint8Array(13 * 1024 * 1024)]))).rejects.toMatchObject({
     code: "E_FAILED",
   });
+
+  expect(names(disk)).toEqual([]);
 });
 
 test("startup removes an unsaved snapshot and keeps the previous one", async () => {
