@@ -117,12 +117,13 @@ export class TreeReader {
   }
 
   #leave(node: StoreNode): void {
+    // Check first, because a failed step is retried if more input can arrive.
+    if (node.parent === null && node.children === null)
+      throw this.#reader.error("E_SHAPE", "expected the root to be a directory");
     this.tree.placed(node);
     this.#isAmongChildren = true;
-    if (node.parent !== null) this.#node = node.parent;
-    else if (node.children === null) {
-      throw this.#reader.error("E_SHAPE", "expected the root to be a directory");
-    } else this.isDone = true;
+    if (node.parent === null) this.isDone = true;
+    else this.#node = node.parent;
   }
 }
 
