@@ -128,7 +128,12 @@ export function compareValues(a: StoredValue, b: StoredValue): number {
 export function binaryOf<T extends Uint8Array>(bytes: T, toLatin1: (bytes: T) => string): BinaryValue | null {
   if (bytes.length < BINARY_MIN_BYTES) return null;
   const length = textLength(bytes);
-  return bytes.length + OBJECT_BYTES <= 2 * length ? new BinaryValue(toLatin1(bytes), length) : null;
+  return isSmallerAsBytes(bytes.length, length) ? new BinaryValue(toLatin1(bytes), length) : null;
+}
+
+/** Reports whether invalid UTF-8 with a text of `length` UTF-16 units has a binary form. */
+export function isSmallerAsBytes(sizeBytes: number, length: number): boolean {
+  return sizeBytes >= BINARY_MIN_BYTES && sizeBytes + OBJECT_BYTES <= 2 * length;
 }
 
 /**

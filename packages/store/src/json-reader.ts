@@ -1,7 +1,7 @@
 // An incremental JSON parser over bytes, because a snapshot can exceed the maximum string length. Integers
 // are parsed exactly or rejected.
 
-import { BINARY_MIN_BYTES, binaryOf, RawValue, type StoredValue } from "./binary-value.ts";
+import { BINARY_MIN_BYTES, isSmallerAsBytes, RawValue, type StoredValue } from "./binary-value.ts";
 import { StoreDataError } from "./errors.ts";
 import { latin1Of } from "./latin1.ts";
 import { unquoteBinary } from "./unquote-binary.ts";
@@ -31,7 +31,7 @@ const NO_CHARACTERS = /[\ud800-\udc7f\udd00-\udfff]/gu;
 
 /** A pull parser for one JSON document. Every method throws {@link StoreDataError} on unexpected input. */
 export class JsonReader {
-  /** Whether the document has announced that a value may be `#LENGTH:BYTES` instead of a string. */
+  /** Whether the document has announced that a value may be `#SIZE,UNITS:BYTES` instead of a string. */
   hasRawValues = false;
   /** The input buffer. `add` discards the consumed part. */
   #bytes: Uint8Array;
@@ -258,13 +258,14 @@ export class JsonReader {
   #rawValue(): RawValue {
     this.#offset++;
     const sizeBytes = this.integer();
+    this.#expect(COMMA, "a comma");
+    const length = this.integer();
     this.#expect(0x3a, "a colon");
     if (sizeBytes > this.unreadBytes) throw this.error("E_SYNTAX", "unterminated raw value");
-    const end = this.#offset + sizeBytes;
-    const value = sizeBytes < 0 ? null : binaryOf(this.#bytes.subarray(this.#offset, end), latin1Of);
-    if (value === null) throw this.error("E_SHAPE", "invalid raw value");
-    this.#offset = end;
-    return new RawValue(value.content, value.length);
+    if (length > sizeBytes || !isSmallerAsBytes(sizeBytes, length))
+      throw this.error("E_SHAPE", "invalid raw value");
+    this.#offset += sizeBytes;
+    return new RawValue(latin1Of(this.#bytes.subarray(this.#offset - sizeBytes, this.#offset)), length);
   }
 
   #scannedText(isPlain: boolean): string {

@@ -41,7 +41,7 @@ async function loadedInChunks(snapshot: Uint8Array, chunkBytes: number): Promise
   return store;
 }
 
-const countsOf = (store: Store) => [store.treeBytes, store.usage.at("/1/a")?.sizeBytes];
+const countsOf = (store: Store) => [store.treeBytes, store.valueChars, store.usage.at("/1/a")?.sizeBytes];
 
 test("the raw form depends only on the text, and yields it in slices of any size", () => {
   const property = fc.property(binary, fc.integer({ min: 1, max: 200 }), (bytes, sliceBytes) => {
@@ -180,12 +180,22 @@ const SNAPSHOT = bytesOf(
 test.each([
   ["no announcement", "kv3-raw", "kv3", "expected a string"],
   ["an unknown format", "kv3-raw", "kv3-zip", "expected a snapshot version"],
-  ["a length beyond the end", "#150:", "#999999:", "unterminated raw value"],
-  ["a negative length", "#150:", "#-150:", "invalid raw value"],
-  ["too short a length", "#150:", "#1:", "invalid raw value"],
-  ["no colon", "#150:", "#150", "expected a colon"],
+  ["a size beyond the end", "#150,", "#999999,", "unterminated raw value"],
+  ["a negative size", "#150,", "#-150,", "invalid raw value"],
+  ["too small a size", "#150,150:", "#127,127:", "invalid raw value"],
+  ["more units than bytes", "#150,150:", "#150,151:", "invalid raw value"],
+  ["a text that is smaller than the bytes", "#150,150:", "#150,98:", "invalid raw value"],
+  ["no units", "#150,150:", "#150:", "expected a comma"],
+  ["no colon", "#150,150:", "#150,150", "expected a colon"],
 ])("rejects a raw value with %s", (_name, from, to, message) => {
   expect(() => loaded(Buffer.from(SNAPSHOT.toString("latin1").replace(from, to), "latin1"))).toThrow(message);
+});
+
+test("rejects a root that is a file, whole or in chunks alike", async () => {
+  const snapshot = Buffer.from(`{"Root":{"Path":"/","Children":null},"CurrentIndex":0${" ".repeat(200)}}`);
+
+  expect(() => loaded(snapshot)).toThrow("expected the root to be a directory");
+  await expect(loadedInChunks(snapshot, 50)).rejects.toThrow("expected the root to be a directory");
 });
 
 async function outcomeOf(load: () => Store | Promise<Store>): Promise<string> {
@@ -199,7 +209,7 @@ async function outcomeOf(load: () => Store | Promise<Store>): Promise<string> {
 
 test("a corrupt snapshot loads or fails with a StoreDataError, whole or in chunks alike", async () => {
   const text = SNAPSHOT.toString("latin1");
-  const nearValues = [...text.matchAll(/kv3-raw|#\d+:|.,"/gs)].map(({ index }) => index);
+  const nearValues = [...text.matchAll(/kv3-raw|#\d+,|,\d+:|.,"/gs)].map(({ index }) => index);
   const offset = fc.oneof(
     fc.nat(text.indexOf("null,null")),
     fc.tuple(fc.constantFrom(...nearValues), fc.nat(5)).map(([at, shift]) => at + shift),
@@ -215,7 +225,7 @@ test("a corrupt snapshot loads or fails with a StoreDataError, whole or in chunk
     '"',
     "\xff",
     "}",
-    "#128:",
+    "#128,128:",
   );
   const edits = fc.array(fc.tuple(offset, fc.constantFrom(0, 1, 1, 100, Infinity), inserted), {
     minLength: 1,

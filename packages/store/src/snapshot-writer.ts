@@ -116,7 +116,7 @@ export class FrozenStore {
   readonly #leaseClockMs: number;
   readonly #out = new JsonWriter(SLICE_BYTES + SPARE_BYTES);
   /**
-   * Whether a `RawValue` is written as `#LENGTH:BYTES` instead of a string. Such a snapshot starts with its version, so
+   * Whether a `RawValue` is written as `#SIZE,UNITS:BYTES` instead of a string. Such a snapshot starts with its version, so
    * that a release that cannot read it stops there.
    */
   readonly #isRaw: boolean;
@@ -321,9 +321,11 @@ export class FrozenStore {
     this.#out.raw(QUOTE);
   }
 
-  *#encodeRawValue({ content }: RawValue): Generator<Uint8Array | null, void, void> {
+  *#encodeRawValue({ content, length }: RawValue): Generator<Uint8Array | null, void, void> {
     this.#out.raw(HASH);
     this.#out.number(content.length);
+    this.#out.raw(COMMA);
+    this.#out.number(length);
     this.#out.raw(COLON);
     for (let start = 0; start < content.length; start += VALUE_CHUNK_UNITS) {
       this.#out.latin1(content.slice(start, start + VALUE_CHUNK_UNITS));

@@ -110,7 +110,7 @@ test("a directory that was restored as a single member does not start with a clu
 });
 
 test.each([
-  [3, '{"CurrentVersion":"kv3-raw",', `#400:${"\xff\n".repeat(200)}`],
+  [3, '{"CurrentVersion":"kv3-raw",', `#400,400:${"\xff\n".repeat(200)}`],
   [2, '"CurrentVersion":"kv2"}', `"${"\\udcff\\n".repeat(200)}"`],
 ])("a backup with raw values is restored at level %i in that level's format", async (level, mark, stored) => {
   await using directory = await temporaryDirectory();

@@ -11,7 +11,7 @@ const header = {
 };
 const SNAPSHOT = Buffer.from('{"Root":"\xff\\n"}', "latin1");
 
-const RAW_SNAPSHOT = Buffer.from(`{"Root":#200:${"\n\xff".repeat(100)}}`, "latin1");
+const RAW_SNAPSHOT = Buffer.from(`{"Root":#200,200:${"\n\xff".repeat(100)}}`, "latin1");
 
 const LEVELS = [2, 3];
 const snapshotAt = (level: number): Buffer => (level < 3 ? SNAPSHOT : RAW_SNAPSHOT);
