@@ -2,9 +2,17 @@ import { Message, MessageType, type NodeId } from "@kv/raft";
 import { encodeMessage, parseNodeId } from "@kv/raft/codec";
 import * as fc from "fast-check";
 import { afterEach, describe, expect, test } from "vitest";
+import type { SpoolSnapshot } from "./body-reader.ts";
 import { LINK_HEARTBEAT } from "./frames.ts";
 import { HttpBodyError, type HttpRequest, type HttpResponse } from "./http.ts";
-import { CLUSTER, EventLog, ManualClock, RecordingReceiver, recordingLogger } from "./member.test.support.ts";
+import {
+  CLUSTER,
+  EventLog,
+  ManualClock,
+  RecordingReceiver,
+  recordingLogger,
+  spoolInMemory,
+} from "./member.test.support.ts";
 import { HttpTransport } from "./transport.ts";
 
 const US = parseNodeId("a");
@@ -480,6 +488,42 @@ describe("POST /raft/snapshot", () => {
     expect(response.status).toBe(500);
     expect(events.count(/^process/)).toBe(0);
   });
+});
+
+test("either passes a spooled snapshot to raft, or discards it and logs the rejection", async () => {
+  const cases = fc.record({
+    isMerged: fc.boolean(),
+    from: fc.constantFrom(PEER, REMOVED),
+    to: fc.constantFrom(US, PEER),
+    fault: fc.constantFrom(null, "receiver", "connection"),
+  });
+  await fc.assert(
+    fc.asyncProperty(cases, async ({ isMerged, from, to, fault }) => {
+      const { transport, events, receiver } = member();
+      const spoolSnapshot: SpoolSnapshot = async (state, meta) => {
+        const source = await spoolInMemory(state, meta);
+        events.add("spooled");
+        const discard = (): void => events.add("discarded");
+        return { ...source, spool: { isDiscarded: () => false, claim: () => {}, discard } };
+      };
+      Object.assign(receiver, { spoolSnapshot });
+      if (fault === "receiver") receiver.process = () => expect.fail("the member is stopping");
+      const message = Object.assign(snapshot(), { from, to });
+      async function* chunks(): AsyncGenerator<Uint8Array> {
+        yield isMerged ? framed(message) : encodeMessage(message);
+        if (fault === "connection") throw new HttpBodyError("aborted", "the client went away");
+      }
+      const headers = { ...SENDER, "transfer-encoding": "chunked" };
+      const head = request({ method: "POST", path: isMerged ? "/raft/snapshot" : "/raft", headers });
+
+      const { status } = await transport.handler({ ...head, chunks: chunks() });
+
+      const isAccepted = from === PEER && to === US && fault === null;
+      expect(status === 204).toBe(isAccepted);
+      expect(events.count(/^(process|discarded)/)).toBe(events.count(/^spooled/));
+      expect(events.count(/^warn .*(snapshot-rejected|peer-message-invalid)/)).toBe(isAccepted ? 0 : 1);
+    }),
+  );
 });
 
 test("responds to any probe with the wall-clock time", async () => {
