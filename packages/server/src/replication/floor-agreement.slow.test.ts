@@ -1,3 +1,5 @@
+import { Readable } from "node:stream";
+import { buffer } from "node:stream/consumers";
 import { MemoryStorage, MessageType, parseNodeId, Role, type Message, type NodeId } from "@kv/raft";
 import { RaftNode } from "@kv/raft/node";
 import { Store } from "@kv/store";
@@ -208,6 +210,46 @@ test("a leader without the snapshot finishes if its only follower has it", async
   await cluster.until(() => first.node.status().lead === leader.id);
 
   await cluster.expectAgreement([third]);
+});
+
+test("discards its snapshot if an older kvd writes while the snapshot is spooled", async () => {
+  const cluster = await Cluster.restore(1, 1);
+  const member = cluster.members[0]!;
+  const { id, state, memory, node } = member;
+  const { clock, onFatal } = cluster;
+  const fsync = Promise.withResolvers<void>();
+  const file = { isWritten: false, isDiscarded: false };
+  const spool = {
+    isDiscarded: () => file.isDiscarded,
+    claim: () => {},
+    discard: () => void (file.isDiscarded = true),
+  };
+  member.agreement = new FloorAgreement({
+    id,
+    store: state.store,
+    memory,
+    node: () => node,
+    clock,
+    logger: silentLogger,
+    onFatal,
+    async spoolSnapshot(chunks) {
+      const data = await buffer(chunks);
+      file.isWritten = true;
+      await fsync.promise;
+      const read = (): AsyncIterable<Uint8Array> => Readable.from([data]);
+      return { sizeBytes: data.length, read, readLent: read, spool };
+    },
+  });
+  await cluster.until(() => file.isWritten);
+  node.submit(encodeRequest({ ...newRequest("PUT", "/1/older"), val: "x" }));
+  await cluster.until(() => state.store.peek("/1/older") === "x");
+
+  fsync.resolve();
+  await cluster.step();
+
+  expect([file.isDiscarded, member.hasSnapshot]).toStrictEqual([true, false]);
+  await cluster.until(({ hasWritten }) => hasWritten);
+  expect([state.store.peek("/1/older"), cluster.errors]).toStrictEqual(["x", []]);
 });
 
 test.for(Array.from({ length: 60 }, (_, i) => i + 1))(
