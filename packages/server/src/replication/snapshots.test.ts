@@ -13,6 +13,7 @@ async function intervals(
   data: Uint8Array | null = null,
   logLimitBytes: number = Number.POSITIVE_INFINITY,
   savedEventCount: number = 0,
+  origin: "disk" | "leader" = "disk",
 ): Promise<number[]> {
   const taken: number[] = [];
   const frozen = {
@@ -40,8 +41,9 @@ async function intervals(
       onFatal: (error) => expect.fail(String(error)),
     },
     0,
-    stateBytes,
+    origin === "disk" ? stateBytes : 0,
   );
+  if (origin === "leader") snapshots.received(0, stateBytes);
   for (let index = 1; index <= entries; index++) {
     snapshots.logged([{ type: EntryType.Normal, term: 1, index, data }]);
     snapshots.applied(index);
@@ -75,6 +77,15 @@ test.each([64, 512, 8_192])("writes 4 bytes per byte of raft log for a store of 
     sizeMiB + 1,
   ]);
 });
+
+test.each([1, 20, 64, 300])(
+  "spaces snapshots of %i MiB alike after a restart and a catch-up",
+  async (sizeMiB) => {
+    const after = (origin: "disk" | "leader") =>
+      intervals(sizeMiB * 1024 * 1024, 5, 400, new Uint8Array(256 * 1024), Infinity, 0, origin);
+    expect(await after("leader")).toEqual(await after("disk"));
+  },
+);
 
 test("a large store does not wait beyond the raft log's memory limit", async () => {
   expect(await intervals(2 ** 30, 5, 25, new Uint8Array(100_000), 2_000_000)).toEqual([10, 10]);
