@@ -163,6 +163,42 @@ test("a follower gets the events that it has missed, and keeps its own if they r
   expect(logOf(loaded(snapshotOf(own)))).toEqual(expected);
 });
 
+test("a view keeps its events while the member installs a snapshot, however the two logs overlap", () => {
+  const limits = fc.constantFrom(200_000, 400_000, 2 * MIB);
+  const property = fc.property(
+    limits,
+    limits,
+    fc.constantFrom(0, 20, 1_500),
+    fc.boolean(),
+    (ownBytes, leaderBytes, lag, isRestored) => {
+      const [follower, origin] = [member(ownBytes), member(leaderBytes)];
+      for (const store of [follower, origin]) noise(store, 1_200);
+      const leader = isRestored ? loaded(snapshotOf(origin.freeze())) : origin;
+      noise(leader, lag);
+      follower.limitHistory(32 * MIB);
+      const expected = logOf(follower);
+      const view = follower.freezeWithLog();
+      const { startIndex, recent } = follower.changes;
+      const recentFrom = recent.startIndex;
+
+      loaded(snapshotOf(leader.freezeWithLog()), follower);
+      const isExtended = startIndex < leader.changes.startIndex;
+      const replacedCount = isExtended ? recentFrom - follower.changes.recent.startIndex : 0;
+      expect(view.retainedBytes).toBeGreaterThanOrEqual(100 * replacedCount);
+      noise(follower, 50);
+
+      expect(logOf(loaded(snapshotOf(view)))).toEqual(expected);
+    },
+  );
+  // In the example, the v2 history of the snapshot starts within the older events of the follower.
+  fc.assert(property, {
+    seed: 1,
+    numRuns: sampled(10),
+    endOnFailure: true,
+    examples: [[400_000, 400_000, 20, false]],
+  });
+});
+
 test.each([
   ["text", "x"],
   ["binary", "\udcff"],
