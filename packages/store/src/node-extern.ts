@@ -66,7 +66,7 @@ export function versionedExternOf(node: StoreNode, key: string, now: Now): NodeE
     modRevision: children === null ? modRevisionOf(node) : 0,
     version: children === null ? versionOf(node) : children.totalKeys,
   };
-  return asExtern(node.lease === undefined ? extern : { ...extern, lease: node.lease });
+  return asExtern(node.lease === undefined ? extern : Object.assign(extern, { lease: node.lease }));
 }
 
 /** Copies a node with its visible children, or with all visible descendants if `recursive`. */

@@ -1,5 +1,6 @@
 // Revisions with very many events.
 
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { compareText } from "../byte-strings.ts";
 import { sortByComputedText } from "../sorted-runs.ts";
@@ -39,6 +40,22 @@ test("the end of a large lease deletes its keys in order, and pages of the previ
     expect(keysOf({ limit, sortOrder: SortOrder.DESCEND })).toEqual(keys.toReversed().slice(0, limit));
   }
   store.checkInvariants();
+});
+
+test("the end of a lease deletes siblings in key order, whatever their names", () => {
+  const name = fc.string({
+    unit: fc.constantFrom("a", "_", "~", ".", "-", "\udcff", "😀", "\uffff"),
+    maxLength: 2,
+  });
+  const names = fc.uniqueArray(fc.oneof(name, fc.constant("~value")), { minLength: 2, maxLength: 4 });
+  const property = fc.property(fc.constantFrom("/", "/d/", "d/", "/_d/", "/~d/"), names, (prefix, all) => {
+    const store = leased(all.length, (n) => prefix + all[n]);
+    const [revision, { kvs }] = [store.index, read(store, ALL)];
+    store.leases.revoke(LEASE, null);
+    expect(changesSince(store, revision).map(({ kv }) => kv.key)).toEqual(kvs.map(({ key }) => key));
+    store.checkInvariants();
+  });
+  fc.assert(property, { seed: 1, numRuns: 500 });
 });
 
 test("readers share a large group and its events, until a snapshot replaces the store", () => {

@@ -555,8 +555,8 @@ export class ChangeLog {
   }
 
   #sharedBytesOf({ node, prevNode }: StoreEvent): number {
-    if (!this.countsOneValue) return 0;
-    return Math.min(storedBytes(storedValueOf(node) ?? ""), storedBytes(storedValueOf(prevNode) ?? ""));
+    const value = this.countsOneValue && prevNode !== null ? storedValueOf(node) : null;
+    return value === null ? 0 : Math.min(storedBytes(value), storedBytes(storedValueOf(prevNode) ?? ""));
   }
 
   /** The v2 history has no events without values, so it starts after this one. So does a log whose readers expect none. */

@@ -24,6 +24,8 @@ const SUMMARY_RANGES_MAX = 65_536;
 /** A tombstone with the header of its name, and with its share of a summary. */
 const TOMBSTONE_BYTES = 112;
 
+const SAMPLED_RANGES = 1_024;
+
 /** A removed directory with up to this many descendants gets a tombstone for each. */
 const LISTED_NODES_MAX = 16;
 
@@ -198,10 +200,15 @@ export class Tombstones {
   }
 }
 
+/** Estimates the memory of a long list from a sample, because reading every name takes longer than merging a batch. */
 function bytesOf(ranges: readonly ChangedRange[]): number {
+  const stride = Math.ceil(ranges.length / SAMPLED_RANGES);
   let sizeBytes = 0;
-  for (const { first, last } of ranges)
-    sizeBytes += TOMBSTONE_BYTES + first.length + (last === first ? 0 : last.length);
+  for (let at = 0; at < ranges.length; at += stride) {
+    const { first, last } = ranges[at]!;
+    const count = Math.min(stride, ranges.length - at);
+    sizeBytes += count * (TOMBSTONE_BYTES + first.length + (last === first ? 0 : last.length));
+  }
   return sizeBytes;
 }
 

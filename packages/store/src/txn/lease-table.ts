@@ -95,6 +95,13 @@ export class LeaseTable {
     return this.#files.get(id) ?? NO_FILES;
   }
 
+  /** Detaches and returns all files of a lease, which the caller must then remove from the tree. @internal */
+  takeFiles(id: string): ReadonlySet<StoreNode> {
+    const files = this.filesOf(id);
+    this.#files.delete(id);
+    return files;
+  }
+
   /** Attaches a file. While a snapshot is loaded, the lease itself is added later. */
   attach(node: StoreNode, id: string): void {
     node.lease = this.#leases.get(id)?.id ?? id; // each request has its own copy of the ID

@@ -3,7 +3,7 @@
 // Deadlines refer to the lease clock, which is part of the replicated state and moves only in `advanceClock`. It
 // is paused while the cluster has no leader, and wall clocks never affect it.
 
-import { compareText } from "../byte-strings.ts";
+import { compareText, sortByText } from "../byte-strings.ts";
 import { keyOfStorePath } from "../flat/key-mapping.ts";
 import { pathOf, pathsOf, type StoreNode } from "../node.ts";
 import { sortByComputedText } from "../sorted-runs.ts";
@@ -247,7 +247,7 @@ export class Leases {
     const table = this.#tree().leases;
     const fileCount = table.filesOf(lease.id).size;
     if (isV3Lease(lease) && this.#removeV3Files !== undefined) {
-      const files = sortByComputedText(table.filesOf(lease.id), keyOrderOf);
+      const files = inKeyOrder(table.takeFiles(lease.id));
       for (const directory of this.#removeV3Files(action, files, lease.floor))
         this.onDirectoryKept?.(pathOf(directory), lease.owner);
     } else if (fileCount > 0) this.#removeFiles(action, this.#sortedFiles(lease.id), lease.floor);
@@ -281,7 +281,14 @@ class LazyFile implements LeasedFile {
   }
 }
 
-/** Sorts by flat key, as etcd does. Hidden files have none, and come last. */
+/** Sorts by flat key, as etcd does. Siblings whose names are not escaped or hidden need no keys for that. */
+function inKeyOrder(files: ReadonlySet<StoreNode>): StoreNode[] {
+  const nodes = [...files];
+  const arePlain = nodes.every(({ parent, name }) => parent === nodes[0]!.parent && !/^[~_]/.test(name));
+  return arePlain ? sortByText(nodes, ({ name }) => name) : sortByComputedText(nodes, keyOrderOf);
+}
+
+/** Hidden files have no flat key, and come last. */
 function keyOrderOf(file: StoreNode): string {
   const path = pathOf(file);
   const key = keyOfStorePath(path);
