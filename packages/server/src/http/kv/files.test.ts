@@ -1,4 +1,4 @@
-import { readFileSync, rmSync, truncateSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { pathsOf } from "@kv/wal";
@@ -70,7 +70,13 @@ test("lists and streams the written WAL, whatever other readers do, and only lis
 
 test("a download fails, and never ends early, after a truncation, a purge or a shutdown", async () => {
   const { download, path, shutdown } = await start();
-  const interruptions = [() => truncateSync(path, 300_000), () => rmSync(path), () => shutdown.abort()];
+  // Truncate a copy, because the member's next write would extend its own file again.
+  const truncate = () => {
+    const head = readFileSync(path).subarray(0, 300_000);
+    rmSync(path);
+    writeFileSync(path, head);
+  };
+  const interruptions = [truncate, () => rmSync(path), () => shutdown.abort()];
   const downloads = await Promise.all(interruptions.map(async () => chunksOf(await download())));
   for (const chunks of downloads) await chunks.next();
   for (const [at, interrupt] of interruptions.entries()) {
