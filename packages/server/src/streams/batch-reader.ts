@@ -69,7 +69,7 @@ export class BatchReader {
   }
 
   #build(feed: Feed, from: number): Batch {
-    const workLimit = this.work + COMPARISONS_MAX;
+    let workLimit = this.work + COMPARISONS_MAX;
     let text = "";
     let gap: { from: number; through: number } | null = null;
     let covered = feed.lastMatch;
@@ -78,6 +78,8 @@ export class BatchReader {
         const first = Math.max(from, events[0]!.groupFrom);
         if (text !== "") return this.#batch(first - 1, text, []);
         // Successive lost groups share a gap, because a client reads its keys again after each one.
+        // The search may have used up the limit, so a gap gets its own.
+        if (gap === null) workLimit = this.work + COMPARISONS_MAX;
         gap ??= { from: first, through };
         gap.through = through;
       } else if (events.length > 0) {
