@@ -6,7 +6,7 @@ import type { NodeExtern } from "./node-extern.ts";
 import type { NodeView } from "./node.ts";
 
 /** The fields of a `NodeExtern`, with the value in either form. */
-type ExternFields = Omit<NodeExtern, "value"> & { readonly value: StoredValue | null };
+export type ExternFields = Omit<NodeExtern, "value"> & { readonly value: StoredValue | null };
 
 /** A node in any of its representations. */
 type ValueHolder = Pick<NodeView, "stored"> & Pick<NodeExtern, "value">;
@@ -102,4 +102,5 @@ export function asExtern(fields: ExternFields): NodeExtern {
   return node;
 }
 
-type Mutable<T> = { -readonly [K in keyof T]: T[K] };
+/** Removes `readonly` from all fields. */
+export type Mutable<T> = { -readonly [K in keyof T]: T[K] };

@@ -20,12 +20,21 @@ const CLOSE = ascii("]");
 /** Longer keys and values are left to the caller, which writes them in slices. */
 const DIRECT_MAX_UNITS = 1_024;
 
+/** What the writer remembers of a key that has had a long value. */
+interface KeyState {
+  readonly path: string;
+  /** The snapshot's value at `path`, if it is known. */
+  readonly inTree: StoredValue | undefined;
+  last: StoredValue | undefined;
+}
+
 /** The encoding of one log. */
 export class LogWriter {
   readonly #out: JsonWriter;
   readonly #valueInTree: (path: string) => StoredValue | undefined;
-  /** The last long value of each key. */
-  readonly #last = new Map<string, StoredValue>();
+  readonly #keys = new Map<string, KeyState>();
+  /** The state that was used last. Both nodes of an event have the same. */
+  #key: KeyState | undefined;
 
   /** `valueInTree` returns the value that the snapshot's tree has at a path, if it is known. */
   constructor(out: JsonWriter, valueInTree: (path: string) => StoredValue | undefined) {
@@ -118,10 +127,20 @@ export class LogWriter {
 
   #sourceOf(path: string, value: StoredValue): number {
     if (value.length < SHARED_MIN_UNITS) return NodeFlag.VALUE_FOLLOWS;
+    const key = this.#key?.path === path ? this.#key : (this.#key = this.#stateOf(path));
+    if (isSameValue(key.last, value)) return NodeFlag.VALUE_IS_LAST;
+    key.last = value;
+    return isSameValue(key.inTree, value) ? NodeFlag.VALUE_IN_TREE : NodeFlag.VALUE_FOLLOWS;
+  }
+
+  /** A key keeps its last value if it moves to another path. */
+  #stateOf(path: string): KeyState {
     const home = homeOf(path);
-    if (isSameValue(this.#last.get(home), value)) return NodeFlag.VALUE_IS_LAST;
-    this.#last.set(home, value);
-    return isSameValue(this.#valueInTree(path), value) ? NodeFlag.VALUE_IN_TREE : NodeFlag.VALUE_FOLLOWS;
+    const known = this.#keys.get(home);
+    if (known?.path === path) return known;
+    const key = { path, inTree: this.#valueInTree(path), last: known?.last };
+    this.#keys.set(home, key);
+    return key;
   }
 
   /** Writes a comma, and then the value if it is short text. Returns false if it is not. */

@@ -4,7 +4,7 @@
 // Events normally die young. Retaining the objects of 50,000 events makes the garbage collector copy and promote
 // every one of them, which measurably slows writes.
 
-import { asExtern, storedValueOf } from "../binary-extern.ts";
+import { asExtern, storedValueOf, type ExternFields, type Mutable } from "../binary-extern.ts";
 import type { StoredValue } from "../binary-value.ts";
 import { StoreEvent, type Action } from "../event.ts";
 import type { NodeExtern } from "../node-extern.ts";
@@ -118,7 +118,7 @@ export class PackedEvents {
 
   #unpackNode(key: string, n: number, r: number, largeValue: StoredValue | null | undefined): NodeExtern {
     const lease = this.#references[r + 2] as string | undefined;
-    const node = {
+    const node: Mutable<ExternFields> = {
       key,
       value: largeValue ?? (this.#references[r] as StoredValue | null),
       dir: this.#numbers[n + 3] === 1,
@@ -129,11 +129,13 @@ export class PackedEvents {
       createdIndex: this.#numbers[n + 1]!,
     };
     const version = this.#numbers[n + 6]!;
-    const extern =
-      version < 0
-        ? node
-        : { ...node, createRevision: this.#numbers[n + 4]!, modRevision: this.#numbers[n + 5]!, version };
-    return asExtern(lease === undefined ? extern : { ...extern, lease });
+    if (version >= 0) {
+      node.createRevision = this.#numbers[n + 4]!;
+      node.modRevision = this.#numbers[n + 5]!;
+      node.version = version;
+    }
+    if (lease !== undefined) node.lease = lease;
+    return asExtern(node);
   }
 
   /* oxlint-enable typescript/no-unsafe-type-assertion */
