@@ -76,6 +76,7 @@ export class Apply {
   #applied: number;
   #confState: ConfState;
   #isBusy = false;
+  #isPostponed = false;
   #nextSnapshot: Snapshot | null = null;
   #machineDone: Promise<void> = Promise.resolve();
 
@@ -125,9 +126,24 @@ export class Apply {
     if (this.#requests.length === 1) this.work();
   }
 
+  /**
+   * Applies nothing more until `resume` if the state machine may block, so that the leader's commit index goes out first.
+   * The followers then block at the same time. Otherwise they would take the leader's silence for a failure.
+   */
+  yieldToSends(): void {
+    if (this.#options.machine.mayBlock?.() !== true) return;
+    this.#isPostponed = true;
+    this.#options.onMore();
+  }
+
+  /** Call it at the start of each event-loop iteration. */
+  resume(): void {
+    this.#isPostponed = false;
+  }
+
   /** Applies queued entries until this iteration's time budget is spent. */
   work(): void {
-    if (this.isIdle) return;
+    if (this.isIdle || this.#isPostponed) return;
     const { clock, budgetMs, onMore } = this.#options;
     const startMs = clock.now();
     for (let now = startMs; !this.#isBusy && this.#requests.length > 0;) {

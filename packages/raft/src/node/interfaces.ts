@@ -146,4 +146,10 @@ export interface AsyncStateMachine extends Pick<StateMachine, "applyConfChange">
   storeMembership?(confState: ConfState, index: number): void | Promise<void>;
   /** See `StateMachine.restore`. */
   restore(snapshot: Snapshot): void | Promise<void>;
+  /**
+   * Whether one entry could block the event loop for a large part of the election timeout.
+   *
+   * @internal
+   */
+  mayBlock?(): boolean;
 }

@@ -194,6 +194,7 @@ export class Loop {
     if (this.#state !== "running") return;
     this.#isQuiet = true;
     this.#isDue = this.#isHeldBack;
+    this.#options.apply.resume();
     try {
       this.#advanceLeaseClock();
       this.#stepMessages();
@@ -319,7 +320,10 @@ export class Loop {
     this.#appends.add(ready);
     this.#maybeSave();
     const { applyRequest } = ready;
-    if (applyRequest !== null) apply.add(applyRequest);
+    if (applyRequest !== null) {
+      if (!this.#isQuiet && raft.role === Role.Leader) apply.yieldToSends();
+      apply.add(applyRequest);
+    }
     reads.settle(apply.applied);
   }
 

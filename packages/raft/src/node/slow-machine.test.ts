@@ -313,3 +313,25 @@ test("stop waits for a storeMembership call that follows a slow apply", async ()
   stored.resolve();
   await stopped;
 });
+
+test.each([true, false])(
+  "if mayBlock is %s, the leader applies in a later iteration than it sends",
+  async (mayBlock) => {
+    const cluster = clusterOf(3, () => Object.assign(new LogMachine(), { mayBlock: () => mayBlock }));
+    const { node } = await cluster.elect();
+    const proposals = ["a", "b", "c"].map((value) => node.propose(bytes(value)));
+    const commit = node.status().commit + proposals.length;
+
+    let appliedAtCommit = 0;
+    for (let round = 0; round < 20 && appliedAtCommit === 0; round++) {
+      cluster.clock.runDeferred();
+      await new Promise((resolve) => setImmediate(resolve));
+      if (node.status().commit === commit) appliedAtCommit = node.appliedIndex;
+    }
+
+    expect(appliedAtCommit).toBe(mayBlock ? commit - proposals.length : commit);
+    await cluster.settle();
+    await Promise.all(proposals);
+    expect(node.appliedIndex).toBe(commit);
+  },
+);

@@ -8,6 +8,9 @@ import type { RaftStack } from "./raft-stack.ts";
 
 const NO_RESULTS: readonly unknown[] = Object.freeze([]);
 
+/** Deleting this many keys with one entry takes about 200 ms. */
+const BLOCKING_FILES = 20_000;
+
 type Parts = Pick<
   RaftStack,
   | "appliedAtMs"
@@ -63,6 +66,7 @@ export function stateMachine(
       if (last?.type === EntryType.Normal) applied(last.index);
       return NO_RESULTS;
     },
+    mayBlock: () => stack.store.fileCount > BLOCKING_FILES,
     applyConfChange: (change) => stack.applier.applyConfChange(change),
     restore: async (snapshot) => {
       const { meta } = snapshot;
