@@ -50,18 +50,17 @@ const write = fc.oneof(
   }),
 );
 
-test("a write right after the deletion of a role acts as if the member had known of it", async () => {
-  const cases = fc.sample(
-    fc.tuple(
-      fc.array(role, { minLength: 2, maxLength: 3 }),
-      fc.array(write, { minLength: 30, maxLength: 30 }),
-    ),
-    {
-      seed: 118,
-      numRuns: sampled(40),
-    },
-  );
-  for (const [roles, bodies] of cases) {
+const cases = fc.sample(
+  fc.tuple(fc.array(role, { minLength: 2, maxLength: 3 }), fc.array(write, { minLength: 30, maxLength: 30 })),
+  {
+    seed: 118,
+    numRuns: sampled(40),
+  },
+);
+
+test.each(cases)(
+  "a write right after the deletion of a role acts as if the member had known of it (%#)",
+  async (roles, bodies) => {
     const members = [await memberWith(roles), await memberWith(roles)];
     for (const [at, body] of bodies.entries()) {
       const outcomes = [];
@@ -80,8 +79,8 @@ test("a write right after the deletion of a role acts as if the member had known
       }
       expect(outcomes[1], JSON.stringify({ roles, at, body })).toEqual(outcomes[0]);
     }
-  }
-});
+  },
+);
 
 test("a write has guards only on the roles that it needs", async () => {
   const roles = Array.from({ length: 10 }, (_, at) => ({ read: [`/r${at}/*`], write: [`/r${at}/*`] }));
