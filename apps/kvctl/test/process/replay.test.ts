@@ -13,7 +13,7 @@ import type { Case, Member, ReplayOptions } from "../harness/replayer.ts";
 import { findServers } from "../harness/servers-under-test.ts";
 import type { ServerUnderTest } from "../harness/servers-under-test.ts";
 
-/** etcdctl bugs that kvctl does not reproduce, listed in docs/reference/etcd-differences.md. All of class `quirk`. */
+/** etcdctl bugs that kvctl does not reproduce, listed in docs/reference/etcd2-differences.md. All of class `quirk`. */
 const DEVIATIONS: Readonly<Record<string, string>> = {
   "usage/unknown command flag": "a usage error exits with 1 instead of 0, and goes to stderr",
   "usage/bad duration flag": "a usage error exits with 1 instead of 0",
@@ -57,10 +57,10 @@ test("loads all recorded cases", () => {
   expect(cases).toHaveLength(233);
 });
 
-test("each deliberate difference is a recorded quirk and named in docs/reference/etcd-differences.md", async () => {
+test("each deliberate difference is a recorded quirk and named in docs/reference/etcd2-differences.md", async () => {
   const quirks = cases.filter((recorded) => recorded.class === "quirk").map((recorded) => recorded.name);
   const document = await readFile(
-    new URL("../../../../docs/reference/etcd-differences.md", import.meta.url),
+    new URL("../../../../docs/reference/etcd2-differences.md", import.meta.url),
     "utf8",
   );
 
