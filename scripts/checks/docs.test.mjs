@@ -109,14 +109,17 @@ test.each([
 describe("the manual", () => {
   const pages = documents.filter(({ path }) => path.startsWith("docs/"));
 
-  // Other pages assume the recommended setup. These pages list or specify the level, and may name it this often.
+  // Other pages assume the highest level. These pages list or specify the level, and may name it this often.
   const LEVEL_MENTIONS = {
     "docs/README.md": 1,
     "docs/internals/architecture.md": 1,
     "docs/internals/disk-format.md": 3,
+    "docs/reference/guarantees.md": 1,
+    "docs/reference/http-api.md": 1,
     "docs/reference/kv-api.md": 2,
     "docs/reference/kvctl.md": 1,
     "docs/reference/kvd.md": 2,
+    "docs/start/concepts.md": 1,
   };
 
   test("explains feature levels only on their page and in the migration section", () => {

@@ -113,7 +113,7 @@ test("the Containerfile passes the linter", () => {
 });
 
 test("a container restore from a wrong backup path fails and keeps the existing data", () => {
-  const page = readFileSync(join(ROOT, "docs/operate/backup-restore.md"), "utf8");
+  const page = readFileSync(join(ROOT, "docs/deploy/docker.md"), "utf8");
   const [, script = ""] = /^ {2}'(cd \/var\/lib\/kvd && .*)' &&$/m.exec(page) ?? [];
   const directory = mkdtempSync(join(tmpdir(), "kv-restore-"));
   try {

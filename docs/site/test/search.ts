@@ -19,7 +19,7 @@ const FIRST_RESULTS = {
   "connection refused": "operate/troubleshooting#connection-refused",
   ECONNREFUSED: "operate/troubleshooting#connection-refused",
   "how do I restore a backup": "operate/backup-restore",
-  "restore kubernetes": "operate/backup-restore#on-kubernetes",
+  "restore kubernetes": "deploy/kubernetes#restore-on-kubernetes",
   "disk full": "operate/disaster-recovery#free-disk-space",
   "no space left on device": "operate/disaster-recovery#free-disk-space",
   "no leader": "operate/troubleshooting#the-cluster-has-no-leader",

@@ -3,11 +3,11 @@
 // covers all keys. Hot path.
 //
 //   /a/b              the file /a/b
-//   .kvd/d/a/         marker of the directory /a
+//   .kvd/d/a/         marker of the directory /a, with a lease ID if it has a TTL
 //   .kvd/c/a/b        the last swap or update of /a/b, and its create revision
 //   .kvd/op           the last operation that the changed keys alone do not identify
 //   .kvd/post/a       written by every POST to /a
-//   .kvd/2/users/x    v2 users and roles
+//   .kvd/2/users/x    v2 users and roles; .kvd/2d/ and .kvd/2c/ have their markers and changes
 //   .kvd/gateways/ID  registry entry of a running gateway
 //   .kvd/barrier      written so that the watch reports a revision
 //   .kvd/abort/N      never exists; updating it aborts a large transaction
@@ -17,7 +17,7 @@
 //   .kvd/hold         makes gateways hold requests during a cutover
 //   .kvd/listed       present if the keys were migrated from a listing
 //   .kvd/v2-index     the v2 index at the switch
-//   .kvd/v2-digests   digests of the v2 files at the switch
+//   .kvd/v2-digests   four-byte digests of up to 100,000 v2 files at the switch, which reveal later v2 writes
 //   .kvd/way-back     the revision at which the first rollback attempt began
 
 import { bytesToText, cleanPath, EtcdError, textToBytes } from "@kv/store";

@@ -1,5 +1,10 @@
 // The lock and the cutover hold of a migration. Only one migration runs at a time, and all gateways hold
 // requests during its last phase.
+//
+// kvctl takes the lock and copies all keys while clients keep writing. It then writes the hold. Each gateway blocks new
+// writes, drains those in flight and acknowledges the hold in its registry entry. kvctl copies the remaining changes, and
+// one transaction switches the API and releases the hold. It copies twice instead of watching v2, because watches omit
+// hidden keys.
 
 import { setTimeout as delay } from "node:timers/promises";
 import { GatewayError } from "../errors.ts";

@@ -6,7 +6,8 @@
 //
 // The log may use what the v2 history leaves of its limit. Large values can fill the v2 history, so a member adds a
 // reserve. Large values and removed directories are payloads. If the log is full and the payloads exceed their share,
-// a payload is dropped and its event remains. Otherwise the oldest event is evicted.
+// a payload is dropped and its event remains. Otherwise the oldest event is evicted. In effect, the keys of a removed
+// directory may take about half of the log's unused bytes, and a fifth of its capacity even if it is full.
 
 import { storedValueOf, valueLengthOf } from "../binary-extern.ts";
 import type { StoreEvent } from "../event.ts";
