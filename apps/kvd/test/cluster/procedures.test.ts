@@ -140,7 +140,6 @@ test("a running cluster switches to HTTPS", SLOW, async () => {
   await using cluster = await startWithKey([AUTO, LEVEL_3]);
   const { members } = cluster;
   const pki = join(members[0]!.dir, "pki");
-  const hostOf = ({ peerUrl }: Member) => new URL(peerUrl).hostname;
   await kvctl([], "cluster", "init", "--dir", pki, ...members.map((one) => `${one.name}=${hostOf(one)}`));
   const admin = [`--ca-file=${pki}/ca.crt`, `--cert-file=${pki}/admin.crt`, `--key-file=${pki}/admin.key`];
   const settings = new Map<Member, readonly string[]>();
@@ -151,7 +150,6 @@ test("a running cluster switches to HTTPS", SLOW, async () => {
     ]);
     await restart(member, settings.get(member)!, via, ...admin);
   };
-  const clientFlags = (urls: string) => [`--listen-client-urls=${urls}`, `--advertise-client-urls=${urls}`];
 
   for (const member of members) {
     const dir = join(member.dir, "tls");
@@ -182,6 +180,14 @@ test("a running cluster switches to HTTPS", SLOW, async () => {
   await expectThreeVoters(secure, ...admin);
   expect(await kvctl(secure, ...admin, "member", "list")).not.toContain("http:");
 });
+
+function hostOf({ peerUrl }: Member): string {
+  return new URL(peerUrl).hostname;
+}
+
+function clientFlags(urls: string): readonly string[] {
+  return [`--listen-client-urls=${urls}`, `--advertise-client-urls=${urls}`];
+}
 
 /** Starts three members, and writes the key that `expectThreeVoters` reads. */
 async function startWithKey(flags: readonly string[]): Promise<TestCluster> {
