@@ -75,6 +75,7 @@ export class Client {
   #transport: Promise<Sender> | null;
   /** The TLS settings in use, or null if a custom transport or dispatcher has its own. */
   #tls: TlsOptions | null;
+  readonly #hasPassword: boolean;
 
   /**
    * Creates a client. It does not connect until the first request.
@@ -92,7 +93,10 @@ export class Client {
     this.clock = clock;
     this.random = random;
     removeListenerLimit(this.#closed.signal);
+    this.#hasPassword = (options.credentials ?? options.refreshCredentials) !== undefined;
     this.#endpoints = new Endpoints(endpointsOf(options), { order: endpointOrder, random });
+    if (this.#hasPassword && (tls?.ca ?? tls?.cert ?? tls?.key) !== undefined)
+      this.#endpoints.defaultToHttps();
     this.#requester = new Requester({
       endpoints: this.#endpoints,
       transport: () => (this.#transport ??= this.#openTransport()),
@@ -159,6 +163,7 @@ export class Client {
     if (this.#tls !== before) return this.setTls(tls); // Keep the settings of a concurrent call.
     sender.checkTls?.();
     this.#tls = { ca, cert, key };
+    if (this.#hasPassword) this.#endpoints.defaultToHttps();
     // The previous transport needs no closing: its idle connections time out, and `close` cancels its requests.
     this.#transport = Promise.resolve(sender);
   }

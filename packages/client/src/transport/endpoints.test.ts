@@ -1,6 +1,8 @@
+import { rootCertificates } from "node:tls";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { Endpoints, parseEndpoint } from "./endpoints.ts";
+import { Client } from "../client.ts";
 import { ClientError } from "../errors.ts";
 
 const GIVEN = { order: "given", random: () => 0 } as const;
@@ -130,4 +132,35 @@ test("parses any text to a canonical origin or throws a ClientError", () => {
     }),
     { numRuns: 1_000 },
   );
+});
+
+describe("a client's endpoint without a scheme", () => {
+  const credentials = { username: "root", password: "secret" };
+  const tls = { ca: rootCertificates[0]! };
+  const given = { endpoints: ["a:1", "http://b:1"], endpointOrder: "given" } as const;
+
+  test.each([
+    ["https", { tls, credentials }],
+    ["https", { tls, refreshCredentials: () => credentials }],
+    ["http", { tls }],
+    ["http", { credentials }],
+    ["http", { tls: {}, credentials }],
+  ])("means %s with the options of row %#", (scheme, options) => {
+    expect(new Client({ ...given, ...options }).endpoints).toEqual([`${scheme}://a:1`, "http://b:1"]);
+    expect(new Client(options).endpoints).toEqual(["http://127.0.0.1:2379"]);
+  });
+
+  test("means https after setTls, and in the option of one request", async () => {
+    const sent: string[] = [];
+    await using client = new Client({
+      ...given,
+      credentials,
+      onRequest: ({ endpoint }) => void sent.push(endpoint),
+    });
+
+    await client.setTls(tls);
+    await expect(client.request("GET", "/version", { endpoint: "127.0.0.1:1" })).rejects.toThrow(ClientError);
+
+    expect([client.endpoints, sent]).toEqual([["https://a:1", "http://b:1"], ["https://127.0.0.1:1"]]);
+  });
 });

@@ -8,10 +8,15 @@ import { ClientError } from "../errors.ts";
  */
 export type EndpointOrder = "random" | "given";
 
+type Scheme = "http" | "https";
+
 /** The endpoints of a cluster and the order in which to try them. */
 export class Endpoints {
   readonly #order: EndpointOrder;
   readonly #random: () => number;
+  #defaultScheme: Scheme = "http";
+  /** The endpoints as they were given, with or without a scheme. */
+  #given: readonly string[] = [];
   #endpoints: readonly string[] = [];
   #pinned = 0;
   /** The endpoints whose last response kept the connection open. */
@@ -30,6 +35,17 @@ export class Endpoints {
   /** All endpoints, in shuffled or given order. */
   get all(): readonly string[] {
     return this.#endpoints;
+  }
+
+  /** @internal Like `parseEndpoint`, but with this list's default scheme. */
+  parse(text: string): string {
+    return canonicalForm(text, this.#defaultScheme);
+  }
+
+  /** @internal Makes https the scheme of the endpoints that were given without one. */
+  defaultToHttps(): void {
+    this.#defaultScheme = "https";
+    if (this.#given.some((text) => !text.includes("://"))) this.replace(this.#given);
   }
 
   /** Returns the endpoints to try for one request, starting with the pinned one. */
@@ -65,11 +81,12 @@ export class Endpoints {
    *   unchanged.
    */
   replace(endpoints: readonly string[]): void {
-    const next = endpoints.map(parseEndpoint);
+    const next = endpoints.map((text) => this.parse(text));
     if (next.length === 0) throw new ClientError("E_NO_ENDPOINTS", "there is no endpoint to connect to");
     if (this.#order === "random") shuffle(next, this.#random);
 
     const pinned = this.#endpoints[this.#pinned];
+    this.#given = [...endpoints];
     this.#endpoints = next;
     this.#pinned = 0;
     if (pinned !== undefined) this.pin(pinned);
@@ -83,13 +100,17 @@ export class Endpoints {
  *   query
  */
 export function parseEndpoint(text: string): string {
+  return canonicalForm(text, "http");
+}
+
+function canonicalForm(text: string, defaultScheme: Scheme): string {
   if (text.trim() === "") throw new ClientError("E_CONFIG", "endpoint is empty");
   // Without this check, "http:/host" would be read as the host "http" with a path.
   if (!text.includes("://") && /^https?:(?!\d+\/?$)|^[a-z]+(?::\/|\/\/)./i.test(text)) {
     const problem = "has a malformed scheme; expected http:// or https://";
     throw new ClientError("E_CONFIG", `endpoint ${JSON.stringify(withoutUserinfo(text))} ${problem}`);
   }
-  const absolute = text.includes("://") ? text : `http://${text}`;
+  const absolute = text.includes("://") ? text : `${defaultScheme}://${text}`;
   const url = URL.canParse(absolute) ? new URL(absolute) : null;
   if (url === null || url.host === "") {
     throw new ClientError("E_CONFIG", `endpoint ${JSON.stringify(withoutUserinfo(text))} is not a URL`);

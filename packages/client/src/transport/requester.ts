@@ -22,7 +22,6 @@ import { identityIn, UNKNOWN_CLUSTER } from "./cluster-identity.ts";
 import type { ClusterIdentity } from "./cluster-identity.ts";
 import { ContactHistory } from "./contact-history.ts";
 import type { Credentials } from "./credentials.ts";
-import { parseEndpoint } from "./endpoints.ts";
 import type { Endpoints } from "./endpoints.ts";
 import { Failover, isHedged } from "./failover.ts";
 import {
@@ -250,7 +249,7 @@ export class Requester {
     const attempts: Attempt[] = [];
     const { endpoint: only } = request;
     // A duplicate endpoint is tried twice.
-    const remaining = only === undefined ? endpoints.inOrder() : [parseEndpoint(only)];
+    const remaining = only === undefined ? endpoints.inOrder() : [endpoints.parse(only)];
     while (remaining.length > 0) {
       if (only === undefined && needsLeader(request)) await this.#waitForHealthyEndpoint(request);
       // The pinned endpoint may have changed while waiting.
