@@ -2,6 +2,7 @@
 // therefore safe to run while the member is running.
 
 import { systemClock, validateInitialCluster } from "@kv/server";
+import { HISTORY_SHORTENED, shortRetention } from "@kv/server/internal";
 import { checkInitialCluster, checkProxyConfig } from "./config/config.ts";
 import type { KvdConfig } from "./config/config.ts";
 import { readPassword } from "./config/password-file.ts";
@@ -38,6 +39,10 @@ export async function checkConfig(config: KvdConfig, logger: Logger): Promise<vo
   await checkListeners("peer", config.peerTls, isProxy ? [] : config.listenPeerUrls, logger);
   if (kind !== "proxy") checkInitialCluster(server.initialCluster);
   if (isProxy) return checkProxyConfig(config, logger);
+  const hasHistory = Math.max(server.featureLevel ?? 0, server.initialFeatureLevel ?? 0) > 0;
+  const retention = hasHistory ? shortRetention(server) : null;
+  if (retention !== null)
+    logger.warn(HISTORY_SHORTENED.message, { code: HISTORY_SHORTENED.code, ...retention });
   await readPassword(config.rootPasswordFile, "root-password-file");
   if (config.auditLog.path !== "") await AuditWriter.check(config.auditLog.path);
   const usesDiscovery = config.discovery.url !== "" || config.discoverySrv !== "";

@@ -141,6 +141,13 @@ describe.runIf(isInstalled("openssl", ["version"]))("--replace-etcd3", { timeout
     expect(server.log).not.toContain("add --replace-etcd3");
   });
 
+  test("--check-config warns if the retention limits of etcd's sample file shorten the history", async () => {
+    const { start } = await newSetup("http");
+    await using check = start("file", "max-snapshots=5 max-wals=5", ["--replace-etcd3", "--check-config"]);
+
+    await expect.poll(() => check.log, POLL).toMatch(/history-shortened.*max-snapshots=5,max-wals=5/);
+  });
+
   test("notifies a quiet watch at the configured interval", async () => {
     const { client, start } = await newSetup("http");
     await using _ = start("flags", "watch-progress-notify-interval=100ms");

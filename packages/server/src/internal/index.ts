@@ -14,3 +14,4 @@ export { isHangupIgnored, isIgnoredByParent } from "../runtime/nohup.ts";
 export { DivergenceGuard, isOutvoted, type Comparison } from "../guards/divergence-guard.ts";
 export { MessageGate } from "../guards/message-gate.ts";
 export { committedEntries, entriesAppliedAtStart } from "../stored/committed.ts";
+export { HISTORY_SHORTENED, shortRetention } from "../diagnostics/setting-checks.ts";

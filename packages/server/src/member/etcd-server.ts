@@ -16,6 +16,7 @@ import { LifecycleLog } from "./lifecycle-log.ts";
 import type { Clock } from "../runtime/clock.ts";
 import { RELEASE, releaseOf, requestTimeoutMs, type ServerConfig } from "../config/config.ts";
 import { BackgroundTasks } from "./background-tasks.ts";
+import { settingChecks } from "../diagnostics/setting-checks.ts";
 import { HealthMonitor } from "../diagnostics/health-monitor.ts";
 import { peerHandler } from "../http/peer-handler.ts";
 import { FileReach } from "../maintenance/file-reach.ts";
@@ -275,7 +276,10 @@ export class EtcdServer implements Server, AsyncDisposable {
       config,
       inactiveSince: (id) => this.#stack.transport.inactiveSince(id),
     });
-    const builtInChecks = capacityChecks(store, memory.budget, quotas);
+    const builtInChecks = [
+      ...capacityChecks(store, memory.budget, quotas),
+      ...settingChecks(config, initialLevel),
+    ];
     this.#tasks = new BackgroundTasks({
       config,
       clock,

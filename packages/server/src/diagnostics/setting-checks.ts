@@ -1,0 +1,76 @@
+// Diagnostic checks for settings whose effect depends on the feature level of the data.
+
+import { SEGMENT_SIZE_BYTES } from "@kv/wal";
+import type { ServerConfig } from "../config/config.ts";
+import { walSegmentBytes } from "../memory/allocation.ts";
+import { processLimits } from "../memory/process-limits.ts";
+import { HISTORY_WAL_BYTES } from "../replication/storage.ts";
+import type { LogFields } from "../runtime/logger.ts";
+import type { MemberState } from "./checks.ts";
+import type { Check } from "./runner.ts";
+
+/** The WAL bytes of an entry with a 10-byte value. */
+const SMALL_ENTRY_BYTES = 129;
+
+type Retention = Pick<
+  ServerConfig,
+  "maxSnapshots" | "keepsHistory" | "maxWals" | "keepsWalHistory" | "snapshotCount" | "walSegmentBytes"
+>;
+
+export const HISTORY_SHORTENED = {
+  code: "history-shortened",
+  message: "retention limits shorten the history that kvctl undo can use",
+} as const;
+
+/** Returns the settings that keep less than the default does from feature level 1, as log fields, or null. */
+export function shortRetention(config: Retention): LogFields | null {
+  const { maxSnapshots, maxWals } = config;
+  const segmentBytes = config.walSegmentBytes ?? walSegmentBytes(processLimits(), SEGMENT_SIZE_BYTES);
+  const settings = [
+    ...(config.keepsHistory !== true && isShort(maxSnapshots, config.snapshotCount * SMALL_ENTRY_BYTES)
+      ? [`max-snapshots=${maxSnapshots}`]
+      : []),
+    ...(config.keepsWalHistory !== true && isShort(maxWals, segmentBytes) ? [`max-wals=${maxWals}`] : []),
+  ];
+  return settings.length === 0 ? null : { settings: settings.join(","), hint: "remove these settings" };
+}
+
+/** The newest file may have only just begun, so it does not count. */
+function isShort(count: number, bytesPerFile: number): boolean {
+  return count > 0 && (count - 1) * bytesPerFile < HISTORY_WAL_BYTES;
+}
+
+/** `pendingLevel` returns the level that a new cluster is about to get, or 0. */
+export function settingChecks(
+  config: ServerConfig,
+  pendingLevel: () => number,
+): readonly Check<MemberState>[] {
+  const levelOf = ({ server }: MemberState): number =>
+    Math.max(server.featureLevel ?? 0, config.featureLevel ?? 0, pendingLevel());
+  const retention = shortRetention(config);
+  let hasReported = false;
+  return [
+    {
+      // The level can be raised at any time.
+      ...HISTORY_SHORTENED,
+      severity: "warn",
+      test(state) {
+        if (retention === null || hasReported || levelOf(state) === 0) return null;
+        hasReported = true;
+        return retention;
+      },
+    },
+    {
+      code: "initial-level-ignored",
+      severity: "warn",
+      message: "--initial-feature-level applies only to a new cluster; the data stays at a lower level",
+      phase: "ready",
+      test(state) {
+        const { initialFeatureLevel = 0 } = config;
+        const level = levelOf(state);
+        const hint = `to raise it permanently, run: kvctl cluster upgrade --level ${initialFeatureLevel}`;
+        return level < initialFeatureLevel ? { featureLevel: level, initialFeatureLevel, hint } : null;
+      },
+    },
+  ];
+}
