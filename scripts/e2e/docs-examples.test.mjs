@@ -6,16 +6,14 @@ import { delimiter, join } from "node:path";
 import process from "node:process";
 import { expect, test } from "vitest";
 import { documentPaths, readDocument } from "../checks/documents.mjs";
-import { Terminal } from "./terminal.mjs";
+import { DEFAULT_URLS, Terminal } from "./terminal.mjs";
 import { hasPrerequisite } from "../../testing/support/prerequisites.mjs";
 
 /** A page normally takes seconds. The margin is for loaded machines. */
 const PAGE_TIMEOUT_MS = 300_000;
 
 /** The server for pages that do not start their own. */
-const SERVER = `s$ kvd --listen-client-urls http://localhost:2379 --advertise-client-urls http://localhost:2379 \\
-  --listen-peer-urls http://localhost:2380 --initial-advertise-peer-urls http://localhost:2380 \\
-  --initial-cluster default=http://localhost:2380`;
+const SERVER = `s$ kvd ${DEFAULT_URLS}`;
 
 /** Pages whose server needs feature level 1. */
 const NEEDS_LEVEL_1 =

@@ -55,10 +55,15 @@ export class Terminal {
   /** The process groups of background jobs. */
   #jobs = [];
   #node;
+  #bin;
 
-  /** `node` is the Node.js binary that runs kvd, kvctl and the page's `node` commands. */
-  constructor({ node = process.execPath } = {}) {
+  /**
+   * `node` is the Node.js binary that runs kvd, kvctl and the page's `node` commands. `bin` is a folder with installed
+   * programs, which replace those of the checkout.
+   */
+  constructor({ node = process.execPath, bin } = {}) {
     this.#node = node;
+    this.#bin = bin;
     mkdirSync(join(this.#directory, "bin"));
     symlinkSync(node, join(this.#directory, "bin/node"));
     this.#install("kvd", "");
@@ -148,7 +153,8 @@ export class Terminal {
 
   #install(program, flags) {
     const path = join(this.#directory, "bin", program);
-    const main = join(ROOT, "apps", program, "dist/main.js");
+    const main =
+      this.#bin === undefined ? join(ROOT, "apps", program, "dist/main.js") : join(this.#bin, program);
     writeFileSync(path, `#!/bin/sh\nexec "${this.#node}" "${main}" ${flags} "$@"\n`, { mode: 0o755 });
   }
 
@@ -174,6 +180,7 @@ export class Terminal {
 
   #asRun(text, machine) {
     return text
+      .replaceAll(" ~/kv-data", " kv-data")
       .replaceAll("10.0.0.", this.#network)
       .replaceAll(/localhost|127\.0\.0\.1/g, this.#network + LOCALHOST)
       .replaceAll(
@@ -256,6 +263,11 @@ function terminateGroup(group) {
     if (error.code !== "ESRCH") throw error;
   }
 }
+
+/** The flags that spell out kvd's default URLs, so that they are mapped to this run's addresses. */
+export const DEFAULT_URLS = `--listen-client-urls http://localhost:2379 --advertise-client-urls http://localhost:2379 \\
+  --listen-peer-urls http://localhost:2380 --initial-advertise-peer-urls http://localhost:2380 \\
+  --initial-cluster default=http://localhost:2380`;
 
 /** Spells out the default URLs of `kvd --dev`, so that they are mapped to this run's addresses. */
 function withDevUrls(command) {

@@ -27,6 +27,7 @@ import { memberFlags } from "../../testing/support/member-flags.mjs";
 import { readDocument } from "../checks/documents.mjs";
 import { filesOf } from "../release/packed-files.mjs";
 import { EXAMPLES, runExample } from "./client-examples.mjs";
+import { DEFAULT_URLS, Terminal } from "./terminal.mjs";
 
 const ROOT = resolve(import.meta.dirname, "../..");
 const SERVES_WITHIN_MS = 30_000;
@@ -74,6 +75,10 @@ async function tryOn(path, kvd, kvctl) {
       throw new Error("man does not find the page of kvd");
     return serves(join(prefix, "bin"), env);
   });
+  for (const page of ["README.md", "apps/kvd/README.md"])
+    await check(`${version}: the commands of ${page} work on the installed server`, () =>
+      runsCommands(page, join(prefix, "bin"), env),
+    );
   await check(`${version}: a second member joins`, () => isJoined(join(prefix, "bin"), env));
   await check(`${version}: cluster init`, () => initsCluster(join(prefix, "bin"), env));
 
@@ -89,6 +94,20 @@ async function tryOn(path, kvd, kvctl) {
     const args = ["--yes", "--package", kvctl, "kvctl", "--version"];
     return execFileSync("npx", args, { env, cwd: nowhere, encoding: "utf8" }).startsWith("kvctl version");
   });
+}
+
+/** Starts kvd as a page says, and runs each `console` block on a new server, because a reader may start with any. */
+async function runsCommands(page, bin, env) {
+  const { blocks } = readDocument(page);
+  const [start] = blocks.flatMap(({ content }) => /^kvd --data-dir .*/m.exec(content) ?? []);
+  const node = execFileSync("node", ["--print", "process.execPath"], { env, encoding: "utf8" }).trim();
+  const examples = blocks.filter(({ language }) => language === "console");
+  for (const { content } of examples) {
+    await using terminal = new Terminal({ node, bin });
+    await terminal.run(`s$ ${start} ${DEFAULT_URLS}`);
+    await terminal.run(content);
+  }
+  return examples.length > 0;
 }
 
 function packed(pattern) {
