@@ -3,7 +3,7 @@
 import { COMMANDS, SECTIONS } from "./commands.ts";
 import { backup } from "./commands/backup.ts";
 import { execWatch } from "./commands/exec-watch.ts";
-import type { Command, CommandTree, Confirm } from "./cli/command.ts";
+import type { Call, Command, CommandTree, Confirm } from "./cli/command.ts";
 import { credentialsOf } from "./connection/credentials.ts";
 import type { Credentials } from "./connection/credentials.ts";
 import type { Session } from "./connection/session.ts";
@@ -13,6 +13,7 @@ import { describeFailure, reasonsOf } from "./errors/format-error.ts";
 import { HELP_FLAG, parseCommandFlags, parseFlags, usageError } from "./flags/flags.ts";
 import type { Flag, Level } from "./flags/flags.ts";
 import { GLOBAL_FLAGS, VERSION_FLAG, parseGlobals } from "./flags/global-flags.ts";
+import type { GlobalOptions } from "./flags/global-flags.ts";
 import { commandHelp, groupHelp } from "./cli/help.ts";
 import { CERTIFICATE_HINT, hintFor, NO_QUORUM_HINT } from "./cli/hints.ts";
 import { warnAboutIgnoredInput } from "./cli/ignored-input.ts";
@@ -118,8 +119,13 @@ async function runCommand(
   let lastSession: Session | null = null;
   let { overridden } = globals;
   let pendingCredentials: Promise<Credentials | undefined> | null = null;
+  let pendingSettings: Promise<GlobalOptions> | null = null;
+  const settings: Call["settings"] = (endpoints) =>
+    endpoints === undefined
+      ? (pendingSettings ??= settingsOf(globals, printer))
+      : settingsOf({ ...globals, endpoints }, printer);
   const credentials = (): Promise<Credentials | undefined> =>
-    (pendingCredentials ??= credentialsOf(globals, printer));
+    (pendingCredentials ??= settings().then((used) => credentialsOf(used, printer)));
   // A command validates its arguments before it connects. Warn only then, so that no warning precedes a rejection.
   let isAccepted = false;
   const accept = (): void => {
@@ -135,6 +141,7 @@ async function runCommand(
       printer,
       confirm,
       credentials,
+      settings,
       connect: async (options = {}) => {
         accept();
         if (overridden !== null) {
@@ -147,7 +154,7 @@ async function runCommand(
         const { selectResponsiveEndpoint, openSession } = await import("./connection/session.ts");
         const session = await openSession({
           ...options,
-          globals,
+          globals: await settings(),
           printer,
           style,
           product,
@@ -172,7 +179,9 @@ async function runCommand(
     const labels = isBare ? [] : await diagnose(error, { hasSentWrite, session: lastSession });
     printer.noteLines(withDiagnosis(failure.text + reasons.join(""), labels));
     // Add a hint for common mistakes. Except for the certificate hint, scripts do not see it.
-    const { hasDefaultEndpoints, caFile, certFile, proxy } = globals;
+    const { hasDefaultEndpoints, caFile, certFile, proxy } = await Promise.resolve(
+      pendingSettings ?? globals,
+    ).catch(() => globals);
     const hint = hintFor(error, {
       hasSynced,
       hasDefaultEndpoints,
@@ -187,6 +196,17 @@ async function runCommand(
       printer.hint("The change may have been applied, or may still be applied. Check before you retry.");
     return failure.exitCode;
   }
+}
+
+async function settingsOf(globals: GlobalOptions, printer: Printer): Promise<GlobalOptions> {
+  if (globals.etcdctl3Variables === null) return globals;
+  const { openSession } = await import("./connection/session.ts");
+  const { applyEtcdctl3Variables } = await import("./connection/etcdctl3-variables.ts");
+  const options = { printer, style: "keys", product: "kv", sync: false, credentials: undefined } as const;
+  return applyEtcdctl3Variables(globals, globals.etcdctl3Variables, {
+    connect: (tried) => openSession({ ...options, globals: tried }),
+    printer,
+  });
 }
 
 function levelOf(path: string, flags: readonly Flag[]): Level {

@@ -49,6 +49,8 @@ export interface Goal {
   readonly marksOneStep?: boolean;
   /** Whether the changes have been printed already. Default: false. */
   readonly isPrinted?: boolean;
+  /** Whether to shorten long and binary values in the printed changes. Default: false. */
+  readonly abridges?: boolean;
   /** What to do after a run that stopped halfway. Default: to run the command again. */
   readonly remedy?: string;
   /** Called after each write that has changed a key. */
@@ -88,7 +90,7 @@ export async function reconcile(call: Call, { client, signal }: Connection, goal
   const target = { client, signal, root, hasKvApi: features.includes("list") };
   let count = 0;
   const report = (changes: readonly Change[]): void => {
-    if (goal.isPrinted !== true) for (const change of changes) printChange(change, call);
+    if (goal.isPrinted !== true) for (const change of changes) printChange(change, call, goal.abridges);
     count += changes.length;
     goal.onWrite?.();
   };
@@ -106,7 +108,7 @@ export async function reconcile(call: Call, { client, signal }: Connection, goal
     const isOnlyCreation = goal.createsEmpty === true && live === null && changes.length === 0;
     if (isOnlyCreation) changes.push({ key: "", before: null, after: { key: "", value: null, ttl: null } });
     const obstacle = hasTxn || batches.length === 0 ? obstacleToTxn(batches) : noTxn;
-    if (flags.has("dry-run")) for (const change of changes) printChange(change, call);
+    if (flags.has("dry-run")) for (const change of changes) printChange(change, call, goal.abridges);
     if (obstacle !== null && !allowsSteps)
       throw failure(`nothing was written: ${obstacle}; pass --batches to write in several steps`);
     if (flags.has("dry-run")) {
@@ -157,7 +159,11 @@ export async function reconcile(call: Call, { client, signal }: Connection, goal
   }
 }
 
-export function printChange({ key, before, after, move }: Change, call: Call): void {
+export function printChange(
+  { key, before, after, move }: Change,
+  call: Call,
+  abridges: boolean = false,
+): void {
   const value = before?.dir === false ? (before.value ?? "") : null;
   const removed = before === null ? undefined : { key, value, ttl: expires(before) ? 1 : null };
   if (move !== undefined) {
@@ -167,7 +173,7 @@ export function printChange({ key, before, after, move }: Change, call: Call): v
     if (value === after?.value) return;
   }
   const added = after?.lease === undefined ? after : { ...after, ttl: 1 };
-  printDifference(removed, added ?? undefined, call, { marksTtls: true });
+  printDifference(removed, added ?? undefined, call, { marksTtls: true, abridges });
 }
 
 function readLive(target: Target, { only, hiddenKeys }: Goal): Promise<Map<string, Node> | null> {

@@ -64,6 +64,8 @@ export interface Call {
   readonly confirm: () => Confirm | null;
   /** Returns the credentials, prompting on first use. Call it before reading anything else from stdin. */
   readonly credentials: () => Promise<Credentials | undefined>;
+  /** Returns `globals` with the variables of etcdctl 3, as far as they fit the server at `endpoints`. */
+  readonly settings: (endpoints?: readonly string[]) => Promise<GlobalOptions>;
   /** Opens a session, which the command must dispose of. */
   readonly connect: (options?: ConnectOptions) => Promise<Session>;
 }

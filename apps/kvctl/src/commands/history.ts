@@ -33,8 +33,8 @@ export const undo: Command = {
     DRY_RUN,
     {
       name: "change",
-      kind: "integer",
-      help: "revert the change at this index; with KEY, only that part of it",
+      kind: "text",
+      help: "revert the change at this index, or the changes in FIRST..LAST; with KEY, only that part",
     },
     { name: "queues", kind: "boolean", help: "with --change: also restore and delete the items of queues" },
     { name: "redo", kind: "integer", help: "with --change: write again what was undone after this index" },
@@ -63,7 +63,7 @@ export const undo: Command = {
 export const history: Command = {
   name: "history",
   usage: "KEY",
-  summary: "print each change of a key or directory, with the index for rollback --to",
+  summary: "print each change of a key or directory, with the command that reverts it",
   example: "kvctl history /config --limit 10",
   hasJson: true,
   literalCount: 0,

@@ -14,6 +14,7 @@ import {
   isDeadline,
 } from "../errors/format-error.ts";
 import type { FailureStyle, Product } from "../errors/format-error.ts";
+import { endpointsOf } from "../flags/global-flags.ts";
 import type { GlobalOptions } from "../flags/global-flags.ts";
 import { HttpTransport, secureContextOptions } from "./http-transport.ts";
 import type { Printer } from "../io/print.ts";
@@ -32,6 +33,8 @@ export interface Session extends AsyncDisposable {
   readonly client: Client;
   /** Aborted when --total-timeout expires. Watches do not use it. */
   readonly signal: AbortSignal | undefined;
+  /** Reports progress, which restarts the default timeout. A --total-timeout that the user has set stays in force. */
+  readonly extendDeadline: () => void;
   /** Like `signal`, but only if the user has set --total-timeout. A download otherwise has no time limit. */
   readonly downloadSignal: AbortSignal | undefined;
   /** Whether the endpoints are the members' advertised URLs. */
@@ -56,6 +59,8 @@ export interface ConnectOptions {
   readonly lists?: boolean;
   /** The command writes, so it needs a member that has a leader. */
   readonly writes?: boolean;
+  /** The command sends a user's new password. */
+  readonly setsPassword?: boolean;
 }
 
 export interface SessionOptions extends ConnectOptions {
@@ -78,11 +83,21 @@ export interface SessionOptions extends ConnectOptions {
  */
 export async function openSession(options: SessionOptions): Promise<Session> {
   const { globals, printer, credentials, sync } = options;
-  const { failsOver = false, limitsDialing = false, lists = false, writes = false } = options;
+  const {
+    failsOver = false,
+    limitsDialing = false,
+    lists = false,
+    writes = false,
+    setsPassword = false,
+  } = options;
   const tls = readTlsFiles(globals);
   const transport = new HttpTransport(tls, globals.proxy, limitsDialing || lists ? globals.timeoutMs : 0);
   const { timeoutMs, totalTimeoutMs } = lists ? globals.listing : globals;
-  const signal = deadline(totalTimeoutMs);
+  const { signal, restart } = deadline(totalTimeoutMs);
+  const isTimeoutSet = globals.listing.totalTimeoutMs === globals.totalTimeoutMs;
+  const sender = globals.isUserOptional
+    ? (await import("./etcdctl3-variables.ts")).withOptionalUser(transport, printer)
+    : transport;
   const { discoverySrv } = globals;
   const discovered =
     discoverySrv === null ? null : await (await import("./srv.ts")).discoverEndpoints(discoverySrv, signal);
@@ -97,7 +112,7 @@ export async function openSession(options: SessionOptions): Promise<Session> {
       probeAfterMs: failsOver ? undefined : 0,
       // Allow the largest possible string, so that a million keys can be listed or exported.
       responseLimitBytes: constants.MAX_STRING_LENGTH,
-      transport,
+      transport: sender,
       credentials,
       refreshCredentials: credentials?.reread,
       onRequest: (request) => {
@@ -105,7 +120,7 @@ export async function openSession(options: SessionOptions): Promise<Session> {
         if (globals.debug) printer.request(request);
       },
     });
-  let client = clientOf(discovered ?? globals.endpoints);
+  let client = clientOf(discovered ?? endpointsOf(globals, setsPassword || credentials !== undefined));
   const configured = client.endpoints;
   let isAdvertised = false;
   if (sync && globals.sync) {
@@ -128,7 +143,10 @@ export async function openSession(options: SessionOptions): Promise<Session> {
   return {
     client,
     signal,
-    downloadSignal: globals.listing.totalTimeoutMs === globals.totalTimeoutMs ? signal : undefined,
+    extendDeadline: () => {
+      if (!isTimeoutSet) restart();
+    },
+    downloadSignal: isTimeoutSet ? signal : undefined,
     isAdvertised,
     configured,
     clusterIds: transport.clusterIds,
@@ -163,10 +181,15 @@ export function openTransport(globals: GlobalOptions): HttpTransport {
   return new HttpTransport(readTlsFiles(globals), globals.proxy, 0);
 }
 
-/** Returns a timeout signal, or undefined if `afterMs` is 0 or exceeds Node.js's timer range (24.8 days). */
-function deadline(afterMs: number): AbortSignal | undefined {
+/** Starts a timeout. It has no signal if `afterMs` is 0 or exceeds Node.js's timer range (24.8 days). */
+function deadline(afterMs: number): { signal: AbortSignal | undefined; restart: () => void } {
   const wholeMs = Math.ceil(afterMs);
-  return wholeMs === 0 || wholeMs >= 2 ** 31 ? undefined : AbortSignal.timeout(wholeMs);
+  if (wholeMs === 0 || wholeMs >= 2 ** 31) return { signal: undefined, restart: () => undefined };
+  const controller = new AbortController();
+  const expire = (): void =>
+    controller.abort(new DOMException("The operation was aborted due to timeout", "TimeoutError"));
+  const timer = setTimeout(expire, wholeMs).unref();
+  return { signal: controller.signal, restart: () => void timer.refresh() };
 }
 
 async function syncEndpoints(
@@ -235,9 +258,10 @@ export interface DialOptions {
  */
 export function dialOptions(globals: GlobalOptions): DialOptions {
   const tls = readTlsFiles(globals);
-  if (globals.caFile === null && globals.endpoints.some((url) => /^https:/i.test(url))) trustSystemCas();
+  const endpoints = endpointsOf(globals);
+  if (globals.caFile === null && endpoints.some((url) => /^https:/i.test(url))) trustSystemCas();
   return {
-    endpoints: globals.endpoints.map(parseEndpoint),
+    endpoints: endpoints.map(parseEndpoint),
     tls: tls === null ? null : secureContextOptions(tls),
   };
 }

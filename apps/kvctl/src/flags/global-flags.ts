@@ -10,8 +10,20 @@ export interface ProxySettings {
   readonly NO_PROXY: string;
 }
 
-export interface GlobalOptions {
+/** The settings that etcdctl 3 names differently. Each is null if unset. */
+export interface Identity {
+  /** Paths of the TLS files. */
+  readonly certFile: string | null;
+  readonly keyFile: string | null;
+  readonly caFile: string | null;
+  /** `user` or `user:password`. */
+  readonly username: string | null;
+}
+
+export interface GlobalOptions extends Identity {
   readonly endpoints: readonly string[];
+  /** When an endpoint without a scheme means https. */
+  readonly impliesHttps: "always" | "with-password" | "never";
   /** The domain whose SRV records replace `endpoints`, or null. */
   readonly discoverySrv: string | null;
   /** Whether to replace the endpoints with the members' advertised URLs before the first request. */
@@ -20,12 +32,10 @@ export interface GlobalOptions {
   /** Whether to print a table, for commands that support it. */
   readonly table: boolean;
   readonly debug: boolean;
-  /** Paths of the TLS files, or null if unset. */
-  readonly certFile: string | null;
-  readonly keyFile: string | null;
-  readonly caFile: string | null;
-  /** `user` or `user:password`, or null if unset. */
-  readonly username: string | null;
+  /** The variables of etcdctl 3, or null if none is set. `Call.settings` decides whether they apply. */
+  readonly etcdctl3Variables: Identity | null;
+  /** Whether to repeat a denied request without the user. */
+  readonly isUserOptional: boolean;
   /** The password to use if `username` contains none, or null if unset. */
   readonly password: string | null;
   /** The path of a password file, which takes precedence over `password`, or null if unset. */
@@ -42,6 +52,8 @@ export interface GlobalOptions {
   readonly hasDefaultEndpoints: boolean;
   /** An endpoint flag that is ignored because an environment variable takes precedence, or null. */
   readonly overridden: { readonly flag: string; readonly variable: string } | null;
+  /** The pairs of flags that set different values. The first of each wins. */
+  readonly shadowed: readonly (readonly [own: string, alias: string])[];
 }
 
 /** The global flags, in help order. */
@@ -76,6 +88,10 @@ export const GLOBAL_FLAGS: readonly Flag[] = [
     kind: "text",
     help: "user[:password] (ETCDCTL_USERNAME); see also --password-file",
   },
+  { name: "cert", kind: "text", help: "etcdctl 3's name for --cert-file (ETCDCTL_CERT)" },
+  { name: "key", kind: "text", help: "etcdctl 3's name for --key-file (ETCDCTL_KEY)" },
+  { name: "cacert", kind: "text", help: "etcdctl 3's name for --ca-file (ETCDCTL_CACERT)" },
+  { name: "user", kind: "text", help: "etcdctl 3's name for --username (ETCDCTL_USER)" },
   {
     name: "password-file",
     kind: "text",
@@ -102,6 +118,14 @@ export const VERSION_FLAG: Flag = { name: "version", short: "v", kind: "boolean"
  */
 const ENDPOINT_FLAGS = ["endpoints", "endpoint", "peers"];
 
+/** For each setting, kvctl's flag and that of etcdctl 3. */
+const IDENTITY_FLAGS = {
+  certFile: ["cert-file", "cert"],
+  keyFile: ["key-file", "key"],
+  caFile: ["ca-file", "cacert"],
+  username: ["username", "user"],
+} as const;
+
 const DEFAULT_ENDPOINTS = "http://127.0.0.1:2379,http://127.0.0.1:4001";
 const TIMEOUT_MS = 1_000;
 const TOTAL_TIMEOUT_MS = 5_000;
@@ -120,8 +144,14 @@ export function parseGlobals(
   flags: FlagValues,
   environment: Readonly<Record<string, string | undefined>>,
 ): GlobalOptions {
-  const fromBoth = (name: string): string | null =>
-    nonEmpty(flags.text(name)) ?? nonEmpty(environment[variableOf(name)]) ?? null;
+  const fromFlag = (name: string): string | null => nonEmpty(flags.text(name)) ?? null;
+  const fromVariable = (name: string): string | null => nonEmpty(environment[variableOf(name)]) ?? null;
+  const fromBoth = (name: string): string | null => fromFlag(name) ?? fromVariable(name);
+
+  const identity = identityOf((own, alias) => fromFlag(own) ?? fromFlag(alias) ?? fromVariable(own));
+  const variables = identityOf((_, alias) => fromVariable(alias));
+  const hasTls = hasTlsFiles(identity) || hasTlsFiles(variables);
+  const hasEtcdctl3Flags = hasTlsFiles(identityOf((_, alias) => fromFlag(alias)));
 
   const output = flags.text("output") ?? "simple";
   const isTable = output === "table";
@@ -138,10 +168,13 @@ export function parseGlobals(
     output: isTable ? "simple" : parseOutputFormat(output),
     table: isTable,
     debug: flags.has("debug"),
-    certFile: fromBoth("cert-file"),
-    keyFile: fromBoth("key-file"),
-    caFile: fromBoth("ca-file"),
-    username: fromBoth("username"),
+    ...identity,
+    impliesHttps: hasEtcdctl3Flags ? "always" : hasTls ? "with-password" : "never",
+    etcdctl3Variables: hasTlsFiles(variables) || variables.username !== null ? variables : null,
+    isUserOptional: false,
+    shadowed: Object.values(IDENTITY_FLAGS).filter(
+      ([own, alias]) => fromFlag(alias) !== null && (fromFlag(own) ?? fromFlag(alias)) !== fromFlag(alias),
+    ),
     password: nonEmpty(environment["ETCDCTL_PASSWORD"]) ?? null,
     passwordFile: fromBoth("password-file"),
     proxy: proxyOf(environment),
@@ -152,6 +185,26 @@ export function parseGlobals(
       totalTimeoutMs: totalTimeoutMs ?? LISTING_TIMEOUT_MS,
     },
   };
+}
+
+export function hasTlsFiles({ certFile, keyFile, caFile }: Identity): boolean {
+  return (certFile ?? keyFile ?? caFile) !== null;
+}
+
+/** Returns the endpoints, with https where the settings imply it. */
+export function endpointsOf(
+  { endpoints, impliesHttps, username }: GlobalOptions,
+  sendsPassword: boolean = false,
+): readonly string[] {
+  const hasPassword = sendsPassword || username !== null;
+  if (impliesHttps === "never" || (impliesHttps === "with-password" && !hasPassword)) return endpoints;
+  // A malformed scheme stays as it is, so that the client's error names it.
+  return endpoints.map((text) => (/:\/|\/\//.test(text) ? text : `https://${text}`));
+}
+
+function identityOf(read: (own: string, alias: string) => string | null): Identity {
+  const of = (name: keyof Identity): string | null => read(IDENTITY_FLAGS[name][0], IDENTITY_FLAGS[name][1]);
+  return { certFile: of("certFile"), keyFile: of("keyFile"), caFile: of("caFile"), username: of("username") };
 }
 
 function variableOf(flag: string): string {

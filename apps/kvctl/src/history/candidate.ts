@@ -5,6 +5,7 @@ import { keyOfPath } from "@kv/store/internal";
 import { onOneLine } from "../io/escape.ts";
 import { pluralize } from "../io/pluralize.ts";
 import { commonPath, isHidden, parentsOf } from "../tree/key-path.ts";
+import type { ChangeName } from "./change-name.ts";
 import { joinMoves } from "./moves.ts";
 import { hasFile, isSameVersion, netChanges } from "./net-changes.ts";
 import type { NetChange } from "./net-changes.ts";
@@ -18,6 +19,8 @@ export interface Candidate {
   readonly changes: ReadonlyMap<string, NetChange>;
   /** A removed directory whose contents the source lacks. */
   readonly lacking: string | undefined;
+  /** Set if it is the net effect of a range of changes. */
+  readonly range?: Exclude<ChangeName, number>;
 }
 
 export interface LaterWrite {
@@ -72,8 +75,34 @@ export class CandidateReader {
   }
 }
 
+/** Returns the net effect of several changes, oldest first, as one change. */
+export function joinChanges(parts: readonly Candidate[], root: string, hasMoves: boolean): Candidate {
+  const last = parts.at(-1)!;
+  const revisions = parts.map(({ revision }) => revision);
+  const revision: Revision = {
+    index: last.revision.index,
+    undoIndex: revisions.reduce((lowest, { undoIndex }) => Math.min(lowest, undoIndex), Infinity),
+    // Other clients may have written between the steps of a run.
+    changes: revisions.flatMap(({ changes }) => changes).toSorted((a, b) => a.index - b.index),
+    hiddenCount: revisions.reduce((sum, { hiddenCount }) => sum + hiddenCount, 0),
+    isPartial: revisions.some(({ isPartial }) => isPartial),
+    isShared: revisions.some(({ isShared }) => isShared === true),
+  };
+  const indexes = parts.map(indexOf);
+  const range = {
+    first: indexes.reduce((a, b) => Math.min(a, b)),
+    last: indexes.reduce((a, b) => Math.max(a, b)),
+  };
+  return { ...new CandidateReader(root, hasMoves).read(revision, last.unixMs), range };
+}
+
+/** Returns the value of `--change` for a change. */
+export function nameOf(candidate: Candidate): ChangeName {
+  return candidate.range ?? indexOf(candidate);
+}
+
 /** Returns the index by which `--change` names a change. That of a run would depend on who sees its hidden keys. */
-export function indexOf({ revision }: Candidate): number {
+export function indexOf({ revision }: Pick<Candidate, "revision">): number {
   if (revision.runDirectory === undefined) return revision.index;
   return (revision.changes.findLast(({ key }) => !isHidden(key)) ?? revision).index;
 }
@@ -100,16 +129,23 @@ export function verbOf({ before, after }: NetChange): "created" | "changed" | "d
   return before === null ? "created" : "changed";
 }
 
+export type Verb = ReturnType<typeof verbOf>;
+
+/** Returns what a change did to each of its keys, or null if that differs between them. */
+export function soleVerbOf(candidate: Candidate): Verb | null {
+  const verbs = new Set(effectsOf(candidate).map(([, change]) => verbOf(change)));
+  return verbs.size === 1 ? [...verbs][0]! : null;
+}
+
 /** Describes a change, as in `deleted 182 keys under /registry`. */
 export function summaryOf(candidate: Candidate): string {
   const { lacking, revision } = candidate;
   if (lacking !== undefined) return `deleted all keys under ${onOneLine(lacking)}`;
   const effects = effectsOf(candidate);
   if (effects.length === 0) return `changed ${pluralize(revision.hiddenCount, "hidden key")}`;
-  const verbs = [...new Set(effects.map(([, change]) => verbOf(change)))];
   const path = onOneLine(commonPath(effects.map(([key]) => key)) || "/");
   const count = `${revision.isPartial ? "at least " : ""}${pluralize(effects.length, "key")} under `;
-  return `${verbs.length === 1 ? verbs[0] : "changed"} ${effects.length === 1 ? "" : count}${path}`;
+  return `${soleVerbOf(candidate) ?? "changed"} ${effects.length === 1 ? "" : count}${path}`;
 }
 
 /** Reports whether a change has a v3 key that starts with `prefix`. */

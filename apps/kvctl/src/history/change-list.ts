@@ -6,16 +6,19 @@ import { parseDurationMs } from "../flags/flags.ts";
 import { pluralize } from "../io/pluralize.ts";
 import { askOnTerminal } from "../io/stdin.ts";
 import { formatTable } from "../io/table.ts";
-import { indexOf, summaryOf } from "./candidate.ts";
+import { joinBursts } from "./bursts.ts";
+import type { ListedChange } from "./bursts.ts";
+import { effectsOf, indexOf, summaryOf, verbOf } from "./candidate.ts";
 import { collectRecent, commandFor } from "./choose-change.ts";
 import { ClusterSources } from "./from-cluster.ts";
 import { formatAge, formatTime } from "./moment.ts";
-import type { RecentChange, RecentChanges } from "./recent-changes.ts";
+import { isHeartbeat } from "./recent-changes.ts";
+import type { RecentChanges } from "./recent-changes.ts";
 
 const DEFAULT_LIMIT = 20;
 
-/** Keys that were written this often count among the latest changes only in the first few rows. */
-const HEARTBEAT = { writeCount: 5, shownCount: 3 };
+/** Heartbeats count among the latest changes only in this many rows at the top. */
+const HEARTBEAT_ROWS = 3;
 
 /**
  * Without --since, a source suffices if it reaches this far back, or has as much as a small change log. A member's files
@@ -23,22 +26,22 @@ const HEARTBEAT = { writeCount: 5, shownCount: 3 };
  */
 const ENOUGH = { ageMs: 15 * 60_000, sizeBytes: 2 * 1024 * 1024 };
 
-/** Prints the list, and returns the index of the change that the user picks, if any. */
-export async function pickChange(call: Call): Promise<number | undefined> {
+/** Prints the list, and returns the change that the user picks, if any. */
+export async function pickChange(call: Call): Promise<ListedChange | undefined> {
   const isInteractive = call.confirm() !== null && call.globals.output !== "json";
-  const indexes = await printList(call, isInteractive);
+  const shown = await printList(call, isInteractive);
   if (!isInteractive && call.flags.has("yes"))
     throw argumentError("nothing was changed; --yes requires a key or --change");
-  if (!isInteractive || indexes.length === 0) return undefined;
-  const answer = await askOnTerminal(`Undo which change? [1-${indexes.length}, or Enter for none] `);
+  if (!isInteractive || shown.length === 0) return undefined;
+  const answer = await askOnTerminal(`Undo which change? [1-${shown.length}, or Enter for none] `);
   if (answer === "") return undefined;
-  const index = indexes[Number(answer) - 1] ?? indexes.find((one) => String(one) === answer);
-  if (index === undefined)
+  const picked = shown[Number(answer) - 1] ?? shown.find((one) => String(indexOf(one)) === answer);
+  if (picked === undefined)
     throw new KvctlError("E_ARGUMENT", "nothing was changed; the list has no such number");
-  return index;
+  return picked;
 }
 
-async function printList(call: Call, isNumbered: boolean): Promise<number[]> {
+async function printList(call: Call, isNumbered: boolean): Promise<ListedChange[]> {
   const { flags, globals, printer } = call;
   const limit = flags.integer("limit") ?? DEFAULT_LIMIT;
   if (limit < 1) throw argumentError("--limit must be at least 1");
@@ -59,14 +62,15 @@ async function printList(call: Call, isNumbered: boolean): Promise<number[]> {
   const recent = await collectRecent(sources, {
     shortfallOf: (one) => (suffices(one) ? null : `the history starts after index ${one.start}`),
   });
-  const tooOld = since === undefined ? -1 : recent.changes.findIndex(({ unixMs }) => ageOf(unixMs) > ageMs);
-  const changes = tooOld === -1 ? recent.changes : recent.changes.slice(0, tooOld);
+  const all = joinBursts(recent, sources);
+  const tooOld = since === undefined ? -1 : all.findIndex(({ unixMs }) => ageOf(unixMs) > ageMs);
+  const changes = tooOld === -1 ? all : all.slice(0, tooOld);
   const shown = select(changes, limit);
 
   const rows = shown.map((change, at) => {
     const { unixMs, writeCount } = change;
     const [index, summary] = [indexOf(change), summaryOf(change)];
-    const command = commandFor(change);
+    const command = commandFor(change, change.directory);
     const time = unixMs === null ? null : formatTime(unixMs);
     if (globals.output === "json") printer.json({ index, time, summary, writeCount, command });
     const age = unixMs === null ? "unknown" : formatAge(ageOf(unixMs));
@@ -87,19 +91,25 @@ async function printList(call: Call, isNumbered: boolean): Promise<number[]> {
       sources.offersFiles && (suffices(recent) || !sources.namesHidden) ? `; for older changes, ${more}` : "";
     printer.note(`the list is complete only after index ${recent.start}${advice}`);
   }
-  return shown.map(indexOf);
+  return shown;
 }
 
-/** Fills half of the list with the latest changes, and the rest with the largest ones, so that no traffic buries those. */
-function select(changes: readonly RecentChange[], limit: number): RecentChange[] {
+/**
+ * Fills half of the list with the latest changes, and the rest with the largest ones, so that no traffic buries those.
+ * Overwritten values get up to half of that rest, because any deletion outweighs them.
+ */
+function select(changes: readonly ListedChange[], limit: number): ListedChange[] {
   const latest = changes
-    .filter(({ writeCount }, at) => at < HEARTBEAT.shownCount || writeCount < HEARTBEAT.writeCount)
+    .filter((change, at) => at < HEARTBEAT_ROWS || !isHeartbeat(change))
     .slice(0, Math.ceil(limit / 2));
   const taken = new Set(latest);
   const largest = changes
     .filter((change) => !taken.has(change))
     .toSorted((a, b) => b.weight - a.weight || a.writeCount - b.writeCount);
-  return [...latest, ...largest.slice(0, limit - latest.length)].toSorted(
-    (a, b) => b.revision.index - a.revision.index,
-  );
+  const overwrites = largest
+    .filter((one) => !isHeartbeat(one) && effectsOf(one).some(([, change]) => verbOf(change) === "changed"))
+    .slice(0, Math.floor((limit - latest.length) / 2));
+  return [...new Set([...latest, ...overwrites, ...largest])]
+    .slice(0, limit)
+    .toSorted((a, b) => b.revision.index - a.revision.index);
 }

@@ -8,10 +8,14 @@ import type { Call } from "../cli/command.ts";
 import { failure, KvctlError } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { shellWord } from "../io/shell-quote.ts";
-import { parentOf, trimSlashes } from "../tree/key-path.ts";
+import { isWithin, parentOf, trimSlashes } from "../tree/key-path.ts";
 import { v3PathNote } from "../tree/v3-path.ts";
-import { effectsOf, hasPrefix, indexOf, shortfallOf, summaryOf, verbOf } from "./candidate.ts";
+import { joinBursts } from "./bursts.ts";
+import type { ListedChange } from "./bursts.ts";
+import { effectsOf, hasPrefix, nameOf, shortfallOf, soleVerbOf, summaryOf } from "./candidate.ts";
 import type { Candidate, Chosen } from "./candidate.ts";
+import { formatChangeName } from "./change-name.ts";
+import type { ChangeName } from "./change-name.ts";
 import { ClusterSources } from "./from-cluster.ts";
 import { liveLeases, liveLeasesOfAnyOwner } from "./live-leases.ts";
 import { NamedChange } from "./named-change.ts";
@@ -29,23 +33,34 @@ const LAST_RESORT = "for older states, run kvctl rollback with --backup or an ol
  */
 const LARGER = { ratio: 5, withinMs: 3_600_000 };
 
-/** Returns the command that reverts all of a change. */
-export function commandFor(change: Candidate): string {
+/** Returns the command that reverts a change: all of it, or the part within `path`. */
+export function commandFor(change: Candidate, path?: string): string {
   const effects = effectsOf(change).filter(([, { before }]) => before?.isOwned !== true);
   const isOfQueue = effects.length > 0 && effects.every(([key]) => isQueueItem(key));
-  return `kvctl undo --change ${indexOf(change)}${isOfQueue ? " --queues" : ""}`;
+  return commandLine("undo", path, [
+    "--change",
+    formatChangeName(nameOf(change)),
+    ...(isOfQueue ? ["--queues"] : []),
+  ]);
+}
+
+/** Describes a change that was read within `root`, with the command that reverts no more than that. */
+function offer(change: ListedChange, root: string): string {
+  const isPart = root !== "" && reachesOutside(change, (key) => isWithin(key, root));
+  const command = commandFor(change, change.directory ?? (isPart ? root : undefined));
+  return `${summaryOf(change)}; to revert it, run: ${command}`;
 }
 
 /** @throws {KvctlError} if there is no such change, or no source has all of it */
-export async function changeAt(sources: ClusterSources, index: number): Promise<Chosen> {
+export async function changeAt(sources: ClusterSources, name: ChangeName): Promise<Chosen> {
   const root = sources.root.key;
-  const collectors = await sources.collect(() => new NamedChange(root, sources.hasMoves, index), false);
+  const collectors = await sources.collect(() => new NamedChange(root, sources.hasMoves, name), false);
   const { found, reader, laterWrites, shortfall } = collectors.at(-1)!;
   const reason = shortfall();
   if (reason !== null) throw sources.failure(reason, LAST_RESORT);
   if (found === undefined)
     throw failure(
-      `${onOneLine(root || "/")} has no change at index ${index}; kvctl undo lists the recent changes`,
+      `${onOneLine(root || "/")} has no change at index ${formatChangeName(name)}; kvctl undo lists the recent changes`,
     );
   return { ...found, reader, laterWrites };
 }
@@ -73,7 +88,7 @@ export async function lastChange(call: Call, sources: ClusterSources, word: stri
   const unfinished =
     directory === undefined ? undefined : await readUnfinished(sources.session, directory, root);
   if (unfinished !== undefined) {
-    printer.note(`continuing the interrupted undo of the change at index ${unfinished}`);
+    printer.note(`continuing the interrupted undo of the change at index ${formatChangeName(unfinished)}`);
     return changeAt(sources, unfinished);
   }
 
@@ -90,10 +105,15 @@ export async function lastChange(call: Call, sources: ClusterSources, word: stri
     throw failure(`${name} has no change to undo; the ordinary life of expiring keys does not count`);
   if (recent.passedIndex > last.revision.index)
     printer.note(`passing over later changes of expiring keys, the last at index ${recent.passedIndex}`);
-  for (const larger of largerChanges(recent.changes, last))
+  const listed = joinBursts(recent, sources).filter(
+    (one) => one.directory === undefined || soleVerbOf(one) !== "created",
+  );
+  for (const larger of largerChanges(listed, last)) {
+    const isOwn = larger.revision.index === last.revision.index;
     printer.warn(
-      `a larger change before the last one ${summaryOf(larger)}; to revert it, run: ${commandFor(larger)}`,
+      `${isOwn ? "the last change ends a burst that" : "a larger change before the last one"} ${offer(larger, root)}`,
     );
+  }
   return { ...last, reader: recent.reader, laterWrites: new Map() };
 }
 
@@ -124,17 +144,14 @@ export async function collectRecent(
 }
 
 /** Returns the latest and the largest of the larger changes that precede `last`. */
-function largerChanges(changes: readonly RecentChange[], last: RecentChange): Set<RecentChange> {
+function largerChanges(changes: readonly ListedChange[], last: RecentChange): Set<ListedChange> {
   const sinceMs = (last.unixMs ?? 0) - LARGER.withinMs;
-  const isCreation = hasOnly(last, "created");
+  const isCreation = soleVerbOf(last) === "created";
   const isLarger = (one: RecentChange): boolean =>
-    one.size >= LARGER.ratio * last.size || (isCreation && one.size > last.size && hasOnly(one, "deleted"));
+    one.size >= LARGER.ratio * last.size ||
+    (isCreation && one.size > last.size && soleVerbOf(one) === "deleted");
   const larger = changes.filter((one) => (one.unixMs ?? sinceMs) >= sinceMs && isLarger(one));
   return new Set([...larger.slice(0, 1), ...larger.toSorted((a, b) => b.weight - a.weight).slice(0, 1)]);
-}
-
-function hasOnly(candidate: Candidate, verb: ReturnType<typeof verbOf>): boolean {
-  return effectsOf(candidate).every(([, change]) => verbOf(change) === verb);
 }
 
 /** Names the last change of the v3 keys that start with `key`, unless they are at `path` and that has a change. */
@@ -164,7 +181,7 @@ async function checkPrefix(
   const [match] = matches;
   if (match === undefined) return;
   for (const change of [...largerChanges(matches, match), match])
-    call.printer.warn(`a change of ${prefix} ${summaryOf(change)}; to revert it, run: ${commandFor(change)}`);
+    call.printer.warn(`a change of ${prefix} ${offer(change, root)}`);
   if (last !== undefined && last.revision.index < match.revision.index)
     throw failure(
       `nothing was changed; if you mean the path instead of the prefix, run: ${commandLine("undo", path, [])}`,

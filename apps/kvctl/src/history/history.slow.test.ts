@@ -49,11 +49,13 @@ describe.each([
     const { stdout, stderr } = await member.run("history", "/app", "--limit", 9, ...source());
     const json = await member.run("-o", "json", "history", "/app/b", ...source());
 
+    const hasUndo = blocked !== OLDER && source().length === 0;
+    const undo = (at: number): string => (hasUndo ? `; to revert it: kvctl undo --change ${at} /app` : "");
     expect(stderr).toBe("history starts after index 0\n");
     expect(stdout.replaceAll(/ at \S+Z/g, "").split("\n")).toEqual([
-      `index ${first}: set (undo with --to ${first - 1})`,
+      `index ${first}: set (roll back with --to ${first - 1})${undo(first)}`,
       '+ /app/a "1"',
-      `index ${index}: delete, set (undo with --to ${index - 3})`,
+      `index ${index}: delete, set (roll back with --to ${index - 3})${undo(index)}`,
       '- /app/a "1"',
       '+ /app/b "\\udcff"',
       "",

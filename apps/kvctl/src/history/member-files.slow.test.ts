@@ -44,11 +44,12 @@ async function open(endpoint = member.client.endpoints[0]!) {
     onRequest: ({ path }) => void downloads.push(...(/[\da-f-]+\.(?:snap|wal)/.exec(path) ?? [])),
   });
   onTestFinished(() => client.close());
-  const timeline = await openMemberFiles({ client } as never, endpoint, printer);
+  const extendDeadline = vi.fn();
+  const timeline = await openMemberFiles({ client, extendDeadline } as never, endpoint, printer);
   onTestFinished(async () => timeline[Symbol.asyncDispose]());
   const valueAt = async (index: number) =>
     (await stateFromWal(timeline, subtree, { index })).nodes.get("/k")?.value;
-  return { timeline, downloads, valueAt };
+  return { timeline, downloads, valueAt, extendDeadline };
 }
 
 async function downloadsFor(moment: Moment) {
@@ -169,4 +170,14 @@ test.each<[string, (name: string, body: Buffer) => Buffer | string, string]>([
       .then((body) => response.end(change(url!.split("?")[0]!, Buffer.from(body))));
   });
   await expect(historyOf((await open(await listen(proxy))).timeline)).rejects.toThrow(message);
+});
+
+test("each replayed entry restarts the default timeout", async () => {
+  const { timeline, extendDeadline } = await open();
+  await historyOf(timeline); // downloads the files
+  extendDeadline.mockClear();
+
+  const { length } = await historyOf(timeline);
+
+  expect(extendDeadline.mock.calls.length).toBeGreaterThanOrEqual(length);
 });

@@ -17,7 +17,7 @@ import { KvctlError, messageOf } from "../errors/kvctl-error.ts";
 import type { Printer } from "../io/print.ts";
 import { formatMegabytes, Progress } from "../io/progress.ts";
 import { OutOfReach } from "./past.ts";
-import { baseAt, EMPTY_BASE, positionOf, rebuild } from "./timeline.ts";
+import { baseAt, EMPTY_BASE, positionOf, rebuild, replayNotes } from "./timeline.ts";
 import type { Base, Timeline } from "./timeline.ts";
 
 const files = z.array(
@@ -55,7 +55,12 @@ export async function openMemberFiles(
   const firstIndex = segments[0] === undefined ? Infinity : positionOf(segments[0]).index;
   const bases: Base[] = firstIndex === 0 ? [EMPTY_BASE] : [];
   const fileSystem = downloads.directoryOf(segments);
-  const timeline = { walDir: "", fileSystem, commit: listing.commit, bases };
+  const note = replayNotes(printer, listing.commit);
+  const onProgress = (raftIndex: number): void => {
+    session.extendDeadline();
+    note(raftIndex);
+  };
+  const timeline = { walDir: "", fileSystem, commit: listing.commit, bases, onProgress };
   for (const { name } of listing.snapshots) {
     const position = positionOf(name);
     if (position.index < firstIndex) continue;
@@ -168,6 +173,7 @@ class Downloads {
       copy ??= await this.#createFile();
       await copy.appendFile(chunk);
       copiedBytes += chunk.length;
+      this.#session.extendDeadline();
       progress.show(`downloading ${name}: ${formatMegabytes(copiedBytes)} of ${formatMegabytes(sizeBytes)}`);
     }
     // A proxy that speaks HTTP/1.0 to the member cannot tell an aborted response from a complete one.

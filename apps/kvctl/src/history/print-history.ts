@@ -6,6 +6,7 @@ import { contentField } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { v3PathNote } from "../tree/v3-path.ts";
+import { indexOf } from "./candidate.ts";
 import { ClusterSources } from "./from-cluster.ts";
 import { isRestorable, netChanges } from "./net-changes.ts";
 import { formatTime } from "./moment.ts";
@@ -43,11 +44,14 @@ async function printFromCluster(call: Call, limit: number | undefined): Promise<
   await using sources = await ClusterSources.open(call, subtree);
   let wantedCount = limit ?? 1;
   let previous: RecentRevisions | undefined;
+  let watched: RecentRevisions | undefined;
   const all = await sources.collect((kind) => {
     // The files replace a log that is incomplete, so they must reach as far.
     if (kind === "files" && limit === undefined && previous?.reach !== 0)
       wantedCount = Math.max(wantedCount, previous?.count ?? 0);
-    return (previous = new RecentRevisions(limit, wantedCount, kind !== "files"));
+    previous = new RecentRevisions(limit, wantedCount, kind !== "files");
+    if (kind === "watch") watched = previous;
+    return previous;
   }, true);
   if (subtree.includesHidden && !sources.namesHidden)
     throw argumentError("--hidden requires root, --data-dir or --backup");
@@ -60,13 +64,20 @@ async function printFromCluster(call: Call, limit: number | undefined): Promise<
   const note = isUnknown ? v3PathNote(call.words[0] ?? "") : null;
   if (note !== null) call.printer.note(note);
   const more = limit === undefined ? `pass --limit ${2 * best.count}` : "raise --limit";
-  best.replay(
-    printerOf(call, best.reach, best.isCut || (suffices && sources.offersFiles) ? more : sources.advice),
-  );
+  const advice = best.isCut || (suffices && sources.offersFiles) ? more : sources.advice;
+  best.replay(printerOf(call, best.reach, advice, best !== watched));
 }
 
-/** `reach` is the lowest index to which a rollback works, and `advice` says how to get older changes. */
-function printerOf(call: Call, reach: number, advice: string | null): HistoryVisitor {
+/**
+ * `reach` is the lowest index to which a rollback works, and `advice` says how to get older changes. `hasUndo` is whether
+ * `undo` can read the same source.
+ */
+function printerOf(
+  call: Call,
+  reach: number,
+  advice: string | null,
+  hasUndo: boolean = false,
+): HistoryVisitor {
   const { globals, printer } = call;
   const { root } = subtreeOf(call);
   const print = globals.output === "json" ? printJson : printText;
@@ -81,7 +92,7 @@ function printerOf(call: Call, reach: number, advice: string | null): HistoryVis
     onRevision: (revision, unixMs) => {
       const { undoIndex, isPartial } = revision;
       const works = undoIndex >= reach && !isPartial && isUndoable(revision, root);
-      print(revision, works ? undoIndex : null, unixMs === null ? null : formatTime(unixMs), call);
+      print(revision, works ? undoIndex : null, unixMs === null ? null : formatTime(unixMs), call, hasUndo);
     },
   };
 }
@@ -92,13 +103,22 @@ function isUndoable(revision: Revision, root: string): boolean {
 }
 
 function printText(
-  { index, changes }: Revision,
+  revision: Revision,
   undoIndex: number | null,
   time: string | null,
   call: Call,
+  hasUndo: boolean,
 ): void {
+  const { index, changes } = revision;
   const actions = [...new Set(changes.map(({ action }) => action))].join(", ");
-  const offer = undoIndex === null ? "" : ` (undo with --to ${undoIndex})`;
+  // The path limits the command to the part of the change that is shown.
+  const undo = commandLine("undo", undefined, [
+    "--change",
+    String(indexOf({ revision })),
+    subtreeOf(call).root || "/",
+  ]);
+  const revert = hasUndo ? `; to revert it: ${undo}` : "";
+  const offer = undoIndex === null ? "" : ` (roll back with --to ${undoIndex})${revert}`;
   call.printer.line(`index ${index}${time === null ? "" : ` at ${time}`}: ${actions}${offer}`);
   for (const { key, before, after } of changes)
     printDifference(entryOf(key, before), entryOf(key, after), call, { marksTtls: true });

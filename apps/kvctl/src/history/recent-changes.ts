@@ -17,7 +17,10 @@ const CHANGES_MAX = 200_000;
 const OLDER_LEASES_MAX = 1_000;
 
 /** A heartbeat may be a transaction of this many keys. */
-const REPEATED_KEYS_MAX = 4;
+export const REPEATED_KEYS_MAX = 4;
+
+/** Keys that were written this often count as heartbeats. */
+const HEARTBEAT_WRITES = 5;
 
 /** A deletion stays in the list even among many bulk writes. */
 const WEIGHTS = { created: 0.1, changed: 1, deleted: 10 };
@@ -32,6 +35,8 @@ export interface RecentChange extends Candidate {
   /** Like `size`, but by how much the change has destroyed. */
   readonly weight: number;
   readonly writeCount: number;
+  /** The index of the previous write of the same keys, or 0. */
+  readonly previousIndex: number;
   /** Set if the change only deleted keys of this lease. Unless the lease is alive, that was its revocation. */
   readonly lease: string | undefined;
 }
@@ -104,12 +109,23 @@ export class RecentChanges implements Collector {
         ? index
         : effects.map(([key, { after }]) => (after === null ? "-" : "+") + nameInGroup(key)).join("");
     const weight = effects.reduce((sum, [, change]) => sum + WEIGHTS[verbOf(change)], size - effects.length);
-    const writeCount = (this.#groups.get(group)?.writeCount ?? 0) + 1;
+    const previous = this.#groups.get(group);
+    const [writeCount, previousIndex] = [(previous?.writeCount ?? 0) + 1, previous?.revision.index ?? 0];
     const lease = verdict === true ? undefined : verdict.ifAlive;
     // A revocation must not displace the deletion of a permanent key.
     const slot = lease !== undefined && writeCount > 1 ? index : group;
     this.#groups.delete(slot);
-    this.#groups.set(slot, { revision, unixMs, changes, lacking, size, weight, writeCount, lease });
+    this.#groups.set(slot, {
+      revision,
+      unixMs,
+      changes,
+      lacking,
+      size,
+      weight,
+      writeCount,
+      previousIndex,
+      lease,
+    });
     if (this.#groups.size > CHANGES_MAX) this.#dropOlderHalf();
   };
 
@@ -145,8 +161,16 @@ export class RecentChanges implements Collector {
   }
 }
 
+export function isHeartbeat({ writeCount }: RecentChange): boolean {
+  return writeCount >= HEARTBEAT_WRITES;
+}
+
 /** Returns false for the ordinary life of expiring keys. */
-function countsAsChange({ revision, changes, lacking }: Candidate): boolean | { readonly ifAlive: string } {
+export function countsAsChange({
+  revision,
+  changes,
+  lacking,
+}: Candidate): boolean | { readonly ifAlive: string } {
   if (lacking !== undefined || revision.runDirectory !== undefined) return true;
   if (revision.changes[0]?.action === "expire") return false;
   if (revision.hiddenCount > 0) return true;

@@ -22,6 +22,9 @@ import { fileAbove, readRoot } from "./present.ts";
 
 const IN_ORDER_KEY = /\/\d{20}$/;
 
+/** A change takes up to two lines, and a small screen has 24. */
+const CONFIRMED_MAX = 8;
+
 /** The subtree that a command writes. */
 export interface Restoration {
   readonly root: string;
@@ -99,12 +102,25 @@ export async function confirmChanges(call: Call, goals: readonly Goal[]): Promis
     return { changes: plans.flat(), endpoint: session.client.endpoints[0] ?? "" };
   };
   const { changes, endpoint } = await preview();
-  for (const change of changes) printChange(change, call);
+  const shown = call.globals.output === "json" ? changes : changes.slice(0, CONFIRMED_MAX);
+  for (const change of shown) printChange(change, call, true);
+  if (shown.length < changes.length)
+    call.printer.note(`and ${countByKind(changes.slice(shown.length))}; --dry-run prints all changes`);
   const confirm = call.confirm();
   if (confirm === null) throw new KvctlError("E_ARGUMENT", "nothing was changed; confirm with --yes");
   if (!(await confirm(`At ${endpoint}: Undo it with ${pluralize(changes.length, "change")}? [y/N] `)))
     throw new KvctlError("E_COMMAND", "nothing was changed");
   return true;
+}
+
+/** Returns a text such as `30 more to create, 2 more to delete`. */
+function countByKind(changes: readonly Change[]): string {
+  const counts = new Map<string, number>();
+  for (const { before, after } of changes) {
+    const kind = after === null ? "delete" : before === null ? "create" : "overwrite";
+    counts.set(kind, (counts.get(kind) ?? 0) + 1);
+  }
+  return Array.from(counts, ([kind, count]) => `${count} more to ${kind}`).join(", ");
 }
 
 /**
@@ -128,7 +144,10 @@ export async function restore(
     undoIndex = (await probe({ ...session, signal }, root)).index;
   };
   let hasWritten = false;
-  const onWrite = (): void => void (hasWritten = true);
+  const onWrite = (): void => {
+    hasWritten = true;
+    session.extendDeadline();
+  };
   try {
     await reconcile(call, { ...session, signal }, { ...goal, beforeFirstWrite, onWrite, remedy: "" });
   } catch (error) {

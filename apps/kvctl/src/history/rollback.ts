@@ -62,7 +62,7 @@ async function confirmed(call: Call, goal: Goal): Promise<Goal> {
     );
   };
   const isPrinted = await confirmChanges(call, [{ ...goal, plan }]);
-  return { ...goal, ...(isPrinted && { plan }), isPrinted, allowsSteps: () => true };
+  return { ...goal, ...(isPrinted && { plan }), isPrinted, abridges: true, allowsSteps: () => true };
 }
 
 /** Uses its own session, so that time spent at a prompt does not count against the writes. */

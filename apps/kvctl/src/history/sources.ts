@@ -12,7 +12,7 @@ import { ClusterSources } from "./from-cluster.ts";
 import { parseMoment } from "./moment.ts";
 import { permanentEntries } from "./past.ts";
 import type { HistoryVisitor, PastState, Subtree } from "./past.ts";
-import { openBackup, openTimeline } from "./timeline.ts";
+import { openBackup, openTimeline, replayNotes } from "./timeline.ts";
 import type { Backup, Timeline } from "./timeline.ts";
 import { rootOf } from "../tree/key-path.ts";
 
@@ -101,7 +101,8 @@ async function withFiles<T>(
   try {
     const backup = file === undefined ? null : await openBackup(file, printer);
     const walDir = flags.text("wal-dir") ?? "";
-    return await read(dataDir === undefined ? null : await openTimeline(dataDir, walDir, backup), backup);
+    const timeline = dataDir === undefined ? null : await openTimeline(dataDir, walDir, backup);
+    return await read(timeline && { ...timeline, onProgress: replayNotes(printer) }, backup);
   } catch (error) {
     throw error instanceof WalError || error instanceof StoreDataError
       ? failure(error.message, error)

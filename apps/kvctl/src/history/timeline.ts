@@ -18,6 +18,7 @@ import { decodeBackup } from "../data/inspect-backup.ts";
 import { findMember, unreadable } from "../data/locate.ts";
 import { failure, KvctlError } from "../errors/kvctl-error.ts";
 import type { Printer } from "../io/print.ts";
+import { periodicNotes } from "../io/progress.ts";
 import { OutOfReach } from "./past.ts";
 
 /** A snapshot, a backup, or the empty state before the first entry. */
@@ -39,6 +40,8 @@ export interface Timeline {
   readonly commit: number;
   /** Oldest first. The WAL may no longer continue from the oldest ones. */
   readonly bases: readonly Base[];
+  /** Called with the raft index whenever a replay has advanced. */
+  readonly onProgress?: (raftIndex: number) => void;
 }
 
 type Wal = Omit<Timeline, "bases">;
@@ -98,7 +101,10 @@ export async function readCommitted(
 ): Promise<LogScan> {
   let isWanted = true;
   const onSettled = (entries: Iterable<Entry>): void => {
-    for (const entry of entries) isWanted &&= visit(entry);
+    for (const entry of entries) {
+      if (isWanted) wal.onProgress?.(entry.index);
+      isWanted &&= visit(entry);
+    }
   };
   const log = await scan(wal, base, { onSettled, isDone: () => !isWanted });
   // Before an error, the last entries may be those of a deposed leader.
@@ -182,6 +188,13 @@ async function checkContinues(wal: Wal, backup: Backup): Promise<void> {
     throw unusableBackup(
       `the WAL does not contain the backup's last entry (${raftIndex}, of term ${raftTerm})`,
     );
+}
+
+/** Returns an `onProgress` that reports a long replay on stderr. `lastIndex` is 0 if it is unknown. */
+export function replayNotes(printer: Printer, lastIndex: number = 0): (raftIndex: number) => void {
+  const note = periodicNotes(printer);
+  return (index) =>
+    note(() => `replaying the WAL: entry ${index}${lastIndex >= index ? ` of ${lastIndex}` : ""}`);
 }
 
 function unusableBackup(problem: string): Error {

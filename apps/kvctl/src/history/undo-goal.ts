@@ -8,7 +8,7 @@ import { failure } from "../errors/kvctl-error.ts";
 import { onOneLine } from "../io/escape.ts";
 import { nameSome, pluralize } from "../io/pluralize.ts";
 import { isHidden } from "../tree/key-path.ts";
-import { effectsOf, indexOf } from "./candidate.ts";
+import { effectsOf, nameOf } from "./candidate.ts";
 import type { Chosen } from "./candidate.ts";
 import type { ClusterSources } from "./from-cluster.ts";
 import { liveLeases } from "./live-leases.ts";
@@ -20,7 +20,11 @@ import { markFinished, markUnfinished } from "./unfinished-undo.ts";
 
 const EXPIRING = "with a TTL or lease left alone, because";
 
+/** Before a confirmation, more keys than this share one warning. */
+const NAMED_MAX = 3;
+
 const EXPLANATIONS = {
+  written: "left alone, because another client has written them",
   owned: "of a lock, election or queue claim left alone, because two clients could then hold it",
   lease: `${EXPIRING} the lease has ended or belongs to another user`,
   ttl: `${EXPIRING} the owner may be gone`,
@@ -67,6 +71,7 @@ export async function undoGoal(
     includesRoutine,
   };
 
+  const isAsked = !flags.has("yes") && !flags.has("dry-run");
   const reported = new Set<string>();
   const report = (skipped: Iterable<readonly [string, SkipReason]>): void => {
     const groups = new Map<SkipReason, string[]>();
@@ -76,7 +81,7 @@ export async function undoGoal(
       if (groups.get(reason)?.push(key) === undefined) groups.set(reason, [key]);
     }
     for (const [reason, keys] of groups)
-      for (const text of warningsOf(reason, keys, queuesCommand)) printer.warn(text);
+      for (const text of warningsOf(reason, keys, queuesCommand, isAsked)) printer.warn(text);
   };
   let isFirstPlan = true;
   return {
@@ -84,6 +89,7 @@ export async function undoGoal(
     only,
     hiddenKeys: Array.from(changes.keys(), (key) => key.slice(directory.length)).filter(isHidden),
     allowsSteps: () => true,
+    abridges: true,
     marksOneStep: directory === root,
     plan: (live) => {
       const { writes, skipped } = planUndo({ ...input, nowMs: Date.now() + sources.clockOffsetMs }, live);
@@ -114,7 +120,7 @@ export async function undoGoal(
       return true;
     },
     beforeSteps: async (session) => {
-      if (!(await markUnfinished(session, directory, root, indexOf(chosen))))
+      if (!(await markUnfinished(session, directory, root, nameOf(chosen))))
         printer.note(
           "space is short; if this undo is interrupted, continue it with the command that it prints",
         );
@@ -129,10 +135,15 @@ export function nothingToRevert(): Error {
   return failure("nothing of this change can be reverted; kvctl undo lists the other changes");
 }
 
-function warningsOf(reason: SkipReason, keys: readonly string[], queuesCommand: string): string[] {
+function warningsOf(
+  reason: SkipReason,
+  keys: readonly string[],
+  queuesCommand: string,
+  isAsked: boolean,
+): string[] {
   if (reason === "queue") return [queueWarning(keys, queuesCommand)];
   const names = keys.map(onOneLine);
-  if (reason === "written")
+  if (reason === "written" && !(isAsked && keys.length > NAMED_MAX))
     return names.map((name) => `${name} is left alone, because another client has written it`);
   return [`${pluralize(keys.length, "key")} ${EXPLANATIONS[reason]}: ${nameSome(names)}`];
 }

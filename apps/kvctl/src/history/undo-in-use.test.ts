@@ -64,7 +64,7 @@ test("the list keeps a large change above the traffic, and its command restores 
   await fill(names("/registry/pods/", 140));
   await fill(["/registry/event", `/registry/lock/${lease.replace(/^0+/, "")}`], lease);
   await member.commit(del("/registry/", "/registry0"));
-  for (const key of names("/nodes/", 25)) await member.commit(put(key, ""));
+  for (const key of names("/node-", 25)) await member.commit(put(`${key}/state`, ""));
   for (const value of "123") await member.commit(put("/registry/pods/0", value));
   const index = await member.index();
 

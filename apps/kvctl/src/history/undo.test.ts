@@ -469,7 +469,7 @@ describe("rollback", () => {
     await runPrinted(stderr, "go back, run:");
     await set({ "/app/a": "2" });
     const { stdout } = await member.run("history", "/app", "--limit", 1);
-    await undo("/app", .../undo with (.*)\)/.exec(stdout)![1]!.split(" "));
+    await undo("/app", .../roll back with (.*)\)/.exec(stdout)![1]!.split(" "));
     expect(await exported()).toBe(before);
   });
 

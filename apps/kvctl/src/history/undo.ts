@@ -1,13 +1,16 @@
-// `undo` reverts one change: the last one of a key or directory, or the one that the user names. Unlike `rollback`, it
-// writes only the keys of that change. So do the commands that it prints.
+// `undo` reverts one change: the last one of a key or directory, or the one that the user names, which may be a
+// range. Unlike `rollback`, it writes only the keys of that change. So do the commands that it prints.
 
 import { coversPath } from "@kv/server/internal/history";
 import type { Goal } from "../apply/reconcile.ts";
 import type { Call } from "../cli/command.ts";
+import { usageError } from "../flags/flags.ts";
 import { onOneLine } from "../io/escape.ts";
 import { nameSome, pluralize } from "../io/pluralize.ts";
 import { commonPath, isWithin, parentOf, parentsOf, rootOf } from "../tree/key-path.ts";
-import { indexOf } from "./candidate.ts";
+import { nameOf } from "./candidate.ts";
+import { formatChangeName, parseChangeName } from "./change-name.ts";
+import type { ChangeName } from "./change-name.ts";
 import { changeAt, commandFor, lastChange, reachesOutside } from "./choose-change.ts";
 import { ClusterSources } from "./from-cluster.ts";
 import { formatAge, formatTime } from "./moment.ts";
@@ -30,13 +33,21 @@ interface Prepared {
 export async function undo(call: Call): Promise<void> {
   const { flags, printer, words } = call;
   printer.keepPromptsOffStdout();
-  let index = flags.integer("change");
-  if (words.length === 0) {
-    index ??= await (await import("./change-list.ts")).pickChange(call);
-    if (index === undefined) return;
+  const text = flags.text("change");
+  let change = text === undefined ? undefined : parseChangeName(text);
+  if (change === null)
+    throw usageError(
+      `flag --change must be an integer or FIRST..LAST in ascending order, got "${text}"`,
+      "kvctl undo",
+    );
+  let [word] = words;
+  if (word === undefined && change === undefined) {
+    const picked = await (await import("./change-list.ts")).pickChange(call);
+    if (picked === undefined) return;
+    [word, change] = [picked.directory, nameOf(picked)];
   }
   printer.outliveReader();
-  const { goals, command } = await prepare(call, words[0], index);
+  const { goals, command } = await prepare(call, word, change);
   const isPrinted = await confirmChanges(call, [...goals.values()]);
   let startIndex: number | undefined;
   for (const [root, goal] of goals) {
@@ -56,15 +67,19 @@ export async function undo(call: Call): Promise<void> {
 }
 
 /** Uses its own session, so that time spent at the prompt does not count against the writes. */
-async function prepare(call: Call, word: string | undefined, index: number | undefined): Promise<Prepared> {
+async function prepare(
+  call: Call,
+  word: string | undefined,
+  change: ChangeName | undefined,
+): Promise<Prepared> {
   const { flags, printer } = call;
   const path = word === undefined ? undefined : rootOf(word);
   const subtree = { root: path ?? "", includesHidden: true, isFiltered: path === undefined };
   await using sources = await ClusterSources.open(call, subtree);
-  const chosen = await (index === undefined
+  const chosen = await (change === undefined
     ? lastChange(call, sources, word ?? "")
-    : changeAt(sources, index));
-  const { revision, unixMs } = chosen;
+    : changeAt(sources, change));
+  const { revision, unixMs, range } = chosen;
   const redo = flags.integer("redo");
   const changes = redo === undefined ? chosen.changes : redoOf(chosen.changes, chosen.laterWrites, redo);
   const parts =
@@ -72,7 +87,7 @@ async function prepare(call: Call, word: string | undefined, index: number | und
   const command = (...more: string[]): string => {
     const kept = ["queues", "yes"].flatMap((name) => (flags.has(name) ? `--${name}` : []));
     const others = new Set([...(redo === undefined ? [] : [`--redo=${redo}`]), ...more, ...kept]);
-    return commandLine("undo", path, ["--change", String(indexOf(chosen)), ...others]);
+    return commandLine("undo", path, ["--change", formatChangeName(nameOf(chosen)), ...others]);
   };
 
   const name = nameSome(Array.from(parts.keys(), (root) => onOneLine(root || "/"))) || "/";
@@ -80,19 +95,23 @@ async function prepare(call: Call, word: string | undefined, index: number | und
   const time =
     unixMs === null ? "at an unknown time" : `${formatAge(nowMs - unixMs)} ago (${formatTime(unixMs)})`;
   printer.note(
-    `the ${index === undefined ? "last " : ""}change of ${name} was ${time}, at index ${revision.index}`,
+    range === undefined
+      ? `the ${change === undefined ? "last " : ""}change of ${name} was ${time}, at index ${revision.index}`
+      : `the changes of ${name} at the indexes ${formatChangeName(range)} ended ${time}`,
   );
   const isInside = (key: string): boolean =>
     path === undefined
       ? coversPath(sources.writable, { key: key || "/", recursive: false })
       : isWithin(key, path);
-  if (reachesOutside(chosen, isInside))
+  // Without its path, a range would also revert the unrelated changes of that time.
+  if ((range === undefined || path === undefined) && reachesOutside(chosen, isInside))
     printer.warn(
       `the change covers more than ${name}; its other keys are left alone; ` +
         `to revert all of it, run${path === undefined ? " as root" : ""}: ${commandFor(chosen)}`,
     );
   if (
     !sources.joinsImports &&
+    range === undefined &&
     revision.runDirectory === undefined &&
     revision.changes.every(({ action }) => action === "set")
   )
@@ -102,7 +121,7 @@ async function prepare(call: Call, word: string | undefined, index: number | und
   for (const [key, { before, after }] of changes)
     if (before?.value === null && !before.expires && after?.value === null && after.expires)
       printer.warn(
-        `the change gave the directory ${onOneLine(key)} a TTL; if it has expired, run: ` +
+        `the change gave the directory ${onOneLine(key)} a TTL; if it has expired, roll it back with: ` +
           commandLine("undo", key, ["--to", String(revision.undoIndex)]),
       );
   if (revision.hiddenCount > 0)
@@ -114,9 +133,9 @@ async function prepare(call: Call, word: string | undefined, index: number | und
 
   const options = {
     queuesCommand: command("--queues"),
-    includesRoutine: path === undefined || revision.runDirectory !== undefined,
+    includesRoutine: (path === undefined && range === undefined) || revision.runDirectory !== undefined,
     // With a path and an index, the command may be continuing an undo.
-    needsEffect: parts.size === 1 && (path === undefined || index === undefined),
+    needsEffect: parts.size === 1 && (path === undefined || change === undefined),
   };
   const goals = new Map<string, Goal>();
   for (const [root, part] of parts)

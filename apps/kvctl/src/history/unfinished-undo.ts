@@ -6,25 +6,28 @@ import { isCode } from "@kv/client/internal";
 import { runMarkOf, UNDO_KEY, VERSION_KEY } from "@kv/server/internal/history";
 import { isOutOfSpace } from "../apply/run-writer.ts";
 import type { Session } from "../connection/session.ts";
+import { formatChangeName, parseChangeName } from "./change-name.ts";
+import type { ChangeName } from "./change-name.ts";
 
 /** With a TTL, the key is not a change of its own, and does not stay forever. */
 const TTL_SECONDS = 86_400;
 
 type Connection = Pick<Session, "client" | "signal">;
 
-/** Returns the index of the change whose undo of `root` was interrupted. `directory` is that of its run. */
+/** Returns the change whose undo of `root` was interrupted. `directory` is that of its run. */
 export async function readUnfinished(
   { client, signal }: Connection,
   directory: string,
   root: string,
-): Promise<number | undefined> {
+): Promise<ChangeName | undefined> {
   try {
     const [undo, version] = await client.keys.getMany([directory + UNDO_KEY, directory + VERSION_KEY], {
       stale: false,
       signal,
     });
-    const index = Number.parseInt(undo?.value ?? "", 10);
-    return runMarkOf(version?.value ?? null) !== null && undo?.value === index + root ? index : undefined;
+    const [name = ""] = undo?.value?.split("/", 1) ?? [];
+    if (runMarkOf(version?.value ?? null) === null || undo?.value !== name + root) return undefined;
+    return parseChangeName(name) ?? undefined;
   } catch (error) {
     if (isCode(error, EtcdErrorCode.Unauthorized)) return undefined;
     throw error;
@@ -36,10 +39,10 @@ export async function markUnfinished(
   { client, signal }: Connection,
   directory: string,
   root: string,
-  index: number,
+  name: ChangeName,
 ): Promise<boolean> {
   try {
-    await client.keys.set(directory + UNDO_KEY, index + root, {
+    await client.keys.set(directory + UNDO_KEY, formatChangeName(name) + root, {
       ttl: TTL_SECONDS,
       idempotent: true,
       signal,

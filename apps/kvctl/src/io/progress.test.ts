@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { Printer } from "./print.ts";
-import { Progress } from "./progress.ts";
+import { periodicNotes, Progress } from "./progress.ts";
 
 function onTerminal(isTerminal: boolean): { progress: Progress; written: string[]; clock: { ms: number } } {
   const written: string[] = [];
@@ -37,4 +37,17 @@ test("writes nothing without a terminal or without updates", () => {
   unused.progress.end();
 
   expect([...written, ...unused.written]).toEqual([]);
+});
+
+test("periodic notes appear every five seconds, also without a terminal", () => {
+  let [text, nowMs] = ["", 0];
+  const printer = new Printer({
+    stdout: { write: () => {} },
+    stderr: { write: (line) => void (text += line) },
+  });
+  const note = periodicNotes(printer, () => nowMs);
+
+  for (; nowMs < 12_000; nowMs += 1_000) note(() => String(nowMs));
+
+  expect(text).toBe("5000\n10000\n");
 });

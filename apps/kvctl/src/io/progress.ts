@@ -3,6 +3,7 @@
 import type { Printer } from "./print.ts";
 
 const INTERVAL_MS = 100;
+const NOTE_INTERVAL_MS = 5_000;
 
 /** A line on stderr that is updated in place. It writes nothing unless stderr is a terminal. */
 export class Progress implements Disposable {
@@ -44,6 +45,22 @@ export class Progress implements Disposable {
     this.#printer.noteText(`\r${text.padEnd(this.#width)}`);
     this.#width = text.length;
   }
+}
+
+/**
+ * Returns a function that prints a line on stderr every few seconds, and nothing for short work. Unlike `Progress`, it
+ * suits log files, and work that prints its own output meanwhile.
+ */
+export function periodicNotes(
+  printer: Printer,
+  now: () => number = () => performance.now(),
+): (text: () => string) => void {
+  let dueAtMs: number | undefined;
+  return (text) => {
+    if (now() < (dueAtMs ??= now() + NOTE_INTERVAL_MS)) return;
+    dueAtMs = now() + NOTE_INTERVAL_MS;
+    printer.note(text());
+  };
 }
 
 /** Formats a size for a progress line, such as `12.3 MB`. */

@@ -35,26 +35,30 @@ const CONCURRENCY = 10;
 
 /** Opens the connections, runs `work`, and converts gateway errors to KvctlError. */
 export async function withConnections(
-  { globals, flags, printer, credentials }: Call,
+  { settings, flags, printer, credentials }: Call,
   work: (connections: Connections) => Promise<void>,
 ): Promise<void> {
   const dataDir = flags.text("data-dir");
   const walDir = flags.text("wal-dir");
   if (walDir !== undefined && dataDir === undefined) throw argumentError("--wal-dir requires --data-dir");
   const place = dataDir === undefined ? null : await findMember(dataDir, walDir ?? "");
-  const from = flags.text("from")?.split(",") ?? globals.endpoints;
-  const timeoutMs = Math.max(globals.timeoutMs, TIMEOUT_MS);
+  const globals = await settings();
+  const source = await settings(flags.text("from")?.split(","));
+  const timeouts = { timeoutMs: Math.max(globals.timeoutMs, TIMEOUT_MS), totalTimeoutMs: 0 };
   const user = await credentials();
   const options = {
-    globals: { ...globals, endpoints: from, timeoutMs, totalTimeoutMs: 0 },
+    globals: { ...source, ...timeouts },
     printer,
     style: "keys",
     product: "etcd",
     sync: false,
   } as const;
-  await using session = await openSession({ ...options, credentials: user });
+  await using session = await openSession({
+    ...options,
+    credentials: source.username === null ? undefined : user,
+  });
   await using guests = await openSession({ ...options, credentials: undefined });
-  const here = { ...options.globals, endpoints: globals.endpoints };
+  const here = { ...globals, ...timeouts };
   await using own = flags.has("from")
     ? await openSession({ ...options, globals: here, credentials: undefined })
     : null;

@@ -50,9 +50,15 @@ export class V3JsonClient {
 
   /** Authenticates, and sends subsequent requests as `user`. */
   async logIn(user: Credentials): Promise<void> {
-    const { token } = await this.#post(LOGIN_PATH, { name: user.username, password: user.password });
-    this.#token = String(token);
-    this.#user = user;
+    try {
+      const { token } = await this.#post(LOGIN_PATH, { name: user.username, password: user.password });
+      this.#token = String(token);
+      this.#user = user;
+    } catch (error) {
+      // As in etcdctl, a user does no harm if the server needs none.
+      if (!(error instanceof KvctlError && error.message.includes("authentication is not enabled")))
+        throw error;
+    }
   }
 
   /** Writes a key. `ttl` is in seconds, or null for no expiry. */

@@ -134,10 +134,14 @@ peer-transport-security:
 /** Renders admin.env. Its paths are absolute, because a POSIX shell cannot locate a file that it sources. */
 export function adminEnvironment(directory: string, endpoints: readonly string[]): string {
   const pathOf = (file: string): string => shellWord(join(resolve(directory), file));
-  return `# Source this file to point kvctl at the cluster. If you move the directory, update the paths.
+  return `# Source this file to point kvctl and etcdctl at the cluster. If you move the directory, update the paths.
 export ETCDCTL_ENDPOINTS=${shellWord(endpoints.join(","))}
 export ETCDCTL_CA_FILE=${pathOf("ca.crt")}
 export ETCDCTL_CERT_FILE=${pathOf("admin.crt")}
 export ETCDCTL_KEY_FILE=${pathOf("admin.key")}
+# etcdctl 3 has other names for the same files.
+export ETCDCTL_CACERT=${pathOf("ca.crt")}
+export ETCDCTL_CERT=${pathOf("admin.crt")}
+export ETCDCTL_KEY=${pathOf("admin.key")}
 `;
 }

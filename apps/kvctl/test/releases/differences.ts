@@ -16,6 +16,11 @@ const NEW_LEVEL: Difference = {
   cases: ["cluster/init at each level"],
 };
 
+const HISTORY_ADVICE: Difference = {
+  reason: "Correction: history calls --to a rollback, and prints the command that reverts only one change.",
+  cases: ["history/text"],
+};
+
 /** The differences from each release's recording. */
 export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   "1.0.0": [
@@ -67,6 +72,6 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       cases: ["export/json: booleans and numbers", "export/json: lists", "export/json: TTLs"],
     },
   ],
-  "1.2.0": [BARE_FRACTION, NEW_LEVEL],
-  "1.3.0": [NEW_LEVEL],
+  "1.2.0": [BARE_FRACTION, NEW_LEVEL, HISTORY_ADVICE],
+  "1.3.0": [NEW_LEVEL, HISTORY_ADVICE],
 };

@@ -38,6 +38,21 @@ test.skipIf(!isInstalled("vault"))(
       await expectSecrets(vault, "second");
     }
 
+    // Vault deletes the secrets of a disabled mount one at a time.
+    await vault.call("POST", "sys/mounts/old", { type: "kv" });
+    for (let at = 0; at < 40; at++) await vault.call("PUT", `old/team-${at % 4}/${at}`, { at });
+    const { "old/": mount } = (await vault.call("GET", "sys/mounts")) as Record<string, { uuid: string }>;
+    const old = `/vault/logical/${mount!.uuid}`;
+    const keys = await cluster.kvctl("export", old);
+    await vault.call("DELETE", "sys/mounts/old");
+    await writeSecrets(vault, "later");
+    const list = await cluster.kvctl("undo");
+    const [, command = list] = new RegExp(`deleted 40 keys under ${old} +kvctl (.*)`).exec(list) ?? [];
+    await cluster.kvctl(...command.split(" "), "--yes");
+    expect(await cluster.kvctl("export", old)).toBe(keys);
+    await expectSecrets(vault, "later");
+    await writeSecrets(vault, "second");
+
     // The backup contains the lock of the killed server, which must expire in the new cluster.
     const backups = join(cluster.dir, "backups");
     await cluster.kvctl("backup", "--to", backups);
