@@ -6,8 +6,8 @@ import { setImmediate as nextIteration } from "node:timers/promises";
 import type { ClientOptions, TransportRequest, TransportResponse } from "../packages/client/src/index.ts";
 import { EventQueue } from "../packages/raft/src/sim/event-queue.ts";
 import { isStream, stopSource } from "../packages/server/src/http/engine/response-body.ts";
-import { bodyOf, fakeRequest } from "../packages/server/src/http/testing/fake-request.ts";
-import { silentLogger as logger } from "../packages/server/src/http/testing/silent-logger.ts";
+import { bodyOf, fakeRequest } from "../packages/server/test/support/http/fake-request.ts";
+import { silentLogger as logger } from "../packages/server/test/support/http/silent-logger.ts";
 import { clientHandler, createMemoryServer } from "../packages/server/src/index.ts";
 
 const URL = "http://server.invalid:2379";

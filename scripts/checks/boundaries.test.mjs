@@ -164,18 +164,14 @@ describe.each([
   const rank = (path) => rows.findIndex((row) => row.includes(partOf(path)));
 
   test("has only the entry points and the folders of the architecture page", () => {
-    const names = globSync("*", { cwd: join(folder, root) }).filter(
-      (name) => !/\.test\.|^testing$/.test(name),
-    );
+    const names = globSync("*", { cwd: join(folder, root) }).filter((name) => !/\.test\./.test(name));
 
     expect(new Set(names)).toStrictEqual(new Set(rows.flat()));
   });
 
   test("imports code and types only from folders further down that page's table", () => {
     const wrong = relativeImports(folder)
-      .filter(
-        ({ file, target }) => partOf(file) !== ".." && partOf(target) !== ".." && !file.includes("/testing/"),
-      )
+      .filter(({ file, target }) => partOf(file) !== ".." && partOf(target) !== "..")
       .filter(({ file, target }) => partOf(target) !== partOf(file) && rank(target) <= rank(file));
 
     expect(wrong).toStrictEqual([]);

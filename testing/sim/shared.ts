@@ -5,5 +5,5 @@ export { EventQueue } from "../../packages/raft/src/sim/event-queue.ts";
 export { minimize } from "../../packages/raft/src/sim/minimize.ts";
 export { RandomStream } from "../../packages/raft/src/sim/random-stream.ts";
 export { drawSwarm } from "../../packages/raft/src/sim/swarm.ts";
-export { del, put, range, txn } from "../../packages/store/src/flat/flat.test.support.ts";
-export { SimulatedDisk, systemError } from "../../packages/wal/src/simulated-disk.test.support.ts";
+export { del, put, range, txn } from "../../packages/store/test/support/flat.ts";
+export { SimulatedDisk, systemError } from "../../packages/wal/test/support/simulated-disk.ts";

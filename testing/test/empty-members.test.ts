@@ -1,7 +1,7 @@
 // Members that start without data, in the orders and with the crashes that are hard to hit at random.
 
 import { describe, expect, test } from "vitest";
-import { fakeRequest } from "../../packages/server/src/http/testing/fake-request.ts";
+import { fakeRequest } from "../../packages/server/test/support/http/fake-request.ts";
 import { listing, scenario } from "./scenario.test.support.ts";
 
 describe("new and existing", () => {

@@ -8,7 +8,7 @@ import process from "node:process";
 import { expect, test } from "vitest";
 import { jsonOf } from "../../packages/server/src/entries/v3/json-codec.ts";
 import { encodeFrame } from "../../packages/server/src/entries/v3/protobuf.ts";
-import { declaredMethods } from "../../packages/server/src/http/v3/client.test.support.ts";
+import { declaredMethods } from "../../packages/server/test/support/http/v3-client.ts";
 import { budgetBytes } from "../../packages/server/src/memory/allocation.ts";
 import { initialCluster, newMember } from "../harness/member.ts";
 import { sweepUntilDeadline } from "../harness/sweep.ts";

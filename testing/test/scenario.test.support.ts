@@ -8,7 +8,7 @@ import { SimProcess } from "../sim/environment/process.ts";
 import { World } from "../sim/environment/world.ts";
 import type { ServerConfig } from "../../packages/server/src/config/config.ts";
 import { newRequest } from "../../packages/server/src/entries/v2/request.ts";
-import { rememberingLogger } from "../../packages/server/src/server.test.support.ts";
+import { rememberingLogger } from "../../packages/server/test/support/server.ts";
 import { createServer, type EtcdServer } from "../../packages/server/src/server.ts";
 
 const DEADLINE_MS = 60_000;

@@ -9,7 +9,7 @@ import { startTestServer } from "@kv/client/testing";
 import { describe, expect, test } from "vitest";
 import { startRouter } from "../../../testing/support/request-router.mjs";
 import type { RoutedRequest } from "../../../testing/support/request-router.mjs";
-import { kvctl } from "./run-program.test.support.ts";
+import { kvctl } from "../test/support/run-program.ts";
 
 function isWrite({ method, url, body }: RoutedRequest): boolean {
   return url.pathname === "/kv/txn" ? JSON.parse(body).writes?.length > 0 : method !== "GET";

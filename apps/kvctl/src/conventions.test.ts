@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 
 import { argumentLimit } from "./cli/ignored-input.ts";
 import { COMMANDS, SECTIONS } from "./commands.ts";
 import type { Call, Command } from "./cli/command.ts";
-import { kvctl } from "./run-program.test.support.ts";
+import { kvctl } from "../test/support/run-program.ts";
 
 /** The commands that print only status messages, a script or another program's output. */
 const WITHOUT_DATA = [

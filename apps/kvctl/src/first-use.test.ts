@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { startTestServer } from "@kv/client/testing";
 import type { TestServer } from "@kv/client/testing";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { kvctl } from "./run-program.test.support.ts";
+import { kvctl } from "../test/support/run-program.ts";
 
 const LEASE = "0123456789abcdef";
 const NOWHERE = "--endpoints=http://127.0.0.1:1";

@@ -1,7 +1,7 @@
 // Tries the commands that read a past state at the first index of a server's history, and one index earlier.
 
 import { expect, test, vi } from "vitest";
-import { TestMember } from "./history/member.test.support.ts";
+import { TestMember } from "../test/support/member.ts";
 
 test.each([
   ["a change log", ["files"]],

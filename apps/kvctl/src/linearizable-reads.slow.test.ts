@@ -8,7 +8,7 @@ import { startTestServer } from "@kv/client/testing";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { startLaggingMember } from "../../../testing/support/lagging-member.mjs";
 import type { LaggingMember } from "../../../testing/support/lagging-member.mjs";
-import { kvctl } from "./run-program.test.support.ts";
+import { kvctl } from "../test/support/run-program.ts";
 
 let member: LaggingMember<Client>;
 let folder: ReturnType<typeof mkdtempDisposableSync>;

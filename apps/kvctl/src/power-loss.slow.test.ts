@@ -7,8 +7,8 @@ import type { TestServer } from "@kv/client/testing";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { PowerLossModel } from "../../../testing/support/power-loss.mjs";
 import type { Tree } from "../../../testing/support/power-loss.mjs";
-import { request, writeMember } from "./data/data.test.support.ts";
-import { kvctl } from "./run-program.test.support.ts";
+import { request, writeMember } from "../test/support/data.ts";
+import { kvctl } from "../test/support/run-program.ts";
 
 let disk: PowerLossModel;
 let server: TestServer;

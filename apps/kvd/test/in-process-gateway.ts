@@ -2,7 +2,7 @@
 
 import { Gateway } from "@kv/gateway";
 import { clientHandler, kvEngine, systemClock } from "@kv/server";
-import { recordingLogger } from "../src/log/recording-logger.test.support.ts";
+import { recordingLogger } from "./support/recording-logger.ts";
 import { nextHost } from "../../../testing/harness/addresses.ts";
 
 /** Options for `startInProcessGateway`. */

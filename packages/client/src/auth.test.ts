@@ -2,8 +2,8 @@ import { describe, expect, test } from "vitest";
 import type { Auth } from "./auth.ts";
 import { Client } from "./client.ts";
 import type { SentRequest } from "./transport/requester.ts";
-import { json, ScriptedServer } from "./scripted-server.test.support.ts";
-import type { Step } from "./scripted-server.test.support.ts";
+import { json, ScriptedServer } from "../test/support/scripted-server.ts";
+import type { Step } from "../test/support/scripted-server.ts";
 import { startTestServer } from "./testing/index.ts";
 
 const READER = { role: "reader", permissions: { kv: { read: ["/pub/*"], write: null } } };

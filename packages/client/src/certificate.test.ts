@@ -2,7 +2,7 @@ import { Readable } from "node:stream";
 import { expect, test } from "vitest";
 import { Client } from "./client.ts";
 import { register } from "./recipes/register.ts";
-import { instantClock } from "./scripted-server.test.support.ts";
+import { instantClock } from "../test/support/scripted-server.ts";
 import type { Transport, TransportRequest } from "./transport/transport.ts";
 
 const expired = Object.assign(new Error("certificate has expired"), { code: "CERT_HAS_EXPIRED" });

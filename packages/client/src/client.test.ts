@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { Client } from "./client.ts";
-import { ScriptedServer, json, text } from "./scripted-server.test.support.ts";
+import { ScriptedServer, json, text } from "../test/support/scripted-server.ts";
 
 const N1 = {
   id: "8e9e05c52164694d",

@@ -5,9 +5,9 @@ import { describe, expect, test } from "vitest";
 import { sampled } from "../../../testing/support/sampled.mjs";
 import { Client } from "./client.ts";
 import type { Node } from "./schemas.ts";
-import { ManualClock, ScriptedServer, json, setEvent } from "./scripted-server.test.support.ts";
-import { NO_FAULTS, FAULTY, simulate } from "./simulation.test.support.ts";
-import type { Simulation } from "./simulation.test.support.ts";
+import { ManualClock, ScriptedServer, json, setEvent } from "../test/support/scripted-server.ts";
+import { NO_FAULTS, FAULTY, simulate } from "../test/support/simulation.ts";
+import type { Simulation } from "../test/support/simulation.ts";
 
 const KEYS = ["/t/a", "/t/b", "/t/b2", "/t/d/c", "/other"];
 const HISTORY_LIMIT = 8;

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { Client } from "./client.ts";
-import { ScriptedServer, json, setEvent, text } from "./scripted-server.test.support.ts";
+import { ScriptedServer, json, setEvent, text } from "../test/support/scripted-server.ts";
 
 const FORM = "application/x-www-form-urlencoded";
 

@@ -15,8 +15,8 @@ import {
   setEvent,
   silence,
   text,
-} from "./scripted-server.test.support.ts";
-import type { Step } from "./scripted-server.test.support.ts";
+} from "../test/support/scripted-server.ts";
+import type { Step } from "../test/support/scripted-server.ts";
 
 const TIMEOUT_MS = 60_000;
 

@@ -3,8 +3,8 @@
 // seed as the argument.
 
 import { decodeMessage } from "../src/codec/index.ts";
-import { fuzz } from "../src/fuzz.test.support.ts";
-import { pseudoRandom } from "../src/cluster.test.support.ts";
+import { fuzz } from "../test/support/fuzz.ts";
+import { pseudoRandom } from "../test/support/cluster.ts";
 import { RaftError } from "../src/errors.ts";
 
 const SEED_COUNT = 10;

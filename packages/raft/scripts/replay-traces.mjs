@@ -4,8 +4,8 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
-import { judge } from "../src/traces/replay.ts";
-import { parseTrace } from "../src/traces/trace-format.ts";
+import { judge } from "../test/support/traces/replay.ts";
+import { parseTrace } from "../test/support/traces/trace-format.ts";
 
 const directory = process.env.KV_RAFT_TRACES ?? join(import.meta.dirname, "../../../conformance/raft-traces");
 const files = readdirSync(directory).filter((file) => file.endsWith(".jsonl.gz"));

@@ -11,7 +11,7 @@
 import { parseArgs } from "node:util";
 import { Coverage, shrink, SIM_PROFILES, simulate } from "../src/sim/index.ts";
 import { FAULTS_END_MS } from "../src/sim/plan.ts";
-import { withTimeouts } from "../src/sim/unequal-timeouts.test.support.ts";
+import { withTimeouts } from "../test/support/unequal-timeouts.ts";
 import { runSeeds } from "../../../testing/support/seed-pool.mjs";
 import { remainingMs, reportCoverage } from "../../../testing/support/time-budget.mjs";
 

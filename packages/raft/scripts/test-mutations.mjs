@@ -48,7 +48,8 @@ function readTable() {
 function copySources(directory) {
   const copy = join(directory, "packages/raft");
   mkdirSync(copy, { recursive: true });
-  cpSync(join(PACKAGE, "src"), join(copy, "src"), { recursive: true });
+  for (const folder of ["src", "test"])
+    cpSync(join(PACKAGE, folder), join(copy, folder), { recursive: true });
   for (const file of ["README.md", "package.json", "raft-tests.md"])
     cpSync(join(PACKAGE, file), join(copy, file));
   for (const folder of ["conformance", "docs", "node_modules"]) {

@@ -15,7 +15,7 @@ import {
   TestNode,
   TestStorage,
   type NodeSetup,
-} from "./cluster.test.support.ts";
+} from "../test/support/cluster.ts";
 
 const { App, AppResp, Heartbeat, PreVote, PreVoteResp, Vote, VoteResp, TimeoutNow } = MessageType;
 

@@ -1,7 +1,7 @@
 // Fast failover after true and false reports that the leader's process has exited.
 
 import { describe, expect, test } from "vitest";
-import { bytes, id, TestCluster } from "./cluster.test.support.ts";
+import { bytes, id, TestCluster } from "../test/support/cluster.ts";
 import { MessageType } from "./message.ts";
 import type { RaftOptions } from "./options.ts";
 import { Role } from "./types.ts";

@@ -13,7 +13,7 @@ import {
   TestCluster,
   TestNode,
   type NodeSetup,
-} from "./cluster.test.support.ts";
+} from "../test/support/cluster.ts";
 
 const { App, AppResp, Heartbeat, HeartbeatResp, Vote } = MessageType;
 const { Probe, Replicate } = ProgressState;

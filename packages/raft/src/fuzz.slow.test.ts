@@ -1,8 +1,8 @@
 // Corrupt and forged messages: a short run of the fuzzer in scripts/fuzz.mjs, and individual cases.
 
 import { expect, test } from "vitest";
-import { entriesOf, entryAt, message, snapshotAt, TestNode } from "./cluster.test.support.ts";
-import { fuzz } from "./fuzz.test.support.ts";
+import { entriesOf, entryAt, message, snapshotAt, TestNode } from "../test/support/cluster.ts";
+import { fuzz } from "../test/support/fuzz.ts";
 import { MessageType } from "./message.ts";
 import { Role } from "./types.ts";
 

@@ -4,7 +4,7 @@
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
-import { id } from "./cluster.test.support.ts";
+import { id } from "../test/support/cluster.ts";
 import { MemoryStorage } from "./memory-storage.ts";
 import { RawNode } from "./raw-node.ts";
 import { EMPTY_CONF_STATE, NONE } from "./types.ts";

@@ -1,7 +1,7 @@
 // Misconfigured joins: a member with its own bootstrapped log, or with empty storage under a used ID.
 
 import { describe, expect, test } from "vitest";
-import { entryAt, id, message, TestCluster, TestNode } from "./cluster.test.support.ts";
+import { entryAt, id, message, TestCluster, TestNode } from "../test/support/cluster.ts";
 import { MessageType } from "./message.ts";
 import { ConfChangeType, type ConfChange } from "./types.ts";
 

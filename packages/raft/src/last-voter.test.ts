@@ -4,7 +4,7 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { id, TestNode } from "./cluster.test.support.ts";
+import { id, TestNode } from "../test/support/cluster.ts";
 import type { RaftOptions } from "./options.ts";
 import { ConfChangeType, Role, type ConfChange } from "./types.ts";
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { UnstableLog } from "./log-unstable.ts";
-import { entriesOf, snapshotAt } from "./cluster.test.support.ts";
+import { entriesOf, snapshotAt } from "../test/support/cluster.ts";
 
 /**
  * Creates an unstable log with these terms from index 5 and an optional snapshot at 4. The first `inProgress`

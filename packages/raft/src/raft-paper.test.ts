@@ -16,7 +16,7 @@ import {
   TestCluster,
   TestNode,
   TestStorage,
-} from "./cluster.test.support.ts";
+} from "../test/support/cluster.ts";
 import { EMPTY_CONF_STATE, Role } from "./types.ts";
 
 const { App, AppResp, Heartbeat, HeartbeatResp, Prop, Snap, Vote, VoteResp } = MessageType;

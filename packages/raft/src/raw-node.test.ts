@@ -4,7 +4,7 @@ import { isKnownToEtcd2, MessageType, type Message } from "./message.ts";
 import { APPEND_WORKER } from "./ready.ts";
 import type { Storage } from "./storage.ts";
 import type { TraceEvent } from "./trace.ts";
-import { bytes, entryAt, id, message, snapshotAt, TestCluster, TestNode } from "./cluster.test.support.ts";
+import { bytes, entryAt, id, message, snapshotAt, TestCluster, TestNode } from "../test/support/cluster.ts";
 import { Role } from "./types.ts";
 
 const { App, AppResp, Beat, CheckQuorum, Heartbeat, HeartbeatResp, Hup, PreVoteResp, ReadIndexResp } =

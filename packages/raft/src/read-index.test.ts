@@ -11,7 +11,7 @@ import {
   TestCluster,
   TestNode,
   type NodeSetup,
-} from "./cluster.test.support.ts";
+} from "../test/support/cluster.ts";
 import { ConfChangeTransition, ConfChangeType, Role } from "./types.ts";
 
 const { App, AppResp, Heartbeat, HeartbeatResp, ReadIndex, ReadIndexResp } = MessageType;

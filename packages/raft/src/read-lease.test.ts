@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import { MessageType, type Message } from "./message.ts";
-import { bytes, id, message, TestNode, type NodeSetup } from "./cluster.test.support.ts";
+import { bytes, id, message, TestNode, type NodeSetup } from "../test/support/cluster.ts";
 import { encodePosition } from "./read-only.ts";
 import { Role } from "./types.ts";
 

@@ -15,7 +15,7 @@ import {
   TestCluster,
   TestNode,
   type NodeSetup,
-} from "./cluster.test.support.ts";
+} from "../test/support/cluster.ts";
 import { Role } from "./types.ts";
 
 const { App, AppResp, Heartbeat, Snap, StorageAppendResp, Vote, VoteResp } = MessageType;

@@ -15,7 +15,7 @@ import {
   snapshotAt,
   TestCluster,
   TestNode,
-} from "./cluster.test.support.ts";
+} from "../test/support/cluster.ts";
 import { ConfChangeType, EntryType, Role, type Entry } from "./types.ts";
 
 const { App, AppResp, Snap } = MessageType;

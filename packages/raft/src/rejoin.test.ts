@@ -2,7 +2,7 @@
 // again under the same ID.
 
 import { describe, expect, test } from "vitest";
-import { id, TestCluster, TestNode } from "./cluster.test.support.ts";
+import { id, TestCluster, TestNode } from "../test/support/cluster.ts";
 import { MessageType } from "./message.ts";
 import { ConfChangeType, EMPTY_CONF_STATE, Role, type ConfChange } from "./types.ts";
 

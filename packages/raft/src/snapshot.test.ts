@@ -16,7 +16,7 @@ import {
   TestCluster,
   TestNode,
   type NodeSetup,
-} from "./cluster.test.support.ts";
+} from "../test/support/cluster.ts";
 import { EMPTY_SNAPSHOT, Role, type ConfState, type Snapshot } from "./types.ts";
 
 const { App, AppResp, HeartbeatResp, Snap } = MessageType;

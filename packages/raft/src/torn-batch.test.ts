@@ -2,7 +2,7 @@
 // state, so entries can be on disk without their term or commit index.
 
 import { expect, test } from "vitest";
-import { id as idOf, TestCluster, TestNode, TestStorage } from "./cluster.test.support.ts";
+import { id as idOf, TestCluster, TestNode, TestStorage } from "../test/support/cluster.ts";
 import { encodeConfChange } from "./codec/index.ts";
 import { MemoryStorage } from "./memory-storage.ts";
 import { RawNode } from "./raw-node.ts";

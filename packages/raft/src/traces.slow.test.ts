@@ -5,8 +5,13 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { describe, expect, test } from "vitest";
-import { judge, replay } from "./traces/replay.ts";
-import { parseTrace, type Trace, type TraceEvent, type TraceState } from "./traces/trace-format.ts";
+import { judge, replay } from "../test/support/traces/replay.ts";
+import {
+  parseTrace,
+  type Trace,
+  type TraceEvent,
+  type TraceState,
+} from "../test/support/traces/trace-format.ts";
 
 const OWN = join(import.meta.dirname, "../../../conformance/raft-traces");
 const directory = process.env["KV_RAFT_TRACES"] ?? OWN;

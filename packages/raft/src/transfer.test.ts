@@ -10,7 +10,7 @@ import {
   TestCluster,
   TestNode,
   type NodeSetup,
-} from "./cluster.test.support.ts";
+} from "../test/support/cluster.ts";
 import { NONE, Role } from "./types.ts";
 
 const { App, AppResp, Heartbeat, TimeoutNow, TransferLeader, Vote } = MessageType;

@@ -5,7 +5,7 @@ import { decodeMessage, encodeMessage, parseNodeId } from "@kv/raft/codec";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { BodyReader, type SpoolSnapshot } from "./body-reader.ts";
-import { connectedPair, spoolInMemory } from "./member.test.support.ts";
+import { connectedPair, spoolInMemory } from "../test/support/member.ts";
 import { messageSlices, withChecksum } from "./snapshot-body.ts";
 
 const [A, B] = [parseNodeId("a"), parseNodeId("b")];

@@ -6,7 +6,7 @@ import { Message, MessageType, type NodeId } from "@kv/raft";
 import { decodeMessage, encodeMessage, parseNodeId } from "@kv/raft/codec";
 import { describe, expect, test } from "vitest";
 import { CAPABILITY_HEADER, Capabilities, protocolOf } from "./capabilities.ts";
-import { CLUSTER, connectedPair, portOf, TestMember } from "./member.test.support.ts";
+import { CLUSTER, connectedPair, portOf, TestMember } from "../test/support/member.ts";
 import { REDIAL_MS } from "./stream-reader.ts";
 
 const A = parseNodeId("a");

@@ -1,7 +1,7 @@
 import type { LookupAddress, LookupOptions } from "node:dns";
 import { expect, test } from "vitest";
 import { DnsCache } from "./dns-cache.ts";
-import { EventLog, ManualClock } from "./member.test.support.ts";
+import { EventLog, ManualClock } from "../test/support/member.ts";
 
 const V4: LookupAddress = { address: "10.0.0.1", family: 4 };
 const V6: LookupAddress = { address: "fd00::1", family: 6 };

@@ -12,7 +12,7 @@ import {
   RecordingReceiver,
   recordingLogger,
   spoolInMemory,
-} from "./member.test.support.ts";
+} from "../test/support/member.ts";
 import { HttpTransport } from "./transport.ts";
 
 const US = parseNodeId("a");

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { createServer, type RequestListener, type Server } from "node:http";
 import { expect, test, vi } from "vitest";
-import { portOf } from "./member.test.support.ts";
+import { portOf } from "../test/support/member.ts";
 import { fetchMembers, fetchVersion } from "./peer-client.ts";
 
 const OPTIONS = { timeoutMs: 2_000 };

@@ -11,7 +11,7 @@ import {
   portOf,
   RecordingReceiver,
   recordingLogger,
-} from "./member.test.support.ts";
+} from "../test/support/member.ts";
 import { probeResponse, Prober } from "./probing.ts";
 import { UrlPicker } from "./url-picker.ts";
 

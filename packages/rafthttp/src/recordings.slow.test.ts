@@ -15,7 +15,7 @@ import { isLinkHeartbeat, type FrameDecoder, type FrameEncoder } from "./frames.
 import { MessageDecoder, MessageEncoder } from "./frames-message.ts";
 import { MsgappV2Decoder, MsgappV2Encoder } from "./frames-msgappv2.ts";
 import { decodeMembersJson, encodeMembersJson } from "./members-json.ts";
-import { spoolInMemory } from "./member.test.support.ts";
+import { spoolInMemory } from "../test/support/member.ts";
 import { BodyReader } from "./body-reader.ts";
 import { areCompatible } from "./versions.ts";
 

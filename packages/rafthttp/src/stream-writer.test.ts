@@ -5,7 +5,13 @@ import type { TransportContext } from "./context.ts";
 import { createDispatcher } from "./dispatcher.ts";
 import { isLinkHeartbeat } from "./frames.ts";
 import { MessageDecoder, MessageEncoder } from "./frames-message.ts";
-import { CLUSTER, EventLog, ManualClock, RecordingReceiver, recordingLogger } from "./member.test.support.ts";
+import {
+  CLUSTER,
+  EventLog,
+  ManualClock,
+  RecordingReceiver,
+  recordingLogger,
+} from "../test/support/member.ts";
 import { LINK_HEARTBEAT_MS, STREAM_QUEUE_LIMIT, StreamWriter } from "./stream-writer.ts";
 
 const PEER = parseNodeId("b");

@@ -17,7 +17,7 @@ import {
   recordingLogger,
   serve,
   TestMember,
-} from "./member.test.support.ts";
+} from "../test/support/member.ts";
 import { fetchMembers } from "./peer-client.ts";
 import { HttpTransport } from "./transport.ts";
 

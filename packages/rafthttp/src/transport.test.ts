@@ -3,7 +3,7 @@ import { connect, createServer, type Socket } from "node:net";
 import { EntryType, Message, MessageType, type NodeId } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
 import { describe, expect, test } from "vitest";
-import { connectedPair, EventLog, portOf, TestMember } from "./member.test.support.ts";
+import { connectedPair, EventLog, portOf, TestMember } from "../test/support/member.ts";
 import { QUICK_REDIAL_MS, REDIAL_MS, STREAM_READ_TIMEOUT_MS } from "./stream-reader.ts";
 import { LINK_HEARTBEAT_MS, STREAM_QUEUE_LIMIT } from "./stream-writer.ts";
 

@@ -2,10 +2,10 @@
 
 import { expect, test } from "vitest";
 import { clusterView } from "./http/ui/cluster-view.ts";
-import { fakeRequest } from "./http/testing/fake-request.ts";
-import { MemoryServer } from "./http/testing/memory-server.ts";
+import { fakeRequest } from "../test/support/http/fake-request.ts";
+import { MemoryServer } from "../test/support/http/memory-server.ts";
 import * as api from "./index.ts";
-import { memberConfig, startSingle, temporaryDirectory } from "./server.test.support.ts";
+import { memberConfig, startSingle, temporaryDirectory } from "../test/support/server.ts";
 
 test("deprecated exports are aliases of their replacements", () => {
   expect(api.whenKnown).toBe(api.waitUntilReady);

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { freePort } from "../../../testing/support/free-port.mjs";
 import { createServer, requestListener } from "./index.ts";
-import { temporaryDirectory } from "./server.test.support.ts";
+import { temporaryDirectory } from "../test/support/server.ts";
 
 const EXPORTED = { createServer, requestListener };
 

@@ -9,7 +9,7 @@ import { Snapshotter } from "@kv/wal/snap";
 import { newRequest, type Request } from "./entries/v2/request.ts";
 import type { Result } from "./entries/v2/result.ts";
 import { clientHandler } from "./http/client-handler.ts";
-import { bodyOf, fakeRequest } from "./http/testing/fake-request.ts";
+import { bodyOf, fakeRequest } from "../test/support/http/fake-request.ts";
 import { Leadership } from "./replication/leadership.ts";
 import { createServer } from "./server.ts";
 import {
@@ -20,7 +20,7 @@ import {
   StoppableDisk,
   temporaryDirectory,
   advanceUntil,
-} from "./server.test.support.ts";
+} from "../test/support/server.ts";
 import { Stats } from "./stats/stats.ts";
 
 function put(path: string, val: string): Request {

@@ -7,8 +7,8 @@ import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { clientHandler } from "../src/http/client-handler.ts";
 import { listenKv } from "../src/http/engine/kv/kv.ts";
-import { silentLogger as logger } from "../src/http/testing/silent-logger.ts";
-import { startedServer } from "../src/http/testing/started-server.ts";
+import { silentLogger as logger } from "./support/http/silent-logger.ts";
+import { startedServer } from "./support/http/started-server.ts";
 
 const MODULES = join(import.meta.dirname, "..", "node_modules");
 

@@ -4,17 +4,7 @@ import { sampled } from "../../../testing/support/sampled.mjs";
 import { storedValueOf } from "./binary-extern.ts";
 import { binaryOf, BinaryValue, compareValues, peekText, type StoredValue } from "./binary-value.ts";
 import { bytesToText, compareText } from "./byte-strings.ts";
-import {
-  ALL,
-  apply,
-  changesSince,
-  del,
-  FILE,
-  newStore,
-  put,
-  read,
-  textOf,
-} from "./flat/flat.test.support.ts";
+import { ALL, apply, changesSince, del, FILE, newStore, put, read, textOf } from "../test/support/flat.ts";
 import { SortOrder, SortTarget } from "./flat/requests.ts";
 import { JsonReader } from "./json-reader.ts";
 import { JsonWriter } from "./json-writer.ts";

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { SNAPSHOT_HISTORY_BYTES } from "./event-history.ts";
-import { apply, bytesOf, del, FILE, newStore, put, read } from "./flat/flat.test.support.ts";
+import { apply, bytesOf, del, FILE, newStore, put, read } from "../test/support/flat.ts";
 import type { FrozenStore } from "./snapshot-writer.ts";
 import type { Store } from "./store.ts";
 

@@ -4,7 +4,7 @@ import { sampled } from "../../../testing/support/sampled.mjs";
 import { binaryOf, rawFormOf, RawValue, type StoredValue } from "./binary-value.ts";
 import { bytesToText, textToBytes } from "./byte-strings.ts";
 import { StoreDataError } from "./errors.ts";
-import { apply, del, FILE, newStore, put, textOf } from "./flat/flat.test.support.ts";
+import { apply, del, FILE, newStore, put, textOf } from "../test/support/flat.ts";
 import { latin1Of } from "./latin1.ts";
 import { storedBytes, stringBytes } from "./memory-cost.ts";
 import type { FrozenStore } from "./snapshot-writer.ts";

@@ -7,7 +7,7 @@ import { expect, test } from "vitest";
 import { backUp } from "./backup.ts";
 import { pathsOf } from "./data-dir.ts";
 import { Decoder } from "./decoder.ts";
-import { unpackFixture } from "./disk-fixtures.test.support.ts";
+import { unpackFixture } from "../test/support/disk-fixtures.ts";
 import { nodeFileSystem } from "./file-system.ts";
 import { readLog } from "./log-reader.ts";
 import type { RecordType } from "./record.ts";

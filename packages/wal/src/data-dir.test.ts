@@ -3,7 +3,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { detectDataDir, migrateDataDir, pathsOf, checkWalPresent } from "./data-dir.ts";
-import { unpackFixture } from "./disk-fixtures.test.support.ts";
+import { unpackFixture } from "../test/support/disk-fixtures.ts";
 import { nodeFileSystem } from "./file-system.ts";
 import { Wal } from "./wal.ts";
 

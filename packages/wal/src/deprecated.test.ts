@@ -7,8 +7,8 @@ import { EMPTY_CONF_STATE } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
 import { expect, onTestFinished, test, vi } from "vitest";
 import * as api from "./index.ts";
-import { createLog, entryOf } from "./log.test.support.ts";
-import { SimulatedDisk } from "./simulated-disk.test.support.ts";
+import { createLog, entryOf } from "../test/support/log.ts";
+import { SimulatedDisk } from "../test/support/simulated-disk.ts";
 import { Snapshotter } from "./snap/index.ts";
 
 test("deprecated exports are aliases of their replacements", () => {

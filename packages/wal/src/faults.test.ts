@@ -21,9 +21,9 @@ import {
   reopen,
   stateOf,
   WAL_DIR,
-} from "./log.test.support.ts";
-import { SimulatedDisk, systemError } from "./simulated-disk.test.support.ts";
-import type { DiskOperation } from "./simulated-disk.test.support.ts";
+} from "../test/support/log.ts";
+import { SimulatedDisk, systemError } from "../test/support/simulated-disk.ts";
+import type { DiskOperation } from "../test/support/simulated-disk.ts";
 
 /** Makes every later operation of one kind fail. */
 function breakDisk(disk: SimulatedDisk, broken: DiskOperation, code = "EIO"): void {

@@ -7,7 +7,7 @@ import * as path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { lockOpenFiles } from "./file-locks.ts";
 import { nodeFileSystem } from "./file-system.ts";
-import { METADATA } from "./log.test.support.ts";
+import { METADATA } from "../test/support/log.ts";
 import { Wal } from "./wal.ts";
 
 const PATH = process.env["PATH"] ?? "";

@@ -12,9 +12,9 @@ import {
   segmentNames,
   stateOf,
   WAL_DIR,
-} from "./log.test.support.ts";
+} from "../test/support/log.ts";
 import { RecordType } from "./record.ts";
-import { SimulatedDisk } from "./simulated-disk.test.support.ts";
+import { SimulatedDisk } from "../test/support/simulated-disk.ts";
 
 const SMALL = { segmentSizeBytes: 300 };
 

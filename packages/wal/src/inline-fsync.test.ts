@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { createLog, entriesOf, entryOf, reopen, stateOf } from "./log.test.support.ts";
-import { SimulatedDisk } from "./simulated-disk.test.support.ts";
+import { createLog, entriesOf, entryOf, reopen, stateOf } from "../test/support/log.ts";
+import { SimulatedDisk } from "../test/support/simulated-disk.ts";
 import type { Wal } from "./wal.ts";
 
 /** Enough unbatched saves to enable inline fsync on a fast disk. */

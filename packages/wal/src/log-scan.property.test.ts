@@ -5,9 +5,9 @@ import { expect, test } from "vitest";
 import { sampled } from "../../../testing/support/sampled.mjs";
 import { truncateLog } from "./truncate.ts";
 import { WalError } from "./errors.ts";
-import { createLog, entryOf, reopen, segmentNames, stateOf, WAL_DIR } from "./log.test.support.ts";
+import { createLog, entryOf, reopen, segmentNames, stateOf, WAL_DIR } from "../test/support/log.ts";
 import { scanLog } from "./log-scan.ts";
-import { SimulatedDisk } from "./simulated-disk.test.support.ts";
+import { SimulatedDisk } from "../test/support/simulated-disk.ts";
 
 // The test opens a WAL a few thousand times, which takes seconds on an idle machine.
 const EXHAUSTIVE = { timeout: 120_000 };

@@ -5,7 +5,7 @@ import { EntryType } from "@kv/raft";
 import type { Entry } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
 import { describe, expect, test } from "vitest";
-import { RECORDED_MEMBERS, readDump, unpackFixture } from "./disk-fixtures.test.support.ts";
+import { RECORDED_MEMBERS, readDump, unpackFixture } from "../test/support/disk-fixtures.ts";
 import type { FramePosition } from "./errors.ts";
 import { nodeFileSystem } from "./file-system.ts";
 import { readLog } from "./log-reader.ts";

@@ -7,7 +7,7 @@ import { array as arrayOf, assert as checkProperty, asyncProperty, nat, pre, uin
 import type { Arbitrary } from "fast-check";
 import { describe, expect, test } from "vitest";
 import { Decoder } from "./decoder.ts";
-import { unpackFixture } from "./disk-fixtures.test.support.ts";
+import { unpackFixture } from "../test/support/disk-fixtures.ts";
 import { WalError } from "./errors.ts";
 import {
   createLog,
@@ -18,9 +18,9 @@ import {
   segmentNames,
   stateOf,
   WAL_DIR,
-} from "./log.test.support.ts";
+} from "../test/support/log.ts";
 import { RecordType } from "./record.ts";
-import { SimulatedDisk } from "./simulated-disk.test.support.ts";
+import { SimulatedDisk } from "../test/support/simulated-disk.ts";
 
 // These tests open a WAL thousands of times, which takes a second on an idle machine.
 const EXHAUSTIVE = { timeout: 60_000 };

@@ -14,9 +14,9 @@ import {
   reopen,
   stateOf,
   WAL_DIR,
-} from "./log.test.support.ts";
+} from "../test/support/log.ts";
 import { encodeMetadata, RecordType } from "./record.ts";
-import { SimulatedDisk } from "./simulated-disk.test.support.ts";
+import { SimulatedDisk } from "../test/support/simulated-disk.ts";
 
 /** Returns a disk with one segment: the header records, followed by the records that `put` adds. */
 function diskWith(put: (encoder: Encoder) => void, opening = true): SimulatedDisk {

@@ -11,8 +11,8 @@ import {
   segmentNames,
   stateOf,
   WAL_DIR,
-} from "./log.test.support.ts";
-import { SimulatedDisk } from "./simulated-disk.test.support.ts";
+} from "../test/support/log.ts";
+import { SimulatedDisk } from "../test/support/simulated-disk.ts";
 
 const FIRST_SEGMENT = `${WAL_DIR}/${FIRST_SEGMENT_NAME}`;
 const LOST_POWER = { keptShare: 0, isSizeKept: false, areNamesKept: false } as const;

@@ -16,9 +16,9 @@ import {
   reopen,
   stateOf,
   WAL_DIR,
-} from "./log.test.support.ts";
+} from "../test/support/log.ts";
 import { encodeMetadata, RecordType } from "./record.ts";
-import { SimulatedDisk } from "./simulated-disk.test.support.ts";
+import { SimulatedDisk } from "../test/support/simulated-disk.ts";
 import { Snapshotter } from "./snap/snapshotter.ts";
 
 /** Invalid data that an untyped caller might pass. */

@@ -9,7 +9,7 @@ import * as path from "node:path";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { nodeFileSystem } from "./file-system.ts";
 import type { FileHandle, FileSystem } from "./file-system.ts";
-import { BEGINNING, entryOf, METADATA, stateOf } from "./log.test.support.ts";
+import { BEGINNING, entryOf, METADATA, stateOf } from "../test/support/log.ts";
 import { Wal } from "./wal.ts";
 import { hasPrerequisite } from "../../../testing/support/prerequisites.mjs";
 

@@ -17,8 +17,8 @@ import {
   reopen,
   stateOf,
   WAL_DIR,
-} from "./log.test.support.ts";
-import { SimulatedDisk, systemError } from "./simulated-disk.test.support.ts";
+} from "../test/support/log.ts";
+import { SimulatedDisk, systemError } from "../test/support/simulated-disk.ts";
 import { Snapshotter } from "./snap/snapshotter.ts";
 import { Wal } from "./wal.ts";
 

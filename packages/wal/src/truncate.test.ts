@@ -3,13 +3,13 @@ import * as path from "node:path";
 import type { Entry } from "@kv/raft";
 import { describe, expect, test } from "vitest";
 import { truncateLog } from "./truncate.ts";
-import { unpackFixture } from "./disk-fixtures.test.support.ts";
+import { unpackFixture } from "../test/support/disk-fixtures.ts";
 import type { FramePosition } from "./errors.ts";
 import { nodeFileSystem } from "./file-system.ts";
 import type { FileSystem } from "./file-system.ts";
 import { scanLog } from "./log-scan.ts";
-import { createLog, entryOf, reopen, segmentNames, stateOf, WAL_DIR } from "./log.test.support.ts";
-import { SimulatedDisk, systemError } from "./simulated-disk.test.support.ts";
+import { createLog, entryOf, reopen, segmentNames, stateOf, WAL_DIR } from "../test/support/log.ts";
+import { SimulatedDisk, systemError } from "../test/support/simulated-disk.ts";
 import { Wal } from "./wal.ts";
 
 const BEGINNING = { index: 0, term: 0 };

@@ -13,9 +13,9 @@ import {
   segmentNames,
   stateOf,
   WAL_DIR,
-} from "./log.test.support.ts";
+} from "../test/support/log.ts";
 import type { WalLogger } from "./options.ts";
-import { SimulatedDisk } from "./simulated-disk.test.support.ts";
+import { SimulatedDisk } from "../test/support/simulated-disk.ts";
 import { Wal } from "./wal.ts";
 
 describe("creating", () => {

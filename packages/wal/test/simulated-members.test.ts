@@ -6,8 +6,8 @@ import type { Entry, MemoryStorage, Snapshot } from "@kv/raft";
 import type { NodeOptions, SaveBatch } from "@kv/raft/node";
 import { SIM_PROFILES, simulate } from "@kv/raft/sim";
 import { expect, test } from "vitest";
-import { createLog, reopen } from "../src/log.test.support.ts";
-import { SimulatedDisk } from "../src/simulated-disk.test.support.ts";
+import { createLog, reopen } from "./support/log.ts";
+import { SimulatedDisk } from "./support/simulated-disk.ts";
 import { Snapshotter } from "../src/snap/snapshotter.ts";
 import { DiskStorage } from "../src/storage/disk-storage.ts";
 

@@ -19,7 +19,7 @@ import {
 import { encodeFrame } from "../../../packages/server/src/entries/v3/protobuf.ts";
 import type { Schema } from "../../../packages/server/src/entries/v3/schema.ts";
 import { FRAME_HEADER_BYTES } from "../../../packages/server/src/entries/v3/wire.ts";
-import { fileOf, type Buckets } from "../../../packages/server/src/maintenance/etcd-snapshot.test.support.ts";
+import { fileOf, type Buckets } from "../../../packages/server/test/support/etcd-snapshot.ts";
 import { ETCD_REQUEST } from "../../../packages/server/src/start/takeover/etcd-entries.ts";
 import { Encoder } from "../../../packages/wal/src/encoder.ts";
 import { BEGINNING, encodeMetadata } from "../../../packages/wal/src/record.ts";

@@ -4,8 +4,8 @@
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { Request } from "../../../packages/server/src/entries/v2/request.ts";
 import { clientHandler } from "../../../packages/server/src/http/client-handler.ts";
-import { fakeRequest } from "../../../packages/server/src/http/testing/fake-request.ts";
-import { silentLogger } from "../../../packages/server/src/http/testing/silent-logger.ts";
+import { fakeRequest } from "../../../packages/server/test/support/http/fake-request.ts";
+import { silentLogger } from "../../../packages/server/test/support/http/silent-logger.ts";
 import type { EtcdServer } from "../../../packages/server/src/server.ts";
 import type { SimCluster } from "../cluster.ts";
 import { isLifecycleSeed } from "../lifecycle-plan.ts";

@@ -5,7 +5,7 @@ import { HISTORY_CAPACITY } from "@kv/store";
 import { ListingSlots } from "../../../packages/server/src/streams/listing-slots.ts";
 import { StreamMetrics } from "../../../packages/server/src/streams/metrics.ts";
 import { StreamHub } from "../../../packages/server/src/streams/stream-hub.ts";
-import { SseParser, type SseEvent } from "../../../packages/server/src/testing/sse.ts";
+import { SseParser, type SseEvent } from "../../../packages/server/test/support/sse.ts";
 import type { Incarnation } from "../machine.ts";
 import type { RandomStream } from "../shared.ts";
 import type { WorkloadContext } from "./context.ts";

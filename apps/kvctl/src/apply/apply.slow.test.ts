@@ -9,7 +9,7 @@ import type { TestServer } from "@kv/client/testing";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { Printer } from "../io/print.ts";
 import { runProgram } from "../program.ts";
-import { readSubtree } from "../run-program.test.support.ts";
+import { readSubtree } from "../../test/support/run-program.ts";
 
 let server: TestServer;
 

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { startTestServer } from "@kv/client/testing";
 import type { TestServer } from "@kv/client/testing";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { kvctl, readSubtree } from "../run-program.test.support.ts";
+import { kvctl, readSubtree } from "../../test/support/run-program.ts";
 
 type Texts = Readonly<Record<string, string>>;
 

@@ -9,7 +9,7 @@ import { Store } from "@kv/store";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import { Printer } from "../io/print.ts";
 import { runProgram } from "../program.ts";
-import { kvctl } from "../run-program.test.support.ts";
+import { kvctl } from "../../test/support/run-program.ts";
 
 const OLD = "kv-20250101T000000Z-0.backup";
 const NEW = "kv-20260102T030405Z-0.backup";

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, test } from "vitest";
-import { kvctl } from "../run-program.test.support.ts";
+import { kvctl } from "../../test/support/run-program.ts";
 
 test("names the members that are too old if the contacted one does not know the level", async () => {
   // Responds like three members: a and b run 1.1.0, and c is new. The host name tells them apart.

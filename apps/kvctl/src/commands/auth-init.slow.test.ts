@@ -4,7 +4,7 @@ import { Client, lock, Queue } from "@kv/client";
 import { startTestServer } from "@kv/client/testing";
 import type { TestServer } from "@kv/client/testing";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { kvctl } from "../run-program.test.support.ts";
+import { kvctl } from "../../test/support/run-program.ts";
 
 let server: TestServer;
 

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { kvctl } from "../run-program.test.support.ts";
+import { kvctl } from "../../test/support/run-program.ts";
 
 test.each([
   [["rotate-key"], /^$/],

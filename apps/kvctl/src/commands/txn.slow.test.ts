@@ -9,7 +9,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { formatEntry } from "../dump/format.ts";
 import { Printer } from "../io/print.ts";
 import { runProgram } from "../program.ts";
-import { readSubtree } from "../run-program.test.support.ts";
+import { readSubtree } from "../../test/support/run-program.ts";
 
 let server: TestServer;
 

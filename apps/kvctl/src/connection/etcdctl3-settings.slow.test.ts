@@ -9,8 +9,8 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import type { TLSSocket } from "node:tls";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { temporaryDirectory } from "../data/data.test.support.ts";
-import { kvctl } from "../run-program.test.support.ts";
+import { temporaryDirectory } from "../../test/support/data.ts";
+import { kvctl } from "../../test/support/run-program.ts";
 
 const directory = temporaryDirectory();
 const file = (name: string): string => join(directory.path, name);

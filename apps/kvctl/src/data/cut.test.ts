@@ -2,7 +2,7 @@ import { chownSync, readdirSync, readFileSync, statSync, writeFileSync } from "n
 import { join } from "node:path";
 import { lockDirectory, nodeFileSystem } from "@kv/wal";
 import { expect, test } from "vitest";
-import { kvctl, request, temporaryDirectory, traceOf, writeMember } from "./data.test.support.ts";
+import { kvctl, request, temporaryDirectory, traceOf, writeMember } from "../../test/support/data.ts";
 
 const SEGMENT = "0000000000000000-0000000000000000.wal";
 

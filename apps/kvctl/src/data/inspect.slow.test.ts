@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { EMPTY_CONF_STATE } from "@kv/raft";
 import { pathsOf, reopenStorage } from "@kv/wal";
-import { kvctl, request, temporaryDirectory, writeMember } from "./data.test.support.ts";
+import { kvctl, request, temporaryDirectory, writeMember } from "../../test/support/data.ts";
 import { STATUS_OF } from "./data-error.ts";
 import { findMember } from "./locate.ts";
 import { readMember } from "./read-member.ts";

@@ -3,7 +3,7 @@
 import { mkdirSync, readdirSync, renameSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { kvctl, temporaryDirectory } from "./data.test.support.ts";
+import { kvctl, temporaryDirectory } from "../../test/support/data.ts";
 
 const UNREADABLE = 3;
 const NO_DATA = 7;

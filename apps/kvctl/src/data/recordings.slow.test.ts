@@ -11,8 +11,8 @@ import {
   RECORDED,
   temporaryDirectory,
   traceOf,
-} from "./data.test.support.ts";
-import type { RecordedNode, RecordedState } from "./data.test.support.ts";
+} from "../../test/support/data.ts";
+import type { RecordedNode, RecordedState } from "../../test/support/data.ts";
 
 // Three recordings contain 64 MB segments, which are slow to extract under load.
 const LARGE_LOG = { timeout: 120_000 };

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { budgetBytes } from "@kv/server/internal/memory";
 import { afterEach, expect, test, vi } from "vitest";
 import { unpackRecording } from "../../../../testing/support/etcd3-recordings.mjs";
-import { kvctl, temporaryDirectory, traceOf } from "./data.test.support.ts";
+import { kvctl, temporaryDirectory, traceOf } from "../../test/support/data.ts";
 import { takeoverLines, takeoverReportOf } from "./rehearsal.ts";
 
 vi.mock("@kv/server/internal/memory", { spy: true });

@@ -2,7 +2,13 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
-import { kvctl, recordingArchive, request, temporaryDirectory, writeMember } from "./data.test.support.ts";
+import {
+  kvctl,
+  recordingArchive,
+  request,
+  temporaryDirectory,
+  writeMember,
+} from "../../test/support/data.ts";
 
 const ALLOWED = [request("PUT", "/0/members/a/attributes", "{}"), request("PUT", "/0/version", "3.5.0")];
 const NOT_FOR_ETCD_36 = 9;

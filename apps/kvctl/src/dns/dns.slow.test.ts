@@ -4,7 +4,7 @@ import { networkInterfaces } from "node:os";
 import type { NetworkInterfaceInfo } from "node:os";
 import { decode, encode } from "dns-packet";
 import { expect, test, vi } from "vitest";
-import { kvctl } from "../run-program.test.support.ts";
+import { kvctl } from "../../test/support/run-program.ts";
 import { listen } from "./listener.ts";
 import { respond } from "./respond.ts";
 

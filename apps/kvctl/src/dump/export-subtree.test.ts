@@ -7,8 +7,8 @@ import { join } from "node:path";
 import { startTestServer } from "@kv/client/testing";
 import type { TestServer } from "@kv/client/testing";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { temporaryDirectory } from "../data/data.test.support.ts";
-import { kvctl } from "../run-program.test.support.ts";
+import { temporaryDirectory } from "../../test/support/data.ts";
+import { kvctl } from "../../test/support/run-program.ts";
 
 type Fault = (response: ServerResponse) => void;
 

@@ -7,7 +7,7 @@ import { systemClock } from "@kv/client";
 import { startTestServer } from "@kv/client/testing";
 import type { TestServer } from "@kv/client/testing";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { kvctl } from "../run-program.test.support.ts";
+import { kvctl } from "../../test/support/run-program.ts";
 
 let server: TestServer;
 let dir: string;

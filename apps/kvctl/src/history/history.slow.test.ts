@@ -3,7 +3,7 @@
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { TestMember } from "./member.test.support.ts";
+import { TestMember } from "../../test/support/member.ts";
 
 let member: TestMember;
 

@@ -9,11 +9,11 @@ import { Client } from "@kv/client";
 import { pathsOf } from "@kv/wal";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { HttpTransport } from "../connection/http-transport.ts";
-import { request, temporaryDirectory, writeMember } from "../data/data.test.support.ts";
+import { request, temporaryDirectory, writeMember } from "../../test/support/data.ts";
 import { Printer } from "../io/print.ts";
 import { historyFromWal, stateFromWal } from "./from-files.ts";
 import { openMemberFiles } from "./member-files.ts";
-import { TestMember } from "./member.test.support.ts";
+import { TestMember } from "../../test/support/member.ts";
 import type { Moment } from "./moment.ts";
 import { openTimeline, type Timeline } from "./timeline.ts";
 

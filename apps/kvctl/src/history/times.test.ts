@@ -1,7 +1,7 @@
 // Resolves times in a synthetic WAL.
 
 import { expect, test } from "vitest";
-import { kvctl, request, temporaryDirectory, writeMember } from "../data/data.test.support.ts";
+import { kvctl, request, temporaryDirectory, writeMember } from "../../test/support/data.ts";
 import { parseMoment } from "./moment.ts";
 
 /** Encodes a SYNC request, whose time is protobuf field 15. */

@@ -6,8 +6,8 @@ import type { Txn } from "@kv/client";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { startRouter } from "../../../../testing/support/request-router.mjs";
 import { askOnTerminal } from "../io/stdin.ts";
-import { kvctl } from "../run-program.test.support.ts";
-import { del, put, V3Member } from "./member.test.support.ts";
+import { kvctl } from "../../test/support/run-program.ts";
+import { del, put, V3Member } from "../../test/support/member.ts";
 
 vi.mock("../io/stdin.ts", { spy: true });
 

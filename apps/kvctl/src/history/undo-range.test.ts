@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { sampled } from "../../../../testing/support/sampled.mjs";
 import { askOnTerminal } from "../io/stdin.ts";
 import { isWithin } from "../tree/key-path.ts";
-import { del, put, V3Member } from "./member.test.support.ts";
+import { del, put, V3Member } from "../../test/support/member.ts";
 
 vi.mock("../io/stdin.ts", { spy: true });
 

@@ -6,7 +6,7 @@ import type { Txn } from "@kv/client";
 import { Store } from "@kv/store";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { failure } from "../errors/kvctl-error.ts";
-import { TestMember } from "./member.test.support.ts";
+import { TestMember } from "../../test/support/member.ts";
 
 let member: TestMember;
 

@@ -3,8 +3,8 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { temporaryDirectory } from "../data/data.test.support.ts";
-import { del, put, TestMember, V3Member, YEARS } from "./member.test.support.ts";
+import { temporaryDirectory } from "../../test/support/data.ts";
+import { del, put, TestMember, V3Member, YEARS } from "../../test/support/member.ts";
 
 const BINARY = "\udcff\0\n\udc80";
 const AWKWARD = [

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
-import { kvctl, temporaryDirectory } from "../data/data.test.support.ts";
+import { kvctl, temporaryDirectory } from "../../test/support/data.ts";
 import { v3KeysOf } from "./import-v3.ts";
 
 interface SeenRequest {

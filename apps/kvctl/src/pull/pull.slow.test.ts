@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { startTestServer } from "@kv/client/testing";
 import type { TestServer } from "@kv/client/testing";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import { kvctl } from "../run-program.test.support.ts";
+import { kvctl } from "../../test/support/run-program.ts";
 
 vi.mock(import("node:fs/promises"), async (original) => {
   const actual = await original();

@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { boundsOf } from "@kv/store/internal";
 import type { RequestOp } from "@kv/store/internal";
 import { describe, expect, test, vi } from "vitest";
-import { TestMember } from "../history/member.test.support.ts";
+import { TestMember } from "../../test/support/member.ts";
 import { runAsChild } from "../exec/child.ts";
 
 vi.mock("../exec/child.ts", () => ({ runAsChild: vi.fn<typeof runAsChild>(async () => 0) }));

@@ -8,7 +8,7 @@ import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { parentsOf } from "../../src/tree/key-path.ts";
 import { parseEntries } from "../../src/dump/read.ts";
-import { TestMember } from "../../src/history/member.test.support.ts";
+import { TestMember } from "../support/member.ts";
 
 const SEED = Number(process.env["KV_SEED"] ?? 1);
 const SMALL_FILES = { snapshotCount: 10, walSegmentBytes: 2_500, maxWals: 3 };

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { isInstalled } from "../../../../testing/harness/programs.ts";
-import { kvctl } from "../../src/run-program.test.support.ts";
+import { kvctl } from "../support/run-program.ts";
 
 test.skipIf(!isInstalled("openssl", ["version"]))(
   "a renewal keeps the chain, key usage and file mode",

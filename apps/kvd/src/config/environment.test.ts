@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { recordingLogger } from "../log/recording-logger.test.support.ts";
+import { recordingLogger } from "../../test/support/recording-logger.ts";
 import { setFlagsFromEnvironment } from "./environment.ts";
 import { FlagSet } from "./flag-set.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { coded, recordingLogger } from "../log/recording-logger.test.support.ts";
+import { coded, recordingLogger } from "../../test/support/recording-logger.ts";
 import { logRestoredAuthState, unauthenticatedUrls } from "./auth-warnings.ts";
 
 test.each([

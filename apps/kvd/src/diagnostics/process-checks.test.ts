@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { Diagnostics } from "@kv/server";
-import { coded, recordingLogger } from "../log/recording-logger.test.support.ts";
+import { coded, recordingLogger } from "../../test/support/recording-logger.ts";
 import { processChecks } from "./process-checks.ts";
 
 test.for([

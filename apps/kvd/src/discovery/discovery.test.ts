@@ -8,7 +8,7 @@ import { systemHosts } from "@kv/rafthttp";
 import { memberId } from "@kv/server";
 import { joinThroughDiscovery, readDiscovery } from "./discovery.ts";
 import type { DiscoveryOptions } from "./discovery.ts";
-import { recordingLogger } from "../log/recording-logger.test.support.ts";
+import { recordingLogger } from "../../test/support/recording-logger.ts";
 
 const FIXTURE = join(
   process.env["KV_FIXTURES"] ?? join(import.meta.dirname, "../../../../conformance/fixtures"),

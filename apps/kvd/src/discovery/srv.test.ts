@@ -1,8 +1,8 @@
 import { Resolver } from "node:dns/promises";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { NameServer } from "./name-server.test.support.ts";
-import type { Zone } from "./name-server.test.support.ts";
-import { recordingLogger } from "../log/recording-logger.test.support.ts";
+import { NameServer } from "../../test/support/name-server.ts";
+import type { Zone } from "../../test/support/name-server.ts";
+import { recordingLogger } from "../../test/support/recording-logger.ts";
 import { clusterFromSrv } from "./srv.ts";
 
 let server: NameServer;

@@ -1,7 +1,7 @@
 import { ConnectionLimit } from "@kv/server";
 import { expect, test } from "vitest";
 import { Listeners } from "./listeners.ts";
-import { recordingLogger } from "../log/recording-logger.test.support.ts";
+import { recordingLogger } from "../../test/support/recording-logger.ts";
 
 test.each([
   // kvd treats 127.1 as a host name, and every system resolves it.

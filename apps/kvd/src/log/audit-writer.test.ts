@@ -17,7 +17,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { AuditWriter } from "./audit-writer.ts";
-import { coded, recordingLogger } from "./recording-logger.test.support.ts";
+import { coded, recordingLogger } from "../../test/support/recording-logger.ts";
 
 const TIMEOUT_MS = 60_000;
 

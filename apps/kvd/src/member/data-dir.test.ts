@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, test, vi } from "vitest";
 import { nodeFileSystem } from "@kv/server";
 import { ensureWritable, inspectDataDir, rejectUnexpandedPath } from "./data-dir.ts";
-import { recordingLogger } from "../log/recording-logger.test.support.ts";
+import { recordingLogger } from "../../test/support/recording-logger.ts";
 
 const suspicious = (dir: string) => ({ fields: { code: "data-dir-name-suspicious", dir: `"${dir}"` } });
 

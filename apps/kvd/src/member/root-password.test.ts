@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createMemoryServer, createServer } from "@kv/server";
 import { expect, test } from "vitest";
-import { coded, recordingLogger } from "../log/recording-logger.test.support.ts";
+import { coded, recordingLogger } from "../../test/support/recording-logger.ts";
 import { recoverRoot } from "./root-password.ts";
 
 test("lets the member stop before the root password is set", async () => {

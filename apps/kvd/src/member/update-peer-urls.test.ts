@@ -1,7 +1,7 @@
 import type { Member } from "@kv/server";
 import { expect, test } from "vitest";
 import { updateStalePeerUrls } from "./update-peer-urls.ts";
-import { recordingLogger } from "../log/recording-logger.test.support.ts";
+import { recordingLogger } from "../../test/support/recording-logger.ts";
 
 const HERE = "http://127.0.0.2:2380";
 const SECURE = "https://127.0.0.2:2380";

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { recordingLogger } from "../log/recording-logger.test.support.ts";
+import { recordingLogger } from "../../test/support/recording-logger.ts";
 import { ServiceManager } from "./sd-notify.ts";
 
 /** A busy machine may be slow to spawn a process. */

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { recordingLogger } from "../log/recording-logger.test.support.ts";
+import { recordingLogger } from "../../test/support/recording-logger.ts";
 import { ProxyEndpoints } from "./endpoints.ts";
 
 /** A cluster whose nth peer URL and nth client URL belong to the same member. */

@@ -5,7 +5,7 @@ import type { Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { nodeEngine } from "@kv/server";
 import type { Listener } from "@kv/server";
-import { recordingLogger } from "../log/recording-logger.test.support.ts";
+import { recordingLogger } from "../../test/support/recording-logger.ts";
 import { proxyHandler } from "./proxy-handler.ts";
 import { Upstream } from "./upstream.ts";
 

@@ -2,7 +2,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { coded, recordingLogger } from "../log/recording-logger.test.support.ts";
+import { coded, recordingLogger } from "../../test/support/recording-logger.ts";
 import { DAY_MS } from "./check.ts";
 import { Certificates } from "./reloader.ts";
 

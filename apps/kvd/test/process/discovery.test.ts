@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { memberId } from "@kv/server";
-import { NameServer } from "../../src/discovery/name-server.test.support.ts";
+import { NameServer } from "../support/name-server.ts";
 import { freePorts, nextHost } from "../../../../testing/harness/addresses.ts";
 import { makeCa, makeCertificate } from "../../../../testing/harness/certificates.ts";
 import { get, getJson, keys, put, request } from "../../../../testing/harness/keys.ts";

@@ -1,8 +1,8 @@
 import { describe, expect, it } from "vitest";
 import { Client } from "../client.ts";
 import { Cache } from "../recipes/cache.ts";
-import { ScriptedServer, instantClock, json, setEvent, text } from "../scripted-server.test.support.ts";
-import type { Step } from "../scripted-server.test.support.ts";
+import { ScriptedServer, instantClock, json, setEvent, text } from "../../test/support/scripted-server.ts";
+import type { Step } from "../../test/support/scripted-server.ts";
 import { startTestServer } from "../testing/index.ts";
 
 type Frame = readonly [event: string, data: unknown];

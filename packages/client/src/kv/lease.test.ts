@@ -4,7 +4,7 @@ import { Client } from "../client.ts";
 import { campaign, leader } from "../recipes/election.ts";
 import { lock } from "../recipes/lock.ts";
 import { register } from "../recipes/register.ts";
-import { ManualClock, ScriptedServer, collect, json, text } from "../scripted-server.test.support.ts";
+import { ManualClock, ScriptedServer, collect, json, text } from "../../test/support/scripted-server.ts";
 import { startTestServer } from "../testing/index.ts";
 
 const ID = "9f3c2a71d04be658";

@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 import { Client } from "../client.ts";
 import { Queue } from "../recipes/queue.ts";
-import { ScriptedServer, collect, text } from "../scripted-server.test.support.ts";
+import { ScriptedServer, collect, text } from "../../test/support/scripted-server.ts";
 import { startTestServer } from "../testing/index.ts";
 
 describe("Keys.list", () => {

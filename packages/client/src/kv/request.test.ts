@@ -8,8 +8,8 @@ import {
   deadEndpoint,
   json,
   text,
-} from "../scripted-server.test.support.ts";
-import type { Step } from "../scripted-server.test.support.ts";
+} from "../../test/support/scripted-server.ts";
+import type { Step } from "../../test/support/scripted-server.ts";
 import { readLines } from "./request.ts";
 
 const notFound = text("404 page not found\n", 404);

@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
 import { Client } from "../client.ts";
-import { ScriptedServer, collect, cut, json } from "../scripted-server.test.support.ts";
+import { ScriptedServer, collect, cut, json } from "../../test/support/scripted-server.ts";
 import { startTestServer } from "../testing/index.ts";
 
 describe("Client.txn", () => {

@@ -1,8 +1,8 @@
 import { getEventListeners } from "node:events";
 import { describe, expect, test, vi } from "vitest";
 import { Client } from "../client.ts";
-import { ScriptedServer, json, silence } from "../scripted-server.test.support.ts";
-import { NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
+import { ScriptedServer, json, silence } from "../../test/support/scripted-server.ts";
+import { NO_FAULTS, FaultyNetwork, simulate } from "../../test/support/simulation.ts";
 import { Cache } from "./cache.ts";
 
 interface ScriptNode {

@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { Client } from "../client.ts";
 import type { Clock } from "../clock.ts";
-import { NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
+import { NO_FAULTS, FaultyNetwork, simulate } from "../../test/support/simulation.ts";
 import { Cache } from "./cache.ts";
 import { lock } from "./lock.ts";
 import { Queue } from "./queue.ts";

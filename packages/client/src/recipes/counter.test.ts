@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { Client } from "../client.ts";
-import { NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
+import { NO_FAULTS, FaultyNetwork, simulate } from "../../test/support/simulation.ts";
 import type { TransportRequest } from "../transport/transport.ts";
 import { Counter } from "./counter.ts";
 

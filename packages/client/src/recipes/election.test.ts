@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { NO_FAULTS, simulate } from "../simulation.test.support.ts";
+import { NO_FAULTS, simulate } from "../../test/support/simulation.ts";
 import { campaign, leaders } from "./election.ts";
 
 test("an observer reads the election when the leader resigns, but not when a candidate joins", async () => {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { Client } from "../client.ts";
 import { pause } from "../clock.ts";
-import { NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
+import { NO_FAULTS, FaultyNetwork, simulate } from "../../test/support/simulation.ts";
 import { Counter } from "./counter.ts";
 import { lock, tryLock } from "./lock.ts";
 import { Queue } from "./queue.ts";

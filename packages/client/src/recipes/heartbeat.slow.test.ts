@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { Client } from "../client.ts";
 import { pause } from "../clock.ts";
 import type { Transport } from "../index.ts";
-import { SimulatedTime, seededRandom } from "../simulation.test.support.ts";
+import { SimulatedTime, seededRandom } from "../../test/support/simulation.ts";
 import { keyHeartbeat } from "./heartbeat.ts";
 
 const TTL_MS = 3_000;

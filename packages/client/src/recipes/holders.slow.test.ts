@@ -3,7 +3,7 @@
 import { describe, expect, test, vi } from "vitest";
 import { Client } from "../client.ts";
 import { pause } from "../clock.ts";
-import { FAULTY, SimulatedTime, simulate } from "../simulation.test.support.ts";
+import { FAULTY, SimulatedTime, simulate } from "../../test/support/simulation.ts";
 import { startTestServer } from "../testing/index.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { heartbeat } from "./heartbeat.ts";

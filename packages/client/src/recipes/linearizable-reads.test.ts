@@ -9,7 +9,7 @@ import type { LaggingMember } from "../../../../testing/support/lagging-member.m
 import { startRouter } from "../../../../testing/support/request-router.mjs";
 import { Cache, Client, Counter, Queue, TypedDirectory, TypedKey } from "../index.ts";
 import { campaign, leader, leaders, lock, register, tryLock } from "../index.ts";
-import { SimulatedTime } from "../simulation.test.support.ts";
+import { SimulatedTime } from "../../test/support/simulation.ts";
 import { startTestServer } from "../testing/index.ts";
 
 let member: LaggingMember<Client>;

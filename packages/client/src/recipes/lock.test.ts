@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { Client } from "../client.ts";
 import type { Clock } from "../clock.ts";
-import { abortAfter, NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
-import type { Simulation } from "../simulation.test.support.ts";
+import { abortAfter, NO_FAULTS, FaultyNetwork, simulate } from "../../test/support/simulation.ts";
+import type { Simulation } from "../../test/support/simulation.ts";
 import { campaign, leader, leaders } from "./election.ts";
 import { lock } from "./lock.ts";
 

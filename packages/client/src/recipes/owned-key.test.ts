@@ -2,7 +2,7 @@ import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { Client, ClientError, EtcdError, lock, register } from "../index.ts";
 import type { Transport } from "../index.ts";
-import { FaultyNetwork, NO_FAULTS, simulate } from "../simulation.test.support.ts";
+import { FaultyNetwork, NO_FAULTS, simulate } from "../../test/support/simulation.ts";
 import { startTestServer } from "../testing/index.ts";
 import { heartbeat } from "./heartbeat.ts";
 import { OwnedKey } from "./owned-key.ts";

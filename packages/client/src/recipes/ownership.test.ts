@@ -18,7 +18,7 @@ import {
   tryLock,
 } from "../index.ts";
 import type { Transport } from "../index.ts";
-import { SimulatedTime } from "../simulation.test.support.ts";
+import { SimulatedTime } from "../../test/support/simulation.ts";
 import { startTestServer } from "../testing/index.ts";
 
 const POLL = { timeout: 10_000, interval: 5 };

@@ -2,8 +2,8 @@
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { Client, Counter, Queue, type ClientOptions } from "../index.ts";
-import { collect } from "../scripted-server.test.support.ts";
-import { SimulatedTime } from "../simulation.test.support.ts";
+import { collect } from "../../test/support/scripted-server.ts";
+import { SimulatedTime } from "../../test/support/simulation.ts";
 import { startTestServer } from "../testing/index.ts";
 
 async function start(itemCount: number, featureLevel: 0 | 1 = 1) {

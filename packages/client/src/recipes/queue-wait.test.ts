@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { FaultyNetwork, NO_FAULTS, simulate } from "../simulation.test.support.ts";
+import { FaultyNetwork, NO_FAULTS, simulate } from "../../test/support/simulation.ts";
 import { Queue } from "./queue.ts";
 import { waitForItems } from "./queue-wait.ts";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { ClientError } from "../errors.ts";
-import { abortAfter, NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
+import { abortAfter, NO_FAULTS, FaultyNetwork, simulate } from "../../test/support/simulation.ts";
 import { Queue } from "./queue.ts";
 
 const TTL = 6;

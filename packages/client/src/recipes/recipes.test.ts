@@ -3,8 +3,8 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { sampled } from "../../../../testing/support/sampled.mjs";
-import { FAULTY, simulate } from "../simulation.test.support.ts";
-import type { Simulation } from "../simulation.test.support.ts";
+import { FAULTY, simulate } from "../../test/support/simulation.ts";
+import type { Simulation } from "../../test/support/simulation.ts";
 import { Cache } from "./cache.ts";
 import { Counter } from "./counter.ts";
 import { Queue } from "./queue.ts";

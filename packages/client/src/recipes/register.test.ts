@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
 import { Client } from "../client.ts";
 import type { Clock } from "../clock.ts";
-import { abortAfter, NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
+import { abortAfter, NO_FAULTS, FaultyNetwork, simulate } from "../../test/support/simulation.ts";
 import { register } from "./register.ts";
 
 const TTL = 6;

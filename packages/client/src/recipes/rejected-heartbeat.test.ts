@@ -3,7 +3,7 @@
 
 import { expect, test } from "vitest";
 import type { Client } from "../client.ts";
-import { NO_FAULTS, FaultyNetwork, simulate } from "../simulation.test.support.ts";
+import { NO_FAULTS, FaultyNetwork, simulate } from "../../test/support/simulation.ts";
 import { ClientError } from "../errors.ts";
 import { lock } from "./lock.ts";
 import { Queue } from "./queue.ts";

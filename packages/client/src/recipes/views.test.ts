@@ -2,8 +2,15 @@ import { expect, test, vi } from "vitest";
 import { z } from "zod";
 import { Cache, Client, TypedDirectory, TypedKey } from "../index.ts";
 import type { CacheChange } from "../index.ts";
-import { ScriptedServer, cut, instantClock, json, setEvent, text } from "../scripted-server.test.support.ts";
-import type { Step } from "../scripted-server.test.support.ts";
+import {
+  ScriptedServer,
+  cut,
+  instantClock,
+  json,
+  setEvent,
+  text,
+} from "../../test/support/scripted-server.ts";
+import type { Step } from "../../test/support/scripted-server.ts";
 import { startTestServer } from "../testing/index.ts";
 
 const until = (assertion: () => void): Promise<void> =>

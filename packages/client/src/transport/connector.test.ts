@@ -2,8 +2,8 @@ import net, { Socket, type LookupFunction } from "node:net";
 import { expect, test, vi } from "vitest";
 import { retryingConnector } from "./connector.ts";
 import { Client } from "../client.ts";
-import { FrozenServer } from "../frozen-server.test.support.ts";
-import { ScriptedServer, json, setEvent } from "../scripted-server.test.support.ts";
+import { FrozenServer } from "../../test/support/frozen-server.ts";
+import { ScriptedServer, json, setEvent } from "../../test/support/scripted-server.ts";
 
 test("connects to a slow server whose host name also has an unreachable address", async () => {
   await using server = await FrozenServer.start();

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { Client } from "../client.ts";
 import { CANCEL_TIMEOUT_MS } from "../recipes/reaper.ts";
-import { ScriptedServer, instantClock, json, setEvent, text } from "../scripted-server.test.support.ts";
-import type { Step } from "../scripted-server.test.support.ts";
+import { ScriptedServer, instantClock, json, setEvent, text } from "../../test/support/scripted-server.ts";
+import type { Step } from "../../test/support/scripted-server.ts";
 import { isRetryable } from "./retry.ts";
 
 const OK = json(setEvent("/a", "v", 7));

@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
 import { Client } from "../client.ts";
-import { ScriptedServer, json, setEvent, text } from "../scripted-server.test.support.ts";
+import { ScriptedServer, json, setEvent, text } from "../../test/support/scripted-server.ts";
 import { startTestServer } from "../testing/index.ts";
 import { Credentials } from "./credentials.ts";
 import { isRetryable } from "./retry.ts";

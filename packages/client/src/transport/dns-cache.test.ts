@@ -1,9 +1,9 @@
 import dns from "node:dns";
 import { expect, test, vi } from "vitest";
 import { Client } from "../client.ts";
-import { ScriptedServer, json, setEvent } from "../scripted-server.test.support.ts";
+import { ScriptedServer, json, setEvent } from "../../test/support/scripted-server.ts";
 import { sharedLookup } from "./dns-cache.ts";
-import { SimulatedTime } from "../simulation.test.support.ts";
+import { SimulatedTime } from "../../test/support/simulation.ts";
 
 /** Returns a shared lookup whose resolver takes `delayMs` and returns a new address for each query. */
 function lookupTaking(delayMs: number, error: Error | null = null) {

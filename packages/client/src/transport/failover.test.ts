@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { Client } from "../client.ts";
 import type { ClientOptions } from "../client-options.ts";
-import { setEvent } from "../scripted-server.test.support.ts";
-import { SimulatedTime } from "../simulation.test.support.ts";
+import { setEvent } from "../../test/support/scripted-server.ts";
+import { SimulatedTime } from "../../test/support/simulation.ts";
 import type { Transport, TransportRequest, TransportResponse } from "./transport.ts";
 
 /**

@@ -3,7 +3,7 @@
 import { Agent } from "undici";
 import { expect, test, vi } from "vitest";
 import { Client } from "../client.ts";
-import { ScriptedServer, cut, json, setEvent } from "../scripted-server.test.support.ts";
+import { ScriptedServer, cut, json, setEvent } from "../../test/support/scripted-server.ts";
 import { defaultSender } from "./default.web.ts";
 import { FetchTransport } from "./fetch-transport.ts";
 

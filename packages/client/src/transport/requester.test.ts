@@ -14,8 +14,8 @@ import {
   setEvent,
   silence,
   text,
-} from "../scripted-server.test.support.ts";
-import type { Step } from "../scripted-server.test.support.ts";
+} from "../../test/support/scripted-server.ts";
+import type { Step } from "../../test/support/scripted-server.ts";
 import { isRetryable } from "./retry.ts";
 
 const OK = json(setEvent("/a", "v", 7));

@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
 import { ClientError, EtcdError } from "../errors.ts";
-import { SimulatedTime } from "../simulation.test.support.ts";
+import { SimulatedTime } from "../../test/support/simulation.ts";
 import { retry } from "./retry.ts";
 
 test("a rejection does not hide an unknown outcome, even if an unsent attempt lies between them", async () => {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { Client } from "../client.ts";
-import { ManualClock, ScriptedServer, setEvent } from "../scripted-server.test.support.ts";
+import { ManualClock, ScriptedServer, setEvent } from "../../test/support/scripted-server.ts";
 import type { Transport } from "./transport.ts";
 
 describe("timeoutCovers", () => {

@@ -1,7 +1,7 @@
 import { Agent } from "undici";
 import { expect, test, vi } from "vitest";
 import { Client } from "../client.ts";
-import { ScriptedServer, json, setEvent } from "../scripted-server.test.support.ts";
+import { ScriptedServer, json, setEvent } from "../../test/support/scripted-server.ts";
 import { Cancellation } from "./sender.ts";
 import { PortableResponseHandler } from "./undici-response.ts";
 

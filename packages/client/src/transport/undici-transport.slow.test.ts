@@ -12,9 +12,9 @@ import { TLSSocket } from "node:tls";
 import { Agent } from "undici";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { Client } from "../client.ts";
-import { FrozenServer } from "../frozen-server.test.support.ts";
-import { ScriptedServer, json, setEvent } from "../scripted-server.test.support.ts";
-import type { Step } from "../scripted-server.test.support.ts";
+import { FrozenServer } from "../../test/support/frozen-server.ts";
+import { ScriptedServer, json, setEvent } from "../../test/support/scripted-server.ts";
+import type { Step } from "../../test/support/scripted-server.ts";
 import { isInstalled } from "../../../../testing/support/prerequisites.mjs";
 
 const EVENT = setEvent("/a", "v", 7);

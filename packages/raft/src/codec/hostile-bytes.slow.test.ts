@@ -3,7 +3,7 @@
 
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { pseudoRandom } from "../cluster.test.support.ts";
+import { pseudoRandom } from "../../test/support/cluster.ts";
 import { RaftError } from "../errors.ts";
 import { Message, MessageType } from "../message.ts";
 import { EMPTY_SNAPSHOT, EntryType, type Entry, type Snapshot } from "../types.ts";

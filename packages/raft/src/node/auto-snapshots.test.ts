@@ -6,7 +6,7 @@ import { ConfChangeType } from "../types.ts";
 import { MessageType } from "../message.ts";
 import { ProgressState } from "../progress.ts";
 import type { SnapshotPolicy } from "./auto-snapshots.ts";
-import { bytes, Cluster, LogMachine, TestDisk, text, type Member } from "./cluster.test.support.ts";
+import { bytes, Cluster, LogMachine, TestDisk, text, type Member } from "../../test/support/node-cluster.ts";
 
 type Numbers = Omit<SnapshotPolicy, "take" | "onError">;
 

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from "vitest";
-import { bytes, Cluster, text } from "./cluster.test.support.ts";
+import { bytes, Cluster, text } from "../../test/support/node-cluster.ts";
 
 async function three(): Promise<Cluster> {
   const group = new Cluster(3);

@@ -5,7 +5,7 @@ import { parseNodeId } from "../codec/index.ts";
 import { Message, MessageType } from "../message.ts";
 import { EntryType } from "../types.ts";
 import { systemClock } from "./clock.ts";
-import { bytes, Cluster, TestDisk, TICK_MS, type Member } from "./cluster.test.support.ts";
+import { bytes, Cluster, TestDisk, TICK_MS, type Member } from "../../test/support/node-cluster.ts";
 
 const ELECTION_TICKS = 10;
 

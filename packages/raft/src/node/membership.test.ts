@@ -3,7 +3,7 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 import { parseNodeId } from "../codec/index.ts";
 import { ConfChangeType, Role, type ConfState } from "../types.ts";
-import { bytes, Cluster, LogMachine, TestDisk, type Member } from "./cluster.test.support.ts";
+import { bytes, Cluster, LogMachine, TestDisk, type Member } from "../../test/support/node-cluster.ts";
 import type { NodeOptions } from "./options.ts";
 
 async function startWithLeader(

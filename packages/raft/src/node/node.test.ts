@@ -3,7 +3,7 @@ import { encodeConfChange, parseNodeId } from "../codec/index.ts";
 import { MemoryStorage } from "../memory-storage.ts";
 import { Message, MessageType } from "../message.ts";
 import { ConfChangeType, EntryType, Role, type NodeId } from "../types.ts";
-import { bytes, Cluster, TestDisk, text, TICK_MS, type Member } from "./cluster.test.support.ts";
+import { bytes, Cluster, TestDisk, text, TICK_MS, type Member } from "../../test/support/node-cluster.ts";
 import { systemClock } from "./clock.ts";
 import { MemoryStable } from "./memory-stable.ts";
 import { runNode } from "./node.ts";

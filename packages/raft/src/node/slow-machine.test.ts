@@ -3,7 +3,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { parseNodeId } from "../codec/index.ts";
 import { ConfChangeType, type ConfChange, type ConfState, type Entry, type Snapshot } from "../types.ts";
-import { bytes, Cluster, LogMachine, text, TICK_MS, type Member } from "./cluster.test.support.ts";
+import { bytes, Cluster, LogMachine, text, TICK_MS, type Member } from "../../test/support/node-cluster.ts";
 import type { AsyncStateMachine } from "./interfaces.ts";
 
 /** A state machine whose calls complete when the test releases them. */

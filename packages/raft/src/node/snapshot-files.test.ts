@@ -3,7 +3,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { Message, MessageType } from "../message.ts";
 import { EMPTY_CONF_STATE, type SnapshotMeta, type SnapshotSource } from "../types.ts";
-import { bytes, Cluster, readAll, TestDisk, text, type Member } from "./cluster.test.support.ts";
+import { bytes, Cluster, readAll, TestDisk, text, type Member } from "../../test/support/node-cluster.ts";
 import { WriteSerializer } from "./write-serializer.ts";
 import type { SnapshotRequest } from "./create-snapshot.ts";
 import type { SnapshotFiles } from "./interfaces.ts";

@@ -3,7 +3,7 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 import { MessageType, type Message } from "../message.ts";
 import type { NodeId } from "../types.ts";
-import { bytes, Cluster, text, type Member } from "./cluster.test.support.ts";
+import { bytes, Cluster, text, type Member } from "../../test/support/node-cluster.ts";
 import type { Transport } from "./interfaces.ts";
 
 /** Starts a leader that sends snapshots through `carry`, and a member that needs one. */

@@ -3,7 +3,7 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 import { parseNodeId } from "../codec/index.ts";
 import { ConfChangeType, EMPTY_CONF_STATE, type ConfState } from "../types.ts";
-import { bytes, Cluster, LogMachine, text, type Member } from "./cluster.test.support.ts";
+import { bytes, Cluster, LogMachine, text, type Member } from "../../test/support/node-cluster.ts";
 
 const votersOf = (...ids: string[]): ConfState => ({ ...EMPTY_CONF_STATE, voters: ids.map(parseNodeId) });
 

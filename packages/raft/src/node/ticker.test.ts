@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { Clock } from "./clock.ts";
-import { ManualClock } from "./cluster.test.support.ts";
+import { ManualClock } from "../../test/support/node-cluster.ts";
 import { Ticker } from "./ticker.ts";
 
 function ticker(clock: Clock): Ticker {

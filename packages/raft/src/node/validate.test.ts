@@ -3,7 +3,7 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 import { parseNodeId } from "../codec/index.ts";
 import { ConfChangeType, type ConfChange, type NodeId } from "../types.ts";
-import { bytes, Cluster, type Member } from "./cluster.test.support.ts";
+import { bytes, Cluster, type Member } from "../../test/support/node-cluster.ts";
 import type { NodeOptions } from "./options.ts";
 
 async function alone(): Promise<{ one: Cluster; member: Member }> {

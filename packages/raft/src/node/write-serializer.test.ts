@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { parseNodeId } from "../codec/index.ts";
 import { EMPTY_CONF_STATE, type Snapshot } from "../types.ts";
-import { TestDisk } from "./cluster.test.support.ts";
+import { TestDisk } from "../../test/support/node-cluster.ts";
 import { WriteSerializer } from "./write-serializer.ts";
 import type { SaveBatch } from "./interfaces.ts";
 

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
 import { parseNodeId } from "../codec/index.ts";
 import { MessageType } from "../message.ts";
-import { TestDisk } from "../node/cluster.test.support.ts";
+import { TestDisk } from "../../test/support/node-cluster.ts";
 import { systemClock } from "../node/index.ts";
 import { TestCluster } from "../testing/index.ts";
 import { CommandError, runReplica } from "./index.ts";
-import { Ledger } from "./ledger.test.support.ts";
+import { Ledger } from "../../test/support/ledger.ts";
 
 type Cluster = TestCluster<string, number, Ledger>;
 

@@ -2,7 +2,7 @@ import { expect, test, vi } from "vitest";
 import { parseNodeId } from "../codec/index.ts";
 import { MemoryStable, systemClock } from "../node/index.ts";
 import { runReplica, type Replica } from "./index.ts";
-import { Ledger } from "./ledger.test.support.ts";
+import { Ledger } from "../../test/support/ledger.ts";
 
 const PATIENT = { timeoutMs: 25_000 };
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { id } from "../cluster.test.support.ts";
+import { id } from "../../test/support/cluster.ts";
 import { decodeSnapshot, encodeSnapshot } from "./format.ts";
 import { utf8 } from "./json.ts";
 import { Membership } from "./membership.ts";

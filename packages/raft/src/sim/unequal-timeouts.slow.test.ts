@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { SIM_PROFILES } from "./profile.ts";
 import { simulate, type SimulationOptions } from "./simulation.ts";
-import { withTimeouts } from "./unequal-timeouts.test.support.ts";
+import { withTimeouts } from "../../test/support/unequal-timeouts.ts";
 
 const SEED_COUNT = 40;
 const ELECTION_TICKS = [10, 4, 10, 10, 10];

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { parseJson, utf8 } from "../replica/json.ts";
-import { Ledger } from "../replica/ledger.test.support.ts";
+import { Ledger } from "../../test/support/ledger.ts";
 import { checkMachine, TestCluster } from "./index.ts";
 
 function check(machine: () => Ledger, seed = 1): Promise<Ledger> {

@@ -7,7 +7,7 @@ import { sampled } from "../../../../testing/support/sampled.mjs";
 import { ConfChangeType, EntryType, parseNodeId } from "@kv/raft";
 import { encodeRequest } from "../entries/v2/request-codec.ts";
 import { newRequest, REQUEST_METHODS, type Request } from "../entries/v2/request.ts";
-import { A, B, Replica } from "./applier.test.support.ts";
+import { A, B, Replica } from "../../test/support/applier.ts";
 
 const BIGGEST = 2n ** 64n - 1n;
 

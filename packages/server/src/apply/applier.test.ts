@@ -3,7 +3,7 @@ import { ConfChangeType, EntryType, NONE, parseNodeId, type ConfChange } from "@
 import { encodeMemberContext, newMember } from "../cluster/member.ts";
 import { encodeRequest } from "../entries/v2/request-codec.ts";
 import { newRequest, type Request } from "../entries/v2/request.ts";
-import { A, B, Replica } from "./applier.test.support.ts";
+import { A, B, Replica } from "../../test/support/applier.ts";
 
 const FILE = { dir: false, value: "v", expiration: null, refresh: false };
 

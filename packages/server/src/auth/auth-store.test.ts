@@ -1,7 +1,7 @@
 import { setImmediate } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 import { EtcdError } from "@kv/store";
-import { MemoryServer } from "../http/testing/memory-server.ts";
+import { MemoryServer } from "../../test/support/http/memory-server.ts";
 import type { Request } from "../entries/v2/request.ts";
 import type { Result } from "../entries/v2/result.ts";
 import { AuthStore } from "./auth-store.ts";

@@ -1,8 +1,8 @@
 import { expect, test, vi } from "vitest";
-import { MemoryServer } from "../http/testing/memory-server.ts";
-import { fakeRequest } from "../http/testing/fake-request.ts";
+import { MemoryServer } from "../../test/support/http/memory-server.ts";
+import { fakeRequest } from "../../test/support/http/fake-request.ts";
 import { clientIdentity, hasUnverifiedLogin } from "../runtime/client-identity.ts";
-import { rememberingLogger } from "../server.test.support.ts";
+import { rememberingLogger } from "../../test/support/server.ts";
 import { AuthStore } from "./auth-store.ts";
 import { AuthFailureLog } from "./failure-log.ts";
 import { Authorizer } from "./authorizer.ts";

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { silentLogger } from "../http/testing/silent-logger.ts";
+import { silentLogger } from "../../test/support/http/silent-logger.ts";
 import type { LogFields, Logger } from "../runtime/logger.ts";
-import { rememberingLogger } from "../server.test.support.ts";
+import { rememberingLogger } from "../../test/support/server.ts";
 import { AuthFailureLog } from "./failure-log.ts";
 
 const from = (address: string) => ({ remote: { address } });

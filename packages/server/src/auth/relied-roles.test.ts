@@ -2,7 +2,7 @@ import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { sampled } from "../../../../testing/support/sampled.mjs";
 import { newRequest } from "../entries/v2/request.ts";
-import { put, V3Client } from "../http/v3/client.test.support.ts";
+import { put, V3Client } from "../../test/support/http/v3-client.ts";
 
 const USER = "/2/users/alice";
 const KEYS = ["/a", "/a/x", "/a/x/y", "/b"];

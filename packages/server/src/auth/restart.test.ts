@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { clientHandler } from "../http/client-handler.ts";
-import { fakeRequest } from "../http/testing/fake-request.ts";
-import { silentLogger as logger } from "../http/testing/silent-logger.ts";
+import { fakeRequest } from "../../test/support/http/fake-request.ts";
+import { silentLogger as logger } from "../../test/support/http/silent-logger.ts";
 import { createServer } from "../server.ts";
-import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
+import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../../test/support/server.ts";
 
 test("denies a guest whose request arrives before the WAL has enabled authentication again", async () => {
   await using directory = await temporaryDirectory();

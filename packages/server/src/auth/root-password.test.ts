@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { MemoryServer } from "../http/testing/memory-server.ts";
+import { MemoryServer } from "../../test/support/http/memory-server.ts";
 import type { ReadinessLevel, Readiness } from "../api/server-api.ts";
 import { AuthStore } from "./auth-store.ts";
 import { Passwords, type Bcrypt } from "./passwords.ts";

@@ -3,8 +3,8 @@ import type { AddressInfo } from "node:net";
 import { EMPTY_CONF_STATE, Message, MessageType, NONE } from "@kv/raft";
 import { encodeMessage } from "@kv/raft/codec";
 import { expect, test } from "vitest";
-import { fakeRequest } from "../http/testing/fake-request.ts";
-import { newStore } from "../maintenance/etcd-snapshot.test.support.ts";
+import { fakeRequest } from "../../test/support/http/fake-request.ts";
+import { newStore } from "../../test/support/etcd-snapshot.ts";
 import { createServer } from "../server.ts";
 import {
   advanceUntil,
@@ -13,7 +13,7 @@ import {
   rememberingLogger,
   StoppableDisk,
   temporaryDirectory,
-} from "../server.test.support.ts";
+} from "../../test/support/server.ts";
 import { checkTakeoverMtls } from "./takeover-mtls.ts";
 import { recordTakeover } from "./takeover-record.ts";
 

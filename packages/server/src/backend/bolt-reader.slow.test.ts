@@ -2,7 +2,7 @@ import { readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
-import { temporaryDirectory } from "../server.test.support.ts";
+import { temporaryDirectory } from "../../test/support/server.ts";
 import { readBolt } from "./bolt-reader.ts";
 import { readV3Database } from "./cluster-metadata.ts";
 

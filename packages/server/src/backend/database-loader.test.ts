@@ -15,7 +15,7 @@ import {
   set,
   snapshotOf,
   type Buckets,
-} from "../maintenance/etcd-snapshot.test.support.ts";
+} from "../../test/support/etcd-snapshot.ts";
 import { allocate, budgetBytes, limitsFor } from "../memory/allocation.ts";
 import { usesShortScale } from "../replication/index-floor.ts";
 import { loadEtcdDatabase, mayHaveV3Data, type LoadOptions } from "./database-loader.ts";

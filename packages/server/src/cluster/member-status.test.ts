@@ -1,6 +1,6 @@
 import process from "node:process";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { MemoryServer } from "../http/testing/memory-server.ts";
+import { MemoryServer } from "../../test/support/http/memory-server.ts";
 import { memberStatus, parseMemberStatus } from "./member-status.ts";
 
 test("a member reports its status even if its current RSS is unavailable", () => {

@@ -3,9 +3,14 @@
 import type { NodeId } from "@kv/raft";
 import { expect, test } from "vitest";
 import { withDefaults, type ServerConfig } from "../config/config.ts";
-import { bodyOf, fakeRequest } from "../http/testing/fake-request.ts";
+import { bodyOf, fakeRequest } from "../../test/support/http/fake-request.ts";
 import { createServer } from "../server.ts";
-import { rememberingLogger, startSingle, temporaryDirectory, advanceUntil } from "../server.test.support.ts";
+import {
+  rememberingLogger,
+  startSingle,
+  temporaryDirectory,
+  advanceUntil,
+} from "../../test/support/server.ts";
 
 const OTHER = ["http://127.0.0.1:3"];
 

@@ -1,6 +1,6 @@
 import { parseNodeId } from "@kv/raft/codec";
 import { expect, test } from "vitest";
-import { MemoryServer } from "../http/testing/memory-server.ts";
+import { MemoryServer } from "../../test/support/http/memory-server.ts";
 import { memberStatus } from "./member-status.ts";
 import { findReplicating, isReplicating, type ReplicationProbeDeps } from "./replication-probe.ts";
 

@@ -1,7 +1,7 @@
 import { pathsOf, reopenStorage } from "@kv/wal";
 import { expect, test } from "vitest";
 import { VERSION_CHECK_INTERVAL_MS } from "../config/config.ts";
-import { advanceUntil, memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
+import { advanceUntil, memberConfig, startSingle, temporaryDirectory } from "../../test/support/server.ts";
 
 test.for([true, false])("resumes an upgrade only if it has marked the WAL (marked: %s)", async (isMarked) => {
   await using directory = await temporaryDirectory();

@@ -2,7 +2,12 @@
 
 import { expect, test } from "vitest";
 import { createServer } from "../server.ts";
-import { rememberingLogger, memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
+import {
+  rememberingLogger,
+  memberConfig,
+  startSingle,
+  temporaryDirectory,
+} from "../../test/support/server.ts";
 
 test("with strictReconfigCheck a change that would lose quorum is rejected before it is proposed", async () => {
   await using directory = await temporaryDirectory();

@@ -6,7 +6,7 @@ import {
   rememberingLogger,
   startSingle,
   temporaryDirectory,
-} from "../server.test.support.ts";
+} from "../../test/support/server.ts";
 import { createMemoryServer } from "../server.ts";
 import { requireFeatureLevel } from "./feature-level.ts";
 

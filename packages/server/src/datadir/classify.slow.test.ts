@@ -8,7 +8,7 @@ import { ETCD3_RECORDINGS, unpackRecording } from "../../../../testing/support/e
 import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import type { ServerConfig } from "../config/config.ts";
 import { StartError } from "../errors/fatal-errors.ts";
-import { memberConfig, temporaryDirectory } from "../server.test.support.ts";
+import { memberConfig, temporaryDirectory } from "../../test/support/server.ts";
 import { classify } from "./classify.ts";
 import { inspect } from "./inspect.ts";
 

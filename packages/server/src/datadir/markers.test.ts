@@ -2,7 +2,7 @@ import { mkdir, rename } from "node:fs/promises";
 import { join } from "node:path";
 import { nodeFileSystem } from "@kv/wal";
 import { expect, test } from "vitest";
-import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
+import { memberConfig, startSingle, temporaryDirectory } from "../../test/support/server.ts";
 import { findReplacementMarker } from "./markers.ts";
 
 const SWITCH = { replaceEtcd3: true, initialFeatureLevel: 2 } as const;

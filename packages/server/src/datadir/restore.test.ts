@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { NAMESPACES } from "../cluster/cluster.ts";
 import { clusterVersionAt } from "../config/feature-level.ts";
 import { newRequest, VERSION_PATH } from "../entries/v2/request.ts";
-import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
+import { memberConfig, startSingle, temporaryDirectory } from "../../test/support/server.ts";
 import { encodeBackup } from "../maintenance/backup-format.ts";
 import { restoreBackup, type RestoreOptions } from "./restore.ts";
 

@@ -11,7 +11,7 @@ import {
   StoppableDisk,
   temporaryDirectory,
   advanceUntil,
-} from "../server.test.support.ts";
+} from "../../test/support/server.ts";
 
 const THREE = "main=http://127.0.0.1:1,b=http://127.0.0.1:3,c=http://127.0.0.1:4";
 

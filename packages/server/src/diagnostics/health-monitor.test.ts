@@ -1,7 +1,7 @@
 import { NONE, parseNodeId, type NodeId } from "@kv/raft";
 import { expect, test } from "vitest";
 import type { Member } from "../api/server-api.ts";
-import { rememberingLogger } from "../server.test.support.ts";
+import { rememberingLogger } from "../../test/support/server.ts";
 import { DurationHistogram, type ServerMetrics } from "../stats/metrics.ts";
 import { HealthMonitor, type HealthMonitorDeps } from "./health-monitor.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { advanceUntil, memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
+import { advanceUntil, memberConfig, startSingle, temporaryDirectory } from "../../test/support/server.ts";
 import { withDefaults } from "../config/config.ts";
 import { shortRetention } from "./setting-checks.ts";
 

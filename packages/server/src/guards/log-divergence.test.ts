@@ -5,7 +5,7 @@ import { EntryType, MemoryStorage, Message, MessageType, NONE, parseNodeId } fro
 import { nodeFileSystem, pathsOf } from "@kv/wal";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { systemClock } from "../runtime/clock.ts";
-import { memberConfig, rememberingLogger, temporaryDirectory } from "../server.test.support.ts";
+import { memberConfig, rememberingLogger, temporaryDirectory } from "../../test/support/server.ts";
 import { hashOf } from "./log-digest.ts";
 import { DivergenceCheck, type DivergenceContext } from "./log-divergence.ts";
 import { openLogId } from "../datadir/markers.ts";

@@ -1,11 +1,16 @@
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { parseNodeId } from "@kv/raft/codec";
-import { checkedHandler } from "./testing/leak-check.test.support.ts";
+import { checkedHandler } from "../../test/support/http/leak-check.ts";
 import { KeyMetrics } from "./v2/keys/key-metrics.ts";
-import { bodyOf, fakeRequest, headerOf, type FakeRequestOptions } from "./testing/fake-request.ts";
-import { MemoryServer } from "./testing/memory-server.ts";
-import { silentLogger } from "./testing/silent-logger.ts";
+import {
+  bodyOf,
+  fakeRequest,
+  headerOf,
+  type FakeRequestOptions,
+} from "../../test/support/http/fake-request.ts";
+import { MemoryServer } from "../../test/support/http/memory-server.ts";
+import { silentLogger } from "../../test/support/http/silent-logger.ts";
 
 const NOW = 1_795_000_000_000_000_000n;
 

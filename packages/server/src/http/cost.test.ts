@@ -4,9 +4,9 @@
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { afterEach, beforeEach, expect, test, vi, type MockInstance } from "vitest";
 import { clientHandler } from "./client-handler.ts";
-import { bodyOf, fakeRequest, type FakeRequestOptions } from "./testing/fake-request.ts";
-import { MemoryServer } from "./testing/memory-server.ts";
-import { silentLogger } from "./testing/silent-logger.ts";
+import { bodyOf, fakeRequest, type FakeRequestOptions } from "../../test/support/http/fake-request.ts";
+import { MemoryServer } from "../../test/support/http/memory-server.ts";
+import { silentLogger } from "../../test/support/http/silent-logger.ts";
 
 const SIZE = 100_000;
 const STRAY = "\xff".repeat(SIZE);

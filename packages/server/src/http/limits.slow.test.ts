@@ -2,13 +2,13 @@
 // memory.
 
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { checkedHandler } from "./testing/leak-check.test.support.ts";
+import { checkedHandler } from "../../test/support/http/leak-check.ts";
 import type { Listener } from "./engine/engine.ts";
 import { listenKv } from "./engine/kv/kv.ts";
 import { listenNode } from "./engine/node/node.ts";
-import { RawConnection } from "./testing/raw-connection.ts";
-import { silentLogger } from "./testing/silent-logger.ts";
-import { startedServer } from "./testing/started-server.ts";
+import { RawConnection } from "../../test/support/http/raw-connection.ts";
+import { silentLogger } from "../../test/support/http/silent-logger.ts";
+import { startedServer } from "../../test/support/http/started-server.ts";
 import type { EtcdServer } from "../server.ts";
 
 const FORM_SIZE_MAX_BYTES = 10_485_760;

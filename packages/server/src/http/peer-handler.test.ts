@@ -2,7 +2,7 @@ import { expect, test, vi } from "vitest";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { parseNodeId } from "@kv/raft/codec";
 import { peerHandler } from "./peer-handler.ts";
-import { bodyOf, fakeRequest, headerOf } from "./testing/fake-request.ts";
+import { bodyOf, fakeRequest, headerOf } from "../../test/support/http/fake-request.ts";
 
 const transport = vi.fn<HttpHandler>(() => ({ status: 204, headers: [], body: null }));
 const server = {

@@ -3,8 +3,8 @@ import { rawFormOf, RawValue } from "@kv/store/internal";
 import { expect, test, vi } from "vitest";
 import { limitChangeLog, withDefaults } from "../config/config.ts";
 import { newRequest } from "../entries/v2/request.ts";
-import { TestApi } from "./testing/api.test.support.ts";
-import { bodyOf, fakeRequest } from "./testing/fake-request.ts";
+import { TestApi } from "../../test/support/http/api.ts";
+import { bodyOf, fakeRequest } from "../../test/support/http/fake-request.ts";
 
 const PATTERN = '\udcff"é€😀\udc80\n';
 const FILES = { short: PATTERN.repeat(30), long: PATTERN.repeat(3_000), huge: PATTERN.repeat(40_000) };

@@ -8,10 +8,10 @@ import type { Engine } from "./engine/engine.ts";
 import { listenKv } from "./engine/kv/kv.ts";
 import { listenNode } from "./engine/node/node.ts";
 import { clientHandler } from "./client-handler.ts";
-import { listenThroughHttp2 } from "./testing/http2-bridge.test.support.ts";
-import { fakeProcess } from "./testing/fake-process.ts";
-import { silentLogger } from "./testing/silent-logger.ts";
-import { startedServer } from "./testing/started-server.ts";
+import { listenThroughHttp2 } from "../../test/support/http/http2-bridge.ts";
+import { fakeProcess } from "../../test/support/http/fake-process.ts";
+import { silentLogger } from "../../test/support/http/silent-logger.ts";
+import { startedServer } from "../../test/support/http/started-server.ts";
 
 interface RecordedCase {
   readonly theme: string;

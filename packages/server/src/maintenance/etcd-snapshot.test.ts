@@ -22,7 +22,7 @@ import {
   snapshotOf,
   withChecksum,
   type Buckets,
-} from "./etcd-snapshot.test.support.ts";
+} from "../../test/support/etcd-snapshot.ts";
 
 /** The last one has the ID that a TTL of 60 seconds would otherwise get. */
 const LEASES = ["ff000000000000a1", "00000000000000a2", "6b7600000000003c"] as const;

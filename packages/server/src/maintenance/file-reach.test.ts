@@ -6,7 +6,7 @@ import { createStorage, nodeFileSystem, pathsOf } from "@kv/wal";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { encodeSync } from "../entries/v2/request-codec.ts";
 import { systemClock } from "../runtime/clock.ts";
-import { temporaryDirectory } from "../server.test.support.ts";
+import { temporaryDirectory } from "../../test/support/server.ts";
 import { FileReach } from "./file-reach.ts";
 
 const id = parseNodeId("a");

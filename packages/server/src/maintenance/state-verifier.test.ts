@@ -3,7 +3,7 @@ import { Store } from "@kv/store";
 import { expect, test } from "vitest";
 import { NAMESPACES } from "../cluster/cluster.ts";
 import { newMember } from "../cluster/member.ts";
-import { advanceUntil, ManualClock, rememberingLogger, StoppableDisk } from "../server.test.support.ts";
+import { advanceUntil, ManualClock, rememberingLogger, StoppableDisk } from "../../test/support/server.ts";
 import { StateVerifier } from "./state-verifier.ts";
 
 const FILE = { dir: false, value: "v", expiration: null, refresh: false };

@@ -9,7 +9,7 @@ import {
   StoppableDisk,
   temporaryDirectory,
   advanceUntil,
-} from "../server.test.support.ts";
+} from "../../test/support/server.ts";
 
 const [CLUSTER, ANOTHER] = ["5e9009d684e07c95", "5e9009d684e07c96"];
 

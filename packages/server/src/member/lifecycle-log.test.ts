@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
 import { LifecycleLog } from "./lifecycle-log.ts";
 import type { Logger } from "../runtime/logger.ts";
-import { rememberingLogger } from "../server.test.support.ts";
+import { rememberingLogger } from "../../test/support/server.ts";
 
 test("a fatal error is logged with its whole cause chain", () => {
   const error = vi.fn<Logger["error"]>();

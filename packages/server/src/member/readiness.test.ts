@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { ManualClock } from "../server.test.support.ts";
+import { ManualClock } from "../../test/support/server.ts";
 import { StartReadiness } from "./readiness.ts";
 
 const never = new AbortController().signal;

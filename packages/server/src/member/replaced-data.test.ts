@@ -11,7 +11,7 @@ import { PowerLossModel } from "../../../../testing/support/power-loss.mjs";
 import type { Member } from "../api/server-api.ts";
 import type { MemberReport } from "../cluster/peer-reports.ts";
 import { systemClock } from "../runtime/clock.ts";
-import { memberConfig, rememberingLogger } from "../server.test.support.ts";
+import { memberConfig, rememberingLogger } from "../../test/support/server.ts";
 import { pollSuccessor, setAsideIfReplaced } from "./replaced-data.ts";
 
 const member = (id: string): Member =>

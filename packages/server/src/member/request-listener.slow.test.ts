@@ -12,7 +12,7 @@ import { text } from "node:stream/consumers";
 import { createGzip } from "node:zlib";
 import { expect, test, vi } from "vitest";
 import { createServer, type EtcdServer } from "../server.ts";
-import { rememberingLogger, temporaryDirectory } from "../server.test.support.ts";
+import { rememberingLogger, temporaryDirectory } from "../../test/support/server.ts";
 import { requestListener } from "./request-listener.ts";
 
 interface App extends AsyncDisposable {

@@ -7,7 +7,7 @@ import { IdGenerator } from "../propose/id-generator.ts";
 import { newMember } from "../cluster/member.ts";
 import { Proposals } from "../propose/proposals.ts";
 import { decodeRequest } from "../entries/v2/request-codec.ts";
-import { rememberingLogger } from "../server.test.support.ts";
+import { rememberingLogger } from "../../test/support/server.ts";
 import { pendingInitialLevel, VersionMonitor } from "./version-monitor.ts";
 import { clusterVersionOf, isLowerRelease, isVersion } from "../cluster/versions.ts";
 

@@ -5,7 +5,7 @@ import { newTxnRequest } from "../entries/txn/txn-request.ts";
 import { PUT_REQUEST } from "../entries/v3/key-messages.ts";
 import { newV3Request } from "../entries/v3/v3-request.ts";
 import type { Proposal } from "../entries/kinds.ts";
-import { gateOf } from "./admission-gate.test.support.ts";
+import { gateOf } from "../../test/support/admission-gate.ts";
 import { budgetBytes, retainedLimitBytes } from "./allocation.ts";
 import type { ProcessLimits } from "./process-limits.ts";
 import { quotaWrites } from "./quota-table.ts";

@@ -13,7 +13,7 @@ import { checkTxn, DEFAULT_LIMITS } from "../entries/v3/v3-limits.ts";
 import { newV3Request, type V3Request } from "../entries/v3/v3-request.ts";
 import { V3Error } from "../errors/v3-error.ts";
 import { escapeBytes } from "../entries/write-cost.ts";
-import { gateOf } from "./admission-gate.test.support.ts";
+import { gateOf } from "../../test/support/admission-gate.ts";
 import { freedByRanges } from "./range-credit.ts";
 import { escapeGrowth, growthBound, subtreeGrowth } from "./subtree-growth.ts";
 

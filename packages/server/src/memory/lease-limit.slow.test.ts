@@ -1,6 +1,6 @@
 import { LEASE_LIMITS, type Store } from "@kv/store";
 import { expect, test, vi } from "vitest";
-import { startedServer } from "../http/testing/started-server.ts";
+import { startedServer } from "../../test/support/http/started-server.ts";
 import { allocate, budgetBytes, limitsFor } from "./allocation.ts";
 import { keysBytesFor, leaseLimit } from "./lease-limit.ts";
 import { processLimits } from "./process-limits.ts";

@@ -1,6 +1,6 @@
 import { parseNodeId } from "@kv/raft/codec";
 import { expect, test } from "vitest";
-import { rememberingLogger } from "../server.test.support.ts";
+import { rememberingLogger } from "../../test/support/server.ts";
 import { PeerBudgets } from "./peer-budgets.ts";
 
 const PEER = parseNodeId("2");

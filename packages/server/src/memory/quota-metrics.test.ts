@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { set, TestApi } from "../http/testing/api.test.support.ts";
+import { set, TestApi } from "../../test/support/http/api.ts";
 
 test("names the fullest and the rejecting directories, and no others", async () => {
   await using api = await TestApi.start();

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { rememberingLogger } from "../server.test.support.ts";
+import { rememberingLogger } from "../../test/support/server.ts";
 import { requestLimiter } from "./request-limiter.ts";
 
 const MIB = 2 ** 20;

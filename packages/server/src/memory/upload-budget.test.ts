@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { ManualClock } from "../server.test.support.ts";
+import { ManualClock } from "../../test/support/server.ts";
 import { UploadBudget } from "./upload-budget.ts";
 
 const newUpload = (caller = "ann") => ({ caller, evict: vi.fn<() => void>() });

@@ -5,7 +5,7 @@ import { kindOf, type Proposal } from "../entries/kinds.ts";
 import { decodeTxnRequest } from "../entries/txn/txn-codec.ts";
 import { newTxnRequest } from "../entries/txn/txn-request.ts";
 import { newV3Request } from "../entries/v3/v3-request.ts";
-import { TestApi } from "../http/testing/api.test.support.ts";
+import { TestApi } from "../../test/support/http/api.ts";
 import { LeaseExpirer } from "./lease-expirer.ts";
 
 const ID = "0000000000000001";

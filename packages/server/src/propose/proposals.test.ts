@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { parseNodeId } from "@kv/raft";
 import { ListenerClosingError } from "@kv/rafthttp/http";
 import { StoreEvent } from "@kv/store";
-import { gateOf } from "../memory/admission-gate.test.support.ts";
+import { gateOf } from "../../test/support/admission-gate.ts";
 import { IdGenerator } from "./id-generator.ts";
 import { Proposals, type ProposalsDeps } from "./proposals.ts";
 import { decodeRequest } from "../entries/v2/request-codec.ts";

@@ -14,7 +14,7 @@ import { newRequest, type Request } from "../entries/v2/request.ts";
 import { PUT_REQUEST } from "../entries/v3/key-messages.ts";
 import { newV3Request } from "../entries/v3/v3-request.ts";
 import { withRejection } from "../errors/rejection.ts";
-import { gateOf } from "../memory/admission-gate.test.support.ts";
+import { gateOf } from "../../test/support/admission-gate.ts";
 import { quotaWrites } from "../memory/quota-table.ts";
 import { cancelledError } from "../propose/cancellation.ts";
 import { IdGenerator } from "../propose/id-generator.ts";

@@ -3,7 +3,7 @@ import { parseNodeId } from "@kv/raft";
 import type { PeerProtocol } from "@kv/rafthttp";
 import { expect, test } from "vitest";
 import { CompatMode } from "./compat-mode.ts";
-import { rememberingLogger } from "../server.test.support.ts";
+import { rememberingLogger } from "../../test/support/server.ts";
 
 const [B, C] = ["b", "c"].map(parseNodeId) as [NodeId, NodeId];
 

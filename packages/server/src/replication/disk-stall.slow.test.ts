@@ -11,7 +11,7 @@ import {
   rememberingLogger,
   StoppableDisk,
   temporaryDirectory,
-} from "../server.test.support.ts";
+} from "../../test/support/server.ts";
 
 const NAMES = ["a", "b", "c"];
 const QUICK = { heartbeatMs: 20, electionMs: 200 };

@@ -11,9 +11,9 @@ import type { ServerConfig } from "../config/config.ts";
 import { encodeBackup } from "../maintenance/backup-format.ts";
 import { restoreBackup, restoreWith } from "../datadir/restore.ts";
 import { newRequest } from "../entries/v2/request.ts";
-import { silentLogger } from "../http/testing/silent-logger.ts";
+import { silentLogger } from "../../test/support/http/silent-logger.ts";
 import { createServer } from "../server.ts";
-import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
+import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../../test/support/server.ts";
 import { INDEX_BUMP, indexFloorAt, markShortScale } from "./index-floor.ts";
 
 const BACKUP = join(import.meta.dirname, "../../fixtures/4eaf3b2b/level-1/kv.backup");

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { NONE, parseNodeId, type NodeId, type ProgressStatus } from "@kv/raft";
-import { ManualClock } from "../server.test.support.ts";
+import { ManualClock } from "../../test/support/server.ts";
 import { Wait } from "../propose/wait.ts";
 import { prepareShutdown, type LeaderTransferDeps } from "./leader-transfer.ts";
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { parseNodeId } from "@kv/raft";
 import { newMember } from "../cluster/member.ts";
-import { rememberingLogger } from "../server.test.support.ts";
+import { rememberingLogger } from "../../test/support/server.ts";
 import { Peers } from "./peers.ts";
 
 const [OWN, OTHER] = [parseNodeId("a"), parseNodeId("b")];

@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { nodeFileSystem, pathsOf, readLog } from "@kv/wal";
 import { decodeRequest } from "../entries/v2/request-codec.ts";
 import { newRequest } from "../entries/v2/request.ts";
-import { memberConfig, ManualClock, startSingle, temporaryDirectory } from "../server.test.support.ts";
+import { memberConfig, ManualClock, startSingle, temporaryDirectory } from "../../test/support/server.ts";
 
 test("does not reuse request IDs after a restart with the same clock time", async () => {
   await using directory = await temporaryDirectory();

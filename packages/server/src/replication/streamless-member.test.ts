@@ -14,7 +14,7 @@ import {
   StoppableDisk,
   temporaryDirectory,
   advanceUntil,
-} from "../server.test.support.ts";
+} from "../../test/support/server.ts";
 
 test("falls back to plain votes after a long election if a kv peer opens no stream", async () => {
   const received: MessageType[] = [];

@@ -7,7 +7,7 @@ import { expect, test } from "vitest";
 import { Message, MessageType, NONE } from "@kv/raft";
 import { decodeMessage, encodeMessage } from "@kv/raft/codec";
 import { isStream, type StreamBody } from "../http/engine/response-body.ts";
-import { fakeRequest } from "../http/testing/fake-request.ts";
+import { fakeRequest } from "../../test/support/http/fake-request.ts";
 import { createServer } from "../server.ts";
 import {
   memberConfig,
@@ -16,7 +16,7 @@ import {
   StoppableDisk,
   temporaryDirectory,
   advanceUntil,
-} from "../server.test.support.ts";
+} from "../../test/support/server.ts";
 
 const LENGTH_BYTES = 8;
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { every, systemClock } from "./clock.ts";
-import { ManualClock } from "../server.test.support.ts";
+import { ManualClock } from "../../test/support/server.ts";
 
 test("unixNanos is strictly increasing and follows the system clock", () => {
   const before = BigInt(Date.now()) * 1_000_000n;

@@ -18,7 +18,7 @@ import {
   rememberingLogger,
   startSingle,
   temporaryDirectory,
-} from "../server.test.support.ts";
+} from "../../test/support/server.ts";
 
 /** Starts a peer that serves fixed bodies at /members and /version. */
 async function fakePeer(

@@ -8,7 +8,7 @@ import { describe, expect, test } from "vitest";
 import { NAMESPACES } from "../cluster/cluster.ts";
 import { encodeRequest } from "../entries/v2/request-codec.ts";
 import { newRequest, VERSION_PATH } from "../entries/v2/request.ts";
-import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
+import { memberConfig, startSingle, temporaryDirectory } from "../../test/support/server.ts";
 
 const ID = parseNodeId("a");
 const VERSION = "100.4.0";

@@ -10,7 +10,7 @@ import {
 import { PowerLossModel } from "../../../../testing/support/power-loss.mjs";
 import type { ServerConfig } from "../config/config.ts";
 import { inspect } from "../datadir/inspect.ts";
-import { memberConfig, startContext, startSingle } from "../server.test.support.ts";
+import { memberConfig, startContext, startSingle } from "../../test/support/server.ts";
 import { convertRestored } from "./etcdutl-restore.ts";
 
 const SMALL_WAL = { walSegmentBytes: 65_536 };

@@ -11,7 +11,7 @@ import { systemHosts } from "@kv/rafthttp";
 import { encodeMemberContext, newMember } from "../cluster/member.ts";
 import type { ServerConfig } from "../config/config.ts";
 import type { Member } from "../api/server-api.ts";
-import { memberConfig, startContext, temporaryDirectory } from "../server.test.support.ts";
+import { memberConfig, startContext, temporaryDirectory } from "../../test/support/server.ts";
 import type { StartContext } from "./context.ts";
 import { mayForceNewCluster } from "./force-check.ts";
 import { updateForceMarker } from "../datadir/markers.ts";

@@ -14,7 +14,7 @@ import {
   StoppableDisk,
   temporaryDirectory,
   advanceUntil,
-} from "../server.test.support.ts";
+} from "../../test/support/server.ts";
 
 /** Wraps `files` to report the size of a file at each fsync. */
 function measured(files: FileSystem, onSynced: (sizeBytes: number) => void): FileSystem {

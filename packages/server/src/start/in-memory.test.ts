@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { newRequest } from "../entries/v2/request.ts";
 import { createMemoryServer, type EtcdServer } from "../server.ts";
-import { ManualClock, rememberingLogger } from "../server.test.support.ts";
+import { ManualClock, rememberingLogger } from "../../test/support/server.ts";
 
 async function start(clock: ManualClock, lines: string[] = []): Promise<EtcdServer> {
   const config = { name: "one", advertiseClientUrls: ["http://127.0.0.1:2"] };

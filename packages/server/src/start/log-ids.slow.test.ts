@@ -15,7 +15,7 @@ import {
   startContext,
   startSingle,
   temporaryDirectory,
-} from "../server.test.support.ts";
+} from "../../test/support/server.ts";
 
 const BACKUP = join(import.meta.dirname, "../../fixtures/1.3.0/level-2/kv.backup");
 const TAKEOVER = { replaceEtcd3: true, enableV2: true };

@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { memberConfig, startContext } from "../server.test.support.ts";
+import { memberConfig, startContext } from "../../test/support/server.ts";
 import { waitForNames } from "./wait-for-dns.ts";
 import { planNewCluster } from "./new-cluster.ts";
 

@@ -7,7 +7,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { z } from "zod";
 import { PowerLossModel } from "../../../../testing/support/power-loss.mjs";
 import { newRequest } from "../entries/v2/request.ts";
-import { memberConfig, startContext, startSingle } from "../server.test.support.ts";
+import { memberConfig, startContext, startSingle } from "../../test/support/server.ts";
 import { updateForceMarker } from "../datadir/markers.ts";
 import { StateFile } from "../datadir/state-file.ts";
 

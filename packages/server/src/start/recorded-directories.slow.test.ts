@@ -11,8 +11,8 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import type { ServerConfig } from "../config/config.ts";
 import { clientHandler } from "../http/client-handler.ts";
-import { bodyOf, fakeRequest, headerOf } from "../http/testing/fake-request.ts";
-import { silentLogger } from "../http/testing/silent-logger.ts";
+import { bodyOf, fakeRequest, headerOf } from "../../test/support/http/fake-request.ts";
+import { silentLogger } from "../../test/support/http/silent-logger.ts";
 import { createServer } from "../server.ts";
 import {
   memberConfig,
@@ -22,7 +22,7 @@ import {
   temporaryDirectory,
   advanceUntil,
   type TestMember,
-} from "../server.test.support.ts";
+} from "../../test/support/server.ts";
 
 const FIXTURES = join(
   process.env["KV_FIXTURES"] ?? join(import.meta.dirname, "../../../../conformance/fixtures"),

@@ -9,11 +9,11 @@ import { nodeFileSystem } from "@kv/wal";
 import { expect, test } from "vitest";
 import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import { clientHandler } from "../http/client-handler.ts";
-import { bodyOf, fakeRequest } from "../http/testing/fake-request.ts";
-import { silentLogger } from "../http/testing/silent-logger.ts";
+import { bodyOf, fakeRequest } from "../../test/support/http/fake-request.ts";
+import { silentLogger } from "../../test/support/http/silent-logger.ts";
 import { readEtcdSnapshot } from "../maintenance/etcd-snapshot.ts";
 import { restoreBackup, restoreState } from "../datadir/restore.ts";
-import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
+import { memberConfig, startSingle, temporaryDirectory } from "../../test/support/server.ts";
 import { findReplacementMarker } from "../datadir/markers.ts";
 
 const FIXTURES = join(import.meta.dirname, "../../fixtures");

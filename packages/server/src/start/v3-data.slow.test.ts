@@ -2,7 +2,7 @@ import { readdirSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
-import { memberConfig, startSingle, temporaryDirectory } from "../server.test.support.ts";
+import { memberConfig, startSingle, temporaryDirectory } from "../../test/support/server.ts";
 
 const FIXTURES = join(import.meta.dirname, "../../../../conformance/fixtures/disk");
 const LARGE_WAL = { timeout: 60_000 };

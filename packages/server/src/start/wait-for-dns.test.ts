@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
 import { systemHosts } from "@kv/rafthttp";
-import { rememberingLogger } from "../server.test.support.ts";
+import { rememberingLogger } from "../../test/support/server.ts";
 import { waitForNames } from "./wait-for-dns.ts";
 
 const URLS = ["http://b.example:2380", "http://c.example:2380"];

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { NONE, parseNodeId, type NodeId } from "@kv/raft";
-import { ManualClock } from "../server.test.support.ts";
+import { ManualClock } from "../../test/support/server.ts";
 import { RateWindow } from "./rate-window.ts";
 import { Stats } from "./stats.ts";
 

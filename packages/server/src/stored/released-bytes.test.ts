@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { nodeFileSystem, pathsOf, reopenStorage } from "@kv/wal";
 import { expect, test } from "vitest";
 import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
-import { temporaryDirectory } from "../server.test.support.ts";
+import { temporaryDirectory } from "../../test/support/server.ts";
 import { StoredState } from "./stored-state.ts";
 
 async function digestsOf(dataDir: string): Promise<string[]> {

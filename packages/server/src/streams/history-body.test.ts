@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { HistoryBody } from "./history-body.ts";
 import { Pacer } from "./pacer.ts";
-import { TestMember } from "./streams.test.support.ts";
+import { TestMember } from "../../test/support/streams.ts";
 
 const MIB = 1024 * 1024;
 

@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
-import { brief, TestMember } from "./streams.test.support.ts";
+import { brief, TestMember } from "../../test/support/streams.ts";
 import { findChange } from "./unchanged.ts";
-import { brief as briefV3, create, prefix, V3Member } from "./v3/watch.test.support.ts";
+import { brief as briefV3, create, prefix, V3Member } from "../../test/support/v3-watch.ts";
 
 const HISTORY_BYTES = 32 * 1024 * 1024;
 

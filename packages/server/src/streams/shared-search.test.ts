@@ -2,8 +2,8 @@
 
 import { describe, expect, test, vi } from "vitest";
 import { WatchFilterType } from "../entries/v3/watch-messages.ts";
-import { brief as briefEvent } from "./streams.test.support.ts";
-import { brief, create, prefix, V3Member } from "./v3/watch.test.support.ts";
+import { brief as briefEvent } from "../../test/support/streams.ts";
+import { brief, create, prefix, V3Member } from "../../test/support/v3-watch.ts";
 
 function newMember(): V3Member {
   const member = new V3Member(0);

@@ -1,6 +1,6 @@
 import { bytesToText } from "@kv/store";
 import { describe, expect, it } from "vitest";
-import { brief, TestMember, type StreamReader } from "./streams.test.support.ts";
+import { brief, TestMember, type StreamReader } from "../../test/support/streams.ts";
 
 const MIB = 1024 * 1024;
 

@@ -1,8 +1,8 @@
 import { Socket } from "node:net";
 import { expect, test } from "vitest";
 import { RequestMeter } from "../http/call/request-meter.ts";
-import { fakeRequest } from "../http/testing/fake-request.ts";
-import { ManualClock } from "../server.test.support.ts";
+import { fakeRequest } from "../../test/support/http/fake-request.ts";
+import { ManualClock } from "../../test/support/server.ts";
 import { RouteMetrics } from "../stats/route-metrics.ts";
 import { ClientActivity } from "./client-activity.ts";
 import { ClientRows } from "./client-rows.ts";

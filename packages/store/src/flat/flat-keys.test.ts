@@ -15,7 +15,7 @@ import {
   textOf,
   run,
   txn,
-} from "./flat.test.support.ts";
+} from "../../test/support/flat.ts";
 import { boundsTouchedBy } from "./key-changes.ts";
 import { SortOrder, SortTarget } from "./requests.ts";
 

@@ -18,7 +18,7 @@ import {
   range,
   read,
   textOf,
-} from "./flat.test.support.ts";
+} from "../../test/support/flat.ts";
 import { keyOfStorePath, pathOfKey } from "./key-mapping.ts";
 import type { KeyRange, KeyValue } from "./requests.ts";
 

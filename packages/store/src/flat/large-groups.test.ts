@@ -5,7 +5,17 @@ import { expect, test } from "vitest";
 import { compareText } from "../byte-strings.ts";
 import { sortByComputedText } from "../sorted-runs.ts";
 import type { Store } from "../store.ts";
-import { ALL, apply, bytesOf, changesSince, del, FILE, newStore, put, read } from "./flat.test.support.ts";
+import {
+  ALL,
+  apply,
+  bytesOf,
+  changesSince,
+  del,
+  FILE,
+  newStore,
+  put,
+  read,
+} from "../../test/support/flat.ts";
 import { SortOrder } from "./requests.ts";
 
 const LEASE = "0000000000000001";

@@ -3,11 +3,11 @@ import { expect, test, vi } from "vitest";
 import { sampled } from "../../../../testing/support/sampled.mjs";
 import type { StoreEvent } from "../event.ts";
 import { matchesPath } from "../event-history.ts";
-import { apply, bytesOf, del, FILE, newStore, put, read } from "../flat/flat.test.support.ts";
+import { apply, bytesOf, del, FILE, newStore, put, read } from "../../test/support/flat.ts";
 import { boundsTouchedBy } from "../flat/key-changes.ts";
 import { boundsOf, overlaps } from "../flat/key-walk.ts";
 import type { Store } from "../store.ts";
-import { anyWrites, attempt, one, PATHS, RANGES, times } from "./history.test.support.ts";
+import { anyWrites, attempt, one, PATHS, RANGES, times } from "../../test/support/history.ts";
 import { namesAround, namesOfPath, namesTouching, type Names } from "./names.ts";
 
 /** Each write is followed by unrelated ones, which some steps apply as one group. */

@@ -5,12 +5,21 @@ import { expect, test } from "vitest";
 import { sampled } from "../../../../testing/support/sampled.mjs";
 import { storedValueOf } from "../binary-extern.ts";
 import { StoreDataError } from "../errors.ts";
-import { apply, changesSince, del, FILE, newStore, put, read } from "../flat/flat.test.support.ts";
+import { apply, changesSince, del, FILE, newStore, put, read } from "../../test/support/flat.ts";
 import { boundsOf } from "../flat/key-walk.ts";
 import { StoreNode } from "../node.ts";
 import type { FrozenStore } from "../snapshot-writer.ts";
 import type { Store } from "../store.ts";
-import { anyWrites, attempt, below, one, RANGES, times, TREE, type Write } from "./history.test.support.ts";
+import {
+  anyWrites,
+  attempt,
+  below,
+  one,
+  RANGES,
+  times,
+  TREE,
+  type Write,
+} from "../../test/support/history.ts";
 import { removedNodes } from "./saved-log-json.ts";
 
 const MIB = 1024 * 1024;

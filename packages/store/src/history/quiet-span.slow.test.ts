@@ -13,7 +13,7 @@ import {
   put,
   read,
   textOf,
-} from "../flat/flat.test.support.ts";
+} from "../../test/support/flat.ts";
 import { boundsOf } from "../flat/key-walk.ts";
 import type { KeyRange } from "../flat/requests.ts";
 import type { Store } from "../store.ts";
@@ -30,7 +30,7 @@ import {
   TREE,
   treeWrites,
   type Write,
-} from "./history.test.support.ts";
+} from "../../test/support/history.ts";
 import { findQuietPaths } from "./quiet-paths.ts";
 import type { Search } from "./quiet-span.ts";
 

@@ -2,7 +2,7 @@ import { buffer } from "node:stream/consumers";
 import { EMPTY_CONF_STATE, parseNodeId } from "@kv/raft";
 import { expect, test } from "vitest";
 import { crc32c } from "../crc32c.ts";
-import { SimulatedDisk } from "../simulated-disk.test.support.ts";
+import { SimulatedDisk } from "../../test/support/simulated-disk.ts";
 import {
   decodeSnapshotFile,
   encodeSnapshotFrame,

@@ -5,8 +5,8 @@ import { array, assert as checkProperty, asyncProperty, uint8Array } from "fast-
 import { describe, expect, test } from "vitest";
 import { sampled } from "../../../../testing/support/sampled.mjs";
 import { crc32c } from "../crc32c.ts";
-import { SimulatedDisk, systemError } from "../simulated-disk.test.support.ts";
-import type { DiskOperation } from "../simulated-disk.test.support.ts";
+import { SimulatedDisk, systemError } from "../../test/support/simulated-disk.ts";
+import type { DiskOperation } from "../../test/support/simulated-disk.ts";
 import { Snapshotter } from "./snapshotter.ts";
 
 const DIR = "/data/member/snap";

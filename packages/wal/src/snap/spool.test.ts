@@ -3,7 +3,7 @@ import { buffer } from "node:stream/consumers";
 import { setImmediate } from "node:timers/promises";
 import { EMPTY_CONF_STATE, parseNodeId, type Snapshot } from "@kv/raft";
 import { expect, test } from "vitest";
-import { SimulatedDisk } from "../simulated-disk.test.support.ts";
+import { SimulatedDisk } from "../../test/support/simulated-disk.ts";
 import type { DiskStorage } from "../storage/disk-storage.ts";
 import { openStorage, type OpenedStorage } from "../storage/open-storage.ts";
 

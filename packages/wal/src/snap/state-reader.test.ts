@@ -2,7 +2,7 @@ import { EMPTY_CONF_STATE, type SnapshotSource } from "@kv/raft";
 import { encodeSnapshot, Writer } from "@kv/raft/codec";
 import { expect, test } from "vitest";
 import { crc32c } from "../crc32c.ts";
-import { SimulatedDisk, systemError } from "../simulated-disk.test.support.ts";
+import { SimulatedDisk, systemError } from "../../test/support/simulated-disk.ts";
 import { Snapshotter } from "./snapshotter.ts";
 
 const DIR = "/data/member/snap";

@@ -3,7 +3,7 @@
 import { parseNodeId } from "@kv/raft";
 import { storageTests, type StorageUnderTest } from "@kv/raft/testing";
 import { expect, test } from "vitest";
-import { SimulatedDisk } from "../simulated-disk.test.support.ts";
+import { SimulatedDisk } from "../../test/support/simulated-disk.ts";
 import { openStorage } from "./open-storage.ts";
 
 const OWNER = { nodeId: parseNodeId("a"), clusterId: parseNodeId("c") };

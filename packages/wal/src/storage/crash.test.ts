@@ -3,9 +3,9 @@
 
 import type { Entry, HardState, Snapshot } from "@kv/raft";
 import { expect, test } from "vitest";
-import { createLog, entryOf, reopen, stateOf } from "../log.test.support.ts";
+import { createLog, entryOf, reopen, stateOf } from "../../test/support/log.ts";
 import type { WalLogger } from "../options.ts";
-import { SimulatedDisk } from "../simulated-disk.test.support.ts";
+import { SimulatedDisk } from "../../test/support/simulated-disk.ts";
 import { Snapshotter } from "../snap/snapshotter.ts";
 import type { Wal } from "../wal.ts";
 import { DiskStorage } from "./disk-storage.ts";

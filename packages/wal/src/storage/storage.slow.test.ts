@@ -7,7 +7,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { EMPTY_CONF_STATE, parseNodeId } from "@kv/raft";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { entriesOf, entryOf, stateOf } from "../log.test.support.ts";
+import { entriesOf, entryOf, stateOf } from "../../test/support/log.ts";
 import { nodeFileSystem } from "../file-system.ts";
 import { Snapshotter } from "../snap/snapshotter.ts";
 import { Wal } from "../wal.ts";

@@ -6,8 +6,8 @@ import { jsonOf, parseMessages } from "../../../../packages/server/src/entries/v
 import type { Schema } from "../../../../packages/server/src/entries/v3/schema.ts";
 import { REJECTION_HEADER } from "../../../../packages/server/src/errors/rejection-header.ts";
 import { clientHandler } from "../../../../packages/server/src/http/client-handler.ts";
-import { bodyOf, fakeRequest } from "../../../../packages/server/src/http/testing/fake-request.ts";
-import { silentLogger } from "../../../../packages/server/src/http/testing/silent-logger.ts";
+import { bodyOf, fakeRequest } from "../../../../packages/server/test/support/http/fake-request.ts";
+import { silentLogger } from "../../../../packages/server/test/support/http/silent-logger.ts";
 import { CallError } from "../clients.ts";
 
 const LIMITS = { depth: 64, items: Number.POSITIVE_INFINITY };

@@ -5,7 +5,7 @@ import { CompareResult, mayWrite, operationsOf } from "@kv/store/internal";
 import type { Compare, FlatTxn, FlatTxnResponse, KeyValue } from "@kv/store/internal";
 import { TXN_REQUEST, TXN_RESPONSE } from "../../../../packages/server/src/entries/v3/key-messages.ts";
 import { GrpcStatus } from "../../../../packages/server/src/errors/v3-error.ts";
-import { bodyOf } from "../../../../packages/server/src/http/testing/fake-request.ts";
+import { bodyOf } from "../../../../packages/server/test/support/http/fake-request.ts";
 import type { Outcome } from "../clients.ts";
 import type { WorkloadContext } from "../context.ts";
 import type { Attempt } from "../keys.ts";

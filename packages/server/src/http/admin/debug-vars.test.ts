@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
-import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
-import { fakeProcess } from "../testing/fake-process.ts";
-import { MemoryServer } from "../testing/memory-server.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
+import { bodyOf, fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
+import { fakeProcess } from "../../../test/support/http/fake-process.ts";
+import { MemoryServer } from "../../../test/support/http/memory-server.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
 
 const now = () => 0n;
 

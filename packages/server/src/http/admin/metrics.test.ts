@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { fakeRequest } from "../testing/fake-request.ts";
+import { fakeRequest } from "../../../test/support/http/fake-request.ts";
 import { metricsHandler } from "./metrics.ts";
 
 test("concurrent scrapes share a page that is not older than any of them, also after a failure", async () => {

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import type { LogFields, Logger } from "../../runtime/logger.ts";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
-import { fakeRequest } from "../testing/fake-request.ts";
-import { MemoryServer } from "../testing/memory-server.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
+import { fakeRequest } from "../../../test/support/http/fake-request.ts";
+import { MemoryServer } from "../../../test/support/http/memory-server.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
 
 test("logs changes to users, roles and members, and failed logins", async () => {
   const lines: [string, LogFields | undefined][] = [];

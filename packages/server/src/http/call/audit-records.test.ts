@@ -3,9 +3,9 @@ import { ErrorCode, EtcdError } from "@kv/store";
 import { expect, test, vi } from "vitest";
 import { z } from "zod";
 import { withAuditLog } from "./audit-log.ts";
-import { routesOf, set, TestApi } from "../testing/api.test.support.ts";
+import { routesOf, set, TestApi } from "../../../test/support/http/api.ts";
 import { withBrowserChecks } from "../middleware/origin-checks.ts";
-import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
+import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
 
 const parse = (json: string) => z.record(z.string(), z.unknown()).parse(JSON.parse(json));
 const as = (name: string, password = "secret") => ({ authorization: `Basic ${btoa(`${name}:${password}`)}` });

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { ManualClock } from "../../server.test.support.ts";
+import { ManualClock } from "../../../test/support/server.ts";
 import { withAuditLog } from "./audit-log.ts";
 import { AuditRepeats } from "./audit-repeats.ts";
-import { fakeRequest } from "../testing/fake-request.ts";
+import { fakeRequest } from "../../../test/support/http/fake-request.ts";
 
 function setUp() {
   const [clock, closing] = [new ManualClock(), new AbortController()];

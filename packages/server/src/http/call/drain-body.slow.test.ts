@@ -1,15 +1,15 @@
 // Checks that a truncated request changes nothing, for every kind of write and every point of truncation.
 
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import type { Listener } from "../engine/engine.ts";
 import { listenKv } from "../engine/kv/kv.ts";
 import { listenNode } from "../engine/node/node.ts";
-import { fakeProcess } from "../testing/fake-process.ts";
-import { MemoryServer } from "../testing/memory-server.ts";
-import { RawConnection } from "../testing/raw-connection.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
-import { TEST_CERTIFICATE, TEST_KEY } from "../testing/test-certificate.ts";
+import { fakeProcess } from "../../../test/support/http/fake-process.ts";
+import { MemoryServer } from "../../../test/support/http/memory-server.ts";
+import { RawConnection } from "../../../test/support/http/raw-connection.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { TEST_CERTIFICATE, TEST_KEY } from "../../../test/support/http/test-certificate.ts";
 
 const FORM = "Content-Type: application/x-www-form-urlencoded\r\n";
 const JSON_BODY = "Content-Type: application/json\r\n";

@@ -2,11 +2,11 @@ import { Socket } from "node:net";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { Store } from "@kv/store";
 import { beforeEach, expect, test } from "vitest";
-import { fakeRequest } from "../testing/fake-request.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
+import { fakeRequest } from "../../../test/support/http/fake-request.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import { StreamMetrics } from "../../streams/metrics.ts";
-import { ManualClock } from "../../testing/manual-clock.ts";
+import { ManualClock } from "../../../test/support/manual-clock.ts";
 import { ReaderBudget } from "./reader-budget.ts";
 
 const MB = 1_000_000;

@@ -7,10 +7,10 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { TOKEN_KEY_PATH } from "../../entries/auth-paths.ts";
 import { newRequest, type Request } from "../../entries/v2/request.ts";
 import { AccessChangedError, detached, setAccessGuards } from "../../propose/access-guards.ts";
-import { routesOf, set, TestApi } from "../testing/api.test.support.ts";
-import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
-import { startedServer } from "../testing/started-server.ts";
-import { declaredMethods, put, V3Client } from "../v3/client.test.support.ts";
+import { routesOf, set, TestApi } from "../../../test/support/http/api.ts";
+import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
+import { startedServer } from "../../../test/support/http/started-server.ts";
+import { declaredMethods, put, V3Client } from "../../../test/support/http/v3-client.ts";
 
 const [USER, ROLE] = ["/2/users/alice", "/2/roles/alice"];
 const LEASE = "0000000000000001";

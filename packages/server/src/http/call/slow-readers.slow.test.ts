@@ -5,11 +5,11 @@ import { connect } from "node:net";
 import process from "node:process";
 import { Store } from "@kv/store";
 import { assert, describe, expect, onTestFinished, test, vi } from "vitest";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { listenKv } from "../engine/kv/kv.ts";
 import { listenNode } from "../engine/node/node.ts";
-import { silentLogger as logger } from "../testing/silent-logger.ts";
-import { startedServer } from "../testing/started-server.ts";
+import { silentLogger as logger } from "../../../test/support/http/silent-logger.ts";
+import { startedServer } from "../../../test/support/http/started-server.ts";
 import { KeyMetrics } from "../v2/keys/key-metrics.ts";
 
 vi.mock(import("../../memory/allocation.ts"), async (original) => ({

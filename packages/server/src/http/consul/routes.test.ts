@@ -6,10 +6,10 @@ import { compareText } from "@kv/store";
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { sampled } from "../../../../../testing/support/sampled.mjs";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
-import { Fixture } from "../testing/local-reads.test.support.ts";
-import { set, TestApi } from "../testing/api.test.support.ts";
-import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
+import { Fixture } from "../../../test/support/http/local-reads.ts";
+import { set, TestApi } from "../../../test/support/http/api.ts";
+import { bodyOf, fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
 
 const indexOf = (response: HttpResponse): number => Number(headerOf(response, "X-Consul-Index"));
 

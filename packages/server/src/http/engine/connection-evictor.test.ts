@@ -2,7 +2,7 @@ import { Server, Socket } from "node:net";
 import { Server as TlsServer } from "node:tls";
 import { expect, test } from "vitest";
 import { resetConnectionUser, setVerifiedUser } from "../../runtime/client-identity.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
 import { ConnectionEvictor } from "./connection-evictor.ts";
 
 /** At most as many as one sample, so that no choice is random. */

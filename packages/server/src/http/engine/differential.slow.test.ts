@@ -8,9 +8,14 @@
 import process from "node:process";
 import { expect, test } from "vitest";
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
-import { cutAnywhere, randomFrom, repeatedRequest, requestStream } from "../testing/http-stream.ts";
-import { exchange, openWithServer } from "./kv/memory-connection.test.support.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
+import {
+  cutAnywhere,
+  randomFrom,
+  repeatedRequest,
+  requestStream,
+} from "../../../test/support/http/http-stream.ts";
+import { exchange, openWithServer } from "../../../test/support/http/memory-connection.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
 import type { Server } from "node:net";
 import type { Engine, Listener } from "./engine.ts";
 import { listenKv } from "./kv/kv.ts";

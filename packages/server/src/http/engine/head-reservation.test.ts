@@ -3,7 +3,7 @@ import { connect, type Socket } from "node:net";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { expect, onTestFinished, test } from "vitest";
 import { headBacklog } from "../../memory/upload-budget.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
 import { listenKv } from "./kv/kv.ts";
 import { listenNode } from "./node/node.ts";
 

@@ -1,7 +1,7 @@
 import { duplexPair } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
-import { silentLogger } from "../testing/silent-logger.ts";
-import { openWithServer } from "./kv/memory-connection.test.support.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { openWithServer } from "../../../test/support/http/memory-connection.ts";
 import { listenKv } from "./kv/kv.ts";
 import { listenNode } from "./node/node.ts";
 

@@ -3,8 +3,8 @@ import { connect } from "node:tls";
 import { afterEach, expect, test, vi } from "vitest";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { LogFields } from "../../runtime/logger.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
-import { TEST_CERTIFICATE, TEST_KEY } from "../testing/test-certificate.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { TEST_CERTIFICATE, TEST_KEY } from "../../../test/support/http/test-certificate.ts";
 import { listenKv } from "./kv/kv.ts";
 import { listenNode } from "./node/node.ts";
 

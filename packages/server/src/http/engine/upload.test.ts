@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { uploadBacklog } from "../../memory/upload-budget.ts";
 import { withAuditLog } from "../call/audit-log.ts";
-import { TestApi } from "../testing/api.test.support.ts";
-import { fakeRequest, headerOf } from "../testing/fake-request.ts";
+import { TestApi } from "../../../test/support/http/api.ts";
+import { fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
 
 test.each(["/v2/keys/a", "/kv/raw/a"])(
   "a full backlog rejects only its owner's larger PUTs of %s",

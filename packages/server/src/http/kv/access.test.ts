@@ -10,15 +10,15 @@ import { z } from "zod";
 import { clientIdentity, hasUnverifiedLogin, setVerifiedUser } from "../../runtime/client-identity.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { localReads } from "../../streams/read-body.ts";
-import { ManualClock } from "../../testing/manual-clock.ts";
+import { ManualClock } from "../../../test/support/manual-clock.ts";
 import { ReaderBudget } from "../call/reader-budget.ts";
-import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
-import { startedServer } from "../testing/started-server.ts";
+import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { startedServer } from "../../../test/support/http/started-server.ts";
 import { consoleRoutes } from "../ui/api.ts";
 import type { Route } from "../routing/route.ts";
 import { tableRouter } from "../routing/router.ts";
-import { routeDepsOf, routesOf, set, TestApi } from "../testing/api.test.support.ts";
+import { routeDepsOf, routesOf, set, TestApi } from "../../../test/support/http/api.ts";
 
 /** Has the name and the value of a lock's key, so that the console lists its directory as a lock. */
 const LOCK_FILE = "/a/b/1";

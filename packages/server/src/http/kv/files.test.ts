@@ -6,11 +6,11 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import type { FileListing } from "../../api/files-api.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { createServer } from "../../server.ts";
-import { memberConfig, temporaryDirectory } from "../../server.test.support.ts";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
-import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
-import { startedServer } from "../testing/started-server.ts";
+import { memberConfig, temporaryDirectory } from "../../../test/support/server.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
+import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { startedServer } from "../../../test/support/http/started-server.ts";
 
 /** Starts a member whose only segment takes several chunks. */
 async function start() {

@@ -6,7 +6,7 @@ import { TXN_KIND } from "../../entries/txn/txn-kind.ts";
 import { PUT_REQUEST } from "../../entries/v3/key-messages.ts";
 import { fenceWrite } from "../../propose/lease-fence.ts";
 import { txnBody } from "./txn-body.ts";
-import { set, TestApi } from "../testing/api.test.support.ts";
+import { set, TestApi } from "../../../test/support/http/api.ts";
 
 const UNKNOWN = "0123456789abcdef";
 

@@ -3,9 +3,9 @@ import { expect, test } from "vitest";
 import { BackupDecoder } from "../../maintenance/backup-format.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import type { EtcdServer } from "../../server.ts";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
-import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
-import { startedServer } from "../testing/started-server.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
+import { bodyOf, fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
+import { startedServer } from "../../../test/support/http/started-server.ts";
 
 const PEER = "http://127.0.0.1:1";
 

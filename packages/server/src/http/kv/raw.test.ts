@@ -3,13 +3,13 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { sampled } from "../../../../../testing/support/sampled.mjs";
 import { newRequest } from "../../entries/v2/request.ts";
 import { withAuditLog } from "../call/audit-log.ts";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { withCors } from "../middleware/cors.ts";
 import { listenKv } from "../engine/kv/kv.ts";
-import { fakeRequest, headerOf } from "../testing/fake-request.ts";
-import { silentLogger as logger } from "../testing/silent-logger.ts";
-import { Fixture } from "../testing/local-reads.test.support.ts";
-import { TestApi } from "../testing/api.test.support.ts";
+import { fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
+import { silentLogger as logger } from "../../../test/support/http/silent-logger.ts";
+import { Fixture } from "../../../test/support/http/local-reads.ts";
+import { TestApi } from "../../../test/support/http/api.ts";
 
 type Headers = Record<string, string>;
 

@@ -1,15 +1,15 @@
 import { compareText } from "@kv/store";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { newRequest } from "../../entries/v2/request.ts";
-import { brief, StreamReader } from "../../streams/streams.test.support.ts";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
+import { brief, StreamReader } from "../../../test/support/streams.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { withCors } from "../middleware/cors.ts";
 import { listenKv } from "../engine/kv/kv.ts";
 import { listenNode } from "../engine/node/node.ts";
-import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
-import { startedServer } from "../testing/started-server.ts";
-import { Fixture } from "../testing/local-reads.test.support.ts";
+import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { startedServer } from "../../../test/support/http/started-server.ts";
+import { Fixture } from "../../../test/support/http/local-reads.ts";
 
 const numbered = (count: number): string[] =>
   Array.from({ length: count }, (_, i) => `/d/${(i * 7_919) % count}`);

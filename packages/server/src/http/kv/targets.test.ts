@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { bodyOf, headerOf } from "../testing/fake-request.ts";
-import { Fixture } from "../testing/local-reads.test.support.ts";
+import { bodyOf, headerOf } from "../../../test/support/http/fake-request.ts";
+import { Fixture } from "../../../test/support/http/local-reads.ts";
 
 async function targets(
   fixture: Fixture,

@@ -1,7 +1,7 @@
 import { text } from "node:stream/consumers";
 import { expect, test } from "vitest";
 import { TOKEN_KEY_PATH } from "../../entries/auth-paths.ts";
-import { V3Client } from "../v3/client.test.support.ts";
+import { V3Client } from "../../../test/support/http/v3-client.ts";
 
 const rotate = (v3: V3Client) => v3.admin("POST /kv/auth/rotate-key");
 

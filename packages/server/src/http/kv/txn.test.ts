@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { set, TestApi } from "../testing/api.test.support.ts";
+import { set, TestApi } from "../../../test/support/http/api.ts";
 
 const many = (count: number, item: (key: string) => object): object[] =>
   Array.from({ length: count }, (_, i) => item(`/k${i}`));

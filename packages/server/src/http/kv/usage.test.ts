@@ -1,10 +1,10 @@
 import { Socket } from "node:net";
 import { expect, test } from "vitest";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
-import { fakeRequest } from "../testing/fake-request.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
+import { fakeRequest } from "../../../test/support/http/fake-request.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
 import { KeyMetrics } from "../v2/keys/key-metrics.ts";
-import { routesOf, set, TestApi } from "../testing/api.test.support.ts";
+import { routesOf, set, TestApi } from "../../../test/support/http/api.ts";
 
 const rejectedBy = (name: string) => [403, { cause: expect.stringContaining(`quota of ${name}:`) }];
 

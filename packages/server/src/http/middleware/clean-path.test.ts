@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { cleanPath, isCleanPath, redirectToCleanPath } from "./clean-path.ts";
-import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
+import { bodyOf, fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
 
 test.each([
   ["/", "/"],

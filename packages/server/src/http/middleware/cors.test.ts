@@ -1,7 +1,7 @@
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { expect, test } from "vitest";
 import { withCors } from "./cors.ts";
-import { fakeRequest, headerOf } from "../testing/fake-request.ts";
+import { fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
 
 const ALLOW_ORIGIN = "Access-Control-Allow-Origin";
 const NAMES = ["Access-Control-Allow-Methods", ALLOW_ORIGIN, "Access-Control-Allow-Headers"];

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { discard } from "../engine/response-body.ts";
-import { fakeRequest, headerOf } from "../testing/fake-request.ts";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
-import { startedServer } from "../testing/started-server.ts";
+import { fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { startedServer } from "../../../test/support/http/started-server.ts";
 
 test.each([
   [1, "/v2/keys/?quorum=true&recursive=true", true],

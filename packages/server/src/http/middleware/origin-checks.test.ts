@@ -1,7 +1,7 @@
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { expect, test } from "vitest";
 import { withBrowserChecks, type BrowserChecks } from "./origin-checks.ts";
-import { fakeRequest } from "../testing/fake-request.ts";
+import { fakeRequest } from "../../../test/support/http/fake-request.ts";
 
 const handler: HttpHandler = () => ({ status: 200, headers: [], body: null });
 

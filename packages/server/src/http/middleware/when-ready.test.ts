@@ -1,10 +1,15 @@
 import { expect, test } from "vitest";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import type { ReadinessLevel } from "../../api/server-api.ts";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
-import { bodyOf, fakeRequest, headerOf, type FakeRequestOptions } from "../testing/fake-request.ts";
-import { MemoryServer } from "../testing/memory-server.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
+import {
+  bodyOf,
+  fakeRequest,
+  headerOf,
+  type FakeRequestOptions,
+} from "../../../test/support/http/fake-request.ts";
+import { MemoryServer } from "../../../test/support/http/memory-server.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
 
 /** Returns a member that is not ready until `becomeReady` is called. */
 function starting() {

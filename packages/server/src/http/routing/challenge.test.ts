@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { headerOf } from "../testing/fake-request.ts";
-import { Fixture } from "../testing/local-reads.test.support.ts";
+import { headerOf } from "../../../test/support/http/fake-request.ts";
+import { Fixture } from "../../../test/support/http/local-reads.ts";
 
 test.each([
   ["/kv/raw/a", {}, true],

@@ -1,10 +1,10 @@
 import { ErrorCode, EtcdError } from "@kv/store";
 import { expect, test } from "vitest";
 import { rejection } from "../../errors/rejection.ts";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
-import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
-import { MemoryServer } from "../testing/memory-server.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
+import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
+import { MemoryServer } from "../../../test/support/http/memory-server.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
 
 const TIMEOUT = new EtcdError(ErrorCode.RaftInternal, "timed out", 0);
 const WRITE = { writes: [{ op: "set", key: "/a", value: "1" }] };

@@ -3,16 +3,21 @@ import { z } from "zod";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import { newRequest } from "../../entries/v2/request.ts";
 import type { EtcdServer } from "../../server.ts";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
-import { bodyOf, fakeRequest, headerOf, type FakeRequestOptions } from "../testing/fake-request.ts";
-import { startedServer } from "../testing/started-server.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
+import {
+  bodyOf,
+  fakeRequest,
+  headerOf,
+  type FakeRequestOptions,
+} from "../../../test/support/http/fake-request.ts";
+import { startedServer } from "../../../test/support/http/started-server.ts";
 import { textJson } from "../../streams/node-json.ts";
 import { keyFields, keyOf, valueFields, valueOf } from "./coding.ts";
 import { flag, integer, jsonBody, repeated } from "./params.ts";
 import { route } from "./route.ts";
 import { routeListRoute } from "./route-list.ts";
 import { tableRouter } from "./router.ts";
-import { routeDepsOf } from "../testing/api.test.support.ts";
+import { routeDepsOf } from "../../../test/support/http/api.ts";
 
 const query = z.strictObject({ on: flag, n: integer.optional(), many: repeated(z.string()) });
 const pair = z.strictObject({ ...keyFields, ...valueFields });

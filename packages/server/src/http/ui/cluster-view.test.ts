@@ -5,10 +5,10 @@ import type { NodeId } from "@kv/raft";
 import { expect, test } from "vitest";
 import { memberStatus, parseMemberStatus } from "../../cluster/member-status.ts";
 import type { MemberStatus } from "../../api/status-api.ts";
-import { ManualClock } from "../../server.test.support.ts";
+import { ManualClock } from "../../../test/support/server.ts";
 import { Stats } from "../../stats/stats.ts";
 import type { Member, MemberProbeResult } from "../../api/server-api.ts";
-import { MemoryServer } from "../testing/memory-server.ts";
+import { MemoryServer } from "../../../test/support/http/memory-server.ts";
 import { clusterView } from "./cluster-view.ts";
 
 const IDS = ["a", "b", "c"].map(parseNodeId);

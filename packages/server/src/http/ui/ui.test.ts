@@ -3,11 +3,11 @@
 import { gzipSync } from "node:zlib";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { beforeEach, expect, test, vi } from "vitest";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
-import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
-import { MemoryServer } from "../testing/memory-server.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
-import { startedServer } from "../testing/started-server.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
+import { bodyOf, fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
+import { MemoryServer } from "../../../test/support/http/memory-server.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { startedServer } from "../../../test/support/http/started-server.ts";
 
 const PAGE = "<!doctype html>";
 const files = new Map([

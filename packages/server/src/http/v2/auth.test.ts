@@ -1,12 +1,12 @@
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { HttpBodyError, ListenerClosingError, type HttpHandler, type HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError } from "@kv/store";
-import { useCheapBcrypt } from "../../auth/cheap-bcrypt.test.support.ts";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
-import { fakeProcess } from "../testing/fake-process.ts";
-import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
-import { MemoryServer } from "../testing/memory-server.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
+import { useCheapBcrypt } from "../../../test/support/cheap-bcrypt.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
+import { fakeProcess } from "../../../test/support/http/fake-process.ts";
+import { bodyOf, fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
+import { MemoryServer } from "../../../test/support/http/memory-server.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
 
 const DENIED = '{"message":"Insufficient credentials"}';
 const KEY_DENIED =

@@ -3,9 +3,9 @@ import { HttpBodyError, type HttpResponse } from "@kv/rafthttp/http";
 import { parseNodeId } from "@kv/raft/codec";
 import { MemberError, type MemberErrorCode } from "../../api/server-api.ts";
 import { MembersHandler } from "./members.ts";
-import { bodyOf, fakeRequest, headerOf } from "../testing/fake-request.ts";
-import { MemoryServer } from "../testing/memory-server.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
+import { bodyOf, fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
+import { MemoryServer } from "../../../test/support/http/memory-server.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
 
 const SELF_JSON =
   '{"id":"8e9e05c52164694d","name":"memory","peerURLs":["http://localhost:2380"],"clientURLs":["http://localhost:2379"]}';

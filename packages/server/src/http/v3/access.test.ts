@@ -11,8 +11,8 @@ import { sampled } from "../../../../../testing/support/sampled.mjs";
 import { exportAccounts } from "../../auth/etcd-accounts.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import type { Field, Schema } from "../../entries/v3/schema.ts";
-import { bodyOf } from "../testing/fake-request.ts";
-import { declaredMethods, put, V3Client } from "./client.test.support.ts";
+import { bodyOf } from "../../../test/support/http/fake-request.ts";
+import { declaredMethods, put, V3Client } from "../../../test/support/http/v3-client.ts";
 
 /** `/a` is stored as `/a/~value`, and a put of `/f/x` has to move `/f`. */
 const KEYS = ["/a", "/a/x", "/a/_h", "/a/", "/a/b/y", "/ab", "/f", "r/x"];

@@ -2,9 +2,9 @@
 
 import { parseNodeId } from "@kv/raft/codec";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { useCheapBcrypt } from "../../auth/cheap-bcrypt.test.support.ts";
+import { useCheapBcrypt } from "../../../test/support/cheap-bcrypt.ts";
 import { memberStatus } from "../../cluster/member-status.ts";
-import { V3Client } from "./client.test.support.ts";
+import { V3Client } from "../../../test/support/http/v3-client.ts";
 
 const [OK, DENIED] = [{ status: 200 }, { code: 7 }];
 const APP = { key: "/app/", range_end: "/app0" };

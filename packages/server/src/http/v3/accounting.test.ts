@@ -2,7 +2,7 @@
 
 import { ErrorCode, EtcdError } from "@kv/store";
 import { expect, test, vi } from "vitest";
-import { put, V3Client } from "./client.test.support.ts";
+import { put, V3Client } from "../../../test/support/http/v3-client.ts";
 
 const OVER_QUOTA = { code: 8, message: expect.stringContaining("quota") };
 const OK = { status: 200 };

@@ -5,12 +5,12 @@ import { newRequest } from "../../entries/v2/request.ts";
 import { encodeFrame } from "../../entries/v3/protobuf.ts";
 import { RANGE_REQUEST } from "../../entries/v3/key-messages.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
-import { listen, unary } from "../engine/http2/grpc-listener.test.support.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
+import { listen, unary } from "../../../test/support/http/grpc-listener.ts";
 import { withBrowserChecks } from "../middleware/origin-checks.ts";
-import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
-import { V3Client } from "./client.test.support.ts";
+import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { V3Client } from "../../../test/support/http/v3-client.ts";
 
 // The codes and texts are those of etcd 3.5.16.
 const FAILED = { code: 3, message: "etcdserver: authentication failed, invalid user ID or password" };

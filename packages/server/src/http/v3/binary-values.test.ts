@@ -1,8 +1,8 @@
 // Binary values on a member: which requests leave them as bytes, and that they cost as much as their text.
 
 import { expect, test } from "vitest";
-import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
-import { put, V3Client } from "./client.test.support.ts";
+import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
+import { put, V3Client } from "../../../test/support/http/v3-client.ts";
 
 const binary = (length: number, fill = "a") => "\xff".padEnd(length, fill);
 

@@ -6,9 +6,9 @@ import { PUT_REQUEST } from "../../entries/v3/key-messages.ts";
 import { etcdV3Error } from "../../errors/v3-error.ts";
 import { ListingSlots } from "../../streams/listing-slots.ts";
 import { isStream } from "../engine/response-body.ts";
-import { bodyOf } from "../testing/fake-request.ts";
-import { expectNoLeaks, resourcesInUse } from "../testing/leak-check.test.support.ts";
-import { declaredMethods, V3Client } from "./client.test.support.ts";
+import { bodyOf } from "../../../test/support/http/fake-request.ts";
+import { expectNoLeaks, resourcesInUse } from "../../../test/support/http/leak-check.ts";
+import { declaredMethods, V3Client } from "../../../test/support/http/v3-client.ts";
 import { UNSLOTTED_KEYS_MAX } from "./transact.ts";
 
 /** The lease 1 holds these keys, which are enough to need a slot. They also are the queue of a lock. */

@@ -1,11 +1,11 @@
 // Errors in which the differential test has found a difference from etcd 3.5.
 
 import { expect, onTestFinished, test } from "vitest";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
-import { listen, message, unary } from "../engine/http2/grpc-listener.test.support.ts";
-import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
-import { startedServer } from "../testing/started-server.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
+import { listen, message, unary } from "../../../test/support/http/grpc-listener.ts";
+import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { startedServer } from "../../../test/support/http/started-server.ts";
 import { GRPC_FORMAT } from "./grpc-format.ts";
 
 async function newHandler() {

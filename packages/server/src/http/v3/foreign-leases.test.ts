@@ -1,8 +1,8 @@
 import { expect, test, vi } from "vitest";
 import { clientHandler } from "../client-handler.ts";
-import { bodyOf } from "../testing/fake-request.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
-import { put, V3Client } from "./client.test.support.ts";
+import { bodyOf } from "../../../test/support/http/fake-request.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { put, V3Client } from "../../../test/support/http/v3-client.ts";
 
 const ID = "0000000000000001";
 

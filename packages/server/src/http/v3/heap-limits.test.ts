@@ -4,8 +4,8 @@ import { RESULT_KEY_BYTES, type FlatKeys } from "@kv/store/internal";
 import { expect, onTestFinished, test, vi } from "vitest";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import { ListingSlots } from "../../streams/listing-slots.ts";
-import { bodyOf, fakeRequest } from "../testing/fake-request.ts";
-import { put, V3Client } from "./client.test.support.ts";
+import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
+import { put, V3Client } from "../../../test/support/http/v3-client.ts";
 
 const ALL = { key: "/d/", range_end: "/d0" };
 const LEASE = "0000000000000001";

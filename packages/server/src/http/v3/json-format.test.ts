@@ -2,11 +2,11 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { startChunk } from "../../runtime/split-chunk.ts";
-import { until } from "../engine/http2/grpc-listener.test.support.ts";
+import { until } from "../../../test/support/http/grpc-listener.ts";
 import { listenKv } from "../engine/kv/kv.ts";
 import { listenNode } from "../engine/node/node.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
-import { put, V3Client } from "./client.test.support.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { put, V3Client } from "../../../test/support/http/v3-client.ts";
 
 /** Sends a request. `chunks` returns the complete HTTP chunks of the response so far. */
 async function open(

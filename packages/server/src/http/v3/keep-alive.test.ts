@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { NONE } from "@kv/raft";
 import { expect, test, vi } from "vitest";
-import { call, listen, until } from "../engine/http2/grpc-listener.test.support.ts";
-import { V3Client } from "./client.test.support.ts";
+import { call, listen, until } from "../../../test/support/http/grpc-listener.ts";
+import { V3Client } from "../../../test/support/http/v3-client.ts";
 
 /** A LeaseKeepAliveRequest for the ID 1. */
 const RENEWAL = Buffer.of(0, 0, 0, 0, 2, 8, 1);

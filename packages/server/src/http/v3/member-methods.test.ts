@@ -3,7 +3,7 @@
 import { expect, test, vi } from "vitest";
 import { MemberError } from "../../api/server-api.ts";
 import { checkReachableFrom } from "../../cluster/reconfig-check.ts";
-import { V3Client } from "./client.test.support.ts";
+import { V3Client } from "../../../test/support/http/v3-client.ts";
 
 const [FIRST, SECOND, OWN] = [["http://127.0.0.1:3"], ["http://127.0.0.1:4"], ["http://127.0.0.1:1"]];
 const MOVE = "/maintenance/transfer-leadership";

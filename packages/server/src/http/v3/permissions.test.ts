@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
-import { TestApi } from "../testing/api.test.support.ts";
-import { put, V3Client } from "./client.test.support.ts";
+import { TestApi } from "../../../test/support/http/api.ts";
+import { put, V3Client } from "../../../test/support/http/v3-client.ts";
 
 const DENIED = { code: 7, message: "etcdserver: permission denied" };
 const OK = { status: 200 };

@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
 import { v3Limits } from "../../entries/v3/v3-limits.ts";
-import { put, V3Client } from "./client.test.support.ts";
+import { put, V3Client } from "../../../test/support/http/v3-client.ts";
 
 const times = (length: number, item: (at: number) => object) => Array.from({ length }, (_, at) => item(at));
 const puts = (count: number) => times(count, (at) => put(`/a/b/c/d/${at}`));

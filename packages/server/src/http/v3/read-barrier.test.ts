@@ -1,7 +1,7 @@
 // A lagging member applies what it has missed while it waits at the read barrier. These reads must see the result.
 
 import { expect, test, vi } from "vitest";
-import { V3Client } from "./client.test.support.ts";
+import { V3Client } from "../../../test/support/http/v3-client.ts";
 
 /** Runs `change` during the next read barrier. */
 function catchUpWith({ api: { server } }: V3Client, change: () => Promise<unknown>): void {

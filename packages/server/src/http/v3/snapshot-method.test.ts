@@ -1,9 +1,9 @@
 import { ErrorCode, EtcdError } from "@kv/store";
 import { expect, test, vi } from "vitest";
 import { LAST_BACKUP_PATH } from "../../maintenance/backups.ts";
-import { load } from "../../maintenance/etcd-snapshot.test.support.ts";
+import { load } from "../../../test/support/etcd-snapshot.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
-import { V3Client } from "./client.test.support.ts";
+import { V3Client } from "../../../test/support/http/v3-client.ts";
 
 const PATH = "/maintenance/snapshot";
 

@@ -4,13 +4,13 @@ import { Authorizer } from "../../auth/authorizer.ts";
 import { rejection } from "../../errors/rejection.ts";
 import { encodeFrame } from "../../entries/v3/protobuf.ts";
 import { WATCH_REQUEST, type WatchRequest, type WatchResponse } from "../../entries/v3/watch-messages.ts";
-import { brief, create, prefix, PROGRESS, responseDecoder } from "../../streams/v3/watch.test.support.ts";
-import { checkedHandler } from "../testing/leak-check.test.support.ts";
-import { call, listen, unary, until } from "../engine/http2/grpc-listener.test.support.ts";
-import { bodyOf } from "../testing/fake-request.ts";
-import { silentLogger } from "../testing/silent-logger.ts";
+import { brief, create, prefix, PROGRESS, responseDecoder } from "../../../test/support/v3-watch.ts";
+import { checkedHandler } from "../../../test/support/http/leak-check.ts";
+import { call, listen, unary, until } from "../../../test/support/http/grpc-listener.ts";
+import { bodyOf } from "../../../test/support/http/fake-request.ts";
+import { silentLogger } from "../../../test/support/http/silent-logger.ts";
 import { KeyMetrics } from "../v2/keys/key-metrics.ts";
-import { V3Client } from "./client.test.support.ts";
+import { V3Client } from "../../../test/support/http/v3-client.ts";
 
 vi.mock(import("../../memory/allocation.ts"), async (original) => ({
   ...(await original()),

@@ -7,7 +7,7 @@ import { newRequest } from "../../entries/v2/request.ts";
 import { COMPARE, DELETE_RANGE_REQUEST, PUT_REQUEST } from "../../entries/v3/key-messages.ts";
 import { encodeFrame } from "../../entries/v3/protobuf.ts";
 import { message } from "../../entries/v3/schema.ts";
-import { newStore, put } from "../../maintenance/etcd-snapshot.test.support.ts";
+import { newStore, put } from "../../../test/support/etcd-snapshot.ts";
 import { catchUp, ETCD_REQUEST, isInert } from "./etcd-entries.ts";
 
 const [USED, EMPTY, NEW] = ["000000000000000a", "000000000000000b", "000000000000000c"];

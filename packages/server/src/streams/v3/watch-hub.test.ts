@@ -5,7 +5,7 @@ import { sampled } from "../../../../../testing/support/sampled.mjs";
 import type { WatchRequest } from "../../entries/v3/watch-messages.ts";
 import { GrpcStatus } from "../../errors/v3-error.ts";
 import { RangeFeed } from "./range-feeds.ts";
-import { brief, create, iterations, prefix, PROGRESS, V3Member } from "./watch.test.support.ts";
+import { brief, create, iterations, prefix, PROGRESS, V3Member } from "../../../test/support/v3-watch.ts";
 import { GRPC_WATCH_CODEC } from "./watch-codec.ts";
 
 const FILE = { dir: false, value: "v", expiration: null, refresh: false };

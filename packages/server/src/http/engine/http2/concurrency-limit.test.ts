@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { EAGER_BACKLOG_BYTES, uploadBacklog } from "../../../memory/upload-budget.ts";
-import { ManualClock } from "../../../testing/manual-clock.ts";
+import { ManualClock } from "../../../../test/support/manual-clock.ts";
 import { Deadlines } from "../kv/deadlines.ts";
 import { ConcurrencyLimit } from "./concurrency-limit.ts";
 import { ACTIVE_CALLS } from "./limits.ts";

@@ -2,8 +2,16 @@ import { once } from "node:events";
 import { constants } from "node:http2";
 import type { HttpHandler, HttpRequest } from "@kv/rafthttp/http";
 import { expect, test, vi } from "vitest";
-import { silentLogger } from "../../testing/silent-logger.ts";
-import { call, echo, listen, message, ok, roundTrip, unary } from "./grpc-listener.test.support.ts";
+import { silentLogger } from "../../../../test/support/http/silent-logger.ts";
+import {
+  call,
+  echo,
+  listen,
+  message,
+  ok,
+  roundTrip,
+  unary,
+} from "../../../../test/support/http/grpc-listener.ts";
 import { parseTimeout } from "./grpc-timeout.ts";
 
 const TIMED_OUT = { "grpc-status": "4", "grpc-message": "context deadline exceeded" };

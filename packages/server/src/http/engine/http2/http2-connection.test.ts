@@ -5,7 +5,15 @@ import { expect, test } from "vitest";
 import { withResolvers } from "../../../runtime/with-resolvers.ts";
 import { withCors } from "../../middleware/cors.ts";
 import { withBrowserChecks } from "../../middleware/origin-checks.ts";
-import { call, echo, listen, message, ok, roundTrip, unary } from "./grpc-listener.test.support.ts";
+import {
+  call,
+  echo,
+  listen,
+  message,
+  ok,
+  roundTrip,
+  unary,
+} from "../../../../test/support/http/grpc-listener.ts";
 import { grpcTransport } from "./http2-connection.ts";
 import { isGrpcCall } from "./stream-request.ts";
 

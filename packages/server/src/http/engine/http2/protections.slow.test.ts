@@ -10,20 +10,29 @@ import { setVerifiedUser } from "../../../runtime/client-identity.ts";
 import { withResolvers } from "../../../runtime/with-resolvers.ts";
 import { scheduler } from "../../../scheduling/scheduler.ts";
 import { StreamMetrics } from "../../../streams/metrics.ts";
-import { ManualClock } from "../../../testing/manual-clock.ts";
+import { ManualClock } from "../../../../test/support/manual-clock.ts";
 import { ReaderBudget } from "../../call/reader-budget.ts";
 import { markRead, markRoute } from "../../call/request-meter.ts";
 import { withBrowserChecks } from "../../middleware/origin-checks.ts";
-import { RawConnection } from "../../testing/raw-connection.ts";
-import { silentLogger } from "../../testing/silent-logger.ts";
-import { TEST_CERTIFICATE, TEST_KEY } from "../../testing/test-certificate.ts";
+import { RawConnection } from "../../../../test/support/http/raw-connection.ts";
+import { silentLogger } from "../../../../test/support/http/silent-logger.ts";
+import { TEST_CERTIFICATE, TEST_KEY } from "../../../../test/support/http/test-certificate.ts";
 import { ConnectionLimit } from "../connection-limit.ts";
 import { OVERLOADED } from "../error-pages.ts";
 import { BODY_STEP_MS, HEAD_TIME_MAX_MS } from "../limits.ts";
 import { listenNode } from "../node/node.ts";
 import { GrpcCode, grpcFailure } from "./grpc-status.ts";
 import { grpcTransport } from "./http2-connection.ts";
-import { call, echo, listen, message, ok, roundTrip, unary, until } from "./grpc-listener.test.support.ts";
+import {
+  call,
+  echo,
+  listen,
+  message,
+  ok,
+  roundTrip,
+  unary,
+  until,
+} from "../../../../test/support/http/grpc-listener.ts";
 import {
   ACTIVE_CALLS,
   FLUSH_MAX_MS,

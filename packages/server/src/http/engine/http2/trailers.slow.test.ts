@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { echo, listen, message, roundTrip, unary } from "./grpc-listener.test.support.ts";
+import { echo, listen, message, roundTrip, unary } from "../../../../test/support/http/grpc-listener.ts";
 import { isGrpcCall } from "./stream-request.ts";
 
 test("sends a small response and its trailers in one write", async () => {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { Deadlines, SWEEP_INTERVAL_MS } from "./deadlines.ts";
-import { ManualClock } from "../../../testing/manual-clock.ts";
+import { ManualClock } from "../../../../test/support/manual-clock.ts";
 
 class Item {
   expiredCount = 0;

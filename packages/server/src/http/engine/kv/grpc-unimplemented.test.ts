@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { connect } from "node:http2";
 import { expect, test } from "vitest";
-import { RawConnection } from "../../testing/raw-connection.ts";
-import { silentLogger } from "../../testing/silent-logger.ts";
+import { RawConnection } from "../../../../test/support/http/raw-connection.ts";
+import { silentLogger } from "../../../../test/support/http/silent-logger.ts";
 import { listenKv } from "./kv.ts";
 
 const PREFACE = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { array, assert, constantFrom, integer, oneof, property, string, tuple } from "fast-check";
-import { SMUGGLING_VECTORS } from "../../testing/smuggling-vectors.ts";
+import { SMUGGLING_VECTORS } from "../../../../test/support/http/smuggling-vectors.ts";
 import { CHUNKED, parseHead, type HeadError, type RequestHead } from "./request-head.ts";
 
 const HOST = "Host: h\r\n";

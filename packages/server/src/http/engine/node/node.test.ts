@@ -3,7 +3,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { expect, test } from "vitest";
-import { rememberingLogger } from "../../../server.test.support.ts";
+import { rememberingLogger } from "../../../../test/support/server.ts";
 import { Connections } from "./connections.ts";
 import { NodeFront } from "./node.ts";
 

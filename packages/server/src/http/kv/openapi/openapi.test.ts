@@ -2,11 +2,11 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { z } from "zod";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { EtcdServer } from "../../../server.ts";
-import { checkedHandler } from "../../testing/leak-check.test.support.ts";
-import { routesOf } from "../../testing/api.test.support.ts";
-import { bodyOf, fakeRequest } from "../../testing/fake-request.ts";
-import { silentLogger as logger } from "../../testing/silent-logger.ts";
-import { startedServer } from "../../testing/started-server.ts";
+import { checkedHandler } from "../../../../test/support/http/leak-check.ts";
+import { routesOf } from "../../../../test/support/http/api.ts";
+import { bodyOf, fakeRequest } from "../../../../test/support/http/fake-request.ts";
+import { silentLogger as logger } from "../../../../test/support/http/silent-logger.ts";
+import { startedServer } from "../../../../test/support/http/started-server.ts";
 import { operations } from "./document.ts";
 import { namedSchemas } from "../../routing/schemas.ts";
 

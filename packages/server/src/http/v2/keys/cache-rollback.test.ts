@@ -1,10 +1,10 @@
 // After a rollback the server reuses indexes for different values, so cached responses must be discarded.
 
 import { expect, test } from "vitest";
-import { checkedHandler } from "../../testing/leak-check.test.support.ts";
-import { bodyOf, fakeRequest } from "../../testing/fake-request.ts";
-import { MemoryServer } from "../../testing/memory-server.ts";
-import { silentLogger } from "../../testing/silent-logger.ts";
+import { checkedHandler } from "../../../../test/support/http/leak-check.ts";
+import { bodyOf, fakeRequest } from "../../../../test/support/http/fake-request.ts";
+import { MemoryServer } from "../../../../test/support/http/memory-server.ts";
+import { silentLogger } from "../../../../test/support/http/silent-logger.ts";
 
 /** Long enough for both the value and its directory listing to be cached. */
 const LENGTH = 270_000;

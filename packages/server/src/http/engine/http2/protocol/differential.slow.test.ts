@@ -8,7 +8,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { sampled } from "../../../../../../../testing/support/sampled.mjs";
 import { PREFACE } from "../../kv/http2-preface.ts";
-import { call, listen, message, ok } from "../grpc-listener.test.support.ts";
+import { call, listen, message, ok } from "../../../../../test/support/http/grpc-listener.ts";
 import { FrameType } from "./frames.ts";
 import {
   chunkSizes,
@@ -17,7 +17,7 @@ import {
   split,
   TestSession,
   type Received,
-} from "./session.test.support.ts";
+} from "../../../../../test/support/http/http2-session.ts";
 
 const LAST_PING = frame(FrameType.Ping, 0, 0, Buffer.from("the last"));
 

@@ -4,8 +4,16 @@ import { sampled } from "../../../../../../../testing/support/sampled.mjs";
 import { Flag, FrameType, Setting } from "./frames.ts";
 import { encodeHeaders, HpackDecoder } from "./hpack.ts";
 import * as limits from "./limits.ts";
-import { chunkSizes, conversation, frame, headers, REQUEST, setting, split } from "./session.test.support.ts";
-import { TestSession, windowUpdate, word } from "./session.test.support.ts";
+import {
+  chunkSizes,
+  conversation,
+  frame,
+  headers,
+  REQUEST,
+  setting,
+  split,
+} from "../../../../../test/support/http/http2-session.ts";
+import { TestSession, windowUpdate, word } from "../../../../../test/support/http/http2-session.ts";
 
 const {
   Data,
