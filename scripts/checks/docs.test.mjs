@@ -9,7 +9,10 @@ import { GLOBAL_FLAGS, VERSION_FLAG } from "../../apps/kvctl/src/flags/global-fl
 import { FLAGS, IGNORED_FLAGS } from "../../apps/kvd/src/config/flags.ts";
 import { connectionMemory, connectionsWithin } from "../../apps/kvd/src/process/fd-limit.ts";
 import { connectionLimitBytes } from "../../packages/server/src/memory/allocation.ts";
-import { HISTORY_SNAPSHOT_BYTES, HISTORY_WAL_BYTES } from "../../packages/server/src/replication/storage.ts";
+import {
+  HISTORY_SNAPSHOT_BYTES,
+  HISTORY_WAL_BYTES,
+} from "../../packages/server/src/replication/disk/storage.ts";
 import { documentPaths, readDocument, ROOT } from "./documents.mjs";
 
 const documents = documentPaths().map(readDocument);

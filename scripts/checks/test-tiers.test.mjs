@@ -27,7 +27,7 @@ test("the quick tier has the access suites, undo and the replica", () => {
     expect.arrayContaining([
       "packages/server/src/http/kv/access.test.ts",
       "packages/server/src/http/v3/access.test.ts",
-      "apps/kvctl/src/history/undo.test.ts",
+      "apps/kvctl/src/history/undo/undo.test.ts",
       "packages/replica/test/membership.test.ts",
     ]),
   );

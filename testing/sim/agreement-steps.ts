@@ -1,7 +1,7 @@
 // Waits for the steps of the floor agreement, which follows a restore on all members. Most of its states last a
 // few milliseconds, so a fault at a random time would miss them.
 
-import { AGREEMENT_PATH } from "../../packages/server/src/replication/floor-agreement.ts";
+import { AGREEMENT_PATH } from "../../packages/server/src/replication/recovery/floor-agreement.ts";
 import type { SimCluster } from "./cluster.ts";
 import type { Incarnation, Machine } from "./machine.ts";
 

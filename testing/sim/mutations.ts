@@ -103,7 +103,11 @@ export const MUTATIONS: readonly Mutation[] = [
     commit: "6f2b3dd9",
     name: "a recovery at level 1 ignores the wall clock and reuses indexes",
     edits: [
-      ["server/src/replication/index-floor.ts", "{ short: 100, long: 1_000 }", "{ short: 0, long: 0 }"],
+      [
+        "server/src/replication/recovery/index-floor.ts",
+        "{ short: 100, long: 1_000 }",
+        "{ short: 0, long: 0 }",
+      ],
     ],
     seed: 39,
   },
@@ -118,13 +122,21 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "efd77e73",
     name: "a member with the floor's snapshot forwards a write to a leader without it",
-    edits: [["server/src/replication/floor-agreement.ts", "if (!this.#isAtSnapshot(node().status())) ", ""]],
+    edits: [
+      [
+        "server/src/replication/recovery/floor-agreement.ts",
+        "if (!this.#isAtSnapshot(node().status())) ",
+        "",
+      ],
+    ],
     seed: 207,
   },
   {
     commit: "efd77e73",
     name: "a leader without the floor's snapshot waits for followers that have it",
-    edits: [["server/src/replication/floor-agreement.ts", "else if (!this.#maybeCommit()) ", "else "]],
+    edits: [
+      ["server/src/replication/recovery/floor-agreement.ts", "else if (!this.#maybeCommit()) ", "else "],
+    ],
     seed: 1_647,
   },
   {
@@ -217,7 +229,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "0cff997c",
     name: "a holder with a lease does not notice that its key is gone",
-    edits: [["client/src/recipes/leased-key.ts", "this.#checkAll(limits)", "Promise.resolve()"]],
+    edits: [["client/src/recipes/ownership/leased-key.ts", "this.#checkAll(limits)", "Promise.resolve()"]],
     client: true,
     seed: 44,
   },
@@ -225,7 +237,11 @@ export const MUTATIONS: readonly Mutation[] = [
     commit: "0cff997c",
     name: "the client abandons a slow renewal",
     edits: [
-      ["client/src/recipes/heartbeat.ts", "this.#refresh(round, 0)", "this.#refresh(round, ttlMs / 6)"],
+      [
+        "client/src/recipes/ownership/heartbeat.ts",
+        "this.#refresh(round, 0)",
+        "this.#refresh(round, ttlMs / 6)",
+      ],
     ],
     client: true,
     seed: 12,
@@ -235,7 +251,7 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "a release after a presumed loss leaves the key",
     edits: [
       [
-        "client/src/recipes/owned-key.ts",
+        "client/src/recipes/ownership/owned-key.ts",
         "if (!(await Reaper.of(client).remove(remove, LOST_TIMEOUT_MS, signal))) return;",
         "",
       ],
@@ -246,14 +262,16 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "606d19f5",
     name: "a failover search on a slow link holds up a heartbeat",
-    edits: [["client/src/recipes/heartbeat.ts", "if (!this.#isStarting) markHedged(round.signal);", ""]],
+    edits: [
+      ["client/src/recipes/ownership/heartbeat.ts", "if (!this.#isStarting) markHedged(round.signal);", ""],
+    ],
     client: true,
     seed: 5_026,
   },
   {
     commit: "fe69eff5",
     name: "a delayed heartbeat restores an older expiration",
-    edits: [["client/src/recipes/own-key.ts", "prevValue: value, prevIndex,", "prevValue: value,"]],
+    edits: [["client/src/recipes/ownership/own-key.ts", "prevValue: value, prevIndex,", "prevValue: value,"]],
     client: true,
     seed: 7,
   },

@@ -1,6 +1,6 @@
 // The part of a client that its own building blocks use. client.ts imports them, so they must not import it.
 
-import type { Keys } from "./keys.ts";
+import type { Keys } from "./keys/keys.ts";
 import type { Txn } from "./kv/txn.ts";
 import type { RetryDeps } from "./transport/retry.ts";
 

@@ -1,6 +1,6 @@
 // The options of the Client class, with their defaults and validation.
 
-import type { Clock } from "./clock.ts";
+import type { Clock } from "./runtime/clock.ts";
 import { ClientError } from "./errors.ts";
 import type { EndpointOrder } from "./transport/endpoints.ts";
 import type { SentRequest, TimeoutCovers } from "./transport/requester.ts";

@@ -1,19 +1,19 @@
 // The Client class, which wires the endpoints and the transport to the keys, members, stats and auth APIs.
 
 import { defaultSender } from "#default-transport";
-import { Auth } from "./auth.ts";
-import { brand } from "./brand.ts";
+import { Auth } from "./admin/auth.ts";
+import { brand } from "./runtime/brand.ts";
 import { CLIENT_OPTIONS, isStale, requestLimitsOf } from "./client-options.ts";
 import type { ClientOptions } from "./client-options.ts";
-import { systemClock } from "./clock.ts";
-import type { Clock } from "./clock.ts";
+import { systemClock } from "./runtime/clock.ts";
+import type { Clock } from "./runtime/clock.ts";
 import { Credentials } from "./transport/credentials.ts";
 import { Endpoints, endpointsOf } from "./transport/endpoints.ts";
-import { removeListenerLimit } from "./listener-limit.ts";
+import { removeListenerLimit } from "./runtime/listener-limit.ts";
 import { ClientError } from "./errors.ts";
-import { follow } from "./follow.ts";
-import type { FollowEvent, FollowOptions } from "./follow.ts";
-import { Keys } from "./keys.ts";
+import { follow } from "./feed/follow.ts";
+import type { FollowEvent, FollowOptions } from "./feed/follow.ts";
+import { Keys } from "./keys/keys.ts";
 import { changesThrough, cursorOf } from "./kv/changes.ts";
 import type { ChangeGroup, ChangesOptions } from "./kv/changes.ts";
 import { grantLease } from "./kv/lease.ts";
@@ -27,22 +27,22 @@ import { readFeatures } from "./kv/features.ts";
 import type { Features } from "./kv/features.ts";
 import { readChunks, sendJson } from "./kv/request.ts";
 import type { JsonRequestOptions } from "./kv/request.ts";
-import { cancellable } from "./cancellable-iterator.ts";
+import { cancellable } from "./runtime/cancellable-iterator.ts";
 import { warnOfUnknownOptions } from "./ignored-options.ts";
-import { Members } from "./members.ts";
-import { cleanKey } from "./percent-encoding.ts";
+import { Members } from "./admin/members.ts";
+import { cleanKey } from "./keys/percent-encoding.ts";
 import { Requester } from "./transport/requester.ts";
 import type { RequestOptions } from "./transport/requester.ts";
 import { decode, jsonDecoder } from "./decoder.ts";
-import { healthDecoder, versionDecoder } from "./schemas.ts";
-import type { Version } from "./schemas.ts";
-import { Stats } from "./stats.ts";
-import type { ServerOptions } from "./stats.ts";
+import { healthDecoder, versionDecoder } from "./keys/schemas.ts";
+import type { Version } from "./keys/schemas.ts";
+import { Stats } from "./admin/stats.ts";
+import type { ServerOptions } from "./admin/stats.ts";
 import { senderOf } from "./transport/sender.ts";
 import type { Sender } from "./transport/sender.ts";
 import type { TlsOptions } from "./transport/transport.ts";
-import { changes, watch } from "./watch.ts";
-import type { WatchDeps, WatchEvent, WatchOptions } from "./watch.ts";
+import { changes, watch } from "./feed/watch.ts";
+import type { WatchDeps, WatchEvent, WatchOptions } from "./feed/watch.ts";
 
 /**
  * A client for one etcd v2 cluster. It supports any number of concurrent calls.

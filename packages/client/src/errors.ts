@@ -2,7 +2,7 @@
 // no usable response. The error table is duplicated here so that the client does not depend on server code. A
 // kvd test checks that the two tables match.
 
-import { brand } from "./brand.ts";
+import { brand } from "./runtime/brand.ts";
 
 /** The reason for a {@link ClientError}. These codes are stable. */
 export type ClientErrorCode =

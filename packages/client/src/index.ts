@@ -11,7 +11,7 @@ export { parseEndpoint } from "./transport/endpoints.ts";
 export type { EndpointOrder } from "./transport/endpoints.ts";
 
 // APIs and their options
-export type { Auth, NewUser, UserChange } from "./auth.ts";
+export type { Auth, NewUser, UserChange } from "./admin/auth.ts";
 export type {
   Compare,
   DeleteOptions,
@@ -21,20 +21,20 @@ export type {
   Keys,
   SetOptions,
   WriteOptions,
-} from "./keys.ts";
+} from "./keys/keys.ts";
 export type { ChangeGroup, ChangesOptions } from "./kv/changes.ts";
 export type { Lease, LeaseOptions } from "./kv/lease.ts";
 export type { Listing, ListOptions } from "./kv/listing.ts";
 export type { CommitOptions, ReadOptions, Txn, TxnCheck, TxnResult, TxnWriteOptions } from "./kv/txn.ts";
 export type { Features } from "./kv/features.ts";
 export type { JsonRequestOptions } from "./kv/request.ts";
-export type { Members } from "./members.ts";
+export type { Members } from "./admin/members.ts";
 export type { RequestOptions, SentRequest, TimeoutCovers } from "./transport/requester.ts";
-export type { RaftPosition, ServerOptions, Stats } from "./stats.ts";
-export type { Value } from "./percent-encoding.ts";
-export type { WatchEvent, WatchOptions } from "./watch.ts";
+export type { RaftPosition, ServerOptions, Stats } from "./admin/stats.ts";
+export type { Value } from "./keys/percent-encoding.ts";
+export type { WatchEvent, WatchOptions } from "./feed/watch.ts";
 
-export type { FollowEvent, FollowOptions, KeyState } from "./follow.ts";
+export type { FollowEvent, FollowOptions, KeyState } from "./feed/follow.ts";
 
 // Recipes
 export { Cache } from "./recipes/cache.ts";
@@ -43,12 +43,12 @@ export type { ViewStatus } from "./feed/items.ts";
 export { Counter } from "./recipes/counter.ts";
 export { campaign, leader, leaders } from "./recipes/election.ts";
 export type { Leader } from "./recipes/election.ts";
-export type { WithLease } from "./recipes/leased-key.ts";
+export type { WithLease } from "./recipes/ownership/leased-key.ts";
 export { lock, tryLock } from "./recipes/lock.ts";
 export type { Lock, LockOptions } from "./recipes/lock.ts";
-export { Queue } from "./recipes/queue.ts";
-export type { QueueItem } from "./recipes/queue-item.ts";
-export type { QueueOptions } from "./recipes/queue.ts";
+export { Queue } from "./recipes/queue/queue.ts";
+export type { QueueItem } from "./recipes/queue/queue-item.ts";
+export type { QueueOptions } from "./recipes/queue/queue.ts";
 export { register } from "./recipes/register.ts";
 export type { RegisterOptions, Registration } from "./recipes/register.ts";
 
@@ -61,7 +61,7 @@ export type { TypedListing } from "./typed/typed-directory.ts";
 export { TypedKey } from "./typed/typed-key.ts";
 
 // Response types
-export type { Permissions, Role, User } from "./auth-schemas.ts";
+export type { Permissions, Role, User } from "./admin/auth-schemas.ts";
 export type {
   Action,
   FollowerStats,
@@ -72,15 +72,15 @@ export type {
   SelfStats,
   StoreStats,
   Version,
-} from "./schemas.ts";
+} from "./keys/schemas.ts";
 
 // Errors
 export { ClientError, ERROR_TABLE, EtcdError, EtcdErrorCode } from "./errors.ts";
 export type { Attempt, ClientErrorCode, ErrorTableRow, EtcdErrorFields } from "./errors.ts";
 
 // Custom transports and clocks
-export { normalizePem } from "./transport/pem.ts";
-export { checkServerIdentity } from "./transport/tls-identity.ts";
+export { normalizePem } from "./transport/node/pem.ts";
+export { checkServerIdentity } from "./transport/node/tls-identity.ts";
 export { connectionError } from "./transport/transport.ts";
 export type {
   Dispatcher,
@@ -89,8 +89,8 @@ export type {
   TransportRequest,
   TransportResponse,
 } from "./transport/transport.ts";
-export { systemClock } from "./clock.ts";
-export type { Clock } from "./clock.ts";
+export { systemClock } from "./runtime/clock.ts";
+export type { Clock } from "./runtime/clock.ts";
 
 // Deprecated aliases
 export * from "./deprecated.ts";

@@ -9,7 +9,7 @@ function unloadable(): never {
   throw new Error(REASON);
 }
 
-vi.mock("./transport/undici-transport.ts", () => ({ UndiciTransport: unloadable }));
+vi.mock("./transport/node/undici-transport.ts", () => ({ UndiciTransport: unloadable }));
 
 test("fails calls and recipes without retrying if the HTTP library cannot be loaded", async () => {
   const client = new Client();

@@ -67,7 +67,7 @@ export const exportCommand: Command = {
       return ExitCode.Success;
     };
     if ((flags.text("at") ?? flags.text("backup")) !== undefined)
-      return print(await (await import("../history/sources.ts")).exportPast(call));
+      return print(await (await import("../history/sources/select-source.ts")).exportPast(call));
     if (flags.text("data-dir") !== undefined) {
       if (format !== "jsonl") throw argumentError(`--format ${format} cannot be used with --data-dir`);
       if (flags.has("quorum")) throw argumentError("--quorum cannot be used with --data-dir");

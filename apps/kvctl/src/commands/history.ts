@@ -56,7 +56,7 @@ export const undo: Command = {
         throw argumentError("--to requires a directory or key, and cannot be used with --change");
       return (await import("../history/rollback.ts")).rollBack(call, "undo");
     }
-    await (await import("../history/undo.ts")).undo(call);
+    await (await import("../history/undo/undo.ts")).undo(call);
   },
 };
 

@@ -6,14 +6,14 @@ import { contentField } from "../dump/format.ts";
 import type { Entry } from "../dump/format.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
 import { v3PathNote } from "../tree/v3-path.ts";
-import { indexOf } from "./candidate.ts";
-import { ClusterSources } from "./from-cluster.ts";
+import { indexOf } from "./undo/candidate.ts";
+import { ClusterSources } from "./sources/from-cluster.ts";
 import { isRestorable, netChanges } from "./net-changes.ts";
 import { formatTime } from "./moment.ts";
 import type { HistoryVisitor, Revision, Version } from "./past.ts";
 import { RecentRevisions } from "./recent-revisions.ts";
 import { commandLine } from "./restore.ts";
-import { fileFlags, hasFileSource, readFileHistory, subtreeOf } from "./sources.ts";
+import { fileFlags, hasFileSource, readFileHistory, subtreeOf } from "./sources/select-source.ts";
 
 /** Runs `kvctl history`. */
 export async function printHistory(call: Call): Promise<void> {

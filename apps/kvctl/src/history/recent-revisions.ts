@@ -1,6 +1,6 @@
 // Keeps the last revisions of a history, for `history`, and determines which of them a rollback can undo.
 
-import type { Collector } from "./from-cluster.ts";
+import type { Collector } from "./sources/from-cluster.ts";
 import type { HistoryVisitor, Revision } from "./past.ts";
 
 /** Bounds the memory for a history from a member's files if the user gives no limit. */

@@ -8,7 +8,7 @@ import type { PastState } from "./past.ts";
 import { commandLine, confirmChanges, probe, restore } from "./restore.ts";
 import type { Probe } from "./restore.ts";
 import { rollbackGoal } from "./rollback-goal.ts";
-import { fileFlags, readPast, subtreeOf } from "./sources.ts";
+import { fileFlags, readPast, subtreeOf } from "./sources/select-source.ts";
 
 /** Runs `kvctl rollback`, or `kvctl undo --to`, which asks first and needs no --batches. */
 export async function rollBack(call: Call, name: "rollback" | "undo" = "rollback"): Promise<void> {

@@ -12,15 +12,15 @@
 // A view needs whole transactions, which only a stream delivers. If it must poll a server that may have
 // transactions, it is degraded: it reads again after each polled event, and periodically.
 
-import { monotonicMs, pause } from "../clock.ts";
+import { monotonicMs, pause } from "../runtime/clock.ts";
 import { ClientError, EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
-import type { FollowOptions } from "../follow.ts";
-import { indexClearedError } from "../index-rollback.ts";
+import type { FollowOptions } from "./follow.ts";
+import { indexClearedError } from "./index-rollback.ts";
 import { cursorOf, readStream, streamStateOf } from "../kv/changes.ts";
 import type { Cursor, StreamState } from "../kv/changes.ts";
-import { linkSignals } from "../link-signals.ts";
+import { linkSignals } from "../runtime/link-signals.ts";
 import { backoffMs, isBlocked, isRetryable, isTimeout, retry } from "../transport/retry.ts";
-import type { WatchDeps, WatchOptions } from "../watch.ts";
+import type { WatchDeps, WatchOptions } from "./watch.ts";
 import { asInV2, mayHaveLostBytes } from "./items.ts";
 import type { FeedItem, ViewStatus } from "./items.ts";
 import { checkPosition, poll } from "./long-poll.ts";

@@ -1,9 +1,9 @@
 // The items of a feed, and their conversion to the events of the v2 API.
 
 import type { ClientError, EtcdError } from "../errors.ts";
-import type { KeyState } from "../follow.ts";
-import type { KeyEvent, Node } from "../schemas.ts";
-import type { WatchEvent } from "../watch.ts";
+import type { KeyState } from "./follow.ts";
+import type { KeyEvent, Node } from "../keys/schemas.ts";
+import type { WatchEvent } from "./watch.ts";
 
 /** A change in the connection of a {@link Cache} or a {@link Live} value. */
 export type ViewStatus =

@@ -13,13 +13,13 @@
 
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import type { EtcdError } from "../errors.ts";
-import { detectRollback, enterCluster, probeOf } from "../index-rollback.ts";
-import { etcdIndexOf, keyResult, keysUrl } from "../keys.ts";
+import { detectRollback, enterCluster, probeOf } from "./index-rollback.ts";
+import { etcdIndexOf, keyResult, keysUrl } from "../keys/keys.ts";
 import type { Cursor } from "../kv/changes.ts";
-import { linkSignals } from "../link-signals.ts";
+import { linkSignals } from "../runtime/link-signals.ts";
 import type { ApiResponse, RequestOptions } from "../transport/requester.ts";
 import { isRetryable } from "../transport/retry.ts";
-import type { WatchDeps } from "../watch.ts";
+import type { WatchDeps } from "./watch.ts";
 import type { FeedItem } from "./items.ts";
 import type { Target } from "./state-reader.ts";
 

@@ -2,11 +2,11 @@
 
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import type { EtcdError } from "../errors.ts";
-import type { KeyState } from "../follow.ts";
-import { linkSignals } from "../link-signals.ts";
-import type { Node } from "../schemas.ts";
+import type { KeyState } from "./follow.ts";
+import { linkSignals } from "../runtime/link-signals.ts";
+import type { Node } from "../keys/schemas.ts";
 import { isRetryable } from "../transport/retry.ts";
-import type { WatchDeps } from "../watch.ts";
+import type { WatchDeps } from "./watch.ts";
 import type { FeedOptions } from "./feed.ts";
 import { mayHaveLostBytes } from "./items.ts";
 

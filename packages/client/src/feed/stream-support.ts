@@ -1,6 +1,6 @@
 // Detects whether the current endpoint offers watch streams.
 
-import { monotonicMs } from "../clock.ts";
+import { monotonicMs } from "../runtime/clock.ts";
 import { readFeatures } from "../kv/features.ts";
 import type { Requester } from "../transport/requester.ts";
 import { isRetryable } from "../transport/retry.ts";

@@ -9,4 +9,4 @@ export { isCode } from "../errors.ts";
 export { isBlocked, isRetryable, isTimeout } from "../transport/retry.ts";
 export { nodeOf, type WireNode } from "../kv/coding.ts";
 export { readLines } from "../kv/request.ts";
-export { keyPath } from "../percent-encoding.ts";
+export { keyPath } from "../keys/percent-encoding.ts";

@@ -3,7 +3,7 @@
 import * as z from "zod/mini";
 import { decode, decoder, integer } from "../decoder.ts";
 import type { Decoder } from "../decoder.ts";
-import type { ServerOptions } from "../stats.ts";
+import type { ServerOptions } from "../admin/stats.ts";
 import type { Requester } from "../transport/requester.ts";
 import { sendJson } from "./request.ts";
 

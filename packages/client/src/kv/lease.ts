@@ -4,11 +4,11 @@ import * as z from "zod/mini";
 import type { ClientCore } from "../client-core.ts";
 import { decode, decoder, hexId } from "../decoder.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
-import { linkSignals } from "../link-signals.ts";
-import { checkTtl, heartbeat } from "../recipes/heartbeat.ts";
-import { lazyAbortController } from "../recipes/lazy-abort.ts";
-import { rethrowAsOutage } from "../recipes/leased-key.ts";
-import { OwnedKey } from "../recipes/owned-key.ts";
+import { linkSignals } from "../runtime/link-signals.ts";
+import { checkTtl, heartbeat } from "../recipes/ownership/heartbeat.ts";
+import { lazyAbortController } from "../recipes/ownership/lazy-abort.ts";
+import { rethrowAsOutage } from "../recipes/ownership/leased-key.ts";
+import { OwnedKey } from "../recipes/ownership/owned-key.ts";
 import type { RequestOptions, Requester } from "../transport/requester.ts";
 import { sendJson } from "./request.ts";
 

@@ -2,9 +2,9 @@
 // the result or error of the v2 call.
 
 import { ClientError, ERROR_TABLE, EtcdError, EtcdErrorCode } from "../errors.ts";
-import type { KeyResult, SetOptions } from "../keys.ts";
-import type { Value } from "../percent-encoding.ts";
-import type { Node } from "../schemas.ts";
+import type { KeyResult, SetOptions } from "../keys/keys.ts";
+import type { Value } from "../keys/percent-encoding.ts";
+import type { Node } from "../keys/schemas.ts";
 import type { Requester } from "../transport/requester.ts";
 import { absoluteKey } from "./coding.ts";
 import { Txn } from "./txn.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
 import { Client } from "../client.ts";
-import { Queue } from "../recipes/queue.ts";
+import { Queue } from "../recipes/queue/queue.ts";
 import { ScriptedServer, collect, text } from "../../test/support/scripted-server.ts";
 import { startTestServer } from "../testing/index.ts";
 

@@ -3,8 +3,8 @@
 import * as z from "zod/mini";
 import { decode, decoder, integer, oneOf } from "../decoder.ts";
 import { ClientError } from "../errors.ts";
-import { encodeParameters, keyPath } from "../percent-encoding.ts";
-import type { Node } from "../schemas.ts";
+import { encodeParameters, keyPath } from "../keys/percent-encoding.ts";
+import type { Node } from "../keys/schemas.ts";
 import type { Requester } from "../transport/requester.ts";
 import { absoluteKey, nodeOf, wireNodeDecoder } from "./coding.ts";
 import { readChunks, readLines } from "./request.ts";

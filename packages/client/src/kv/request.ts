@@ -1,8 +1,8 @@
 // Sends JSON requests to /kv/ routes and reads streamed responses. The requester handles failover and retries.
 
 import { ClientError } from "../errors.ts";
-import { linkSignals } from "../link-signals.ts";
-import type { ServerOptions } from "../stats.ts";
+import { linkSignals } from "../runtime/link-signals.ts";
+import type { ServerOptions } from "../admin/stats.ts";
 import type { ApiRequest, ApiResponse, OpenResponse, Requester } from "../transport/requester.ts";
 
 /** Options for {@link Client.request}. */

@@ -1,13 +1,13 @@
 // Transactions (POST /kv/txn): checks, reads and writes that are applied together or not at all.
 
 import * as z from "zod/mini";
-import { brand } from "../brand.ts";
+import { brand } from "../runtime/brand.ts";
 import { decode, decoder, integer, parseJson } from "../decoder.ts";
 import { ClientError } from "../errors.ts";
 import { CONDITIONS, checkOptions, checkSpelling } from "../ignored-options.ts";
-import { checkValue } from "../percent-encoding.ts";
-import type { Value } from "../percent-encoding.ts";
-import type { Node } from "../schemas.ts";
+import { checkValue } from "../keys/percent-encoding.ts";
+import type { Value } from "../keys/percent-encoding.ts";
+import type { Node } from "../keys/schemas.ts";
 import { responseError } from "../transport/requester.ts";
 import type { RequestOptions, Requester } from "../transport/requester.ts";
 import type { TypedNode } from "../typed/events.ts";

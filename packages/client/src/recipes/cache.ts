@@ -3,9 +3,9 @@
 
 import type { Client } from "../client.ts";
 import type { FeedItem, ViewStatus } from "../feed/items.ts";
-import { cleanKey } from "../percent-encoding.ts";
-import type { KeyEvent, Node } from "../schemas.ts";
-import { withResolvers } from "../with-resolvers.ts";
+import { cleanKey } from "../keys/percent-encoding.ts";
+import type { KeyEvent, Node } from "../keys/schemas.ts";
+import { withResolvers } from "../runtime/with-resolvers.ts";
 
 /** A file in a {@link Cache}. */
 export interface CachedFile {

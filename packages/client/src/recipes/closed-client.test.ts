@@ -2,11 +2,11 @@
 
 import { expect, test } from "vitest";
 import { Client } from "../client.ts";
-import type { Clock } from "../clock.ts";
+import type { Clock } from "../runtime/clock.ts";
 import { NO_FAULTS, FaultyNetwork, simulate } from "../../test/support/simulation.ts";
 import { Cache } from "./cache.ts";
 import { lock } from "./lock.ts";
-import { Queue } from "./queue.ts";
+import { Queue } from "./queue/queue.ts";
 import { register } from "./register.ts";
 
 /** One hour, so that the next heartbeat is 20 minutes away. */

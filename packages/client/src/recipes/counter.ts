@@ -9,16 +9,16 @@
 // A client has one swap in flight per key, because concurrent swaps would only defeat each other. That swap carries all
 // of the client's pending additions.
 
-import { shared } from "../brand.ts";
+import { shared } from "../runtime/brand.ts";
 import type { Client } from "../client.ts";
-import { pause } from "../clock.ts";
+import { pause } from "../runtime/clock.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
 import { CONDITIONS, LIMITS, checkOptions } from "../ignored-options.ts";
-import { removeListenerLimit } from "../listener-limit.ts";
+import { removeListenerLimit } from "../runtime/listener-limit.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
-import type { Node } from "../schemas.ts";
-import { withResolvers } from "../with-resolvers.ts";
+import type { Node } from "../keys/schemas.ts";
+import { withResolvers } from "../runtime/with-resolvers.ts";
 import { randomUuid } from "./uuid.ts";
 
 const LONGEST_PAUSE_MS = 5_000;

@@ -1,18 +1,18 @@
 // Leader election on top of lock.ts. The lock holder is the leader, and its key's value identifies it.
 
 import type { Client } from "../client.ts";
-import { cancellable } from "../cancellable-iterator.ts";
-import { withGrantHint } from "../directory-access.ts";
+import { cancellable } from "../runtime/cancellable-iterator.ts";
+import { withGrantHint } from "../keys/directory-access.ts";
 import { EtcdErrorCode, isCode } from "../errors.ts";
 import { retry } from "../transport/retry.ts";
 import type { RequestOptions } from "../transport/requester.ts";
-import type { Node } from "../schemas.ts";
-import { BATCH_KEYS } from "./leased-key.ts";
-import type { WithLease } from "./leased-key.ts";
+import type { Node } from "../keys/schemas.ts";
+import { BATCH_KEYS } from "./ownership/leased-key.ts";
+import type { WithLease } from "./ownership/leased-key.ts";
 import { LockLine, byAge, creationIndex, oldestFirst } from "./lock-line.ts";
 import { lock } from "./lock.ts";
 import type { Lock, LockOptions } from "./lock.ts";
-import { isOrphaned } from "./orphaned-key.ts";
+import { isOrphaned } from "./ownership/orphaned-key.ts";
 import { inV3Order, mayBeV3Contender } from "./v3-contenders.ts";
 
 /** The leader of an election. */

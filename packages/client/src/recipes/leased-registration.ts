@@ -4,14 +4,14 @@ import type { ClientCore } from "../client-core.ts";
 import { EtcdError, EtcdErrorCode, isCode } from "../errors.ts";
 import type { Lease } from "../kv/lease.ts";
 import type { Txn } from "../kv/txn.ts";
-import type { Node } from "../schemas.ts";
+import type { Node } from "../keys/schemas.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { retry } from "../transport/retry.ts";
-import { OVERWRITTEN, leasedKey, rethrowAsOutage, writeWithLease } from "./leased-key.ts";
-import { isGone, removeOwn } from "./own-key.ts";
-import type { OwnKey } from "./own-key.ts";
-import { OwnedKey } from "./owned-key.ts";
-import type { Remove } from "./reaper.ts";
+import { OVERWRITTEN, leasedKey, rethrowAsOutage, writeWithLease } from "./ownership/leased-key.ts";
+import { isGone, removeOwn } from "./ownership/own-key.ts";
+import type { OwnKey } from "./ownership/own-key.ts";
+import { OwnedKey } from "./ownership/owned-key.ts";
+import type { Remove } from "./ownership/reaper.ts";
 
 /** Replaces the value of a registered key. */
 export type Update = (value: string, options: RequestOptions) => Promise<void>;

@@ -6,10 +6,10 @@
 // server without listings.
 
 import type { Client } from "../client.ts";
-import { inDirectory } from "../directory-access.ts";
+import { inDirectory } from "../keys/directory-access.ts";
 import { EtcdErrorCode, isCode } from "../errors.ts";
-import { readState } from "../follow.ts";
-import type { Node } from "../schemas.ts";
+import { readState } from "../feed/follow.ts";
+import type { Node } from "../keys/schemas.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 
 /** A key in a lock or queue directory. */

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { Client } from "../client.ts";
-import type { Clock } from "../clock.ts";
+import type { Clock } from "../runtime/clock.ts";
 import { abortAfter, NO_FAULTS, FaultyNetwork, simulate } from "../../test/support/simulation.ts";
 import type { Simulation } from "../../test/support/simulation.ts";
 import { campaign, leader, leaders } from "./election.ts";

@@ -2,9 +2,9 @@
 // dead host can go undetected for minutes. Heartbeats continue on other connections, so the stuck waiter
 // would also block those queued after it.
 
-import { pause } from "../clock.ts";
+import { pause } from "../runtime/clock.ts";
 import type { Client } from "../client.ts";
-import type { WatchOptions } from "../watch.ts";
+import type { WatchOptions } from "../feed/watch.ts";
 
 /** How often a waiter reads again without an event. */
 export const POLL_INTERVAL_MS = 30_000;

@@ -7,7 +7,7 @@ import { FAULTY, simulate } from "../../test/support/simulation.ts";
 import type { Simulation } from "../../test/support/simulation.ts";
 import { Cache } from "./cache.ts";
 import { Counter } from "./counter.ts";
-import { Queue } from "./queue.ts";
+import { Queue } from "./queue/queue.ts";
 import { register } from "./register.ts";
 
 const RUNS = { numRuns: sampled(25) };

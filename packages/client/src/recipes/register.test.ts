@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
 import { Client } from "../client.ts";
-import type { Clock } from "../clock.ts";
+import type { Clock } from "../runtime/clock.ts";
 import { abortAfter, NO_FAULTS, FaultyNetwork, simulate } from "../../test/support/simulation.ts";
 import { register } from "./register.ts";
 

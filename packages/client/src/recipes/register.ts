@@ -4,26 +4,26 @@
 //                                            └──► another client's value: stop with E_TAKEN
 
 import type { Client } from "../client.ts";
-import { abortable, pause } from "../clock.ts";
+import { abortable, pause } from "../runtime/clock.ts";
 import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
-import { readState } from "../follow.ts";
+import { readState } from "../feed/follow.ts";
 import { CONDITIONS, LIMITS, checkOptions } from "../ignored-options.ts";
-import type { SetOptions } from "../keys.ts";
+import type { SetOptions } from "../keys/keys.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { backoffMs, isOverLimit, retry } from "../transport/retry.ts";
-import type { Node } from "../schemas.ts";
-import { keyHeartbeat } from "./heartbeat.ts";
-import { removeListenerLimit } from "../listener-limit.ts";
-import { lazyAbortController } from "./lazy-abort.ts";
-import { linkSignals } from "../link-signals.ts";
-import { cleanKey } from "../percent-encoding.ts";
-import { isGone, refreshOwn, removeOwn } from "./own-key.ts";
-import type { OwnKey } from "./own-key.ts";
-import { OwnedKey, isLost } from "./owned-key.ts";
+import type { Node } from "../keys/schemas.ts";
+import { keyHeartbeat } from "./ownership/heartbeat.ts";
+import { removeListenerLimit } from "../runtime/listener-limit.ts";
+import { lazyAbortController } from "./ownership/lazy-abort.ts";
+import { linkSignals } from "../runtime/link-signals.ts";
+import { cleanKey } from "../keys/percent-encoding.ts";
+import { isGone, refreshOwn, removeOwn } from "./ownership/own-key.ts";
+import type { OwnKey } from "./ownership/own-key.ts";
+import { OwnedKey, isLost } from "./ownership/owned-key.ts";
 import { registerWithLease } from "./leased-registration.ts";
 import type { Update } from "./leased-registration.ts";
-import { lifetimeOf } from "./leased-key.ts";
-import type { WithLease } from "./leased-key.ts";
+import { lifetimeOf } from "./ownership/leased-key.ts";
+import type { WithLease } from "./ownership/leased-key.ts";
 
 /** How many times the key may be lost before its first heartbeat succeeds. */
 const MAX_START_ATTEMPTS = 3;

@@ -5,8 +5,8 @@
 
 import * as z from "zod/mini";
 import type { Client } from "../client.ts";
-import { base64 } from "../percent-encoding.ts";
-import type { Node } from "../schemas.ts";
+import { base64 } from "../keys/percent-encoding.ts";
+import type { Node } from "../keys/schemas.ts";
 import type { RequestOptions } from "../transport/requester.ts";
 import { isBlocked, isRetryable } from "../transport/retry.ts";
 import { oldestFirst } from "./lock-line.ts";

@@ -13,7 +13,7 @@ import {
 import { Client } from "../client.ts";
 import { ClientError } from "../errors.ts";
 import { RunningClock } from "./running-clock.ts";
-import { withResolvers } from "../with-resolvers.ts";
+import { withResolvers } from "../runtime/with-resolvers.ts";
 
 /** The interval at which the server proposes SYNC entries, which expire keys. */
 const SYNC_INTERVAL_MS = 500;

@@ -1,7 +1,7 @@
 // Sends one request to one endpoint, applies the timeout and cancellation, and classifies the outcome.
 // Hot path.
 
-import { pause, systemClock } from "../clock.ts";
+import { pause, systemClock } from "../runtime/clock.ts";
 import { ClientError } from "../errors.ts";
 import { isHedged } from "./failover.ts";
 import type { InflightRequest, Failover } from "./failover.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { Client } from "../client.ts";
-import { CANCEL_TIMEOUT_MS } from "../recipes/reaper.ts";
+import { CANCEL_TIMEOUT_MS } from "../recipes/ownership/reaper.ts";
 import { ScriptedServer, instantClock, json, setEvent, text } from "../../test/support/scripted-server.ts";
 import type { Step } from "../../test/support/scripted-server.ts";
 import { isRetryable } from "./retry.ts";

@@ -3,7 +3,7 @@
 import { parseJson } from "../decoder.ts";
 import type { Attempt, ClientError, EtcdError } from "../errors.ts";
 import { warnOnce } from "../ignored-options.ts";
-import { parseServerError } from "../schemas.ts";
+import { parseServerError } from "../keys/schemas.ts";
 import type { ApiResponse } from "./attempt.ts";
 import type { ApiRequest } from "./requester.ts";
 import type { TransportResponse } from "./transport.ts";

@@ -1,7 +1,7 @@
 // The default transport on Bun, which replaces undici with a stub. Its fetch accepts TLS options.
 
 import { FetchTransport, hasTls, unsupported } from "./fetch-transport.ts";
-import { normalizePem } from "./pem.ts";
+import { normalizePem } from "./node/pem.ts";
 import { senderOf } from "./sender.ts";
 import type { Sender, SenderOptions } from "./sender.ts";
 

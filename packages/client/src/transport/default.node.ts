@@ -27,7 +27,7 @@ export function defaultSender(options: SenderOptions): () => Promise<Sender> {
     throw new ClientError("E_CONFIG", "Node.js 22.7.0 corrupts non-ASCII text: install a later version");
   }
   return async () => {
-    const { UndiciTransport } = await import("./undici-transport.ts");
+    const { UndiciTransport } = await import("./node/undici-transport.ts");
     return new UndiciTransport(options);
   };
 }

@@ -11,14 +11,14 @@
 // sent one cannot be moved because it may be applied later. The client's first write therefore also waits for
 // a probe, which protects short-lived programs that write only once.
 
-import { shared } from "../brand.ts";
-import { pause } from "../clock.ts";
-import type { Clock } from "../clock.ts";
+import { shared } from "../runtime/brand.ts";
+import { pause } from "../runtime/clock.ts";
+import type { Clock } from "../runtime/clock.ts";
 import type { Endpoints } from "./endpoints.ts";
 import type { RequestOptions } from "./requester.ts";
 import { backoffMs } from "./retry.ts";
-import { linkSignals } from "../link-signals.ts";
-import { withResolvers } from "../with-resolvers.ts";
+import { linkSignals } from "../runtime/link-signals.ts";
+import { withResolvers } from "../runtime/with-resolvers.ts";
 
 /** A request in flight to an endpoint. */
 export interface InflightRequest {

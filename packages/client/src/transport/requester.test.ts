@@ -2,7 +2,7 @@ import { getEventListeners } from "node:events";
 import { describe, expect, test } from "vitest";
 import { Client } from "../client.ts";
 import type { ClientOptions } from "../client-options.ts";
-import type { Clock } from "../clock.ts";
+import type { Clock } from "../runtime/clock.ts";
 import { EtcdError } from "../errors.ts";
 import { lock } from "../recipes/lock.ts";
 import {

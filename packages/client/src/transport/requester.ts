@@ -16,8 +16,8 @@ import { ClientError, EtcdError, EtcdErrorCode } from "../errors.ts";
 import type { Attempt } from "../errors.ts";
 import { Attempts, isSuccess, needsLeader } from "./attempt.ts";
 import type { ApiResponse } from "./attempt.ts";
-import { monotonicMs, pause } from "../clock.ts";
-import type { Clock } from "../clock.ts";
+import { monotonicMs, pause } from "../runtime/clock.ts";
+import type { Clock } from "../runtime/clock.ts";
 import { identityIn, UNKNOWN_CLUSTER } from "./cluster-identity.ts";
 import type { ClusterIdentity } from "./cluster-identity.ts";
 import { ContactHistory } from "./contact-history.ts";
@@ -32,7 +32,7 @@ import {
   isUnsupported,
   markTransient,
 } from "./retry.ts";
-import { parseServerError } from "../schemas.ts";
+import { parseServerError } from "../keys/schemas.ts";
 import type { Sender } from "./sender.ts";
 import type { TransportResponse } from "./transport.ts";
 

@@ -6,9 +6,9 @@
 //
 // On first contact, the last kind indicates a misconfiguration. The requester knows the history and marks the error.
 
-import { shared } from "../brand.ts";
-import { pause } from "../clock.ts";
-import type { Clock } from "../clock.ts";
+import { shared } from "../runtime/brand.ts";
+import { pause } from "../runtime/clock.ts";
+import type { Clock } from "../runtime/clock.ts";
 import { ClientError, EtcdError } from "../errors.ts";
 import type { Attempt } from "../errors.ts";
 

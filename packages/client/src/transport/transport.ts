@@ -1,7 +1,7 @@
 // The interface between the client and its HTTP library. Applications can implement it for faster startup, a
 // proxy or tests. The built-in ones are in undici-transport.ts and fetch-transport.ts.
 
-import { errorsIn, isError } from "../is-error.ts";
+import { errorsIn, isError } from "../runtime/is-error.ts";
 import { ClientError } from "../errors.ts";
 
 /** An HTTP request for a {@link Transport}. */

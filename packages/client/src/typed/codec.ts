@@ -2,7 +2,7 @@
 
 import { ClientError } from "../errors.ts";
 import { checkOptions } from "../ignored-options.ts";
-import { isError } from "../is-error.ts";
+import { isError } from "../runtime/is-error.ts";
 
 /** A validator that implements Standard Schema version 1, such as a zod, valibot or ArkType schema. */
 export interface StandardSchema<Input = unknown, Output = Input> {

@@ -1,5 +1,5 @@
 import { afterEach, expect, test, vi } from "vitest";
-import { systemClock } from "../clock.ts";
+import { systemClock } from "../runtime/clock.ts";
 import { CopyBudget } from "./copy-budget.ts";
 
 afterEach(() => void vi.useRealTimers());

@@ -1,7 +1,7 @@
 // Limits the CPU time that a live directory spends on copies for `onChange`. Copying a large directory for each
 // change would block the event loop during a burst of writes.
 
-import { monotonicMs, type Clock } from "../clock.ts";
+import { monotonicMs, type Clock } from "../runtime/clock.ts";
 
 /** A copy up to this size costs about as much as receiving the change, so it is never delayed. */
 const FREE_ENTRIES = 1_000;

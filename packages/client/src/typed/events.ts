@@ -1,9 +1,9 @@
 // Validates the events of a watch.
 
-import { cancellable } from "../cancellable-iterator.ts";
+import { cancellable } from "../runtime/cancellable-iterator.ts";
 import type { ClientError } from "../errors.ts";
-import type { Action, Node } from "../schemas.ts";
-import type { WatchEvent, WatchOptions } from "../watch.ts";
+import type { Action, Node } from "../keys/schemas.ts";
+import type { WatchEvent, WatchOptions } from "../feed/watch.ts";
 import type { Codec } from "./codec.ts";
 
 /** A file with a validated value. */

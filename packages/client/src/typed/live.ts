@@ -1,10 +1,10 @@
 // Keeps a validated value current. A Cache tracks the stored text, and this file validates each update in order.
 
 import type { Client } from "../client.ts";
-import { systemClock } from "../clock.ts";
+import { systemClock } from "../runtime/clock.ts";
 import { Cache } from "../recipes/cache.ts";
 import type { CacheOptions, CacheUpdate } from "../recipes/cache.ts";
-import { withResolvers } from "../with-resolvers.ts";
+import { withResolvers } from "../runtime/with-resolvers.ts";
 import { CopyBudget } from "./copy-budget.ts";
 
 /** Options for {@link TypedKey.live} and {@link TypedDirectory.live}. */

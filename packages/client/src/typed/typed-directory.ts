@@ -1,12 +1,12 @@
 // A view of a directory whose files are all validated by one schema.
 
 import type { Client } from "../client.ts";
-import { inDirectory } from "../directory-access.ts";
+import { inDirectory } from "../keys/directory-access.ts";
 import { ClientError } from "../errors.ts";
-import type { GetOptions } from "../keys.ts";
-import { cleanKey } from "../percent-encoding.ts";
+import type { GetOptions } from "../keys/keys.ts";
+import { cleanKey } from "../keys/percent-encoding.ts";
 import type { CacheUpdate } from "../recipes/cache.ts";
-import type { WatchOptions } from "../watch.ts";
+import type { WatchOptions } from "../feed/watch.ts";
 import { Codec } from "./codec.ts";
 import type { StandardSchema, TypedOptions } from "./codec.ts";
 import { typedNode, typedWatch } from "./events.ts";

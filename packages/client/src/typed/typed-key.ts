@@ -1,11 +1,11 @@
 // A view of one key whose value is validated by a schema.
 
 import type { Client } from "../client.ts";
-import type { GetOptions, SetOptions } from "../keys.ts";
-import { cleanKey } from "../percent-encoding.ts";
+import type { GetOptions, SetOptions } from "../keys/keys.ts";
+import { cleanKey } from "../keys/percent-encoding.ts";
 import type { CacheUpdate } from "../recipes/cache.ts";
-import type { Node } from "../schemas.ts";
-import type { WatchOptions } from "../watch.ts";
+import type { Node } from "../keys/schemas.ts";
+import type { WatchOptions } from "../feed/watch.ts";
 import { Codec } from "./codec.ts";
 import type { Decoded, StandardSchema, TypedOptions } from "./codec.ts";
 import { typedNode, typedWatch } from "./events.ts";

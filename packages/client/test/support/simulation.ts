@@ -2,7 +2,7 @@
 // requests, responses and connections.
 
 import { Client } from "../../src/client.ts";
-import type { Clock } from "../../src/clock.ts";
+import type { Clock } from "../../src/runtime/clock.ts";
 import { ClientError } from "../../src/errors.ts";
 import type { Transport, TransportRequest, TransportResponse } from "../../src/transport/transport.ts";
 

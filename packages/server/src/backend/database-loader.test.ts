@@ -17,7 +17,7 @@ import {
   type Buckets,
 } from "../../test/support/etcd-snapshot.ts";
 import { allocate, budgetBytes, limitsFor } from "../memory/allocation.ts";
-import { usesShortScale } from "../replication/index-floor.ts";
+import { usesShortScale } from "../replication/recovery/index-floor.ts";
 import { loadEtcdDatabase, mayHaveV3Data, type LoadOptions } from "./database-loader.ts";
 import { ETCD_LEASE, revisionBytes } from "./records.ts";
 

@@ -18,7 +18,7 @@ import { importAccounts } from "../auth/etcd-accounts.ts";
 import { recordTakeover } from "../auth/takeover-record.ts";
 import { limitsFor } from "../memory/allocation.ts";
 import { keysBytesFor, leaseLimit } from "../memory/lease-limit.ts";
-import { markShortScale } from "../replication/index-floor.ts";
+import { markShortScale } from "../replication/recovery/index-floor.ts";
 import { runSliced } from "../scheduling/time-slicing.ts";
 import { BoltError, numberIn, openBolt, type OpenBolt, type OpenBucket } from "./bolt-reader.ts";
 import { membersIn, type V3Member } from "./cluster-metadata.ts";

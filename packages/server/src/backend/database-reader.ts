@@ -8,7 +8,7 @@ import { recordTakeover } from "../auth/takeover-record.ts";
 import { NAMESPACES } from "../cluster/cluster.ts";
 import { checkedPathOf } from "../entries/v3/v3-limits.ts";
 import { V3Error } from "../errors/v3-error.ts";
-import { markShortScale } from "../replication/index-floor.ts";
+import { markShortScale } from "../replication/recovery/index-floor.ts";
 import { BoltError, numberIn, valueIn, type OpenBucket } from "./bolt-reader.ts";
 import { scanKeys } from "./key-scan.ts";
 import { leasesIn, messagesIn, UnsupportedDatabaseError } from "./record-reader.ts";

@@ -11,7 +11,7 @@ import { KEY_VALUE } from "../entries/v3/key-messages.ts";
 import { reusableEncoder } from "../entries/v3/protobuf.ts";
 import type { Schema } from "../entries/v3/schema.ts";
 import { LEASE_TTL } from "../entries/v3/v3-limits.ts";
-import { usesShortScale } from "../replication/index-floor.ts";
+import { usesShortScale } from "../replication/recovery/index-floor.ts";
 import type { BoltBuckets, BoltRecord } from "./bolt-writer.ts";
 import {
   AUTH_REVISION,

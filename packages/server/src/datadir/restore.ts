@@ -19,9 +19,14 @@ import { clusterId, memberId, newMember } from "../cluster/member.ts";
 import { NO_PEER_URLS } from "../config/config.ts";
 import { compareBytewise, parseInitialCluster, UrlError } from "../cluster/urls.ts";
 import { warningsOnly } from "../runtime/logger.ts";
-import { AGREEMENT_PATH } from "../replication/floor-agreement.ts";
-import { INDEX_BUMP, indexFloorAt, keepShortScale, recoveredIndex } from "../replication/index-floor.ts";
-import { startEpoch } from "../replication/recovery-epoch.ts";
+import { AGREEMENT_PATH } from "../replication/recovery/floor-agreement.ts";
+import {
+  INDEX_BUMP,
+  indexFloorAt,
+  keepShortScale,
+  recoveredIndex,
+} from "../replication/recovery/index-floor.ts";
+import { startEpoch } from "../replication/recovery/recovery-epoch.ts";
 import {
   BackupDecoder,
   BackupError,

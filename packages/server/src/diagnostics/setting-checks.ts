@@ -4,7 +4,7 @@ import { SEGMENT_SIZE_BYTES } from "@kv/wal";
 import type { ServerConfig } from "../config/config.ts";
 import { walSegmentBytes } from "../memory/allocation.ts";
 import { processLimits } from "../memory/process-limits.ts";
-import { HISTORY_WAL_BYTES } from "../replication/storage.ts";
+import { HISTORY_WAL_BYTES } from "../replication/disk/storage.ts";
 import type { LogFields } from "../runtime/logger.ts";
 import type { MemberState } from "./checks.ts";
 import type { Check } from "./runner.ts";

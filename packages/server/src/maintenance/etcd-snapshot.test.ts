@@ -9,7 +9,7 @@ import { ETCD_LEASE, revisionBytes, uint64Bytes } from "../backend/records.ts";
 import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { KEY_VALUE } from "../entries/v3/key-messages.ts";
 import { encodeFrame, valueOfBytes } from "../entries/v3/protobuf.ts";
-import { markShortScale, usesShortScale } from "../replication/index-floor.ts";
+import { markShortScale, usesShortScale } from "../replication/recovery/index-floor.ts";
 import { BackupError } from "./backup-format.ts";
 import {
   bucketsOf,

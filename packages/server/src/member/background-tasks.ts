@@ -19,7 +19,7 @@ import type { FileReach } from "../maintenance/file-reach.ts";
 import type { MemberMaintenance } from "../maintenance/maintenance.ts";
 import type { Logger } from "../runtime/logger.ts";
 import { MEMBERS } from "../cluster/cluster.ts";
-import { publishesShortScale } from "../replication/index-floor.ts";
+import { publishesShortScale } from "../replication/recovery/index-floor.ts";
 import { attributesJson } from "../cluster/member.ts";
 import { publishedUrls } from "../cluster/placeholder-urls.ts";
 import { publish } from "./publish.ts";

@@ -33,7 +33,7 @@ import { DivergenceCheck } from "../guards/log-divergence.ts";
 import { pendingInitialLevel } from "./version-monitor.ts";
 import { JoinCoordinator } from "./join-coordinator.ts";
 import { Reconfigurer } from "./reconfigurer.ts";
-import { recoveryEpochOf } from "../replication/recovery-epoch.ts";
+import { recoveryEpochOf } from "../replication/recovery/recovery-epoch.ts";
 import { RaftStack } from "../replication/raft-stack.ts";
 import type { Request } from "../entries/v2/request.ts";
 import type {

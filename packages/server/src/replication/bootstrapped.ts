@@ -3,7 +3,7 @@
 import type { BootstrapPeer, MemoryStorage, NodeId } from "@kv/raft";
 import type { Store } from "@kv/store";
 import type { Member } from "../api/server-api.ts";
-import type { MemberStorage } from "./storage.ts";
+import type { MemberStorage } from "./disk/storage.ts";
 import type { FirstStart } from "../guards/first-contact.ts";
 import type { LogIdFile } from "../guards/log-id.ts";
 

@@ -3,10 +3,10 @@
 import { MessageType, type Message } from "@kv/raft";
 import { forwardedProposals, type RaftReceiver } from "@kv/rafthttp";
 import { WalError } from "@kv/wal";
-import type { PreVoteFallback } from "./prevote-fallback.ts";
+import type { PreVoteFallback } from "./peers/prevote-fallback.ts";
 import type { RaftStack } from "./raft-stack.ts";
 import type { RaftStackDeps } from "./raft-stack-deps.ts";
-import type { MemberStorage } from "./storage.ts";
+import type { MemberStorage } from "./disk/storage.ts";
 
 type Parts = Pick<
   RaftStack,

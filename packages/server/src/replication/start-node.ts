@@ -3,10 +3,10 @@
 import { NONE, type ConfState } from "@kv/raft";
 import { RaftNode, type AsyncStateMachine } from "@kv/raft/node";
 import type { Bootstrapped } from "./bootstrapped.ts";
-import { withoutRemoved } from "./repair-conf-state.ts";
+import { withoutRemoved } from "./recovery/repair-conf-state.ts";
 import { MAX_INFLIGHT_APPENDS, type ServerConfig } from "../config/config.ts";
 import { logNodeWarnings } from "./node-warnings.ts";
-import type { PreVoteFallback } from "./prevote-fallback.ts";
+import type { PreVoteFallback } from "./peers/prevote-fallback.ts";
 import type { RaftStack } from "./raft-stack.ts";
 import type { RaftStackDeps } from "./raft-stack-deps.ts";
 

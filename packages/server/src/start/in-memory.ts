@@ -6,7 +6,7 @@ import type { Bootstrapped } from "../replication/bootstrapped.ts";
 import { withDefaults, type ServerConfig } from "../config/config.ts";
 import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/member.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
-import type { MemberStorage } from "../replication/storage.ts";
+import type { MemberStorage } from "../replication/disk/storage.ts";
 
 /** The configuration of an in-memory member. `MemoryServerConfig<2 | 3>` also allows those feature levels. */
 export interface MemoryServerConfig<Level extends 2 | 3 = never> {

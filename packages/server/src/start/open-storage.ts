@@ -24,7 +24,7 @@ import { StartError } from "../errors/fatal-errors.ts";
 import { allocate, budgetBytes, walSegmentBytes } from "../memory/allocation.ts";
 import { processLimits } from "../memory/process-limits.ts";
 import type { Bootstrapped, StartPlan } from "../replication/bootstrapped.ts";
-import { diskStorage } from "../replication/storage.ts";
+import { diskStorage } from "../replication/disk/storage.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import { planAuto } from "./auto.ts";
 import type { StartContext } from "./context.ts";

@@ -15,8 +15,8 @@ import { withResolvers } from "../../runtime/with-resolvers.ts";
 import type { SlotHolder } from "../../streams/listing-slots.ts";
 import { Call, type Access } from "../call/call.ts";
 import { v3ErrorOf } from "./errors.ts";
-import type { Format } from "./format.ts";
-import { GRPC_FORMAT } from "./grpc-format.ts";
+import type { Format } from "./formats/format.ts";
+import { GRPC_FORMAT } from "./formats/grpc-format.ts";
 import type { V3Deps } from "./method.ts";
 
 /**

@@ -6,7 +6,7 @@ import { listen, message, unary } from "../../../test/support/http/grpc-listener
 import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
 import { silentLogger } from "../../../test/support/http/silent-logger.ts";
 import { startedServer } from "../../../test/support/http/started-server.ts";
-import { GRPC_FORMAT } from "./grpc-format.ts";
+import { GRPC_FORMAT } from "./formats/grpc-format.ts";
 
 async function newHandler() {
   const server = await startedServer(2);

@@ -1,17 +1,17 @@
 // The method table of etcd's v3 API.
 
-import { accountMethods } from "./account-methods.ts";
-import { electionMethods } from "./election-methods.ts";
-import { authMethods } from "./auth-methods.ts";
-import { keyMethods } from "./key-methods.ts";
-import { leaseMethods } from "./lease-methods.ts";
-import { lockMethods } from "./lock-methods.ts";
-import { memberMethods } from "./member-methods.ts";
+import { accountMethods } from "./services/account-methods.ts";
+import { electionMethods } from "./services/election-methods.ts";
+import { authMethods } from "./services/auth-methods.ts";
+import { keyMethods } from "./services/key-methods.ts";
+import { leaseMethods } from "./services/lease-methods.ts";
+import { lockMethods } from "./services/lock-methods.ts";
+import { memberMethods } from "./services/member-methods.ts";
 import type { Method, V3Deps } from "./method.ts";
-import { snapshotMethod } from "./snapshot-method.ts";
-import { statusMethods } from "./status-methods.ts";
-import { unimplementedMethods } from "./unimplemented-methods.ts";
-import { watchMethods } from "./watch-methods.ts";
+import { snapshotMethod } from "./services/snapshot-method.ts";
+import { statusMethods } from "./services/status-methods.ts";
+import { unimplementedMethods } from "./services/unimplemented-methods.ts";
+import { watchMethods } from "./services/watch-methods.ts";
 
 /** Each entry creates the methods of one service. */
 const SERVICES: readonly ((deps: V3Deps) => readonly Method[])[] = [

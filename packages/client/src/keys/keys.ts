@@ -1,0 +1,393 @@
+// The keys API. Each method sends one request. Only `getMany`, `getBytes`, `list` and leases need more than the v2 API.
+
+import { ClientError, EtcdErrorCode, isCode } from "../errors.ts";
+import { CONDITIONS, checkOptions, checkSpelling } from "../ignored-options.ts";
+import { writeLeased } from "../kv/leased-write.ts";
+import { Listing } from "../kv/listing.ts";
+import type { ListOptions } from "../kv/listing.ts";
+import { Txn } from "../kv/txn.ts";
+import type { ReadOptions, TxnWriteOptions } from "../kv/txn.ts";
+import { checkValue, encodeParameters, isValue, keyPath, textBytes } from "./percent-encoding.ts";
+import type { Parameters, Value } from "./percent-encoding.ts";
+import type { ApiResponse, ApiRequest, RequestOptions, Requester } from "../transport/requester.ts";
+import { decode } from "../decoder.ts";
+import { keyEventDecoder } from "./schemas.ts";
+import type { KeyEvent, Node } from "./schemas.ts";
+
+/** The result of a key operation, with the responding server's store index. */
+export interface KeyResult extends KeyEvent {
+  /** The store index after the operation (X-Etcd-Index), or 0 if the header is missing. */
+  readonly etcdIndex: number;
+}
+
+/** Options for {@link Keys.get}. */
+export interface GetOptions extends ReadOptions {
+  /** Returns all descendants of a directory instead of only its children. Default: false. */
+  readonly recursive?: boolean | undefined;
+  /** Sorts children by key, bytewise. By default, their order is unspecified. */
+  readonly sorted?: boolean | undefined;
+  /** The opposite of `stale`. Without either option or the client's `consistency`, the read may be stale. */
+  readonly quorum?: boolean | undefined;
+}
+
+/** Options common to all writes. */
+export interface WriteOptions extends RequestOptions {
+  /**
+   * The time to live in seconds. 0 expires immediately. If omitted or null, the write removes any existing
+   * TTL.
+   */
+  readonly ttl?: number | null | undefined;
+  /**
+   * Allows the client to retry a write whose outcome is unknown, which may apply it twice. By default, such a
+   * write fails with `outcomeUnknown`.
+   *
+   * The retry of a conditional write may fail because the first attempt succeeded. If error 100, 101 or 105
+   * has `attempts`, read the key to find out whether the write was applied. With a `lease`, always read it.
+   */
+  readonly idempotent?: boolean | undefined;
+}
+
+/** Options for {@link Keys.set}. */
+export interface SetOptions extends WriteOptions {
+  /**
+   * Attaches a file to a {@link Lease}, instead of a `ttl`. The write is then a transaction: it also needs read
+   * permission, and it resets the key's createdIndex.
+   */
+  readonly lease?: TxnWriteOptions["lease"];
+  /** If true, the key must exist. If false, it must not. */
+  readonly prevExist?: boolean | undefined;
+  /** Writes only if the key has this value. Must not be empty. */
+  readonly prevValue?: Value | undefined;
+  /** Writes only if the key has this modifiedIndex. Must be at least 1. */
+  readonly prevIndex?: number | undefined;
+  /** Creates a directory and ignores the value. */
+  readonly dir?: boolean | undefined;
+  /** Resets the TTL without changing the value or notifying watchers. Requires `ttl` and an empty value. */
+  readonly refresh?: boolean | undefined;
+}
+
+/**
+ * Options for {@link Keys.createInOrder}. `idempotent` is excluded because a retry would create a second key.
+ */
+export interface InOrderOptions extends Omit<WriteOptions, "idempotent">, Pick<SetOptions, "lease"> {
+  /** Creates a directory and ignores the value. */
+  readonly dir?: boolean | undefined;
+}
+
+/** The conditions for a compare-and-swap or compare-and-delete. If both are given, both must hold. */
+export type Compare =
+  | { readonly prevValue: Value; readonly prevIndex?: number | undefined }
+  | { readonly prevIndex: number; readonly prevValue?: Value | undefined };
+
+/** Options for {@link Keys.delete}. */
+export interface DeleteOptions extends Omit<WriteOptions, "ttl"> {
+  /** Allows deleting an empty directory. */
+  readonly dir?: boolean | undefined;
+  /** Allows deleting a directory and all its contents. */
+  readonly recursive?: boolean | undefined;
+  /** Deletes only if the key has this value. Must not be empty. */
+  readonly prevValue?: Value | undefined;
+  /** Deletes only if the key has this modifiedIndex. Must be at least 1. */
+  readonly prevIndex?: number | undefined;
+}
+
+const FORM = "application/x-www-form-urlencoded";
+/**
+ * The longest encoded value to put in a URL. nginx limits the request line to 8 KiB, and other proxies are
+ * similar.
+ */
+const URL_VALUE_MAX_CHARS = 2_048;
+
+/**
+ * Reads and writes keys.
+ *
+ * A key is a path. The client adds a missing leading slash and collapses repeated slashes. It keeps a
+ * trailing slash, because the permission `/a/*` covers the directory as `/a/` but not as `/a`.
+ *
+ * Every method throws EtcdError if the server rejects the request, `signal.reason` if it is aborted, and
+ * ClientError otherwise.
+ */
+export class Keys {
+  readonly #requester: Requester;
+  readonly #prefix: string;
+  /** The default of each read's `stale` option. */
+  readonly #stale: boolean | undefined;
+
+  /** `prefix` must be a clean key. It is prepended to requests and stripped from responses. */
+  constructor(requester: Requester, prefix = "", stale?: boolean) {
+    this.#stale = stale;
+    this.#requester = requester;
+    this.#prefix = prefix;
+  }
+
+  /**
+   * Reads a file, or a directory and its children. Throws error 100 if the key does not exist.
+   *
+   * Prefer {@link find} for a file and {@link list} for a directory. The result can be stale, unless you pass
+   * `stale: false` or the client's `consistency` is "linearizable".
+   */
+  get(key: string, options: GetOptions = {}): Promise<KeyResult> {
+    const { recursive, sorted, stale = this.#stale } = options;
+    if (options.stale !== undefined && options.stale === options.quorum)
+      return Promise.reject(new ClientError("E_CONFIG", "stale and quorum contradict each other", { key }));
+    const quorum = options.quorum ?? (stale === false ? true : undefined);
+    return this.#send({
+      method: "GET",
+      path: keysUrl(this.#prefix, key, { recursive, sorted, quorum }),
+      key,
+      isIdempotent: true,
+      isQuorum: quorum,
+      options,
+    });
+  }
+
+  /**
+   * The recommended way to read a key. Like {@link get}, but returns null if the key does not exist.
+   *
+   * The result can be stale, unless you pass `stale: false` or the client's `consistency` is "linearizable".
+   */
+  async find(key: string, options: GetOptions = {}): Promise<KeyResult | null> {
+    try {
+      return await this.get(key, options);
+    } catch (error) {
+      if (isCode(error, EtcdErrorCode.KeyNotFound)) return null;
+      throw error;
+    }
+  }
+
+  /**
+   * Reads up to 128 keys at one store index. Returns each node without its children, or null if it is missing.
+   * Throws error 605 on etcd or an older kvd.
+   *
+   * For one key, prefer {@link find}. The result is stale only with `stale: true`, or if the client's `consistency`
+   * is "stale".
+   */
+  async getMany(keys: readonly string[], options: ReadOptions = {}): Promise<readonly (Node | null)[]> {
+    const txn = new Txn(this.#requester, this.#prefix);
+    for (const key of keys) txn.get(key);
+    return (await txn.commit({ ...options, stale: this.#isStale(options) })).reads;
+  }
+
+  /**
+   * Reads a file's exact bytes like {@link getMany}, or null if it is missing. A directory is E_INVALID_VALUE.
+   *
+   * For text, prefer {@link find}. The result is stale only with `stale: true`, or if the client's `consistency` is
+   * "stale".
+   */
+  async getBytes(key: string, options: ReadOptions = {}): Promise<Uint8Array | null> {
+    const [node = null] = await this.getMany([key], options);
+    if (node?.dir === true) throw new ClientError("E_INVALID_VALUE", "the key is a directory", { key });
+    return node === null ? null : textBytes(node.value ?? "");
+  }
+
+  /**
+   * The recommended way to read a directory of any size, or one page of it. Listing a file yields that file.
+   *
+   * The result is stale only with `stale: true`, or if the client's `consistency` is "stale".
+   */
+  list(key: string, options: ListOptions = {}): Listing {
+    return new Listing(this.#requester, this.#prefix, key, { ...options, stale: this.#isStale(options) });
+  }
+
+  /** Creates or overwrites a file. If `options` has conditions, writes only if they hold. */
+  async set(key: string, value: Value, options: SetOptions = {}): Promise<KeyResult> {
+    checkSpelling("keys.set", options);
+    const { prevExist, dir, refresh, ttl } = options;
+    const { prevValue, prevIndex } = compareQuery(options);
+    if (refresh !== true && dir !== true) checkValue(key, value);
+    if ((options.lease ?? null) !== null)
+      return writeLeased(this.#requester, this.#prefix, { op: "set", key, value }, options);
+    const sent = refresh === true ? undefined : sentValue(value, dir);
+    const [inQuery, inForm] = fitsUrl(prevValue) ? [prevValue, undefined] : [undefined, prevValue];
+    const query = { prevExist, dir, prevValue: inQuery, prevIndex };
+    const form = { value: sent, refresh, ttl: ttl ?? undefined, prevValue: inForm };
+    return this.#write("PUT", key, query, form, options);
+  }
+
+  /** Creates a file. Throws error 105 if the key exists. */
+  create(
+    key: string,
+    value: Value,
+    options: WriteOptions & Pick<SetOptions, "lease"> = {},
+  ): Promise<KeyResult> {
+    return this.set(key, value, { ...options, prevExist: false });
+  }
+
+  /**
+   * Creates a file or directory in `directory`, named after the store index so that keys sort in creation
+   * order.
+   */
+  async createInOrder(directory: string, value: Value, options: InOrderOptions = {}): Promise<KeyResult> {
+    checkOptions("createInOrder", options, CONDITIONS, ["refresh"]);
+    checkSpelling("createInOrder", options);
+    const { dir, ttl } = options;
+    if (dir !== true) checkValue(directory, value);
+    if ((options.lease ?? null) !== null)
+      return writeLeased(this.#requester, this.#prefix, { op: "append", key: directory, value }, options);
+    const form = { value: sentValue(value, dir), ttl: ttl ?? undefined };
+    return this.#write("POST", directory, { dir }, form, options);
+  }
+
+  /** Updates an existing file and keeps its createdIndex. Throws error 100 if the key does not exist. */
+  update(
+    key: string,
+    value: Value,
+    options: WriteOptions & Pick<SetOptions, "lease"> = {},
+  ): Promise<KeyResult> {
+    return this.set(key, value, { ...options, prevExist: true });
+  }
+
+  /** Resets the TTL of an existing file, in seconds, without changing its value or notifying watchers. */
+  refresh(key: string, ttl: number, options: Omit<WriteOptions, "ttl"> = {}): Promise<KeyResult> {
+    return this.set(key, "", { ...options, ttl, refresh: true, prevExist: true });
+  }
+
+  /** Writes a file if the conditions hold. Throws error 101 if they do not. */
+  async compareAndSwap(
+    key: string,
+    value: Value,
+    options: WriteOptions & Pick<SetOptions, "lease"> & Compare,
+  ): Promise<KeyResult> {
+    checkCondition(options);
+    return this.set(key, value, options);
+  }
+
+  /** Deletes a file, or a directory if `dir` or `recursive` is set. Conditions apply only to files. */
+  async delete(key: string, options: DeleteOptions = {}): Promise<KeyResult> {
+    const { dir, recursive } = options;
+    return this.#remove(key, { dir, recursive, ...compareQuery(options) }, options);
+  }
+
+  /**
+   * Deletes a file if the conditions hold. `prevValue` is sent in the URL, so use `prevIndex` for long
+   * values.
+   */
+  async compareAndDelete(key: string, options: Omit<WriteOptions, "ttl"> & Compare): Promise<KeyResult> {
+    checkCondition(options);
+    return this.#remove(key, compareQuery(options), options);
+  }
+
+  /** Creates a directory. Fails if the key exists. */
+  mkdir(key: string, options: WriteOptions = {}): Promise<KeyResult> {
+    return this.set(key, "", { ...options, dir: true, prevExist: false });
+  }
+
+  /** Creates a directory, replacing any file at that key. Fails if the directory exists. */
+  setDir(key: string, options: WriteOptions = {}): Promise<KeyResult> {
+    return this.set(key, "", { ...options, dir: true });
+  }
+
+  /** Sets or removes the TTL of an existing directory. */
+  updateDir(key: string, options: WriteOptions = {}): Promise<KeyResult> {
+    return this.set(key, "", { ...options, dir: true, prevExist: true });
+  }
+
+  /** Returns the `stale` option of a /kv/ read. Untyped code may pass `quorum`, as it does to `get`. */
+  #isStale({ stale, quorum }: GetOptions): boolean | undefined {
+    return quorum === true ? false : (stale ?? this.#stale);
+  }
+
+  #write(
+    method: "PUT" | "POST",
+    key: string,
+    query: Parameters,
+    form: Parameters,
+    options: WriteOptions,
+  ): Promise<KeyResult> {
+    return this.#send({
+      method,
+      path: keysUrl(this.#prefix, key, query),
+      key,
+      body: { type: FORM, text: encodeParameters(form) },
+      isIdempotent: method === "PUT" && options.idempotent === true,
+      options,
+    });
+  }
+
+  #remove(key: string, query: Parameters, options: WriteOptions): Promise<KeyResult> {
+    checkSpelling("keys.delete", options, ["prevValue", "prevIndex"]);
+    return this.#send({
+      method: "DELETE",
+      path: keysUrl(this.#prefix, key, query),
+      key,
+      isIdempotent: options.idempotent === true,
+      options,
+    });
+  }
+
+  async #send(request: ApiRequest): Promise<KeyResult> {
+    return keyResult(await this.#requester.send(request), this.#prefix);
+  }
+}
+
+/** Builds the path and query for a key under `prefix`. A key cannot escape the prefix with `..`. */
+export function keysUrl(prefix: string, key: string, query: Parameters): string {
+  const encoded = encodeParameters(query);
+  return `/v2/keys${keyPath(prefix)}${keyPath(key) || "/"}${encoded === "" ? "" : `?${encoded}`}`;
+}
+
+/**
+ * Decodes a keys response and strips `prefix` from its nodes.
+ *
+ * @throws {ClientError} E_BAD_RESPONSE
+ */
+export function keyResult(reply: ApiResponse, prefix: string): KeyResult {
+  const event = decode(keyEventDecoder, reply);
+  const etcdIndex = etcdIndexOf(reply.header);
+  const { action, node, prevNode } = event;
+  if (prefix === "") return { action, node, prevNode, etcdIndex };
+  return {
+    action,
+    node: withoutPrefix(node, prefix),
+    prevNode: prevNode === null ? null : withoutPrefix(prevNode, prefix),
+    etcdIndex,
+  };
+}
+
+function withoutPrefix(node: Node, prefix: string): Node {
+  // If an ancestor of the prefix was deleted, report that as the deletion of the client's root.
+  const key = node.key.startsWith(prefix) ? node.key.slice(prefix.length) : "";
+  return { ...node, key, nodes: node.nodes?.map((child) => withoutPrefix(child, prefix)) ?? null };
+}
+
+/** Returns the X-Etcd-Index header, or 0 if it is missing. */
+export function etcdIndexOf(header: ApiResponse["header"]): number {
+  const text = header("x-etcd-index");
+  return text !== null && /^\d+$/.test(text) ? Number(text) : 0;
+}
+
+/** Returns the value to send, or undefined for a directory without a value. */
+function sentValue(value: Value, dir: boolean | undefined): Value | undefined {
+  return dir === true && (!isValue(value) || value.length === 0) ? undefined : value;
+}
+
+/**
+ * Throws if there is no condition, as when a lookup returned undefined. The server would write
+ * unconditionally.
+ */
+function checkCondition({ prevValue, prevIndex }: Compare): void {
+  if (prevValue !== undefined || prevIndex !== undefined) return;
+  throw new ClientError("E_CONFIG", "a compare needs prevValue or prevIndex");
+}
+
+/**
+ * Returns whether a value is short enough for proxies to accept in a URL. A DELETE needs it there, because
+ * the server ignores its body.
+ */
+export function fitsUrl(value: Value | undefined): boolean {
+  return encodeParameters({ value }).length <= URL_VALUE_MAX_CHARS;
+}
+
+function compareQuery({
+  prevValue,
+  prevIndex,
+}: Pick<SetOptions, "prevValue" | "prevIndex">): Pick<SetOptions, "prevValue" | "prevIndex"> {
+  // The server treats index 0 and an empty value as "no condition", which would silently skip the comparison.
+  if (prevIndex !== undefined && !(prevIndex >= 1)) {
+    throw new ClientError("E_CONFIG", `prevIndex must be at least 1, got ${String(prevIndex)}`);
+  }
+  if (prevValue !== undefined && (!isValue(prevValue) || prevValue.length === 0)) {
+    throw new ClientError("E_CONFIG", "prevValue must be text or bytes, and not empty");
+  }
+  return { prevValue, prevIndex };
+}

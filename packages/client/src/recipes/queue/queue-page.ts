@@ -1,0 +1,139 @@
+// Reads the head of a queue with listings, so that `take` costs the same for any queue length.
+
+import type { Client } from "../../client.ts";
+import { EtcdErrorCode, isCode } from "../../errors.ts";
+import { readState } from "../../feed/follow.ts";
+import type { ListOptions } from "../../kv/listing.ts";
+import { cleanKey } from "../../keys/percent-encoding.ts";
+import type { Node } from "../../keys/schemas.ts";
+import { isRetryable, retry } from "../../transport/retry.ts";
+import { byAge } from "../lock-line.ts";
+import { TICKETS } from "./queue-ticket.ts";
+
+/** The head of a queue at one store index. */
+export interface QueueHead {
+  /** The first unclaimed items, oldest first. */
+  readonly free: readonly Node[];
+  /** The names of all tickets, oldest first. */
+  readonly tickets: readonly string[];
+  readonly etcdIndex: number;
+}
+
+/** The smallest number of keys to list. */
+const PAGE_KEYS = 64;
+/** How many reads of a contended queue may rely on an earlier check for imported items, which costs a request. */
+const UNCHECKED_READS_MAX = 7;
+const NAME_DIGITS = 20;
+
+/** Reads the head of one queue. */
+export class HeadReader {
+  /** Whether the server has advertised feature level 1. It is known after the first read. */
+  hasTransactions = false;
+  readonly #client: Client;
+  readonly #directory: string;
+  #isPaged: boolean | null = null;
+  /** How many keys came before the unreserved items in the last listing. */
+  #skippedKeys = 0;
+  #uncheckedReadsLeft = 0;
+
+  constructor(client: Client, directory: string) {
+    this.#client = client;
+    this.#directory = directory;
+  }
+
+  /** Returns an item for each ticket and `count` more, as far as the queue has them. */
+  async read(count: number, signal: AbortSignal): Promise<QueueHead> {
+    const client = this.#client;
+    if (await this.#hasListings(signal)) {
+      const head = await retry(client, signal, () => this.#list(count, signal));
+      if (head !== null) return head;
+    }
+    // With the trailing slash, a permission for `directory/*` is sufficient.
+    const { node, etcdIndex } = await retry(client, signal, () =>
+      readState(client, `${this.#directory}/`, { recursive: true, signal }),
+    );
+    return this.#headOf(
+      (node?.nodes ?? []).flatMap(({ nodes }) => nodes ?? []),
+      etcdIndex,
+    );
+  }
+
+  /** Probes the server's features once. If the probe fails, the v2 read that follows reports the problem. */
+  async #hasListings(signal: AbortSignal): Promise<boolean> {
+    try {
+      if (this.#isPaged !== null) return this.#isPaged;
+      const { level, features } = await this.#client.features({ signal });
+      this.hasTransactions = level >= 1;
+      return (this.#isPaged = features.includes("list"));
+    } catch (error) {
+      if (!isRetryable(error) && !signal.aborted) this.#isPaged = false;
+      return false;
+    }
+  }
+
+  /** Returns null if listings are unavailable, or if the oldest items may be on a later page. */
+  async #list(count: number, signal: AbortSignal): Promise<QueueHead | null> {
+    const items = cleanKey(`${this.#directory}/items`);
+    try {
+      for (let limit = PAGE_KEYS + Math.ceil(1.25 * this.#skippedKeys) + 2 * count; ; limit *= 8) {
+        // Tickets and claims sort before items, so a page that has an item has all of them.
+        const page = await readPage(this.#client, this.#directory, { recursive: true, limit, signal });
+        const head = this.#headOf(page.nodes, page.index);
+        const unreserved = head.free.length - head.tickets.length;
+        this.#skippedKeys = page.nodes.length - unreserved;
+        if (!page.more) return head;
+        if (unreserved < count) continue;
+        if (head.tickets.length > 0 && this.#uncheckedReadsLeft-- > 0) return head;
+        // Items imported from another cluster are the oldest, but can be named after higher indexes.
+        const after = `${items}/${String(page.index).padStart(NAME_DIGITS, "0")}`;
+        const { nodes } = await readPage(this.#client, items, { after, limit: 1, signal });
+        const hasImports = nodes.some(({ createdIndex }) => createdIndex <= page.index);
+        this.#uncheckedReadsLeft = hasImports ? 0 : UNCHECKED_READS_MAX;
+        return hasImports ? null : head;
+      }
+    } catch (error) {
+      const { NotImplemented, NotDirectory, Unauthorized } = EtcdErrorCode;
+      if (isCode(error, NotImplemented, NotDirectory, Unauthorized)) return null;
+      throw error;
+    }
+  }
+
+  #headOf(nodes: readonly Node[], etcdIndex: number): QueueHead {
+    const filesIn = (part: string): Node[] => {
+      const parent = `${cleanKey(this.#directory)}/${part}/`;
+      return nodes.filter(
+        ({ key, dir }) => !dir && key.startsWith(parent) && !key.includes("/", parent.length),
+      );
+    };
+    const claimed = new Set(filesIn("claims").map(({ key }) => nameOf(key)));
+    const free = filesIn("items").filter(({ key }) => !claimed.has(nameOf(key)));
+    const tickets = filesIn(TICKETS).toSorted((a, b) => a.createdIndex - b.createdIndex);
+    return { free: free.toSorted(byAge), tickets: tickets.map(({ key }) => nameOf(key)), etcdIndex };
+  }
+}
+
+/** Returns the path of a node's parent relative to the queue's directory, such as `items`. */
+export function partOf(directory: string, { key }: Node): string {
+  return key.slice(cleanKey(directory).length + 1, key.lastIndexOf("/"));
+}
+
+/** Returns the last component of a key. */
+export function nameOf(key: string): string {
+  return key.slice(key.lastIndexOf("/") + 1);
+}
+
+async function readPage(
+  client: Client,
+  directory: string,
+  options: ListOptions,
+): Promise<{ readonly nodes: readonly Node[]; readonly index: number; readonly more: boolean }> {
+  const listing = client.keys.list(directory, { ...options, values: false, stale: false });
+  const nodes: Node[] = [];
+  try {
+    for await (const node of listing) nodes.push(node);
+    return { nodes, index: listing.index, more: listing.more };
+  } catch (error) {
+    if (!isCode(error, EtcdErrorCode.KeyNotFound) || error.index === null) throw error;
+    return { nodes, index: error.index, more: false };
+  }
+}

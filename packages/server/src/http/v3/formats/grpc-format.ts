@@ -1,0 +1,93 @@
+// Messages as length-prefixed protobuf, with the status in the trailers. Hot path.
+
+import { HttpBodyError, type HttpHeaders, type HttpRequest } from "@kv/rafthttp/http";
+import { decodeMessage, encodeFrame, frameChunks } from "../../../entries/v3/protobuf.ts";
+import type { Schema } from "../../../entries/v3/schema.ts";
+import { DEFAULT_LIMITS } from "../../../entries/v3/v3-limits.ts";
+import { declaredLength, FRAME_HEADER_BYTES, FrameReader, WireError } from "../../../entries/v3/wire.ts";
+import { GrpcStatus, V3Error } from "../../../errors/v3-error.ts";
+import { nextIteration } from "../../../scheduling/time-slicing.ts";
+import { GRPC_TYPE, grpcFailure, statusFields } from "../../engine/http2/grpc-status.ts";
+import { isGrpcCall } from "../../engine/http2/stream-request.ts";
+import type { Format } from "./format.ts";
+import { decompress } from "./grpc-compression.ts";
+
+const HEADERS: HttpHeaders = [["content-type", GRPC_TYPE]];
+const OK: HttpHeaders = [["grpc-status", "0"]];
+
+/** The input of a stream that is decoded at a time. It holds at most 512 renewals. */
+const BATCH_BYTES = 3_584;
+
+export const GRPC_FORMAT: Format = {
+  async readOne(request, schema, limits) {
+    const limitBytes = limits.messageBytes;
+    let body: Uint8Array;
+    try {
+      const reading = request.body(FRAME_HEADER_BYTES + limitBytes);
+      body = reading instanceof Promise ? await reading : reading;
+    } catch (error) {
+      const isTooLarge = error instanceof HttpBodyError && error.code === "too_large";
+      throw isTooLarge && isGrpcCall(request)
+        ? tooLarge(request.output.input.declaredBytes, limitBytes)
+        : error;
+    }
+    const frame = Buffer.isBuffer(body) ? body : Buffer.from(body.buffer, body.byteOffset, body.length);
+    checkFrameLength(declaredLength(frame), limitBytes);
+    if (declaredLength(frame) !== frame.length) throw new WireError("expected exactly one message");
+    const content = contentOf(request, frame, limitBytes);
+    return decodeMessage(schema, content instanceof Promise ? await content : content, limits);
+  },
+  readAll: (request, schema, admit) => Promise.resolve(batchesOf(request, schema, admit)),
+  // python3-etcd3 sends its token twice, and etcd takes the first. A proxy may have joined them.
+  metadata: (request, name) => request.header(name)?.split(",", 1)[0],
+  encode: encodeFrame,
+  chunks: frameChunks,
+  lastChunk: () => null,
+  respond(body, errorOf) {
+    const trailers = (): HttpHeaders => {
+      const error = errorOf();
+      return error === null ? OK : statusFields(error.status, error.message);
+    };
+    return { status: 200, headers: HEADERS, body, trailers };
+  },
+  fail: (error, status) => ({ ...grpcFailure(error.status, error.message), status }),
+};
+
+async function* batchesOf<T extends object>(
+  request: HttpRequest,
+  schema: Schema<T>,
+  admit: (batch: T[]) => readonly T[],
+): AsyncGenerator<readonly T[], void, void> {
+  const limitBytes = DEFAULT_LIMITS.messageBytes;
+  const reader = new FrameReader();
+  const decode = (message: Buffer): T => decodeMessage(schema, message, DEFAULT_LIMITS);
+  for await (const chunk of request.chunks) {
+    const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
+    for (let at = 0; at < bytes.length;) {
+      const frames = reader.pushFrames(bytes.subarray(at, (at += BATCH_BYTES)));
+      checkFrameLength(reader.wantedBytes, limitBytes);
+      if (frames.length === 0) continue;
+      if (frames.every((frame) => frame[0] === 0))
+        yield admit(frames.map((frame) => decode(frame.subarray(FRAME_HEADER_BYTES))));
+      else for (const frame of frames) yield admit([decode(await contentOf(request, frame, limitBytes))]);
+      if (at < bytes.length) await nextIteration();
+    }
+  }
+}
+
+function contentOf(request: HttpRequest, frame: Buffer, limitBytes: number): Buffer | Promise<Buffer> {
+  const message = frame.subarray(FRAME_HEADER_BYTES);
+  return frame[0] === 0 ? message : decompress(request, frame[0]!, message, limitBytes);
+}
+
+function checkFrameLength(frameBytes: number, limitBytes: number): void {
+  if (frameBytes > FRAME_HEADER_BYTES + limitBytes)
+    throw tooLarge(frameBytes - FRAME_HEADER_BYTES, limitBytes);
+}
+
+function tooLarge(sizeBytes: number, limitBytes: number): V3Error {
+  return new V3Error(
+    GrpcStatus.ResourceExhausted,
+    `grpc: received message larger than max (${sizeBytes} vs. ${limitBytes})`,
+  );
+}
