@@ -45,13 +45,13 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "528c46c3",
     name: "a member that missed an addition receives no vote requests from the new member",
-    edits: [["server/src/replication/raft-stack.ts", "(id) => this.#preVoteFallback.has(id)", "() => false"]],
+    edits: [["server/src/replication/raft-stack.ts", "(peer) => preVoteFallback.has(peer)", "() => false"]],
     seed: 106,
   },
   {
     commit: "5c90460f",
     name: "a member does not reply to a leader that joined while it was down",
-    edits: [["server/src/replication/start-node.ts", 'stack.transport.remoteDialect(id) === "kv"', "false"]],
+    edits: [["server/src/replication/start-node.ts", 'transport.remoteDialect(id) === "kv"', "false"]],
     seed: null,
   },
   {
@@ -72,7 +72,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "3e9d138b",
     name: "request IDs start at the wall clock, which repeats on a machine without an RTC battery",
-    edits: [["server/src/replication/raft-stack.ts", "deps.random(REQUEST_ID_STARTS)", "clock.unixMs()"]],
+    edits: [["server/src/replication/stack-parts.ts", "random(REQUEST_ID_STARTS)", "clock.unixMs()"]],
     seed: null,
   },
   {

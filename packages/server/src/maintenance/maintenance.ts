@@ -28,10 +28,7 @@ export interface MaintenanceDeps {
   readonly config: ServerConfig;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly stack: Pick<
-    RaftStack,
-    "applier" | "cluster" | "id" | "leadership" | "membership" | "node" | "proposals" | "store" | "transport"
-  >;
+  readonly stack: RaftStack;
   /** Adds a member as a learner. */
   readonly addMember: (peerUrls: readonly string[], learner: LearnerOptions) => Promise<Member>;
   readonly promoteMember: (id: NodeId) => Promise<void>;

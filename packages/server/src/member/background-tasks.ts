@@ -47,26 +47,7 @@ export interface BackgroundTasksDeps {
   readonly config: ServerConfig;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly stack: Pick<
-    RaftStack,
-    | "applier"
-    | "checkWalOnDisk"
-    | "cluster"
-    | "compatMode"
-    | "firstContact"
-    | "floorAgreement"
-    | "formatGuard"
-    | "id"
-    | "leadership"
-    | "memory"
-    | "node"
-    | "proposals"
-    | "purge"
-    | "replay"
-    | "store"
-    | "transport"
-    | "whenRestored"
-  >;
+  readonly stack: RaftStack;
   readonly health: HealthMonitor;
   readonly maintenance: Pick<MemberMaintenance, "tick">;
   /** Absent without a data directory. */

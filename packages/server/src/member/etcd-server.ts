@@ -1,41 +1,11 @@
 // A running member: its API for clients and operators. replication/raft-stack.ts wires up the components below it.
 
-import { randomInt } from "node:crypto";
 import { NONE, type NodeId } from "@kv/raft";
 import type { HttpHandler } from "@kv/rafthttp";
 import { ErrorCode, EtcdError, type NodeFields, type StoreStats } from "@kv/store";
-import { nodeFileSystem } from "@kv/wal";
-import { detectSplitBrain } from "../guards/split-brain.ts";
-import { AUTH_ENABLED_PATH } from "../entries/auth-paths.ts";
-import type { Bootstrapped } from "../replication/bootstrapped.ts";
-import { knowsNoMembers, pollMembers } from "./fetch-members.ts";
-import type { ProbeContext } from "../cluster/probe-peers.ts";
-import { StartReadiness } from "./readiness.ts";
-import { waitUntilReady } from "../api/wait-ready.ts";
-import { LifecycleLog } from "./lifecycle-log.ts";
-import type { Clock } from "../runtime/clock.ts";
-import { RELEASE, releaseOf, requestTimeoutMs, type ServerConfig } from "../config/config.ts";
-import { BackgroundTasks } from "./background-tasks.ts";
-import { settingChecks } from "../diagnostics/setting-checks.ts";
-import { HealthMonitor } from "../diagnostics/health-monitor.ts";
-import { peerHandler } from "../http/peer-handler.ts";
-import { FileReach } from "../maintenance/file-reach.ts";
-import { FileServer } from "../maintenance/file-server.ts";
 import type { FileService } from "../api/files-api.ts";
-import { MemberMaintenance } from "../maintenance/maintenance.ts";
+import type { LocalState } from "../api/local-state.ts";
 import type { Maintenance } from "../api/maintenance-api.ts";
-import { capacityOf, collectMetrics, type Counts } from "./collect-metrics.ts";
-import type { ServerMetrics } from "../stats/metrics.ts";
-import { memberStatus } from "../cluster/member-status.ts";
-import { statusPoller } from "../cluster/status-poller.ts";
-import { shownToClients } from "../cluster/placeholder-urls.ts";
-import { DivergenceCheck } from "../guards/log-divergence.ts";
-import { pendingInitialLevel } from "./version-monitor.ts";
-import { JoinCoordinator } from "./join-coordinator.ts";
-import { Reconfigurer } from "./reconfigurer.ts";
-import { recoveryEpochOf } from "../replication/recovery/recovery-epoch.ts";
-import { RaftStack } from "../replication/raft-stack.ts";
-import type { Request } from "../entries/v2/request.ts";
 import type {
   ConfirmAccess,
   RequestContext,
@@ -47,29 +17,45 @@ import type {
   SelfStats,
   Server,
 } from "../api/server-api.ts";
-import type { Result } from "../entries/v2/result.ts";
-import { Stats } from "../stats/stats.ts";
-import { MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
-import { takeoverOf } from "../auth/takeover-record.ts";
-import { clusterVersionOf } from "../cluster/versions.ts";
+import type { HistoryStart, IndexAges } from "../api/status-api.ts";
 import type { LeaseService, TxnService } from "../api/txn-api.ts";
-import { TxnProposer } from "../propose/txn-proposer.ts";
-import { requestLimiter } from "../memory/request-limiter.ts";
-import { V3Proposer } from "../propose/v3-proposer.ts";
-import type { V3Service } from "../api/v3-api.ts";
-import { applyStallDetector } from "../streams/apply-stall.ts";
-import type { LocalState } from "../api/local-state.ts";
 import type { UsageService } from "../api/usage-api.ts";
+import type { V3Service } from "../api/v3-api.ts";
+import { waitUntilReady } from "../api/wait-ready.ts";
+import type { ProbeContext } from "../cluster/probe-peers.ts";
+import { statusPoller } from "../cluster/status-poller.ts";
+import { releaseOf, type ServerConfig } from "../config/config.ts";
+import { MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
+import { HealthMonitor } from "../diagnostics/health-monitor.ts";
+import { settingChecks } from "../diagnostics/setting-checks.ts";
+import type { Request } from "../entries/v2/request.ts";
+import type { Result } from "../entries/v2/result.ts";
+import { DivergenceCheck } from "../guards/log-divergence.ts";
+import { detectSplitBrain } from "../guards/split-brain.ts";
+import { MemberMaintenance } from "../maintenance/maintenance.ts";
+import { requestLimiter } from "../memory/request-limiter.ts";
+import { TxnProposer } from "../propose/txn-proposer.ts";
+import { V3Proposer } from "../propose/v3-proposer.ts";
+import type { Bootstrapped } from "../replication/bootstrapped.ts";
+import { RaftStack } from "../replication/raft-stack.ts";
+import { recoveryEpochOf } from "../replication/recovery/recovery-epoch.ts";
+import type { Clock } from "../runtime/clock.ts";
+import type { ServerMetrics } from "../stats/metrics.ts";
 import { capacityChecks } from "../usage/capacity-checks.ts";
 import { MemberUsage } from "../usage/member-usage.ts";
+import { BackgroundTasks } from "./background-tasks.ts";
 import { Dispatcher } from "./dispatcher.ts";
-import type { HistoryStart, IndexAges } from "../api/status-api.ts";
+import { knowsNoMembers, pollMembers } from "./fetch-members.ts";
+import { JoinCoordinator } from "./join-coordinator.ts";
+import { LifecycleLog } from "./lifecycle-log.ts";
+import { LocalMember } from "./local-member.ts";
+import { memberContext, type MemberContext } from "./member-context.ts";
+import { createLocalState, createPeerHandler, createReadiness, openFiles } from "./member-parts.ts";
+import { Reconfigurer } from "./reconfigurer.ts";
+import { setAsideIfReplaced } from "./replaced-data.ts";
 import type { ServerDeps } from "./server-deps.ts";
 import { Shutdown, type StopReason } from "./shutdown.ts";
-import { setAsideIfReplaced } from "./replaced-data.ts";
-
-// A healthy cluster applies a SYNC entry every 500 ms. Missing three of them counts as unhealthy.
-const HEALTHY_WITHIN_MS = 1_500;
+import { pendingInitialLevel } from "./version-monitor.ts";
 
 /** A running member. */
 export class EtcdServer implements Server, AsyncDisposable {
@@ -89,24 +75,19 @@ export class EtcdServer implements Server, AsyncDisposable {
   readonly usage: UsageService;
   /** @internal */
   readonly files: FileService | undefined;
-
-  readonly #config: ServerConfig;
-  readonly #clock: Clock;
-  readonly #lifecycle: LifecycleLog;
-  readonly #stats: Stats;
-  readonly #stack: RaftStack;
-  readonly #tasks: BackgroundTasks;
-  readonly #maintenance: MemberMaintenance;
-  readonly #fileReach: FileReach | undefined;
-  readonly #reconfigurer: Reconfigurer;
-  readonly #readiness: StartReadiness;
   readonly programVersion: string | undefined;
-  readonly #pollStatuses: ReturnType<typeof statusPoller>;
-  readonly #divergence: DivergenceCheck;
-  readonly #probeContext: ProbeContext;
-  readonly #dispatcher: Dispatcher;
+
+  readonly #context: MemberContext;
+  readonly #lifecycle: LifecycleLog;
   readonly #shutdown: Shutdown;
-  readonly #counts: Counts = { reads: 0, recursiveReads: 0, watches: 0, leaderChanges: 0 };
+  readonly #divergence: DivergenceCheck;
+  readonly #stack: RaftStack;
+  readonly #maintenance: MemberMaintenance;
+  readonly #local: LocalMember;
+  readonly #dispatcher: Dispatcher;
+  readonly #reconfigurer: Reconfigurer;
+  readonly #pollStatuses: ReturnType<typeof statusPoller>;
+  readonly #tasks: BackgroundTasks;
 
   /**
    * Use `createServer`.
@@ -114,186 +95,104 @@ export class EtcdServer implements Server, AsyncDisposable {
    * @internal
    */
   constructor(config: ServerConfig, started: Bootstrapped, deps: ServerDeps & { readonly clock: Clock }) {
-    const { clock, fileSystem = nodeFileSystem } = deps;
-    const logger = deps.logger.child({ pkg: "etcdserver" });
-    this.id = started.id;
-    this.clusterId = started.clusterId;
-    this.#config = config;
-    this.#clock = clock;
+    const context = (this.#context = memberContext(config, started, deps));
+    const { clock, logger, random } = context;
+    ({ id: this.id, clusterId: this.clusterId } = started);
+    this.programVersion = deps.programVersion;
+
+    // 1. Raft, and what stops it. Only the callbacks of this step, which run later, reach the parts below.
     this.#lifecycle = new LifecycleLog(deps.logger);
-    this.#shutdown = new Shutdown({
-      clock,
-      log: this.#lifecycle,
-      stack: () => this.#stack,
-      stopTasks: () => {
-        this.#tasks.stop();
-        this.#maintenance.stop();
-      },
-      stopReadiness: () => this.#readiness.stop(),
-      setAsideIfReplaced: () =>
-        setAsideIfReplaced({
-          ...started,
-          members: this.members(),
-          config,
-          clock,
-          logger,
-          fileSystem,
-          random,
-        }),
-    });
-    this.stopped = this.#shutdown.stopped;
-    this.#stats = new Stats(config.name, this.id, clock);
-    this.#lifecycle.started(started, this.version);
-    const abort = (error: unknown): void => this.#shutdown.abort(error);
-    const random = deps.random ?? ((n) => randomInt(n));
-    const isCancelled = (): boolean => this.#shutdown.isClosing;
-    this.#probeContext = { id: this.id, clusterId: this.clusterId, config, clock, isCancelled };
-    this.#divergence = new DivergenceCheck({
-      ...this.#probeContext,
-      clock,
-      logger,
-      config,
-      random,
-      started,
-      learners: () => this.learners(),
-      leader: () => this.leader,
-      isEtcd: (id) => this.#stack.transport.dialect(id) === "etcd2",
-      isHealthy: () => this.isHealthy(),
-      members: () => this.members().filter(({ id }) => !this.#stack.isRemoved(id)),
-      deliver: (message) => this.#stack.inbox.receive(message),
-      onFatal: abort,
-    });
-    this.#stack = new RaftStack(config, started, {
-      logger,
-      rootLogger: deps.logger,
-      clock,
-      random,
-      stats: this.#stats,
-      readCount: () => this.#counts.reads + this.#counts.recursiveReads,
-      abort,
-      divergence: this.#divergence,
-      events: {
-        onFatal: (error) => this.#shutdown.fatal(error),
-        onHashRequest: () => this.#maintenance.verifier.hashRequested(),
-        onRemoved: (by) => this.#shutdown.removed(by),
-        onLeader: (leader, term) => this.#leaderChanged(leader, term),
-        onVersion: (version, previous) => this.#lifecycle.versionSet(version, previous),
-      },
-    });
-    this.#maintenance = new MemberMaintenance({
+    const shutdown = (this.#shutdown = this.#createShutdown());
+    this.stopped = shutdown.stopped;
+    this.#lifecycle.started(started, releaseOf(config).version);
+    const probes = {
+      id: this.id,
+      clusterId: this.clusterId,
       config,
       clock,
-      logger,
-      stack: this.#stack,
+      isCancelled: () => shutdown.isClosing,
+    };
+    const divergence = (this.#divergence = this.#createDivergenceCheck(probes));
+    const stack = (this.#stack = this.#startRaft(divergence));
+
+    // 2. The member's state, as the other parts read it.
+    const maintenance = (this.#maintenance = new MemberMaintenance({
+      ...context,
+      stack,
       addMember: (peerUrls, learner) => this.#reconfigurer.add(peerUrls, learner),
       promoteMember: (id) => this.#reconfigurer.promote(id),
-    });
-    const { listFiles } = started.storage;
-    this.files =
-      listFiles &&
-      new FileServer({
-        listFiles,
-        clock,
-        timeoutMs: requestTimeoutMs(config),
-        appliedIndex: () => this.raftIndex,
-        savedIndex: () => this.#stack.node.status().unstableOffset - 1,
-      });
-    this.#fileReach =
-      listFiles &&
-      new FileReach({
-        listFiles,
-        clock,
-        restoredIndex: () => this.#stack.restoredIndex,
-        isStopped: () => this.#shutdown.isClosing,
-      });
-    this.#readiness = new StartReadiness({
-      clock,
-      timeoutMs: requestTimeoutMs(config),
-      leaderlessTimeoutMs: 2 * config.electionMs,
-      hasLeader: () => this.leader !== NONE,
-      hasOwnState: () => this.#stack.hasOwnState,
-      isSuspended: () => this.#stack.firstContact?.isWaiting === true,
-    });
-    this.readiness = this.#readiness;
-    this.#dispatcher = new Dispatcher(this.#stack, this.#readiness, this.#counts, config.electionMs);
+    }));
+    const files = openFiles(context, stack, shutdown);
+    const readiness = (this.readiness = createReadiness(context, stack));
+    const local = (this.#local = new LocalMember(context, {
+      stack,
+      readiness,
+      maintenance,
+      fileReach: files?.reach,
+    }));
+
+    // 3. The services for clients.
+    const { store, proposals, memory, quotas, transport } = stack;
+    const dispatcher = (this.#dispatcher = new Dispatcher(
+      stack,
+      readiness,
+      context.counts,
+      config.electionMs,
+    ));
+    const readBarrier = (): Promise<void> => dispatcher.readBarrier();
     this.#reconfigurer = new Reconfigurer({
-      server: this,
+      server: local,
       config,
       clock,
-      stack: this.#stack,
-      readiness: this.#readiness,
-      isClosing: () => this.#shutdown.isClosing,
-      isRemoved: () => this.#shutdown.isRemoved,
+      stack,
+      readiness,
+      readBarrier,
+      shutdown,
     });
-    const { store, proposals, memory, quotas } = this.#stack;
-    const proposerDeps = { server: this, store, proposals, budget: memory.budget, clock, random };
+    const proposerDeps = { server: local, store, proposals, budget: memory.budget, clock, random };
     this.txn = this.leases = new TxnProposer(proposerDeps);
-    const limits = requestLimiter(config, memory.budget, logger);
-    this.v3 = new V3Proposer(proposerDeps, limits);
-    const usage = new MemberUsage({ server: this, stack: this.#stack, config, clock, random });
-    this.usage = usage;
-    const isStalled = applyStallDetector({
-      electionMs: config.electionMs,
-      now: () => clock.now(),
-      isHealthy: () => this.isHealthy(),
-      appliedAtMs: () => this.#stack.appliedAtMs,
+    this.v3 = new V3Proposer(proposerDeps, requestLimiter(config, memory.budget, logger));
+    this.#pollStatuses = statusPoller(local, {
+      ...context,
+      inactiveSince: (id) => transport.inactiveSince(id),
     });
-    this.localState = {
-      store,
-      clock,
-      outage: () => {
-        if (this.#shutdown.isClosing || this.#stack.node.status().isFailed) return "stopping";
-        return this.#stack.leadership.leaderlessMs >= 2 * config.electionMs || isStalled()
-          ? "no-leader"
-          : null;
-      },
-    };
-    const initialLevel = (): number => pendingInitialLevel(started.initialLevel ?? 0, this.#stack);
-    this.peerHandler = peerHandler(this, this.#stack.raftHandler, {
-      // The initial members of a new cluster query each other before there is a leader, and all have the same
-      // member list, so they need not wait for readiness.
-      readiness: started.peers === null ? this.#readiness : null,
-      status: () => ({
-        ...memberStatus(this, clock.unixMs()),
-        memoryBudgetBytes: memory.budget.advertisedBytes,
-        enforcesQuotas: true,
-        supportsRanges: true,
-        ...(takeoverOf(this) !== null && { isTakenOver: true }),
-      }),
-      clients: () => ({ id: this.id, clients: usage.clients.report() }),
-      past: () => this.#divergence.report(),
-      loggedMembers: () => this.#stack.loggedMembers(),
-      joins: new JoinCoordinator({ server: this, config, clock, logger, stack: this.#stack, initialLevel }),
-      auditLog: deps.auditLog,
-      hash: (raftIndex) => this.#maintenance.verifier.report(raftIndex),
-      members: () => this.#stack.cluster.members(),
-      clusterVersion: () => this.#stack.cluster.version,
-    });
-    this.programVersion = deps.programVersion;
-    this.#pollStatuses = statusPoller(this, {
-      clock,
-      logger,
-      config,
-      inactiveSince: (id) => this.#stack.transport.inactiveSince(id),
-    });
+    const usage = (this.usage = new MemberUsage({
+      ...context,
+      server: local,
+      stack,
+      memberStatuses: this.#pollStatuses,
+    }));
+    this.localState = createLocalState(context, stack, local, shutdown);
+    this.files = files?.server;
+
+    // 4. The timers, and the services for peers.
+    const initialLevel = (): number => pendingInitialLevel(started.initialLevel ?? 0, stack);
     const builtInChecks = [
       ...capacityChecks(store, memory.budget, quotas),
       ...settingChecks(config, initialLevel),
     ];
-    this.#tasks = new BackgroundTasks({
-      config,
-      clock,
-      logger,
-      stack: this.#stack,
-      health: new HealthMonitor({ server: this, config }, { ...deps, logger, builtInChecks }),
-      maintenance: this.#maintenance,
-      fileReach: this.#fileReach,
+    const tasks = (this.#tasks = new BackgroundTasks({
+      ...context,
+      stack,
+      health: new HealthMonitor({ server: local, config }, { ...context, builtInChecks }),
+      maintenance,
+      fileReach: files?.reach,
       initialLevel,
-      learnLogId: () => this.#divergence.learnLogId(),
-      onPublished: () => this.#readiness.becomeReady(),
+      learnLogId: () => divergence.learnLogId(),
+      onPublished: () => readiness.becomeReady(),
+    }));
+    const joins = new JoinCoordinator({
+      ...context,
+      stack,
+      readiness,
+      readBarrier,
+      reconfigurer: this.#reconfigurer,
+      tasks,
+      initialLevel,
     });
-    void detectSplitBrain(started.previousPeers ?? [], this.#probeContext, logger);
-    if (knowsNoMembers(started)) void this.#discoverMembers();
+    this.peerHandler = createPeerHandler(context, stack, local, { usage, divergence, maintenance, joins });
+    void detectSplitBrain(started.previousPeers ?? [], probes, logger);
+    if (knowsNoMembers(started)) void this.#discoverMembers(probes);
   }
 
   /** @internal Whether the stopped member has moved its data aside, so that its next start rejoins. */
@@ -323,12 +222,11 @@ export class EtcdServer implements Server, AsyncDisposable {
   }
 
   get version(): string {
-    return releaseOf(this.#config).version;
+    return this.#local.version;
   }
 
   get clusterVersion(): string | null {
-    // Clients of the v2 API choose their behaviour by this version. Only peers see that of a feature level.
-    return this.featureLevel > 0 ? clusterVersionOf(RELEASE.version) : this.#stack.cluster.version;
+    return this.#local.clusterVersion;
   }
 
   get featureLevel(): number {
@@ -347,13 +245,12 @@ export class EtcdServer implements Server, AsyncDisposable {
 
   /** @internal */
   get capacity(): Server["capacity"] {
-    return capacityOf(this.metrics());
+    return this.#local.capacity;
   }
 
   /** @internal */
   get historyStart(): HistoryStart {
-    const [first] = this.#stack.store.changes.timestamps();
-    return { changeLogMs: first?.unixMs ?? null, filesMs: this.#fileReach?.startMs ?? null };
+    return this.#local.historyStart;
   }
 
   get maintenance(): Maintenance {
@@ -361,12 +258,12 @@ export class EtcdServer implements Server, AsyncDisposable {
   }
 
   members(): readonly Member[] {
-    return this.#stack.cluster.members().map(shownToClients);
+    return this.#local.members();
   }
 
   /** Returns the non-voting members. */
   learners(): readonly NodeId[] {
-    return this.#stack.node.appliedConfState.learners;
+    return this.#local.learners();
   }
 
   /**
@@ -376,7 +273,7 @@ export class EtcdServer implements Server, AsyncDisposable {
    * @internal
    */
   expiryNanos(): bigint {
-    return this.#stack.proposals.adjustForClockSkew(this.#clock.unixNanos());
+    return this.#stack.proposals.adjustForClockSkew(this.#context.clock.unixNanos());
   }
 
   do(request: Request, context?: RequestContext): Result | Promise<Result> {
@@ -388,13 +285,13 @@ export class EtcdServer implements Server, AsyncDisposable {
   }
 
   names(path: string): readonly string[] {
-    this.#counts.reads++;
+    this.#context.counts.reads++;
     return this.#stack.store.names(path);
   }
 
   file(path: string, valueUnitsMax: number): NodeFields | null {
     const file = this.#stack.store.file(path, valueUnitsMax);
-    if (file !== null) this.#counts.reads++;
+    if (file !== null) this.#context.counts.reads++;
     return file;
   }
 
@@ -403,14 +300,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   }
 
   isHealthy(): boolean {
-    if (!this.#readiness.isReady || this.leader === NONE) return false;
-    // A follower may receive the leader's entries while its own proposals are lost.
-    if (this.#stack.proposals.stalledMs >= HEALTHY_WITHIN_MS) return false;
-    if (this.#clock.now() - this.#stack.appliedAtMs < HEALTHY_WITHIN_MS) return true;
-    // An etcd 3 leader proposes SYNC only while keys have TTLs, so an idle raft log does not indicate a
-    // stall.
-    const isLedByEtcd = this.leader !== this.id && this.#stack.transport.dialect(this.leader) !== "kv";
-    return this.#config.etcd3Peers && isLedByEtcd && this.#stack.hasOwnState;
+    return this.#local.isHealthy();
   }
 
   addMember(peerUrls: readonly string[]): Promise<Member> {
@@ -447,16 +337,16 @@ export class EtcdServer implements Server, AsyncDisposable {
   async raiseFeatureLevel(level: number): Promise<void> {
     if (!Number.isInteger(level) || level < 0 || level > MAX_FEATURE_LEVEL)
       throw new EtcdError(ErrorCode.InvalidField, `level must be from 0 to ${MAX_FEATURE_LEVEL}`, 0);
-    if (!this.#readiness.mayRead) await waitUntilReady(this.#readiness, undefined);
+    if (!this.#local.readiness.mayRead) await waitUntilReady(this.#local.readiness, undefined);
     await this.#tasks.raiseFeatureLevel(level);
   }
 
   selfStats(): SelfStats {
-    return this.#stats.self();
+    return this.#local.selfStats();
   }
 
   leaderStats(): ReadonlyMap<NodeId, FollowerStats> | null {
-    return this.#stack.leadership.isOwn ? this.#stats.followers() : null;
+    return this.#local.leaderStats();
   }
 
   storeStats(): StoreStats {
@@ -464,7 +354,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   }
 
   raftStatus(): RaftStatus {
-    return this.#stack.node.status();
+    return this.#local.raftStatus();
   }
 
   memberStatuses(): Promise<ReadonlyMap<NodeId, MemberProbeResult>> {
@@ -478,14 +368,7 @@ export class EtcdServer implements Server, AsyncDisposable {
 
   /** Returns the metrics since the start. The histograms are live objects; the other values are copies. */
   metrics(): ServerMetrics {
-    const { backups, verifier } = this.#maintenance;
-    return {
-      ...collectMetrics(this.#stack, this.#stats, this.#counts),
-      lastBackupMs: backups.lastSuccessMs,
-      historyStart: this.historyStart,
-      hasStateMismatch: verifier.hasMismatch,
-      isAuthEnabled: this.peek(AUTH_ENABLED_PATH) === "true",
-    };
+    return this.#local.metrics();
   }
 
   /**
@@ -504,19 +387,66 @@ export class EtcdServer implements Server, AsyncDisposable {
     return this.close();
   }
 
+  #createShutdown(): Shutdown {
+    const context = this.#context;
+    return new Shutdown({
+      clock: context.clock,
+      log: this.#lifecycle,
+      stack: () => this.#stack,
+      stopTasks: () => {
+        this.#tasks.stop();
+        this.#maintenance.stop();
+      },
+      stopReadiness: () => this.#local.readiness.stop(),
+      setAsideIfReplaced: () =>
+        setAsideIfReplaced({ ...context.started, ...context, members: this.members() }),
+    });
+  }
+
+  #createDivergenceCheck(probes: ProbeContext): DivergenceCheck {
+    return new DivergenceCheck({
+      ...probes,
+      ...this.#context,
+      learners: () => this.learners(),
+      leader: () => this.leader,
+      isEtcd: (id) => this.#stack.transport.dialect(id) === "etcd2",
+      isHealthy: () => this.isHealthy(),
+      members: () => this.members().filter(({ id }) => !this.#stack.isRemoved(id)),
+      deliver: (message) => this.#stack.inbox.receive(message),
+      onFatal: (error) => this.#shutdown.abort(error),
+    });
+  }
+
+  #startRaft(divergence: DivergenceCheck): RaftStack {
+    const { config, started, counts } = this.#context;
+    return new RaftStack(config, started, {
+      ...this.#context,
+      readCount: () => counts.reads + counts.recursiveReads,
+      abort: (error) => this.#shutdown.abort(error),
+      divergence,
+      events: {
+        onFatal: (error) => this.#shutdown.fatal(error),
+        onHashRequest: () => this.#maintenance.verifier.hashRequested(),
+        onRemoved: (by) => this.#shutdown.removed(by),
+        onLeader: (leader, term) => this.#leaderChanged(leader, term),
+        onVersion: (version, previous) => this.#lifecycle.versionSet(version, previous),
+      },
+    });
+  }
+
   #leaderChanged(leader: NodeId, term: number): void {
     this.#lifecycle.leaderChanged(this.id, { previous: this.leader, leader, term });
     if (leader === NONE) return;
-    this.#counts.leaderChanges++;
+    this.#context.counts.leaderChanges++;
     if (leader !== this.id) return this.#divergence.guard.compareWith(leader);
-    this.#stats.becameLeader();
+    this.#context.stats.becameLeader();
     // This callback runs inside raft's loop, where nothing can be proposed.
-    this.#clock.defer(() => this.#tasks.becameLeader());
+    this.#context.clock.defer(() => this.#tasks.becameLeader());
   }
 
-  async #discoverMembers(): Promise<void> {
+  async #discoverMembers(probes: ProbeContext): Promise<void> {
     const isCancelled = (): boolean => this.#shutdown.isClosing || this.members().length > 0;
-    const members = await pollMembers({ ...this.#probeContext, isCancelled });
+    const members = await pollMembers({ ...probes, isCancelled });
     if (members !== null && !isCancelled()) this.#stack.learnMembers(members);
   }
 }

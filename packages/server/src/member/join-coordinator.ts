@@ -10,7 +10,9 @@ import { reasonOf } from "../errors/fatal-errors.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import { newRequest } from "../entries/v2/request.ts";
-import type { Server } from "../api/server-api.ts";
+import type { Readiness } from "../api/server-api.ts";
+import type { BackgroundTasks } from "./background-tasks.ts";
+import type { Reconfigurer } from "./reconfigurer.ts";
 import { isKnownToken, recordToken } from "./join-tokens.ts";
 import type { Admission, EmptyReport, MemberReport } from "../cluster/peer-reports.ts";
 import { probePeer, probePeers, slowLinkOptions } from "../cluster/probe-peers.ts";
@@ -19,9 +21,10 @@ import { encodeMemberContext, newMember } from "../cluster/member.ts";
 import { hashToken } from "../cluster/announce.ts";
 
 export interface JoinCoordinatorDeps {
-  readonly server: Required<
-    Pick<Server, "readiness" | "readBarrier" | "removeMember" | "updateMember" | "raiseFeatureLevel">
-  >;
+  readonly readiness: Readiness;
+  readonly readBarrier: () => Promise<void>;
+  readonly reconfigurer: Pick<Reconfigurer, "remove" | "update">;
+  readonly tasks: Pick<BackgroundTasks, "raiseFeatureLevel">;
   readonly config: ServerConfig;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -61,7 +64,7 @@ export class JoinCoordinator {
     const { config, stack } = this.#deps;
     const { isAuto, isLeader, members } = this.report();
     if (!isLeader) return wait("the leader has changed");
-    if (!this.#deps.server.readiness.isReady) return wait("the leader is still starting");
+    if (!this.#deps.readiness.isReady) return wait("the leader is still starting");
     if (!isAuto) return wait("the leader does not run with --initial-cluster-state auto");
     // Calling back proves that the URL is reachable, and that the member registered there has lost its data.
     const { join, error = "another process responds" } = await probePeer(
@@ -78,7 +81,7 @@ export class JoinCoordinator {
     if (this.#isBusy) return wait("another member is joining first");
     this.#isBusy = true;
     try {
-      await this.#deps.server.readBarrier();
+      await this.#deps.readBarrier();
       if (stack.cluster.isRemoved(join.id)) return { outcome: "id-removed" };
       if (stack.cluster.member(join.id) !== null) return { outcome: "admitted" };
       // The callback proves nothing about a member that was added after it.
@@ -92,7 +95,7 @@ export class JoinCoordinator {
   }
 
   async #add(joiner: EmptyReport, request: object): Promise<Admission> {
-    const { server, config, clock, logger, stack } = this.#deps;
+    const { reconfigurer, tasks, config, clock, logger, stack } = this.#deps;
     const { cluster } = stack;
     const members = this.#members();
     const decision = decideAdmission(joiner, members);
@@ -113,7 +116,7 @@ export class JoinCoordinator {
     if (joiner.tokenHash !== hashToken(config)) await recordToken(stack, id, joiner.tokenHash);
     if (isReadReplica) await this.#recordAutoPromote(id, false);
     if (replaces !== null) {
-      await server.removeMember(replaces);
+      await reconfigurer.remove(replaces);
       logger.notice("removed a member that has lost its data", {
         code: "member-replaced",
         member: replaces,
@@ -121,7 +124,7 @@ export class JoinCoordinator {
       });
     }
     // If an initial member lost its disk before it connected, the level can be raised only now.
-    await server.raiseFeatureLevel(Math.max(1, this.#deps.initialLevel()));
+    await tasks.raiseFeatureLevel(Math.max(1, this.#deps.initialLevel()));
     await this.#maybeUpdateOwnUrls(joiner);
     const isVoter = stack.store.peek(autoPromotePath(id)) !== "false";
     const isSlotTaken = cluster.members().some((member) => cluster.learner(member.id)?.autoPromote);
@@ -152,11 +155,11 @@ export class JoinCoordinator {
 
   /** A recovered member is registered with a placeholder or its previous URL, which the joiner cannot dial. */
   async #maybeUpdateOwnUrls({ initialCluster }: EmptyReport): Promise<void> {
-    const { server, config, stack } = this.#deps;
+    const { reconfigurer, config, stack } = this.#deps;
     const [self, ...others] = stack.cluster.members();
     const urls = config.initialAdvertisePeerUrls;
     if (self === undefined || others.length > 0 || urls.some((url) => self.peerUrls.includes(url))) return;
     const isListed = urls.some((url) => `${initialCluster},`.includes(`=${url},`));
-    if (isListed || self.peerUrls[0] === NO_PEER_URLS[0]) await server.updateMember(self.id, urls);
+    if (isListed || self.peerUrls[0] === NO_PEER_URLS[0]) await reconfigurer.update(self.id, urls);
   }
 }

@@ -32,21 +32,20 @@ import type { LearnerOptions } from "../api/maintenance-api.ts";
 import { memberStatus, type StatusSource } from "../cluster/member-status.ts";
 import { findReplicating, isReplicating, type ReplicationProbeDeps } from "../cluster/replication-probe.ts";
 import { parsePeerUrls } from "../cluster/urls.ts";
+import type { Shutdown } from "./shutdown.ts";
 
 /** A probe opens a new connection, which can take longer than a short election timeout. */
 const PROBE_TIMEOUT_MIN_MS = 1_000;
 
 /** Dependencies of a `Reconfigurer`. */
 export interface ReconfigurerDeps {
-  readonly server: StatusSource &
-    Pick<Server, "members"> & { learners(): readonly NodeId[]; readBarrier(): Promise<void> };
+  readonly server: StatusSource & Pick<Server, "members"> & { learners(): readonly NodeId[] };
   readonly config: ServerConfig;
   readonly clock: Clock;
   readonly stack: Pick<RaftStack, "cluster" | "hasUnappliedConfChange" | "membership" | "transport">;
   readonly readiness: StartReadiness;
-  readonly isClosing: () => boolean;
-  /** Whether this member has learned of its own removal. */
-  readonly isRemoved: () => boolean;
+  readonly readBarrier: () => Promise<void>;
+  readonly shutdown: Pick<Shutdown, "isClosing" | "isRemoved">;
 }
 
 /** Implements `addMember`, `removeMember` and `updateMember` of {@link Server}. */
@@ -94,7 +93,7 @@ export class Reconfigurer {
   }
 
   async remove(id: NodeId, confirm?: ConfirmAccess): Promise<void> {
-    const { server, config, stack, readiness, isRemoved } = this.#deps;
+    const { server, config, stack, readiness, shutdown } = this.#deps;
     checkMemberId(id);
     if (!readiness.mayRead) await this.#whenMembersKnown();
     checkVoterAfterRemove(server.members(), server.learners(), id);
@@ -109,7 +108,7 @@ export class Reconfigurer {
       await stack.membership.change(ConfChangeType.RemoveNode, id, null, recheck);
     } catch (error) {
       // A member usually learns of its own removal from its peers, before it can apply the entry.
-      if (id !== server.id || !isRemoved()) throw error;
+      if (id !== server.id || !shutdown.isRemoved) throw error;
     } finally {
       this.#removals.delete(removal);
     }
@@ -117,10 +116,10 @@ export class Reconfigurer {
 
   /** Makes a learner a voter, if it keeps up with the leader. */
   async promote(id: NodeId): Promise<void> {
-    const { server, stack } = this.#deps;
+    const { stack } = this.#deps;
     checkMemberId(id);
     // The checks need the current membership, and a leader that reports the learner's progress.
-    await server.readBarrier();
+    await this.#deps.readBarrier();
     stack.cluster.checkPromote(id);
     if (!(await isReplicating(id, this.#probeDeps)))
       throw new QuorumLossError(
@@ -208,6 +207,7 @@ export class Reconfigurer {
 
   async #whenMembersKnown(): Promise<void> {
     const reason = await this.#deps.readiness.wait("state", new AbortController().signal);
-    if (reason !== null) throw new MemberError(this.#deps.isClosing() ? "E_STOPPED" : "E_TIMEOUT", reason);
+    if (reason !== null)
+      throw new MemberError(this.#deps.shutdown.isClosing ? "E_STOPPED" : "E_TIMEOUT", reason);
   }
 }

@@ -1,10 +1,18 @@
 // What a raft stack needs from the server, and the events that it reports back.
 
 import type { NodeId } from "@kv/raft";
+import type { RaftNode } from "@kv/raft/node";
+import type { HttpTransport } from "@kv/rafthttp";
+import type { ServerConfig } from "../config/config.ts";
+import type { FirstContact } from "../guards/first-contact.ts";
+import type { MemberMemory } from "../memory/member-memory.ts";
 import type { Clock } from "../runtime/clock.ts";
 import type { Logger } from "../runtime/logger.ts";
 import type { Stats } from "../stats/stats.ts";
 import type { DivergenceCheck } from "../guards/log-divergence.ts";
+import type { Bootstrapped } from "./bootstrapped.ts";
+import type { Peers } from "./peers/peers.ts";
+import type { Snapshots } from "./snapshots.ts";
 
 /** The events that a raft stack reports to the server. */
 export interface RaftStackEvents {
@@ -34,4 +42,21 @@ export interface RaftStackDeps {
   /** Stops the member with the error of a guard. */
   readonly abort: (error: unknown) => void;
   readonly events: RaftStackEvents;
+}
+
+/** The parts that an earlier part calls back. No constructor may call these functions. */
+export interface LaterParts {
+  readonly snapshots: () => Snapshots;
+  readonly transport: () => HttpTransport;
+  readonly peers: () => Peers;
+  readonly memory: () => MemberMemory;
+  readonly firstContact: () => FirstContact | undefined;
+  readonly node: () => RaftNode;
+}
+
+/** What every step of the assembly gets. */
+export interface StackContext extends RaftStackDeps {
+  readonly config: ServerConfig;
+  readonly started: Bootstrapped;
+  readonly later: LaterParts;
 }

@@ -28,7 +28,8 @@ const QUOTAS_MAX = 1_000;
 const PEER_TIMEOUT_MS = 2_000;
 
 export interface MemberUsageDeps {
-  readonly server: Pick<Server, "id" | "members" | "memberStatuses" | "featureLevel" | "etcdIndex">;
+  readonly server: Pick<Server, "id" | "members" | "featureLevel" | "etcdIndex">;
+  readonly memberStatuses: NonNullable<Server["memberStatuses"]>;
   readonly stack: Pick<RaftStack, "store" | "proposals" | "memory" | "quotas">;
   readonly config: ServerConfig;
   readonly clock: Clock;
@@ -89,9 +90,9 @@ export class MemberUsage implements UsageService {
 
   async unenforcedBy(): Promise<readonly string[]> {
     const { server } = this.#deps;
-    const probes = await server.memberStatuses?.();
+    const probes = await this.#deps.memberStatuses();
     const ignoresQuotas = ({ id }: Member): boolean => {
-      const probe = probes?.get(id);
+      const probe = probes.get(id);
       return id !== server.id && probe?.isReachable === true && probe.status?.enforcesQuotas !== true;
     };
     return server.members().filter(ignoresQuotas).map(nameOf);
