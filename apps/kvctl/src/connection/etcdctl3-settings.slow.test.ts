@@ -77,6 +77,16 @@ test.each([
     { ...OWN, ETCDCTL_USERNAME: "root:secret", ETCDCTL_CACERT: otherCa, ETCDCTL_USER: "a:b" },
     [],
   ],
+  [
+    "its own certificate and key first",
+    {
+      ...OWN,
+      ETCDCTL_USERNAME: "root:secret",
+      ETCDCTL_CERT: file("b/admin.crt"),
+      ETCDCTL_KEY: file("b/admin.key"),
+    },
+    [],
+  ],
   ["a flag before a variable", { ...OWN, ETCDCTL_USERNAME: "a:b" }, ["--user", "root:secret"]],
 ])("with %s, kvctl logs in over TLS", async (_, environment, flags) => {
   const result = await run(secure, environment, ...flags, "get", "/private");

@@ -159,6 +159,17 @@ describe("a range", () => {
     expect(await member.values()).toEqual({ "/app/a": "1", "/app/b": "old", "/app/service": "up" });
   });
 
+  test("with a path prints no command that reverts the other paths' changes of that time", async () => {
+    await fill(["/app/a", "/app/b", "/other", "/unrelated"]);
+    const first = await member.commit(put("/app/a", "1"), put("/other", "1"));
+    await member.commit(put("/unrelated", "1"));
+    const last = await member.commit(put("/app/b", "1"));
+
+    const stderr = await member.revert("undo", "/app", "--change", `${first}..${last}`);
+
+    expect(stderr).not.toContain("kvctl undo --change");
+  });
+
   test("can be reverted again after its undo was undone", async () => {
     await fill(names("/app/", 6));
     const range = await eachAlone(names("/app/", 5).map((key) => del(key)));
