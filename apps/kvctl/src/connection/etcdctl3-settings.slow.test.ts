@@ -133,6 +133,18 @@ test("an explicit http:// is obeyed, and kvctl's own TLS settings alone imply no
 test.each([
   ["a server without TLS", () => plain, { ...V3, ETCDCTL_USER: "root:secret" }, ["http"]],
   ["kvctl's files and a server without TLS", () => plain, { ...OWN, ETCDCTL_USER: "root:secret" }, ["http"]],
+  [
+    "a demand for TLS",
+    () => plain,
+    { ETCDCTL_INSECURE_TRANSPORT: "false", ETCDCTL_USER: "root:secret" },
+    ["http"],
+  ],
+  [
+    "unverified TLS",
+    () => plain,
+    { ETCDCTL_INSECURE_SKIP_TLS_VERIFY: "true", ETCDCTL_USER: "root:secret" },
+    ["http"],
+  ],
   ["a missing file", () => `http://${plain}`, { ETCDCTL_CACERT: file("missing") }, ["http"]],
   ["a certificate without a key", () => `http://${plain}`, { ETCDCTL_CERT: cert }, ["http"]],
   ["a user without a password", () => plain, { ETCDCTL_USER: "root" }, ["http"]],
@@ -155,6 +167,7 @@ test("a user without a password is not needed if authentication is disabled", as
 
 test.each([
   ["a flag", OWN, ["--user", "a:b", "get", "/a"], ["https a:b"]],
+  ["both names of a certificate", { ...OWN, ...V3, ETCDCTL_USER: "a:b" }, ["get", "/a"], ["https a:b"]],
   ["a certificate from the variables", { ...V3, ETCDCTL_USER: "a:b" }, ["get", "/a"], ["https a:b"]],
   [
     "a key that guests may not read",

@@ -49,8 +49,8 @@ export async function applyEtcdctl3Variables(
       return { ...merged, username: null };
     }
   }
-  // A certificate from the variables may name a more privileged user, whom a denied request must not fall back to.
-  return { ...merged, isUserOptional: merged.certFile === own.certFile };
+  // etcdctl's certificate may name a more privileged user, whom a denied request must not fall back to.
+  return { ...merged, isUserOptional: variables.certFile === null };
 }
 
 /** Returns a transport that repeats a denied request without its credentials. A denied request has no effect. */
@@ -70,7 +70,7 @@ export function withOptionalUser(transport: HttpTransport, printer: Printer): Tr
         for await (const _ of second.body);
         return { ...response, body: Readable.from(denial) };
       }
-      if (!hasWarned) printer.warn("ETCDCTL_USER was denied, so kvctl has sent the request without a user");
+      if (!hasWarned) printer.warn("ETCDCTL_USER was denied, so kvctl has repeated the request without it");
       hasWarned = true;
       return second;
     },

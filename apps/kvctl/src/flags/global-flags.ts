@@ -150,7 +150,11 @@ export function parseGlobals(
 
   const identity = identityOf((own, alias) => fromFlag(own) ?? fromFlag(alias) ?? fromVariable(own));
   const variables = identityOf((_, alias) => fromVariable(alias));
-  const hasTls = hasTlsFiles(identity) || hasTlsFiles(variables);
+  // These make etcdctl 3 use TLS without files. kvctl verifies the server regardless.
+  const wantsTls =
+    /^[0f]/i.test(fromVariable("insecure-transport") ?? "") ||
+    /^[1t]/i.test(fromVariable("insecure-skip-tls-verify") ?? "");
+  const hasTls = hasTlsFiles(identity) || hasTlsFiles(variables) || (wantsTls && variables.username !== null);
   const hasEtcdctl3Flags = hasTlsFiles(identityOf((_, alias) => fromFlag(alias)));
 
   const output = flags.text("output") ?? "simple";

@@ -33,14 +33,22 @@ interface Sequence {
 
 /** Returns the changes, newest first, with each burst as one. */
 export function joinBursts(
-  { changes, start }: Pick<RecentChanges, "changes" | "start">,
+  { changes, start, startMs }: Pick<RecentChanges, "changes" | "start" | "startMs">,
   { root, hasMoves, writable }: Pick<ClusterSources, "root" | "hasMoves" | "writable">,
 ): ListedChange[] {
   const canBeNamed = (directory: string): boolean =>
     isWithin(directory, root.key) &&
     coversPath(writable, { key: directory || "/", recursive: true }) &&
     onOneLine(directory).toWellFormed() === directory;
-  const ranked = sequencesOf(changes.filter(({ revision }) => revision.index > start))
+  const known = changes.filter(({ revision }) => revision.index > start);
+  const mayBeCutOff = (directory: string, { unixMs, revision }: RecentChange): boolean =>
+    start > 0 &&
+    (unixMs ?? 0) - (startMs ?? 0) <= PAUSE_MAX_MS &&
+    !known.some(
+      (one) =>
+        one.revision.index < revision.index && effectsOf(one).some(([key]) => isWithin(key, directory)),
+    );
+  const ranked = sequencesOf(known)
     .filter(({ directory }) => canBeNamed(directory))
     .map((sequence) => ({ ...sequence, rank: alternates(sequence) ? 0 : sequence.parts.length }))
     .toSorted((a, b) => b.rank - a.rank || b.directory.length - a.directory.length);
@@ -53,7 +61,17 @@ export function joinBursts(
     const joined = joinChanges(parts, directory, hasMoves);
     const weight = parts.reduce((sum, part) => sum + part.weight, 0);
     const size = effectsOf(joined).length;
-    bursts.push({ ...joined, directory, size, weight, writeCount: 1, previousIndex: 0, lease: undefined });
+    const revision = { ...joined.revision, isPartial: mayBeCutOff(directory, parts[0]!) };
+    bursts.push({
+      ...joined,
+      revision,
+      directory,
+      size,
+      weight,
+      writeCount: 1,
+      previousIndex: 0,
+      lease: undefined,
+    });
   }
   return [...single, ...bursts].toSorted((a, b) => b.revision.index - a.revision.index);
 }

@@ -223,6 +223,16 @@ describe("the list", () => {
     expect((await list())[0]!.summary).toBe("deleted 5 keys under /app/a");
   });
 
+  test("says that a burst may be longer if the history starts within it", async () => {
+    await member.start({ watchHistoryBytes: 0 });
+    member.blocked = ["files"];
+    const keys = names("/app/", 1_100);
+    for (let at = 0; at < keys.length; at += 100) await fill(keys.slice(at, at + 100));
+    await Promise.all(keys.map((key) => member.commit(del(key))));
+
+    expect((await list())[0]!.summary).toMatch(/^deleted at least \d+ keys under \/app$/);
+  });
+
   test("keeps an overwritten value among many routine deletions", async () => {
     const jobs = names("/job-", 40).map((name) => `${name}/state`);
     await fill([...jobs, "/config/url"]);

@@ -4,7 +4,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { joinBursts } from "./bursts.ts";
 import { NamedChange } from "./named-change.ts";
-import type { KeyChange, Revision, Version } from "./past.ts";
+import type { KeyChange, Revision, Version } from "../past.ts";
 import { RecentChanges } from "./recent-changes.ts";
 import { markUnfinished, readUnfinished } from "./unfinished-undo.ts";
 
