@@ -3,22 +3,11 @@
 
 import type { Socket } from "node:net";
 import type { Activity } from "../connection-evictor.ts";
+import { FrameType, HEAD_BYTES, PAYLOAD_MAX_BYTES } from "../http2/protocol/frames.ts";
 import type { ConnectionContext } from "./kv-connection.ts";
 
 /** The HTTP/2 connection preface. */
 export const PREFACE: Buffer = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
-
-/** The size of a frame's header. */
-export const HEAD_BYTES = 9;
-
-/** The default SETTINGS_MAX_FRAME_SIZE, which a client must not exceed. */
-export const PAYLOAD_MAX_BYTES = 16_384;
-
-/** The type of a SETTINGS frame. */
-export const SETTINGS = 4;
-
-/** The type of a HEADERS frame. */
-export const HEADERS = 1;
 
 /** A client that waits for the server's SETTINGS sends less than this meanwhile. */
 const WAITING_INPUT_MAX_BYTES = 1_024;
@@ -57,7 +46,7 @@ export function initialSettings(bytes: Buffer): Buffer | false | null {
   const frame = bytes.subarray(PREFACE.length);
   if (frame.length < HEAD_BYTES) return null;
   const end = HEAD_BYTES + frame.readUIntBE(0, 3);
-  if (frame.readUInt8(3) !== SETTINGS || end > HEAD_BYTES + PAYLOAD_MAX_BYTES) return false;
+  if (frame.readUInt8(3) !== FrameType.Settings || end > HEAD_BYTES + PAYLOAD_MAX_BYTES) return false;
   return frame.length < end ? null : frame.subarray(HEAD_BYTES, end);
 }
 
@@ -65,6 +54,6 @@ export function initialSettings(bytes: Buffer): Buffer | false | null {
 export function awaitsSettings(bytes: Buffer): boolean {
   if (bytes.length > WAITING_INPUT_MAX_BYTES) return false;
   for (let at = PREFACE.length; at + HEAD_BYTES <= bytes.length; at += HEAD_BYTES + bytes.readUIntBE(at, 3))
-    if (bytes.readUInt8(at + 3) === HEADERS) return false;
+    if (bytes.readUInt8(at + 3) === FrameType.Headers) return false;
   return true;
 }

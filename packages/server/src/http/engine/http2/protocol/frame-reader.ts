@@ -1,7 +1,6 @@
 // Splits a connection's input into frames. It copies only a frame that spans two reads. Hot path.
 
-import { HEAD_BYTES, PAYLOAD_MAX_BYTES } from "../../kv/http2-preface.ts";
-import { check, Http2Code, INT31_MAX, NO_BYTES } from "./frames.ts";
+import { check, HEAD_BYTES, Http2Code, INT31_MAX, NO_BYTES, PAYLOAD_MAX_BYTES } from "./frames.ts";
 
 /** A received frame. Its payload is the part of `bytes` from `start` to `end`. */
 export interface Frame {

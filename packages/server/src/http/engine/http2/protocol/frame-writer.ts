@@ -4,9 +4,8 @@
 // progress, and later frames collect in one buffer meanwhile.
 
 import type { Writable } from "node:stream";
-import { HEAD_BYTES, PAYLOAD_MAX_BYTES } from "../../kv/http2-preface.ts";
 import type { Batched, WriteBatcher } from "../../kv/write-batcher.ts";
-import { Flag, FrameType, NO_BYTES } from "./frames.ts";
+import { Flag, FrameType, HEAD_BYTES, NO_BYTES, PAYLOAD_MAX_BYTES } from "./frames.ts";
 import { OUTPUT_CHUNK_BYTES, UNREAD_OUTPUT_MAX_BYTES } from "./limits.ts";
 
 /**

@@ -41,6 +41,15 @@ export const Http2Code = {
 
 export type Http2Code = (typeof Http2Code)[keyof typeof Http2Code];
 
+/** The size of a frame's header. */
+export const HEAD_BYTES = 9;
+
+/** The default SETTINGS_MAX_FRAME_SIZE, which a client must not exceed. */
+export const PAYLOAD_MAX_BYTES = 16_384;
+
+/** The size of one entry in a SETTINGS frame. */
+export const SETTING_BYTES = 6;
+
 /** The size of every flow-control window at the start. */
 export const DEFAULT_WINDOW_BYTES = 65_535;
 

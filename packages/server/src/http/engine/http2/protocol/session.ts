@@ -2,16 +2,24 @@
 // and parses its input only when it is asked to. Hot path.
 
 import { ChurnMap } from "../../../../runtime/churn-map.ts";
-import { PAYLOAD_MAX_BYTES } from "../../kv/http2-preface.ts";
 import type { WriteBatcher } from "../../kv/write-batcher.ts";
 import { FrameReader, type Frame } from "./frame-reader.ts";
 import { FrameWriter, type OutputSocket } from "./frame-writer.ts";
-import { check, ConnectionError, Flag, FrameType, Http2Code, Setting } from "./frames.ts";
+import {
+  check,
+  ConnectionError,
+  Flag,
+  FrameType,
+  Http2Code,
+  PAYLOAD_MAX_BYTES,
+  Setting,
+  SETTING_BYTES,
+} from "./frames.ts";
 import { DEFAULT_WINDOW_BYTES, INT31_MAX, NO_BYTES } from "./frames.ts";
 import type { HeaderList } from "./header-list.ts";
 import { HeaderReader } from "./header-reader.ts";
 import * as limits from "./limits.ts";
-import { encodeSettings, ownSettings, SETTING_BYTES, type Windows } from "./settings.ts";
+import { encodeSettings, ownSettings, type Windows } from "./settings.ts";
 import { Stream, type StreamHost } from "./stream.ts";
 
 const PRIORITY_BYTES = 5;

@@ -1,9 +1,7 @@
 // The settings that the server sends, and the flow-control windows that it chooses for a client.
 
 import { HEAD_SIZE_MAX_BYTES } from "../../limits.ts";
-import { DEFAULT_WINDOW_BYTES, Setting } from "./frames.ts";
-
-export const SETTING_BYTES = 6;
+import { DEFAULT_WINDOW_BYTES, Setting, SETTING_BYTES } from "./frames.ts";
 
 /** A setting that only gRPC's C core sends. */
 const GRPC_TRUE_BINARY_METADATA = 0xfe03;

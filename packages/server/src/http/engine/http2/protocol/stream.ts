@@ -1,8 +1,7 @@
 // One HTTP/2 stream: its state, and flow control in both directions. Hot path.
 
-import { PAYLOAD_MAX_BYTES } from "../../kv/http2-preface.ts";
 import type { FrameWriter } from "./frame-writer.ts";
-import { Flag, FrameType, Http2Code, INT31_MAX, NO_BYTES } from "./frames.ts";
+import { Flag, FrameType, Http2Code, INT31_MAX, NO_BYTES, PAYLOAD_MAX_BYTES } from "./frames.ts";
 import type { HeaderList } from "./header-list.ts";
 
 /** The session of a stream. */
