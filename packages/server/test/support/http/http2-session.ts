@@ -5,7 +5,7 @@ import { FrameReader } from "../../../src/http/engine/http2/protocol/frame-reade
 import { Flag, FrameType, NO_BYTES } from "../../../src/http/engine/http2/protocol/frames.ts";
 import { encodeHeaders } from "../../../src/http/engine/http2/protocol/hpack.ts";
 import { Session } from "../../../src/http/engine/http2/protocol/session.ts";
-import { windowsFor } from "../../../src/http/engine/http2/protocol/settings.ts";
+import { windowsFor } from "../../../src/http/engine/http2/known-clients.ts";
 import type { Stream } from "../../../src/http/engine/http2/protocol/stream.ts";
 
 type Bytes = Uint8Array | readonly number[];

@@ -19,6 +19,7 @@ import { parseTarget } from "../target.ts";
 import type { CallMetrics } from "./call-metrics.ts";
 import { ConcurrencyLimit } from "./concurrency-limit.ts";
 import { GRPC_TYPE, GrpcCode, grpcFailure, headerBlockOf } from "./grpc-status.ts";
+import { isGateway, queuesCalls, windowsFor } from "./known-clients.ts";
 import {
   ACTIVE_CALLS,
   FLUSH_MAX_MS,
@@ -33,7 +34,6 @@ import type { FrameWriter } from "./protocol/frame-writer.ts";
 import { FrameType, type ConnectionError } from "./protocol/frames.ts";
 import { METADATA_MAX_BYTES } from "./protocol/limits.ts";
 import { Session, type SessionListener } from "./protocol/session.ts";
-import { queuesCalls, windowsFor } from "./protocol/settings.ts";
 import type { Stream } from "./protocol/stream.ts";
 import { StreamExchange, type StreamOwner } from "./stream-exchange.ts";
 import type { StreamInput } from "./stream-input.ts";
@@ -49,9 +49,6 @@ const METADATA_TOO_LARGE = failure(GrpcCode.ResourceExhausted, "request metadata
 /** `STREAM_COST` covers this much metadata. */
 const FREE_METADATA_BYTES = 1_024;
 
-/** The settings of every released gateway: no push, and a window of 8 MiB. */
-const GATEWAY_SETTINGS = Buffer.from("000200000000000400800000", "hex");
-
 /**
  * Returns the `http2` option of a listener. While `servesV3` returns false, a kv gateway cannot connect, because it
  * would take the handler's errors for etcd's and not try its next endpoint.
@@ -61,7 +58,7 @@ export function grpcTransport(
   metrics: CallMetrics = { byMethod: new Map(), receivedBytes: 0, sentBytes: 0 },
 ): Http2Transport {
   return {
-    accepts: (settings) => !settings.equals(GATEWAY_SETTINGS) || servesV3(),
+    accepts: (settings) => !isGateway(settings) || servesV3(),
     open: (socket, context, settings) => new Http2Connection(socket, context, settings, metrics),
   };
 }

@@ -4,15 +4,7 @@
 
 import type { Duplex } from "node:stream";
 import { FrameReader, type Frame } from "../http2/protocol/frame-reader.ts";
-import {
-  ConnectionError,
-  Flag,
-  FrameType,
-  HEAD_BYTES,
-  NO_BYTES,
-  Setting,
-  SETTING_BYTES,
-} from "../http2/protocol/frames.ts";
+import { ConnectionError, Flag, FrameType, HEAD_BYTES, NO_BYTES } from "../http2/protocol/frames.ts";
 import { PREFACE } from "./http2-preface.ts";
 
 const REASON = "there is only etcd's v2 API here: for etcdctl set ETCDCTL_API=2";
@@ -25,17 +17,6 @@ const RESPONSE = Buffer.concat([
   field("grpc-status", UNIMPLEMENTED),
   field("grpc-message", REASON),
 ]);
-
-/**
- * Reports whether a connection starts like an etcd v3 client, whose SETTINGS frame omits ENABLE_PUSH. Other
- * clients send that setting, including a gateway that probes for etcd 3. The gateway would mistake our
- * response for etcd's and not try its next endpoint.
- */
-export function isV3Client(settings: Buffer): boolean {
-  for (let at = 0; at + SETTING_BYTES <= settings.length; at += SETTING_BYTES)
-    if (settings.readUInt16BE(at) === Setting.EnablePush) return false;
-  return true;
-}
 
 /** Rejects every gRPC call on one connection. */
 export class GrpcUnimplemented {

@@ -5,14 +5,9 @@
 
 import type { Writable } from "node:stream";
 import type { Batched, WriteBatcher } from "../../kv/write-batcher.ts";
+import { isBandwidthPing } from "../known-clients.ts";
 import { Flag, FrameType, HEAD_BYTES, NO_BYTES, PAYLOAD_MAX_BYTES } from "./frames.ts";
 import { OUTPUT_CHUNK_BYTES, UNREAD_OUTPUT_MAX_BYTES } from "./limits.ts";
-
-/**
- * The first four bytes of the PING with which grpc-go measures the bandwidth. It sends one after each response, unless
- * one is outstanding. Nothing waits for the reply, so delaying it saves a small call half of its system calls.
- */
-const BANDWIDTH_PING = 0x0204_1010;
 
 /** The client widens its windows if it receives 42 KiB before the reply. After less, the delay cannot cause that. */
 const REPLY_DELAY_MAX = { ms: 50, bytes: 16_384 };
@@ -104,9 +99,10 @@ export class FrameWriter implements Batched {
     this.frame(type, flags | Flag.EndHeaders, streamId, rest);
   }
 
+  /** Nothing waits for the reply to a bandwidth ping, so delaying it saves a small call half of its system calls. */
   replyToPing(payload: Buffer): void {
     this.#writeDelayedReply();
-    if (payload.readUInt32BE(0) !== BANDWIDTH_PING) return this.frame(FrameType.Ping, Flag.Ack, 0, payload);
+    if (!isBandwidthPing(payload)) return this.frame(FrameType.Ping, Flag.Ack, 0, payload);
     this.#delayedReply = new Uint8Array(payload);
     this.#delayedBytes = 0;
     if (this.#isDelaying) return;
