@@ -42,19 +42,11 @@ test.each([
     pattern: /^export function isV3Contender[^]*?^\}/gm,
     places: ["apps/console", "packages/store"],
   },
-  {
-    name: "undo's cases",
-    pattern: /^export interface Lifetime[^]*/gm,
-    places: ["apps/console", "apps/kvctl"],
-  },
 ])("the copies of $name are equal", ({ pattern, places }) => {
   const [first, ...others] = places.map((place) =>
-    globSync(
-      "src/**/{tls-identity,connector,http-transport,bind,limits,ownership,contender-keys,undo-cases}.ts",
-      {
-        cwd: join(ROOT, place),
-      },
-    )
+    globSync("src/**/{tls-identity,connector,http-transport,bind,limits,ownership,contender-keys}.ts", {
+      cwd: join(ROOT, place),
+    })
       .flatMap((file) => readFileSync(join(ROOT, place, file), "utf8").match(pattern) ?? [])
       .toSorted(),
   );

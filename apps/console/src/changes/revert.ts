@@ -1,6 +1,7 @@
 // Restores the versions from before or after a change, if its keys are still as the user saw them. One key is written
 // like in the editor, which needs no feature level and offers an undo. Several keys are written in one transaction.
 
+import { undoObstacle, type Lifetime, type UndoObstacle } from "../../../kvctl/src/history/undo-cases.ts";
 import { isOwned, isQueueItem, NOT_RESTORED } from "../holders/ownership.ts";
 import { isRemoval } from "../keys/names.ts";
 import { expiryOf, isSameContent, readNodes, valueOf, type Expiry, type StoredValue } from "../keys/value.ts";
@@ -10,7 +11,6 @@ import { count } from "../parts/format.ts";
 import { notify } from "../parts/notice.ts";
 import { ApiError, Code, requestJson } from "../session/api.ts";
 import { keyField, valueField } from "../session/wire.ts";
-import { undoObstacle, type Lifetime, type UndoObstacle } from "./undo-cases.ts";
 
 const TXN_BODY_MAX_BYTES = 1_048_576;
 

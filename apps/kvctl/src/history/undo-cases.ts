@@ -1,5 +1,5 @@
-// The cases in which a key does not get an earlier version back. kvctl and the console, which imports no package, each
-// have this file, and a check keeps the two equal.
+// The cases in which a key does not get an earlier version back. The console bundles this file too, so it must import
+// nothing.
 
 /** What decides whether a version of a key can be restored or replaced. */
 export interface Lifetime {
