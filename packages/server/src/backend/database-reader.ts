@@ -9,6 +9,7 @@ import { NAMESPACES } from "../cluster/cluster.ts";
 import { checkedPathOf } from "../entries/v3/v3-limits.ts";
 import { V3Error } from "../errors/v3-error.ts";
 import { markShortScale } from "../replication/recovery/index-floor.ts";
+import { withoutPauses } from "../scheduling/time-slicing.ts";
 import { BoltError, numberIn, valueIn, type OpenBucket } from "./bolt-reader.ts";
 import { scanKeys } from "./key-scan.ts";
 import { leasesIn, messagesIn, UnsupportedDatabaseError } from "./record-reader.ts";
@@ -123,8 +124,4 @@ export function depthErrorOf(key: string): UnsupportedDatabaseError | null {
       "start etcd, and delete the key",
     );
   }
-}
-
-export function withoutPauses<T>(work: Generator<unknown, T, void>): T {
-  for (let step = work.next(); ; step = work.next()) if (step.done === true) return step.value;
 }

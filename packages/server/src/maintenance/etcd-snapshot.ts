@@ -6,10 +6,11 @@ import type { SnapshotBlob } from "../api/maintenance-api.ts";
 import { AuthError } from "../auth/auth-error.ts";
 import { BoltError, boltSizeBytes, numberIn, readBolt } from "../backend/bolt-reader.ts";
 import { measureBolt, writeBolt } from "../backend/bolt-writer.ts";
-import { readDatabase, UnsupportedDatabaseError, withoutPauses } from "../backend/database-reader.ts";
+import { readDatabase, UnsupportedDatabaseError } from "../backend/database-reader.ts";
 import { surveyDatabase, type Survey } from "../backend/database-survey.ts";
 import type { DatabaseWriter } from "../backend/database-writer.ts";
 import { MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
+import { runSliced, withoutPauses } from "../scheduling/time-slicing.ts";
 import { BackupError, checkedHeader, NO_TIME, type LoadedBackup } from "./backup-format.ts";
 
 /** The content of a snapshot. */
@@ -32,8 +33,8 @@ export async function* encodeEtcdSnapshot(
   database: DatabaseWriter,
   pause: () => Promise<void>,
 ): AsyncGenerator<SnapshotBlob, void, void> {
-  const buckets = await inSlices(database.prepare(), pause);
-  const layout = await inSlices(measureBolt(buckets), pause);
+  const buckets = await runSliced(database.prepare(), pause);
+  const layout = await runSliced(measureBolt(buckets), pause);
   const hash = createHash("sha256");
   let remainingBytes = layout.sizeBytes;
   for (const pages of writeBolt(buckets, layout)) {
@@ -46,13 +47,6 @@ export async function* encodeEtcdSnapshot(
     }
   }
   yield { blob: hash.digest(), remainingBytes: 0 };
-}
-
-async function inSlices<T>(work: Generator<unknown, T, void>, pause: () => Promise<void>): Promise<T> {
-  for (let step = work.next(); ; step = work.next()) {
-    if (step.done === true) return step.value;
-    await pause();
-  }
 }
 
 /** Verifies and loads the snapshot in a regular file. @throws {BackupError} */

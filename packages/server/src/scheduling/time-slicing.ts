@@ -22,7 +22,7 @@ export function nextIteration(): Promise<void> {
 
 /** Awaits `pause` between slices. Default: one event-loop iteration. */
 export async function runSliced<T>(
-  slices: Generator<void, T, void>,
+  slices: Generator<unknown, T, void>,
   pause: () => Promise<void> = nextIteration,
 ): Promise<T> {
   for (;;) {
@@ -30,4 +30,9 @@ export async function runSliced<T>(
     if (step.done === true) return step.value;
     await pause();
   }
+}
+
+/** Runs all slices in this event-loop iteration. */
+export function withoutPauses<T>(slices: Generator<unknown, T, void>): T {
+  for (let step = slices.next(); ; step = slices.next()) if (step.done === true) return step.value;
 }
