@@ -1,11 +1,11 @@
 // Loads a database of etcd 3.4 to 3.6, or one from database-writer.ts, into a store. It keeps only the latest revision
 // of each key in memory.
 
-import { Store, StoreImage } from "@kv/store";
+import { StoreImage, type Store } from "@kv/store";
 import { fillImage, STAT_NAMES, type KeyValue } from "@kv/store/internal";
 import { ETCD_ROLE, ETCD_USER, importAccounts, type EtcdAccounts } from "../auth/etcd-accounts.ts";
 import { recordTakeover } from "../auth/takeover-record.ts";
-import { NAMESPACES } from "../cluster/cluster.ts";
+import { NAMESPACES, newStore } from "../cluster/cluster.ts";
 import { checkedPathOf } from "../entries/v3/v3-limits.ts";
 import { V3Error } from "../errors/v3-error.ts";
 import { markShortScale } from "../replication/recovery/index-floor.ts";
@@ -95,8 +95,8 @@ export function checkFormat(open: OpenBucket): KvMeta | null {
 }
 
 /** Returns an empty store at feature level 2, and the image through which to fill it. */
-export function emptyStore(index: number, now: () => bigint = () => 0n): { store: Store; image: StoreImage } {
-  const store = new Store({ namespaces: NAMESPACES, now });
+export function emptyStore(index: number, now?: () => bigint): { store: Store; image: StoreImage } {
+  const store = newStore(now);
   const image = new StoreImage(index, { namespaces: NAMESPACES });
   store.adopt(image);
   store.featureLevel = 2;

@@ -3,7 +3,7 @@
 
 import { compareNodeIds, parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
-import { EtcdError, ErrorCode, type NodeExtern, type Store } from "@kv/store";
+import { EtcdError, ErrorCode, Store, type NodeExtern } from "@kv/store";
 import { featureLevelOf } from "../config/feature-level.ts";
 import { learnerIn, parseAttributes, parseRaftAttributes, raftAttributesJson } from "./member.ts";
 import type { LearnerOptions } from "../api/maintenance-api.ts";
@@ -14,6 +14,11 @@ import { VERSION_PATH } from "../entries/v2/request.ts";
 
 /** The initial directories of a store: /0 for cluster metadata and /1 for client keys. */
 export const NAMESPACES: readonly string[] = ["/0", "/1"];
+
+/** Returns a member's empty store. The default clock is constant, for a store that serves no clients. */
+export function newStore(now: () => bigint = () => 0n): Store {
+  return new Store({ namespaces: NAMESPACES, now });
+}
 
 /** The directory of the current members. */
 export const MEMBERS = "/0/members";

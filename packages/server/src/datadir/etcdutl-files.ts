@@ -2,13 +2,12 @@
 // has used since. It is a part of the inspection, and changes nothing.
 
 import { dirname } from "node:path";
-import { Store } from "@kv/store";
 import { pathsOf, readLog, scanLog, Wal, WalError, type SnapshotPosition } from "@kv/wal";
 import { Snapshotter } from "@kv/wal/snap";
 import { BoltError, readBolt } from "../backend/bolt-reader.ts";
 import { readKvMeta } from "../backend/database-reader.ts";
 import type { KvMeta } from "../backend/records.ts";
-import { NAMESPACES, storedMembers } from "../cluster/cluster.ts";
+import { newStore, storedMembers } from "../cluster/cluster.ts";
 import { StartError } from "../errors/fatal-errors.ts";
 import { BackupError } from "../maintenance/backup-format.ts";
 import { loadDatabase } from "../maintenance/etcd-snapshot.ts";
@@ -64,7 +63,7 @@ async function restoredMembers(dataDir: DataDir): Promise<EtcdutlRestore["restor
   if (snapshot?.meta.term !== 1 || snapshot.data === null) return { members: [] };
   const directory = (await walDirectories(dataDir)).at(-1);
   if (directory === undefined) throw unusable(`${paths.wal} has no WAL`);
-  const store = new Store({ namespaces: NAMESPACES, now: () => 0n });
+  const store = newStore();
   store.recover(snapshot.data);
   const { metadata } = await scanLog(directory, { at: snapshot.meta, fileSystem });
   return { members: storedMembers(store), ownId: metadata?.nodeId };

@@ -5,13 +5,12 @@
 
 import * as nodePath from "node:path";
 import { setImmediate } from "node:timers/promises";
-import { Store } from "@kv/store";
 import { checkWalPresent, detectDataDir, pathsOf, readLog, scanLog, Wal, WalError } from "@kv/wal";
 import type { DataDirPaths, FileSystem } from "@kv/wal";
 import { isWalFile, listOrEmpty, StagedSwitch } from "@kv/wal/internal";
 import { Snapshotter } from "@kv/wal/snap";
 import { mayHaveV3Data } from "../backend/database-loader.ts";
-import { NAMESPACES } from "../cluster/cluster.ts";
+import { newStore } from "../cluster/cluster.ts";
 import type { ServerConfig } from "../config/config.ts";
 import { levelOfWalFormat } from "../config/feature-level.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
@@ -137,7 +136,7 @@ async function isWrittenByKv(dataDir: DataDir): Promise<boolean> {
   let version = log.entries.map(clusterVersionIn).findLast((found) => found !== null) ?? null;
   const state = version === null ? (snapshot?.source?.read() ?? snapshot?.data) : null;
   if (state) {
-    const store = new Store({ namespaces: NAMESPACES, now: () => 0n });
+    const store = newStore();
     await store.recoverInSlices(state, { pause: () => setImmediate() });
     version = store.peek(VERSION_PATH);
   }

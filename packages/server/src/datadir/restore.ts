@@ -8,11 +8,11 @@
 import { randomInt } from "node:crypto";
 import { join } from "node:path";
 import type { NodeId } from "@kv/raft";
-import { Store, StoreDataError } from "@kv/store";
+import { StoreDataError } from "@kv/store";
 import { checkDataDirEmpty, nodeFileSystem, pathsOf, seedDataDir, type FileSystem } from "@kv/wal";
 import type { Member } from "../api/server-api.ts";
 import { systemClock, type Clock } from "../runtime/clock.ts";
-import { NAMESPACES } from "../cluster/cluster.ts";
+import { newStore } from "../cluster/cluster.ts";
 import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { levelInfo, MAX_FEATURE_LEVEL, V3_LEVEL } from "../config/feature-level.ts";
 import { clusterId, memberId, newMember } from "../cluster/member.ts";
@@ -239,7 +239,7 @@ export async function loadBackup(
   backup: AsyncIterable<Uint8Array>,
   pause: () => Promise<void>,
 ): Promise<LoadedBackup> {
-  const store = new Store({ namespaces: NAMESPACES, now: () => 0n });
+  const store = newStore();
   const decoder = new BackupDecoder();
   const chunks = backup[Symbol.asyncIterator]();
   async function* snapshot(): AsyncGenerator<Uint8Array> {

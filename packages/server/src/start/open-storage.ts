@@ -7,12 +7,12 @@
 
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import { MemoryStorage } from "@kv/raft";
-import { Store } from "@kv/store";
+import type { Store } from "@kv/store";
 import { createStorage, reopenStorage, SEGMENT_SIZE_BYTES } from "@kv/wal";
 import { stateOf } from "@kv/wal/internal";
 import type { OpenedStorage, StorageOptions } from "@kv/wal";
 import { checkPeersTakeoverMtls, checkTakeoverMtls } from "../auth/takeover-mtls.ts";
-import { NAMESPACES } from "../cluster/cluster.ts";
+import { newStore } from "../cluster/cluster.ts";
 import { NEWER_KVD_REQUIRED, requiresNewerKvd } from "../cluster/versions.ts";
 import { limitChangeLog } from "../config/config.ts";
 import { isRestored } from "../datadir/classify.ts";
@@ -70,7 +70,7 @@ export async function startEmpty(context: StartContext): Promise<Bootstrapped> {
 
 /** The state of a member that has no WAL yet. */
 export function emptyState(now: () => bigint): Omit<Bootstrapped, keyof StartPlan | "storage"> {
-  const store = new Store({ namespaces: NAMESPACES, now });
+  const store = newStore(now);
   return { store, memory: new MemoryStorage(), isRestart: false };
 }
 
@@ -86,7 +86,7 @@ export async function restart(context: StartContext, converted: Store | null): P
     // Uncommitted entries count too: the stored commit index lags, and --force-new-cluster commits them.
     for (const entry of opened.log.entries) checkClusterVersion(clusterVersionIn(entry));
     const plan = opened.isNew && !config.forceNewCluster ? await resumeBootstrap(opened, context) : null;
-    const store = converted ?? new Store({ namespaces: NAMESPACES, now });
+    const store = converted ?? newStore(now);
     if (snapshot !== null && converted === null) {
       // The snapshot's change log is loaded within these limits. It may be from a leader with more memory.
       store.limitHistory(allocate(budgetBytes(processLimits(), "single")).historyBytes);

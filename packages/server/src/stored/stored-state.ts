@@ -2,8 +2,8 @@
 
 import { EntryType, NONE, type Entry, type NodeId, type Snapshot, type SnapshotMeta } from "@kv/raft";
 import { compareNodeIds, decodeConfChange } from "@kv/raft/codec";
-import { Store, type UnixNanos } from "@kv/store";
-import { Cluster, ETCD_35, NAMESPACES } from "../cluster/cluster.ts";
+import type { Store, UnixNanos } from "@kv/store";
+import { Cluster, ETCD_35, newStore } from "../cluster/cluster.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { ConfChangeFold } from "../cluster/conf-change-fold.ts";
 import { RELEASE } from "../config/config.ts";
@@ -36,7 +36,7 @@ export class StoredState {
       readonly from?: { readonly store: Store; readonly meta: SnapshotMeta };
     } = {},
   ) {
-    this.store = from?.store ?? new Store({ namespaces: NAMESPACES, now });
+    this.store = from?.store ?? newStore(now);
     this.#cluster = new Cluster(NONE, this.store, {
       onVersion: ignore,
       ownVersion: RELEASE.version,

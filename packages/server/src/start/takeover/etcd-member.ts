@@ -3,13 +3,13 @@
 
 import { EntryType, type Entry, type NodeId } from "@kv/raft";
 import { decodeConfChange } from "@kv/raft/codec";
-import { Store } from "@kv/store";
+import type { Store } from "@kv/store";
 import { scanLog, type DataDirPaths, type LogScan, type SnapshotPosition, type WalMetadata } from "@kv/wal";
 import { Snapshotter } from "@kv/wal/snap";
 import { BoltError } from "../../backend/bolt-reader.ts";
 import { loadEtcdDatabase, readConsistentIndex, type LoadOptions } from "../../backend/database-loader.ts";
 import { UnsupportedDatabaseError } from "../../backend/database-reader.ts";
-import { NAMESPACES, REMOVED } from "../../cluster/cluster.ts";
+import { newStore, REMOVED } from "../../cluster/cluster.ts";
 import { StoredState } from "../../stored/stored-state.ts";
 import { RESTORE_HINT, type EtcdReport } from "./decide.ts";
 import { catchUp, isInert, isV3Write } from "./etcd-entries.ts";
@@ -67,7 +67,7 @@ async function read(paths: Paths, options: ReadOptions): Promise<EtcdMember> {
   const removedIds = [...(state.store.peekNode(REMOVED)?.children?.keys() ?? [])];
   const budgetBytes = options.budgetBytes(state.members.length);
   const [{ enableV2 }, v2Counts] = [options, countV2Data(state.store)];
-  const v2 = enableV2 ? state.store : new Store({ namespaces: NAMESPACES, now: () => 0n });
+  const v2 = enableV2 ? state.store : newStore();
   if (!enableV2) v2.skipTo(state.store.index);
   const database = await loadEtcdDatabase(paths.v3Database, { ...options, v2, budgetBytes });
   const { store, revision, keyCount, keysHash, v2KeyCount } = database;
