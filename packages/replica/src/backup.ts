@@ -4,7 +4,7 @@
 
 import { createHash, randomUUID } from "node:crypto";
 import { open, readdir, type FileHandle } from "node:fs/promises";
-import { RaftError, type MemoryStorage } from "@kv/raft";
+import { EMPTY_CONF_STATE, RaftError, type MemoryStorage } from "@kv/raft";
 import type { WaitOptions } from "@kv/raft/node";
 import { snapshotForNewCluster, type Replica } from "@kv/raft/replica";
 import { nodeFileSystem, seedDataDir } from "@kv/wal";
@@ -76,13 +76,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<void> {
     if ((await readdir(dir)).some((name) => name !== "lost+found"))
       throw new StartError("E_DIRECTORY", `${dir} is not empty`);
     const [clusterId, nodeId] = [randomId(), randomId()];
-    const confState = {
-      voters: [nodeId],
-      learners: [],
-      votersOutgoing: [],
-      learnersNext: [],
-      autoLeave: false,
-    };
+    const confState = { ...EMPTY_CONF_STATE, voters: [nodeId] };
     const state = snapshotForNewCluster(readRange(handle, MAGIC.length, dataEnd), {
       id,
       nodeId,

@@ -5,7 +5,7 @@
 
 import { Readable } from "node:stream";
 import { setImmediate } from "node:timers/promises";
-import type { Entry, SnapshotMeta } from "@kv/raft";
+import { EMPTY_CONF_STATE, type Entry, type SnapshotMeta } from "@kv/raft";
 import { committedEntries } from "@kv/server/internal";
 import { timeOf } from "@kv/server/internal/history";
 import { BackupError, StoredState } from "@kv/server/stored";
@@ -49,8 +49,6 @@ type Wal = Omit<Timeline, "bases">;
 /** How far the leader's clock may be ahead of the member that took a backup. */
 const CLOCK_SKEW_MAX_MS = 60_000;
 
-const NO_MEMBERS = { voters: [], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false };
-
 /** The state before the first entry. */
 export const EMPTY_BASE: Base = {
   position: { index: 0, term: 0 },
@@ -63,7 +61,7 @@ export async function openBackup(file: string, printer: Printer): Promise<Backup
     if (error instanceof BackupError) throw failure(`${sourceName(file)}: ${error.message}`, error);
     throw error instanceof Error && "syscall" in error ? unreadable(file, file, error) : error;
   });
-  const meta = { index: header.raftIndex, term: header.raftTerm, confState: NO_MEMBERS };
+  const meta = { index: header.raftIndex, term: header.raftTerm, confState: EMPTY_CONF_STATE };
   return { header, ...baseAt(meta, () => Readable.from(snapshot)) };
 }
 
