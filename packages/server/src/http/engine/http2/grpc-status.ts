@@ -1,23 +1,17 @@
 // The header blocks of gRPC responses, and the errors that are sent without a method's handler.
 
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
+import { GrpcStatus } from "../../../errors/v3-error.ts";
 import { encodeHeaders } from "./protocol/hpack.ts";
 
 /** The content type of gRPC, which may have a suffix such as `+proto`. */
 export const GRPC_TYPE = "application/grpc";
 
-/** The status codes that the transport uses. */
-export const GrpcCode = {
-  Ok: 0,
-  Canceled: 1,
-  Unknown: 2,
-  DeadlineExceeded: 4,
-  PermissionDenied: 7,
-  ResourceExhausted: 8,
-  Unimplemented: 12,
-  Internal: 13,
-  Unavailable: 14,
-} as const;
+/** The status codes that a `V3Error` must not have. */
+const TRANSPORT_CODES = { Ok: 0, Canceled: 1, DeadlineExceeded: 4 } as const;
+
+/** The status codes with which a call can end. */
+export const GrpcCode: typeof GrpcStatus & typeof TRANSPORT_CODES = { ...GrpcStatus, ...TRANSPORT_CODES };
 
 /** Any other HTTP status is UNKNOWN, which clients do not retry. */
 const CODE_OF_STATUS: ReadonlyMap<number, number> = new Map([
