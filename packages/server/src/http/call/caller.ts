@@ -55,6 +55,7 @@ export class Caller {
   }
 }
 
-function unauthorized(): EtcdError {
+/** Returns error 110. */
+export function unauthorized(): EtcdError {
   return new EtcdError(ErrorCode.Unauthorized, "Insufficient credentials", 0);
 }

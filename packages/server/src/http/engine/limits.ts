@@ -1,6 +1,8 @@
 // Limits of the HTTP engines. As in etcd, there is no response timeout: long polls and streams last until the
 // client disconnects, or until `ReaderBudget` drops a client that has stopped reading.
 
+import { HttpBodyError } from "@kv/rafthttp/http";
+
 /** Maximum size of the request line and headers. Same as etcd. */
 export const HEAD_SIZE_MAX_BYTES = 1_048_576;
 
@@ -79,3 +81,8 @@ export const LINGER_MS = 500;
 
 /** Grace period for pending responses after `close`, including those to slow readers. */
 export const CLOSE_GRACE_MS = 2_000;
+
+/** Returns the error for a request body above the handler's limit. The handler chooses the response. */
+export function bodyTooLarge(limitBytes: number): HttpBodyError {
+  return new HttpBodyError("too_large", `body is longer than ${limitBytes} bytes`);
+}

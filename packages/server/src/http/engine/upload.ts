@@ -5,7 +5,7 @@ import { HttpBodyError, type HttpRequest } from "@kv/rafthttp/http";
 import { uploadBacklog, uploadBudget, type Uploader } from "../../memory/upload-budget.ts";
 import { rejectIfDisconnected } from "./abort-check.ts";
 import { joinLatin1 } from "./kv/body-text.ts";
-import { BUDGETED_BODY_BYTES, USUAL_PAUSE_MS } from "./limits.ts";
+import { bodyTooLarge, BUDGETED_BODY_BYTES, USUAL_PAUSE_MS } from "./limits.ts";
 import { rejection } from "../../errors/rejection.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 
@@ -123,8 +123,7 @@ export class Upload implements Uploader {
     for await (const chunk of source) {
       if (this.#isReleased) throw new HttpBodyError("aborted", "the upload was evicted");
       sizeBytes += chunk.length;
-      if (sizeBytes > this.#limitBytes)
-        throw new HttpBodyError("too_large", `body is longer than ${this.#limitBytes} bytes`);
+      if (sizeBytes > this.#limitBytes) throw bodyTooLarge(this.#limitBytes);
       if (sizeBytes >= BUDGETED_BODY_BYTES) this.#growBacklog(Math.max(sizeBytes, this.#declaredBytes()));
       this.#chunks.push(chunk);
       if (sizeBytes < LARGE_BODY_BYTES) continue;

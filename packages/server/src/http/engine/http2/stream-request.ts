@@ -2,8 +2,9 @@
 
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
-import { HttpBodyError, type HttpHeaders, type HttpRequest } from "@kv/rafthttp/http";
+import type { HttpHeaders, HttpRequest } from "@kv/rafthttp/http";
 import { joinLatin1 } from "../kv/body-text.ts";
+import { bodyTooLarge } from "../limits.ts";
 import type { ReaderOutput } from "../response-body.ts";
 import { Upload } from "../upload.ts";
 import { remoteOf } from "../remote.ts";
@@ -74,8 +75,7 @@ export class StreamRequest implements HttpRequest {
     const { input } = this.output;
     const whole = input.takeWhole(limit);
     if (whole !== null) return whole;
-    if (!this.output.isGrpc && Number(this.header("content-length")) > limit)
-      throw new HttpBodyError("too_large", `body is longer than ${limit} bytes`);
+    if (!this.output.isGrpc && Number(this.header("content-length")) > limit) throw bodyTooLarge(limit);
     const upload = new Upload(this, limit);
     const body = upload.bytesOf(input.chunks(true), () => input.declaredBytes);
     const release = (): void => upload.release();

@@ -9,7 +9,7 @@ import { HttpBodyError } from "@kv/rafthttp/http";
 import { assert } from "../../../errors/assert.ts";
 import { joinLatin1 } from "./body-text.ts";
 import { ChunkedDecoder, MALFORMED } from "./chunked-decoder.ts";
-import { BODY_DROP_MAX_BYTES, BODY_QUEUE_MAX_BYTES, USUAL_PAUSE_MS } from "../limits.ts";
+import { BODY_DROP_MAX_BYTES, BODY_QUEUE_MAX_BYTES, bodyTooLarge, USUAL_PAUSE_MS } from "../limits.ts";
 import { CHUNKED } from "./request-head.ts";
 import { withResolvers } from "../../../runtime/with-resolvers.ts";
 
@@ -133,7 +133,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
     if (this.#failure !== null) throw this.#failure;
     if (this.#announced > limit || this.#queuedCount > limit) {
       this.drop();
-      throw tooLarge(limit);
+      throw bodyTooLarge(limit);
     }
     this.#purpose = "collecting";
     return this.isComplete ? join(this.#takeAll()) : this.#collectRest(limit, join);
@@ -218,7 +218,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
   }
 
   #reject(): void {
-    this.#collector?.fail(tooLarge(this.#limit));
+    this.#collector?.fail(bodyTooLarge(this.#limit));
     this.#collector = null;
     this.#purpose = "dropping";
     this.#chunks = [];
@@ -242,8 +242,4 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
 function joinBytes(chunks: readonly Buffer[]): Uint8Array {
   const [first] = chunks;
   return chunks.length === 1 && first !== undefined ? first : Buffer.concat(chunks);
-}
-
-function tooLarge(limit: number): HttpBodyError {
-  return new HttpBodyError("too_large", `body is longer than ${limit} bytes`);
 }

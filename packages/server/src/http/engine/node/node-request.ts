@@ -5,6 +5,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import { HttpBodyError, type HttpHeaders, type HttpRequest } from "@kv/rafthttp/http";
+import { bodyTooLarge } from "../limits.ts";
 import type { Connections } from "./connections.ts";
 import { failIfDisconnected, rejectIfDisconnected } from "../abort-check.ts";
 import { remoteOf } from "../remote.ts";
@@ -63,7 +64,7 @@ export class NodeRequest implements HttpRequest {
   body(limit: number): Promise<Uint8Array> {
     if (!mayHaveBody(this.#incoming)) return Promise.resolve(NO_BYTES);
     const length = this.header("content-length");
-    if (length !== undefined && Number(length) > limit) return Promise.reject(tooLarge(limit));
+    if (length !== undefined && Number(length) > limit) return Promise.reject(bodyTooLarge(limit));
     this.#sendContinue();
     const { readableLength, readableHighWaterMark, socket } = this.#incoming;
     const body = readAll(this.#incoming, limit);
@@ -133,7 +134,7 @@ function readAll(incoming: IncomingMessage, limit: number): Promise<Uint8Array> 
       }
       settle();
       incoming.resume();
-      reject(tooLarge(limit));
+      reject(bodyTooLarge(limit));
     };
     const onEnd = (): void => {
       settle();
@@ -158,8 +159,4 @@ async function* chunksOf(incoming: IncomingMessage): AsyncGenerator<Uint8Array> 
 
 function clientGone(): HttpBodyError {
   return new HttpBodyError("aborted", "client went away inside the body");
-}
-
-function tooLarge(limit: number): HttpBodyError {
-  return new HttpBodyError("too_large", `body is longer than ${limit} bytes`);
 }

@@ -6,6 +6,7 @@ import { errorStatus } from "../../../errors/rejection.ts";
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { audit } from "../../../auth/audit-record.ts";
 import type { Authorizer } from "../../../auth/authorizer.ts";
+import { unauthorized } from "../../call/caller.ts";
 import type { ReaderBudget } from "../../call/reader-budget.ts";
 import type { Server } from "../../../api/server-api.ts";
 import type { Result } from "../../../entries/v2/result.ts";
@@ -421,10 +422,6 @@ async function responseLater(
   body: Promise<HttpResponse["body"]>,
 ): Promise<HttpResponse> {
   return { status, headers, body: await body };
-}
-
-function unauthorized(): EtcdError {
-  return new EtcdError(ErrorCode.Unauthorized, "Insufficient credentials", 0);
 }
 
 function notPrinted(index: number): EtcdError {
