@@ -52,6 +52,22 @@ test("the end of a large lease deletes its keys in order, and pages of the previ
   store.checkInvariants();
 });
 
+test("a read of a past revision has every key if the change log moves while it pauses within a revision", () => {
+  const store = newStore();
+  const others = Array.from({ length: 50 }, (_, n) => `/k/${n}`);
+  const keys = [...Array.from({ length: 2_500 }, (_, n) => `/k/d/${n}`), ...others];
+  for (const key of keys) apply(store, put(key, "old"));
+  const request = { key: "/k/", rangeEnd: "/k0", revision: store.index };
+  store.delete("/1/k/d", { dir: true, recursive: true });
+  for (const key of others) apply(store, put(key, "new"));
+
+  const { kvs } = read(store, request, () => {
+    for (let n = 0; n < 10; n++) apply(store, put(`/other/${n}`));
+  });
+
+  expect(kvs.map(({ key, value }) => [key, value])).toEqual(keys.toSorted().map((key) => [key, "old"]));
+});
+
 test("the end of a lease deletes siblings in key order, whatever their names", () => {
   const name = fc.string({
     unit: fc.constantFrom("a", "_", "~", ".", "-", "\udcff", "😀", "\uffff"),

@@ -675,6 +675,21 @@ test("accepts only the right reply to its ping", async () => {
   await expect(connection.untilClosed()).resolves.toBeDefined();
 });
 
+test("keeps a quiet connection open after the reply to its ping", async () => {
+  const { listener, clock } = await listen(echo);
+  await using connection = await RawConnection.open(listener.url);
+  await sendAll(connection, START);
+  const pingHead = frame(PING, 0, 0, "12345678").slice(0, -8);
+
+  clock.advance(HEAD_TIME_MAX_MS + 1_000);
+  await connection.until(pingHead);
+  await sendAll(connection, frame(PING, 1, 0, connection.received.slice(-8)));
+  for (let i = 0; i < 2; i++) clock.advance(HEAD_TIME_MAX_MS + 1_000);
+  connection.send(frame(HEADERS, END_HEADERS, 1, CALL) + frame(DATA, END_STREAM, 1, "served"));
+
+  expect(await connection.until("served")).toContain("served");
+});
+
 const largestCall = (id: number) =>
   frame(HEADERS, END_HEADERS, id, CALL) +
   frame(DATA, 0, id, "x".repeat(16_384)).repeat(128) +
