@@ -3,7 +3,7 @@
 // Each event has its own copy of its key. Values are left out, because events share them with each other and the tree.
 
 import type { HistoryState } from "./event-history.ts";
-import type { SavedLog } from "./history/change-log.ts";
+import type { SavedLog } from "./history/log-snapshots.ts";
 import { stringBytes } from "./memory-cost.ts";
 import { subtreeBytes } from "./usage.ts";
 

@@ -4,7 +4,8 @@
 import { EtcdError, ErrorCode } from "./errors.ts";
 import { StoreEvent, type Action, type EventGroup } from "./event.ts";
 import { EventHistory } from "./event-history.ts";
-import { ChangeLog, type SavedLog } from "./history/change-log.ts";
+import { ChangeLog } from "./history/change-log.ts";
+import type { SavedLog } from "./history/log-snapshots.ts";
 import type { StoreNode } from "./node.ts";
 import { removedExternOf, type NodeExtern } from "./node-extern.ts";
 import type { WatchOptions } from "./options.ts";

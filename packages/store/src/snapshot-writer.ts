@@ -15,7 +15,7 @@ import { eventToJsonParts, statsToJson, type JsonPart } from "./json.ts";
 import { StoreEvent } from "./event.ts";
 import type { HistoryState } from "./event-history.ts";
 import { EvictedKeys } from "./evicted-keys.ts";
-import type { SavedLog } from "./history/change-log.ts";
+import type { SavedLog } from "./history/log-snapshots.ts";
 import type { FrozenLog } from "./history/frozen-log.ts";
 import { LogWriter } from "./history/log-writer.ts";
 import { savedLogToJson } from "./history/saved-log-json.ts";

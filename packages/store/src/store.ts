@@ -14,6 +14,7 @@ import { REVISIONS_LEVEL } from "./flat/revisions.ts";
 import { FrozenStore, type FrozenParts } from "./snapshot-writer.ts";
 import type { ChangeLog } from "./history/change-log.ts";
 import { DURABLE_LOG_LEVEL } from "./history/frozen-log.ts";
+import { freezeLog, savedBytes, saveLog } from "./history/log-snapshots.ts";
 import type { StoreImage } from "./image.ts";
 import { isLarge, Listing, type Page } from "./listing.ts";
 import { addNamespaces, namespacePaths } from "./namespaces.ts";
@@ -119,8 +120,8 @@ export class Store {
   #applyLevel(tree: Tree): void {
     const isRaw = this.#featureLevel >= RAW_VALUES_LEVEL;
     tree.keepRawValues(isRaw);
-    this.changes.countsOneValue = isRaw;
-    this.changes.isDurable = this.#featureLevel >= DURABLE_LOG_LEVEL;
+    this.changes.retained.countsOneValue = isRaw;
+    this.changes.retained.isDurable = this.#featureLevel >= DURABLE_LOG_LEVEL;
   }
 
   /** The number of successful writes and expirations so far: `X-Etcd-Index`. */
@@ -335,10 +336,10 @@ export class Store {
   freezeWithLog(historyBytes: number = SNAPSHOT_HISTORY_BYTES): FrozenStore {
     const { featureLevel, changes } = this;
     const history = this.#journal.history.newest(
-      featureLevel >= REVISIONS_LEVEL ? changes.savedBytes(historyBytes) : Infinity,
+      featureLevel >= REVISIONS_LEVEL ? savedBytes(changes.retained, historyBytes) : Infinity,
     );
-    if (changes.isDurable) return this.#freeze(history, { wholeLog: changes.freeze(history) });
-    return this.#freeze(history, { log: featureLevel > 0 ? changes.save(history) : undefined });
+    if (changes.isDurable) return this.#freeze(history, { wholeLog: freezeLog(changes.retained, history) });
+    return this.#freeze(history, { log: featureLevel > 0 ? saveLog(changes.retained, history) : undefined });
   }
 
   /**
@@ -370,7 +371,7 @@ export class Store {
    * @throws {StoreDataError} If `data` is not a valid snapshot. The store is left unchanged.
    */
   recover(data: Uint8Array): void {
-    this.#take(readSnapshot(data, this.changes));
+    this.#take(readSnapshot(data, this.changes.retained));
   }
 
   /**
@@ -384,7 +385,7 @@ export class Store {
     data: Uint8Array | AsyncIterable<Uint8Array>,
     options: { readonly pause: () => Promise<void> },
   ): Promise<void> {
-    this.#take(await readSnapshotInSlices(data, this.changes, options.pause));
+    this.#take(await readSnapshotInSlices(data, this.changes.retained, options.pause));
   }
 
   #take(state: SnapshotState): void {

@@ -5,8 +5,8 @@
 // nothing, and each event is indexed at most once.
 
 import type { StoreEvent } from "../event.ts";
-import type { ChangeLog } from "./change-log.ts";
 import { namesOfEvent, type Names } from "./names.ts";
+import type { RetainedEvents } from "./retained-events.ts";
 
 /** A watch that lags by fewer events scans them, so that live watches do not make the log index every write. */
 export const UNINDEXED_EVENTS = 256;
@@ -46,12 +46,12 @@ export interface LogRange {
 /** The index of one change log. */
 export class ChangeIndex {
   #sizeBytes = 0;
-  readonly #log: ChangeLog;
+  readonly #log: RetainedEvents;
   /** By their first index. */
   readonly #blocks = new Map<number, Block>();
   #evictedBefore = 0;
 
-  constructor(log: ChangeLog) {
+  constructor(log: RetainedEvents) {
     this.#log = log;
   }
 

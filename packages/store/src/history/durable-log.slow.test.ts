@@ -187,12 +187,12 @@ test("a view keeps its events while the member installs a snapshot, however the 
       follower.limitHistory(32 * MIB);
       const expected = logOf(follower);
       const view = follower.freezeWithLog();
-      const { startIndex, recent } = follower.changes;
+      const { startIndex, recent } = follower.changes.retained;
       const recentFrom = recent.startIndex;
 
       loaded(snapshotOf(leader.freezeWithLog()), follower);
       const isExtended = startIndex < leader.changes.startIndex;
-      const replacedCount = isExtended ? recentFrom - follower.changes.recent.startIndex : 0;
+      const replacedCount = isExtended ? recentFrom - follower.changes.retained.recent.startIndex : 0;
       expect(view.retainedBytes).toBeGreaterThanOrEqual(100 * replacedCount);
       noise(follower, 50);
 

@@ -10,9 +10,10 @@ import type { NodeExtern } from "../node-extern.ts";
 import { canonicalPath } from "../path.ts";
 import { readTime } from "../tree-reader.ts";
 import type { Tree } from "../tree.ts";
-import type { ChangeLog } from "./change-log.ts";
 import { EventFlag, NodeFlag, SHARED_MIN_UNITS } from "./log-rows.ts";
+import { emptyCopy, loadEvent } from "./log-snapshots.ts";
 import type { ChangedRange } from "./range-summary.ts";
+import type { RetainedEvents } from "./retained-events.ts";
 import { RemovedDirectory } from "./saved-log-json.ts";
 
 const REMOVALS: ReadonlySet<Action> = new Set<Action>(["delete", "compareAndDelete", "expire"]);
@@ -27,11 +28,11 @@ interface ParsedNode {
 export class LogReader {
   readonly #reader: JsonReader;
   readonly #tree: Tree;
-  readonly #target: ChangeLog;
+  readonly #target: RetainedEvents;
   /** The numbers of the first row. */
   #start: readonly number[] | null = null;
   readonly #tombstones: ChangedRange[] = [];
-  #log: ChangeLog | null = null;
+  #log: RetainedEvents | null = null;
   /** The last event, which the rows of its removed directory may follow. */
   #pending: {
     readonly event: StoreEvent;
@@ -44,7 +45,7 @@ export class LogReader {
   readonly #last = new Map<string, StoredValue>();
 
   /** `tree` is that of the snapshot. The new log gets the limits of `target`. */
-  constructor(reader: JsonReader, tree: Tree, target: ChangeLog) {
+  constructor(reader: JsonReader, tree: Tree, target: RetainedEvents) {
     this.#reader = reader;
     this.#tree = tree;
     this.#target = target;
@@ -60,10 +61,10 @@ export class LogReader {
   }
 
   /** Returns the log of the rows so far. */
-  finish(): ChangeLog {
+  finish(): RetainedEvents {
     const log = (this.#log ??= this.#newLog());
     if (this.#pending !== null)
-      log.load({ ...this.#pending, removed: this.#pending.removed?.directory ?? null });
+      loadEvent(log, { ...this.#pending, removed: this.#pending.removed?.directory ?? null });
     this.#pending = null;
     return log;
   }
@@ -172,13 +173,13 @@ export class LogReader {
     return asExtern(fields);
   }
 
-  #newLog(): ChangeLog {
+  #newLog(): RetainedEvents {
     const [firstIndex = -1, startIndex = 0, untimedThrough = 0, unknownThrough = 0, unversionedThrough = 0] =
       this.#start ?? [];
     this.#check(firstIndex >= 0 && startIndex >= Math.max(1, firstIndex), "no valid start");
     this.#lastIndex = firstIndex - 1;
     const tombstones = { unknownThrough, unversionedThrough, ranges: this.#tombstones };
-    return this.#target.emptyCopy({ firstIndex, startIndex, untimedThrough, tombstones });
+    return emptyCopy(this.#target, { firstIndex, startIndex, untimedThrough, tombstones });
   }
 
   #item(): JsonReader {

@@ -9,7 +9,7 @@ import type { StoreNode } from "../node.ts";
 import { externOf, versionedExternOf, type NodeExtern } from "../node-extern.ts";
 import { isBelow } from "../path.ts";
 import { Tree, type Place } from "../tree.ts";
-import type { SavedLog } from "./change-log.ts";
+import type { SavedLog } from "./log-snapshots.ts";
 import type { ChangedRange } from "./range-summary.ts";
 import type { TombstoneSummary } from "./tombstones.ts";
 
