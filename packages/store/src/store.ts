@@ -6,15 +6,12 @@
 // It behaves like etcd 2.3.8, except where a comment notes a deliberate difference. Hot path.
 
 import { assert } from "./assert.ts";
-import { RAW_VALUES_LEVEL } from "./binary-value.ts";
 import { StoreEvent } from "./event.ts";
 import { EventHistory, SNAPSHOT_HISTORY_BYTES } from "./event-history.ts";
 import { FlatKeys } from "./flat/flat-keys.ts";
 import { REVISIONS_LEVEL } from "./flat/revisions.ts";
-import { FrozenStore, type FrozenParts } from "./snapshot-writer.ts";
+import type { FrozenStore } from "./snapshot-writer.ts";
 import type { ChangeLog } from "./history/change-log.ts";
-import { DURABLE_LOG_LEVEL } from "./history/frozen-log.ts";
-import { freezeLog, savedBytes, saveLog } from "./history/log-snapshots.ts";
 import type { StoreImage } from "./image.ts";
 import { isLarge, Listing, type Page } from "./listing.ts";
 import { addNamespaces, namespacePaths } from "./namespaces.ts";
@@ -34,11 +31,11 @@ import type {
 } from "./options.ts";
 import { canonicalPath, isHiddenName } from "./path.ts";
 import type { NodeFields } from "./cow-view.ts";
-import { readSnapshot, readSnapshotInSlices, type SnapshotState } from "./snapshot-reader.ts";
+import { readSnapshot, readSnapshotInSlices } from "./snapshot-reader.ts";
+import { Snapshotter } from "./snapshotter.ts";
 import { Rules } from "./preconditions.ts";
 import type { StoreStats } from "./stats.ts";
 import type { UnixNanos } from "./timestamp.ts";
-import type { Tree } from "./tree.ts";
 import { Leases } from "./txn/leases.ts";
 import type { Transaction, TxnResult } from "./txn/transaction.ts";
 import { StoreUsage } from "./usage.ts";
@@ -74,9 +71,7 @@ export class Store {
   readonly #now: Now;
   readonly #journal: Journal;
   readonly #writer: TreeWriter;
-  /** The snapshot format version, stored as `CurrentVersion`. */
-  #version = 2;
-  #featureLevel = 0;
+  readonly #snapshotter: Snapshotter;
 
   constructor(options: StoreOptions) {
     this.#now = options.now;
@@ -84,6 +79,7 @@ export class Store {
     this.rules = new Rules(new Set(["/", ...namespaces]));
     addNamespaces(this.rules.tree, namespaces);
     this.#journal = new Journal(this.rules);
+    this.#snapshotter = new Snapshotter(this.rules, this.#journal);
     this.#writer = new TreeWriter(
       this.rules,
       this.#journal,
@@ -108,20 +104,13 @@ export class Store {
    * falls with each `reclaim`.
    */
   get featureLevel(): number {
-    return this.#featureLevel;
+    return this.#snapshotter.featureLevel;
   }
 
   /** Sets the level. The store converts its existing binary values during later calls of `reclaim`. */
   set featureLevel(level: number) {
-    this.#featureLevel = level;
-    this.#applyLevel(this.rules.tree);
-  }
-
-  #applyLevel(tree: Tree): void {
-    const isRaw = this.#featureLevel >= RAW_VALUES_LEVEL;
-    tree.keepRawValues(isRaw);
-    this.changes.retained.countsOneValue = isRaw;
-    this.changes.retained.isDurable = this.#featureLevel >= DURABLE_LOG_LEVEL;
+    this.#snapshotter.featureLevel = level;
+    this.#snapshotter.applyLevel(this.rules.tree);
   }
 
   /** The number of successful writes and expirations so far: `X-Etcd-Index`. */
@@ -309,7 +298,7 @@ export class Store {
    * @param skipTo Shows the store as after {@link Store.skipTo}. Discard such a view if the store is written.
    */
   freeze(skipTo?: number): FrozenStore {
-    return this.#freezeAt(skipTo, false);
+    return this.#snapshotter.freezeAt(skipTo, false);
   }
 
   /**
@@ -318,12 +307,7 @@ export class Store {
    * @internal
    */
   freezeRaw(skipTo?: number): FrozenStore {
-    return this.#freezeAt(skipTo, true);
-  }
-
-  #freezeAt(skipTo: number | undefined, allowsRawValues: boolean): FrozenStore {
-    const history = skipTo === undefined ? this.#journal.history : EventHistory.after(skipTo);
-    return this.#freeze(history, { index: skipTo ?? this.#journal.reachedIndex(), allowsRawValues });
+    return this.#snapshotter.freezeAt(skipTo, true);
   }
 
   /**
@@ -334,12 +318,7 @@ export class Store {
    * @internal
    */
   freezeWithLog(historyBytes: number = SNAPSHOT_HISTORY_BYTES): FrozenStore {
-    const { featureLevel, changes } = this;
-    const history = this.#journal.history.newest(
-      featureLevel >= REVISIONS_LEVEL ? savedBytes(changes.retained, historyBytes) : Infinity,
-    );
-    if (changes.isDurable) return this.#freeze(history, { wholeLog: freezeLog(changes.retained, history) });
-    return this.#freeze(history, { log: featureLevel > 0 ? saveLog(changes.retained, history) : undefined });
+    return this.#snapshotter.freezeWithLog(historyBytes);
   }
 
   /**
@@ -348,20 +327,7 @@ export class Store {
    * @internal
    */
   freezeWithout(secretPath: string): FrozenStore {
-    return this.#freeze(this.#journal.history, { secretPath });
-  }
-
-  #freeze(history: EventHistory, parts: Partial<FrozenParts>): FrozenStore {
-    return new FrozenStore(this.rules.tree, {
-      index: this.#journal.reachedIndex(),
-      version: this.#version,
-      featureLevel: this.featureLevel,
-      history: history.state(),
-      liveStartIndex: () => this.#journal.history.startIndex,
-      stats: { ...this.rules.stats },
-      allowsRawValues: true,
-      ...parts,
-    });
+    return this.#snapshotter.freeze(this.#journal.history, { secretPath });
   }
 
   /**
@@ -371,7 +337,7 @@ export class Store {
    * @throws {StoreDataError} If `data` is not a valid snapshot. The store is left unchanged.
    */
   recover(data: Uint8Array): void {
-    this.#take(readSnapshot(data, this.changes.retained));
+    this.#snapshotter.restore(readSnapshot(data, this.changes.retained));
   }
 
   /**
@@ -385,15 +351,7 @@ export class Store {
     data: Uint8Array | AsyncIterable<Uint8Array>,
     options: { readonly pause: () => Promise<void> },
   ): Promise<void> {
-    this.#take(await readSnapshotInSlices(data, this.changes.retained, options.pause));
-  }
-
-  #take(state: SnapshotState): void {
-    this.rules.stats = state.stats;
-    this.#version = state.version;
-    this.#featureLevel = state.featureLevel;
-    this.#applyLevel(state.tree);
-    this.#journal.replace(state.tree, new EventHistory(state.history), state.index, state.log);
+    this.#snapshotter.restore(await readSnapshotInSlices(data, this.changes.retained, options.pause));
   }
 
   /**
@@ -401,7 +359,7 @@ export class Store {
    * kept.
    */
   adopt({ tree, history, index }: StoreImage): void {
-    this.#applyLevel(tree);
+    this.#snapshotter.applyLevel(tree);
     this.#journal.replace(tree, history, index);
   }
 

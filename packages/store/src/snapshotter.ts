@@ -1,0 +1,70 @@
+// Selects what each kind of snapshot contains at the store's feature level, and installs a snapshot that has been read.
+
+import { RAW_VALUES_LEVEL } from "./binary-value.ts";
+import { EventHistory } from "./event-history.ts";
+import { REVISIONS_LEVEL } from "./flat/revisions.ts";
+import { DURABLE_LOG_LEVEL } from "./history/frozen-log.ts";
+import { freezeLog, savedBytes, saveLog } from "./history/log-snapshots.ts";
+import type { Journal } from "./journal.ts";
+import type { Rules } from "./preconditions.ts";
+import type { SnapshotState } from "./snapshot-reader.ts";
+import { FrozenStore, type FrozenParts } from "./snapshot-writer.ts";
+import type { Tree } from "./tree.ts";
+
+/** Implements the snapshot methods of `Store`, which documents them. */
+export class Snapshotter {
+  featureLevel = 0;
+  readonly #rules: Rules;
+  readonly #journal: Journal;
+  /** The snapshot format version, stored as `CurrentVersion`. */
+  #version = 2;
+
+  constructor(rules: Rules, journal: Journal) {
+    this.#rules = rules;
+    this.#journal = journal;
+  }
+
+  freezeAt(skipTo: number | undefined, allowsRawValues: boolean): FrozenStore {
+    const history = skipTo === undefined ? this.#journal.history : EventHistory.after(skipTo);
+    return this.freeze(history, { index: skipTo ?? this.#journal.reachedIndex(), allowsRawValues });
+  }
+
+  freezeWithLog(historyBytes: number): FrozenStore {
+    const { featureLevel } = this;
+    const log = this.#journal.changes.retained;
+    const history = this.#journal.history.newest(
+      featureLevel >= REVISIONS_LEVEL ? savedBytes(log, historyBytes) : Infinity,
+    );
+    if (log.isDurable) return this.freeze(history, { wholeLog: freezeLog(log, history) });
+    return this.freeze(history, { log: featureLevel > 0 ? saveLog(log, history) : undefined });
+  }
+
+  freeze(history: EventHistory, parts: Partial<FrozenParts>): FrozenStore {
+    return new FrozenStore(this.#rules.tree, {
+      index: this.#journal.reachedIndex(),
+      version: this.#version,
+      featureLevel: this.featureLevel,
+      history: history.state(),
+      liveStartIndex: () => this.#journal.history.startIndex,
+      stats: { ...this.#rules.stats },
+      allowsRawValues: true,
+      ...parts,
+    });
+  }
+
+  restore(state: SnapshotState): void {
+    this.#rules.stats = state.stats;
+    this.#version = state.version;
+    this.featureLevel = state.featureLevel;
+    this.applyLevel(state.tree);
+    this.#journal.replace(state.tree, new EventHistory(state.history), state.index, state.log);
+  }
+
+  /** Configures a tree and the change log for `featureLevel`. */
+  applyLevel(tree: Tree): void {
+    const isRaw = this.featureLevel >= RAW_VALUES_LEVEL;
+    tree.keepRawValues(isRaw);
+    this.#journal.changes.retained.countsOneValue = isRaw;
+    this.#journal.changes.retained.isDurable = this.featureLevel >= DURABLE_LOG_LEVEL;
+  }
+}
