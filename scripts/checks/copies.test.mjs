@@ -4,6 +4,7 @@
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { valuePathIn } from "../../packages/store/src/flat/key-mapping.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
 
@@ -53,4 +54,24 @@ test.each([
 
   expect(first).not.toHaveLength(0);
   for (const other of others) expect(other).toStrictEqual(first);
+});
+
+// The client and the console cannot import the store. Other code uses the functions of key-mapping.ts.
+test("the ~value rule is spelled only in the store, the client and the console, and they agree", () => {
+  const suffixTest = `endsWith(${JSON.stringify(valuePathIn(""))})`;
+  const spellings = globSync("{apps,packages}/*/src/**/*.{ts,tsx}", { cwd: ROOT })
+    .filter((file) => !file.includes(".test."))
+    .flatMap((file) => {
+      const code = readFileSync(join(ROOT, file), "utf8").replaceAll(/^\s*(?:\/\/|\/?\*).*| \/\/ .*/gm, "");
+      // In a message for the user, the name follows a space.
+      const found = code.match(/endsWith\("\/~value"\)|(?<! )~value|\$\{VALUE_NAME\}|\+ VALUE_NAME/g) ?? [];
+      return found.map((spelling) => `${file}: ${spelling}`);
+    });
+
+  expect(spellings.toSorted()).toStrictEqual([
+    `apps/console/src/changes/revert.ts: ${suffixTest}`,
+    `packages/client/src/recipes/lock-line.ts: ${suffixTest}`,
+    "packages/store/src/flat/key-mapping.ts: ${VALUE_NAME}",
+    "packages/store/src/flat/key-mapping.ts: ~value",
+  ]);
 });

@@ -1,10 +1,9 @@
 // Matches the keys of a file with live keys that have moved to `KEY/~value`, for `apply` and `diff`.
 
 import type { Node } from "@kv/client";
-import { canMove, isV3LockKey } from "@kv/store/internal";
+import { canMove, isV3LockKey, isValuePath, valuePathIn } from "@kv/store/internal";
 import type { Entry } from "../dump/format.ts";
 import { parentOf } from "../tree/key-path.ts";
-import { VALUE_SUFFIX } from "../tree/moved-key.ts";
 import type { Change } from "./plan.ts";
 
 /** Returns `entries` with each value at the path that its key has in `live`. Keys are relative to `root`. */
@@ -18,14 +17,14 @@ export function atLivePaths(
   const withValue = new Set<string>();
   for (const [key, node] of live) {
     const parent = parentOf(key);
-    if (key.endsWith(VALUE_SUFFIX)) withValue.add(parent);
+    if (isValuePath(key)) withValue.add(parent);
     isKey.set(parent, isKey.get(parent) !== false && isV3LockKey(key, node));
   }
   const placed = new Map<string, Entry>();
   for (const entry of entries) {
     let { key } = entry;
     if (entry.value !== null && canMove(root + key))
-      for (; withValue.has(key) || isKey.get(key) === true; key += VALUE_SUFFIX)
+      for (; withValue.has(key) || isKey.get(key) === true; key = valuePathIn(key))
         placed.set(key, { key, value: null, ttl: null });
     placed.set(key, { ...entry, key });
   }
@@ -39,10 +38,10 @@ export function withMovesUp(
   live: ReadonlyMap<string, Node>,
 ): Change[] {
   const deleted = new Set(changes.filter(({ after }) => after === null).map(({ key }) => key));
-  const others = [...live.keys()].filter((key) => !deleted.has(key) && !key.endsWith(VALUE_SUFFIX));
+  const others = [...live.keys()].filter((key) => !deleted.has(key) && !isValuePath(key));
   const shared = new Set(others.map(parentOf));
   const moves = [...entries].flatMap(([key, after]): Change[] => {
-    const file = live.get(key + VALUE_SUFFIX);
+    const file = live.get(valuePathIn(key));
     if (after.value === null || file?.dir !== false || shared.has(key) || deleted.has(key)) return [];
     return [{ key, before: { ...file, value: after.value }, after, move: "up" }];
   });

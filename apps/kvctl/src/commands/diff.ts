@@ -2,6 +2,7 @@
 
 import { EtcdErrorCode } from "@kv/client";
 import { isCode } from "@kv/client/internal";
+import { isValuePath } from "@kv/store/internal";
 import { FILE_FLAGS } from "../apply/file-flags.ts";
 import { atLivePaths } from "../apply/moved-entries.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
@@ -11,7 +12,7 @@ import type { Entry } from "../dump/format.ts";
 import type { Call, Command } from "../cli/command.ts";
 import { printDifference } from "../dump/difference.ts";
 import { parentsOf, rootOf } from "../tree/key-path.ts";
-import { hasMoves, VALUE_SUFFIX } from "../tree/moved-key.ts";
+import { hasMoves } from "../tree/moved-key.ts";
 
 export const diff: Command = {
   name: "diff",
@@ -66,7 +67,7 @@ export const diff: Command = {
         `${key || "."}: the values may differ in non-UTF-8 bytes, which the server does not return`,
       );
     const followsMoves =
-      [...before, ...after].some(({ key }) => key.endsWith(VALUE_SUFFIX)) && (await hasMoves(session));
+      [...before, ...after].some(({ key }) => isValuePath(key)) && (await hasMoves(session));
     const align = (entries: readonly Entry[], other: readonly Entry[]): readonly Entry[] =>
       followsMoves
         ? [

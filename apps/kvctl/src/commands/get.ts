@@ -3,10 +3,10 @@
 import { EtcdErrorCode } from "@kv/client";
 import type { Client, ReadOptions } from "@kv/client";
 import { isCode } from "@kv/client/internal";
-import { canMove } from "@kv/store/internal";
+import { canMove, isValuePath } from "@kv/store/internal";
 import { KvctlError, argumentError, failure } from "../errors/kvctl-error.ts";
 import { rootOf } from "../tree/key-path.ts";
-import { hasMoves, locate, VALUE_SUFFIX } from "../tree/moved-key.ts";
+import { hasMoves, locate } from "../tree/moved-key.ts";
 import { REPLACEMENT_CHARACTER } from "../tree/read-tree.ts";
 import { explainMissing } from "../tree/v3-path.ts";
 import { keyArgument } from "../cli/arguments.ts";
@@ -42,7 +42,7 @@ export const get: Command = {
     const options = { stale: !call.flags.has("quorum"), signal: session.signal };
     if (result.node.dir) {
       const home = result.node.key;
-      const hasValue = result.node.nodes?.some((child) => child.key.endsWith(VALUE_SUFFIX)) === true;
+      const hasValue = result.node.nodes?.some((child) => isValuePath(child.key)) === true;
       const isMoved = hasValue && canMove(home) && (await hasMoves(session));
       const file = isMoved ? (await locate(session, rootOf(key), options.stale))?.file : null;
       if (!file) throw new KvctlError("E_ARGUMENT", `${home}: is a directory`);

@@ -2,14 +2,12 @@
 // `~value` file, and it is the same key at either path.
 
 import type { Node } from "@kv/client";
-import { homeOf, VALUE_NAME } from "@kv/store/internal";
+import { homeOf, valuePathIn } from "@kv/store/internal";
 import type { Change } from "../apply/plan.ts";
 import { isWithin, parentsOf } from "../tree/key-path.ts";
 import { fileOf } from "./net-changes.ts";
 import type { NetChange } from "./net-changes.ts";
 import { inExportOrder } from "./past.ts";
-
-const SUFFIX = `/${VALUE_NAME}`;
 
 type Live = ReadonlyMap<string, Node>;
 type Values = ReadonlyMap<string, string | null>;
@@ -71,7 +69,7 @@ export function planWithMoves(
     if (node.dir || !directories.has(key) || node.expiration !== null) continue;
     if (!homes.has(homeOf(key)) && !keeps(node)) continue;
     let path = key;
-    for (; directories.has(path); path += SUFFIX) {
+    for (; directories.has(path); path = valuePathIn(path)) {
       live.set(path, plainNode(node.key, null));
       wanted.set(path, null);
     }
@@ -85,7 +83,7 @@ export function planWithMoves(
       if (keeps(node) || (!node.dir && homeOf(key) === homeOf(parent))) occupied.add(parent);
   for (const [key, value] of values) {
     let path = key;
-    if (value !== null) for (; occupied.has(path); path += SUFFIX) wanted.set(path, null);
+    if (value !== null) for (; occupied.has(path); path = valuePathIn(path)) wanted.set(path, null);
     wanted.set(path, value);
   }
 

@@ -4,7 +4,7 @@ import { EtcdErrorCode, lock, systemClock, tryLock } from "@kv/client";
 import type { Client, Lock, LockOptions, Node } from "@kv/client";
 import { isCode } from "@kv/client/internal";
 import { isLockKey } from "@kv/server/internal/history";
-import { pathOfKey, VALUE_NAME } from "@kv/store/internal";
+import { isValuePath, pathOfKey } from "@kv/store/internal";
 import { isTemporary, nullOnFailure } from "../errors/format-error.ts";
 import type { Call } from "../cli/command.ts";
 import { pause, retryOutages, untilAborted } from "../connection/outage.ts";
@@ -169,5 +169,5 @@ async function findNode(
 
 function isForeign(node: Node): boolean {
   const isEntry = node.expiration !== null || IN_ORDER_KEY.test(node.key) || isLockKey(node);
-  return !node.dir && !isEntry && !node.key.endsWith(`/${VALUE_NAME}`);
+  return !node.dir && !isEntry && !isValuePath(node.key);
 }

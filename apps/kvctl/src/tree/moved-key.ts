@@ -3,7 +3,7 @@
 import { EtcdErrorCode } from "@kv/client";
 import type { KeyResult, Node } from "@kv/client";
 import { isCode } from "@kv/client/internal";
-import { canMove, isV3LockKey, VALUE_NAME } from "@kv/store/internal";
+import { canMove, isV3LockKey, valuePathIn } from "@kv/store/internal";
 import type { Session } from "../connection/session.ts";
 import { nullOnFailure } from "../errors/format-error.ts";
 import { KvctlError } from "../errors/kvctl-error.ts";
@@ -17,8 +17,6 @@ export interface Conditions {
   readonly prevIndex?: number | undefined;
   readonly prevExist?: true;
 }
-
-export const VALUE_SUFFIX: string = `/${VALUE_NAME}`;
 
 /** Each failed attempt means that another client has moved the key. */
 const ATTEMPTS_MAX = 100;
@@ -37,15 +35,15 @@ export async function locate(
   home: string,
   stale = false,
 ): Promise<{ path: string; file: Node | null } | null> {
-  for (let path = home; ; path += VALUE_SUFFIX) {
-    const [node = null, file = null] = await client.keys.getMany([path, path + VALUE_SUFFIX], {
+  for (let path = home; ; path = valuePathIn(path)) {
+    const [node = null, file = null] = await client.keys.getMany([path, valuePathIn(path)], {
       stale,
       signal,
     });
     if (node?.dir !== true) return { path, file: node };
     if (file?.dir === true) continue;
     return file !== null || (await isLock({ client, signal }, path))
-      ? { path: path + VALUE_SUFFIX, file }
+      ? { path: valuePathIn(path), file }
       : null;
   }
 }
@@ -55,7 +53,7 @@ async function isLock({ client, signal }: Connection, path: string): Promise<boo
   let isEmpty = true;
   try {
     for await (const node of client.keys.list(path, { stale: false, signal })) {
-      if (!isV3LockKey(node.key, node)) return node.key === path || node.key === path + VALUE_SUFFIX;
+      if (!isV3LockKey(node.key, node)) return node.key === path || node.key === valuePathIn(path);
       isEmpty = false;
     }
     return !isEmpty;
@@ -92,7 +90,7 @@ export async function writeKey(
       if (!isCode(error, Unauthorized)) throw error;
       // A user who may only write has to try both paths.
       expected = { ...expected, prevExist: true };
-      return { path: path === home ? home + VALUE_SUFFIX : home, file: null };
+      return { path: path === home ? valuePathIn(home) : home, file: null };
     });
     if (place === null || (!isMisplaced && place.path === path)) break;
     const { file } = place;

@@ -6,7 +6,7 @@
 // segment is checked for all of them.
 
 import { bytesToText, compareText, textToBytes } from "@kv/store";
-import { boundsOf, includes, keyOfPath, pathOfKey, type KeyRange } from "@kv/store/internal";
+import { boundsOf, includes, ESCAPABLE, keyOfPath, pathOfKey, type KeyRange } from "@kv/store/internal";
 import type { Identity } from "./identity.ts";
 import { coversPath } from "./key-patterns.ts";
 import { RangeSet } from "./range-set.ts";
@@ -16,9 +16,6 @@ const DENIED = Number.POSITIVE_INFINITY;
 
 /** The most lists of patterns whose segments are kept. */
 const CACHED_LISTS_MAX = 1_024;
-
-/** The components that may be escaped, without their leading tildes. `_` stands for all that start with it. */
-const ESCAPABLE = ["", ".", "..", "_", "value", "relative"];
 
 const byList = new WeakMap<readonly string[], Segments>();
 const byText = new Map<string, Segments>();

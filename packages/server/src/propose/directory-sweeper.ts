@@ -5,7 +5,7 @@
 // would. Such a delete fails if the directory is no longer empty.
 
 import { cleanPath, type Store } from "@kv/store";
-import { VALUE_NAME } from "@kv/store/internal";
+import { isValuePath } from "@kv/store/internal";
 import { kindOf } from "../entries/kinds.ts";
 import { encodeRequest } from "../entries/v2/request-codec.ts";
 import { KEYS_NAMESPACE, newRequest } from "../entries/v2/request.ts";
@@ -65,7 +65,7 @@ export class DirectorySweeper {
       for (; node === null; node = store.peekNode(path)) path = parentOf(path);
       if (node.children?.size !== 0 || node.createdIndex > kept.index) continue;
       // A put can create a `~value` file without naming its path.
-      if (path === KEYS_NAMESPACE || path.endsWith(`/${VALUE_NAME}`)) continue;
+      if (path === KEYS_NAMESPACE || isValuePath(path)) continue;
       if (!auth.mayWrite(kept.owner, path.slice(KEYS_NAMESPACE.length))) continue;
       this.#kept.set(path, kept);
       empty.add(path);

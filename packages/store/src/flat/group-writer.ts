@@ -12,7 +12,7 @@ import { versionedExternOf, type NodeExtern, type Now } from "../node-extern.ts"
 import { isBelow } from "../path.ts";
 import type { Rules } from "../preconditions.ts";
 import type { Tree } from "../tree.ts";
-import { KEYS_ROOT, pathOfKey, VALUE_NAME } from "./key-mapping.ts";
+import { KEYS_ROOT, pathOfKey, VALUE_NAME, valuePathIn } from "./key-mapping.ts";
 import type { PutRequest } from "./requests.ts";
 import { keepRevisions, revisionsOf } from "./revisions.ts";
 import { childCountOf } from "./slots.ts";
@@ -44,7 +44,7 @@ export function targetOf(tree: Tree, key: string): Target {
   for (let start = 1; ;) {
     if (start > path.length) {
       if (node.children === null) return { path, file: node, obstacle: null };
-      path += `/${VALUE_NAME}`;
+      path = valuePathIn(path);
     }
     if (node.children === null) return { path, file: null, obstacle: node };
     const slash = path.indexOf("/", start);
@@ -186,8 +186,8 @@ export class GroupWriter {
     const { tree } = this.#rules;
     const { stored: value, expiration, lease } = file;
     assert(file.children === null, "only a file moves");
-    let path = `${pathOf(file)}/${VALUE_NAME}`;
-    while (isBelow(targetPath, path)) path += `/${VALUE_NAME}`;
+    let path = valuePathIn(pathOf(file));
+    while (isBelow(targetPath, path)) path = valuePathIn(path);
     this.#removeNode(file);
     const node = writeFile(tree, {
       path,

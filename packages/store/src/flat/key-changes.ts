@@ -9,7 +9,7 @@ import type { StoreEvent } from "../event.ts";
 import type { ChangeLog } from "../history/change-log.ts";
 import { StoreNode } from "../node.ts";
 import type { NodeExtern } from "../node-extern.ts";
-import { KEYS_ROOT, keyOfStorePath, RELATIVE_NAME, VALUE_NAME } from "./key-mapping.ts";
+import { isValuePath, KEYS_ROOT, keyOfStorePath, RELATIVE_NAME } from "./key-mapping.ts";
 import { keyValueOf } from "./key-values.ts";
 import { clip, includes, sliceBudget, walkKeys, type Bounds, type Visitor } from "./key-walk.ts";
 import type { KeyValue } from "./requests.ts";
@@ -291,5 +291,5 @@ function positionOf(entries: readonly Entry[], key: string): number {
 
 /** Reports whether the next event of a group completes a move. Any other `create` in a group has an in-order name. */
 export function isMove(next: StoreEvent | undefined): boolean {
-  return next?.action === "create" && next.node.key.endsWith(`/${VALUE_NAME}`);
+  return next?.action === "create" && isValuePath(next.node.key);
 }

@@ -19,6 +19,9 @@ export const RELATIVE_NAME = "~relative";
 /** The file that holds the value of its directory's key. If that is a directory too, the rule repeats. */
 export const VALUE_NAME = "~value";
 
+/** The components that may be escaped, without their leading tildes. `_` stands for all that start with it. */
+export const ESCAPABLE: readonly string[] = ["", ".", "..", "_", "value", "relative"];
+
 const VALUE_SUFFIX = `/${VALUE_NAME}`;
 const TILDE = 0x7e;
 
@@ -55,6 +58,16 @@ export function keyOfPath(path: string): string | null {
 /** Like `keyOfPath`, for a path with its namespace. Files of other namespaces have no key. */
 export function keyOfStorePath(path: string): string | null {
   return path.startsWith(`${KEYS_ROOT}/`) ? keyOfPath(path.slice(KEYS_ROOT.length)) : null;
+}
+
+/** Reports whether a path names the file that holds the value of its directory's v3 key. */
+export function isValuePath(path: string): boolean {
+  return path.endsWith(VALUE_SUFFIX);
+}
+
+/** Returns the path to which a key moves if `path` becomes a directory. */
+export function valuePathIn(path: string): string {
+  return path + VALUE_SUFFIX;
 }
 
 /** Returns the path that `pathOfKey` gives for a file's key. `path` has no namespace. */

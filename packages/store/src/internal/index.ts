@@ -30,7 +30,7 @@ export {
   type KeyChange,
   type RevisionGroup,
 } from "../flat/key-changes.ts";
-export { canMove, homeOf, keyOfPath, keyOfStorePath, pathOfKey, VALUE_NAME } from "../flat/key-mapping.ts";
+export * from "../flat/key-mapping.ts";
 export { isV3Contender, isV3LockKey } from "../flat/contender-keys.ts";
 export { RESULT_KEY_BYTES } from "../flat/key-values.ts";
 export { boundsOf, includes, type Bounds } from "../flat/key-walk.ts";

@@ -1,7 +1,8 @@
 // Lists the possible outcomes of a v3 transaction for the admission gate. Hot path.
 
 import type { Store } from "@kv/store";
-import { operationsOf, VALUE_NAME, type FlatTxn, type RequestOp, type StoredValue } from "@kv/store/internal";
+import { operationsOf, valuePathIn } from "@kv/store/internal";
+import type { FlatTxn, RequestOp, StoredValue } from "@kv/store/internal";
 import type { Branch, Change } from "../changes.ts";
 import { contentBytes, escapeBytes } from "../write-cost.ts";
 
@@ -50,7 +51,7 @@ function branchOf(operations: readonly RequestOp[], { flat }: Store): Branch {
     // An earlier delete can make this put create its key again.
     else if (deletedRanges.length > 0) add("may-set", path, "");
     // A move adds about as much as a directory with the new name of the file.
-    if (movedPath !== null && !put.ignoreValue) add("may-set", `${movedPath}/${VALUE_NAME}`, null);
+    if (movedPath !== null && !put.ignoreValue) add("may-set", valuePathIn(movedPath), null);
   };
   for (const operation of operations) {
     if (operation.requestTxn === undefined) addPut("set", operation);

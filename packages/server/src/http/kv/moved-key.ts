@@ -1,7 +1,14 @@
 // Lets /kv/raw reach a key whose path has become a directory, as it does when a v3 client locks the key.
 
 import { ErrorCode, EtcdError, type NodeView } from "@kv/store";
-import { canMove, CompareTarget, isV3LockKey, keyOfStorePath, VALUE_NAME } from "@kv/store/internal";
+import {
+  canMove,
+  CompareTarget,
+  isV3LockKey,
+  keyOfStorePath,
+  VALUE_NAME,
+  valuePathIn,
+} from "@kv/store/internal";
 import type { Request } from "../../entries/v2/request.ts";
 import { COMPARE } from "../../entries/v3/key-messages.ts";
 import { KvError } from "../../errors/kv-error.ts";
@@ -25,7 +32,7 @@ const ATTEMPTS_MAX = 100;
 /** Returns the store path of a key's file. A directory with nothing but a lock's keys counts as a missing key. */
 export function valuePathOf({ featureLevel = 0, localState }: Member, home: string): string {
   if (featureLevel < 2) return home;
-  for (let path = home; ; path += `/${VALUE_NAME}`) {
+  for (let path = home; ; path = valuePathIn(path)) {
     const children = localState?.store.peekNode(path)?.children;
     if (!children) return path;
     if (!canMove(clientKey(home)) || !(children.has(VALUE_NAME) || isLock(children))) return home;

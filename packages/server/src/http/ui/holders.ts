@@ -2,7 +2,7 @@
 // pages, because a heartbeat changes a key's remaining time without a watch event.
 
 import type { NodeExtern } from "@kv/store";
-import { copyExtern, isV3Contender, keyOfStorePath, VALUE_NAME, valueLengthOf } from "@kv/store/internal";
+import { copyExtern, isV3Contender, isValuePath, keyOfStorePath, valueLengthOf } from "@kv/store/internal";
 import { byLockOrder, isLockKey } from "../../api/recipe-keys.ts";
 import type { Server } from "../../api/server-api.ts";
 import { clientKey, valueStart } from "../../streams/node-json.ts";
@@ -107,7 +107,7 @@ async function readLock(
   await reader.visitExisting(call, [key], {
     recursive: false,
     node(node) {
-      if (node.dir || node.key.endsWith(`/${VALUE_NAME}`)) return;
+      if (node.dir || isValuePath(node.key)) return;
       keyCount++;
       if (node.key.length > KEY_UNITS_MAX) return;
       if (nodes.push(withPosition(node, server)) > 4 * LOCK_KEYS_MAX) nodes = oldest();
