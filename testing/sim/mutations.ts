@@ -38,7 +38,11 @@ export const MUTATIONS: readonly Mutation[] = [
     commit: "31f4479b",
     name: "a proposal that is lost with a connection is never retried",
     edits: [
-      ["server/src/propose/proposals.ts", "this.#repeat(known.filter(({ id }) => mark.before.has(id)));", ""],
+      [
+        "server/src/propose/proposals.ts",
+        "this.#repeat(known.filter(({ id }) => sentinel.before.has(id)));",
+        "",
+      ],
     ],
     seed: 5,
   },

@@ -1,4 +1,4 @@
-// Routes requests to the v2 or v3 API during a migration, and holds writes during the cutover. Hot path.
+// Routes requests to the v2 or v3 API during a migration, and holds writes during the cutover.
 
 import { setTimeout as delay } from "node:timers/promises";
 import type { ControlKeys } from "./cache/control-keys.ts";

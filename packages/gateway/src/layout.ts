@@ -1,6 +1,6 @@
 // Maps v2 data to etcd 3 keys. A file is stored under its own path with its exact value, so that v3 clients
 // can use it. Everything else lives under `.kvd/`. Because `.`, `/` and `0` are adjacent in ASCII, one range
-// covers all keys. Hot path.
+// covers all keys.
 //
 //   /a/b              the file /a/b
 //   .kvd/d/a/         marker of the directory /a, with a lease ID if it has a TTL

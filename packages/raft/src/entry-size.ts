@@ -1,5 +1,5 @@
 // Entry size accounting. Message and apply limits count encoded bytes; the limit on uncommitted entries
-// counts payload bytes. Hot path.
+// counts payload bytes.
 
 import { entrySize } from "./codec/index.ts";
 import type { Entry } from "./types.ts";

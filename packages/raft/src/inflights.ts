@@ -1,5 +1,5 @@
 // A sliding window of unacknowledged appends to one peer, stored as ring buffers of last index and payload
-// size. The buffers grow on demand, so that thousands of idle groups use little memory. Hot path.
+// size. The buffers grow on demand, so that thousands of idle groups use little memory.
 
 import { assert } from "./assert.ts";
 

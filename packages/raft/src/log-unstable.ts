@@ -1,4 +1,4 @@
-// The part of the log that is not in storage yet: a snapshot, entries, or both. Hot path.
+// The part of the log that is not in storage yet: a snapshot, entries, or both.
 //
 //   storage … | offset … being written … | offsetInProgress … lastIndex
 //

@@ -39,7 +39,6 @@ export const NO_MESSAGES: readonly Message[] = Object.freeze([]);
  * A raft message. Fields that its type does not use hold zero values.
  *
  * The core and the codec create messages. Treat a message as immutable once it has been included in a Ready.
- * Hot path.
  */
 export class Message {
   type: MessageType;

@@ -4,7 +4,7 @@
 //   replicate   pipeline appends without waiting            (logs match)
 //   snapshot    send nothing until the snapshot arrives     (peer needs compacted entries)
 //
-// Invariant: match < next. Hot path.
+// Invariant: match < next.
 
 import { assert } from "./assert.ts";
 import type { Inflights } from "./inflights.ts";

@@ -1,6 +1,6 @@
 // Handles proposals on the leader. A batch is validated, appended as a unit and sent in one broadcast. A
 // configuration change that is not currently allowed becomes a no-op, so that the rest of its batch still
-// succeeds. Hot path.
+// succeeds.
 
 import { isForcedRemoval, isJoint, stepsOf } from "./conf-change.ts";
 import { changeIn } from "./conf-entries.ts";

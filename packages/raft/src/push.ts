@@ -1,4 +1,4 @@
-// Appends to lists that usually hold one item. Hot path.
+// Appends to lists that usually hold one item.
 
 /**
  * Appends `item`, and returns the list that the caller must keep. An empty list is replaced, because V8 would reserve

@@ -1,4 +1,4 @@
-// Sends the leader's appends, snapshots and heartbeats (Raft paper §5.3, §7). Hot path.
+// Sends the leader's appends, snapshots and heartbeats (Raft paper §5.3, §7).
 
 import { fatal } from "./assert.ts";
 import { wasNeverMember } from "./log-conflict.ts";

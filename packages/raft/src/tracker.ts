@@ -1,5 +1,5 @@
 // Tracks the active configuration and each member's Progress, and computes quorums. In a joint configuration,
-// a decision needs a majority of both voter sets (Ongaro's thesis §4.3). Hot path.
+// a decision needs a majority of both voter sets (Ongaro's thesis §4.3).
 
 import { assert } from "./assert.ts";
 import { compareNodeIds } from "./codec/index.ts";

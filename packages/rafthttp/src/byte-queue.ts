@@ -1,4 +1,4 @@
-// Buffers network chunks until the frame decoders can read a whole field. Hot path.
+// Buffers network chunks until the frame decoders can read a whole field.
 
 const TWO_32 = 0x1_0000_0000;
 const UINT64_BYTES = 8;

@@ -1,4 +1,4 @@
-// The codec of the message stream. Each frame is a big-endian uint64 length and an encoded message. Hot path.
+// The codec of the message stream. Each frame is a big-endian uint64 length and an encoded message.
 
 import type { Message } from "@kv/raft";
 import { messageSize, writeMessage, type Writer } from "@kv/raft/codec";

@@ -5,7 +5,7 @@
 //   1  u64 n  n × (u64 length, entry)  u64 commit        MsgApp that continues at (term, index)
 //   2  u64 length, message                               any MsgApp; sets (term, index)
 //
-// Integers are big-endian. Hot path.
+// Integers are big-endian.
 
 import { Message, MessageType, type Entry, type NodeId } from "@kv/raft";
 import {

@@ -18,7 +18,7 @@ export function logIdHeader(receiver: RaftReceiver): Record<string, string> {
   return logId === null ? {} : { [LOG_ID_HEADER]: logId };
 }
 
-/** Reports whether a peer's header names another log than this member's. Hot path. */
+/** Reports whether a peer's header names another log than this member's. */
 export function isOtherLog(receiver: RaftReceiver, logId: Header): boolean {
   return logId !== undefined && logId !== (receiver.logId?.() ?? logId);
 }

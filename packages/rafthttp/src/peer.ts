@@ -178,7 +178,7 @@ export class Peer {
     return this.#pipeline.hasSnapshot;
   }
 
-  /** Queues a message on the best available channel, or drops it and reports the loss. Hot path. */
+  /** Queues a message on the best available channel, or drops it and reports the loss. */
   send(message: Message): void {
     // This member may have learned its log ID since it accepted the streams.
     if (isOtherLog(this.#context.receiver, this.#logId)) {

@@ -67,7 +67,7 @@ export type DropReason = "removed" | "misaddressed" | "internal";
 
 /**
  * Passes a received message to raft, unless its sender was removed, it is addressed to another member, or it
- * has a local message type. Hot path.
+ * has a local message type.
  *
  * @returns The reason why the message was dropped, or null if it was delivered.
  */

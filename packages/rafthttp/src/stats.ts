@@ -5,7 +5,7 @@ import type { NodeId } from "@kv/raft";
 /** The channel that carried a message, named as in etcd's metrics. */
 export type SendingType = "msgappv2" | "message" | "pipeline";
 
-/** Receives append and probe statistics. Hot path: the methods must be cheap and must not throw. */
+/** Receives append and probe statistics. The methods must be cheap and must not throw. */
 export interface PeerStats {
   /** A MsgApp of `sizeBytes` on the wire is being sent to `to`. */
   sentAppend(to: NodeId, sizeBytes: number): void;

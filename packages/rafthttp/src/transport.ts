@@ -106,7 +106,7 @@ export class HttpTransport implements AsyncDisposable {
   }
 
   /**
-   * Queues messages for sending. It never blocks or throws. Hot path.
+   * Queues messages for sending. It never blocks or throws.
    *
    * A message without a known recipient is dropped, and reported only if it is a snapshot. A message is
    * dropped and reported if its queue is full, or if it is kv-only and the peer has no kv message stream

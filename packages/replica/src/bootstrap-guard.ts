@@ -35,7 +35,7 @@ export class BootstrapGuard {
     this.confirmed = new Promise((resolve) => void (this.#settle = resolve));
   }
 
-  /** Passes a message on, immediately or once its sender has been queried in the message's term. Hot path. */
+  /** Passes a message on, immediately or once its sender has been queried in the message's term. */
   step(message: Message): void {
     if (!this.#gate.holds(message)) this.#deps.step(message);
   }

@@ -1,4 +1,4 @@
-// The result of a store operation. Hot path.
+// The result of a store operation.
 
 import type { NodeExtern } from "./node-extern.ts";
 

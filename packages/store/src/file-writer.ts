@@ -1,4 +1,4 @@
-// Replaces or adds a file, attaches its lease and sets its revisions. Every API writes a key this way. Hot path.
+// Replaces or adds a file, attaches its lease and sets its revisions. Every API writes a key this way.
 
 import { assert } from "./assert.ts";
 import type { StoredValue } from "./binary-value.ts";

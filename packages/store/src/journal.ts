@@ -1,5 +1,4 @@
 // Turns each change of the tree into an event: assigns its index, adds it to the history and notifies watchers.
-// Hot path.
 
 import { EtcdError, ErrorCode } from "./errors.ts";
 import { StoreEvent, type Action, type EventGroup } from "./event.ts";

@@ -51,11 +51,11 @@ export class JsonReader {
   /** Whether that string has an escape that starts like a surrogate's. */
   #hasSurrogate = false;
 
-  #markedOffset = 0;
-  #isFreshAtMark = false;
+  #stepOffset = 0;
+  #isFreshAtStep = false;
 
   /**
-   * Pass null to supply the input through `add`. Each parsing step must then start with `mark` and end with
+   * Pass null to supply the input through `add`. Each parsing step must then start with `beginStep` and end with
    * `confirm`.
    */
   constructor(bytes: Uint8Array | null) {
@@ -74,9 +74,9 @@ export class JsonReader {
   }
 
   /** Starts a step by saving the position for `rewind`. */
-  mark(): void {
-    this.#markedOffset = this.#offset;
-    this.#isFreshAtMark = this.#isFresh;
+  beginStep(): void {
+    this.#stepOffset = this.#offset;
+    this.#isFreshAtStep = this.#isFresh;
   }
 
   /**
@@ -88,11 +88,11 @@ export class JsonReader {
     if (this.#isOpen && this.#offset >= this.#bytes.length) throw this.error("E_SYNTAX", "expected more");
   }
 
-  /** Returns to the last `mark` after a failed step. Returns false if no more input can arrive. */
+  /** Returns to the last `beginStep` after a failed step. Returns false if no more input can arrive. */
   rewind(): boolean {
     if (!this.#isOpen) return false;
-    this.#offset = this.#markedOffset;
-    this.#isFresh = this.#isFreshAtMark;
+    this.#offset = this.#stepOffset;
+    this.#isFresh = this.#isFreshAtStep;
     this.#nesting = 0;
     return true;
   }

@@ -1,5 +1,5 @@
 // Converts between bytes and strings with one character per byte. It uses `Buffer`, which is many times faster, if the
-// runtime has it. Hot path.
+// runtime has it.
 
 /** The number of characters converted per call. They are passed as arguments, so they must fit on the stack. */
 const CHUNK_BYTES = 4_096;

@@ -1,5 +1,5 @@
 // Estimates the memory that nodes and events occupy. The estimate depends only on the content and the feature level, so
-// it is the same on every member, and it does not distinguish heap strings from external strings. Hot path.
+// it is the same on every member, and it does not distinguish heap strings from external strings.
 //
 // The constants were measured with V8's heap space statistics after a full GC, on 64-bit Node.js 26.
 

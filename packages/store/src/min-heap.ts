@@ -1,4 +1,4 @@
-// A binary min-heap. Hot path.
+// A binary min-heap.
 
 /** Orders items by `isBefore`. `onMove` receives each item's new position, which `removeAt` needs. */
 export class MinHeap<T> {

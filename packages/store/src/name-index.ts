@@ -1,5 +1,5 @@
 // Keeps the children of a large directory in byte order, so that a page starts with a binary search. The
-// nodes are held in short sorted blocks, like the leaves of a B-tree. Hot path.
+// nodes are held in short sorted blocks, like the leaves of a B-tree.
 
 import { compareText } from "./byte-strings.ts";
 

@@ -1,5 +1,5 @@
 // A tree node: a file (children === null) or a directory. It stores only its own name, and the full path is
-// built from its ancestors on demand. Hot path.
+// built from its ancestors on demand.
 
 import { textOf, type StoredValue } from "./binary-value.ts";
 import { ChildMap } from "./child-map.ts";

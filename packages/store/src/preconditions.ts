@@ -1,5 +1,5 @@
 // The preconditions of each write. The store checks them before changing anything. A caller that executes
-// writes elsewhere and mirrors them into a store can check them too. Hot path.
+// writes elsewhere and mirrors them into a store can check them too.
 
 import { ErrorCode, EtcdError } from "./errors.ts";
 import type { StoreNode } from "./node.ts";

@@ -1,4 +1,4 @@
-// Writes the JSON of a binary value's text directly from its bytes. Hot path.
+// Writes the JSON of a binary value's text directly from its bytes.
 
 import { sequenceLength } from "./byte-strings.ts";
 import { quoteStored } from "./quote-json.ts";

@@ -133,7 +133,7 @@ type SnapshotStateFields = { -readonly [K in keyof SnapshotState]: SnapshotState
 /** Runs `read`, retrying with more input until it has all the bytes it needs. */
 function* whole<Result>(reader: JsonReader, read: () => Result): Slices<Result> {
   for (;;) {
-    reader.mark();
+    reader.beginStep();
     try {
       const result = read();
       reader.confirm();

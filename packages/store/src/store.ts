@@ -91,7 +91,7 @@ export class Store {
     this.leases = new Leases(
       () => this.rules.tree,
       (action, files) => this.#writer.removeLeased(action, files),
-      (action, files, floor) => this.#writer.removeV3Leased(action, files, floor),
+      (action, files, keptDepth) => this.#writer.removeV3Leased(action, files, keptDepth),
       () => this.featureLevel,
     );
   }

@@ -39,7 +39,7 @@ export class TreeReader {
   /** Parses one slice. A step takes effect only once all its input is available, so it can be retried. */
   readSlice(): void {
     for (let left = SLICE_STEPS; left > 0 && !this.isDone; left--) {
-      this.#reader.mark();
+      this.#reader.beginStep();
       if (this.#node === null) this.#enterRoot();
       else this.#step(this.#node);
     }
@@ -127,7 +127,7 @@ export class TreeReader {
   }
 }
 
-/** Reads fields in their usual order. `readField` handles any that are out of order. Hot path. */
+/** Reads fields in their usual order. `readField` handles any that are out of order. */
 function readExpectedFields(reader: JsonReader, node: StoreNode): void {
   if (reader.acceptMember(PATH)) reader.skip();
   if (reader.acceptMember(CREATED_INDEX)) node.createdIndex = reader.integer();

@@ -1,5 +1,5 @@
 // Tracks the size of a tree. A large removed directory is subtracted in slices by later calls, so that the
-// delete does not block. Hot path: `added`, `rewritten`.
+// delete does not block.
 
 import type { StoredValue } from "./binary-value.ts";
 import { nodeBytes, storedBytes } from "./memory-cost.ts";

@@ -159,9 +159,9 @@ export class TreeWriter {
   }
 
   /** Implements `RemoveV3Files`. */
-  removeV3Leased(action: "delete" | "expire", files: StoreNode[], floor: number): readonly StoreNode[] {
+  removeV3Leased(action: "delete" | "expire", files: StoreNode[], keptDepth: number): readonly StoreNode[] {
     const group = new GroupWriter(this.#rules, this.#journal, this.#now);
-    const kept = group.remove(action, files, floor);
+    const kept = group.remove(action, files, keptDepth);
     files.length = 0; // the group releases each file with its event
     group.finish();
     return kept;

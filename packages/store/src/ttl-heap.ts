@@ -1,4 +1,4 @@
-// A priority queue of nodes with a TTL. Each node stores its position, so any node can be removed. Hot path.
+// A priority queue of nodes with a TTL. Each node stores its position, so any node can be removed.
 
 import { assert } from "./assert.ts";
 import { MinHeap } from "./min-heap.ts";

@@ -1,4 +1,4 @@
-// Reads a binary value directly from its JSON, which is faster than building its text. Hot path.
+// Reads a binary value directly from its JSON, which is faster than building its text.
 
 import { binaryOf, type BinaryValue } from "./binary-value.ts";
 import { isStrayByte } from "./byte-strings.ts";

@@ -1,5 +1,5 @@
 // The memory and key count of each subtree. Every directory holds the totals of its descendants, so reading them takes
-// constant time and a write updates three numbers per ancestor. Hot path.
+// constant time and a write updates three numbers per ancestor.
 
 import { withBinaryValue } from "./binary-extern.ts";
 import type { StoredValue } from "./binary-value.ts";

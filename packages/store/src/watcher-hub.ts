@@ -1,4 +1,4 @@
-// Dispatches events to watchers by looking up the event's key and each of its ancestors. Hot path.
+// Dispatches events to watchers by looking up the event's key and each of its ancestors.
 
 import { ErrorCode, EtcdError } from "./errors.ts";
 import type { StoreEvent } from "./event.ts";

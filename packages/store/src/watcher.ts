@@ -1,4 +1,4 @@
-// A watcher is a bounded queue between the store, which never blocks, and one consumer. Hot path.
+// A watcher is a bounded queue between the store, which never blocks, and one consumer.
 
 import { valueLengthOf } from "./binary-extern.ts";
 import type { EtcdError } from "./errors.ts";

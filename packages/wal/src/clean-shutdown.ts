@@ -9,7 +9,7 @@ import type { HardState } from "@kv/raft";
 const MORE_FOLLOWS = 0x80;
 
 /** Encodes the data of the clean-shutdown record. */
-export function encodeCleanMark(state: HardState): Uint8Array {
+export function encodeCleanMarker(state: HardState): Uint8Array {
   const data = encodeHardState(state);
   const marked = new Uint8Array(data.length + 1);
   marked.set(data);
@@ -20,6 +20,6 @@ export function encodeCleanMark(state: HardState): Uint8Array {
 /**
  * Reports whether the hard state in `bytes[start, end)` is the marker: its last varint ends in a zero byte.
  */
-export function isCleanMark(bytes: Uint8Array, start: number, end: number): boolean {
+export function isCleanMarker(bytes: Uint8Array, start: number, end: number): boolean {
   return end - start > 1 && bytes[end - 1] === 0 && bytes[end - 2]! >= MORE_FOLLOWS;
 }

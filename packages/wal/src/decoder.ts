@@ -1,6 +1,6 @@
 // Decodes the frames of one segment and verifies the rolling CRC. It reads both the unpadded frames of etcd
 // 2.0 to 2.3 and the frames of etcd 3, which are padded to 8 bytes and followed by zeros. Every bit that the
-// CRC does not cover is validated strictly. Hot path on restart.
+// CRC does not cover is validated strictly.
 
 import { crc32cOfRange } from "./crc32c.ts";
 import { LENGTH_FIELD_BYTES } from "./encoder.ts";

@@ -1,12 +1,12 @@
 // Encodes records into frames and maintains the rolling CRC. One buffer is reused for every batch. Frames are
-// not padded, because etcd 2.x rejects padding. Hot path.
+// not padded, because etcd 2.x rejects padding.
 //
 //   record length (8 bytes, little-endian) | record: type, crc, data
 
 import { EntryType } from "@kv/raft";
 import { delimitedSize, uint64Size, writeEntry, writeHardState, Writer } from "@kv/raft/codec";
 import type { Entry, HardState } from "@kv/raft";
-import { encodeCleanMark } from "./clean-shutdown.ts";
+import { encodeCleanMarker } from "./clean-shutdown.ts";
 import { crc32c } from "./crc32c.ts";
 import { encodeFormat, encodeSnapshotPosition, RecordType } from "./record.ts";
 import type { SnapshotPosition } from "./record.ts";
@@ -70,8 +70,8 @@ export class Encoder {
   }
 
   /** Encodes the clean-shutdown marker. */
-  putCleanMark(state: HardState): void {
-    this.putRecord(RecordType.State, encodeCleanMark(state));
+  putCleanMarker(state: HardState): void {
+    this.putRecord(RecordType.State, encodeCleanMarker(state));
   }
 
   putSnapshotPosition(at: SnapshotPosition): void {

@@ -1,6 +1,6 @@
 // Decides whether an fsync runs inline, on the event loop. Using the thread pool wakes two sleeping threads,
 // which adds about a third to the fsync latency of a single writer on an idle machine. An inline fsync blocks
-// all other work, so it is used only after a run of unbatched saves on a fast disk. Hot path.
+// all other work, so it is used only after a run of unbatched saves on a fast disk.
 
 import type { WalOptions } from "./options.ts";
 import type { SegmentFile } from "./segment-file.ts";

@@ -2,7 +2,7 @@
 
 import * as path from "node:path";
 import { setImmediate } from "node:timers/promises";
-import { isCleanMark } from "./clean-shutdown.ts";
+import { isCleanMarker } from "./clean-shutdown.ts";
 import { Decoder } from "./decoder.ts";
 import { WalError } from "./errors.ts";
 import { listOrEmpty, withFile } from "./file-system.ts";
@@ -129,7 +129,7 @@ export async function replaySegment(
 ): Promise<LogTail> {
   const decoder = new Decoder(bytes, crc);
   replay.beginSegment();
-  let mark: RecordPosition | null = null;
+  let marker: RecordPosition | null = null;
   let crcBefore = decoder.crc;
   let sliceEnd = SLICE_BYTES;
   while (decoder.next()) {
@@ -139,9 +139,9 @@ export async function replaySegment(
       await setImmediate();
     }
     replay.take(decoder, segment.name);
-    const isMark =
-      decoder.type === RecordType.State && isCleanMark(bytes, decoder.dataStart, decoder.dataEnd);
-    mark = isMark ? { offset: decoder.offset, crc: crcBefore } : null;
+    const isMarker =
+      decoder.type === RecordType.State && isCleanMarker(bytes, decoder.dataStart, decoder.dataEnd);
+    marker = isMarker ? { offset: decoder.offset, crc: crcBefore } : null;
     crcBefore = decoder.crc;
   }
   const kind = tailKind(decoder, segment);
@@ -153,7 +153,7 @@ export async function replaySegment(
     kind,
     hasPadding: decoder.hasPadding,
     isOpened: replay.isSegmentOpened,
-    cleanStop: kind === "clean" ? mark : null,
+    cleanStop: kind === "clean" ? marker : null,
   };
 }
 

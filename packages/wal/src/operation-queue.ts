@@ -1,5 +1,5 @@
 // Serializes the operations on a WAL. After one fails, the state on disk is unknown, so all later operations
-// are rejected with the same error. Hot path.
+// are rejected with the same error.
 
 import { WalError } from "./errors.ts";
 

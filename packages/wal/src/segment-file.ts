@@ -1,5 +1,4 @@
 // The segment being appended to. It is not preallocated, because etcd 2.x rejects zeros after the last frame.
-// Hot path: `append`.
 
 import * as path from "node:path";
 import { SEGMENT_MODE, writeAll, writeAllSync } from "./file-system.ts";

@@ -91,7 +91,7 @@ export class WalWriter {
     const { encoder, file } = this;
     await file.datasync();
     if (this.hardState.term > 0) {
-      encoder.putCleanMark(this.hardState);
+      encoder.putCleanMarker(this.hardState);
       await file.append(encoder.take());
       await file.datasync();
     }

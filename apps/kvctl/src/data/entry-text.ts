@@ -6,9 +6,9 @@ import type { FramePosition } from "@kv/wal";
 import { onOneLine } from "../io/escape.ts";
 import { pluralize } from "../io/pluralize.ts";
 
-/** Formats the index, term, position and summary, separated by tabs. `mark` prefixes the summary. */
-export function lineOf(entry: Entry, at: FramePosition, mark = ""): string {
-  return `${entry.index}\t${entry.term}\t${formatPosition(at)}\t${mark}${wordsOf(entry)}`;
+/** Formats the index, term, position and summary, separated by tabs. `prefix` precedes the summary. */
+export function lineOf(entry: Entry, at: FramePosition, prefix = ""): string {
+  return `${entry.index}\t${entry.term}\t${formatPosition(at)}\t${prefix}${wordsOf(entry)}`;
 }
 
 /** Formats a position as `data cut --at` expects it: the segment number and offset, such as `0:3147`. */

@@ -23,7 +23,7 @@ export interface Query {
   readonly edns: Pick<OptAnswer, "udpPayloadSize" | "ednsVersion"> | null;
 }
 
-/** Returns null unless the packet is a well-formed query with one question. Hot path. */
+/** Returns null unless the packet is a well-formed query with one question. */
 export function decodeQuery(packet: Buffer): Query | null {
   try {
     // Check the counts first, which bounds the decoder's work. A query may add an SOA, an OPT and a signature.

@@ -1,4 +1,4 @@
-// Assembles the response to a DNS query from a zone's encoded records (RFC 1035, section 4.1). Hot path.
+// Assembles the response to a DNS query from a zone's encoded records (RFC 1035, section 4.1).
 
 import { PAYLOAD_MAX_BYTES, decodeQuery, optRecord } from "./records.ts";
 import type { Query } from "./records.ts";

@@ -81,7 +81,7 @@ export class Zone {
     return name.endsWith(this.#suffix) || name === this.#options.domain;
   }
 
-  /** Returns the records of a name in the domain, or null if the name does not exist. Hot path. */
+  /** Returns the records of a name in the domain, or null if the name does not exist. */
   lookup(name: string, type: string): RecordSet | null {
     const service = this.#services.get(name);
     if (service !== undefined) {

@@ -19,10 +19,10 @@ export function printDifference(
   if (globals.output === "json")
     return printer.json({ key: (removed ?? added)?.key, before: stateOf(removed), after: stateOf(added) });
   const print = (sign: string, entry: Entry, color: "red" | "green"): void => {
-    const mark = marksTtls && entry.ttl !== null ? " (expires)" : "";
+    const suffix = marksTtls && entry.ttl !== null ? " (expires)" : "";
     const other = (entry === added ? removed : added)?.value ?? undefined;
     const format = (value: string): string => (abridges ? abridge(value, other) : JSON.stringify(value));
-    printer.text(`${printer.colorize(`${sign} ${describe(entry, format)}${mark}`, color)}\n`);
+    printer.text(`${printer.colorize(`${sign} ${describe(entry, format)}${suffix}`, color)}\n`);
   };
   if (removed !== undefined) print("-", removed, "red");
   if (added !== undefined) print("+", added, "green");

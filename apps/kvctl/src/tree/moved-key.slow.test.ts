@@ -20,7 +20,7 @@ class Member extends TestMember {
   }
 
   async grant(): Promise<string> {
-    return (await this.server.v3.grant({ id: null, ttl: 600, floor: 0 }, null)).lease.id;
+    return (await this.server.v3.grant({ id: null, ttl: 600, keptDepth: 0 }, null)).lease.id;
   }
 
   /** Returns a function that unlocks, and checks that the lock's key has survived. */
@@ -261,7 +261,7 @@ test.each([
 test("recognizes a lock whose lease has a negative ID", async () => {
   await using member = await new Member().start();
   const lease = "ffffffffffffffff";
-  await member.server.v3.grant({ id: lease, ttl: 600, floor: 0 }, null);
+  await member.server.v3.grant({ id: lease, ttl: 600, keptDepth: 0 }, null);
   await member.client.keys.delete(KEY);
   await member.client.txn().set(`${KEY}/-1`, "", { lease }).commit();
 

@@ -126,7 +126,7 @@ export class V3Member extends TestMember {
   }
 
   async grant(): Promise<string> {
-    return (await this.server.v3.grant({ id: null, ttl: YEARS, floor: 0 }, null)).lease.id;
+    return (await this.server.v3.grant({ id: null, ttl: YEARS, keptDepth: 0 }, null)).lease.id;
   }
 
   async keys(revision = 0): Promise<readonly KeyValue[]> {

@@ -1,5 +1,5 @@
 // Routes a gateway's key and auth requests: to its own handler if the keys are in v3, or to etcd's v2 API
-// until they are migrated. Hot path.
+// until they are migrated.
 
 import type { Api, Gateway } from "@kv/gateway";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";

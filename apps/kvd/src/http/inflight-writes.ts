@@ -19,7 +19,7 @@ export class InflightWrites {
     this.#clock = clock;
   }
 
-  /** Wraps `handler` to count its writes. Hot path. */
+  /** Wraps `handler` to count its writes. */
   track(handler: HttpHandler): HttpHandler {
     return (request) =>
       request.method === "GET" || request.method === "HEAD"

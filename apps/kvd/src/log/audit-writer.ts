@@ -1,4 +1,4 @@
-// Writes audit records to a file or stdout in batches, without ever blocking the event loop. Hot path: `write`.
+// Writes audit records to a file or stdout in batches, without ever blocking the event loop.
 //
 //   write ──► batch ──timer──► queue ──► file: on the thread pool, one write at a time
 //               └ queue full: dropped    pipe: non-blocking, retried on EAGAIN

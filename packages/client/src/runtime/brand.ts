@@ -3,13 +3,13 @@
 
 /** Makes `instanceof type` accept the instances of every copy's class `name`. Subclasses keep the usual check. */
 export function brand(type: { readonly prototype: object }, name: string): void {
-  const mark = Symbol.for(`@kv/client.${name}`);
-  Object.defineProperty(type.prototype, mark, { value: true });
+  const symbol = Symbol.for(`@kv/client.${name}`);
+  Object.defineProperty(type.prototype, symbol, { value: true });
   Object.defineProperty(type, Symbol.hasInstance, {
     configurable: true,
     value(this: unknown, value: unknown): boolean {
       if (this !== type) return Function.prototype[Symbol.hasInstance].call(this, value);
-      return typeof value === "object" && value !== null && mark in (Object.getPrototypeOf(value) ?? {});
+      return typeof value === "object" && value !== null && symbol in (Object.getPrototypeOf(value) ?? {});
     },
   });
 }

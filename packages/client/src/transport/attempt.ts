@@ -1,5 +1,4 @@
 // Sends one request to one endpoint, applies the timeout and cancellation, and classifies the outcome.
-// Hot path.
 
 import { pause, systemClock } from "../runtime/clock.ts";
 import { ClientError } from "../errors.ts";

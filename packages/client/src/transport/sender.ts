@@ -1,4 +1,4 @@
-// The internal form of a transport. Hot path: it cancels requests without an AbortSignal, which is expensive
+// The internal form of a transport. It cancels requests without an AbortSignal, which is expensive
 // to create and to listen to. Only transports that need a signal pay for one.
 
 import type { Dispatcher, TlsOptions, Transport, TransportRequest, TransportResponse } from "./transport.ts";

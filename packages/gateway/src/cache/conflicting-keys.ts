@@ -1,5 +1,5 @@
 // Tracks v3 keys that cannot be placed in the v2 tree. v3 has no directories, so `/a` and `/a/b` can both
-// exist. A v3 client may create many such keys and delete them one by one. Hot path.
+// exist. A v3 client may create many such keys and delete them one by one.
 
 /** A key that is hidden because it conflicts with an ancestor or descendant. */
 export interface ConflictingKey {

@@ -1,6 +1,6 @@
 // Mirrors etcd's keys in a v2 store. Each revision is replayed as the v2 operation that produced it, or as
 // the closest equivalent if a v3 client wrote it. Listings, errors, events and watches therefore come from
-// the regular store. Hot path.
+// the regular store.
 
 import { heapLimitBytes } from "@kv/server";
 import {

@@ -137,6 +137,6 @@ export function directoryExpiration(value: Uint8Array): bigint | null {
   return /^\d{1,19}$/.test(text) ? expirationOf(BigInt(text)) : null;
 }
 
-export function directoryMark(lease: bigint): Uint8Array {
+export function directoryMarker(lease: bigint): Uint8Array {
   return Buffer.from(lease === 0n ? "" : String(lease));
 }

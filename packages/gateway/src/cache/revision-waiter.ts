@@ -1,5 +1,5 @@
 // Lets requests wait for the mirror to reach a revision. Writers wait for their own event, and retries wait
-// for any change. Hot path.
+// for any change.
 
 import { ErrorCode, EtcdError, type StoreEvent } from "@kv/store";
 

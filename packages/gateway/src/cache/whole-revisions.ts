@@ -1,4 +1,4 @@
-// Regroups the fragments of a watch, because the mirror applies a revision atomically. Hot path.
+// Regroups the fragments of a watch, because the mirror applies a revision atomically.
 
 import { heapLimitBytes } from "@kv/server";
 import type { WatchEvent, WatchResponse } from "../etcd/messages.ts";

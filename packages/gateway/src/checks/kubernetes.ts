@@ -22,8 +22,8 @@ export async function assertNoKubernetes(client: Pick<EtcdClient, "range">, hint
     const { count } = await client.range({ ...LAYOUT.filesBelow(path), countOnly: true });
     if (count === 0) continue;
     // A directory that a gateway or a migration created has a marker. Kubernetes writes none.
-    const mark = { key: LAYOUT.directory(path), end: null, countOnly: true };
-    if ((await client.range(mark)).count > 0) continue;
+    const marker = { key: LAYOUT.directory(path), end: null, countOnly: true };
+    if ((await client.range(marker)).count > 0) continue;
     throw new GatewayError(
       "E_KUBERNETES",
       `this etcd holds the keys of a Kubernetes cluster (${root}/), ${hint}`,

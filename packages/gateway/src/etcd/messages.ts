@@ -1,5 +1,5 @@
 // Encodes and decodes the v3 API messages that a gateway uses. Field numbers come from etcd's rpc.proto,
-// kv.proto and auth.proto. Range compares and nested transactions need etcd 3.3. Hot path.
+// kv.proto and auth.proto. Range compares and nested transactions need etcd 3.3.
 
 import type { SplitTxn } from "./split-txn.ts";
 import { Reader, Writer } from "@kv/server/internal/v3";

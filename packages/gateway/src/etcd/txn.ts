@@ -1,4 +1,4 @@
-// Builds the compares and changes of a transaction. A missing key and an empty range both have revision 0. Hot path.
+// Builds the compares and changes of a transaction. A missing key and an empty range both have revision 0.
 
 import type { Change, Compare, KeyRange } from "./messages.ts";
 

@@ -1,5 +1,5 @@
 // Splits large watch responses into fragments as they arrive, which bounds the memory and time to decode each.
-// etcd can do this itself, but takes quadratic time (see cache/backlog.ts). Hot path.
+// etcd can do this itself, but takes quadratic time (see cache/backlog.ts).
 
 import { FRAME_HEADER_BYTES, frameLength, Reader, Writer } from "@kv/server/internal/v3";
 

@@ -13,7 +13,7 @@ import { isStorePath, KEYS_ROOT, Layout, NAMESPACES, USERS_ROOT } from "../layou
 import { Leases } from "../write/leases.ts";
 import { lastMigration, loadAt, type LastMigration } from "../cache/load.ts";
 import { SERVES_V2 } from "../cache/control-keys.ts";
-import { directoryMark } from "../cache/revision-snapshot.ts";
+import { directoryMarker } from "../cache/revision-snapshot.ts";
 import type { Difference, MigrationNode } from "./diff.ts";
 import { Migration } from "./migration.ts";
 import { batchesOf, removalBatchesOf } from "./txn-batches.ts";
@@ -312,7 +312,7 @@ export class V3Keys implements AsyncDisposable {
 
   async #putsOf({ path, value, expiration }: MigrationNode): Promise<readonly Change[]> {
     const lease = expiration === null ? 0n : await this.#leases.grant(expiration);
-    if (value === null) return [put(this.#layout.directory(path), directoryMark(lease))];
+    if (value === null) return [put(this.#layout.directory(path), directoryMarker(lease))];
     return [put(this.#layout.file(path), textToBytes(value), lease)];
   }
 

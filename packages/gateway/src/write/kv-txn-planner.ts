@@ -4,7 +4,7 @@
 import { KvError, KvErrorCode } from "@kv/server/internal/txn";
 import { EtcdError, findOverlap, textToBytes } from "@kv/store";
 import type { Store, Transaction, TxnFailure, TxnResult, TxnWrite } from "@kv/store";
-import { directoryMark, parentOf } from "../cache/revision-snapshot.ts";
+import { directoryMarker, parentOf } from "../cache/revision-snapshot.ts";
 import type { Change, Compare, TxnRequest } from "../etcd/messages.ts";
 import { absent, exists, notModifiedAfter, put, removeExcept } from "../etcd/txn.ts";
 import { KEYS_ROOT } from "../layout.ts";
@@ -179,7 +179,7 @@ function markParents(
         compares.push(absent(marker));
         if (!mirror.hidesFile(parent)) compares.push(absent(layout.file(parent)));
       }
-      puts.push(put(marker, directoryMark(0n)));
+      puts.push(put(marker, directoryMarker(0n)));
     }
   }
   return { compares, puts };

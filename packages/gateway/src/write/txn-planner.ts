@@ -9,7 +9,7 @@ import { absent, exists, notModifiedAfter, put, remove } from "../etcd/txn.ts";
 import { KEYS_ROOT, type Layout } from "../layout.ts";
 import { leaseOf } from "./lease-ids.ts";
 import type { Mirror } from "../cache/mirror.ts";
-import { directoryMark, parentOf } from "../cache/revision-snapshot.ts";
+import { directoryMarker, parentOf } from "../cache/revision-snapshot.ts";
 import { encodeRecord, type OperationRecord } from "./operation-record.ts";
 
 /**
@@ -113,7 +113,7 @@ export class Planner {
       draft.changes.push(
         remove(file),
         remove(this.#layout.change(path)),
-        put(this.#layout.directory(path), directoryMark(lease)),
+        put(this.#layout.directory(path), directoryMarker(lease)),
         this.#operation({ action: "set", path, dir, refresh: false, created: 0 }),
       );
       return;
@@ -140,7 +140,7 @@ export class Planner {
     const { dir, value, lease, action } = what;
     draft.compares.push(absent(this.#layout.file(path)), ...this.nothingFrom(path));
     this.#addParents(path, draft);
-    if (dir) draft.changes.push(put(this.#layout.directory(path), directoryMark(lease)));
+    if (dir) draft.changes.push(put(this.#layout.directory(path), directoryMarker(lease)));
     else draft.changes.push(put(this.#layout.file(path), textToBytes(value), lease));
     if (dir || action === "create")
       draft.changes.push(this.#operation({ action, path, dir, refresh: false, created: 0 }));
@@ -155,7 +155,7 @@ export class Planner {
       const key = this.#layout.directory(parent);
       if (!this.#mirror.hidesFile(parent)) compares.push(absent(this.#layout.file(parent)));
       compares.push(absent(key));
-      changes.push(put(key, directoryMark(0n)));
+      changes.push(put(key, directoryMarker(0n)));
     }
   }
 
@@ -171,7 +171,7 @@ export class Planner {
     draft.compares.push(...this.unchanged(path));
     if (old.children !== null) {
       draft.changes.push(
-        put(this.#layout.directory(path), directoryMark(lease)),
+        put(this.#layout.directory(path), directoryMarker(lease)),
         this.#operation({ action, path, dir: true, refresh, created: 0 }),
       );
       return;
@@ -242,7 +242,7 @@ export class Planner {
     const draft: Draft = { compares: [], changes: [] };
     this.#remove(path, node, "expire", true, draft);
     if (node.children !== null) {
-      const value = directoryMark(leaseOf(expiration));
+      const value = directoryMarker(leaseOf(expiration));
       draft.compares.push({ key: this.#layout.directory(path), end: null, target: "value", value });
     }
     return draft;

@@ -1,5 +1,5 @@
 // Executes writes. Each is planned on the mirror and committed as one etcd transaction, and its response is
-// the event that watchers see. Hot path.
+// the event that watchers see.
 
 import { EtcdError, type OverdueNode, type StoreEvent } from "@kv/store";
 import type { Request } from "@kv/server";

@@ -1,4 +1,4 @@
-// Protobuf encoding of log entries, byte-identical to etcd's. Hot path.
+// Protobuf encoding of log entries, byte-identical to etcd's.
 
 import { RaftError } from "../errors.ts";
 import { EntryType, type Entry } from "../types.ts";

@@ -1,6 +1,6 @@
 // Converts node IDs between lower-case hex strings (in the API) and two unsigned 32-bit halves (in the
 // codec). Decoded IDs are interned, so decoding a message allocates no strings and equal IDs are usually the
-// same object. Hot path.
+// same object.
 
 import { RaftError } from "../errors.ts";
 import type { NodeId } from "../types.ts";

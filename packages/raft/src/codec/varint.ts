@@ -1,4 +1,4 @@
-// Computes varint sizes, so that a length prefix can be written before its content. Hot path.
+// Computes varint sizes, so that a length prefix can be written before its content.
 
 import type { NodeId } from "../types.ts";
 import { nodeIdHigh, nodeIdLow } from "./node-id.ts";

@@ -84,7 +84,7 @@ export interface AutoSnapshotsOptions {
 }
 
 /** Total bytes applied up to and including `index`. */
-interface Mark {
+interface Checkpoint {
   readonly index: number;
   readonly bytes: number;
 }
@@ -95,10 +95,10 @@ export class AutoSnapshots {
   readonly #everyEntries: number;
   readonly #everyBytes: number;
   /** The point from which the next snapshot interval is measured. */
-  #last: Mark;
+  #last: Checkpoint;
   #appliedBytes = 0;
   /** Earlier snapshots that are candidate compaction points, oldest first. */
-  #marks: Mark[];
+  #checkpoints: Checkpoint[];
   #isTaking = false;
 
   /** @throws {RaftError} E_CONFIG if a number in the policy is invalid. */
@@ -110,7 +110,7 @@ export class AutoSnapshots {
     this.#everyEntries = everyEntries;
     this.#everyBytes = everyBytes;
     this.#last = { index: options.memory.snapshot().meta.index, bytes: 0 };
-    this.#marks = [this.#last];
+    this.#checkpoints = [this.#last];
   }
 
   /**
@@ -123,7 +123,7 @@ export class AutoSnapshots {
     if (isEntries(entries)) this.#appliedBytes += payloadSizeBytes(entries);
   }
 
-  /** Takes a snapshot if one is due. Called after each batch, while the state machine is idle. Hot path. */
+  /** Takes a snapshot if one is due. Called after each batch, while the state machine is idle. */
   applied(entries: readonly Entry[]): void {
     this.#appliedBytes += payloadSizeBytes(entries);
     const { index, confState } = this.#options.applied();
@@ -141,7 +141,7 @@ export class AutoSnapshots {
   /** Resets the counters after a snapshot from the leader has replaced the log. */
   restored(index: number): void {
     this.#last = { index, bytes: this.#appliedBytes };
-    this.#marks = [this.#last];
+    this.#checkpoints = [this.#last];
   }
 
   #hasIntervalEnded(index: number): boolean {
@@ -173,7 +173,7 @@ export class AutoSnapshots {
   async take(onError: (error: unknown) => void): Promise<void> {
     const { policy, create, hold, applied } = this.#options;
     const { index, confState } = applied();
-    const mark = (this.#last = { index, bytes: this.#appliedBytes });
+    const checkpoint = (this.#last = { index, bytes: this.#appliedBytes });
     this.#isTaking = true;
     let prefetched: PrefetchedChunks | null = null;
     try {
@@ -184,7 +184,7 @@ export class AutoSnapshots {
       if (Symbol.asyncIterator in state) prefetched ??= new PrefetchedChunks(state);
       // Keep all entries for now. Follower progress is checked once the snapshot is durable.
       await create({ index, confState, data: prefetched ?? state, keepEntries: index });
-      this.#compact(mark);
+      this.#compact(checkpoint);
     } catch (error) {
       if (!(error instanceof RaftError && IGNORED_CODES.has(error.code))) onError(error);
     } finally {
@@ -193,22 +193,28 @@ export class AutoSnapshots {
     }
   }
 
-  #compact(mark: Mark): void {
+  #compact(checkpoint: Checkpoint): void {
     const { policy, memory, status } = this.#options;
     const { keepEntries = Math.floor(this.#everyEntries / 2), keepBytes = DEFAULT_KEPT_BYTES } = policy;
-    if (memory.snapshot().meta.index !== mark.index) return; // a newer one arrived from the leader
-    this.#marks = [...this.#marks.filter((earlier) => memoryBetween(earlier, mark) <= keepBytes), mark];
+    if (memory.snapshot().meta.index !== checkpoint.index) return; // a newer one arrived from the leader
+    this.#checkpoints = [
+      ...this.#checkpoints.filter((earlier) => memoryBetween(earlier, checkpoint) <= keepBytes),
+      checkpoint,
+    ];
     const replicated = lowestReplicatedIndex(status(), memory.firstIndex() - 1);
-    let released = mark.index - keepEntries;
+    let released = checkpoint.index - keepEntries;
     if (policy.keepEntries === undefined)
-      released = Math.max(released, memory.startOfLast(Math.min(keepBytes, CATCH_UP_BYTES), mark.index));
-    const through = Math.min(released, Math.max(replicated, this.#marks[0]!.index));
+      released = Math.max(
+        released,
+        memory.startOfLast(Math.min(keepBytes, CATCH_UP_BYTES), checkpoint.index),
+      );
+    const through = Math.min(released, Math.max(replicated, this.#checkpoints[0]!.index));
     if (through >= memory.firstIndex()) memory.compact(through);
   }
 }
 
-/** Estimates the memory used by the entries between two marks. */
-function memoryBetween(earlier: Mark, later: Mark): number {
+/** Estimates the memory used by the entries between two checkpoints. */
+function memoryBetween(earlier: Checkpoint, later: Checkpoint): number {
   return later.bytes - earlier.bytes + ENTRY_BYTES * (later.index - earlier.index);
 }
 

@@ -1,4 +1,4 @@
-// Removes redundant outgoing messages. Hot path.
+// Removes redundant outgoing messages.
 
 import { MessageType, type Message } from "../message.ts";
 

@@ -65,7 +65,7 @@ export class EventHub {
   }
 }
 
-/** Updates the metrics and emits events. Hot path: builds a payload only if the event has listeners. */
+/** Updates the metrics and emits events. It builds a payload only if the event has listeners. */
 export class Reporter {
   readonly events: EventHub = new EventHub();
   readonly metrics: Counters = zeroMetrics();

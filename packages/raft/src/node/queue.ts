@@ -1,4 +1,4 @@
-// A bounded queue that is drained all at once. Hot path.
+// A bounded queue that is drained all at once.
 
 import { pushed } from "../push.ts";
 

@@ -35,7 +35,7 @@ export class SnapshotSender {
     this.#options = options;
   }
 
-  /** Sends messages, handling snapshots separately. Hot path. */
+  /** Sends messages, handling snapshots separately. */
   send(messages: readonly Message[]): void {
     const { transport } = this.#options;
     let hasSnapshot = false;
@@ -49,7 +49,7 @@ export class SnapshotSender {
     for (const message of messages) if (message.type === MessageType.Snap) this.#sendSnapshot(message);
   }
 
-  /** Treats an `AppResp` at or above the snapshot's index as proof of delivery. Hot path. */
+  /** Treats an `AppResp` at or above the snapshot's index as proof of delivery. */
   onResponse({ type, from, index, reject }: Message): void {
     if (this.#open.size === 0 || type !== MessageType.AppResp || reject) return;
     const open = this.#open.get(from);

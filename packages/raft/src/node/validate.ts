@@ -13,7 +13,7 @@ import {
 } from "../types.ts";
 import type { AsyncNodeOptions, NodeOptions } from "./options.ts";
 
-/** Returns an error unless `data` is a byte array. Hot path. */
+/** Returns an error unless `data` is a byte array. */
 export function validateBytes(data: unknown, name: string): RaftError | null {
   // Avoid `instanceof`: test runners may use another realm's Uint8Array.
   if (ArrayBuffer.isView(data) && "BYTES_PER_ELEMENT" in data && data.BYTES_PER_ELEMENT === 1) return null;

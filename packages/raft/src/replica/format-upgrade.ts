@@ -37,7 +37,7 @@ export class FormatUpgrade {
   }
 
   /** Returns whether a command that is binary or has a request ID may be sent, and upgrades if possible. */
-  admit(isBinary: boolean): boolean {
+  accepts(isBinary: boolean): boolean {
     const { state, clock } = this.#options;
     if (state.sessions.retention !== null) return true;
     if (isBinary) this.#hasHeldBinary = true;

@@ -36,7 +36,7 @@ export type ReplicaEntry<Command> =
       nodeId: NodeId,
       epoch: number,
       sequence: number,
-      floor: number,
+      firstPending: number,
       requestId: string | null,
       command: Command,
     ];
@@ -49,7 +49,7 @@ interface SnapshotHeader {
     nodeId: NodeId,
     epoch: number,
     nonce: number,
-    floor: number,
+    firstPending: number,
     format?: number,
   ])[];
   readonly retention?: Retention;
@@ -86,16 +86,16 @@ export function encodeRelease(count: number): Uint8Array {
   return utf8(`["release",${count}]`);
 }
 
-/** Encodes a command that is JSON text or bytes. Hot path. */
+/** Encodes a command that is JSON text or bytes. */
 export function encodeCommand(
-  { nodeId, epoch, sequence, floor, requestId }: CommandId,
+  { nodeId, epoch, sequence, firstPending, requestId }: CommandId,
   payload: string | Uint8Array,
 ): Uint8Array {
-  const head = `["command","${nodeId}",${epoch},${sequence},${floor},${JSON.stringify(requestId)}`;
+  const head = `["command","${nodeId}",${epoch},${sequence},${firstPending},${JSON.stringify(requestId)}`;
   return typeof payload === "string" ? utf8(`${head},${payload}]`) : concat([utf8(`\0${head}]\n`), payload]);
 }
 
-/** Decodes an entry. It copies a binary command, so that the state machine may keep or modify it. Hot path. */
+/** Decodes an entry. It copies a binary command, so that the state machine may keep or modify it. */
 export function decodeEntry<Command>(data: Uint8Array): ReplicaEntry<Command> {
   if (data[0] !== BINARY) return parseJson(data);
   const end = data.indexOf(NEWLINE);
@@ -114,8 +114,8 @@ export async function* encodeSnapshot(
     ...(sessions.retention === null ? { version: 1 } : { version: FORMAT, retention: sessions.retention }),
     members: membership.members,
     removed: [...membership.removed],
-    sessions: open.map(([nodeId, { epoch, nonce, floor, format }]) =>
-      format === 1 ? [nodeId, epoch, nonce, floor] : [nodeId, epoch, nonce, floor, format],
+    sessions: open.map(([nodeId, { epoch, nonce, firstPending, format }]) =>
+      format === 1 ? [nodeId, epoch, nonce, firstPending] : [nodeId, epoch, nonce, firstPending, format],
     ),
     firstNonce: sessions.firstNonce ?? undefined,
   };
@@ -171,8 +171,8 @@ export function decodeHeader(line: Uint8Array): Tables {
   const sessions = new Sessions();
   sessions.retention = header.retention ?? null;
   sessions.firstNonce = header.firstNonce ?? null;
-  for (const [nodeId, epoch, nonce, floor, format = 1] of header.sessions) {
-    sessions.byMember.set(nodeId, { epoch, nonce, floor, outcomes: new Map(), format });
+  for (const [nodeId, epoch, nonce, firstPending, format = 1] of header.sessions) {
+    sessions.byMember.set(nodeId, { epoch, nonce, firstPending, outcomes: new Map(), format });
   }
   return { membership: new Membership(header.members, header.removed), sessions };
 }

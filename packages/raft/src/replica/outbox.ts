@@ -1,5 +1,5 @@
 // Holds this member's commands until they are applied, and resends those that may have been lost. Sessions
-// discard the duplicates, so resending is always safe. Hot path.
+// discard the duplicates, so resending is always safe.
 
 import { RaftError } from "../errors.ts";
 import type { Clock, SubmitOutcome } from "../node/index.ts";
@@ -26,8 +26,8 @@ export interface OutboxOptions {
   readonly nodeId: NodeId;
   readonly clock: Clock;
   readonly submit: (data: Uint8Array) => SubmitOutcome;
-  /** See `FormatUpgrade.admit`. */
-  readonly admit: (isBinary: boolean) => boolean;
+  /** See `FormatUpgrade.accepts`. */
+  readonly accepts: (isBinary: boolean) => boolean;
   /** The delay before the first resend. */
   readonly resendMs: number;
 }
@@ -52,7 +52,7 @@ export class Outbox<Result> {
   #pendingLength = 0;
   #nextSequence = 0;
   /** The lowest pending sequence number, or `#nextSequence` if none is pending. */
-  #floor = 0;
+  #firstPending = 0;
   /** The epoch of this process's session, or 0 until it is open. */
   #epoch = 0;
 
@@ -71,7 +71,7 @@ export class Outbox<Result> {
     const payload = isBytes(command) ? copyBytes(command) : commandJson(command);
     const requestId = checkRequestId(options.requestId);
     if (
-      this.#nextSequence - this.#floor >= MAX_WINDOW ||
+      this.#nextSequence - this.#firstPending >= MAX_WINDOW ||
       this.#pendingLength + payload.length > MAX_PENDING_LENGTH
     ) {
       throw new RaftError("E_BUSY", "too many commands are waiting");
@@ -99,7 +99,8 @@ export class Outbox<Result> {
     } finally {
       this.#pending.delete(sequence);
       this.#pendingLength -= payload.length;
-      while (this.#floor < this.#nextSequence && !this.#pending.has(this.#floor)) this.#floor++;
+      while (this.#firstPending < this.#nextSequence && !this.#pending.has(this.#firstPending))
+        this.#firstPending++;
     }
   }
 
@@ -148,11 +149,17 @@ export class Outbox<Result> {
   // Returns false if no other command can be sent either.
   #send(sequence: number, pending: PendingCommand<Result>): boolean {
     if (!this.isOpen) return false;
-    const { nodeId, clock, submit, admit, resendMs } = this.#options;
+    const { nodeId, clock, submit, accepts, resendMs } = this.#options;
     const isBinary = typeof pending.payload !== "string";
-    pending.isHeld = pending.data === null && (isBinary || pending.requestId !== null) && !admit(isBinary);
+    pending.isHeld = pending.data === null && (isBinary || pending.requestId !== null) && !accepts(isBinary);
     if (pending.isHeld) return true;
-    const id = { nodeId, epoch: this.#epoch, sequence, floor: this.#floor, requestId: pending.requestId };
+    const id = {
+      nodeId,
+      epoch: this.#epoch,
+      sequence,
+      firstPending: this.#firstPending,
+      requestId: pending.requestId,
+    };
     const data = pending.data ?? encodeCommand(id, pending.payload);
     if (submit(data) !== "ok") return false;
     pending.data = data;

@@ -29,7 +29,7 @@ export interface FailurePolicy {
   readonly onError: (error: unknown) => void;
 }
 
-/** Runs a command and captures its result or rejection. In strict mode, rethrows other exceptions. Hot path. */
+/** Runs a command and captures its result or rejection. In strict mode, rethrows other exceptions. */
 export function outcomeOf(execute: () => unknown, { isStrict, onError }: FailurePolicy): Outcome {
   let result: unknown;
   try {

@@ -95,7 +95,7 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
       clock,
       resendMs,
       submit,
-      admit: (isBinary) => this.#upgrade.admit(isBinary),
+      accepts: (isBinary) => this.#upgrade.accepts(isBinary),
     });
     this.#state = new ReplicatedState(machine, {
       isStrict: strict,

@@ -1,5 +1,5 @@
 // The driver's state machine for a replica. It keeps the members and sessions, and passes each command to the
-// application's state machine once. Hot path.
+// application's state machine once.
 
 import type { AsyncStateMachine } from "../node/index.ts";
 import { isPromise } from "../node/promises.ts";
@@ -106,8 +106,8 @@ export class ReplicatedState<Command, Result> implements AsyncStateMachine {
 
   #applyEntry(entry: ReplicaEntry<Command>, index: number): void {
     if (entry[0] === "command") {
-      const [, nodeId, epoch, sequence, floor, requestId, command] = entry;
-      const id = { nodeId, epoch, sequence, floor, requestId };
+      const [, nodeId, epoch, sequence, firstPending, requestId, command] = entry;
+      const id = { nodeId, epoch, sequence, firstPending, requestId };
       const outcome = this.sessions.execute(id, () =>
         outcomeOf(() => this.#machine.apply(command), this.#observer),
       );

@@ -10,7 +10,7 @@ const command = (fields: Partial<CommandId>): CommandId => ({
   nodeId,
   epoch: 1,
   sequence: 0,
-  floor: 0,
+  firstPending: 0,
   requestId: null,
   ...fields,
 });
@@ -33,7 +33,8 @@ describe("sessions", () => {
   test("keep only the outcomes in flight, and still ignore a late duplicate", () => {
     const sessions = opened();
 
-    for (let i = 0; i < 100; i++) sessions.execute(command({ sequence: i, floor: Math.max(0, i - 1) }), OK);
+    for (let i = 0; i < 100; i++)
+      sessions.execute(command({ sequence: i, firstPending: Math.max(0, i - 1) }), OK);
 
     expect([...sessions.byMember.get(nodeId)!.outcomes.keys()]).toEqual([98, 99]);
     expect(sessions.execute(command({ sequence: 5 }), OK)).toBeNull();
@@ -79,7 +80,7 @@ describe("snapshot format 1", () => {
 
   test("is written and read unchanged, apart from the optional firstNonce", async () => {
     const sessions = opened();
-    sessions.execute(command({ sequence: 4, floor: 3, requestId: "r" }), OK);
+    sessions.execute(command({ sequence: 4, firstPending: 3, requestId: "r" }), OK);
 
     const decoded = decodeSnapshot(utf8(STORED));
 

@@ -6,7 +6,7 @@
 // the oldest IDs by count and size. Format 2 evicts only IDs that the leader has released (see retry-window.ts).
 //
 // This state is replicated. Changing a limit or a rule changes which commands are applied, and therefore needs a
-// new format version. Hot path.
+// new format version.
 
 import type { NodeId } from "../types.ts";
 import { BUSY, lengthOf, type Outcome } from "./outcome.ts";
@@ -31,7 +31,7 @@ export interface Session {
   /** A random number by which the process recognizes its own session. */
   readonly nonce: number;
   /** Commands below this sequence number are ignored. */
-  floor: number;
+  firstPending: number;
   readonly outcomes: Map<number, Outcome>;
   /** The format that the process supports. Members may disagree, because older versions do not record it. */
   format: number;
@@ -42,7 +42,7 @@ export interface CommandId {
   readonly nodeId: NodeId;
   readonly epoch: number;
   readonly sequence: number;
-  readonly floor: number;
+  readonly firstPending: number;
   readonly requestId: string | null;
 }
 
@@ -68,15 +68,20 @@ export class Sessions {
   open(nodeId: NodeId, epoch: number, nonce: number): boolean {
     if (epoch !== (this.byMember.get(nodeId)?.epoch ?? 0) + 1) return false;
     if (this.firstNonce === undefined) this.firstNonce = nonce;
-    this.byMember.set(nodeId, { epoch, nonce, floor: 0, outcomes: new Map(), format: 1 });
+    this.byMember.set(nodeId, { epoch, nonce, firstPending: 0, outcomes: new Map(), format: 1 });
     return true;
   }
 
   /** Executes a command unless it is a duplicate. Returns its outcome, or null if no caller waits for it. */
-  execute({ nodeId, epoch, sequence, floor, requestId }: CommandId, run: () => Outcome): Outcome | null {
+  execute(
+    { nodeId, epoch, sequence, firstPending, requestId }: CommandId,
+    run: () => Outcome,
+  ): Outcome | null {
     const session = this.byMember.get(nodeId);
-    if (session?.epoch !== epoch || sequence < session.floor || session.outcomes.has(sequence)) return null;
-    for (; session.floor < floor; session.floor++) session.outcomes.delete(session.floor);
+    if (session?.epoch !== epoch || sequence < session.firstPending || session.outcomes.has(sequence))
+      return null;
+    for (; session.firstPending < firstPending; session.firstPending++)
+      session.outcomes.delete(session.firstPending);
     let outcome = requestId === null ? undefined : this.requests.get(requestId);
     if (outcome === undefined && requestId !== null && this.#isFull()) outcome = BUSY;
     if (outcome === undefined) {

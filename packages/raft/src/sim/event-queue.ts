@@ -1,4 +1,4 @@
-// A binary heap of scheduled events. Hot path.
+// A binary heap of scheduled events.
 
 /** An event scheduled in virtual time. */
 export interface SimEvent {

@@ -3,7 +3,7 @@
 // (P-compositionality). See raft-tests.md.
 //
 // The search tries operations in call order. An operation can be next if it was called before the earliest
-// return among the unplaced operations. Visited states are skipped. Hot path.
+// return among the unplaced operations. Visited states are skipped.
 
 import type { RegisterOperation } from "./history.ts";
 import { SearchState } from "./search-state.ts";

@@ -1,6 +1,6 @@
 // The state of the linearizability search: the placed operations, the resulting register value, and the
 // visited states. All completed operations before `base` are placed, which keeps a state's key short for any
-// history length. Hot path.
+// history length.
 
 const WORD_BITS = 32;
 

@@ -1,6 +1,6 @@
 // The simulated network. Messages have independent delays and can be reordered, dropped, duplicated or
 // blocked by a one-way cut. The random draws for a link's nth message depend only on the seed, the link and
-// n. Hot path.
+// n.
 
 import { decodeMessage, encodeMessage } from "../codec/index.ts";
 import { isKnownToEtcd2, MessageType, type Message } from "../message.ts";

@@ -1,5 +1,5 @@
 // The simulation's scheduler. It runs events one at a time in virtual time, and lets the driver's promises
-// settle between them. Microtask order is deterministic. Hot path.
+// settle between them. Microtask order is deterministic.
 
 import { Coverage } from "./coverage.ts";
 import { EventQueue } from "./event-queue.ts";

@@ -1,4 +1,4 @@
-// Applies TXN entries, V3 entries and lease ticks to the store, and counts their results. Hot path.
+// Applies TXN entries, V3 entries and lease ticks to the store, and counts their results.
 
 import type { Lease, LeaseFailure, Store } from "@kv/store";
 import type { LeaseOp, TxnOutcome, TxnRequest } from "../entries/txn/txn-request.ts";

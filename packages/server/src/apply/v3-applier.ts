@@ -1,4 +1,4 @@
-// Applies V3 entries to the store. Hot path.
+// Applies V3 entries to the store.
 
 import type { Store } from "@kv/store";
 import { LEASE_FENCE_PREFIX } from "../entries/auth-paths.ts";
@@ -16,6 +16,6 @@ export function applyV3(store: Store, request: V3Request, wantsResults: boolean)
     return store.flat.apply(txn, { mayAttach, wantsResults });
   }
   assert(grant !== undefined && grant.id !== null, "an entry without a transaction grants a lease");
-  const lease = store.leases.grantFlat(grant.id, grant.ttl, user, grant.floor);
+  const lease = store.leases.grantFlat(grant.id, grant.ttl, user, grant.keptDepth);
   return typeof lease === "string" ? lease : { lease, revision: store.index };
 }

@@ -1,5 +1,5 @@
 // Decides whether a client certificate identifies the sender of a request. A certificate authenticates a connection,
-// and a proxy or a browser sends other parties' requests over its own. Hot path.
+// and a proxy or a browser sends other parties' requests over its own.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
 import type { Remote } from "../runtime/client-identity.ts";

@@ -1,4 +1,4 @@
-// The permissions of a caller. Hot path.
+// The permissions of a caller.
 
 import { homeOf, keyOfPath } from "@kv/store/internal";
 import { coversPath } from "./key-patterns.ts";

@@ -4,7 +4,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { sampled } from "../../../../testing/support/sampled.mjs";
 import type { Identity } from "./identity.ts";
-import { leaseFloorOf, mayReadRange, rangesOfPattern, writeFloorOf } from "./key-ranges.ts";
+import { leaseKeptDepthOf, mayReadRange, rangesOfPattern, writeKeptDepthOf } from "./key-ranges.ts";
 import { allows } from "./role.ts";
 
 const userWith = (...patterns: string[]): Identity => ({
@@ -36,30 +36,32 @@ const anyPattern = fc.oneof(
   fc.tuple(paths, fc.nat(12)).map(([path, length]) => `${path.slice(0, length)}*`),
 );
 
-test("a range is permitted only if /v2 permits every key in it, and its floor protects their ancestors", () => {
+test("a range is permitted only if /v2 permits every key in it, and its kept depth protects their ancestors", () => {
   let rangeCount = 0;
   const check = (patterns: string[]): void => {
     const user = userWith(...patterns);
-    const leaseFloor = leaseFloorOf(user);
-    const floors = KEYS.map((key) => {
+    const leaseFloor = leaseKeptDepthOf(user);
+    const keptDepths = KEYS.map((key) => {
       const names = pathOfKey(key).split("/");
       const denied = names.map((_, depth) => !permitsV2(patterns, names.slice(0, depth + 1).join("/")));
       return denied.at(-1) ? null : Math.max(0, denied.lastIndexOf(true));
     });
-    expect(KEYS.map((key) => writeFloorOf(user, { key, rangeEnd: "" }))).toEqual(floors);
+    expect(KEYS.map((key) => writeKeptDepthOf(user, { key, rangeEnd: "" }))).toEqual(keptDepths);
     const exact = patterns.flatMap(rangesOfPattern).map(boundsOf);
     expect(
-      KEYS.filter((key, at) => exact.some((one) => includes(one, key)) !== (floors[at] !== null)),
+      KEYS.filter((key, at) => exact.some((one) => includes(one, key)) !== (keptDepths[at] !== null)),
     ).toEqual([]);
-    expect(floors.filter((floor) => floor !== null && floor > leaseFloor)).toEqual([]);
+    expect(keptDepths.filter((keptDepth) => keptDepth !== null && keptDepth > leaseFloor)).toEqual([]);
     for (const [start, key] of KEYS.entries()) {
-      for (const length of floors[start] === null ? [] : [2, 20, KEYS.length]) {
+      for (const length of keptDepths[start] === null ? [] : [2, 20, KEYS.length]) {
         const range = { key, rangeEnd: KEYS[start + length] ?? "\0" };
-        const floor = writeFloorOf(user, range);
-        if (floor === null) continue;
+        const keptDepth = writeKeptDepthOf(user, range);
+        if (keptDepth === null) continue;
         rangeCount++;
         const end = start + length;
-        const bad = floors.findIndex((own, at) => at >= start && at < end && (own === null || own > floor));
+        const bad = keptDepths.findIndex(
+          (own, at) => at >= start && at < end && (own === null || own > keptDepth),
+        );
         if (bad >= 0) expect(includes(boundsOf(range), KEYS[bad]!), KEYS[bad]).toBe(false);
       }
     }

@@ -1,4 +1,4 @@
-// Applies the permissions of roles to the keys and ranges of the v3 API. Hot path.
+// Applies the permissions of roles to the keys and ranges of the v3 API.
 //
 // A key has the permissions of its path (see `pathOfKey`). Escapes make the order of paths differ from that of keys, so
 // a pattern can stand for several ranges: `/a/.*` covers the key `/a/.x`, but not `/a/..`, whose path is `/a/~..`. The
@@ -11,7 +11,7 @@ import type { Identity } from "./identity.ts";
 import { coversPath } from "./key-patterns.ts";
 import { RangeSet } from "./range-set.ts";
 
-/** The floor of a segment that no pattern covers. */
+/** The kept depth of a segment that no pattern covers. */
 const DENIED = Number.POSITIVE_INFINITY;
 
 /** The most lists of patterns whose segments are kept. */
@@ -23,28 +23,31 @@ const byText = new Map<string, Segments>();
 /** Reports whether the caller may read every key that could be in a range. An empty range counts as its `key`. */
 export function mayReadRange(identity: Identity, range: KeyRange): boolean {
   if (identity.isRoot) return true;
-  return identity.ranges?.read.covers(range) ?? segmentsOf(identity.read).floorOf(range) !== DENIED;
+  return identity.ranges?.read.covers(range) ?? segmentsOf(identity.read).keptDepthOf(range) !== DENIED;
 }
 
-/** Like `mayReadRange`, for writing. Returns the `floor` that confines the write, or null if it is denied. */
-export function writeFloorOf(identity: Identity, range: KeyRange): number | null {
-  const floor = identity.isRoot ? 0 : segmentsOf(identity.write).floorOf(range);
-  if (floor !== DENIED) return floor;
-  return identity.ranges?.write.covers(range) ? identity.ranges.write.floorOf(boundsOf(range)) : null;
+/** Like `mayReadRange`, for writing. Returns the `keptDepth` that confines the write, or null if it is denied. */
+export function writeKeptDepthOf(identity: Identity, range: KeyRange): number | null {
+  const keptDepth = identity.isRoot ? 0 : segmentsOf(identity.write).keptDepthOf(range);
+  if (keptDepth !== DENIED) return keptDepth;
+  return identity.ranges?.write.covers(range) ? identity.ranges.write.keptDepthOf(boundsOf(range)) : null;
 }
 
-/** Like `writeFloorOf`, for a put. As in etcd, no other key blocks a put that a range permits: that key's file moves. */
-export function putFloorOf(identity: Identity, range: KeyRange): number | null {
-  return identity.ranges?.writeByRange.covers(range) ? 0 : writeFloorOf(identity, range);
+/** Like `writeKeptDepthOf`, for a put. As in etcd, no other key blocks a put that a range permits: that key's file moves. */
+export function putKeptDepthOf(identity: Identity, range: KeyRange): number | null {
+  return identity.ranges?.writeByRange.covers(range) ? 0 : writeKeptDepthOf(identity, range);
 }
 
-/** Returns the floor of a lease, which may come to hold any key that the caller may write. */
-export function leaseFloorOf(identity: Identity): number {
+/** Returns the kept depth of a lease, which may come to hold any key that the caller may write. */
+export function leaseKeptDepthOf(identity: Identity): number {
   if (identity.isRoot) return 0;
-  const { highestFloor } = segmentsOf(identity.write);
+  const { highestKeptDepth } = segmentsOf(identity.write);
   const set = identity.ranges?.writeByRange;
   return (
-    set?.bounds.reduce((floor, bounds) => Math.max(floor, set.floorOf(bounds)), highestFloor) ?? highestFloor
+    set?.bounds.reduce(
+      (keptDepth, bounds) => Math.max(keptDepth, set.keptDepthOf(bounds)),
+      highestKeptDepth,
+    ) ?? highestKeptDepth
   );
 }
 
@@ -72,7 +75,7 @@ class Segments {
   /** The first key of each segment, in order. Relative keys lie before `/` and from `0` on. */
   readonly #starts: readonly string[];
   /** Filled on demand, because each takes a pass over the patterns. */
-  readonly #floors: (number | undefined)[] = [];
+  readonly #keptDepths: (number | undefined)[] = [];
 
   constructor(patterns: readonly string[]) {
     // A pattern that ends within a UTF-8 sequence would match by text, but not by bytes.
@@ -84,16 +87,19 @@ class Segments {
 
   get permitted(): KeyRange[] {
     const all = this.#starts.map((key, at) => ({ key, rangeEnd: this.#starts[at + 1] ?? "\0" }));
-    return all.filter((_, at) => this.#floorAt(at) !== DENIED);
+    return all.filter((_, at) => this.#keptDepthAt(at) !== DENIED);
   }
 
-  get highestFloor(): number {
-    const floors = this.#starts.map((_, at) => this.#floorAt(at));
-    return floors.reduce((highest, floor) => (floor === DENIED ? highest : Math.max(highest, floor)), 0);
+  get highestKeptDepth(): number {
+    const keptDepths = this.#starts.map((_, at) => this.#keptDepthAt(at));
+    return keptDepths.reduce(
+      (highest, keptDepth) => (keptDepth === DENIED ? highest : Math.max(highest, keptDepth)),
+      0,
+    );
   }
 
-  /** Returns the highest floor among the segments that a range touches. */
-  floorOf(range: KeyRange): number {
+  /** Returns the highest kept depth among the segments that a range touches. */
+  keptDepthOf(range: KeyRange): number {
     const bounds = boundsOf(range);
     const starts = this.#starts;
     let at = 0;
@@ -102,18 +108,18 @@ class Segments {
       if (compareText(starts[middle]!, bounds.from) <= 0) at = middle;
       else end = middle;
     }
-    let floor = this.#floorAt(at);
-    while (floor !== DENIED && ++at < starts.length && includes(bounds, starts[at]!))
-      floor = Math.max(floor, this.#floorAt(at));
-    return floor;
+    let keptDepth = this.#keptDepthAt(at);
+    while (keptDepth !== DENIED && ++at < starts.length && includes(bounds, starts[at]!))
+      keptDepth = Math.max(keptDepth, this.#keptDepthAt(at));
+    return keptDepth;
   }
 
-  #floorAt(at: number): number {
-    return (this.#floors[at] ??= this.#floorOfPath(pathOfKey(this.#starts[at]!)));
+  #keptDepthAt(at: number): number {
+    return (this.#keptDepths[at] ??= this.#keptDepthOfPath(pathOfKey(this.#starts[at]!)));
   }
 
   /** Returns the depth of the deepest ancestor that no pattern covers. */
-  #floorOfPath(path: string): number {
+  #keptDepthOfPath(path: string): number {
     const names = path.split("/").slice(1);
     const isDenied = (depth: number): boolean =>
       !coversPath(this.#patterns, { key: `/${names.slice(0, depth).join("/")}`, recursive: false });

@@ -1,4 +1,4 @@
-// A union of key ranges of the v3 API. Hot path.
+// A union of key ranges of the v3 API.
 
 import { compareText } from "@kv/store";
 import { boundsOf, includes, type KeyRange } from "@kv/store/internal";
@@ -42,19 +42,19 @@ export class RangeSet {
    * Returns the depth of the deepest directory that can hold both keys within `bounds` and keys outside the set. The set
    * must cover `bounds`, so such a directory contains one of its ends.
    */
-  floorOf(bounds: Bounds): number {
+  keptDepthOf(bounds: Bounds): number {
     const hasEnd = bounds.to !== null && includes(bounds, bounds.from);
-    return Math.max(this.#floorAt(bounds.from), hasEnd ? this.#floorAt(bounds.to) : 0);
+    return Math.max(this.#keptDepthAt(bounds.from), hasEnd ? this.#keptDepthAt(bounds.to) : 0);
   }
 
-  #floorAt(key: string): number {
-    let floor = 0;
+  #keptDepthAt(key: string): number {
+    let keptDepth = 0;
     let depth = key.startsWith("/") ? 0 : 2; // the first directory of a relative key is below `~relative`
     for (let at = key.indexOf("/"); at >= 0; at = key.indexOf("/", at + 1)) {
       if (this.coversDirectory(key.slice(0, at + 1))) break;
-      floor = depth++;
+      keptDepth = depth++;
     }
-    return floor;
+    return keptDepth;
   }
 }
 

@@ -1,4 +1,4 @@
-// Caches decoded users and roles, which every request needs when auth is enabled. Hot path.
+// Caches decoded users and roles, which every request needs when auth is enabled.
 
 import type { z } from "zod";
 import { decodeJson } from "./go-json.ts";

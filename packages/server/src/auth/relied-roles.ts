@@ -1,5 +1,5 @@
 // Finds the roles of a user that permit a write. Only those need guards, so a write's cost does not grow with the number of
-// roles. Hot path.
+// roles.
 //
 // It judges the entry, not the request: with the selected roles alone, the user could send that transaction directly.
 
@@ -7,7 +7,7 @@ import type { FlatTxn, KeyRange } from "@kv/store/internal";
 import type { Proposal } from "../entries/kinds.ts";
 import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
 import { isPermitted, type Identity } from "./identity.ts";
-import { mayReadRange, putFloorOf, writeFloorOf } from "./key-ranges.ts";
+import { mayReadRange, putKeptDepthOf, writeKeptDepthOf } from "./key-ranges.ts";
 
 /** The permissions of one role, and the paths of the user's record and the role's. */
 export interface RoleGrant {
@@ -57,21 +57,22 @@ function covers(entry: Proposal, require: Require, isOwn: IsOwn): boolean {
 
 function coversV3(txn: FlatTxn, require: Require, isOwn: IsOwn): boolean {
   const reads = (range: KeyRange): boolean => require((role) => mayReadRange(role, range));
-  // A lower floor lets a write change more ancestors, so the role must permit the floor that the entry has.
+  // A lower kept depth lets a write change more ancestors, so the role must permit the kept depth that the entry has.
   const writes = (
     range: KeyRange,
-    { floor = 0, prevKv }: { readonly floor?: number; readonly prevKv: boolean },
-    floorOf: typeof writeFloorOf,
-  ): boolean => require((role) => (floorOf(role, range) ?? Infinity) <= floor) && (!prevKv || reads(range));
+    { keptDepth = 0, prevKv }: { readonly keptDepth?: number; readonly prevKv: boolean },
+    keptDepthOf: typeof writeKeptDepthOf,
+  ): boolean =>
+    require((role) => (keptDepthOf(role, range) ?? Infinity) <= keptDepth) && (!prevKv || reads(range));
   return (
     txn.compare.every(reads) &&
     [...txn.success, ...txn.failure].every(({ requestRange, requestPut, requestDeleteRange, requestTxn }) => {
       if (requestPut !== undefined)
         return (
-          isOwn(requestPut.lease) && writes({ key: requestPut.key, rangeEnd: "" }, requestPut, putFloorOf)
+          isOwn(requestPut.lease) && writes({ key: requestPut.key, rangeEnd: "" }, requestPut, putKeptDepthOf)
         );
       if (requestDeleteRange !== undefined)
-        return writes(requestDeleteRange, requestDeleteRange, writeFloorOf);
+        return writes(requestDeleteRange, requestDeleteRange, writeKeptDepthOf);
       if (requestTxn !== undefined) return coversV3(requestTxn, require, isOwn);
       return requestRange === undefined || reads(requestRange);
     })

@@ -65,7 +65,7 @@ function rangeJson({ type, key, rangeEnd }: RangePermission): string {
   return `{"type":"${type}","key":"${from}","rangeEnd":"${to}"}`;
 }
 
-/** Reports whether a role allows an access. Hot path. */
+/** Reports whether a role allows an access. */
 export function allows(role: Role, access: KeyAccess): boolean {
   if (role.name === ROOT_ROLE_NAME) return true;
   const patterns = access.isWrite ? role.permissions.write : role.permissions.read;

@@ -60,8 +60,8 @@ export function readDatabase(open: OpenBucket, memoryBytes: number): Database {
   if (isCurrent) {
     for (const [at, name] of STAT_NAMES.entries()) store.rules.stats[name] = meta.stats[at] ?? 0;
     image.tree.leases.clockMs = meta.leaseClockMs;
-    for (const { floor, ...lease } of leasesIn(open, "kvLeases", KV_LEASE))
-      image.tree.leases.put({ ...lease, owner: lease.owner || null, ...(floor >= 0 && { floor }) });
+    for (const { keptDepth, ...lease } of leasesIn(open, "kvLeases", KV_LEASE))
+      image.tree.leases.put({ ...lease, owner: lease.owner || null, ...(keptDepth >= 0 && { keptDepth }) });
   } else {
     for (const { key } of keys) {
       const error = depthErrorOf(key);

@@ -135,7 +135,8 @@ export class DatabaseWriter {
   }
 
   *#kvLeases() {
-    for (const lease of this.#leases) yield { ...lease, owner: lease.owner ?? "", floor: lease.floor ?? -1 };
+    for (const lease of this.#leases)
+      yield { ...lease, owner: lease.owner ?? "", keptDepth: lease.keptDepth ?? -1 };
   }
 }
 

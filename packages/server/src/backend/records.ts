@@ -39,7 +39,7 @@ export interface Origin {
 export interface KvMeta extends Origin {
   readonly format: number;
   readonly leaseClockMs: number;
-  /** See replication/index-floor.ts. */
+  /** See replication/recovery/index-floor.ts. */
   readonly isShortScale: boolean;
   /** This field and the next show whether etcd has changed the database since. */
   readonly keyCount: number;
@@ -63,19 +63,19 @@ export const KV_META: Schema<KvMeta> = message({
   isShortScale: [12, "bool"],
 });
 
-/** A record of the bucket `kvLeases`. A lease without an owner has "", and one without a floor has -1. */
+/** A record of the bucket `kvLeases`. A lease without an owner has "", and one without a kept depth has -1. */
 export const KV_LEASE: Schema<{
   id: string | null;
   ttl: number;
   deadlineMs: number;
   owner: string;
-  floor: number;
+  keptDepth: number;
 }> = message({
   id: [1, "lease"],
   ttl: [2, "int"],
   deadlineMs: [3, "int"],
   owner: [4, "string"],
-  floor: [5, "int"],
+  keptDepth: [5, "int"],
 });
 
 /** A record of the bucket `kvNodes`. */

@@ -83,7 +83,7 @@ export function attributesJson(
   const parts: string[] = [];
   if (name !== "") parts.push(`"name":${quoteJson(name)}`);
   if (clientUrls.length > 0) parts.push(`"clientURLs":${listJson(clientUrls)}`);
-  if (isShortScale) parts.push('"shortIndexScale":true'); // see replication/index-floor.ts
+  if (isShortScale) parts.push('"shortIndexScale":true'); // see replication/recovery/index-floor.ts
   return `{${parts.join(",")}}`;
 }
 

@@ -10,7 +10,7 @@ import type { Member } from "../api/server-api.ts";
 
 /** GET returns the members according to the whole raft log, without waiting for readiness. */
 export const LOGGED_MEMBERS_PATH = "/kv/members";
-/** GET returns a {@link JoinReport}. POST asks the leader for an {@link Admission}. */
+/** GET returns a {@link JoinReport}. POST asks the leader for a {@link JoinResponse}. */
 export const JOIN_PATH = "/kv/join";
 /** POST tells a waiting member where its cluster runs. */
 export const ANNOUNCE_PATH = "/kv/announce";
@@ -40,7 +40,7 @@ export interface MemberReport extends RemoteCluster {
 export type JoinReport = EmptyReport | MemberReport;
 
 /** The leader's response to a join request. After `id-removed`, the joiner needs a new ID. */
-export type Admission =
+export type JoinResponse =
   | { readonly outcome: "admitted" | "id-removed" }
   | { readonly outcome: "wait"; readonly reason: string };
 
@@ -70,7 +70,7 @@ const joinReport = z.union([
   }),
 ]);
 
-const admission = z.union([
+const joinResponse = z.union([
   z.object({ outcome: z.enum(["admitted", "id-removed"]) }),
   z.object({ outcome: z.literal("wait"), reason: z.string() }),
 ]);
@@ -84,7 +84,7 @@ function parser<T>(schema: z.ZodType<T>): Parser<T> {
 
 export const parseLoggedMembers: Parser<RemoteCluster> = parser(cluster);
 export const parseJoinReport: Parser<JoinReport> = parser(joinReport);
-export const parseAdmission: Parser<Admission> = parser(admission);
+export const parseJoinResponse: Parser<JoinResponse> = parser(joinResponse);
 
 /** Maps a raft index to the entry's term and a hash of its first bytes. */
 export type LogDigest = Readonly<Record<string, string>>;

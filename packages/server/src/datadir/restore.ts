@@ -3,7 +3,7 @@
 // The directory gets a snapshot whose membership is that of the new cluster, so the member starts like any
 // restarted one. The members of a larger cluster are restored separately and must end up with identical state.
 // Their IDs therefore derive from every input, and members that were restored differently reject each other.
-// For the same reason, their index floor is left to the first leader: see replication/floor-agreement.ts.
+// For the same reason, their index floor is left to the first leader: see replication/recovery/floor-agreement.ts.
 
 import { randomInt } from "node:crypto";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-// What a request may write, in the one form from which the admission gate computes its cost. Hot path.
+// What a request may write, in the one form from which the admission gate computes its cost.
 
 import { cleanPath } from "@kv/store";
 import type { DeleteRangeRequest, StoredValue } from "@kv/store/internal";

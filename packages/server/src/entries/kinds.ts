@@ -1,7 +1,5 @@
 // The table of entry kinds. Proposing, the memory budget, the WAL's format guard and offline tools all read it.
 // A request type that is added to `Proposal` does not compile until it has a result, a row and an apply case.
-//
-// Hot path.
 
 import { RaftError } from "@kv/raft";
 import type { Applied, EntryKind, Proposal } from "./entry-kind.ts";

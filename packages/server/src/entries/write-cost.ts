@@ -1,4 +1,4 @@
-// Estimates the memory that long values and paths need when they are printed. Hot path.
+// Estimates the memory that long values and paths need when they are printed.
 
 import { DIRECTORY_BYTES, FILE_BYTES, QUOTED_UNIT_MAX_BYTES, quoteJson, stringBytes } from "@kv/store";
 import { peekText, storedBytes, type StoredValue } from "@kv/store/internal";

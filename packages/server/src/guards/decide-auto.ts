@@ -1,5 +1,5 @@
-// The decision tables of --initial-cluster-state auto: for a member without data, for the leader that it asks for
-// admission, and for a member that was removed. All are pure.
+// The decision tables of --initial-cluster-state auto: for a member without data, for the leader that it asks to
+// add it, and for a member that was removed. All are pure.
 
 import { compareNodeIds, type NodeId } from "@kv/raft";
 import { clusterId, newMember } from "../cluster/member.ts";
@@ -95,7 +95,7 @@ export interface MemberView extends Member {
 }
 
 /** Decides whether a joiner is added now, and which member it replaces. */
-export function decideAdmission(
+export function decideAddition(
   joiner: Pick<EmptyReport, "name" | "peerUrls">,
   members: readonly MemberView[],
 ): Wait | { readonly action: "add"; readonly replaces: NodeId | null } {

@@ -83,7 +83,7 @@ export class DivergenceGuard<C extends Comparison> {
     this.#compare(peer).catch(this.#deps.onError);
   }
 
-  /** Returns false if raft may receive the message now. Otherwise it is delivered later or dropped. Hot path. */
+  /** Returns false if raft may receive the message now. Otherwise it is delivered later or dropped. */
   holds(message: Message): boolean {
     const { type, from } = message;
     const connection = this.#connections.get(from);

@@ -87,7 +87,7 @@ export class FirstContact {
       this.#reportedUrls.set(from, urls.split(",", REPORTED_MAX));
   }
 
-  /** Returns false if raft may receive the message now. Otherwise it is delivered later or dropped. Hot path. */
+  /** Returns false if raft may receive the message now. Otherwise it is delivered later or dropped. */
   holds(message: Message): boolean {
     return this.isWaiting || this.#gate.holds(message);
   }

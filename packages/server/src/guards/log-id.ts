@@ -39,7 +39,7 @@ export class LogId {
     this.#saved = this.#value === null ? null : Promise.resolve();
   }
 
-  /** Null while it is unknown. Hot path. */
+  /** Null while it is unknown. */
   get value(): string | null {
     return (this.#value ??= hashFirstRequest(this.#started.memory));
   }

@@ -30,7 +30,7 @@ export class MessageGate {
     return this.#state;
   }
 
-  /** Returns false if raft may receive the message now. Otherwise it is delivered later or dropped. Hot path. */
+  /** Returns false if raft may receive the message now. Otherwise it is delivered later or dropped. */
   holds(message: Message): boolean {
     if (this.#state !== "checking") return this.#state === "closed";
     const held = this.#held.get(message.from);

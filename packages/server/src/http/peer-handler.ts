@@ -8,7 +8,7 @@ import { isPeerUrl } from "../cluster/urls.ts";
 import {
   JOIN_PATH,
   LOGGED_MEMBERS_PATH,
-  type Admission,
+  type JoinResponse,
   type LogDigest,
   type MemberReport,
 } from "../cluster/peer-reports.ts";
@@ -28,7 +28,7 @@ const JOINER_URLS_MAX = 16;
 /** Serves the members that start without data under `--initial-cluster-state auto`. */
 interface JoinService {
   report(): MemberReport;
-  admit(id: string, peerUrls: readonly string[], request: object): Promise<Admission>;
+  join(id: string, peerUrls: readonly string[], request: object): Promise<JoinResponse>;
 }
 
 /** Optional features of the peer handler. */
@@ -133,7 +133,7 @@ async function serveJoin(request: HttpRequest, clusterId: string, joins: JoinSer
   const peerUrls = (query.get("peerUrls") ?? "").split(",");
   if (id === null || peerUrls.length > JOINER_URLS_MAX || !peerUrls.every(isPeerUrl))
     return messageResponse(400, "id or peerUrls is missing or invalid");
-  return jsonResponse(await joins.admit(id, peerUrls, request), clusterId);
+  return jsonResponse(await joins.join(id, peerUrls, request), clusterId);
 }
 
 function jsonResponse(value: unknown, clusterId: string): HttpResponse {

@@ -271,7 +271,7 @@ export class BackgroundTasks {
 
   #maybeResumeUpgrade(): void {
     // Until the member has published, it may still be replaying or catching up to the upgrade.
-    if (!this.#isPublishing) void this.#monitor.resumeUpgrade(this.#deps.stack.formatGuard.markedLevel);
+    if (!this.#isPublishing) void this.#monitor.resumeUpgrade(this.#deps.stack.formatGuard.formatLevel);
   }
 
   async #purge(): Promise<void> {

@@ -2,7 +2,7 @@
 // removed the member whose disk was lost, if any. Each step can be repeated, also by another leader.
 
 import { ConfChangeType, type NodeId } from "@kv/raft";
-import { decideAdmission, type MemberView } from "../guards/decide-auto.ts";
+import { decideAddition, type MemberView } from "../guards/decide-auto.ts";
 import { audit } from "../auth/audit-record.ts";
 import type { Clock } from "../runtime/clock.ts";
 import { requestTimeoutMs, type ServerConfig, NO_PEER_URLS } from "../config/config.ts";
@@ -14,7 +14,7 @@ import type { Readiness } from "../api/server-api.ts";
 import type { BackgroundTasks } from "./background-tasks.ts";
 import type { Reconfigurer } from "./reconfigurer.ts";
 import { isKnownToken, recordToken } from "./join-tokens.ts";
-import type { Admission, EmptyReport, MemberReport } from "../cluster/peer-reports.ts";
+import type { JoinResponse, EmptyReport, MemberReport } from "../cluster/peer-reports.ts";
 import { probePeer, probePeers, slowLinkOptions } from "../cluster/probe-peers.ts";
 import { autoPromotePath } from "../cluster/cluster.ts";
 import { encodeMemberContext, newMember } from "../cluster/member.ts";
@@ -33,7 +33,7 @@ export interface JoinCoordinatorDeps {
   readonly initialLevel: () => number;
 }
 
-const wait = (reason: string): Admission => ({ outcome: "wait", reason });
+const wait = (reason: string): JoinResponse => ({ outcome: "wait", reason });
 
 /** Handles join requests, one at a time. */
 export class JoinCoordinator {
@@ -60,7 +60,7 @@ export class JoinCoordinator {
   }
 
   /** Admits the empty member that waits at `peerUrls` under `id`, and audits the change. Never rejects. */
-  async admit(id: string, peerUrls: readonly string[], request: object): Promise<Admission> {
+  async join(id: string, peerUrls: readonly string[], request: object): Promise<JoinResponse> {
     const { config, stack } = this.#deps;
     const { isAuto, isLeader, members } = this.report();
     if (!isLeader) return wait("the leader has changed");
@@ -94,11 +94,11 @@ export class JoinCoordinator {
     }
   }
 
-  async #add(joiner: EmptyReport, request: object): Promise<Admission> {
+  async #add(joiner: EmptyReport, request: object): Promise<JoinResponse> {
     const { reconfigurer, tasks, config, clock, logger, stack } = this.#deps;
     const { cluster } = stack;
     const members = this.#members();
-    const decision = decideAdmission(joiner, members);
+    const decision = decideAddition(joiner, members);
     if (decision.action === "wait") return wait(decision.reason);
     const connected = members.filter(({ id, isConnected }) => isConnected && id !== stack.id);
     const probes = await probePeers(connected, "join", slowLinkOptions(config));

@@ -99,19 +99,19 @@ test.each([
 });
 
 test.each([
-  { wanted: 3, peers: [3, null], markedLevel: 0, level: 3 },
-  { wanted: 3, peers: [3, 2], markedLevel: 0, level: 2 },
-  { wanted: 3, peers: [3, 2], markedLevel: 2, level: 2 },
-  { wanted: 3, peers: [3, 1], markedLevel: 0, level: 2 },
-  { wanted: 3, peers: [3, 3], markedLevel: 2, level: 0 },
-  { wanted: 1, peers: [3, 3], markedLevel: 0, level: 1 },
+  { wanted: 3, peers: [3, null], formatLevel: 0, level: 3 },
+  { wanted: 3, peers: [3, 2], formatLevel: 0, level: 2 },
+  { wanted: 3, peers: [3, 2], formatLevel: 2, level: 2 },
+  { wanted: 3, peers: [3, 1], formatLevel: 0, level: 2 },
+  { wanted: 3, peers: [3, 3], formatLevel: 2, level: 0 },
+  { wanted: 1, peers: [3, 3], formatLevel: 0, level: 1 },
 ])(
-  "initial level $wanted with peers $peers and a WAL of level $markedLevel gives $level",
-  ({ wanted, peers, markedLevel, level }) => {
+  "initial level $wanted with peers $peers and a WAL of level $formatLevel gives $level",
+  ({ wanted, peers, formatLevel, level }) => {
     const stack = {
       cluster: { featureLevel: 0, members: () => peers.map((_, id) => ({ id })) },
       transport: { maxFeatureLevel: (id: number) => peers[id] },
-      formatGuard: { markedLevel },
+      formatGuard: { formatLevel },
     };
     expect(pendingInitialLevel(wanted, stack as never)).toBe(level);
   },

@@ -163,11 +163,11 @@ export function pendingInitialLevel(
   {
     cluster,
     transport,
-    formatGuard: { markedLevel },
+    formatGuard: { formatLevel },
   }: Pick<RaftStack, "cluster" | "transport" | "formatGuard">,
 ): number {
   if (cluster.featureLevel > 0) return 0;
   const supported = cluster.members().map(({ id }) => transport.maxFeatureLevel(id) ?? wanted);
   const level = Math.min(wanted, Math.max(V3_LEVEL, Math.min(...supported)));
-  return markedLevel === 0 || markedLevel === level ? level : 0;
+  return formatLevel === 0 || formatLevel === level ? level : 0;
 }

@@ -24,8 +24,8 @@ const remove = (key: string): RequestOp => ({ requestDeleteRange: { key, rangeEn
 const requestOf = (success: RequestOp[], failure: RequestOp[] = [], compare: FlatTxn["compare"] = []) =>
   newV3Request({ txn: { compare, success, failure } });
 
-const removeBelow = (key: string, floor = 0): RequestOp => ({
-  requestDeleteRange: { key: `${key}/`, rangeEnd: `${key}0`, prevKv: false, floor },
+const removeBelow = (key: string, keptDepth = 0): RequestOp => ({
+  requestDeleteRange: { key: `${key}/`, rangeEnd: `${key}0`, prevKv: false, keptDepth },
 });
 const absent = (key: string) => [{ ...COMPARE.empty(), key }];
 
@@ -44,7 +44,7 @@ function txnsOf(names: string[]): fc.Arbitrary<FlatTxn> {
         .map(([key, size]) => put(key, "x".repeat(size))),
     },
     keys.map(remove),
-    fc.tuple(keys, fc.nat(3)).map(([key, floor]) => removeBelow(key, floor)),
+    fc.tuple(keys, fc.nat(3)).map(([key, keptDepth]) => removeBelow(key, keptDepth)),
     keys.map((key) => ({ requestDeleteRange: { key, rangeEnd: "\0", prevKv: false } })),
   );
   const txnOf = (operation: fc.Arbitrary<RequestOp>) =>
@@ -156,7 +156,7 @@ test("a full memory budget rejects puts and grants, but no delete or overwrite o
     applyV3(store, requestOf([put(`/${at}`, value)]), false);
   const growing = [
     requestOf([], [put("/new", "")], absent("/x")),
-    newV3Request({ grant: { id: "1", ttl: 9, floor: 0 } }),
+    newV3Request({ grant: { id: "1", ttl: 9, keptDepth: 0 } }),
   ];
   for (const request of growing) expect(gate.admit(request)).toHaveProperty("errorCode");
   expect(gate.admit(requestOf([put("/0", value), remove("/1")]))).toMatchObject({

@@ -41,7 +41,7 @@ export class GcPacer {
   readonly #limitBytes: number;
   readonly #runtime: GcRuntime;
   /** The lowest resident size since the last collection. */
-  #floorBytes = 0;
+  #baselineBytes = 0;
   #uncheckedBytes = 0;
   #ticksToSkip = 0;
 
@@ -50,7 +50,7 @@ export class GcPacer {
     this.#runtime = runtime;
   }
 
-  /** Counts applied bytes, and calls `check` if enough have accumulated. Hot path. */
+  /** Counts applied bytes, and calls `check` if enough have accumulated. */
   allocated(sizeBytes: number): void {
     this.#uncheckedBytes += sizeBytes;
     if (this.#uncheckedBytes >= CHECK_INTERVAL_BYTES) this.check();
@@ -66,12 +66,12 @@ export class GcPacer {
     this.#uncheckedBytes = 0;
     const residentBytes = this.#runtime.residentBytes();
     this.#ticksToSkip = Math.floor((this.#limitBytes - residentBytes) / FREE_BYTES_PER_SKIPPED_TICK);
-    this.#floorBytes = Math.min(this.#floorBytes, residentBytes);
+    this.#baselineBytes = Math.min(this.#baselineBytes, residentBytes);
     if (residentBytes < this.#limitBytes - HEADROOM_BYTES) return;
-    const growthBytes = Math.max(MIN_GROWTH_BYTES, (this.#limitBytes - this.#floorBytes) * GROWTH_RATIO);
-    if (residentBytes < this.#floorBytes + growthBytes) return;
+    const growthBytes = Math.max(MIN_GROWTH_BYTES, (this.#limitBytes - this.#baselineBytes) * GROWTH_RATIO);
+    if (residentBytes < this.#baselineBytes + growthBytes) return;
     this.#runtime.collect();
-    this.#floorBytes = this.#runtime.residentBytes();
+    this.#baselineBytes = this.#runtime.residentBytes();
   }
 }
 

@@ -34,7 +34,7 @@ test.each([2, 3] as const)(
     while (leases.size < limit - 2) leases.grantFlat(`${leases.size}`, 600, null, 0);
     const grants = [
       () => server.leases.grant(600, null),
-      () => server.v3.grant({ id: null, ttl: 600, floor: 0 }, null),
+      () => server.v3.grant({ id: null, ttl: 600, keptDepth: 0 }, null),
     ];
 
     for (const grant of grants) await grant();

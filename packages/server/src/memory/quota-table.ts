@@ -2,8 +2,6 @@
 //
 //   /0/quotas/bytes/NAME, /0/quotas/leases/NAME    the limit; NAME is the directory or user in base64url
 //   /0/quotas/revision                             changes with each of them, to invalidate the parsed table
-//
-// Hot path: `refresh`, `covering`.
 
 import type { Store, TxnWrite } from "@kv/store";
 import type { QuotaKind, QuotaStatus } from "../api/usage-api.ts";

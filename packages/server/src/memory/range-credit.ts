@@ -24,7 +24,7 @@ export function freedByRanges(
   const removedChildren = new Map<string, number>();
   let [wantedBytes, visitedCount] = [growthBound(changes), 0];
   const needsMore = (): boolean => wantedBytes > 0 && visitedCount < VISITED_KEYS_MAX;
-  const remove = (file: string, floor: number): boolean => {
+  const remove = (file: string, keptDepth: number): boolean => {
     visitedCount++;
     for (let [path, depth] = [file, file.split("/").length - 2]; isWithin(path, root) && !seen.has(path);) {
       const value = storedValueOf(store.usage.at(path));
@@ -35,13 +35,13 @@ export function freedByRanges(
       path = parentOf(path);
       const count = (removedChildren.get(path) ?? 0) + 1;
       removedChildren.set(path, count);
-      if (--depth <= floor || store.peekNode(path)?.children?.size !== count) break;
+      if (--depth <= keptDepth || store.peekNode(path)?.children?.size !== count) break;
     }
     return needsMore();
   };
   for (const range of deletedRanges)
     for (const part of partsWithin(range, root))
-      if (needsMore()) store.flat.visitPaths(part, (path) => remove(path, range.floor ?? 0));
+      if (needsMore()) store.flat.visitPaths(part, (path) => remove(path, range.keptDepth ?? 0));
   return freed;
 }
 

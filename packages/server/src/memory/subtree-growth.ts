@@ -1,4 +1,4 @@
-// Predicts by how many bytes a request would grow a subtree of the local store. Hot path.
+// Predicts by how many bytes a request would grow a subtree of the local store.
 
 import { DIRECTORY_BYTES, stringBytes, type Store } from "@kv/store";
 import { BinaryValue, peekText, RawValue, type StoredValue, storedValueOf } from "@kv/store/internal";

@@ -31,7 +31,7 @@ export class UploadBudget {
   readonly #pacer: Pick<GcPacer, "allocated">;
   readonly #clock: Pick<Clock, "after">;
   readonly #heldBytes = new ChurnMap<Uploader, number>();
-  readonly #waiting = new Map<Uploader, { readonly sizeBytes: number; readonly admit: () => void }>();
+  readonly #waiting = new Map<Uploader, { readonly sizeBytes: number; readonly grant: () => void }>();
   #overdraft: Uploader | null = null;
   #cancelProgressCheck: (() => void) | null = null;
 
@@ -53,7 +53,7 @@ export class UploadBudget {
   /** Reserves `sizeBytes` more. Returns a promise if the upload must wait for them, otherwise null. */
   reserve(upload: Uploader, sizeBytes: number): Promise<void> | null {
     if (this.#tryReserve(upload, sizeBytes)) return null;
-    return new Promise((admit) => void this.#waiting.set(upload, { sizeBytes, admit }));
+    return new Promise((grant) => void this.#waiting.set(upload, { sizeBytes, grant }));
   }
 
   /** Releases all bytes of an upload that is not waiting. */
@@ -65,10 +65,10 @@ export class UploadBudget {
     } else this.#used.add(upload.caller, -this.#bytesOf(upload));
     this.#pacer.allocated(this.#bytesOf(upload));
     this.#heldBytes.delete(upload);
-    for (const [next, { sizeBytes, admit }] of this.#waiting) {
+    for (const [next, { sizeBytes, grant }] of this.#waiting) {
       if (!this.#tryReserve(next, sizeBytes)) continue; // a later caller may still fit in the reserve
       this.#waiting.delete(next);
-      admit();
+      grant();
     }
   }
 

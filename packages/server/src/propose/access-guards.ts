@@ -1,5 +1,5 @@
 // Makes a write depend on the account records that authorized it, so that a lagging member cannot commit it after a
-// revocation. Hot path.
+// revocation.
 //
 // The authorizer stores the guards on the request under a symbol, so that no layer has to pass them on. Most v2 requests,
 // the lease operations of TXN entries and membership changes cannot have guards. Their handlers await `writeBarrier`.

@@ -9,7 +9,7 @@ import { TestApi } from "../../test/support/http/api.ts";
 import { LeaseExpirer } from "./lease-expirer.ts";
 
 const ID = "0000000000000001";
-const GRANT = { id: ID, ttl: 2, floor: 0 };
+const GRANT = { id: ID, ttl: 2, keptDepth: 0 };
 
 test("a member ends a v3 lease within half a second after its TTL, whenever it was granted or renewed", async () => {
   await using api = await TestApi.start(2);

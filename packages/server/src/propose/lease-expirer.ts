@@ -1,7 +1,7 @@
 // Ends the leases of the v3 API on time. As in etcd, the leader revokes them.
 //
 // The lease clock adds a second to each deadline, which is part of the data format. It still ends every lease that this
-// mechanism leaves alone, such as one that a previous leader has renewed. Hot path: `started`.
+// mechanism leaves alone, such as one that a previous leader has renewed.
 
 import { LEASE_LIMITS, type Lease, type Store } from "@kv/store";
 import { isV3Lease } from "@kv/store/internal";

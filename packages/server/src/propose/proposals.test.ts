@@ -434,40 +434,40 @@ describe("quorum reads", () => {
 });
 
 describe("when a connection to the leader breaks", () => {
-  test("retries lost proposals only after a later mark is applied", () => {
+  test("retries lost proposals only after a later sentinel is applied", () => {
     const { proposals, submitted, endIteration } = proposalsOn("ok");
     for (const path of ["/1/a", "/1/b", "/1/c"]) void proposals.propose(newRequest("PUT", path));
     submitted.length = 0;
 
     proposals.onLeaderReconnected();
-    const [mark] = submitted.splice(0).map((data) => decodeRequest(data));
-    void proposals.propose(newRequest("PUT", "/1/behind-the-mark"));
-    expect(mark).toMatchObject({ method: "SYNC", time: 0n });
-    expect(pathsOf(submitted)).toEqual(["/1/behind-the-mark"]);
+    const [sentinel] = submitted.splice(0).map((data) => decodeRequest(data));
+    void proposals.propose(newRequest("PUT", "/1/behind-the-sentinel"));
+    expect(sentinel).toMatchObject({ method: "SYNC", time: 0n });
+    expect(pathsOf(submitted)).toEqual(["/1/behind-the-sentinel"]);
     proposals.take(2); // one of them was not lost
     endIteration();
     expect(submitted).toHaveLength(0);
-    proposals.take(mark?.idLow ?? 0);
+    proposals.take(sentinel?.idLow ?? 0);
     endIteration();
 
     expect(pathsOf(submitted)).toEqual(["/1/a", "/1/c"]);
-    proposals.take(mark?.idLow ?? 0);
+    proposals.take(sentinel?.idLow ?? 0);
     endIteration();
     expect(submitted).toHaveLength(0);
   });
 
-  test("does not retry a proposal that was resent after the mark", () => {
+  test("does not retry a proposal that was resent after the sentinel", () => {
     const { proposals, submitted, endIteration } = proposalsOn("ok");
     void proposals.propose(newRequest("PUT", "/1/a"));
     const first = submitted.splice(0);
 
     proposals.onLeaderReconnected();
-    const [mark] = submitted.splice(0).map((data) => decodeRequest(data));
+    const [sentinel] = submitted.splice(0).map((data) => decodeRequest(data));
     proposals.returned(first);
     proposals.sweep();
     endIteration();
     expect(pathsOf(submitted)).toEqual(["/1/a"]);
-    proposals.take(mark?.idLow ?? 0);
+    proposals.take(sentinel?.idLow ?? 0);
     endIteration();
 
     expect(submitted).toHaveLength(0);
@@ -478,14 +478,14 @@ describe("when a connection to the leader breaks", () => {
     void proposals.propose(newRequest("PUT", "/1/a"));
     for (const data of submitted.splice(0)) proposals.sentOutOfOrder(data);
     proposals.onLeaderReconnected();
-    expect(submitted).toHaveLength(0); // no proposal needs a mark
+    expect(submitted).toHaveLength(0); // no proposal needs a sentinel
 
     void proposals.propose(newRequest("PUT", "/1/b"));
     submitted.length = 0;
     proposals.onLeaderReconnected();
-    const [mark = new Uint8Array()] = submitted.splice(0);
-    proposals.sentOutOfOrder(mark);
-    proposals.take(decodeRequest(mark)?.idLow ?? 0);
+    const [sentinel = new Uint8Array()] = submitted.splice(0);
+    proposals.sentOutOfOrder(sentinel);
+    proposals.take(decodeRequest(sentinel)?.idLow ?? 0);
     endIteration();
     expect(submitted).toHaveLength(0);
 
@@ -494,7 +494,7 @@ describe("when a connection to the leader breaks", () => {
     expect(pathsOf(submitted)).toEqual(["/1/a", "/1/b"]);
   });
 
-  test("sends no mark if nothing is pending", () => {
+  test("sends no sentinel if nothing is pending", () => {
     const { proposals, submitted } = proposalsOn("ok");
 
     proposals.onLeaderReconnected();
@@ -504,7 +504,7 @@ describe("when a connection to the leader breaks", () => {
 });
 
 describe("if no proposal is applied", () => {
-  test("a mark finds the request that the leader dropped, and it is proposed again", () => {
+  test("a sentinel finds the request that the leader dropped, and it is proposed again", () => {
     const { proposals, submitted, advance, endIteration } = proposalsOn("ok");
     void proposals.propose(newRequest("PUT", "/1/a"));
     submitted.length = 0;
@@ -512,9 +512,9 @@ describe("if no proposal is applied", () => {
     advance(500);
     proposals.sweep();
     proposals.sweep();
-    const marks = submitted.splice(0).map((data) => decodeRequest(data));
-    expect(marks).toMatchObject([{ method: "SYNC", time: 0n }]);
-    proposals.take(marks[0]?.idLow ?? 0);
+    const sentinels = submitted.splice(0).map((data) => decodeRequest(data));
+    expect(sentinels).toMatchObject([{ method: "SYNC", time: 0n }]);
+    proposals.take(sentinels[0]?.idLow ?? 0);
     endIteration();
 
     expect(pathsOf(submitted)).toEqual(["/1/a"]);

@@ -11,8 +11,8 @@
 // on another member.
 //
 // A broken connection to the leader also loses proposals, without a term change. Proposals reach the leader
-// in order, so after reconnecting the member proposes a no-op entry, called a mark. Any earlier proposal that
-// is still pending when the mark is applied is definitely lost too.
+// in order, so after reconnecting the member proposes a no-op entry, called a sentinel. Any earlier proposal that
+// is still pending when the sentinel is applied is definitely lost too.
 //
 // Hot path: `propose`, one call per write.
 
@@ -47,7 +47,7 @@ const CLOCKS_DIFFER_MS = 1_000;
 /** Sweeps run several times per second, so a longer gap means that the process was paused. */
 const PAUSE_THRESHOLD_MS = 500;
 
-/** If none of this member's proposals is applied for this long, a mark checks whether they were lost. */
+/** If none of this member's proposals is applied for this long, a sentinel checks whether they were lost. */
 const PROBE_AFTER_MS = 500;
 
 /** A proposal waits for the window for this fraction of its timeout, so that it has time to commit afterwards. */
@@ -58,7 +58,7 @@ const STOPPED = "etcdserver: server stopped";
 const NANOS_PER_MS = 1_000_000n;
 
 /** A no-op entry, and the IDs of the proposals last sent before it. */
-interface Mark {
+interface Sentinel {
   readonly suffix: number;
   readonly before: Set<number>;
   /** Those that had already timed out. */
@@ -107,10 +107,10 @@ export class Proposals {
   #isDrainDue = false;
   /** Whether any request may be waiting to be submitted. */
   #hasUnsent = false;
-  /** The proposals that have timed out but may still be applied. They keep their reservations until a mark. */
+  /** The proposals that have timed out but may still be applied. They keep their reservations until a sentinel. */
   readonly #abandoned = new Set<number>();
-  /** The mark in flight. */
-  #mark: Mark | null = null;
+  /** The sentinel in flight. */
+  #sentinel: Sentinel | null = null;
   /**
    * The ID suffix of the entry that this event-loop iteration's quorum reads share, or -1 if there is none.
    */
@@ -230,7 +230,7 @@ export class Proposals {
 
   /** Removes and returns the waiters for an entry that is being applied, or null if there are none. */
   take(suffix: number): Waiters<Proposal, Applied> | null {
-    if (suffix === this.#mark?.suffix) this.#markApplied(this.#mark);
+    if (suffix === this.#sentinel?.suffix) this.#sentinelApplied(this.#sentinel);
     const waiter = this.waiting.take(suffix);
     this.#release(suffix);
     const nowMs = this.#deps.now();
@@ -253,8 +253,8 @@ export class Proposals {
    */
   onLeaderReconnected(): void {
     if (this.#hasUnsent) this.leaderKnown();
-    const before = this.#coveredByMark();
-    if (before.length > 0) this.#submitMark(before);
+    const before = this.#coveredBySentinel();
+    if (before.length > 0) this.#submitSentinel(before);
   }
 
   /** Retries the proposals of older terms, after the first entry of `term` was applied. */
@@ -276,14 +276,14 @@ export class Proposals {
   }
 
   /**
-   * Records that a proposal was sent out of order. Only a term change, not a mark, can prove that it was
+   * Records that a proposal was sent out of order. Only a term change, not a sentinel, can prove that it was
    * lost.
    */
   sentOutOfOrder(data: Uint8Array): void {
     const suffix = this.#suffixOf(data);
     if (suffix < 0) return;
-    if (suffix === this.#mark?.suffix) this.#mark = null;
-    this.#mark?.before.delete(suffix);
+    if (suffix === this.#sentinel?.suffix) this.#sentinel = null;
+    this.#sentinel?.before.delete(suffix);
     this.#sent(suffix, "out-of-order");
   }
 
@@ -316,7 +316,7 @@ export class Proposals {
     const waitingSinceMs = this.#abandoned.size > 0 ? Number.NEGATIVE_INFINITY : this.#stalledSinceMs;
     if (now() - Math.max(waitingSinceMs, this.#probedMs) < PROBE_AFTER_MS) return;
     this.#probedMs = now();
-    this.#submitMark(this.#coveredByMark());
+    this.#submitSentinel(this.#coveredBySentinel());
   }
 
   /** Rejects all pending and future requests. */
@@ -354,7 +354,7 @@ export class Proposals {
   }
 
   /** Proposes a no-op entry. Any request in `before` that still waits when it is applied has been lost. */
-  #submitMark(before: readonly number[]): void {
+  #submitSentinel(before: readonly number[]): void {
     if (this.#stopped) return;
     const { ids } = this.#deps;
     const suffix = ids.nextSuffix();
@@ -363,17 +363,17 @@ export class Proposals {
     request.idHigh = ids.high(suffix);
     request.idLow = suffix % TWO_32;
     if (this.#deps.submit(encodeRequest(request)) === "ok")
-      this.#mark = { suffix, before: new Set(before), abandoned: [...this.#abandoned] };
+      this.#sentinel = { suffix, before: new Set(before), abandoned: [...this.#abandoned] };
   }
 
   /** Retries in the next iteration, because proposing from within the apply loop is not allowed. */
-  #markApplied(mark: Mark): void {
-    for (const suffix of mark.abandoned) this.#release(suffix);
+  #sentinelApplied(sentinel: Sentinel): void {
+    for (const suffix of sentinel.abandoned) this.#release(suffix);
     this.#deps.defer(() => {
-      if (this.#mark !== mark) return; // a later mark covers the same proposals
-      this.#mark = null;
+      if (this.#sentinel !== sentinel) return; // a later sentinel covers the same proposals
+      this.#sentinel = null;
       const known = this.waiting.select((delivery) => delivery === "unsent" || isInFlight(delivery));
-      this.#repeat(known.filter(({ id }) => mark.before.has(id)));
+      this.#repeat(known.filter(({ id }) => sentinel.before.has(id)));
     });
   }
 
@@ -385,8 +385,8 @@ export class Proposals {
     });
   }
 
-  /** Returns the IDs of the proposals that would reach the leader before a mark that is sent now. */
-  #coveredByMark(): number[] {
+  /** Returns the IDs of the proposals that would reach the leader before a sentinel that is sent now. */
+  #coveredBySentinel(): number[] {
     const term = this.#deps.term();
     return this.waiting
       .select((delivery, sentIn) => delivery === "in-order" && sentIn === term)
@@ -477,7 +477,7 @@ export class Proposals {
   }
 
   #offer(suffix: number, data: Uint8Array): SubmitOutcome {
-    this.#mark?.before.delete(suffix); // it is now sent after the mark
+    this.#sentinel?.before.delete(suffix); // it is now sent after the sentinel
     const outcome = this.#deps.submit(data);
     if (outcome !== "ok") return outcome;
     this.#sent(suffix, "in-order");
@@ -491,7 +491,7 @@ export class Proposals {
   }
 
   #requeue(suffix: number): void {
-    this.#mark?.before.delete(suffix);
+    this.#sentinel?.before.delete(suffix);
     this.waiting.setDelivery(suffix, "unsent");
     this.#hasUnsent = true;
   }

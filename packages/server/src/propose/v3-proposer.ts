@@ -103,7 +103,7 @@ export class V3Proposer implements V3Service {
     if (request.ttl > LEASE_TTL.max) throw etcdV3Error("ttl-too-large");
     const id = request.id ?? randomLeaseId(random, true);
     if (store.leases.size >= budget.leaseLimit) throw tooManyLeases(budget.leaseLimit, store.index);
-    const grant = { id, ttl: Math.max(request.ttl, LEASE_TTL.min), floor: request.floor };
+    const grant = { id, ttl: Math.max(request.ttl, LEASE_TTL.min), keptDepth: request.keptDepth };
     const outcome = effectOf(await this.#propose(newV3Request({ grant, user: userOf(owner) }), context));
     assert("lease" in outcome, "a grant returns a lease");
     return outcome;

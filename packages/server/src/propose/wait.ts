@@ -28,7 +28,7 @@ export interface Waiters<V, R> extends Waiter<V, R> {
  *
  * - `new`: its first submission is still to come.
  * - `unsent`: it has not left this member, or is known to be lost. It can be submitted at any time.
- * - `in-order`: it is lost if a later mark or an entry of a later term is applied first.
+ * - `in-order`: it is lost if a later sentinel or an entry of a later term is applied first.
  * - `out-of-order`: it is lost if an entry of a later term is applied first.
  * - `unknown`: nothing can prove that it is lost, so it is never retried.
  */

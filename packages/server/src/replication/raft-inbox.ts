@@ -1,4 +1,4 @@
-// Receives messages and connection events from the transport, and decides which messages reach raft. Hot path.
+// Receives messages and connection events from the transport, and decides which messages reach raft.
 
 import { MessageType, type Message, type NodeId } from "@kv/raft";
 import { forwardedProposals, type RaftReceiver } from "@kv/rafthttp";

@@ -154,7 +154,7 @@ export class RaftStack {
     const receiver = this.inbox.receiver({ proposers, leadership, compatMode, isRemoved });
     this.transport = openTransport(config, { ...deps, id, cluster, receiver });
     // Older peers must not receive entries of that level, even before this member has applied the level.
-    if (this.formatGuard.markedLevel > 0) this.transport.requireFeatureLevel(this.formatGuard.markedLevel);
+    if (this.formatGuard.formatLevel > 0) this.transport.requireFeatureLevel(this.formatGuard.formatLevel);
     this.#peers = new Peers({ own: id, transport: this.transport, logger, isRemoved });
     if (this.applier.index > 0) cluster.recover();
     this.learnMembers(started.known);

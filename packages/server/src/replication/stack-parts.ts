@@ -41,9 +41,9 @@ export function wrapStorage(
   const now = (): number => clock.now();
   const formatGuard = new FormatGuard({
     storage: started.storage,
-    markedLevel: levelOfWalFormat(started.format),
+    formatLevel: levelOfWalFormat(started.format),
     featureLevel: () => cluster.featureLevel,
-    onMark: (level) => later.transport().requireFeatureLevel(level),
+    onRaise: (level) => later.transport().requireFeatureLevel(level),
   });
   const stable = new InlineFsyncPolicy(formatGuard, readCount, now);
   return { disk: new TimedSaves(stable, now, () => later.node().status().isSaving), formatGuard };

@@ -1,4 +1,4 @@
-// The state machine that the raft driver calls with committed entries and snapshots. Hot path.
+// The state machine that the raft driver calls with committed entries and snapshots.
 
 import { EntryType } from "@kv/raft";
 import type { AsyncStateMachine } from "@kv/raft/node";

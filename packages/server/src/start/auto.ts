@@ -17,8 +17,8 @@ import { bootstrapPlan, readInitialCluster, validateInitialCluster } from "./new
 import {
   ANNOUNCE_PATH,
   JOIN_PATH,
-  parseAdmission,
-  type Admission,
+  parseJoinResponse,
+  type JoinResponse,
   type EmptyReport,
 } from "../cluster/peer-reports.ts";
 import { probeUrls, slowLinkOptions, type PeerProbe } from "../cluster/probe-peers.ts";
@@ -109,9 +109,9 @@ class AutoStart {
         return step.reason;
       case "request": {
         this.#proposal = null;
-        const admission = await this.#requestAdmission(step.leaderUrl, step.clusterId);
-        if (admission.outcome === "wait") return admission.reason;
-        if (admission.outcome === "admitted") return null;
+        const joinResponse = await this.#requestJoin(step.leaderUrl, step.clusterId);
+        if (joinResponse.outcome === "wait") return joinResponse.reason;
+        if (joinResponse.outcome === "admitted") return null;
         break;
       }
       case "renew-id":
@@ -157,7 +157,7 @@ class AutoStart {
     return [...new Set(urls)].filter((url) => isPeerUrl(url) && !skipped.has(url));
   }
 
-  async #requestAdmission(leaderUrl: string, clusterId: NodeId): Promise<Admission> {
+  async #requestJoin(leaderUrl: string, clusterId: NodeId): Promise<JoinResponse> {
     const { config, signal } = this.#context;
     const { id, peerUrls } = this.#report();
     const query = new URLSearchParams({ clusterId, id, peerUrls: peerUrls.join() });
@@ -171,7 +171,7 @@ class AutoStart {
         ...options,
         method: "POST",
       });
-      return parseAdmission(text) ?? { outcome: "wait", reason: `${leaderUrl} sent an unknown response` };
+      return parseJoinResponse(text) ?? { outcome: "wait", reason: `${leaderUrl} sent an unknown response` };
     } catch (error) {
       return { outcome: "wait", reason: `the join request to ${leaderUrl} failed: ${reasonOf(error)}` };
     }

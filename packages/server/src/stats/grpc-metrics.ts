@@ -1,5 +1,5 @@
 // Counts the calls of the v3 API by method and status code. Method names come from the code, never from a request, so
-// they are bounded. Hot path.
+// they are bounded.
 
 import { DurationHistogram } from "./metrics.ts";
 

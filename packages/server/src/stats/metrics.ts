@@ -1,5 +1,5 @@
 // A member's metrics as plain fields, updated inline and read on demand. The host program chooses the
-// exported names and formats. Hot path.
+// exported names and formats.
 
 import type { HistoryStart } from "../api/status-api.ts";
 import type { NodeId } from "@kv/raft";

@@ -3,7 +3,7 @@
 const WINDOW_MESSAGES = 200;
 const IDLE_AFTER_MS = 1_000;
 
-/** Message rates over the last 200 messages. Hot path: one `add` per append. */
+/** Message rates over the last 200 messages. */
 export class RateWindow {
   readonly #timesMs = new Float64Array(WINDOW_MESSAGES);
   readonly #sizes = new Float64Array(WINDOW_MESSAGES);

@@ -1,4 +1,4 @@
-// Responses and latency by route. Route names come from the code, never from a request, so they are bounded. Hot path.
+// Responses and latency by route. Route names come from the code, never from a request, so they are bounded.
 
 import { fastHistogram, type DurationHistogram } from "./metrics.ts";
 

@@ -1,5 +1,5 @@
 // Reads a feed's events from the change log and serializes them. Streams at the same position share the bytes of a
-// batch, and all streams share the JSON of an event. Hot path.
+// batch, and all streams share the JSON of an event.
 
 import type { ChangeLog, StoreEvent } from "@kv/store";
 import { namesOfPath, UNINDEXED_EVENTS, valueLengthOf } from "@kv/store/internal";

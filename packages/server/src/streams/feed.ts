@@ -1,5 +1,5 @@
 // Tracks where the events for one set of keys are in the change log. All streams that watch the same keys share a
-// feed, so a write costs the same for one stream as for a thousand. Hot path.
+// feed, so a write costs the same for one stream as for a thousand.
 //
 // The feed queues nothing: it only notes the indexes at which its store watchers fire, and streams read the events
 // from the log.

@@ -1,6 +1,6 @@
 // Schedules the work of watch streams, and notifies them of outages. Streams that have something to send are served in
 // rounds, a few milliseconds per event-loop iteration. Events that arrive during a round form the batch of the next
-// one, so the cost per event falls as the load grows. Hot path.
+// one, so the cost per event falls as the load grows.
 
 import type { LocalState, Outage } from "../api/local-state.ts";
 

@@ -20,14 +20,14 @@ export function* largestChildren(
   listsHidden: boolean,
 ): Generator<void, { readonly largest: readonly Subtree[]; readonly childCount: number }, void> {
   let largest: Subtree[] = [];
-  let [seenCount, childCount, floorBytes] = [0, 0, 0];
+  let [seenCount, childCount, thresholdBytes] = [0, 0, 0];
   for (const child of usage.children(storePath(key))) {
     if (++seenCount % SLICE_CHILDREN === 0) yield;
     if (!listsHidden && child.name.startsWith("_")) continue;
     childCount++;
-    if (child.sizeBytes > floorBytes && largest.push(child) === 2 * CHILDREN_MAX) {
+    if (child.sizeBytes > thresholdBytes && largest.push(child) === 2 * CHILDREN_MAX) {
       largest = keepLargest(largest);
-      floorBytes = largest.at(-1)?.sizeBytes ?? 0;
+      thresholdBytes = largest.at(-1)?.sizeBytes ?? 0;
     }
   }
   return { largest: keepLargest(largest), childCount };

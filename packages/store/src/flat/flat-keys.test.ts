@@ -100,13 +100,13 @@ describe("a file that gets children", () => {
     expect(store.flat.get("/a")).toMatchObject({ createRevision: 1, modRevision: 1, version: 1 });
   });
 
-  test("stays if it is within the floor of the put", () => {
+  test("stays if it is within the kept depth of the put", () => {
     const store = newStore();
     apply(store, put("/a/b"));
 
-    expect(store.flat.apply(txn(put("/x"), put("/a/b/c", "v", { floor: 2 })), OPEN)).toBe("move-denied");
+    expect(store.flat.apply(txn(put("/x"), put("/a/b/c", "v", { keptDepth: 2 })), OPEN)).toBe("move-denied");
     expect(pathsOf(store)).toEqual(["/a/", "/a/b"]);
-    expect(apply(store, put("/a/b/c", "v", { floor: 1 })).succeeded).toBe(true);
+    expect(apply(store, put("/a/b/c", "v", { keptDepth: 1 })).succeeded).toBe(true);
   });
 });
 
@@ -115,12 +115,12 @@ describe("a delete", () => {
     [0, []],
     [1, ["/a/"]],
     [2, ["/a/", "/a/b/"]],
-  ])("removes the directories that it empties below a floor of %i", (floor, left) => {
+  ])("removes the directories that it empties below a keptDepth of %i", (keptDepth, left) => {
     for (const count of [1, 200]) {
       const store = newStore();
       apply(store, ...numbered(count, "/a/b/").map((key) => put(key)));
 
-      apply(store, del("/a/b/", "/a/b0", { floor }));
+      apply(store, del("/a/b/", "/a/b0", { keptDepth }));
 
       expect(pathsOf(store)).toEqual(left);
     }

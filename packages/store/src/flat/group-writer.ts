@@ -112,10 +112,10 @@ export class GroupWriter {
   }
 
   /**
-   * Removes nodes, and then the directories deeper than `floor` that they leave empty, each subtree by one event.
+   * Removes nodes, and then the directories deeper than `keptDepth` that they leave empty, each subtree by one event.
    * Returns the empty directories that remain.
    */
-  remove(action: "delete" | "expire", nodes: readonly StoreNode[], floor: number): StoreNode[] {
+  remove(action: "delete" | "expire", nodes: readonly StoreNode[], keptDepth: number): StoreNode[] {
     this.#removal = action;
     const kept: StoreNode[] = [];
     const emptied = new Set<StoreNode>();
@@ -130,7 +130,7 @@ export class GroupWriter {
         at = at.parent
       ) {
         depth = depth < 0 ? depthOf(at) : depth - 1;
-        if (depth <= floor) {
+        if (depth <= keptDepth) {
           if (depth > 0) kept.push(at);
           break;
         }

@@ -1,4 +1,4 @@
-// Derives the events of the flat key space from the change log, one revision at a time. Hot path.
+// Derives the events of the flat key space from the change log, one revision at a time.
 //
 // Directories, hidden files, TTL refreshes and moves to `~value` have no events. A removed directory has one for each of
 // its keys. If a transaction removes a directory and writes one of its keys again, that key has one update.

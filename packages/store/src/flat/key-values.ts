@@ -1,4 +1,4 @@
-// Copies files into the `KeyValue`s of results. Hot path.
+// Copies files into the `KeyValue`s of results.
 
 import type { StoredValue } from "../binary-value.ts";
 import type { StoreNode } from "../node.ts";

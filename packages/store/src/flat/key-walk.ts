@@ -1,5 +1,5 @@
 // Visits and counts the keys of a range in byte order. A walk keeps no state between calls: it stops when its budget is
-// spent and returns the key at which to continue, so the tree may change in between. Hot path.
+// spent and returns the key at which to continue, so the tree may change in between.
 
 import { compareText, sortByText } from "../byte-strings.ts";
 import type { ChildMap } from "../child-map.ts";

@@ -43,7 +43,7 @@ export interface Confined {
    * The number of leading names in the keys' paths that the caller may not write. A file at such a path is not moved,
    * and an empty directory is not removed. Default: 0.
    */
-  readonly floor?: number;
+  readonly keptDepth?: number;
 }
 
 export interface PutRequest extends Confined {
@@ -122,7 +122,7 @@ export interface FlatTxnResponse {
   readonly isPartial?: true;
 }
 
-/** Why a request had no effect. `move-denied` means that a put would have to move a file within its `floor`. */
+/** Why a request had no effect. `move-denied` means that a put would have to move a file within its `keptDepth`. */
 export type FlatFailure =
   | "key-not-found"
   | "lease-not-found"

@@ -1,5 +1,5 @@
 // The three numbers that a file has from feature level 2 on, and how a node holds them in two fields. Three fields
-// would add more than a tenth to the memory of a small key. Hot path.
+// would add more than a tenth to the memory of a small key.
 
 import type { StoreNode } from "../node.ts";
 

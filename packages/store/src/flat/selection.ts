@@ -1,4 +1,4 @@
-// Filters, sorts and limits the keys of a range as etcd does. With a limit, it holds few keys beyond it. Hot path.
+// Filters, sorts and limits the keys of a range as etcd does. With a limit, it holds few keys beyond it.
 
 import { compareValues, type StoredValue } from "../binary-value.ts";
 import { compareText } from "../byte-strings.ts";

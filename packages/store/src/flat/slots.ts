@@ -1,6 +1,6 @@
 // Orders the children of a directory as their keys sort. That is not the order of their names: `a-b` lies between the
 // key `a` and the keys that start with `a/`. A directory therefore takes two slots in its parent, one for its own value
-// and one, with a trailing slash, for everything below it. Hot path.
+// and one, with a trailing slash, for everything below it.
 
 import type { ChildIndex } from "../child-map.ts";
 import { NameIndex } from "../name-index.ts";

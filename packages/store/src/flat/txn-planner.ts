@@ -68,11 +68,11 @@ function putFailure(
   put: PutRequest,
   mayAttach: (lease: string) => boolean,
 ): FlatFailure | null {
-  const { key, lease, floor = 0 } = put;
+  const { key, lease, keptDepth = 0 } = put;
   if ((put.ignoreValue || put.ignoreLease) && fileOf(rules, key) === null) return "key-not-found";
   if (lease !== null && !mayAttach(lease)) return "lease-not-found";
-  const obstacle = floor === 0 ? null : targetOf(rules.tree, key).obstacle;
-  return obstacle !== null && depthOf(obstacle) <= floor ? "move-denied" : null;
+  const obstacle = keptDepth === 0 ? null : targetOf(rules.tree, key).obstacle;
+  return obstacle !== null && depthOf(obstacle) <= keptDepth ? "move-denied" : null;
 }
 
 function holds(rules: Rules, compare: Compare): boolean {

@@ -100,7 +100,7 @@ export class TxnWriter {
     this.#keysLeft -= prevKvs.length;
     const { nodes, deleted } = this.#select(request);
     assert(!wantsPrevious || prevKvs.length === deleted, "the key counts of directories match their keys");
-    this.#group.remove("delete", nodes, request.floor ?? 0);
+    this.#group.remove("delete", nodes, request.keptDepth ?? 0);
     return { header: this.#header(), deleted, prevKvs };
   }
 
@@ -119,7 +119,8 @@ export class TxnWriter {
       if (totalKeys <= KEYS_DELETED_SINGLY_MAX || totalFiles > totalKeys) return false;
       // The directory's own value sorts before its other keys, so the range may have started after it.
       const own = valueFileOf(directory);
-      if ((own !== null && !valueFiles.has(own)) || depthOf(directory) <= (request.floor ?? 0)) return false;
+      if ((own !== null && !valueFiles.has(own)) || depthOf(directory) <= (request.keptDepth ?? 0))
+        return false;
       deleted += keysBelow(directory);
       return nodes.push(directory) > 0;
     };

@@ -95,7 +95,7 @@ export class ChangeIndex {
     return { from: last + 1, through: last, work };
   }
 
-  /** Drops the blocks that end before the log's new start. Hot path. */
+  /** Drops the blocks that end before the log's new start. */
   evictBefore(startIndex: number): void {
     if (startIndex < this.#evictedBefore + BLOCK_INDEXES) return;
     this.#evictedBefore = blockStartOf(startIndex);
@@ -144,7 +144,7 @@ class Block {
   sizeBytes: number = BYTES.block;
   readonly #names: string[] = [];
   /** Twice the distance of the entry's event from `start`, plus 1 for an update. */
-  readonly #marks: number[] = [];
+  readonly #postings: number[] = [];
   /** The positions of the entries, sorted by name. */
   readonly #order: number[] = [];
 
@@ -160,7 +160,7 @@ class Block {
     let sizeBytes = 0;
     for (const name of namesOfEvent(event)) {
       this.#order.push(this.#names.push(name) - 1);
-      this.#marks.push(2 * (etcdIndex - this.start) + Number(isUpdate));
+      this.#postings.push(2 * (etcdIndex - this.start) + Number(isUpdate));
       sizeBytes += BYTES.entry + (name === node.key ? 0 : BYTES.name + name.length);
     }
     this.sizeBytes += sizeBytes;
@@ -181,9 +181,9 @@ class Block {
       const end = (this.#names[this.#order[start] ?? -1] ?? high) < high ? this.#positionOf(high) : start;
       found.work += 1 + Math.floor((end - start) / ENTRIES_PER_WORK);
       for (let at = start; at < end; at++) {
-        const mark = this.#marks[this.#order[at]!]!;
-        const index = this.start + (mark >> 1);
-        if (index < from || (!wantsUpdates && (mark & 1) === 1)) continue;
+        const posting = this.#postings[this.#order[at]!]!;
+        const index = this.start + (posting >> 1);
+        if (index < from || (!wantsUpdates && (posting & 1) === 1)) continue;
         found.first = Math.min(found.first, index);
         found.last = Math.max(found.last, index);
         found.count++;

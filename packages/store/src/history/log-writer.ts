@@ -1,5 +1,5 @@
 // Writes a frozen change log as the rows of log-rows.ts. A value is written only where the tree and the key's preceding
-// row do not have it. Hot path: each snapshot has tens of thousands of events.
+// row do not have it. Each snapshot has tens of thousands of events.
 
 import { storedValueOf } from "../binary-extern.ts";
 import type { StoredValue } from "../binary-value.ts";

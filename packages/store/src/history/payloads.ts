@@ -1,4 +1,4 @@
-// Accounts for the large parts of events, and chooses which to drop first. Hot path for large values.
+// Accounts for the large parts of events, and chooses which to drop first.
 //
 // Payloads are totalled in a tree that follows their keys. A search descends to the heaviest child at each level, so
 // twenty busy keys in one directory give way before a single larger payload in another. The values in the v2 history

@@ -1,5 +1,5 @@
 // Summarizes any number of changed names as a bounded list of ranges. A summary may cover more than has changed, or give
-// a later revision, but never less. Hot path.
+// a later revision, but never less.
 //
 // If the list is full, neighbours merge only where it is crowded, and the most similar ones first. Generated names, such
 // as those of a lock's contenders, therefore merge with each other long before they cover another directory.

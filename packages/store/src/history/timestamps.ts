@@ -36,7 +36,7 @@ export class Timestamps {
     else numbers.push(index, unixMs);
   }
 
-  /** Evicts the timestamps with a lower index. Hot path. */
+  /** Evicts the timestamps with a lower index. */
   evictBefore(index: number): void {
     while (this.#start < this.#numbers.length && this.#numbers[this.#start]! < index) this.shift();
   }

@@ -1,5 +1,5 @@
 // Remembers the changes that leave no revision in the tree, after the change log has evicted them. Nearly all are
-// deletes. A tombstone has one of the names in names.ts. Hot path.
+// deletes. A tombstone has one of the names in names.ts.
 //
 // Tombstones are collected in batches, each with a summary of everything up to its end. The summary as of any revision in
 // the log is then that of one batch, plus a part of the next one. From feature level 3 on, snapshots need only the

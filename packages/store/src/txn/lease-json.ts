@@ -5,24 +5,24 @@ import { quoteStored } from "../quote-json.ts";
 import type { Lease } from "./lease-table.ts";
 
 /** Serializes a lease. */
-export function leaseToJson({ id, ttl, deadlineMs, owner, floor }: Lease): string {
+export function leaseToJson({ id, ttl, deadlineMs, owner, keptDepth }: Lease): string {
   const ownerJson = owner === null ? "null" : quoteStored(owner);
-  const floorJson = floor === undefined ? "" : `,"Floor":${floor}`;
-  return `{"ID":${quoteStored(id)},"TTL":${ttl},"Deadline":${deadlineMs},"Owner":${ownerJson}${floorJson}}`;
+  const keptDepthJson = keptDepth === undefined ? "" : `,"Floor":${keptDepth}`;
+  return `{"ID":${quoteStored(id)},"TTL":${ttl},"Deadline":${deadlineMs},"Owner":${ownerJson}${keptDepthJson}}`;
 }
 
 /** Parses a lease. */
 export function readLease(reader: JsonReader): Lease {
   const lease = { id: "", ttl: 0, deadlineMs: 0, owner: null as string | null };
-  let floor = null as number | null;
+  let keptDepth = null as number | null;
   reader.object((name) => {
     if (name === "ID") lease.id = reader.string();
     else if (name === "TTL") lease.ttl = reader.integer();
     else if (name === "Deadline") lease.deadlineMs = reader.integer();
     else if (name === "Owner") lease.owner = reader.acceptNull() ? null : reader.string();
-    else if (name === "Floor") floor = reader.integer();
+    else if (name === "Floor") keptDepth = reader.integer();
     else reader.skip();
   });
   if (lease.id === "") throw reader.error("E_SHAPE", "a lease without an ID");
-  return floor === null ? lease : { ...lease, floor };
+  return keptDepth === null ? lease : { ...lease, keptDepth };
 }

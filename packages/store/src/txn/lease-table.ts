@@ -21,12 +21,12 @@ export interface Lease {
    *
    * @internal
    */
-  readonly floor?: number;
+  readonly keptDepth?: number;
 }
 
-/** Reports whether the v3 API has granted a lease. The data format marks that only by the presence of `floor`. */
-export function isV3Lease(lease: Lease | null | undefined): lease is Lease & { readonly floor: number } {
-  return lease?.floor !== undefined;
+/** Reports whether the v3 API has granted a lease. The data format marks that only by the presence of `keptDepth`. */
+export function isV3Lease(lease: Lease | null | undefined): lease is Lease & { readonly keptDepth: number } {
+  return lease?.keptDepth !== undefined;
 }
 
 const NO_FILES: ReadonlySet<StoreNode> = new Set();

@@ -56,15 +56,19 @@ export interface LeasedFile {
   readonly path: string;
 }
 
-/** Removes files as one event group. `floor` is that of their lease. */
+/** Removes files as one event group. `keptDepth` is that of their lease. */
 type RemoveFiles = (
   action: "delete" | "expire",
   files: readonly LeasedFile[],
-  floor: number | undefined,
+  keptDepth: number | undefined,
 ) => void;
 
-/** Like `RemoveFiles`, for any number of files. It empties their list, and returns the directories that `floor` has kept. */
-type RemoveV3Files = (action: "delete" | "expire", files: StoreNode[], floor: number) => readonly StoreNode[];
+/** Like `RemoveFiles`, for any number of files. It empties their list, and returns the directories that `keptDepth` has kept. */
+type RemoveV3Files = (
+  action: "delete" | "expire",
+  files: StoreNode[],
+  keptDepth: number,
+) => readonly StoreNode[];
 
 /** The longest TTL that a restore gives a file, in seconds. It keeps the expiration within 64-bit nanoseconds. */
 const RESTORED_TTL_MAX = 2 ** 31 - 1;
@@ -180,14 +184,16 @@ export class Leases {
    *
    * @internal
    */
-  grantFlat(id: string, ttl: number, owner: string | null, floor: number): Lease | "lease-exists" {
-    return this.#tree().leases.leases.has(id) ? "lease-exists" : this.#start(id, ttl, owner, floor);
+  grantFlat(id: string, ttl: number, owner: string | null, keptDepth: number): Lease | "lease-exists" {
+    return this.#tree().leases.leases.has(id) ? "lease-exists" : this.#start(id, ttl, owner, keptDepth);
   }
 
   /** Restarts a lease's TTL. This also saves a lease that is overdue but has not been removed yet. */
   renew(id: string, user: string | null): Lease | LeaseFailure {
     const lease = this.get(id, user);
-    return lease === null ? "lease-not-found" : this.#start(lease.id, lease.ttl, lease.owner, lease.floor);
+    return lease === null
+      ? "lease-not-found"
+      : this.#start(lease.id, lease.ttl, lease.owner, lease.keptDepth);
   }
 
   /** Removes a lease and deletes its files. */
@@ -233,11 +239,11 @@ export class Leases {
     tree.leases.clockMs = 0;
   }
 
-  #start(id: string, ttl: number, owner: string | null, floor: number | undefined): Lease {
+  #start(id: string, ttl: number, owner: string | null, keptDepth: number | undefined): Lease {
     const table = this.#tree().leases;
     const deadlineMs = table.clockMs + ttl * 1_000 + LEASE_LIMITS.tickMs;
     const lease =
-      floor === undefined ? { id, ttl, deadlineMs, owner } : { id, ttl, deadlineMs, owner, floor };
+      keptDepth === undefined ? { id, ttl, deadlineMs, owner } : { id, ttl, deadlineMs, owner, keptDepth };
     table.put(lease);
     return lease;
   }
@@ -248,9 +254,9 @@ export class Leases {
     const fileCount = table.filesOf(lease.id).size;
     if (isV3Lease(lease) && this.#removeV3Files !== undefined) {
       const files = inKeyOrder(table.takeFiles(lease.id));
-      for (const directory of this.#removeV3Files(action, files, lease.floor))
+      for (const directory of this.#removeV3Files(action, files, lease.keptDepth))
         this.onDirectoryKept?.(pathOf(directory), lease.owner);
-    } else if (fileCount > 0) this.#removeFiles(action, this.#sortedFiles(lease.id), lease.floor);
+    } else if (fileCount > 0) this.#removeFiles(action, this.#sortedFiles(lease.id), lease.keptDepth);
     table.delete(lease);
     return fileCount;
   }

@@ -155,7 +155,7 @@ export class MixedClients {
   async v3Grant(attempt: Attempt): Promise<Outcome<unknown>> {
     const { world, log } = this.#context;
     const granted = await this.#shared.leases.acquire(attempt, async (server, context) => {
-      const request = { id: null, ttl: 2 + (attempt.variant % 2), floor: 0 };
+      const request = { id: null, ttl: 2 + (attempt.variant % 2), keptDepth: 0 };
       return (await server.v3.grant(request, null, context)).lease;
     });
     if (granted.kind !== "ok") return granted;

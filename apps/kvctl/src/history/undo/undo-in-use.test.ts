@@ -258,7 +258,7 @@ test.each<[string, () => Promise<unknown>]>([
 });
 
 const grantToOther = {
-  v3: async () => (await member.server.v3.grant({ id: null, ttl: 600, floor: 0 }, "other")).lease.id,
+  v3: async () => (await member.server.v3.grant({ id: null, ttl: 600, keptDepth: 0 }, "other")).lease.id,
   kv: async () => (await member.server.leases.grant(600, "other")).id,
 };
 

@@ -1,4 +1,4 @@
-// Receives one response from undici. Hot path: it implements undici's handler interface directly, because
+// Receives one response from undici. It implements undici's handler interface directly, because
 // `Dispatcher.request` creates a Readable, an async resource and an abort listener for each request.
 
 import type { Cancellation } from "../sender.ts";

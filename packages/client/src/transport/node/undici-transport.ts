@@ -1,4 +1,4 @@
-// The transport for Node.js. Hot path.
+// The transport for Node.js.
 
 import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";

@@ -1,4 +1,4 @@
-// The entry kind of transactions and lease operations. Hot path.
+// The entry kind of transactions and lease operations.
 
 import { changeOf } from "../changes.ts";
 import type { EntryKind, GuardedWrite } from "../entry-kind.ts";

@@ -1,4 +1,4 @@
-// The entry kind of etcd's v2 requests. Hot path.
+// The entry kind of etcd's v2 requests.
 
 import { formatTimestamp } from "@kv/store";
 import { changeOf, type Change } from "../changes.ts";

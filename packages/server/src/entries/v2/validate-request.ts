@@ -1,7 +1,5 @@
 // Validates and normalizes a request before it is proposed. The proposing member applies the request object, while
 // its peers and a later replay decode the entry, so the object must equal what its bytes decode to.
-//
-// Hot path: one call per write.
 
 import { bytesToText, ErrorCode, EtcdError, textToBytes } from "@kv/store";
 import { expandedPathBytes } from "../write-cost.ts";

@@ -58,7 +58,7 @@ test("decodes what it encodes, as protobuf, as JSON and as an entry", () => {
 
 test("keeps the bytes of an entry, which needs feature level 2", () => {
   const success = [
-    { requestPut: { ...PUT_REQUEST.empty(), key: "k", value: "v", lease: "0000000000000007", floor: 2 } },
+    { requestPut: { ...PUT_REQUEST.empty(), key: "k", value: "v", lease: "0000000000000007", keptDepth: 2 } },
   ];
   const parts = {
     txn: { compare: [], success, failure: [] },
@@ -74,7 +74,7 @@ test("keeps the bytes of an entry, which needs feature level 2", () => {
   expect(decodeEntry(entry.subarray(0, -1))).toBeNull();
 });
 
-test("ignores a floor that a client sends", () => {
+test("ignores a kept depth that a client sends", () => {
   const put = Buffer.from([0x0a, 1, 0x6b, 0xa0, 0x06, 5]);
 
   expect(decodeMessage(PUT_REQUEST, put, DEFAULT_LIMITS)).toStrictEqual({ ...PUT_REQUEST.empty(), key: "k" });

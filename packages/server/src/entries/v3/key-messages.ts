@@ -193,7 +193,7 @@ export const TXN_REQUEST: Schema<FlatTxn> = txnRequest(PUT_REQUEST, DELETE_RANGE
 /** A transaction in a raft entry. Its writes have a field that a client must not be able to set. */
 export const ENTRY_TXN: Schema<FlatTxn> = txnRequest(
   message(
-    { ...PUT_FIELDS, floor: [100, "int"] },
+    { ...PUT_FIELDS, keptDepth: [100, "int"] },
     {
       empty: () => ({
         key: "",
@@ -202,9 +202,9 @@ export const ENTRY_TXN: Schema<FlatTxn> = txnRequest(
         prevKv: false,
         ignoreValue: false,
         ignoreLease: false,
-        floor: 0,
+        keptDepth: 0,
       }),
-      write(writer, { key = "", value = "", lease = null, prevKv, ignoreValue, ignoreLease, floor = 0 }) {
+      write(writer, { key = "", value = "", lease = null, prevKv, ignoreValue, ignoreLease, keptDepth = 0 }) {
         if (key !== "") writer.byteString(1, key);
         if (value !== "") writer.value(2, value);
         if (lease !== null) writer.oneofNumber(3, leaseNumberOf(lease));
@@ -212,11 +212,11 @@ export const ENTRY_TXN: Schema<FlatTxn> = txnRequest(
           .flag(4, prevKv === true)
           .flag(5, ignoreValue === true)
           .flag(6, ignoreLease === true)
-          .number(100, floor);
+          .number(100, keptDepth);
       },
     },
   ),
-  message({ ...DELETE_FIELDS, floor: [100, "int"] }),
+  message({ ...DELETE_FIELDS, keptDepth: [100, "int"] }),
 );
 
 const RESPONSE_OP = message<ResponseOp>({

@@ -109,7 +109,7 @@ test("a request that its proposer applies without decoding equals its decoded en
     prevKv: fc.boolean(),
     ignoreValue: fc.boolean(),
     ignoreLease: fc.boolean(),
-    floor: fc.nat(5),
+    keptDepth: fc.nat(5),
   });
   const user = fc.option(fc.record({ name: anyText }), { nil: undefined });
   let verbatimCount = 0;

@@ -1,4 +1,4 @@
-// Lists the possible outcomes of a v3 transaction for the admission gate. Hot path.
+// Lists the possible outcomes of a v3 transaction for the admission gate.
 
 import type { Store } from "@kv/store";
 import { operationsOf, valuePathIn } from "@kv/store/internal";

@@ -28,7 +28,7 @@ const ENTRY_LIMITS = { depth: 1_024, items: Number.POSITIVE_INFINITY };
 
 const SPARE_RATIO_MAX = 1.02;
 
-const GRANT = message<V3Grant>({ id: [1, "lease"], ttl: [2, "int"], floor: [3, "int"] });
+const GRANT = message<V3Grant>({ id: [1, "lease"], ttl: [2, "int"], keptDepth: [3, "int"] });
 const USER = message<{ name: string }>({ name: [1, "string"] });
 const GUARD = message<V3Guard>({ path: [1, "bytes"], modifiedIndex: [2, "int"] });
 

@@ -14,8 +14,8 @@ export interface V3Grant {
   readonly id: string | null;
   /** In seconds. */
   readonly ttl: number;
-  /** See `Lease.floor`. */
-  readonly floor: number;
+  /** See `Lease.keptDepth`. */
+  readonly keptDepth: number;
 }
 
 /** The store path must exist, and have `modifiedIndex` unless that is 0. */

@@ -1,4 +1,4 @@
-// The audit log: a JSON line for each write, denial and administrative action. Hot path.
+// The audit log: a JSON line for each write, denial and administrative action.
 //
 // It wraps the whole client handler and records every request that is not a read, so a new route is covered by
 // default. Handlers only add keys or exempt heartbeats (../../auth/audit-record.ts). It reads no body, query or

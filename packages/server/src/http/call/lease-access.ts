@@ -1,5 +1,4 @@
-// Decides who may attach keys to a lease, renew it, revoke it and see its keys, for /kv/ and the v3 API. Hot path:
-// `authorizeRenewal`.
+// Decides who may attach keys to a lease, renew it, revoke it and see its keys, for /kv/ and the v3 API.
 
 import { ErrorCode, EtcdError, type Lease } from "@kv/store";
 import { isV3Lease } from "@kv/store/internal";

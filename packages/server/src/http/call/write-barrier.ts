@@ -1,4 +1,4 @@
-// Brings a member's accounts up to date before it authorizes a write whose entry has no guards. Hot path.
+// Brings a member's accounts up to date before it authorizes a write whose entry has no guards.
 
 import { NONE } from "@kv/raft";
 import type { RequestContext, Server } from "../../api/server-api.ts";

@@ -1,5 +1,5 @@
 // Percent-decoding of queries and forms, compatible with Go. Input has one character per byte. In the
-// output, bytes that are not valid UTF-8 become lone surrogates. Hot path.
+// output, bytes that are not valid UTF-8 become lone surrogates.
 
 import { isUtf8 } from "node:buffer";
 import { bytesToText } from "@kv/store";

@@ -8,7 +8,7 @@ import { ManualClock } from "../../../test/support/manual-clock.ts";
 import { RawConnection } from "../../../test/support/http/raw-connection.ts";
 import { silentLogger } from "../../../test/support/http/silent-logger.ts";
 import { SMUGGLING_VECTORS } from "../../../test/support/http/smuggling-vectors.ts";
-import { Admission } from "./admission.ts";
+import { RequestScheduler } from "./request-scheduler.ts";
 import { WriteBatcher } from "./kv/write-batcher.ts";
 import { Deadlines, SWEEP_INTERVAL_MS } from "./kv/deadlines.ts";
 import type { Listener } from "./engine.ts";
@@ -92,7 +92,7 @@ function connectionOn(socket: FakeSocket): KvConnection {
     warnings: new WarningLimiter(silentLogger, clock),
     deadlines: new Deadlines(clock),
     batcher: new WriteBatcher(),
-    admission: new Admission(),
+    requestScheduler: new RequestScheduler(),
     isLeaving: false,
     isClosing: false,
   };

@@ -1,4 +1,4 @@
-// Parses the target of a request line. Hot path.
+// Parses the target of a request line.
 
 import { decodePath, findBadEscape } from "./url-escapes.ts";
 
@@ -17,10 +17,10 @@ export interface Target {
 export function parseTarget(url: string): Target | null {
   const start = url.startsWith("/") ? 0 : pathStart(url);
   if (start < 0) return null;
-  const mark = url.indexOf("?", start);
-  const rawPath = url.slice(start, mark < 0 ? url.length : mark);
+  const queryAt = url.indexOf("?", start);
+  const rawPath = url.slice(start, queryAt < 0 ? url.length : queryAt);
   if (findBadEscape(rawPath) >= 0) return null;
-  return { rawPath, path: decodePath(rawPath), query: mark < 0 ? "" : url.slice(mark + 1) };
+  return { rawPath, path: decodePath(rawPath), query: queryAt < 0 ? "" : url.slice(queryAt + 1) };
 }
 
 /** Returns the offset of the path in an absolute http or https URL, or -1. Only proxies send this form. */

@@ -127,11 +127,11 @@ export class Upload implements Uploader {
       if (sizeBytes >= BUDGETED_BODY_BYTES) this.#growBacklog(Math.max(sizeBytes, this.#declaredBytes()));
       this.#chunks.push(chunk);
       if (sizeBytes < LARGE_BODY_BYTES) continue;
-      const admitted = uploadBudget.reserve(this, sizeBytes - this.#reservedBytes);
+      const granted = uploadBudget.reserve(this, sizeBytes - this.#reservedBytes);
       this.#reservedBytes = sizeBytes;
-      if (admitted === null) continue;
+      if (granted === null) continue;
       const startMs = performance.now();
-      await admitted;
+      await granted;
       pausedMs += performance.now() - startMs;
     }
     const body = join(this.#chunks.splice(0));

@@ -100,10 +100,10 @@ async function remove(
   modRevision: number | null,
 ): Promise<Written> {
   const key = keyOfStorePath(home) ?? "";
-  const floor = clientKey(home).split("/").length - 2;
+  const keptDepth = clientKey(home).split("/").length - 2;
   const compare =
     modRevision === null ? [] : [{ ...COMPARE.empty(), key, target: CompareTarget.MOD, modRevision }];
-  const success = [{ requestDeleteRange: { key, rangeEnd: "", prevKv: false, floor } }];
+  const success = [{ requestDeleteRange: { key, rangeEnd: "", prevKv: false, keptDepth } }];
   const result = await v3?.commit({ compare, success, failure: [] }, null, call.request);
   const modifiedIndex = result?.header.revision ?? 0;
   if (result?.responses[0]?.responseDeleteRange?.deleted === 1) return { isCreated: false, modifiedIndex };

@@ -1,5 +1,5 @@
 // Holds requests until the member is ready. Neither the body nor the permissions are examined before then.
-// Hot path: once ready, it costs one field read.
+// Once ready, it costs one field read.
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import type { ReadinessLevel, Readiness } from "../../api/server-api.ts";

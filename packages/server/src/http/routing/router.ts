@@ -63,7 +63,7 @@ async function serve(
   try {
     // The key is noted first, so that a wrong password is recorded with it.
     if (call.param.startsWith("/")) auditOf(request)?.addKey(cleanPath(call.param));
-    if (authorizer.isEnabled) await admit(route, call);
+    if (authorizer.isEnabled) await checkAccess(route, call);
     // Without auth, the check allows everything, but names the keys for the audit log.
     if (route.authorize) call.authorize(() => route.authorize?.(call));
     if (route.handle === null) throw new KvError(KvErrorCode.Unsupported, `${route.method} ${route.path}`);
@@ -80,7 +80,7 @@ async function serve(
       } catch (error) {
         rejectBody(error, format);
       }
-      if (authorizer.isEnabled) await admit(route, call); // permissions may have been revoked during the upload
+      if (authorizer.isEnabled) await checkAccess(route, call); // permissions may have been revoked during the upload
     }
     const { handle } = route;
     if (route.access === "root" && route.method !== "GET") await call.confirmAccess();
@@ -102,7 +102,7 @@ async function serve(
 }
 
 /** Rejects a caller that cannot be allowed, whatever keys its request names. */
-async function admit({ access, authorize }: Route, call: RouteCall): Promise<void> {
+async function checkAccess({ access, authorize }: Route, call: RouteCall): Promise<void> {
   if (access === "public") return;
   const caller = await call.authenticate();
   // A small body uses no upload budget. It is left to the handler, which logs the denied key.

@@ -91,7 +91,7 @@ test.each(METHODS.filter(([, { paths }]) => paths.length > 0))(
     const reset = async ({ owner, leased }: Case, keys: readonly string[]) => {
       for (const { id } of server.leases.local.all()) await server.leases.revoke(id, null);
       await v3.post("/kv/deleterange", { key: "\0", range_end: "\0" }, root);
-      await server.v3.grant({ id: "0000000000000001", ttl: LEASE_TTL, floor: 9 }, owner);
+      await server.v3.grant({ id: "0000000000000001", ttl: LEASE_TTL, keptDepth: 9 }, owner);
       const before = server.etcdIndex + 1;
       const success = keys.map((key) => put(key, { value: secretOf(key), lease: Number(key === leased) }));
       expect(await v3.post("/kv/txn", { success }, root)).toMatchObject({ status: 200 });

@@ -213,7 +213,8 @@ async function steppedMember(role: string) {
     await remove("/", "0");
     const ids = ["1", "2"].map((id) => id.padStart(16, "0"));
     for (const id of ids)
-      if (server.leases.local.get(id, null) === null) await server.v3.grant({ id, ttl: 600, floor: 9 }, null);
+      if (server.leases.local.get(id, null) === null)
+        await server.v3.grant({ id, ttl: 600, keptDepth: 9 }, null);
     for (let at = 0; at < QUEUE.length; at += 128) await putAll(QUEUE.slice(at, at + 128), ids[0]!);
     await putAll(["/alice/small/1"], null);
     clock.advance(10); // a renewal then needs no timer

@@ -124,7 +124,7 @@ test("a lagging member catches up before it judges another user's lease", async 
   const barrier = vi.spyOn(server, "readBarrier");
 
   barrier.mockImplementationOnce(
-    async () => void (await server.v3.grant({ id: ID, ttl: 60, floor: 0 }, "root")),
+    async () => void (await server.v3.grant({ id: ID, ttl: 60, keptDepth: 0 }, "root")),
   );
   expect(await v3.post("/lease/keepalive", { ID: 1 }, alice)).toMatchObject({ result: { TTL: "60" } });
   barrier.mockImplementationOnce(
@@ -156,7 +156,7 @@ test.each([false, true])(
   async (isReused) => {
     const { v3, alice } = await V3Client.withUsers();
     const { server } = v3.api;
-    const grant = (owner: string) => server.v3.grant({ id: ID, ttl: 60, floor: 0 }, owner);
+    const grant = (owner: string) => server.v3.grant({ id: ID, ttl: 60, keptDepth: 0 }, owner);
     if (isReused) await grant("bob");
     vi.spyOn(server.leases, "renew").mockImplementationOnce(async (id, user) => {
       if (isReused) await server.leases.revoke(ID, null);

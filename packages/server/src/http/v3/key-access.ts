@@ -1,4 +1,4 @@
-// Checks a caller's permissions for v3 keys and ranges, and names them as paths in the logs. Hot path.
+// Checks a caller's permissions for v3 keys and ranges, and names them as paths in the logs.
 
 import {
   operationsOf,
@@ -9,13 +9,13 @@ import {
   type RequestOp,
 } from "@kv/store/internal";
 import type { AuditRecord } from "../../auth/audit-record.ts";
-import { mayReadRange, putFloorOf, writeFloorOf } from "../../auth/key-ranges.ts";
+import { mayReadRange, putKeptDepthOf, writeKeptDepthOf } from "../../auth/key-ranges.ts";
 import type { KeyAccess } from "../../auth/role.ts";
 import type { Caller } from "../call/caller.ts";
 import { auditedText } from "../call/audit-log.ts";
 
 /**
- * Checks both branches of a transaction, and returns it with the floor of each write.
+ * Checks both branches of a transaction, and returns it with the kept depth of each write.
  *
  * A write permission also reveals whether its keys exist, as it does in /v2: through the count of a delete, and the
  * failure of `ignore_value`.
@@ -27,7 +27,7 @@ export function authorizeTxn(caller: Caller, txn: FlatTxn): FlatTxn {
   for (const compare of txn.compare) requireRead(caller, compare);
   const authorize = ({ requestRange, requestPut, requestDeleteRange, requestTxn }: RequestOp): RequestOp => {
     if (requestTxn !== undefined) return { requestTxn: authorizeTxn(caller, requestTxn) };
-    if (requestPut !== undefined) return { requestPut: confined(caller, requestPut, putFloorOf) };
+    if (requestPut !== undefined) return { requestPut: confined(caller, requestPut, putKeptDepthOf) };
     if (requestDeleteRange !== undefined) return { requestDeleteRange: confined(caller, requestDeleteRange) };
     if (requestRange !== undefined) requireRead(caller, requestRange);
     return { requestRange };
@@ -43,12 +43,12 @@ function requireRead(caller: Caller, range: KeyRange): void {
 function confined<T extends Write & { readonly prevKv: boolean }>(
   caller: Caller,
   write: T,
-  floorOf = writeFloorOf,
+  keptDepthOf = writeKeptDepthOf,
 ): T {
   const range = rangeOf(write);
-  const floor = floorOf(caller.identity, range) ?? caller.deny(accessOf(range, true));
+  const keptDepth = keptDepthOf(caller.identity, range) ?? caller.deny(accessOf(range, true));
   if (write.prevKv) requireRead(caller, range);
-  return { ...write, floor };
+  return { ...write, keptDepth };
 }
 
 /** A put or a delete. */

@@ -119,14 +119,14 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
       return stream;
     }
     call.needsQuorum = method.isLocal !== true;
-    const admittedAt = deps.server.etcdIndex;
-    if (deps.authorizer.isEnabled) await call.retrying(() => admit(method, call));
+    const authorizedAt = deps.server.etcdIndex;
+    if (deps.authorizer.isEnabled) await call.retrying(() => checkAccess(method, call));
     const input = await readRequest(method, call, method.hasRaisedLimits ? deps.v3.limits() : DEFAULT_LIMITS);
     call.holdInput(heapBytesOf(method.request, input) - FREE_INPUT_BYTES.unary);
     const response = await call.retrying(() =>
       // Permissions may have been revoked during the upload, unless the store has not changed.
-      deps.authorizer.isEnabled && deps.server.etcdIndex !== admittedAt
-        ? admit(method, call).then(() => method.handle(call, input))
+      deps.authorizer.isEnabled && deps.server.etcdIndex !== authorizedAt
+        ? checkAccess(method, call).then(() => method.handle(call, input))
         : method.handle(call, input),
     );
     if (isLarge(method.response, response)) {
@@ -153,12 +153,12 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
 }
 
 async function openBody(method: StreamMethod, call: V3Call, deps: V3Deps): Promise<Body> {
-  if (deps.authorizer.isEnabled) await admit(method, call);
+  if (deps.authorizer.isEnabled) await checkAccess(method, call);
   const body = await method.open(call, authorized(call, await readBatches(method, call)));
   return method.respondsToEach === true && call.format !== GRPC_FORMAT ? started(body) : body;
 }
 
-async function admit({ access }: UnaryMethod | StreamMethod, call: V3Call): Promise<void> {
+async function checkAccess({ access }: UnaryMethod | StreamMethod, call: V3Call): Promise<void> {
   if (access === "public") return;
   const caller = await call.authenticate();
   if (mayBeLarge(call.request)) caller.requireAny("read", "write");

@@ -45,7 +45,7 @@ async function attempt(call: V3Call, txn: FlatTxn, deps: V3Deps): Promise<FlatTx
   let confined = txn;
   call.authorize((caller) => void (confined = authorizeTxn(caller, txn)));
   const isRanged = operations.some((op) => (op.requestRange ?? op.requestDeleteRange)?.rangeEnd);
-  if (isRanged) await admitResult(call, txn, deps);
+  if (isRanged) await reserveResult(call, txn, deps);
   const leases = call.caller.identity.isRoot ? [] : operations.flatMap((op) => op.requestPut?.lease ?? []);
   const user =
     leases.length > 0
@@ -72,15 +72,15 @@ async function attempt(call: V3Call, txn: FlatTxn, deps: V3Deps): Promise<FlatTx
 }
 
 /** Takes a slot for a large result. Ranges can grow during the wait, so it counts them again. */
-async function admitResult(call: V3Call, txn: FlatTxn, deps: V3Deps): Promise<void> {
-  for (let admittedCount = UNSLOTTED_KEYS_MAX; ;) {
+async function reserveResult(call: V3Call, txn: FlatTxn, deps: V3Deps): Promise<void> {
+  for (let reservedCount = UNSLOTTED_KEYS_MAX; ;) {
     // Even if counting needs no pause, a long call such as Observe is authorized again for each read of its range.
     const keyCount = await call.wait(runSliced(resultKeys(txn, deps), call.pace));
-    if (keyCount <= admittedCount) return;
+    if (keyCount <= reservedCount) return;
     const { index } = deps.local.store;
     await call.takeSlot(keyCount);
     if (deps.local.store.index === index) return;
-    admittedCount = keyCount * GROWTH_RATIO;
+    reservedCount = keyCount * GROWTH_RATIO;
   }
 }
 

@@ -3,7 +3,7 @@
 import type { Snapshot } from "@kv/raft";
 import type { SaveBatch, StableStorage } from "@kv/raft/node";
 
-/** Stable storage that records when each save starts. Hot path. */
+/** Stable storage that records when each save starts. */
 export class TimedSaves implements StableStorage {
   readonly #stable: StableStorage;
   readonly #now: () => number;

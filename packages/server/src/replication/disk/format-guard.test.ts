@@ -30,9 +30,9 @@ test.each<[string, Uint8Array | null, number, string[]]>([
       saveSnapshot: record("snapshot"),
       close: record("close"),
     },
-    markedLevel: 0,
+    formatLevel: 0,
     featureLevel: () => level,
-    onMark: () => calls.push("exclude peers"),
+    onRaise: () => calls.push("exclude peers"),
   });
   const entries = [{ type: EntryType.Normal, term: 1, index: 1, data }];
   const batch = { entries, hardState: null, snapshot: null, mustSync: true, isLone: false };

@@ -1,4 +1,4 @@
-// Marks the WAL with the data format of a feature level before the first entry of that level. Hot path.
+// Marks the WAL with the data format of a feature level before the first entry of that level.
 //
 // The cluster version and the snapshot's mark are not enough to stop older programs. An older kvd ignores the
 // version with --take-over-v3-data, the snapshot is written later, and a corrupt snapshot is skipped. Such a
@@ -19,39 +19,39 @@ const VERSION_START = Buffer.from(`\x12\x03PUT\x1a\x0a${VERSION_PATH}`, "latin1"
 export interface FormatGuardDeps {
   readonly storage: Pick<MemberStorage, keyof StableStorage | "raiseFormat">;
   /** The feature level that the WAL is already marked for. */
-  readonly markedLevel: number;
+  readonly formatLevel: number;
   /** Returns the applied feature level, which may come from a snapshot. */
   readonly featureLevel: () => number;
   /** Called before a format record is written. */
-  readonly onMark: (level: number) => void;
+  readonly onRaise: (level: number) => void;
 }
 
 /** A `StableStorage` wrapper that writes the format record when a batch first requires it. */
 export class FormatGuard implements StableStorage {
   readonly #deps: FormatGuardDeps;
-  #markedLevel: number;
+  #formatLevel: number;
 
   constructor(deps: FormatGuardDeps) {
     this.#deps = deps;
-    this.#markedLevel = deps.markedLevel;
+    this.#formatLevel = deps.formatLevel;
   }
 
   /** The level that the WAL is marked for. The record stays even if raft discards the entry that caused it. */
-  get markedLevel(): number {
-    return this.#markedLevel;
+  get formatLevel(): number {
+    return this.#formatLevel;
   }
 
   save(batch: SaveBatch): Promise<void> {
-    const { storage, featureLevel, onMark } = this.#deps;
-    if (this.#markedLevel === MAX_FEATURE_LEVEL) return storage.save(batch);
+    const { storage, featureLevel, onRaise } = this.#deps;
+    if (this.#formatLevel === MAX_FEATURE_LEVEL) return storage.save(batch);
     let required = featureLevel();
     for (const entry of batch.entries) required = Math.max(required, requiredLevel(entry));
-    if (required <= this.#markedLevel) return storage.save(batch);
+    if (required <= this.#formatLevel) return storage.save(batch);
     // An unsupported level stops the member when it is applied.
     const { level, walFormat } = levelInfo(Math.min(required, MAX_FEATURE_LEVEL));
     assert(level !== 0, "the marked level only rises");
-    this.#markedLevel = level;
-    onMark(level);
+    this.#formatLevel = level;
+    onRaise(level);
     return storage.raiseFormat(walFormat).then(() => storage.save(batch));
   }
 

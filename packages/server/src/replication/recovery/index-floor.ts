@@ -7,10 +7,10 @@
 // only the long one, and may have issued fencing tokens on it even if the data at hand has a small index. A cluster
 // therefore uses the short scale only if it is marked for it:
 //
-// - The members of a new cluster publish the mark with their attributes, which takes no additional index. A member
-//   that restarts or joins repeats the mark if any member has it. All backups of a cluster thus have one scale, even if
+// - The members of a new cluster publish the marker with their attributes, which takes no additional index. A member
+//   that restarts or joins repeats the marker if any member has it. All backups of a cluster thus have one scale, even if
 //   a member runs an older release for a while.
-// - A recovery drops the members' attributes, and stores the mark as a key.
+// - A recovery drops the members' attributes, and stores the marker as a key.
 
 import type { Store } from "@kv/store";
 import { MEMBERS } from "../../cluster/cluster.ts";
@@ -32,12 +32,12 @@ const INITIAL_VERSIONS_MAX = 3;
 /** The year 2162. A clock beyond it is wrong, and must not use up the safe integers. */
 const FLOOR_MAX = 2 ** 52;
 
-/** Marks an offline store for the short scale, which takes one index. An index on the long scale overrides the mark. */
+/** Marks an offline store for the short scale, which takes one index. An index on the long scale overrides the marker. */
 export function markShortScale(store: Store): void {
   store.set(SHORT_SCALE_PATH, { dir: false, value: "true", expiration: null, refresh: false });
 }
 
-/** Stores the members' mark as a key, and returns whether there is one. Call it before a recovery drops members. */
+/** Stores the members' marker as a key, and returns whether there is one. Call it before a recovery drops members. */
 export function keepShortScale(store: Store): boolean {
   const isShort = usesShortScale(store);
   if (isShort && store.peek(SHORT_SCALE_PATH) === null) markShortScale(store);
@@ -51,7 +51,7 @@ export function usesShortScale(store: Store): boolean {
   return storedAttributes(store).some((one) => parseJsonObject(one ?? "")?.["shortIndexScale"] === true);
 }
 
-/** Whether a member publishes the mark. It must have replayed its WAL and applied its own addition. */
+/** Whether a member publishes the marker. It must have replayed its WAL and applied its own addition. */
 export function publishesShortScale(store: Store): boolean {
   const all = storedAttributes(store);
   const isNew = all.every((one) => one === null) && store.index <= all.length + INITIAL_VERSIONS_MAX;

@@ -1,5 +1,5 @@
 // Tracks where the events of each watched key range are in the change log. A write visits only the ranges that it
-// touches. Store watchers cannot do this, because they match whole directories and miss refreshes. Hot path.
+// touches. Store watchers cannot do this, because they match whole directories and miss refreshes.
 
 import type { StoreEvent } from "@kv/store";
 import { boundsTouchedBy, type Bounds, type QuietKeys } from "@kv/store/internal";

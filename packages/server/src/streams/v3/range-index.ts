@@ -1,5 +1,5 @@
 // An interval tree of key ranges: a treap that is ordered by the ranges, in which each node knows the greatest end in
-// its subtree. A search takes logarithmic time for each result. Hot path.
+// its subtree. A search takes logarithmic time for each result.
 
 import { compareText } from "@kv/store";
 import type { Bounds } from "@kv/store/internal";

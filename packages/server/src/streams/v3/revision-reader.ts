@@ -1,5 +1,5 @@
 // Reads the changes of a key range from the change log, and encodes them. All watches share the recently read
-// revisions and the bytes of their events. Hot path.
+// revisions and the bytes of their events.
 
 import type { ChangeLog } from "@kv/store";
 import {

@@ -1,5 +1,5 @@
 // Accounts for the output of v3 watch calls that their clients have not read yet. What several calls send counts once,
-// and each call takes less at a time if many calls wait. Hot path.
+// and each call takes less at a time if many calls wait.
 
 /** The most that a call reads and sends in one step. Output of the `crowded` size is part of a stream's fixed cost. */
 export const STEP_BYTES = { usual: 65_536, crowded: 4_096 } as const;

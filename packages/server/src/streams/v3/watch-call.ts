@@ -1,5 +1,5 @@
 // The response body of one Watch call. It runs its session in scheduled steps, and only while the transport waits for a
-// chunk, so a client that does not read causes no work and no queue. Hot path.
+// chunk, so a client that does not read causes no work and no queue.
 
 import type { Outage } from "../../api/local-state.ts";
 import { etcdV3Error } from "../../errors/v3-error.ts";

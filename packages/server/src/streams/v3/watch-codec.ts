@@ -1,4 +1,4 @@
-// Encodes a watch response in parts, so that all watches share the bytes of an event. Hot path.
+// Encodes a watch response in parts, so that all watches share the bytes of an event.
 
 import { jsonOf } from "../../entries/v3/json-codec.ts";
 import { encodeFrame } from "../../entries/v3/protobuf.ts";

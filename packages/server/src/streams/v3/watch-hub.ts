@@ -1,4 +1,4 @@
-// Opens the streams of etcd's v3 Watch method, and passes the store's changes on to them. Hot path: `#onChange`.
+// Opens the streams of etcd's v3 Watch method, and passes the store's changes on to them.
 
 import type { StoreEvent } from "@kv/store";
 import type { LocalState } from "../../api/local-state.ts";

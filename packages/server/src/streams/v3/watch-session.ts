@@ -1,5 +1,5 @@
 // The protocol of one Watch call: it handles the client's requests in order, and sends the events of its watches.
-// Responses follow etcd 3.5.16. Hot path.
+// Responses follow etcd 3.5.16.
 
 import { compareText } from "@kv/store";
 import type { KeyChange, KeyRange } from "@kv/store/internal";

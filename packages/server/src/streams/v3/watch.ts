@@ -1,5 +1,5 @@
 // One v3 watch: a cursor in the change log. It queues no events, so a slow reader costs no memory, and is compacted
-// only if the log loses an event of its own range. Hot path.
+// only if the log loses an event of its own range.
 
 import { boundsOf, type KeyChange } from "@kv/store/internal";
 import { WatchFilterType, type WatchCreateRequest } from "../../entries/v3/watch-messages.ts";

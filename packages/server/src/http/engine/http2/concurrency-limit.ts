@@ -1,5 +1,5 @@
 // Decides the SETTINGS_MAX_CONCURRENT_STREAMS of a connection, so that a burst of calls waits in its client instead of
-// exceeding the stream budget or the upload backlog. Hot path.
+// exceeding the stream budget or the upload backlog.
 //
 //   announced limit = parked calls + allowance
 //

@@ -27,14 +27,14 @@ const MESSAGE_MAX_UNITS = 512;
 let lastHeaders = { fields: [] as HttpHeaders, block: encodeHeaders([[":status", "200"]]) };
 let lastTrailers = { fields: [] as HttpHeaders, block: encodeHeaders([]) };
 
-/** Encodes the headers of a response, whose status is always 200 in gRPC. Hot path. */
+/** Encodes the headers of a response, whose status is always 200 in gRPC. */
 export function headerBlockOf(fields: HttpHeaders): Uint8Array {
   if (fields !== lastHeaders.fields)
     lastHeaders = { fields, block: encodeHeaders([[":status", "200"], ...fields]) };
   return lastHeaders.block;
 }
 
-/** Encodes the trailers of a response. Hot path. */
+/** Encodes the trailers of a response. */
 export function trailerBlockOf(fields: HttpHeaders): Uint8Array {
   if (fields !== lastTrailers.fields) lastTrailers = { fields, block: encodeHeaders(fields) };
   return lastTrailers.block;
@@ -49,7 +49,7 @@ export function statusFields(code: number, message: string): HttpHeaders {
   ];
 }
 
-/** Returns the status code in a response's last fields. Hot path. */
+/** Returns the status code in a response's last fields. */
 export function codeIn(fields: HttpHeaders): number {
   for (const field of fields) if (field[0] === "grpc-status") return Number(field[1]);
   return GrpcCode.Unknown;

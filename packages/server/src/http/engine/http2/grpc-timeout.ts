@@ -1,4 +1,4 @@
-// Parses the `grpc-timeout` header. Hot path.
+// Parses the `grpc-timeout` header.
 
 const TIMEOUT = /^\d+[HMSmun]$/;
 

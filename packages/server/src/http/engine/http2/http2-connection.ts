@@ -1,6 +1,6 @@
 // Serves gRPC calls and plain requests on an HTTP/2 connection of the kv engine. Hot path.
 //
-// Input is parsed as admission allows, and the socket is paused meanwhile, so that a flood of frames of any kind waits
+// Input is parsed as the scheduler allows, and the socket is paused meanwhile, so that a flood of frames of any kind waits
 // in the client's TCP buffer and not in this process. Calls start after their slice of input has been parsed. Most of
 // them then have their whole message, and one that the same slice resets never runs.
 
@@ -75,7 +75,7 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   /** The calls that the current slice of input has opened, and the requests that it has added to. */
   #opened: StreamExchange[] = [];
   #received: StreamInput[] = [];
-  /** Calls that wait for admission. */
+  /** Calls that wait for the scheduler. */
   readonly #tasks = new TaskQueue({ order: "fifo" });
   /** The calls that are not over. A call that is reset counts until its handler returns. */
   #callCount = 0;
@@ -118,7 +118,8 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   read(chunk: Buffer): void {
     this.#session.append(chunk);
     if (this.#awaited === null) this.#await("ping", HEAD_TIME_MAX_MS);
-    while (!this.#isQueued && this.#session.canParse && this.context.admission.mayServe()) this.#parse();
+    while (!this.#isQueued && this.#session.canParse && this.context.requestScheduler.mayServe())
+      this.#parse();
     this.#enqueue();
   }
 
@@ -206,7 +207,7 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
     this.#await("close", this.socket.writableLength === 0 ? LINGER_MS : FLUSH_MAX_MS);
   }
 
-  admit(task: Task): void {
+  schedule(task: Task): void {
     this.#tasks.push(task);
     this.#enqueue();
   }
@@ -226,7 +227,7 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
     }
     if (this.#isQueued || (this.#tasks.isEmpty && !this.#session.canParse)) return;
     this.#isQueued = true;
-    this.context.admission.enqueue(this.#step, this.isNew);
+    this.context.requestScheduler.enqueue(this.#step, this.isNew);
   }
 
   /** Runs one task, or else parses more input. A connection thus gets the same share with any number of streams. */
@@ -247,10 +248,10 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
     if (!this.socket.destroyed) this.concurrency.update();
     for (let at = 0; at < opened.length; at++) {
       const exchange = opened[at]!;
-      // The slice's admission covers its first call.
-      if (at === 0 || exchange.destroyed || (!this.#isQueued && this.context.admission.mayServe()))
+      // The slice's permission to run covers its first call.
+      if (at === 0 || exchange.destroyed || (!this.#isQueued && this.context.requestScheduler.mayServe()))
         exchange.serve();
-      else this.admit(() => exchange.serve());
+      else this.schedule(() => exchange.serve());
     }
     for (const input of received) input.settle();
   }

@@ -67,7 +67,7 @@ export function queuesCalls(settings: Buffer): boolean {
 
 /**
  * Whether grpc-go measures the bandwidth with this PING, as in etcdctl 3.4.23 (grpc-go 1.33.3). It sends one after each
- * response, unless one is outstanding. Hot path.
+ * response, unless one is outstanding.
  */
 export function isBandwidthPing(payload: Buffer): boolean {
   return payload.readUInt32BE(0) === BANDWIDTH_PING;

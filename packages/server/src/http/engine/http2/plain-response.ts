@@ -1,4 +1,4 @@
-// The header blocks of responses to plain requests, which are those that are not gRPC calls. Hot path.
+// The header blocks of responses to plain requests, which are those that are not gRPC calls.
 
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { httpDate } from "../http-date.ts";

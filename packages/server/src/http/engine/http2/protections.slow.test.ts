@@ -233,7 +233,7 @@ test("aborts a call that is reset without an error code, although its request is
   await expect(aborted.promise).resolves.toBeUndefined();
 });
 
-test("starts one call of a connection for each admission", async () => {
+test("starts one call of a connection in each scheduled step", async () => {
   const handler = vi.fn<HttpHandler>(echo);
   const session = (await listen(handler)).dial();
   await roundTrip(session);

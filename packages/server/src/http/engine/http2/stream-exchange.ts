@@ -55,7 +55,7 @@ export interface StreamOwner extends InputOwner {
   /** The number of calls that wait for their handler's response. */
   pendingCount: number;
   /** Runs `task` when the scheduler has time for this connection. */
-  admit(task: () => void): void;
+  schedule(task: () => void): void;
   /** Called if a stream is dropped because the client does not read it. */
   onDropped(): void;
   /** Called once, when the stream has closed and the handler has returned. */
@@ -149,8 +149,8 @@ export class StreamExchange implements StreamListener, Expiring {
     return this.#stream.isClosed;
   }
 
-  admitted(): Promise<void> {
-    return new Promise((resolve) => this.#owner.admit(resolve));
+  scheduled(): Promise<void> {
+    return new Promise((resolve) => this.#owner.schedule(resolve));
   }
 
   park(): void {

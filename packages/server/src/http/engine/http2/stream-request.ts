@@ -1,4 +1,4 @@
-// The HttpRequest of an HTTP/2 stream. Hot path.
+// The HttpRequest of an HTTP/2 stream.
 
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
@@ -22,7 +22,7 @@ interface RequestStream extends ReaderOutput {
   readonly input: StreamInput;
   readonly signal: AbortSignal;
   /** Resolves when the scheduler has time for this connection. Await it before each expensive step. */
-  admitted(): Promise<void>;
+  scheduled(): Promise<void>;
 }
 
 /** A gRPC call or a plain request. Handlers and middleware see the headers that it would have in HTTP/1.1. */

@@ -1,4 +1,4 @@
-// Joins the chunks of a request body into one string. Hot path.
+// Joins the chunks of a request body into one string.
 
 /** Maximum size of the scratch buffer. Larger bodies are too rare to keep memory for. */
 const SCRATCH_MAX_BYTES = 1024 * 1024;

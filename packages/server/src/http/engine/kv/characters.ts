@@ -1,4 +1,4 @@
-// The character classes of HTTP (RFC 9110 §5.5 and §5.6.2). Hot path.
+// The character classes of HTTP (RFC 9110 §5.5 and §5.6.2).
 // The tests are false for NaN, which `charCodeAt` returns past the end.
 
 export const TAB = 0x09;

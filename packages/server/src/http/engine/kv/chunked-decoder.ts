@@ -1,6 +1,6 @@
 // Strict decoder for the chunked transfer coding (RFC 9112 §7.1). Sizes have at most eight hex digits, and
 // every line must end in CRLF. Extensions and trailers are size-limited and ignored. Quoted extensions are
-// rejected because parsers could disagree about them. Hot path.
+// rejected because parsers could disagree about them.
 //
 //   size ─CR LF→ data ─CR LF→ size … 0 ─CR LF→ (trailer ─CR LF→)* ─CR LF→ done
 

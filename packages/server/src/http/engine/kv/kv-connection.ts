@@ -10,7 +10,7 @@ import type { WarningLimiter } from "@kv/rafthttp";
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import { HttpBodyError } from "@kv/rafthttp/http";
 import type { Logger } from "../../../runtime/logger.ts";
-import type { Admission } from "../admission.ts";
+import type { RequestScheduler } from "../request-scheduler.ts";
 import { isV3Client } from "../http2/known-clients.ts";
 import { areSafe, writeStream, writeStreamHead, writeWhole } from "./response-writer.ts";
 import { MALFORMED } from "./chunked-decoder.ts";
@@ -55,7 +55,7 @@ export interface ConnectionContext {
   readonly warnings: WarningLimiter;
   readonly deadlines: Deadlines;
   readonly batcher: WriteBatcher;
-  readonly admission: Admission;
+  readonly requestScheduler: RequestScheduler;
   readonly http2?: ListenOptions["http2"];
   readonly limit?: ListenOptions["limit"];
   /** Whether the promise `http2.ready` is pending. */
@@ -85,10 +85,10 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
   #isEnded = false;
   #isPaused = false;
   #isAdvancing = false;
-  /** The next request is in `#input` and waits for admission. */
+  /** The next request is in `#input` and waits for the scheduler. */
   #isQueued = false;
-  /** The next request has passed admission. */
-  #isAdmitted = false;
+  /** The next request has been scheduled. */
+  #isScheduled = false;
   #isFirstRequest = true;
   /** The client waits for the server's side of the HTTP/2 handshake. */
   #isHeld = false;
@@ -181,37 +181,37 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
       this.#grpc.read(chunk);
       return;
     }
-    if (this.#input.size === 0 && this.#isIdle() && this.#admit() && this.#serveRepeat(chunk)) return;
+    if (this.#input.size === 0 && this.#isIdle() && this.#schedule() && this.#serveRepeat(chunk)) return;
     this.#input.append(chunk);
     this.#advance();
     const isBulky = this.#isQueued && this.#input.size >= BUDGETED_BODY_BYTES;
-    if (isBulky && !this.#context.admission.holdBody(this)) this.#serveQueued();
+    if (isBulky && !this.#context.requestScheduler.holdBody(this)) this.#serveQueued();
   }
 
   /** Serves `bytes` on the fast path if they repeat the previous GET with another path. */
   #serveRepeat(bytes: Buffer): boolean {
     if (!this.#repeats.serve(bytes, this.#output)) return false;
-    this.#isAdmitted = false;
+    this.#isScheduled = false;
     if (this.#output.isStuck) this.#updateReading();
     return true;
   }
 
   /** Whether the next request may be served now. If not, queues the connection. */
-  #admit(): boolean {
-    if (this.#isAdmitted) return true;
+  #schedule(): boolean {
+    if (this.#isScheduled) return true;
     if (this.#isQueued) return false;
-    const { admission } = this.#context;
-    this.#isAdmitted = admission.mayServe();
-    this.#isQueued = !this.#isAdmitted;
-    if (this.#isQueued) admission.enqueue(this.#serveQueued.bind(this), this.#isFirstRequest);
-    return this.#isAdmitted;
+    const { requestScheduler } = this.#context;
+    this.#isScheduled = requestScheduler.mayServe();
+    this.#isQueued = !this.#isScheduled;
+    if (this.#isQueued) requestScheduler.enqueue(this.#serveQueued.bind(this), this.#isFirstRequest);
+    return this.#isScheduled;
   }
 
   #serveQueued(): void {
     if (!this.#isQueued) return;
     this.#isQueued = false;
-    this.#context.admission.releaseBody(this);
-    this.#isAdmitted = true;
+    this.#context.requestScheduler.releaseBody(this);
+    this.#isScheduled = true;
     if (this.#isEnded || this.#output.isGone) return;
     if (this.#isIdle() && this.#serveRepeat(this.#input.view())) {
       this.#input.clear();
@@ -324,8 +324,8 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
       if (this.#isInputEnded) this.#end();
       return false;
     }
-    if (!this.#admit()) return false;
-    this.#isAdmitted = false;
+    if (!this.#schedule()) return false;
+    this.#isScheduled = false;
     const end = input.headEnd();
     const size = end === INCOMPLETE ? input.size : end - input.start;
     if (end === BARE_LINE_FEED || (end === INCOMPLETE && this.#isInputEnded)) {

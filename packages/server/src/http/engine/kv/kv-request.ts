@@ -1,4 +1,4 @@
-// The kv engine's HttpRequest. Headers, body, signal and remote address are computed lazily. Hot path.
+// The kv engine's HttpRequest. Headers, body, signal and remote address are computed lazily.
 
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";

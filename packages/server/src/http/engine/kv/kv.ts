@@ -6,7 +6,7 @@ import { createServer as createTlsServer, type TlsOptions } from "node:tls";
 import { WarningLimiter } from "@kv/rafthttp";
 import { ChurnMap } from "../../../runtime/churn-map.ts";
 import { systemClock, type Clock } from "../../../runtime/clock.ts";
-import { Admission } from "../admission.ts";
+import { RequestScheduler } from "../request-scheduler.ts";
 import { bind, type Shutdown } from "../bind.ts";
 import { Deadlines } from "./deadlines.ts";
 import { WriteBatcher } from "./write-batcher.ts";
@@ -40,15 +40,15 @@ export function kvEngineWith(clock: Timers): Engine<Required<Listener>> {
             ...SOCKET_OPTIONS,
             allowHalfOpen: false,
           });
-    const admission = new Admission();
-    admission.attach(server);
+    const requestScheduler = new RequestScheduler();
+    requestScheduler.attach(server);
     const context: ConnectionContext = {
       handler,
       logger: options.logger,
       warnings: new WarningLimiter(options.logger, systemClock),
       deadlines: new Deadlines(clock),
       batcher: new WriteBatcher(),
-      admission,
+      requestScheduler,
       http2: options.http2,
       limit: options.limit,
       holdsHttp2: options.http2?.ready !== undefined,
@@ -104,7 +104,7 @@ class KvConnections implements Shutdown {
   async close(graceMs: number): Promise<void> {
     this.#context.isLeaving = true;
     this.#context.isClosing = true;
-    this.#context.admission.close();
+    this.#context.requestScheduler.close();
     for (const [, connection] of this.#connections) connection.close();
     await this.#untilEmpty(graceMs);
     for (const [, connection] of this.#connections) connection.destroy();

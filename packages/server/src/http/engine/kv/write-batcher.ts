@@ -1,7 +1,7 @@
 // Batches socket writes across connections. Each write may wake a sleeping client, which on a busy machine
 // costs more than building the response, and clients that wake together run together. So while event-loop
 // iterations produce many responses, they are written back to back at the end of the iteration. Otherwise a
-// response is written immediately. Hot path.
+// response is written immediately.
 //
 //   iteration:   read, respond · read, respond · … · other callbacks │ write write write
 

@@ -1,5 +1,5 @@
 // HttpRequest on top of node:http. Most handlers need only the method, path and query, so the body, signal
-// and remote address are computed lazily. Hot path.
+// and remote address are computed lazily.
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";

@@ -1,5 +1,5 @@
 // Writes an HttpResponse through node:http with etcd's framing: Content-Length for short bodies, and chunked
-// encoding for long bodies and streams. Hot path.
+// encoding for long bodies and streams.
 
 import type { OutgoingHttpHeaders, ServerResponse } from "node:http";
 import process from "node:process";

@@ -1,5 +1,5 @@
 // The node:http engine, which is the reference for other engines. It is tuned with a cached Date header, one
-// write per response and no timeouts. Hot path.
+// write per response and no timeouts.
 //
 // Node's parser causes these differences from etcd: unknown methods such as `get` return 400 instead of 405,
 // CONNECT closes the connection, repeated list headers are joined, and the response to a missing Host has no
@@ -17,7 +17,7 @@ import { WarningLimiter } from "@kv/rafthttp";
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import { HttpBodyError } from "@kv/rafthttp/http";
 import { systemClock } from "../../../runtime/clock.ts";
-import { Admission } from "../admission.ts";
+import { RequestScheduler } from "../request-scheduler.ts";
 import { bind } from "../bind.ts";
 import { Connections } from "./connections.ts";
 import type { Engine, Listener, ListenOptions } from "../engine.ts";
@@ -44,19 +44,19 @@ export const listenNode: Engine<Required<Listener>> = async (handler, options) =
     options.tls === null
       ? createHttpServer(HTTP_OPTIONS)
       : createHttpsServer({ ...options.tls, ...HTTP_OPTIONS });
-  const admission = new Admission();
-  admission.attach(server);
+  const requestScheduler = new RequestScheduler();
+  requestScheduler.attach(server);
   const connections = new Connections();
   const front = new NodeFront(handler, connections, options.logger);
   const pendingBySocket = new WeakMap<Socket, PendingRequests>();
   server.on(options.tls === null ? "connection" : "secureConnection", (socket: Socket) => {
     const state = connections.add(socket);
     options.limit?.attach(socket, state);
-    pendingBySocket.set(socket, new PendingRequests(socket, admission));
+    pendingBySocket.set(socket, new PendingRequests(socket, requestScheduler));
   });
   const serve = (incoming: IncomingMessage, outgoing: ServerResponse, expectsContinue: boolean): void => {
     const pending = pendingBySocket.get(incoming.socket);
-    if (pending === undefined || pending.admit()) return front.serve(incoming, outgoing, expectsContinue);
+    if (pending === undefined || pending.schedule()) return front.serve(incoming, outgoing, expectsContinue);
     // The response counts as pending while the request is queued, so that the connection is not evicted as idle.
     connections.beginRequest(incoming, true);
     connections.beginResponse(incoming.socket);
@@ -81,7 +81,7 @@ export const listenNode: Engine<Required<Listener>> = async (handler, options) =
     drain: (limitMs) => connections.drain(limitMs),
     close(graceMs) {
       connections.endStreams();
-      admission.close();
+      requestScheduler.close();
       return connections.close(graceMs);
     },
   });

@@ -1,27 +1,27 @@
-// Holds the requests that node:http has parsed on one connection until admission control has time for them. Hot path.
+// Holds the requests that node:http has parsed on one connection until the scheduler has time for them.
 
 import type { Socket } from "node:net";
-import type { Admission } from "../admission.ts";
+import type { RequestScheduler } from "../request-scheduler.ts";
 import { TaskQueue, type Task } from "../../../scheduling/scheduler.ts";
 import { BUDGETED_BODY_BYTES } from "../limits.ts";
 
 /** The requests of one connection, served in the order in which they arrived. */
 export class PendingRequests {
   readonly #socket: Socket;
-  readonly #admission: Admission;
+  readonly #requestScheduler: RequestScheduler;
   readonly #requests = new TaskQueue({ order: "fifo" });
   #isFirstRequest = true;
 
   /** node:http must have added its listeners to `socket` already. */
-  constructor(socket: Socket, admission: Admission) {
+  constructor(socket: Socket, requestScheduler: RequestScheduler) {
     this.#socket = socket;
-    this.#admission = admission;
+    this.#requestScheduler = requestScheduler;
     this.#delayHalfClose();
   }
 
   /** Whether the next request may be served immediately. If not, the caller must `add` it. */
-  admit(): boolean {
-    if (!this.#requests.isEmpty || !this.#admission.mayServe()) return false;
+  schedule(): boolean {
+    if (!this.#requests.isEmpty || !this.#requestScheduler.mayServe()) return false;
     this.#isFirstRequest = false;
     return true;
   }
@@ -30,7 +30,7 @@ export class PendingRequests {
   add(serve: Task, bodyBytes: number): void {
     if (this.#requests.isEmpty) this.#enqueue();
     this.#requests.push(serve);
-    if (bodyBytes >= BUDGETED_BODY_BYTES && !this.#admission.holdBody(this)) this.flush();
+    if (bodyBytes >= BUDGETED_BODY_BYTES && !this.#requestScheduler.holdBody(this)) this.flush();
   }
 
   /** Serves all waiting requests immediately. */
@@ -57,7 +57,7 @@ export class PendingRequests {
   }
 
   #enqueue(): void {
-    this.#admission.enqueue(() => {
+    this.#requestScheduler.enqueue(() => {
       this.#serveOldest();
       if (!this.#requests.isEmpty) this.#enqueue();
     }, this.#isFirstRequest);
@@ -66,7 +66,7 @@ export class PendingRequests {
 
   #serveOldest(): void {
     const serve = this.#requests.take();
-    this.#admission.releaseBody(this);
+    this.#requestScheduler.releaseBody(this);
     if (this.#socket.writable) serve?.();
   }
 }

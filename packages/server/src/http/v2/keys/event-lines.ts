@@ -1,6 +1,6 @@
 // Serializes each watch event once for all watchers and caches the line on the event. Long lines are evicted
 // early: the history retains a thousand events, and keeping a line for each would triple the memory of large
-// values. Hot path.
+// values.
 
 import type { StoreEvent } from "@kv/store";
 import { keyEventJson } from "./write-key-event.ts";

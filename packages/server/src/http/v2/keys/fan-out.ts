@@ -1,5 +1,5 @@
 // Wakes watch responses after an event. Waking is deferred to the next event-loop iteration, so that the
-// writer gets its response first, and is done in batches to bound the latency of other work. Hot path.
+// writer gets its response first, and is done in batches to bound the latency of other work.
 
 import { scheduler } from "../../../scheduling/scheduler.ts";
 

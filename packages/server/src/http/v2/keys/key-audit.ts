@@ -1,4 +1,4 @@
-// Adds the key of a /v2/keys request to its audit record. Hot path.
+// Adds the key of a /v2/keys request to its audit record.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
 import type { NodeExtern, StoreEvent } from "@kv/store";

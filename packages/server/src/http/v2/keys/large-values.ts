@@ -1,6 +1,6 @@
 // Caches the JSON quoting of large values. Quoting 64 KB costs more than the rest of a request, so the cache
 // records which versions need no escaping, and keeps the bytes of the others on their second use. It does not
-// keep them on first use, because allocation costs more than quoting. Hot path.
+// keep them on first use, because allocation costs more than quoting.
 
 import { quoteJson, type NodeExtern, type StoreEvent } from "@kv/store";
 import { textOrRawOf, valueLengthOf } from "@kv/store/internal";

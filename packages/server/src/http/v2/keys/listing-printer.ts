@@ -1,5 +1,5 @@
 // Serializes a directory listing incrementally. The output is identical to that of write-key-event.ts, but is
-// produced node by node, and each directory's key prefix is built only once. Hot path.
+// produced node by node, and each directory's key prefix is built only once.
 
 import { formatTimestamp, quoteJson, type ListingSink, type NodeFields } from "@kv/store";
 import { textOrRawOf, valueLengthOf } from "@kv/store/internal";

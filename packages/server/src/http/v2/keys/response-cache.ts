@@ -1,4 +1,4 @@
-// A size-bounded LRU cache for response bodies and their large parts. Hot path.
+// A size-bounded LRU cache for response bodies and their large parts.
 
 import { CACHE_SIZES } from "../../../memory/allocation.ts";
 

@@ -1,5 +1,5 @@
 // Builds the headers of successful key responses. The engine reuses the serialized form of a list or a header that it
-// has just seen, so both keep their identity until their content changes. Hot path.
+// has just seen, so both keep their identity until their content changes.
 
 import type { HttpHeaders } from "@kv/rafthttp/http";
 import type { Server } from "../../../api/server-api.ts";

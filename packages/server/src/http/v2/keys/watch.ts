@@ -1,5 +1,5 @@
 // The response body of a watch: one JSON line per event, and one chunk per line unless the value is very
-// large. The body ends when the watcher has ended and its queue is empty. Hot path.
+// large. The body ends when the watcher has ended and its queue is empty.
 //
 // If events were missed, it sends an error line and aborts the connection, so that the response does not look
 // complete. A long poll with a waitIndex is aborted without the error line, because behind a proxy that hides

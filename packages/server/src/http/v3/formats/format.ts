@@ -10,13 +10,13 @@ export interface Format {
   /** Reads the only message of a request. */
   readOne<T extends object>(request: HttpRequest, schema: Schema<T>, limits: V3Limits): Promise<T>;
   /**
-   * Reads a stream of messages. Await it before the response starts. Each batch passes through `admit` as soon as it
+   * Reads a stream of messages. Await it before the response starts. Each batch passes through `schedule` as soon as it
    * is decoded, so that the caller can count its memory.
    */
   readAll<T extends object>(
     request: HttpRequest,
     schema: Schema<T>,
-    admit: (batch: T[]) => readonly T[],
+    schedule: (batch: T[]) => readonly T[],
   ): Promise<AsyncIterable<readonly T[]>>;
   /** Returns the value of a gRPC metadata key. */
   metadata(request: HttpRequest, name: string): string | undefined;

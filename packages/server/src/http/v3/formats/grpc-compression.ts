@@ -7,7 +7,7 @@ import { isGrpcCall } from "../../engine/http2/stream-request.ts";
 
 /**
  * Returns the content of a message whose flag is not 0. The errors are those of etcd 3.5. A few kilobytes can expand to
- * milliseconds of work, so each message waits for admission, and the caller must decode it without another wait.
+ * milliseconds of work, so each message waits for the scheduler, and the caller must decode it without another wait.
  *
  * @throws {V3Error} If the message is invalid, or its content exceeds `limitBytes`.
  */
@@ -28,7 +28,7 @@ export async function decompress(
       `grpc: Decompressor is not installed for grpc-encoding ${name}`,
     );
   }
-  if (isGrpcCall(request)) await request.output.admitted();
+  if (isGrpcCall(request)) await request.output.scheduled();
   try {
     return gunzipSync(message, { maxOutputLength: limitBytes });
   } catch (error) {

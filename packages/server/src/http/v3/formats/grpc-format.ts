@@ -37,7 +37,7 @@ export const GRPC_FORMAT: Format = {
     const content = contentOf(request, frame, limitBytes);
     return decodeMessage(schema, content instanceof Promise ? await content : content, limits);
   },
-  readAll: (request, schema, admit) => Promise.resolve(batchesOf(request, schema, admit)),
+  readAll: (request, schema, schedule) => Promise.resolve(batchesOf(request, schema, schedule)),
   // python3-etcd3 sends its token twice, and etcd takes the first. A proxy may have joined them.
   metadata: (request, name) => request.header(name)?.split(",", 1)[0],
   encode: encodeFrame,
@@ -56,7 +56,7 @@ export const GRPC_FORMAT: Format = {
 async function* batchesOf<T extends object>(
   request: HttpRequest,
   schema: Schema<T>,
-  admit: (batch: T[]) => readonly T[],
+  schedule: (batch: T[]) => readonly T[],
 ): AsyncGenerator<readonly T[], void, void> {
   const limitBytes = DEFAULT_LIMITS.messageBytes;
   const reader = new FrameReader();
@@ -68,8 +68,8 @@ async function* batchesOf<T extends object>(
       checkFrameLength(reader.wantedBytes, limitBytes);
       if (frames.length === 0) continue;
       if (frames.every((frame) => frame[0] === 0))
-        yield admit(frames.map((frame) => decode(frame.subarray(FRAME_HEADER_BYTES))));
-      else for (const frame of frames) yield admit([decode(await contentOf(request, frame, limitBytes))]);
+        yield schedule(frames.map((frame) => decode(frame.subarray(FRAME_HEADER_BYTES))));
+      else for (const frame of frames) yield schedule([decode(await contentOf(request, frame, limitBytes))]);
       if (at < bytes.length) await nextIteration();
     }
   }

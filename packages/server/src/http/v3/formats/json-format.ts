@@ -20,8 +20,8 @@ function jsonFormat(before: string, after: string, failureJson: (error: V3Error)
   return {
     readOne: async (request, schema, limits) =>
       (await readMessages(request, schema, limits))[0] ?? schema.empty(),
-    readAll: async (request, schema, admit) =>
-      oneBatch(admit(await readMessages(request, schema, DEFAULT_LIMITS))),
+    readAll: async (request, schema, schedule) =>
+      oneBatch(schedule(await readMessages(request, schema, DEFAULT_LIMITS))),
     metadata: (request, name) => request.header(`grpc-metadata-${name}`),
     encode: (schema, message) => before + jsonOf(schema, message) + after,
     chunks: (schema, message) => jsonChunks(schema, message, before, after),

@@ -1,5 +1,5 @@
 // The renewals of one LeaseKeepAlive call. A client renews all its leases on one stream, so the renewals of a batch
-// share a raft entry. Hot path.
+// share a raft entry.
 
 import { KvError, KvErrorCode } from "../../../errors/kv-error.ts";
 import { authorizeHolder, leaseUserOf } from "../../call/lease-access.ts";

@@ -2,7 +2,7 @@
 
 import { keyOfPath } from "@kv/store/internal";
 import { audit } from "../../../auth/audit-record.ts";
-import { leaseFloorOf } from "../../../auth/key-ranges.ts";
+import { leaseKeptDepthOf } from "../../../auth/key-ranges.ts";
 import { HEADER, HEADER_ONLY, type WithHeader } from "../../../entries/v3/key-messages.ts";
 import { message, REPEATED } from "../../../entries/v3/schema.ts";
 import { runSliced } from "../../../scheduling/time-slicing.ts";
@@ -154,7 +154,7 @@ export async function grantLease(
     const { identity } = call.caller;
     requireHolder(call, deps);
     call.beginWrite();
-    return deps.v3.grant({ id, ttl, floor: leaseFloorOf(identity) }, identity.name, request);
+    return deps.v3.grant({ id, ttl, keptDepth: leaseKeptDepthOf(identity) }, identity.name, request);
   });
   audit(request, { details: { lease: granted.lease.id, ttl: granted.lease.ttl }, index: granted.revision });
   return granted;

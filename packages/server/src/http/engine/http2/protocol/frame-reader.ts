@@ -1,4 +1,4 @@
-// Splits a connection's input into frames. It copies only a frame that spans two reads. Hot path.
+// Splits a connection's input into frames. It copies only a frame that spans two reads.
 
 import { check, HEAD_BYTES, Http2Code, INT31_MAX, NO_BYTES, PAYLOAD_MAX_BYTES } from "./frames.ts";
 

@@ -1,4 +1,4 @@
-// Joins HEADERS and CONTINUATION frames, and decodes their header block. Hot path.
+// Joins HEADERS and CONTINUATION frames, and decodes their header block.
 
 import { HeadReservation } from "../../head-reservation.ts";
 import type { Frame } from "./frame-reader.ts";

@@ -1,4 +1,4 @@
-// Decodes HPACK's Huffman code. Hot path.
+// Decodes HPACK's Huffman code.
 
 import { check, Http2Code } from "./frames.ts";
 import { CODE_LENGTHS } from "./hpack-tables.ts";

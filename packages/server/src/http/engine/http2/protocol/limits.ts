@@ -21,7 +21,7 @@ export const WINDOW_STEP_BYTES = 1_048_576;
  */
 export const OVERHEAD_FRAMES = { burst: 10_000, perSecond: 1_000, earned: 4 } as const;
 
-/** Frames that are parsed in one step of admission. They take a few milliseconds at most. */
+/** Frames that are parsed in one scheduled step. They take a few milliseconds at most. */
 export const SLICE_FRAMES = 512;
 
 /** DATA frames wait in their streams while this much output waits for the socket. */

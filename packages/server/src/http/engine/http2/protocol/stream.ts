@@ -1,4 +1,4 @@
-// One HTTP/2 stream: its state, and flow control in both directions. Hot path.
+// One HTTP/2 stream: its state, and flow control in both directions.
 
 import type { FrameWriter } from "./frame-writer.ts";
 import { Flag, FrameType, Http2Code, INT31_MAX, NO_BYTES, PAYLOAD_MAX_BYTES } from "./frames.ts";

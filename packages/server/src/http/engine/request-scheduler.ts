@@ -1,5 +1,5 @@
-// Admission control for one listener: queues its TLS handshakes and requests while the scheduler has no time for
-// them. Both engines use it. Hot path.
+// Schedules one listener's work: queues its TLS handshakes and requests while the scheduler has no time for
+// them. Both engines use it.
 
 import type { Server, Socket } from "node:net";
 import { Server as TlsServer } from "node:tls";
@@ -15,7 +15,7 @@ const CLIENT_HELLO_MAX_BYTES = 16_384;
 const QUEUED_BODIES_MAX = 256;
 
 /** The queues of one listener. They hold at most one task per connection. */
-export class Admission {
+export class RequestScheduler {
   readonly #handshakes = new TaskQueue({ order: "both-ends" });
   readonly #firstRequests = new TaskQueue({ order: "both-ends" });
   readonly #laterRequests = new TaskQueue({ order: "fifo" });
