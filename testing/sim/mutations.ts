@@ -226,7 +226,7 @@ export const MUTATIONS: readonly Mutation[] = [
   {
     commit: "9ec80813",
     name: "a member with a hung disk keeps its streams open",
-    edits: [["server/src/member/etcd-server.ts", " || isStalled()", ""]],
+    edits: [["server/src/member/member-parts.ts", " || isStalled()", ""]],
     client: true,
     seed: 174,
   },

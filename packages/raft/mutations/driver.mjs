@@ -36,7 +36,7 @@ export const DRIVER = [
   {
     row: 305,
     name: "an offline member prevents compaction",
-    edits: [["node/auto-snapshots.ts", "memoryBetween(earlier, mark) <= keepBytes", "true"]],
+    edits: [["node/auto-snapshots.ts", "memoryBetween(earlier, checkpoint) <= keepBytes", "true"]],
     tests: ["node/auto-snapshots"],
   },
   {

@@ -1,4 +1,4 @@
-// Starts a member. Start reading here, and continue with etcd-server.ts.
+// Starts a member. Start reading here, and continue with member/etcd-server.ts.
 
 import { nodeFileSystem } from "@kv/wal";
 import { bootstrap } from "./start/bootstrap.ts";

@@ -100,7 +100,7 @@ export class EtcdServer implements Server, AsyncDisposable {
     ({ id: this.id, clusterId: this.clusterId } = started);
     this.programVersion = deps.programVersion;
 
-    // 1. Raft, and what stops it. Only the callbacks of this step, which run later, reach the parts below.
+    // 1. Raft, and what stops it. In every step, only callbacks that run later may use a part below.
     this.#lifecycle = new LifecycleLog(deps.logger);
     const shutdown = (this.#shutdown = this.#createShutdown());
     this.stopped = shutdown.stopped;
@@ -115,7 +115,7 @@ export class EtcdServer implements Server, AsyncDisposable {
     const divergence = (this.#divergence = this.#createDivergenceCheck(probes));
     const stack = (this.#stack = this.#startRaft(divergence));
 
-    // 2. The member's state, as the other parts read it.
+    // 2. Maintenance, readiness and the member's state.
     const maintenance = (this.#maintenance = new MemberMaintenance({
       ...context,
       stack,
@@ -165,7 +165,7 @@ export class EtcdServer implements Server, AsyncDisposable {
     this.localState = createLocalState(context, stack, local, shutdown);
     this.files = files?.server;
 
-    // 4. The timers, and the services for peers.
+    // 4. The timers, the publish that makes the member ready, and the services for peers.
     const initialLevel = (): number => pendingInitialLevel(started.initialLevel ?? 0, stack);
     const builtInChecks = [
       ...capacityChecks(store, memory.budget, quotas),

@@ -83,7 +83,7 @@ export class RaftStack {
   readonly #peers: Peers;
   #nextRestore: PromiseWithResolvers<void> = withResolvers();
 
-  /** Each part gets the finished parts above it. It reaches one below it only through `later`, once raft runs. */
+  /** Each part gets the finished parts above it. Only callbacks, such as `later`, reach those below. */
   constructor(config: ServerConfig, started: Bootstrapped, deps: RaftStackDeps) {
     const { id, store } = started;
     const { clock, logger } = deps;
