@@ -111,7 +111,14 @@ async function serve(method: UnaryMethod | StreamMethod, call: V3Call, deps: V3D
   const { request, format } = call;
   let stream: HttpResponse | null = null;
   try {
-    if (call.requiresLeader && deps.server.leader === NONE) throw etcdV3Error("no-leader");
+    // A leader that stops sends its watchers here during its leadership transfer. They do not retry after this error, so
+    // a new stream gets the same grace period as an open one.
+    if (
+      call.requiresLeader &&
+      deps.server.leader === NONE &&
+      !("open" in method && deps.local.outage() === null)
+    )
+      throw etcdV3Error("no-leader");
     if ("open" in method) {
       const opening = openBody(method, call, deps);
       const body = await (call.requiresLeader ? unlessOutage(opening, call, deps) : opening);

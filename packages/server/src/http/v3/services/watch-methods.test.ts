@@ -103,6 +103,17 @@ test("serves a half-closed call until an outage, if it requires a leader, or els
   expect(await lenient.status).toBe("14 etcdserver: server stopped");
 });
 
+test("a call that requires a leader can start during a leadership transfer, but not during an outage", async () => {
+  const v3 = await V3Client.start();
+  const { dial } = await serve(v3);
+  const { server } = v3.api;
+  vi.spyOn(server, "leader", "get").mockReturnValue("0" as typeof server.leader);
+
+  expect(await watch(dial(), { hasleader: "true" }).exchange([create("a")])).toEqual(["0 created"]);
+  vi.spyOn(server.localState, "outage").mockReturnValue("no-leader");
+  expect(await watch(dial(), { hasleader: "true" }).status).toBe("14 etcdserver: no leader");
+});
+
 test("needs permission for a whole range, and ends a watch when the permission or the user goes", async () => {
   const { v3, root, alice } = await V3Client.withUsers();
   const client = watch((await serve(v3)).dial(), { token: alice });
