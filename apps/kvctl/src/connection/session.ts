@@ -122,6 +122,8 @@ export async function openSession(options: SessionOptions): Promise<Session> {
     });
   let client = clientOf(discovered ?? endpointsOf(globals, setsPassword || credentials !== undefined));
   const configured = client.endpoints;
+  // The transport would load them within the first request's timeout, which a busy machine can use up.
+  if (globals.caFile === null && configured.some((url) => url.startsWith("https:"))) trustSystemCas();
   let isAdvertised = false;
   if (sync && globals.sync) {
     await syncEndpoints(client, options, signal);
