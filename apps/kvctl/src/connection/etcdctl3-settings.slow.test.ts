@@ -181,6 +181,12 @@ test.each([
   expect([stderr, seen]).toEqual([expect.stringContaining("denied (a:b)"), requests]);
 });
 
+test("a user without a password does not fall back to etcdctl's certificate", async () => {
+  const { exitCode, stderr } = await run(secure, { ...V3, ETCDCTL_USER: "app" }, "get", "/a");
+
+  expect([exitCode, stderr, seen]).toEqual([1, expect.stringContaining("set ETCDCTL_PASSWORD"), []]);
+});
+
 test("a server that the variables' CA did not sign is rejected", async () => {
   const { exitCode } = await run(secure, { ...V3, ETCDCTL_CACERT: otherCa }, "get", "/a");
 

@@ -5,7 +5,7 @@
 
 import { Readable } from "node:stream";
 import type { Client, Transport } from "@kv/client";
-import { KvctlError } from "../errors/kvctl-error.ts";
+import { argumentError, KvctlError } from "../errors/kvctl-error.ts";
 import { endpointsOf, hasTlsFiles } from "../flags/global-flags.ts";
 import type { GlobalOptions, Identity } from "../flags/global-flags.ts";
 import type { Printer } from "../io/print.ts";
@@ -40,17 +40,19 @@ export async function applyEtcdctl3Variables(
     return own;
   }
   if (merged.username === own.username) return merged;
+  // etcdctl's certificate may name a more privileged user, whom a request must not fall back to.
+  const isUserOptional = variables.certFile === null;
   if (merged.username?.includes(":") === false && (own.password ?? own.passwordFile) === null) {
     const status = await query(connect, merged, "/v2/auth/enable");
     if (Reflect.get(Object(status), "enabled") === false) return { ...merged, username: null };
     // The first line of a pipe belongs to the command.
     if (!isTerminal(STDIN)) {
+      if (!isUserOptional) throw argumentError("ETCDCTL_USER has no password; set ETCDCTL_PASSWORD");
       printer.warn("ETCDCTL_USER is ignored, because it has no password; set ETCDCTL_PASSWORD");
       return { ...merged, username: null };
     }
   }
-  // etcdctl's certificate may name a more privileged user, whom a denied request must not fall back to.
-  return { ...merged, isUserOptional: variables.certFile === null };
+  return { ...merged, isUserOptional };
 }
 
 /** Returns a transport that repeats a denied request without its credentials. A denied request has no effect. */
