@@ -1,25 +1,31 @@
 // Records a small data directory written by a release of kvd, with the responses that the release served from it.
 // packages/server/src/start/released-directories.slow.test.ts opens each recording.
 //
-//   record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [0|1|restored|2|restored-2]
+//   record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [0|1|restored|2|restored-2|3|restored-3|from-etcd]
 //
 // Level 1 adds transactions, leases and quotas, and a backup file of the final state. `restored` starts from that
 // backup, with the kvctl of the same build, and adds leases that users own and keys that are not UTF-8.
 // Level 2 adds v3 keys, leases, tokens and key ranges to level 1, and a snapshot in etcd's format. `restored-2` starts
 // from its backup, with --replace-etcd3.
+// Level 3 adds raw binary values and a long change log to level 2. `restored-3` starts from its backup, and `from-etcd`
+// from a database of etcd 3.5.
 
 import { execFileSync, spawn } from "node:child_process";
+import { hash } from "node:crypto";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
+import { unpackRecording } from "../../testing/support/etcd3-recordings.mjs";
 import { freePort } from "../../testing/support/free-port.mjs";
 import { memberFlags } from "../../testing/support/member-flags.mjs";
 
 const SNAPSHOT_COUNT = 100;
+/** Exceeds the 1,000 events that a snapshot has below level 3. */
+const LONG_LOG_EVENTS = 1_100;
 const CENTURY_SECONDS = 100 * 365 * 86_400;
 const ROOT_LOGIN = `Basic ${btoa("root:rootpw")}`;
 const READS = [
@@ -36,15 +42,19 @@ const KINDS = {
   0: { folder: "", level: 0 },
   1: { folder: "level-1", level: 1 },
   2: { folder: "level-2", level: 2 },
+  3: { folder: "level-3", level: 3 },
   restored: { folder: "restored", level: 1, isRestored: true },
   "restored-2": { folder: "restored-2", level: 2, isRestored: true },
+  "restored-3": { folder: "restored-3", level: 3, isRestored: true },
+  "from-etcd": { folder: "from-etcd", level: 3, isFromEtcd: true },
 };
 
 const [release, kvd, kind = "0"] = process.argv.slice(2);
 if (kvd === undefined || !Object.hasOwn(KINDS, kind))
-  throw new Error("usage: record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [0|1|restored|2|restored-2]");
-const { folder, level, isRestored = false } = KINDS[kind];
-const isRaised = level > 0 && !isRestored;
+  throw new Error(`usage: record-data-dir.mjs NAME PATH_TO_KVD_MAIN_JS [${Object.keys(KINDS).join("|")}]`);
+const { folder, level, isRestored = false, isFromEtcd = false } = KINDS[kind];
+const isRaised = level > 0 && !isRestored && !isFromEtcd;
+const hasV3 = level >= 2;
 const target = join(import.meta.dirname, "../../packages/server/fixtures", release, folder);
 mkdirSync(target, { recursive: true });
 const dataDir = mkdtempSync(join(tmpdir(), "kv-release-"));
@@ -53,16 +63,15 @@ const peerUrl = `http://127.0.0.1:${await freePort()}`;
 const flags = memberFlags({ name: "lone", dataDir, clientUrl, peerUrl });
 flags.push(`--snapshot-count=${SNAPSHOT_COUNT}`);
 if (isRaised) flags.push(`--feature-level=${level}`);
-if (isRestored && level === 2) flags.push("--replace-etcd3");
-if (isRestored) {
-  const restore = [
-    "restore",
-    join(target, `../level-${level}/kv.backup`),
-    `--data-dir=${dataDir}`,
-    "--name=lone",
-  ];
-  const kvctl = join(kvd, "../../../kvctl/dist/main.js");
-  execFileSync(process.execPath, [kvctl, ...restore, `--initial-cluster=lone=${peerUrl}`]);
+if (hasV3 && !isRaised) flags.push("--replace-etcd3");
+if (isRestored) restore(join(target, `../level-${level}/kv.backup`));
+if (isFromEtcd) {
+  const unpacked = mkdtempSync(join(tmpdir(), "kv-release-"));
+  const database = join(unpackRecording("etcd-3.5", unpacked)[0], "member/snap/db");
+  // A snapshot of etcd is its database, followed by this checksum.
+  appendFileSync(database, hash("sha256", readFileSync(database), "buffer"));
+  restore(database);
+  rmSync(unpacked, { recursive: true });
 }
 const child = spawn(process.execPath, [kvd, ...flags], { stdio: ["ignore", "inherit", "pipe"] });
 const exited = once(child, "exit");
@@ -80,6 +89,7 @@ try {
   }
   if (!isRestored) await put("/v2/auth/users/root", { user: "root", password: "rootpw" });
   await write("snapshot");
+  for (let i = 0; level === 3 && i < LONG_LOG_EVENTS; i++) await put("/v2/keys/counter", `value=${i}`);
   // A snapshot that has started already may lack some of those writes.
   output = "";
   for (let i = 0; !output.includes("start to snapshot"); i++) await put("/v2/keys/counter", `value=${i}`);
@@ -88,11 +98,11 @@ try {
   output = "";
   await write("tail");
   if (!isRestored && level < 2) await put("/v2/auth/enable", "");
-  if (level === 2) await readV3();
+  if (hasV3) await readV3();
   for (const path of [...READS, ...level1Reads]) responses[path] = await (await send("GET", path)).json();
   if (isRaised)
     writeFileSync(join(target, "kv.backup"), await (await send("GET", "/kv/backup?record=false")).bytes());
-  if (isRaised && level === 2) writeFileSync(join(target, "etcd.db.gz"), gzipSync(await etcdSnapshot()));
+  if (isRaised && hasV3) writeFileSync(join(target, "etcd.db.gz"), gzipSync(await etcdSnapshot()));
   if (output.includes("start to snapshot"))
     throw new Error("the tail is not only in the WAL; raise SNAPSHOT_COUNT");
 } finally {
@@ -102,12 +112,18 @@ try {
 }
 execFileSync("tar", ["-czf", join(target, "data.tar.gz"), "-C", dataDir, "member"]);
 writeFileSync(join(target, "responses.json"), `${JSON.stringify(responses, null, 2)}\n`);
-if (level === 2) writeFileSync(join(target, "v3.json"), `${JSON.stringify(v3, null, 2)}\n`);
+if (hasV3) writeFileSync(join(target, "v3.json"), `${JSON.stringify(v3, null, 2)}\n`);
 rmSync(dataDir, { recursive: true });
+
+function restore(file) {
+  const member = [`--data-dir=${dataDir}`, "--name=lone", `--initial-cluster=lone=${peerUrl}`];
+  const kvctl = join(kvd, "../../../kvctl/dist/main.js");
+  execFileSync(process.execPath, [kvctl, "restore", file, ...member]);
+}
 
 async function write(name) {
   await (isRestored ? writeAsUser(name) : writeData(name));
-  if (level === 2) await writeV3(name);
+  if (hasV3) await writeV3(name);
 }
 
 // Writes one of each kind of key under /NAME, and a user NAME who may read them.
@@ -193,6 +209,15 @@ async function writeV3(name) {
   await callV3("lease/revoke", { ID: revoked });
   v3.calls.push({ path: "lease/timetolive", request: { ID: kept, keys: true } });
   await writeV3Account(prefix);
+  if (level === 3) await writeRawValues(btoa(`/${prefix}/raw`));
+}
+
+// Overwrites a key with binary values that are long enough to be stored as bytes, and records a past read of each.
+async function writeRawValues(key) {
+  for (const last of "abc") {
+    const { header } = await callV3("kv/put", { key, value: btoa(`${'\xff\x00"'.repeat(64)}${last}`) });
+    v3.calls.push({ path: "kv/range", request: { key, revision: header.revision } });
+  }
 }
 
 // Writes a role with a key range that no pattern can express, and a user without a password.

@@ -1,13 +1,14 @@
 // Opens a data directory written by each release of kvd and expects the responses that the release served.
 // Each has a snapshot and a WAL tail; scripts/api/record-data-dir.mjs records them.
 
-import { createReadStream, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { createReadStream, globSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { nodeFileSystem } from "@kv/wal";
 import { expect, test } from "vitest";
 import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
+import { takeoverOf } from "../auth/takeover-record.ts";
 import { clientHandler } from "../http/client-handler.ts";
 import { bodyOf, fakeRequest } from "../../test/support/http/fake-request.ts";
 import { silentLogger } from "../../test/support/http/silent-logger.ts";
@@ -31,7 +32,14 @@ const RESTORED_2 = SINCE_LEVEL_2.map((name) => `${name}/restored-2`);
 
 const SINCE_TAKEOVER = SINCE_LEVEL_2.filter((name) => name !== "1.2.0");
 
-test.for([...RELEASES, ...LEVEL_1, ...RESTORED, ...LEVEL_2, ...RESTORED_2])(
+const SINCE_LEVEL_3 = SINCE_TAKEOVER.filter((name) => name !== "1.3.0");
+const LEVEL_3 = SINCE_LEVEL_3.map((name) => `${name}/level-3`);
+const RESTORED_3 = SINCE_LEVEL_3.map((name) => `${name}/restored-3`);
+const FROM_ETCD = SINCE_LEVEL_3.map((name) => `${name}/from-etcd`);
+
+const WITH_V3 = [...LEVEL_2, ...RESTORED_2, ...LEVEL_3, ...RESTORED_3, ...FROM_ETCD];
+
+test.for([...RELEASES, ...LEVEL_1, ...RESTORED, ...WITH_V3])(
   "opens a data directory of release %s with all keys, users and roles",
   async (release) => {
     await using directory = await temporaryDirectory();
@@ -52,7 +60,8 @@ test.for([...RELEASES, ...LEVEL_1, ...RESTORED, ...LEVEL_2, ...RESTORED_2])(
       expect(parse(await bodyOf(await get(path, "root:rootpw"))), path).toStrictEqual(body);
     expect((await get("/v2/keys/snapshot/nested", "snapshot:snapshotpw")).status).toBe(200);
     expect((await get("/v2/keys/tail/nested", "tail:tailpw")).status).toBe(200);
-    if ([...LEVEL_2, ...RESTORED_2].includes(release)) {
+    expect(takeoverOf(server) !== null, "a takeover record").toBe(FROM_ETCD.includes(release));
+    if (WITH_V3.includes(release)) {
       const { tokens, calls } = recordedV3(release);
       for (const { path, request, response } of calls)
         expect(await callV3(handler, path, request, tokens.root), path).toStrictEqual(response);
@@ -61,7 +70,7 @@ test.for([...RELEASES, ...LEVEL_1, ...RESTORED, ...LEVEL_2, ...RESTORED_2])(
           await callV3(handler, "kv/range", { key: btoa(`/${name}/v3/parent`) }, tokens[name]),
         ).toMatchObject({ count: "1" });
     }
-    if (![...RESTORED, ...RESTORED_2].includes(release)) return;
+    if (![...RESTORED, ...RESTORED_2, ...RESTORED_3].includes(release)) return;
     // The v2 responses replace bytes that are not UTF-8.
     for (const name of ["snapshot", "tail"])
       expect(await bodyOf(await get(`/kv/list/${name}/binary`, "root:rootpw"))).toContain(
@@ -79,8 +88,9 @@ test.for(SINCE_TAKEOVER)("recognizes the --replace-etcd3 that release %s has rec
 });
 
 test.for([
-  ...[...LEVEL_1, ...LEVEL_2].map((release) => ({ release, file: "kv.backup" })),
+  ...[...LEVEL_1, ...LEVEL_2, ...LEVEL_3].map((release) => ({ release, file: "kv.backup" })),
   ...SINCE_TAKEOVER.map((name) => ({ release: `${name}/level-2`, file: "etcd.db.gz" })),
+  ...LEVEL_3.map((release) => ({ release, file: "etcd.db.gz" })),
 ])("restores $file of release $release with all keys, users and roles", async ({ release, file }) => {
   await using directory = await temporaryDirectory();
   await restore(join(FIXTURES, release, file), directory.path);
@@ -99,7 +109,7 @@ test.for([
     expect(parse(await bodyOf(await handler(fakeRequest("GET", path, { headers })))), path).toMatchObject(
       body,
     );
-  if (!LEVEL_2.includes(release)) return;
+  if (!WITH_V3.includes(release)) return;
 
   // The restored cluster has a new ID, so it needs a new token.
   const { token } = await callV3(handler, "auth/authenticate", { name: "root", password: "rootpw" }, "");
@@ -124,6 +134,14 @@ test.for(LEVEL_2)("the recording %s has each kind of v3 data in its snapshot and
     expect(responses, "a user").toContain(`"user": "${part}"`);
     expect(tokens[part], "a token").toBeTypeOf("string");
   }
+});
+
+test.for(LEVEL_3)("the recording %s has raw values and a change log in its snapshot", async (release) => {
+  await using directory = await temporaryDirectory();
+  unpackArchive(join(FIXTURES, release, "data.tar.gz"), directory.path);
+  const newest = globSync(join(directory.path, "member/snap/*.snap")).toSorted().at(-1)!;
+
+  expect(readFileSync(newest, "latin1")).toMatch(/"kv3-raw".*"Value":#\d+,\d+:.*"ChangeLog"/s);
 });
 
 async function restore(file: string, dataDir: string) {
