@@ -32,7 +32,7 @@ export const MEMBER_ROWS: readonly Row[] = [
   },
   {
     name: "upgrade",
-    title: "a rolling upgrade from 1.3.0",
+    title: "a rolling upgrade from 1.3.0, a member's rollback, and the next level",
     isLong: true,
     tolerates: [],
     async perform(run) {
@@ -43,6 +43,17 @@ export const MEMBER_ROWS: readonly Row[] = [
       const cluster = await run.startKv({ command, level: 2 });
       await run.kvctl("backup", "--to", join(cluster.dir, "backups"));
       await restartMembers(run);
+      const leader = await cluster.healthy();
+      for (const release of [command, undefined]) {
+        await leader.process.kill("SIGTERM");
+        await run.progress();
+        await cluster.startMembers([leader], release);
+        await cluster.healthy();
+        await run.progress();
+        const count = (await run.kvctl("cluster", "status")).match(/ 1\.3\.0\b/g)?.length ?? 0;
+        assert.equal(count, release === undefined ? 0 : 1, "the members that run 1.3.0");
+      }
+      await raiseLevel(run);
     },
   },
   {
@@ -52,14 +63,7 @@ export const MEMBER_ROWS: readonly Row[] = [
     async perform(run) {
       const cluster = await run.startKv({ level: 2 });
       await run.kvctl("backup", "--to", join(cluster.dir, "backups"));
-      assert.match(
-        await run.kvctl("cluster", "upgrade", "--level=3", "--yes"),
-        /^Raised the feature level to 3/,
-      );
-      await run.progress();
-      // The members load files of both levels.
-      await restartMembers(run);
-      assert.match(await run.kvctl("cluster", "verify"), /All members have the same state/);
+      await raiseLevel(run);
     },
   },
   {
@@ -159,6 +163,14 @@ export async function restartMembers(run: Run): Promise<void> {
     await cluster.startMembers([member]);
     await cluster.healthy();
   }
+}
+
+/** Raises the cluster to level 3, and restarts its members so that they load files of both levels. */
+async function raiseLevel(run: Run): Promise<void> {
+  assert.match(await run.kvctl("cluster", "upgrade", "--level=3", "--yes"), /^Raised the feature level to 3/);
+  await run.progress();
+  await restartMembers(run);
+  assert.match(await run.kvctl("cluster", "verify"), /All members have the same state/);
 }
 
 /** Returns a member that is not the leader. */
