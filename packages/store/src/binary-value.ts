@@ -2,6 +2,9 @@
 //
 // Everything that the store shows is defined by a value's text (byte-strings.ts), and all forms give the same results.
 // Members may therefore hold one value in different forms. Only a `RawValue` counts less memory than its text.
+//
+// The v3 path reads values with `storedValueOf`. A response that can wait for its client must use `textOrRawOf`, and
+// convert in slices, because no budget counts the text.
 
 import { compareText, decodeWithStrayBytes, sequenceLength, textToBytes } from "./byte-strings.ts";
 import { latin1Of, writeLatin1 } from "./latin1.ts";

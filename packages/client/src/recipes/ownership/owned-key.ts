@@ -5,6 +5,9 @@
 //                                 └──────────┴─────────┴──► lost          any state ─► gone
 //
 // A heartbeat (heartbeat.ts) or a lease (leased-key.ts) keeps the key alive, and reaper.ts deletes leftovers.
+//
+// A recipe writes through its `OwnedKey`, and calls `abandon` if it fails. Only a definite response from the server or
+// the local deadline makes a key lost. All timers use the client's clock, so that the simulator controls them.
 
 import type { ClientCore } from "../../client-core.ts";
 import { abortable } from "../../runtime/clock.ts";
