@@ -314,6 +314,13 @@ const KEYS: Script[] = [
     },
     { name: "undo/to an index", script: "kvctl undo $P --to {{B-2}} --yes\nkvctl export $P", keys: SMALL },
   ]),
+  ...since("1.4.0", [
+    {
+      name: "undo/range",
+      script: "kvctl undo $P --change {{B-2}}..{{B-1}} --yes\nkvctl export $P",
+      keys: SMALL,
+    },
+  ]),
 ];
 
 /** A job that reports its start on the FIFO `started`, and cleans up on SIGTERM once its current step has exited. */
@@ -557,6 +564,25 @@ const OPERATIONS: Script[] = [
       name: "data/inspect an etcd snapshot",
       script: `${ETCD_SNAPSHOT}\nkvctl -o json data inspect --takeover etcd.db`,
       varying: { INT: /(?<=(?:neededBytes|MiB)":)\d+/g },
+    },
+  ]),
+  ...since("1.4.0", [
+    {
+      name: "cluster/upgrade to level 3",
+      script: "kvctl cluster upgrade --level 3 --yes\nkvctl cluster upgrade --level 3 --yes",
+      cluster: LEVEL_2,
+    },
+    {
+      name: "restore/level 3 at level 2",
+      script: `kvctl restore "$FIXTURES/1.4.0/level-3/kv.backup" --level 2 --data-dir data >out
+        kvctl export --data-dir data /tail/v3/raw`,
+    },
+    {
+      name: "user/etcdctl's flag and variable",
+      script: `echo rootpw | kvctl auth init >out
+        kvctl --user root:rootpw user list
+        ETCDCTL_USER=root:rootpw kvctl user list`,
+      cluster: LEVEL_2,
     },
   ]),
 ];
