@@ -1,7 +1,7 @@
 import { createServer as createHttpServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { EMPTY_CONF_STATE, Message, MessageType, NONE } from "@kv/raft";
-import { encodeMessage } from "@kv/raft/codec";
+import { encodeMessage, parseNodeId } from "@kv/raft/codec";
 import { expect, test } from "vitest";
 import { fakeRequest } from "../../test/support/http/fake-request.ts";
 import { newStore } from "../../test/support/etcd-snapshot.ts";
@@ -14,7 +14,7 @@ import {
   StoppableDisk,
   temporaryDirectory,
 } from "../../test/support/server.ts";
-import { checkTakeoverMtls } from "./takeover-mtls.ts";
+import { checkPeersTakeoverMtls, checkTakeoverMtls } from "./takeover-mtls.ts";
 import { recordTakeover } from "./takeover-record.ts";
 
 test("rejects a port without mTLS only in a cluster that took over etcd 3", () => {
@@ -85,6 +85,50 @@ test.for([
 
     expect({ failure }).toMatchObject({
       failure: exits ? { cause: { fields: { code: "takeover-mtls-required" } } } : null,
+    });
+  },
+);
+
+/** How a peer responds to GET /kv/status. kv 1.3.0 omits the record, like a member of a new cluster. */
+const PEER_STATES = ["taken over", "no record", "down"] as const;
+
+const STATUS = {
+  id: "1",
+  role: "follower",
+  term: 1,
+  leader: null,
+  commit: 1,
+  etcdIndex: 1,
+  uptimeMs: 1,
+  memoryBytes: 1,
+  version: "2.3.8",
+  leadingMs: null,
+  followers: null,
+};
+
+test.for([[], ...PEER_STATES.flatMap((a) => PEER_STATES.map((b) => [a, b]))].map((states) => ({ states })))(
+  "a join without mTLS is rejected if and only if any peer reports a takeover: $states",
+  async ({ states }) => {
+    await using peers = new AsyncDisposableStack();
+    const known = [];
+    for (const [at, state] of states.entries()) {
+      const peer = peers.use(
+        createHttpServer((request, response) => {
+          if (state === "down") request.socket.destroy();
+          else
+            response.end(JSON.stringify({ ...STATUS, ...(state === "taken over" && { isTakenOver: true }) }));
+        }),
+      );
+      await new Promise<void>((resolve) => peer.listen(0, "127.0.0.1", resolve));
+      const peerUrls = [`http://127.0.0.1:${(peer.address() as AddressInfo).port}`];
+      known.push({ id: parseNodeId(String(at + 1)), name: "", peerUrls, clientUrls: [] });
+    }
+    const config = memberConfig("unused", { missingCertAuth: "--client-cert-auth", electionMs: 10_000 });
+
+    const failure = await checkPeersTakeoverMtls({ id: "f", known }, config).catch((error: unknown) => error);
+
+    expect({ failure }).toMatchObject({
+      failure: states.includes("taken over") ? { fields: { code: "takeover-mtls-required" } } : undefined,
     });
   },
 );

@@ -1,7 +1,8 @@
 // Converts directories that etcdutl 3.5 has restored from a snapshot of kv.
 
 import { join } from "node:path";
-import { pathsOf, reopenStorage } from "@kv/wal";
+import { EntryType } from "@kv/raft";
+import { nodeFileSystem, pathsOf, reopenStorage, Wal } from "@kv/wal";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import {
   RECORDED_PEER_URLS as URLS,
@@ -9,6 +10,7 @@ import {
 } from "../../../../testing/support/etcd3-recordings.mjs";
 import { PowerLossModel } from "../../../../testing/support/power-loss.mjs";
 import type { ServerConfig } from "../config/config.ts";
+import { isUnused } from "../datadir/etcdutl-files.ts";
 import { inspect } from "../datadir/inspect.ts";
 import { memberConfig, startContext, startSingle } from "../../test/support/server.ts";
 import { convertRestored } from "./etcdutl-restore.ts";
@@ -136,4 +138,22 @@ test("a directory that a server has used since its inspection is not converted",
 
   await expect(convertRestored(etcdutlRestore!, context)).rejects.toMatchObject({ code: "E_EXISTS" });
   expect(disk.visible()).toEqual(before);
+});
+
+test.for([
+  { record: "an entry in the snapshot's term", term: 1, hasEntry: true },
+  { record: "a higher term", term: 2, hasEntry: false },
+])("a directory counts as used once its WAL has $record", async ({ term, hasEntry }) => {
+  const context = startContext(memberConfig(unpack("etcdutl-kv")[0]!));
+  const { positions } = (await inspect(context)).etcdutlRestore!;
+  const at = positions[0]!;
+  const entry = { type: EntryType.Normal, term, index: at.index + 1, data: Buffer.from("write") };
+  expect(await isUnused(positions, context)).toBe(true);
+
+  const wal = await Wal.open(context.paths.wal, { fileSystem: nodeFileSystem, at });
+  const { hardState } = await wal.readAll();
+  await wal.save({ ...hardState, term }, hasEntry ? [entry] : [], true);
+  await wal.close();
+
+  expect(await isUnused(positions, context)).toBe(false);
 });

@@ -1,6 +1,7 @@
 // Checks what a power loss leaves of a data directory, through the real file system adapter. The WAL's own tests
 // cover torn writes.
 
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { migrateDataDir, nodeFileSystem } from "@kv/wal";
 import { afterEach, beforeEach, expect, test } from "vitest";
@@ -8,7 +9,7 @@ import { z } from "zod";
 import { PowerLossModel } from "../../../../testing/support/power-loss.mjs";
 import { newRequest } from "../entries/v2/request.ts";
 import { memberConfig, startContext, startSingle } from "../../test/support/server.ts";
-import { updateForceMarker } from "../datadir/markers.ts";
+import { recordReplacement, updateForceMarker } from "../datadir/markers.ts";
 import { StateFile } from "../datadir/state-file.ts";
 
 let disk: PowerLossModel;
@@ -64,6 +65,18 @@ test("the marker of --force-new-cluster is created and removed durably", async (
     expect(Object.keys(disk.durable())).toHaveLength(forceNewCluster ? 2 : 1);
   }
 });
+
+test.for([null, "replace-etcd3.tmp", "replace-etcd3"])(
+  "the marker of --replace-etcd3 becomes durable if a killed process has left %s",
+  async (leftover) => {
+    disk.restore({ member: null });
+    if (leftover !== null) await writeFile(join(disk.path, "member", leftover), "{}");
+
+    await recordReplacement(startContext(memberConfig(disk.path)));
+
+    expect(Object.keys(disk.durable())).toEqual(["member", "member/replace-etcd3"]);
+  },
+);
 
 test("the directories of etcd 2.0.0 move durably, and no power loss loses them", async () => {
   disk.restore({ snap: null, "snap/1.snap": "snapshot", wal: null, "wal/0.wal": "segment" });

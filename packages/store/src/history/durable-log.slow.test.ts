@@ -154,6 +154,21 @@ test("a member with a smaller budget keeps the end of the log, and the tombstone
   fc.assert(property, { seed: 1, numRuns: sampled(20) });
 });
 
+test("a delete at the start of a snapshot's log still stops a watch after its eviction", () => {
+  const keys = Array.from({ length: 20 }, (_, at) => `/key${at}`);
+  const origin = member(300_000);
+  for (const key of keys) apply(origin, put(key, "v"));
+  const since = origin.index;
+  for (const key of keys) apply(origin, del(key));
+  while (origin.changes.startIndex <= since + 5) noise(origin, 1);
+  expect(origin.changes.startIndex).toBeLessThan(since + keys.length);
+
+  const copy = loaded(snapshotOf(origin.freezeWithLog()), member(300_000));
+  while (copy.changes.startIndex <= since + keys.length) noise(copy, 100);
+
+  expect([...keys, "/other"].filter((key) => canResume(copy, one(key), since))).toEqual(["/other"]);
+});
+
 test("a follower gets the events that it has missed, and keeps its own if they reach further back", () => {
   const [leader, follower] = [member(2 * MIB), member()];
   for (const store of [leader, follower]) noise(store, 10_000);
