@@ -9,7 +9,7 @@ import process from "node:process";
 const file = (name: string): string => join(import.meta.dirname, `${name}.ts`);
 const FROM_SOURCE = "--conditions=@kv/source";
 
-const PAGE_OPTIONS = `--members 1
+const PAGE_OPTIONS = `--members 1 --peers etcd,consul
   --operations get:64,qget:64,put:1,put:64,put:64:3,get-tls,put-tls,get-connect,get-password,create,put64k
   --watchers 9000 --streams 1000 --storm 1000 --failover 3
   --idle 15 --keys 1000000 --seconds 1`.split(/\s+/);
