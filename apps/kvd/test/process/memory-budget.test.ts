@@ -30,6 +30,12 @@ const CASES: readonly (readonly [Limit, number])[] =
         ["256 MiB container", 1_100_000],
       ];
 
+/**
+ * A large write after a delete waits for the snapshot that the restart begins, which can outlast the default request
+ * timeout on a busy machine. That timeout grows with the election timeout.
+ */
+const LONG_REQUEST_TIMEOUT = ["--election-timeout=30000"];
+
 /** Writes new keys until the member rejects one. The harness's client is too slow for a million keys. */
 async function fill(member: Member, value: string): Promise<void> {
   let count = 0;
@@ -70,7 +76,7 @@ test.each(CASES)(
     await fill(member, value);
     await expectResidentWithin(limit, member);
     await member.crash();
-    await member.start();
+    await member.start(LONG_REQUEST_TIMEOUT);
 
     expect((await get(member.clientUrl, "/full/0")).value?.length).toBe(sizeBytes);
     expect((await keys("DELETE", member.clientUrl, "/full?recursive=true")).status).toBe(200);
