@@ -89,7 +89,7 @@ try {
   }
   if (!isRestored) await put("/v2/auth/users/root", { user: "root", password: "rootpw" });
   await write("snapshot");
-  for (let i = 0; level === 3 && i < LONG_LOG_EVENTS; i++) await put("/v2/keys/counter", `value=${i}`);
+  if (level === 3) for (let i = 0; i < LONG_LOG_EVENTS; i++) await put("/v2/keys/counter", `value=${i}`);
   // A snapshot that has started already may lack some of those writes.
   output = "";
   for (let i = 0; !output.includes("start to snapshot"); i++) await put("/v2/keys/counter", `value=${i}`);
