@@ -1,6 +1,6 @@
 // Prints the summary table and draws the chart from saved results. A row in a later file replaces the same row of
 // an earlier file, so that one scenario can be repeated without the others.
-// With --publish, it also updates the summary table of the performance page and the results in the README.
+// With --publish, it also updates the summary table of the performance page.
 //
 //   pnpm bench render [--publish] [--chart FILE] RESULT.json...
 
@@ -8,7 +8,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
 import { chartOf } from "./chart.ts";
 import { PROGRAMS, type Labels } from "./programs.ts";
-import { withHeadline, withSummary } from "./published.ts";
+import { withSummary } from "./published.ts";
 import type { Row } from "./rows.ts";
 import { summaryTable } from "./table.ts";
 
@@ -35,9 +35,6 @@ console.log(summaryTable(rows, labels));
 if (values.chart !== undefined) writeFileSync(values.chart, chartOf(rows, labels, runs[0].caption));
 if (values.publish === true) {
   const pageFile = new URL("../docs/operate/performance.md", import.meta.url);
-  const readmeFile = new URL("../README.md", import.meta.url);
   const shown = rows.filter((row) => !row.isDetail);
-  const page = withSummary(readFileSync(pageFile, "utf8"), summaryTable(shown, labels));
-  writeFileSync(readmeFile, withHeadline(readFileSync(readmeFile, "utf8"), page));
-  writeFileSync(pageFile, page);
+  writeFileSync(pageFile, withSummary(readFileSync(pageFile, "utf8"), summaryTable(shown, labels)));
 }
