@@ -13,6 +13,7 @@ test.each([
   { seed: 320, bug: "the first snapshot discarded the entry that gives the log ID" },
   { seed: 4_672, bug: "a follower took its first snapshot before it had stored a commit index" },
   { seed: 124, bug: "a refresh detached a lease without a v3 revision" },
+  { seed: 696, bug: "the simulator took the move of a restored binary value for a write" },
   {
     seed: 41,
     client: true,

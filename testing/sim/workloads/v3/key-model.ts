@@ -120,7 +120,8 @@ export class KeyModel {
     revision: number,
   ): void {
     const prevKv = state.get(key) ?? null;
-    if (node?.value === prevKv?.value && node?.lease === (prevKv?.lease ?? undefined)) return;
+    // A key of the baseline can have a binary value, whereas an event always has text.
+    if (node?.value === prevKv?.value.toString() && node?.lease === (prevKv?.lease ?? undefined)) return;
     if (!node) {
       state.delete(key);
       this.changes.push({ revision, key, kv: null, prevKv });
