@@ -133,7 +133,7 @@ export const MUTATIONS: readonly Mutation[] = [
         "",
       ],
     ],
-    seed: 207,
+    seed: 335,
   },
   {
     commit: "efd77e73",
@@ -141,7 +141,7 @@ export const MUTATIONS: readonly Mutation[] = [
     edits: [
       ["server/src/replication/recovery/floor-agreement.ts", "else if (!this.#maybeCommit()) ", "else "],
     ],
-    seed: 1_647,
+    seed: 143,
   },
   {
     commit: "a02eeb05",
@@ -165,7 +165,7 @@ export const MUTATIONS: readonly Mutation[] = [
     commit: "a02eeb05",
     name: "a read at a past revision shows later writes",
     edits: [["store/src/flat/range-reader.ts", "modRevisionOf(node) <= revision", "true"]],
-    seed: 3,
+    seed: 14,
   },
   {
     commit: "a2488a72",
@@ -228,7 +228,7 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "a member with a hung disk keeps its streams open",
     edits: [["server/src/member/member-parts.ts", " || isStalled()", ""]],
     client: true,
-    seed: 174,
+    seed: 221,
   },
   {
     commit: "0cff997c",
@@ -270,7 +270,7 @@ export const MUTATIONS: readonly Mutation[] = [
       ["client/src/recipes/ownership/heartbeat.ts", "if (!this.#isStarting) markHedged(round.signal);", ""],
     ],
     client: true,
-    seed: 5_026,
+    seed: 9_389,
   },
   {
     commit: "fe69eff5",
@@ -337,7 +337,7 @@ export const MUTATIONS: readonly Mutation[] = [
     name: "a downloaded snapshot is not fsynced",
     edits: [["wal/src/staged-switch.ts", "await file.datasync();", ""]],
     takeover: true,
-    seed: 1,
+    seed: 5,
   },
   {
     commit: "be1cf46b",
