@@ -48,6 +48,8 @@ async function send(url: string, line: string, headers: object = {}, body?: stri
   const session = connect(url, { rejectUnauthorized: false }).on("error", () => undefined);
   onTestFinished(() => session.destroy());
   const stream = session.request({ ":method": method, ":path": path, ...headers });
+  // An unread response keeps its stream open, and stopping the server can reset it. `once` and `text` still reject.
+  stream.on("error", () => undefined);
   if (body !== undefined) stream.end(body);
   const fields: Record<string, unknown> = {};
   stream.on("trailers", (trailers) => Object.assign(fields, trailers));
