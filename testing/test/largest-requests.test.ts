@@ -141,6 +141,8 @@ const REMOVALS: Row[] = [
 ];
 
 const ENDLESS = /^(Watch|Observe|Lock|Campaign|GET .kv.watch|GET .v2.*wait)/;
+/** A member buffers these responses, and disconnects readers while they exceed the readers' budget. */
+const BUFFERED = /^GET .v2.keys(?!.*wait)/;
 
 /** Returns a function that sends a row as one of the clients. Its outcome is `ok`, `cancelled` or an error's text. */
 function senderOf(
@@ -245,9 +247,14 @@ test.each(Object.entries(CONTENTS).slice(0, IS_LONG ? undefined : 1))(
         );
       expect(outcome).toContain("memory is nearly full");
     }
+    async function droppedCount(): Promise<number> {
+      const metrics = await (await fetch(`${member.clientUrl}/metrics`)).text();
+      return Number(/^kv_readers_dropped_total (\d+)$/m.exec(metrics)![1]);
+    }
     async function flood(row: Row, waitMs = ENDLESS.test(row[0]) ? STREAM_MS : WAIT_MS): Promise<void> {
       const sender = senderOf(member.clientUrl, row);
       const signalOf = () => (Number.isFinite(waitMs) ? AbortSignal.timeout(waitMs) : undefined);
+      const droppedBefore = BUFFERED.test(row[0]) ? await droppedCount() : null;
       const outcomes = await Promise.all(times(CLIENT_COUNT, (client) => sender(client, signalOf())));
       const kinds = Object.entries(Object.groupBy(outcomes, (outcome) => outcome.slice(0, 80)));
       if (IS_LONG)
@@ -256,11 +263,13 @@ test.each(Object.entries(CONTENTS).slice(0, IS_LONG ? undefined : 1))(
         );
       const liveness = await send("GET /livez");
       expect(liveness, `after ${row[0]}:\n${member.process.log.slice(-4_000)}`).toBe("ok");
+      const internalErrors = outcomes.filter((one) => one.includes("internal error"));
+      expect.soft(internalErrors, row[0]).toEqual([]);
       // A member may disconnect a stream that exceeds the readers' budget. Its client resumes it.
-      const unclear = outcomes.filter(
-        (one) => one.includes("internal error") || (one.startsWith("disconnected") && !ENDLESS.test(row[0])),
-      );
-      expect.soft(unclear, row[0]).toEqual([]);
+      if (ENDLESS.test(row[0])) return;
+      const disconnects = outcomes.filter((one) => one.startsWith("disconnected"));
+      const dropped = droppedBefore === null ? 0 : (await droppedCount()) - droppedBefore;
+      expect.soft(disconnects.slice(dropped), `${row[0]}, with ${dropped} readers dropped`).toEqual([]);
     }
 
     await until(
