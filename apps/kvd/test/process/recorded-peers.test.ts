@@ -119,9 +119,10 @@ test("kvd votes and follows as member C did, and campaigns when heartbeats stop"
   });
   await using kvd = await memberAt("C", "http://127.0.0.1:22262");
   const urls = ["A=http://127.0.0.1:22242", "B=http://127.0.0.1:22252", "C=http://127.0.0.1:22262"];
-  kvd.spawn([`--initial-cluster=${urls.join(",")}`, "--election-timeout=2000"]);
+  const cluster = `--initial-cluster=${urls.join(",")}`;
 
-  // A new member campaigns early. Until it knows that A is etcd, it sends pre-votes, which leave its vote unused.
+  // A new member can campaign at its first tick and use its vote of term 2, so this process ticks slowly.
+  kvd.spawn([cluster, "--heartbeat-interval=10000", "--election-timeout=50000"]);
   await until("the vote request to be accepted", async () =>
     (await a.post(vote.requestBytes)) === 204 ? true : null,
   );
@@ -131,7 +132,12 @@ test("kvd votes and follows as member C did, and campaigns when heartbeats stop"
   const responses = messagesOf(c).filter(({ type, index }) => type === WireType.AppResp && index > 4n);
   const last = responses.at(-1);
   await a.waitForBytes("C's last response", last?.raw ?? "");
+
+  // A restarted member waits for a leader, so a short election timeout is now safe.
+  await kvd.crash();
+  kvd.spawn([cluster, "--election-timeout=2000"]);
   a.repeat(heartbeats.responseBytes);
+  await kvd.process.logged(/elected leader 430ce7bb90a679c7/);
   for (const n of [0, 1, 2, 3, 4]) expect((await get(kvd.clientUrl, `/e/${n}`)).value).toBe(`v${n}`);
   const { members } = await getJson<{ members: readonly { id: string; name: string }[] }>(
     `${kvd.clientUrl}/v2/members`,
