@@ -181,3 +181,28 @@ test.each([0, 1] as const)(
       expect(await Promise.all([b.server!.stopped, c.server!.stopped])).toStrictEqual(["removed", "removed"]);
     }),
 );
+
+test.each(SEEDS)("a lagging member follows one that has just installed a snapshot (seed %i)", (seed) =>
+  scenario(async ({ a, b, c, run, sleep, until }) => {
+    const options = { ...listing("new", [a, b, c]), snapshotCount: 10, snapshotCatchUpEntries: 0 };
+    await run([a, b, c], options);
+    await sleep(15_000);
+    const leader = [a, b, c].find(({ server }) => server!.leader === server!.id)!;
+    const [lagging, receiver] = [a, b, c].filter((host) => host !== leader);
+    await receiver.killAndRemove("member/log-id");
+    for (let i = 0; i < 50; i++) await leader.write("old");
+    await sleep(1_000);
+
+    // The receiver commits these writes, and its next snapshot discards them. The leader fails before it is ready.
+    lagging.kill();
+    const writes = Array.from({ length: 30 }, () => leader.write("new"));
+    receiver.start(options);
+    await Promise.all(writes);
+    await until(() => receiver.read() === "new");
+    leader.kill();
+    await sleep(2_000);
+
+    await run([lagging, receiver], options);
+    expect([lagging.read(), receiver.read()]).toStrictEqual(["new", "new"]);
+  }, seed),
+);

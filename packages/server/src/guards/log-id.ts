@@ -2,7 +2,7 @@
 // also works alongside etcd and older releases. A member gets it in one of three ways:
 //
 // - If it has the start of the log, the ID is a hash of the first request, which has a random request ID or a time.
-// - Otherwise it adopts the ID of its peers.
+// - Otherwise it adopts the ID of the leader whose snapshot it installs, or that of its peers once it is healthy.
 // - If no member has either, as after a restore or an upgrade, the member with the lowest ID draws one.
 //
 // A takeover and a forced recovery each draw one half of the ID, and store it before the member starts.
