@@ -35,8 +35,16 @@ let lastParsed: { readonly text: string; readonly token: Token | null } = { text
 
 /** Returns null for text that is not a token. */
 export function parseToken(text: string): Token | null {
-  if (text !== lastParsed.text) lastParsed = { text, token: parse(text) };
+  if (!isSameText(text, lastParsed.text)) lastParsed = { text, token: parse(text) };
   return lastParsed.token;
+}
+
+/** Compares in constant time, because the previous token may be another client's. */
+function isSameText(text: string, other: string): boolean {
+  if (text.length !== other.length) return false;
+  let difference = 0;
+  for (let at = 0; at < text.length; at++) difference |= text.charCodeAt(at) ^ other.charCodeAt(at);
+  return difference === 0;
 }
 
 function parse(text: string): Token | null {
