@@ -14,6 +14,7 @@ export const lock: Command = {
       kind: "duration",
       help: "exit with 75 after this long; 0 tries once (default: no limit)",
     },
+    { name: "remove-empty-dir", kind: "boolean", help: "remove DIR afterwards, unless another client waits" },
   ],
   literalCount: 0,
   takesProgram: true,

@@ -47,9 +47,10 @@ async function holdLock(call: Call): Promise<ExitCode> {
 
   const { signal } = interrupt;
   const label = `${hostname()}:${process.pid}`;
+  const removeEmptyDirectory = flags.has("remove-empty-dir");
   let held: Lock | null = null;
   try {
-    held = await acquisition.acquire({ ttl, label, signal }, waitMs);
+    held = await acquisition.acquire({ ttl, label, signal, removeEmptyDirectory }, waitMs);
     signal.throwIfAborted();
     if (held === null) {
       printer.hint(`${directory} is locked by another holder`);

@@ -4,7 +4,7 @@ import { isMarkKey } from "@kv/server/internal/history";
 import { keyOfPath } from "@kv/store/internal";
 import { onOneLine } from "../../io/escape.ts";
 import { pluralize } from "../../io/pluralize.ts";
-import { commonPath, isHidden, parentsOf } from "../../tree/key-path.ts";
+import { commonPath, isHidden, parentOf, parentsOf } from "../../tree/key-path.ts";
 import type { ChangeName } from "./change-name.ts";
 import { joinMoves } from "../moves.ts";
 import { hasFile, isSameVersion, netChanges } from "../net-changes.ts";
@@ -39,7 +39,7 @@ export interface Chosen extends Candidate {
 export class CandidateReader {
   readonly #root: string;
   readonly #hasMoves: boolean;
-  /** The directories that have lost a leased key. The server removes them once they are empty. */
+  /** The directories that have lost a leased key or a lock's key. The server or a client removes them once they are empty. */
   readonly #vacated = new Set<string>();
   /** For each directory that was removed with a TTL, the index of the removal. */
   readonly #expiredAt = new Map<string, number>();
@@ -54,6 +54,7 @@ export class CandidateReader {
     const kept = revision.changes.filter(({ key, before, after, removal }) => {
       if (this.#hasMoves && before?.lease !== undefined && after === null)
         for (const parent of parentsOf(key)) this.#vacated.add(parent);
+      if (before?.isOwned === true && after === null) this.#vacated.add(parentOf(key));
       if (removal === undefined) return true;
       const { contents } = removal;
       if (before?.expires === true) this.#expiredAt.set(key, revision.index);

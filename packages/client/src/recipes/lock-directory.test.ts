@@ -1,0 +1,141 @@
+import { expect, onTestFinished, test, vi } from "vitest";
+import { campaign, Client, EtcdErrorCode, lock, tryLock } from "../index.ts";
+import { startTestServer } from "../testing/index.ts";
+
+const NAME = "/locks/order-1";
+const KEEPS = { ttl: 60 };
+const REMOVES = { ttl: 60, removeEmptyDirectory: true };
+
+async function start(featureLevel: 0 | 3 = 3) {
+  const server = await startTestServer({ featureLevel });
+  onTestFinished(() => server.close());
+  const { client, url } = server;
+  const exists = async () => (await client.keys.find(NAME)) !== null;
+  const untilKeys = (count: number) =>
+    vi.waitFor(async () => expect((await client.keys.get(NAME)).node.nodes).toHaveLength(count), {
+      interval: 2,
+      timeout: 4_000,
+    });
+  return { client, url, exists, untilKeys };
+}
+
+test.each([0, 3] as const)("at level %i, a release removes the directory only on request", async (level) => {
+  const { client, exists } = await start(level);
+  await (await lock(client, NAME, KEEPS)).release();
+  expect(await exists()).toBe(true);
+
+  await (await lock(client, NAME, REMOVES)).release();
+
+  expect((await client.keys.get("/locks")).node.nodes ?? []).toEqual([]);
+});
+
+test("applies to tryLock, elections and leased locks", async () => {
+  const { client, exists } = await start();
+  await using lease = await client.lease(KEEPS);
+  for (const acquire of [
+    () => tryLock(client, NAME, REMOVES),
+    () => campaign(client, NAME, "a", REMOVES),
+    () => lock(client, NAME, { lease, removeEmptyDirectory: true }),
+  ]) {
+    const held = (await acquire())!;
+    await held.release();
+    expect([await exists(), held.signal.aborted]).toEqual([false, false]);
+  }
+});
+
+test("keeps the key of a client that joins just before the removal", async () => {
+  const { client } = await start();
+  const first = await lock(client, NAME, REMOVES);
+  const remove = client.keys.delete.bind(client.keys);
+  let nextKey = "";
+  vi.spyOn(client.keys, "delete").mockImplementationOnce(async (...args) => {
+    nextKey = (await lock(client, NAME, KEEPS)).key;
+    return remove(...args);
+  });
+
+  await first.release();
+
+  expect((await client.keys.get(NAME)).node.nodes).toMatchObject([{ key: nextKey }]);
+});
+
+test("a cancelled waiter removes the directory that the holder has left to it", async () => {
+  const { client, exists, untilKeys } = await start();
+  const holder = await lock(client, NAME, REMOVES);
+  const cancel = new AbortController();
+  const waiting = lock(client, NAME, { ...REMOVES, signal: cancel.signal });
+  await untilKeys(2);
+  const remove = client.keys.compareAndDelete.bind(client.keys);
+  vi.spyOn(client.keys, "compareAndDelete").mockImplementationOnce(async (...args) => {
+    await holder.release();
+    return remove(...args);
+  });
+
+  cancel.abort(new Error("cancelled"));
+
+  await expect(waiting).rejects.toThrow("cancelled");
+  expect(await exists()).toBe(false);
+});
+
+test("keeps a file at the lock's path, and hidden keys in its directory", async () => {
+  const { client } = await start();
+  await client.keys.set("/file", "data");
+  await client.keys.set(`${NAME}/_hidden`, "data");
+
+  await expect(lock(client, "/file", REMOVES)).rejects.toMatchObject({ errorCode: 104 });
+  await (await lock(client, NAME, REMOVES)).release();
+
+  for (const key of ["/file", `${NAME}/_hidden`])
+    expect((await client.keys.get(key)).node.value).toBe("data");
+});
+
+test("a second release sends no request", async () => {
+  const { client, exists } = await start();
+  const held = await lock(client, NAME, REMOVES);
+  await held.release();
+  await client.keys.mkdir(NAME);
+
+  await held.release();
+
+  expect(await exists()).toBe(true);
+});
+
+test("needs only the lock's permission, and reports a denial", async () => {
+  const { client, url } = await start();
+  const access = { read: [`${NAME}/*`], write: [`${NAME}/*`] };
+  await client.auth.createRole("worker", access);
+  await client.auth.createUser("worker", { password: "p", roles: ["worker"] });
+  await client.auth.createUser("root", { password: "p", roles: ["root"] });
+  await client.auth.enable();
+  await using root = new Client({ endpoints: [url], credentials: { username: "root", password: "p" } });
+  await using worker = new Client({ endpoints: [url], credentials: { username: "worker", password: "p" } });
+
+  await (await lock(worker, NAME, REMOVES)).release();
+  expect(await root.keys.find(NAME)).toBeNull();
+
+  const held = await lock(worker, NAME, REMOVES);
+  await root.auth.revokePermissions("worker", { read: access.read, write: [] });
+  await expect(held.release()).rejects.toMatchObject({ errorCode: EtcdErrorCode.Unauthorized });
+  expect((await root.keys.get(NAME)).node.nodes ?? []).toEqual([]);
+});
+
+test("excludes clients with and without the option, and keeps their tokens increasing", async () => {
+  const { client, exists } = await start();
+  const tokens: number[] = [];
+  let holders = 0;
+  const contend = async (options: typeof KEEPS, rounds: number): Promise<void> => {
+    for (let round = 0; round < rounds; round++) {
+      await using held = await lock(client, NAME, options);
+      expect(++holders).toBe(1);
+      tokens.push(held.fencingIndex);
+      expect((await client.txn().check(held.check).commit()).ok).toBe(true);
+      holders--;
+    }
+  };
+
+  await Promise.all([contend(REMOVES, 20), contend(KEEPS, 20)]);
+  // This line is long enough to be read in pages.
+  await Promise.all(Array.from({ length: 12 }, () => contend(REMOVES, 2)));
+
+  expect(tokens).toEqual([...new Set(tokens)].toSorted((a, b) => a - b));
+  expect(await exists()).toBe(false);
+});
