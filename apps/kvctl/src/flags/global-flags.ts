@@ -57,6 +57,8 @@ export interface GlobalOptions extends Identity {
   readonly overridden: { readonly flag: string; readonly variable: string } | null;
   /** A warning for each certificate, or flag for a TLS file or user, that another setting overrides. */
   readonly shadowed: readonly string[];
+  /** The given flags that select the cluster and the user, without any password. A suggested command repeats them. */
+  readonly targetFlags: readonly string[];
 }
 
 /** The global flags, in help order. */
@@ -189,6 +191,7 @@ export function parseGlobals(
         true,
       );
     }),
+    targetFlags: targetFlagsOf(flags),
     password: nonEmpty(environment["ETCDCTL_PASSWORD"]) ?? null,
     passwordFile: fromBoth("password-file"),
     proxy: proxyOf(environment),
@@ -235,6 +238,23 @@ function conflictsOf(
       ({ name }) =>
         `${name} is ignored, because ${used!.name} is set${arePaths ? `; using ${used!.value}` : ""}`,
     );
+}
+
+function targetFlagsOf(flags: FlagValues): string[] {
+  const userFlags: readonly string[] = IDENTITY_FLAGS.username;
+  const names = [
+    ...ENDPOINT_FLAGS,
+    "discovery-srv",
+    ...Object.values(IDENTITY_FLAGS).flat(),
+    "password-file",
+  ];
+  const given = names.flatMap((name) => {
+    const value = nonEmpty(flags.text(name));
+    if (value === undefined) return [];
+    return `--${name}=${userFlags.includes(name) ? value.split(":", 1)[0] : value}`;
+  });
+  // Behind a tunnel, the advertised URLs can be those of another cluster.
+  return flags.has("no-sync") ? [...given, "--no-sync"] : given;
 }
 
 function variableOf(flag: string): string {

@@ -50,7 +50,8 @@ describe.each([
     const json = await member.run("-o", "json", "history", "/app/b", ...source());
 
     const hasUndo = blocked !== OLDER && source().length === 0;
-    const undo = (at: number): string => (hasUndo ? `; to revert it: kvctl undo --change ${at} /app` : "");
+    const undo = (at: number): string =>
+      hasUndo ? `; to revert it: kvctl undo --change ${at} /app ${member.targetFlags}` : "";
     expect(stderr).toBe("history starts after index 0\n");
     expect(stdout.replaceAll(/ at \S+Z/g, "").split("\n")).toEqual([
       `index ${first}: set (roll back with --to ${first - 1})${undo(first)}`,
@@ -158,8 +159,8 @@ test.each(["--batches", "--batches --hidden"])(
     const { stderr } = await member.run("rollback", "/app", "--to", good, ...flags.split(" "));
 
     expect(stderr).toContain(
-      `to continue, run: kvctl rollback /app --to ${good} ${flags}\n` +
-        `to go back, run: kvctl rollback /app --to ${bad} ${flags}\n` +
+      `to continue, run: kvctl rollback /app --to ${good} ${flags} ${member.targetFlags}\n` +
+        `to go back, run: kvctl rollback /app --to ${bad} ${flags} ${member.targetFlags}\n` +
         `both commands also revert what other clients have written to /app since\nundo with --to ${bad}\n`,
     );
   },

@@ -22,9 +22,9 @@ export async function printHistory(call: Call): Promise<void> {
   await (hasFileSource(call) ? printFromFiles(call, limit) : printFromCluster(call, limit));
   if (call.globals.output === "json") return;
   const { root } = subtreeOf(call);
-  const back = commandLine("rollback", root, ["--to", "INDEX", ...fileFlags(call)]);
+  const back = commandLine(call, "rollback", root, ["--to", "INDEX", ...fileFlags(call)]);
   call.printer.hint(
-    `To revert the last change, run ${commandLine("undo", root, [])}; to go further back, ${back}`,
+    `To revert the last change, run ${commandLine(call, "undo", root, [])}; to go further back, ${back}`,
   );
 }
 
@@ -112,7 +112,7 @@ function printText(
   const { index, changes } = revision;
   const actions = [...new Set(changes.map(({ action }) => action))].join(", ");
   // The path limits the command to the part of the change that is shown.
-  const undo = commandLine("undo", undefined, [
+  const undo = commandLine(call, "undo", undefined, [
     "--change",
     String(indexOf({ revision })),
     subtreeOf(call).root || "/",

@@ -163,10 +163,15 @@ export async function restore(
   }
 }
 
-/** Formats a kvctl command for a shell. */
-export function commandLine(name: string, root: string | undefined, flags: readonly string[]): string {
+/** Formats a kvctl command for a shell. It addresses the same cluster as `call`, as the same user. */
+export function commandLine(
+  call: Call,
+  name: string,
+  root: string | undefined,
+  flags: readonly string[],
+): string {
   const path = root === undefined ? [] : [root || "/"];
-  return onOneLine(["kvctl", name, ...path, ...flags].map(shellWord).join(" "));
+  return onOneLine(["kvctl", name, ...path, ...flags, ...call.globals.targetFlags].map(shellWord).join(" "));
 }
 
 /**

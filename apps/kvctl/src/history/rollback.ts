@@ -20,7 +20,7 @@ export async function rollBack(call: Call, name: "rollback" | "undo" = "rollback
   const hidden = includesHidden ? ["--hidden"] : [];
   const queues = flags.has("queues") ? ["--queues"] : [];
   const command = (index: number, ...more: string[]): string =>
-    commandLine("rollback", root, ["--to", String(index), "--batches", ...hidden, ...more]);
+    commandLine(call, "rollback", root, ["--to", String(index), "--batches", ...hidden, ...more]);
   const adviceAfter = (undoIndex: number): string[] => [
     `to continue, run: ${command(past.index, ...files, ...queues)}`,
     `to go back, run: ${command(undoIndex, ...queues)}`,

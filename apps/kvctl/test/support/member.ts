@@ -99,6 +99,11 @@ export class TestMember {
     return (await this.run("backup", "--to", join(this.#directory.path, "backups"))).stdout.trim();
   }
 
+  /** The flags of `run` as a suggested command repeats them. */
+  get targetFlags(): string {
+    return `--endpoints=${this.client.endpoints.join()} --no-sync`;
+  }
+
   run(...argv: readonly (string | number)[]): ReturnType<typeof kvctl> {
     return kvctl(
       ["--no-sync", "--endpoints", this.client.endpoints.join(), ...argv.map(String)],

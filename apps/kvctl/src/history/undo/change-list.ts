@@ -13,6 +13,7 @@ import { formatChangeName } from "./change-name.ts";
 import { collectRecent, commandFor } from "./choose-change.ts";
 import { ClusterSources } from "../sources/from-cluster.ts";
 import { formatAge, formatTime } from "../moment.ts";
+import { commandLine } from "../restore.ts";
 import { isHeartbeat } from "./recent-changes.ts";
 import type { RecentChanges } from "./recent-changes.ts";
 
@@ -76,7 +77,7 @@ async function printList(call: Call, isNumbered: boolean): Promise<ListedChange[
       range === undefined ? indexOf(change) : formatChangeName(range),
       summaryOf(change),
     ];
-    const command = commandFor(change, change.directory);
+    const command = commandFor(call, change, change.directory);
     const time = unixMs === null ? null : formatTime(unixMs);
     if (globals.output === "json") printer.json({ index, time, summary, writeCount, command });
     const age = unixMs === null ? "unknown" : formatAge(ageOf(unixMs));
@@ -92,7 +93,7 @@ async function printList(call: Call, isNumbered: boolean): Promise<ListedChange[
     printer.note(`${pluralize(omitted, "smaller change")} omitted; to see more, raise --limit`);
   if (recent.start > 0 && tooOld === -1) {
     const hours = Math.ceil((2 * Math.max(ageMs, ageOf(recent.startMs))) / 3_600_000);
-    const more = `run${sources.namesHidden ? "" : " as root"}: kvctl undo --since ${hours}h`;
+    const more = `run${sources.namesHidden ? "" : " as root"}: ${commandLine(call, "undo", undefined, ["--since", `${hours}h`])}`;
     const advice =
       sources.offersFiles && (suffices(recent) || !sources.namesHidden) ? `; for older changes, ${more}` : "";
     printer.note(`the list is complete only after index ${recent.start}${advice}`);

@@ -36,10 +36,10 @@ const LAST_RESORT = "for older states, run kvctl rollback with --backup or an ol
 const LARGER = { ratio: 5, withinMs: 3_600_000 };
 
 /** Returns the command that reverts a change: all of it, or the part within `path`. */
-export function commandFor(change: Candidate, path?: string): string {
+export function commandFor(call: Call, change: Candidate, path?: string): string {
   const effects = effectsOf(change).filter(([, { before }]) => before?.isOwned !== true);
   const isOfQueue = effects.length > 0 && effects.every(([key]) => isQueueItem(key));
-  return commandLine("undo", path, [
+  return commandLine(call, "undo", path, [
     "--change",
     formatChangeName(nameOf(change)),
     ...(isOfQueue ? ["--queues"] : []),
@@ -47,9 +47,9 @@ export function commandFor(change: Candidate, path?: string): string {
 }
 
 /** Describes a change that was read within `root`, with the command that reverts no more than that. */
-function offer(change: ListedChange, root: string): string {
+function offer(call: Call, change: ListedChange, root: string): string {
   const isPart = root !== "" && reachesOutside(change, (key) => isWithin(key, root));
-  const command = commandFor(change, change.directory ?? (isPart ? root : undefined));
+  const command = commandFor(call, change, change.directory ?? (isPart ? root : undefined));
   return `${summaryOf(change)}; to revert it, run: ${command}`;
 }
 
@@ -58,11 +58,7 @@ function offer(change: ListedChange, root: string): string {
  *
  * @throws {KvctlError} if there is no such change, or no source has all of it
  */
-export async function changeAt(
-  { printer }: Call,
-  sources: ClusterSources,
-  name: ChangeName,
-): Promise<Chosen> {
+export async function changeAt(call: Call, sources: ClusterSources, name: ChangeName): Promise<Chosen> {
   const root = sources.root.key;
   const create = (): NamedChange =>
     new NamedChange(root, sources.hasMoves, name, typeof name === "number" ? recentOf(sources) : undefined);
@@ -76,7 +72,7 @@ export async function changeAt(
   await recent?.finish();
   for (const burst of recent === undefined ? [] : joinBursts(recent, sources))
     if (burst.range !== undefined && burst.revision.changes.includes(found.revision.changes[0]!))
-      printer.warn(`the change is part of a burst that ${offer(burst, root)}`);
+      call.printer.warn(`the change is part of a burst that ${offer(call, burst, root)}`);
   return { ...found, reader, laterWrites };
 }
 
@@ -126,7 +122,7 @@ export async function lastChange(call: Call, sources: ClusterSources, word: stri
   for (const larger of largerChanges(listed, last)) {
     const isOwn = larger.revision.index === last.revision.index;
     printer.warn(
-      `${isOwn ? "the last change ends a burst that" : "a larger change before the last one"} ${offer(larger, root)}`,
+      `${isOwn ? "the last change ends a burst that" : "a larger change before the last one"} ${offer(call, larger, root)}`,
     );
   }
   return { ...last, reader: recent.reader, laterWrites: new Map() };
@@ -194,9 +190,9 @@ async function checkPrefix(
   const [match] = matches;
   if (match === undefined) return;
   for (const change of [...largerChanges(matches, match), match])
-    call.printer.warn(`a change of ${prefix} ${offer(change, root)}`);
+    call.printer.warn(`a change of ${prefix} ${offer(call, change, root)}`);
   if (last !== undefined && last.revision.index < match.revision.index)
     throw failure(
-      `nothing was changed; if you mean the path instead of the prefix, run: ${commandLine("undo", path, [])}`,
+      `nothing was changed; if you mean the path instead of the prefix, run: ${commandLine(call, "undo", path, [])}`,
     );
 }

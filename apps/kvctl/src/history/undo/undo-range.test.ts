@@ -56,7 +56,9 @@ test("one command restores a program's deletions, and keeps all other writes", a
 
   const line = (await list()).find(({ summary }) => summary === "deleted 40 keys under /vault/logical/a");
 
-  expect(line?.command).toMatch(/^kvctl undo \/vault\/logical\/a --change \d+\.\.\d+$/);
+  expect(line?.command).toMatch(
+    /^kvctl undo \/vault\/logical\/a --change \d+\.\.\d+ --endpoints=\S+ --no-sync$/,
+  );
   expect(await member.revert(...line!.command.split(" ").slice(1))).toContain("applied 39 changes");
   const kept = { "/vault/core/mounts": "35", "/vault/logical/b/x": "new", [secrets[3]!]: "again" };
   expect(await member.values()).toEqual({ ...before, ...kept });
@@ -224,7 +226,7 @@ describe("the list", () => {
       const unrelated = await member.commit(del("/other"));
       for (const key of keys.slice(1)) steps.push(await member.commit(del(key)));
       const range = `${steps[0]}..${steps.at(-1)}`;
-      const warning = `part of a burst that deleted 5 keys under /app; to revert it, run: kvctl undo /app --change ${range}`;
+      const warning = `part of a burst that deleted 5 keys under /app; to revert it, run: kvctl undo /app --change ${range} ${member.targetFlags}`;
 
       for (const name of [filled, unrelated, range, ...steps]) {
         const { stderr } = await member.run("undo", ...path, "--change", name, "--dry-run");

@@ -87,7 +87,7 @@ async function prepare(
   const command = (...more: string[]): string => {
     const kept = ["queues", "yes"].flatMap((name) => (flags.has(name) ? `--${name}` : []));
     const others = new Set([...(redo === undefined ? [] : [`--redo=${redo}`]), ...more, ...kept]);
-    return commandLine("undo", path, ["--change", formatChangeName(nameOf(chosen)), ...others]);
+    return commandLine(call, "undo", path, ["--change", formatChangeName(nameOf(chosen)), ...others]);
   };
 
   const name = nameSome(Array.from(parts.keys(), (root) => onOneLine(root || "/"))) || "/";
@@ -107,7 +107,7 @@ async function prepare(
   if ((range === undefined || path === undefined) && reachesOutside(chosen, isInside))
     printer.warn(
       `the change covers more than ${name}; its other keys are left alone; ` +
-        `to revert all of it, run${path === undefined ? " as root" : ""}: ${commandFor(chosen)}`,
+        `to revert all of it, run${path === undefined ? " as root" : ""}: ${commandFor(call, chosen)}`,
     );
   if (
     !sources.joinsImports &&
@@ -122,7 +122,7 @@ async function prepare(
     if (before?.value === null && !before.expires && after?.value === null && after.expires)
       printer.warn(
         `the change gave the directory ${onOneLine(key)} a TTL; if it has expired, roll it back with: ` +
-          commandLine("undo", key, ["--to", String(revision.undoIndex)]),
+          commandLine(call, "undo", key, ["--to", String(revision.undoIndex)]),
       );
   if (revision.hiddenCount > 0)
     printer.warn(
