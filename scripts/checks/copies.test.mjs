@@ -4,6 +4,8 @@
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { MAX_FEATURE_LEVEL } from "../../packages/server/src/config/feature-level.ts";
+import { ADVISED_LEVEL } from "../../packages/server/src/errors/upgrade-advice.ts";
 import { valuePathIn } from "../../packages/store/src/key-space/key-mapping.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
@@ -69,9 +71,25 @@ test("the ~value rule is spelled only in the store, the client and the console, 
     });
 
   expect(spellings.toSorted()).toStrictEqual([
-    `apps/console/src/changes/revert.ts: ${suffixTest}`,
+    `apps/console/src/changes/moves.ts: ${suffixTest}`,
     `packages/client/src/recipes/lock-line.ts: ${suffixTest}`,
     "packages/store/src/key-space/key-mapping.ts: ${VALUE_NAME}",
     "packages/store/src/key-space/key-mapping.ts: ~value",
+  ]);
+});
+
+test("all advice to raise the feature level comes from one constant, which has the newest level", () => {
+  const spellings = globSync("{apps,packages}/*/src/**/*.{ts,tsx}", { cwd: ROOT })
+    .filter((file) => !file.includes(".test."))
+    .flatMap((file) => {
+      const code = readFileSync(join(ROOT, file), "utf8").replaceAll(/^\s*(?:\/\/|\/?\*).*/gm, "");
+      return (code.match(/cluster upgrade[^"`]*|feature-level=\d/g) ?? []).map((text) => `${file}: ${text}`);
+    });
+
+  expect(ADVISED_LEVEL).toBe(MAX_FEATURE_LEVEL);
+  expect(spellings.toSorted()).toStrictEqual([
+    // kvctl loads its help on every start, so the help cannot import the server.
+    `apps/kvctl/src/commands/cluster.ts: cluster upgrade --level ${ADVISED_LEVEL}`,
+    "packages/server/src/errors/upgrade-advice.ts: cluster upgrade --level ${ADVISED_LEVEL}",
   ]);
 });

@@ -2,6 +2,7 @@
 // cluster, and a new single member prints it for itself.
 
 import { setTimeout as delay } from "node:timers/promises";
+import { UPGRADE_COMMAND } from "@kv/server/internal";
 import type { KvdConfig } from "./config/config.ts";
 import { memberReport } from "./dev/channel.ts";
 import type { MemberReport } from "./dev/channel.ts";
@@ -70,9 +71,9 @@ export function formatBanner(banner: Banner): string {
       ? []
       : [
           "",
-          "Transactions, leases, quotas and learners are off, so that etcd can still open the data.",
+          "Transactions, leases, quotas, learners and the v3 API are off, so that etcd can still open the data.",
           "kvctl apply needs transactions. To turn all of these on permanently, run:",
-          "  kvctl cluster upgrade",
+          `  ${UPGRADE_COMMAND}`,
         ]),
     "",
     "To store a YAML, JSON or .env file as keys, and to revert the last change:",

@@ -16,7 +16,7 @@ import { exitWithSupervisor, reportToSupervisor } from "./dev/channel.ts";
 import { runDevCluster } from "./dev/supervisor.ts";
 import { KvdError } from "./errors.ts";
 import { FlagSet, warnIgnoredFlag } from "./config/flag-set.ts";
-import { flagList, USAGE, versionLines } from "./config/help.ts";
+import { FIRST_COMMAND, flagList, USAGE, versionLines } from "./config/help.ts";
 import { IGNORED_FLAGS } from "./config/flags.ts";
 import { isReplacedDefault } from "./config/packaged-defaults.ts";
 import { inheritSwitch, logLevelOf, restoreSwitch } from "./config/replace-etcd3.ts";
@@ -60,7 +60,7 @@ async function main(args: readonly string[]): Promise<void> {
   let logger = openLog({ format: "etcd", level: "info", packageLevels: new Map() });
   try {
     const { isHelp, rest } = flags.parse(args);
-    if (isHelp) return print(USAGE + flagList());
+    if (isHelp) return print(FIRST_COMMAND + USAGE + flagList());
     logger = openLog({ format: formatOf(flags), level: "info", packageLevels: new Map() });
     let settings = flags;
     const flagLog = deferred.to(logger.child({ pkg: "flags" }));

@@ -5,6 +5,7 @@ import { streamState, type ChangeListener } from "../live/live.ts";
 import type { EventNode, KeyEvent } from "../live/messages.ts";
 import { isRemoval } from "../keys/names.ts";
 import { isAtOrBelow, parentOf } from "../keys/path.ts";
+import { joinMoves, type JoinedEvent } from "./moves.ts";
 
 const KEY_LIMIT = 1_000;
 /** How long a tree row stays highlighted after a change. */
@@ -15,7 +16,7 @@ const SHOWN_UNITS = 10_000;
 export interface Change {
   readonly key: string;
   readonly index: number;
-  readonly kind: "created" | "changed" | "deleted" | "expired";
+  readonly kind: "created" | "changed" | "moved" | "deleted" | "expired";
   readonly isDirectory: boolean;
   /** A `performance.now()` timestamp, or null for a change from before the page was opened. */
   readonly atMs: number | null;
@@ -94,7 +95,7 @@ export const feedListener: ChangeListener = {
   },
   changed(events) {
     const atMs = performance.now();
-    for (const event of events) add(event, atMs);
+    for (const event of joinMoves(events)) add(event, atMs);
     for (const key of lastByKey.keys()) {
       if (lastByKey.size <= KEY_LIMIT) break;
       lastByKey.delete(key);
@@ -106,7 +107,7 @@ export const feedListener: ChangeListener = {
   },
 };
 
-function add(event: KeyEvent, atMs: number): void {
+function add(event: JoinedEvent, atMs: number): void {
   const change = changeOf(event, atMs);
   lastIndex = Math.max(lastIndex ?? 0, change.index);
   for (let above = change.key; above !== ""; above = parentOf(above)) touched.set(above, atMs);
@@ -116,7 +117,7 @@ function add(event: KeyEvent, atMs: number): void {
 }
 
 /** Converts an event to a change, with truncated values. */
-export function changeOf(event: KeyEvent, atMs: number | null): Change {
+export function changeOf(event: JoinedEvent, atMs: number | null): Change {
   const { node, prevNode } = event;
   return {
     key: node.key ?? "",
@@ -124,14 +125,15 @@ export function changeOf(event: KeyEvent, atMs: number | null): Change {
     kind: kindOf(event),
     isDirectory: (node.dir ?? prevNode?.dir) === true,
     atMs,
-    before: cut(prevNode),
+    before: cut(event.isMove ? node : prevNode),
     after: isRemoval(event) ? null : cut(node),
     event: isLong(node) || isLong(prevNode) ? null : event,
     times: 1,
   };
 }
 
-function kindOf(event: KeyEvent): Change["kind"] {
+function kindOf(event: JoinedEvent): Change["kind"] {
+  if (event.isMove) return "moved";
   if (event.action === "expire") return "expired";
   if (isRemoval(event)) return "deleted";
   return event.prevNode === undefined ? "created" : "changed";

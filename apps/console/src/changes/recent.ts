@@ -5,6 +5,7 @@ import { isRemoval } from "../keys/names.ts";
 import { isAtOrBelow } from "../keys/path.ts";
 import type { KeyEvent } from "../live/messages.ts";
 import { changeOf, type Change } from "./feed.ts";
+import { joinMoves } from "./moves.ts";
 
 /**
  * `each` keeps every change. `latest` keeps one per descendant, so that heartbeats cannot push out rare changes.
@@ -37,7 +38,7 @@ export class RecentChanges {
 
   /** Adds the events that concern the key, and returns whether there were any. See {@link Change} for `atMs`. */
   add(events: readonly KeyEvent[], atMs: number | null): boolean {
-    const selected = events.filter((event) => this.#selects(event));
+    const selected = joinMoves(events).filter((event) => this.#selects(event));
     for (const event of selected) {
       const change = changeOf(event, atMs);
       const id = rowId(change, this.#key, this.#grouping);

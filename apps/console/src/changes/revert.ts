@@ -11,6 +11,7 @@ import { count } from "../parts/format.ts";
 import { notify } from "../parts/notice.ts";
 import { ApiError, Code, requestJson } from "../session/api.ts";
 import { keyField, valueField } from "../session/wire.ts";
+import { isValuePath } from "./moves.ts";
 
 const TXN_BODY_MAX_BYTES = 1_048_576;
 
@@ -53,7 +54,7 @@ export function isNeeded({ current, target }: Step): boolean {
 
 /** Returns why an event of a transaction cannot be reverted if it only moved a v3 key, and otherwise null. */
 export function obstacleToMove({ action, node }: KeyEvent): string | null {
-  return action === "create" && node.key?.endsWith("/~value") === true
+  return action === "create" && isValuePath(node.key ?? "")
     ? "The key only moved here, because its path became a directory."
     : null;
 }

@@ -48,9 +48,16 @@ export function ClusterPage() {
         <Metric name="Term" value={String(best?.term ?? 0)} />
         <Metric name="Commit index" value={String(best?.commit ?? 0)} />
         <Metric name="Watchers on this member" value={number(view.watchers)} />
+        <Metric name="Feature level" value={String(view.featureLevel)} />
         <Metric name="Cluster ID" value={view.clusterId} />
         <Metric name="Served by" value={responder === undefined ? view.answeredBy : memberName(responder)} />
       </dl>
+      {view.upgradeCommand !== null && (
+        <p class="note">
+          Some features are off at this level. To enable them permanently, run{" "}
+          <code>{view.upgradeCommand}</code>.
+        </p>
+      )}
       <BackupButton view={view} />
     </main>
   );

@@ -38,6 +38,8 @@ function cluster(members: string, options: { leader?: null; behind?: number } = 
     leader,
     watchers: 0,
     canBackUp: true,
+    featureLevel: 3,
+    upgradeCommand: null,
     members: views.map((view) =>
       view.id === leader
         ? { ...view, status: { ...status, role: "leader", leadingMs: 180_000, followers } }

@@ -12,6 +12,8 @@ test("reports no lag for an unreachable member", () => {
     leader: "a",
     watchers: 0,
     canBackUp: true,
+    featureLevel: 3,
+    upgradeCommand: null,
     members: [
       { ...member, id: "a", status },
       { ...member, id: "b" },

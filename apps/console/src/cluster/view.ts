@@ -39,6 +39,9 @@ export interface ClusterView {
   readonly watchers: number;
   /** False on a gateway. */
   readonly canBackUp: boolean;
+  readonly featureLevel: number;
+  /** The command that enables the remaining features, or null if all are enabled. */
+  readonly upgradeCommand: string | null;
   readonly members: readonly MemberView[];
 }
 

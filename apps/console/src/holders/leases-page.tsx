@@ -44,9 +44,7 @@ export function LeasesPage() {
     <main class="page">
       <TitleBar title="Leases" summary={data && count(data.total, "lease")} selection={selection} />
       {error?.code === Code.LevelTooLow ? (
-        <p class="note">
-          Leases need feature level 1, which <code>kvctl cluster upgrade</code> enables.
-        </p>
+        <p class="note">Leases are off. {error.message}.</p>
       ) : (
         <Problem text={error && `Failed to read the leases: ${error.message}`} />
       )}

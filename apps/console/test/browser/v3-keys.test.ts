@@ -40,7 +40,8 @@ test.skipIf(path === null)(
 
     await v3("kv/put", { key: btoa("app"), value: btoa("needle"), lease });
     await put("app/\xff", "needle");
-    await open("~relative/app/~value", "created");
+    await open("~relative/app/~value", "moved");
+    expect(await page.locator("li.deleted").filter({ hasText: "~relative/app" }).count()).toBe(0);
     await dialog.getByText("The key only moved here").waitFor();
     await button("Close").click();
 
@@ -65,6 +66,9 @@ test.skipIf(path === null)(
     await page.goto(`${server.clientUrl}/ui/#/leases`);
     await button(`${LEASED_KEYS} more`).click();
     await dialog.getByText("The list omits 4,001 more keys.").waitFor();
+    await page.goto(`${server.clientUrl}/ui/#/cluster`);
+    await page.getByText("kvctl cluster upgrade --level 3").waitFor();
+    expect(await page.locator(".figures").textContent()).toContain("Feature level2");
     expect(browser.complaints).toEqual([]);
   },
 );

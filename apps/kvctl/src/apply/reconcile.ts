@@ -1,6 +1,7 @@
 // Makes a directory match a set of entries, for `apply`, `rollback` and `undo`: reads the directory, plans the changes
 // and writes them. If another client interferes, it compares again.
 
+import { UPGRADE_COMMAND } from "@kv/server/internal";
 import { EtcdErrorCode } from "@kv/client";
 import type { Node } from "@kv/client";
 import { isCode } from "@kv/client/internal";
@@ -84,7 +85,7 @@ export async function reconcile(call: Call, { client, signal }: Connection, goal
   let hasTxn = level >= 1 || (features.includes("txn-write") && !flags.has("batches"));
   let allowsSteps = flags.has("batches");
   const noTxn = features.includes("level")
-    ? "transactions require feature level 1 (to enable it, run kvctl cluster upgrade)"
+    ? `transactions are off at feature level 0 (to enable them, run ${UPGRADE_COMMAND})`
     : "this server has no transactions";
   const root = rootOf(goal.directory);
   const target = { client, signal, root, hasKvApi: features.includes("list") };

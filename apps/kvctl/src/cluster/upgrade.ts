@@ -2,6 +2,7 @@
 
 import { EtcdErrorCode, type Client } from "@kv/client";
 import { isCode } from "@kv/client/internal";
+import { ADVISED_LEVEL, UPGRADE_COMMAND } from "@kv/server/internal";
 import { argumentError, KvctlError } from "../errors/kvctl-error.ts";
 import type { Call } from "../cli/command.ts";
 import { readMaxFeatureLevel } from "./member-metrics.ts";
@@ -15,7 +16,7 @@ export async function upgradeCluster(call: Call): Promise<void> {
   const wanted = call.flags.integer("level") ?? 1;
   if (wanted < 1 || wanted > 3) throw argumentError("--level must be 1, 2 or 3");
   const { level, endpoint } = await currentLevel(call);
-  if (level >= wanted) return call.printer.line(`The cluster is already at feature level ${level}`);
+  if (level >= wanted) return report(call, "The cluster is already at feature level", level);
   if (!call.flags.has("yes")) await confirmUpgrade(call, endpoint, wanted);
   // A new session, because the prompt may have outlasted --total-timeout.
   await using session = await call.connect({ writes: true });
@@ -31,7 +32,14 @@ export async function upgradeCluster(call: Call): Promise<void> {
     const obstacles = isUnknown ? await findObstacles(client, wanted) : [];
     throw obstacles.length > 0 ? notRaised(obstacles.join("; ")) : cause;
   }
-  call.printer.line(`Raised the feature level to ${wanted}`);
+  report(call, "Raised the feature level to", wanted);
+}
+
+/** Prints the outcome. A user who has relied on the default level learns that it leaves features off. */
+function report({ printer, flags }: Call, outcome: string, level: number): void {
+  printer.line(`${outcome} ${level}`);
+  if (level < ADVISED_LEVEL && !flags.has("level"))
+    printer.hint(`To enable all features, run: ${UPGRADE_COMMAND}`);
 }
 
 async function currentLevel(call: Call): Promise<{ level: number; endpoint: string }> {

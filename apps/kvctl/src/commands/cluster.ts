@@ -31,7 +31,7 @@ const upgrade: Command = {
   usage: "",
   summary:
     "permanently raise the feature level: 1 adds transactions and leases, 2 etcd's v3 API, 3 large data",
-  example: "kvctl cluster upgrade --yes",
+  example: "kvctl cluster upgrade --level 3",
   flags: [
     { name: "level", kind: "integer", help: "1, 2 or 3 (default: 1)" },
     { name: "yes", kind: "boolean", help: "do not ask for confirmation" },

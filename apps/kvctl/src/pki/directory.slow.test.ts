@@ -42,7 +42,7 @@ function changedSince(before: ReturnType<typeof contents>): string[] {
 
 describe("cluster init", () => {
   test.each([
-    ["a=10.0.0.1", ["feature-level: 1", "initial-feature-level: 3"]],
+    ["a=10.0.0.1", ["initial-feature-level: 3"]],
     ["--level 2 a=10.0.0.1", ["feature-level: 1", "initial-feature-level: 2"]],
     ["--level=1 a=10.0.0.1", ["feature-level: 1"]],
   ])("%s gives initial and later members the settings %j", async (line, expected) => {
@@ -131,7 +131,7 @@ describe("tls issue", () => {
     expect((await issue("d=10.0.0.4")).stderr).not.toContain("lacks");
     fs.appendFileSync(
       join(dir, "a/kvd.yaml"),
-      "audit-log: audit.log\n# debug: true\nclient-cert-user: true\n",
+      "feature-level: 1\naudit-log: audit.log\n# debug: true\nclient-cert-user: true\n",
     );
 
     expect(await issue("e=10.0.0.5")).toMatchObject({

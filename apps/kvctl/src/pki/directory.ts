@@ -10,19 +10,26 @@
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { MAX_FEATURE_LEVEL } from "@kv/server/internal";
 import type { Call } from "../cli/command.ts";
 import { argumentError, KvctlError, messageOf } from "../errors/kvctl-error.ts";
 import { readUserFile } from "../io/text-file.ts";
 import { CA_DAYS, createCa, issue, loadCa, subjectOf } from "kv-pki";
 import type { KeyPair } from "kv-pki";
-import { adminEnvironment, memberConfig, parseMembers, parseSettings, urlOf } from "./settings.ts";
+import {
+  adminEnvironment,
+  AUTO_LEVEL_SETTING,
+  memberConfig,
+  parseMembers,
+  parseSettings,
+  urlOf,
+} from "./settings.ts";
 import type { Member } from "./settings.ts";
 import { writeFiles } from "./write-files.ts";
 import type { OutputFile } from "./write-files.ts";
 
 const SETTINGS_FILE = "cluster.json";
 const DEFAULT_DAYS = 365;
-const NEWEST_LEVEL = 3;
 const PORT_MAX = 65_535;
 
 /** Runs `cluster init`. */
@@ -34,7 +41,7 @@ export async function initCluster(call: Call): Promise<void> {
   if (clientPort === peerPort) throw argumentError("--client-port and --peer-port must differ");
   const dataDir = call.flags.text("data-dir") ?? "data";
   if (dataDir === "") throw argumentError("--data-dir must not be empty");
-  const level = positiveFlag(call, "level", NEWEST_LEVEL) ?? NEWEST_LEVEL;
+  const level = positiveFlag(call, "level", MAX_FEATURE_LEVEL) ?? MAX_FEATURE_LEVEL;
   const initialCluster = members.map((member) => `${member.name}=${urlOf(member, peerPort)}`);
   const settings = { token: randomUUID(), initialCluster, clientPort, peerPort, dataDir, level };
   const endpoints = members.map((member) => urlOf(member, clientPort));
@@ -130,9 +137,9 @@ async function newMemberFiles({ printer }: Call, directory: string, member: Memb
   }));
 }
 
-/** Returns the top-level keys of a kvd.yaml. */
+/** Returns the top-level keys of a kvd.yaml, except for a setting that a new member does not need. */
 function settingNames(config: string): string[] {
-  return config.match(/^[\w-]+(?=:)/gm) ?? [];
+  return config.replace(`\n${AUTO_LEVEL_SETTING}\n`, "\n").match(/^[\w-]+(?=:)/gm) ?? [];
 }
 
 function commonArguments(call: Call): { directory: string; members: readonly Member[]; days: number } {

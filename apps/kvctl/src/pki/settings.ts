@@ -94,6 +94,9 @@ export function urlOf({ hosts: [host = ""] }: Pick<Member, "hosts">, port: numbe
   return `https://${isIP(host) === 6 ? `[${host}]` : host}:${port}`;
 }
 
+/** The line that kvd 1.2 and earlier need for `auto`. Up to 1.4, kvctl wrote it into every kvd.yaml. */
+export const AUTO_LEVEL_SETTING = "feature-level: 1";
+
 /** Renders kvd.yaml. A JSON string is also a valid YAML string. */
 export function memberConfig(member: Member, settings: ClusterSettings): string {
   const { token, initialCluster, clientPort, peerPort, dataDir, level } = settings;
@@ -106,8 +109,7 @@ export function memberConfig(member: Member, settings: ClusterSettings): string 
 base-dir: .
 name: ${JSON.stringify(member.name)}
 data-dir: ${JSON.stringify(dataDir)}
-feature-level: 1
-${level > 1 ? `# A new cluster starts at this level. Existing data is not raised to it.\ninitial-feature-level: ${level}\n` : ""}
+${levelSettings(level)}
 listen-client-urls: ${urlOf(listener, clientPort)}
 advertise-client-urls: ${urlOf(member, clientPort)}
 listen-peer-urls: ${urlOf(listener, peerPort)}
@@ -129,6 +131,15 @@ peer-transport-security:
   trusted-ca-file: ca.crt
   client-cert-auth: true
 `;
+}
+
+/** Renders the feature level. Levels 1 and 2 are for clusters with older releases. */
+function levelSettings(level: number): string {
+  if (level === 1) return `${AUTO_LEVEL_SETTING}\n`;
+  const initial = `# A new cluster starts at this level. Existing data is not raised to it.\ninitial-feature-level: ${level}\n`;
+  return level === 2
+    ? `# kvd 1.2 accepts auto only with this setting.\n${AUTO_LEVEL_SETTING}\n${initial}`
+    : initial;
 }
 
 /** Renders admin.env. Its paths are absolute, because a POSIX shell cannot locate a file that it sources. */

@@ -11,7 +11,7 @@ function config(...args: string[]) {
 const NO_TLS = { certFile: "", keyFile: "", clientCertAuth: false, trustedCaFile: "", caFile: "" };
 
 test.each([
-  ["--feature-level=0", "requires --feature-level=1"],
+  ["--feature-level=0", "requires --initial-feature-level=3"],
   ["--proxy=on", "cannot be combined with --proxy"],
   ["--discovery=http://127.0.0.1:1/a", "cannot be combined with --discovery"],
   ["--discovery-srv=example.com", "cannot be combined with --discovery-srv"],

@@ -2,7 +2,7 @@
 // two errors reports the same one as etcd.
 
 import { UrlError, parseInitialCluster } from "@kv/server";
-import { FEATURE_LEVELS } from "@kv/server/internal";
+import { ADVISED_LEVEL, FEATURE_LEVELS } from "@kv/server/internal";
 import type { Logger, ServerConfig } from "@kv/server";
 import { KvdError, verifyError } from "../errors.ts";
 import { autoTlsWarnings } from "./auto-tls-config.ts";
@@ -96,7 +96,7 @@ const ADDRESS_FLAGS = {
 
 const BOOTSTRAP_FLAGS = ["initial-cluster", "discovery", "discovery-srv"] as const;
 const V3_WARNING: ConfigWarning = {
-  message: "flag ignored: kvd has no v3 API",
+  message: "flag ignored: the feature level decides whether kvd serves the v3 API",
   code: "flag-ignored",
   flag: "--experimental-v3demo",
 };
@@ -342,7 +342,7 @@ function checkAuto(flags: FlagSet): void {
   // Level 1 cannot be undone, so it is never implied.
   if (flags.get("feature-level") === "0" && flags.get("initial-feature-level") === "0") {
     throw verifyError(
-      `--initial-cluster-state=auto requires --feature-level=1, or --initial-feature-level=3 for a new cluster${where}`,
+      `--initial-cluster-state=auto requires --initial-feature-level=${ADVISED_LEVEL} for a new cluster, or --feature-level=${ADVISED_LEVEL} to raise existing data${where}`,
     );
   }
 }

@@ -46,6 +46,7 @@ const unsafe = inSection("unsafe");
 const general = inSection("general");
 const compatibility = inSection("compatibility");
 const deprecated = inSection("deprecated");
+const ignored = inSection("ignored");
 
 const TABLE = {
   name: member(text, "default", "member name, as used in --initial-cluster"),
@@ -307,9 +308,17 @@ const TABLE = {
   "enable-pprof": general(boolean, "false", "not supported"),
   version: general(boolean, "false", "print the version and exit"),
 
-  "experimental-v3demo": compatibility(boolean, "false", "ignored: kvd has no v3 API"),
-  "experimental-gRPC-addr": compatibility(text, "127.0.0.1:2378", "ignored: kvd has no v3 API"),
-  "experimental-auto-compaction-retention": compatibility(integer, "0", "ignored: kvd has no v3 API"),
+  "experimental-v3demo": ignored(boolean, "false", "has no effect; it belongs to etcd 2.3's preview of v3"),
+  "experimental-gRPC-addr": ignored(
+    text,
+    "127.0.0.1:2378",
+    "has no effect; it belongs to etcd 2.3's preview of v3",
+  ),
+  "experimental-auto-compaction-retention": ignored(
+    integer,
+    "0",
+    "has no effect; it belongs to etcd 2.3's preview of v3",
+  ),
 
   addr: deprecated(ipAddress, "", "IP:port form of --advertise-client-urls"),
   "bind-addr": deprecated(ipAddress, "", "IP:port form of --listen-client-urls"),

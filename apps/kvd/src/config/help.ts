@@ -2,6 +2,7 @@
 
 import process from "node:process";
 import { RELEASE } from "@kv/server";
+import { ADVISED_LEVEL } from "@kv/server/internal";
 import { V3_VERSION } from "@kv/server/internal/grpc";
 import { DOCUMENTED_FLAGS, IGNORED_FLAGS } from "./flags.ts";
 import { ownVersion } from "../version.ts";
@@ -20,27 +21,35 @@ export const USAGE = `usage: kvd [flags]
        list all flags with their defaults
 `;
 
+/** Printed before the usage by `--help`. The README has the same command. */
+export const FIRST_COMMAND = `kvd --data-dir ~/kv-data --initial-feature-level=${ADVISED_LEVEL}
+  starts a single member with all features on http://localhost:2379
+
+`;
+
 const ARCHITECTURES: Readonly<Record<string, string>> = { x64: "amd64", ia32: "386" };
 
 /** Formats all documented flags, grouped by section. */
 export function flagList(): string {
   const sections = new Map<string, string[]>();
+  const ignored = [...IGNORED_FLAGS];
   for (const [name, flag] of DOCUMENTED_FLAGS) {
+    if (flag.section === "ignored") {
+      ignored.push(name);
+      continue;
+    }
     const lines = sections.get(flag.section) ?? [];
     sections.set(flag.section, lines);
     const initial = flag.initial === "" ? "''" : flag.initial;
     lines.push(flag.isBoolean ? `  --${name}` : `  --${name} ${initial}`, `      ${flag.description}`);
   }
-  const ignored = [...IGNORED_FLAGS].map((name) => `  --${name}`).join("\n");
   const list = [...sections].map(([section, lines]) => `${section} flags:\n${lines.join("\n")}\n`).join("\n");
   return `
 ${list}
-etcd 0.4 flags that are accepted and ignored:
-${ignored}
-
-etcd 3.4 flags that tune v3 storage, gRPC or logging are ignored with a warning.
 Every setting can be given as an environment variable, such as ETCD_DATA_DIR for --data-dir.
 Command-line flags take precedence. With --config-file, only the file applies.
+
+Accepted and ignored: etcd 3's flags that tune storage, gRPC or logging, and --${ignored.join(", --")}.
 `;
 }
 

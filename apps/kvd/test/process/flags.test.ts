@@ -335,10 +335,11 @@ test("--help prints the flags to stdout and logs nothing", async () => {
     "--initial-cluster-token",
     "--peer-client-cert-auth",
     "--proxy-read-timeout",
-    "--force",
   ]) {
     expect(output).toContain(`  ${name}`);
   }
+  expect(output).toMatch(/^kvd --data-dir /);
+  expect(output.trimEnd().split("\n").at(-1)).toMatch(/^Accepted and ignored: .* --force, /);
   expect(output).not.toContain("--enable-pprof");
   expect(log).toBe("");
   expect(code).toBe(0);

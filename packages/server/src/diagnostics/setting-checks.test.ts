@@ -51,3 +51,18 @@ test.each([
   const warning = expect.stringContaining("kvctl cluster upgrade --level 3");
   expect(withCode([...first.lines, ...lines], "initial-level-ignored")).toEqual(Array(count).fill(warning));
 });
+
+test.each([
+  [{}, 1],
+  [{ featureLevel: 1 }, 0],
+  [{ initialFeatureLevel: 3 }, 0],
+] as const)("a member with %j logs %i times that features are off", async (options, count) => {
+  await using directory = await temporaryDirectory();
+  const member = await startSingle(memberConfig(directory.path, options));
+  await using _ = member.server;
+  const endMs = member.clock.now() + 70_000;
+  await advanceUntil(member, () => member.clock.now() > endMs);
+
+  const notice = expect.stringContaining("kvctl cluster upgrade --level 3");
+  expect(withCode(member.lines, "features-off")).toEqual(Array(count).fill(notice));
+});

@@ -2,6 +2,7 @@
 
 import { SEGMENT_SIZE_BYTES } from "@kv/wal";
 import type { ServerConfig } from "../config/config.ts";
+import { UPGRADE_COMMAND } from "../errors/upgrade-advice.ts";
 import { walSegmentBytes } from "../memory/allocation.ts";
 import { processLimits } from "../memory/process-limits.ts";
 import { HISTORY_WAL_BYTES } from "../replication/disk/storage.ts";
@@ -48,6 +49,7 @@ export function settingChecks(
   const levelOf = ({ server }: MemberState): number =>
     Math.max(server.featureLevel ?? 0, config.featureLevel ?? 0, pendingLevel());
   const retention = shortRetention(config);
+  const hint = `to raise the level permanently, run: ${UPGRADE_COMMAND}`;
   let hasReported = false;
   return [
     {
@@ -68,9 +70,15 @@ export function settingChecks(
       test(state) {
         const { initialFeatureLevel = 0 } = config;
         const level = levelOf(state);
-        const hint = `to raise it permanently, run: kvctl cluster upgrade --level ${initialFeatureLevel}`;
         return level < initialFeatureLevel ? { featureLevel: level, initialFeatureLevel, hint } : null;
       },
+    },
+    {
+      code: "features-off",
+      severity: "notice",
+      message: "feature level 0: transactions, leases, quotas, learners and the v3 API are off",
+      phase: "ready",
+      test: (state) => (levelOf(state) === 0 ? { hint } : null),
     },
   ];
 }

@@ -1,5 +1,7 @@
 // The errors that the /kv/ API adds to those of the v2 API.
 
+import { UPGRADE_COMMAND } from "./upgrade-advice.ts";
+
 /** The error codes of the /kv/ API, with their wire values. */
 export const KvErrorCode = {
   LevelTooLow: 600,
@@ -14,7 +16,7 @@ export const KvErrorCode = {
 export type KvErrorCode = (typeof KvErrorCode)[keyof typeof KvErrorCode];
 
 const DETAILS: Readonly<Record<KvErrorCode, { readonly status: number; readonly message: string }>> = {
-  600: { status: 409, message: "The feature level is too low; raise it with kvctl cluster upgrade" },
+  600: { status: 409, message: `The feature level is too low; raise it with ${UPGRADE_COMMAND}` },
   601: { status: 404, message: "Lease not found" },
   602: { status: 413, message: "Limit exceeded" },
   603: { status: 412, message: "The directory has changed" },

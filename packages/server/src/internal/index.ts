@@ -7,6 +7,7 @@
  */
 
 export { FEATURE_LEVELS, MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
+export { ADVISED_LEVEL, UPGRADE_COMMAND } from "../errors/upgrade-advice.ts";
 export { listenKv as kvEngine } from "../http/engine/kv/kv.ts";
 export { addressOf } from "../http/kv/address.ts";
 export { warningsOnly } from "../runtime/logger.ts";

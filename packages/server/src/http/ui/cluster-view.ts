@@ -3,6 +3,7 @@
 import type { NodeId } from "@kv/raft";
 import { memberStatus } from "../../cluster/member-status.ts";
 import type { MemberProbeResult, Server } from "../../api/server-api.ts";
+import { ADVISED_LEVEL, UPGRADE_COMMAND } from "../../errors/upgrade-advice.ts";
 
 /** The response of `/ui/api/cluster`. */
 export interface ClusterView {
@@ -15,6 +16,9 @@ export interface ClusterView {
   readonly watchers: number;
   /** False on a gateway. */
   readonly canBackUp: boolean;
+  readonly featureLevel: number;
+  /** The command that enables the remaining features, or null if all are enabled. */
+  readonly upgradeCommand: string | null;
   readonly members: readonly (MemberProbeResult & {
     readonly id: NodeId;
     readonly name: string;
@@ -38,12 +42,15 @@ export async function clusterView(server: Server): Promise<ClusterView> {
     ...(responses.get(id) ?? { isReachable: false, status: null }),
     ...(learners.includes(id) ? { isLearner: true as const } : {}),
   }));
+  const { featureLevel = 0 } = server;
   return {
     clusterId: server.clusterId,
     answeredBy: server.id,
     leader: leaderOf(server.leader, members),
     watchers: server.storeStats().watchers,
     canBackUp: server.maintenance !== undefined,
+    featureLevel,
+    upgradeCommand: featureLevel < ADVISED_LEVEL ? UPGRADE_COMMAND : null,
     members,
   };
 }

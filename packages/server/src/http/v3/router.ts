@@ -28,11 +28,11 @@ import { STREAM_JSON_FORMAT, UNARY_JSON_FORMAT } from "./formats/json-format.ts"
 import { LargeResponse } from "./large-response.ts";
 import type { Method, StreamMethod, UnaryMethod, V3Deps } from "./method.ts";
 import { unlessOutage } from "./outages.ts";
+import { UPGRADE_COMMAND } from "../../errors/upgrade-advice.ts";
 
 const JSON_PREFIX = /^\/v3(?:beta)?(?=\/)/;
 
-const NEEDS_UPGRADE =
-  "kv: the v3 API requires feature level 2: run kvctl cluster upgrade --level 2, or set ETCDCTL_API=2 for etcdctl";
+const NEEDS_UPGRADE = `kv: the v3 API is off at this feature level: run ${UPGRADE_COMMAND}, or set ETCDCTL_API=2 for etcdctl`;
 const NOT_A_MEMBER = "kv: a gateway serves only etcd's v2 API: for etcdctl set ETCDCTL_API=2";
 
 const UNPRIVILEGED_LIMITS: V3Limits = { ...DEFAULT_LIMITS, messageBytes: 8_000, jsonBytes: 8_000 };
