@@ -32,27 +32,18 @@ export const MEMBER_ROWS: readonly Row[] = [
   },
   {
     name: "upgrade",
+    title: "a rolling upgrade from 1.4.0, and a member's rollback",
+    isLong: true,
+    tolerates: [],
+    perform: (run) => upgradeFrom(run, "1.4.0", 3),
+  },
+  {
+    name: "upgrade-level",
     title: "a rolling upgrade from 1.3.0, a member's rollback, and the next level",
     isLong: true,
     tolerates: [],
     async perform(run) {
-      await using stack = new AsyncDisposableStack();
-      const dir = await mkdtemp(join(tmpdir(), "kv-release-"));
-      stack.defer(() => rm(dir, { recursive: true, force: true }));
-      const command = [process.execPath, await buildPreviousRelease(dir)] as const;
-      const cluster = await run.startKv({ command, level: 2 });
-      await run.kvctl("backup", "--to", join(cluster.dir, "backups"));
-      await restartMembers(run);
-      const leader = await cluster.healthy();
-      for (const release of [command, undefined]) {
-        await leader.process.kill("SIGTERM");
-        await run.progress();
-        await cluster.startMembers([leader], release);
-        await cluster.healthy();
-        await run.progress();
-        const count = (await run.kvctl("cluster", "status")).match(/ 1\.3\.0\b/g)?.length ?? 0;
-        assert.equal(count, release === undefined ? 0 : 1, "the members that run 1.3.0");
-      }
+      await upgradeFrom(run, "1.3.0", 2);
       await raiseLevel(run);
     },
   },
@@ -192,4 +183,25 @@ export async function addToEtcd(
     ...initialCluster([...running, member]),
     "--initial-cluster-state=existing",
   );
+}
+
+/** Upgrades a cluster of a release, rolls its leader back, and upgrades that member again. */
+async function upgradeFrom(run: Run, version: "1.3.0" | "1.4.0", level: 2 | 3): Promise<void> {
+  await using stack = new AsyncDisposableStack();
+  const dir = await mkdtemp(join(tmpdir(), "kv-release-"));
+  stack.defer(() => rm(dir, { recursive: true, force: true }));
+  const command = [process.execPath, await buildPreviousRelease(dir, version)] as const;
+  const cluster = await run.startKv({ command, level });
+  await run.kvctl("backup", "--to", join(cluster.dir, "backups"));
+  await restartMembers(run);
+  const leader = await cluster.healthy();
+  for (const release of [command, undefined]) {
+    await leader.process.kill("SIGTERM");
+    await run.progress();
+    await cluster.startMembers([leader], release);
+    await cluster.healthy();
+    await run.progress();
+    const count = (await run.kvctl("cluster", "status")).split(` ${version}`).length - 1;
+    assert.equal(count, release === undefined ? 0 : 1, `the members that run ${version}`);
+  }
 }

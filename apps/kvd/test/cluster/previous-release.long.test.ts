@@ -34,7 +34,7 @@ describe("release 1.3.0", { timeout: 300_000 }, () => {
   let [dir, previous] = ["", ""];
   beforeAll(async () => {
     dir = await mkdtemp(join(tmpdir(), "kv-release-"));
-    previous = await buildPreviousRelease(dir);
+    previous = await buildPreviousRelease(dir, "1.3.0");
   }, 900_000);
   afterAll(() => rm(dir, { recursive: true, force: true }));
 

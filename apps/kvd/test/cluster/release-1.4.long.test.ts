@@ -12,13 +12,12 @@ import { buildPreviousRelease } from "../../../../testing/harness/previous-relea
 import { until } from "../../../../testing/harness/until.ts";
 import { V3Load } from "../v3-load.ts";
 
-const RELEASE_1_4_0 = "dd9a0d73";
 const FLAGS = ["--feature-level=3"];
 
 let [dir, released] = ["", ""];
 beforeAll(async () => {
   dir = await mkdtemp(join(tmpdir(), "kv-release-"));
-  released = await buildPreviousRelease(dir, RELEASE_1_4_0);
+  released = await buildPreviousRelease(dir, "1.4.0");
 }, 900_000);
 afterAll(() => rm(dir, { recursive: true, force: true }));
 

@@ -18,7 +18,7 @@ describe.skipIf(ETCD_35 === "")("a takeover together with 1.3.0", { timeout: 300
   let [dir, previous] = ["", ""];
   beforeAll(async () => {
     dir = await mkdtemp(join(tmpdir(), "kv-release-"));
-    previous = await buildPreviousRelease(dir);
+    previous = await buildPreviousRelease(dir, "1.3.0");
   }, 900_000);
   afterAll(() => rm(dir, { recursive: true, force: true }));
 

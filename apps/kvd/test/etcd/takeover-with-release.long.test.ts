@@ -17,7 +17,7 @@ describe.skipIf(ETCD_35 === "")("a takeover with the previous release", { timeou
   let [dir, previous] = ["", ""];
   beforeAll(async () => {
     dir = await mkdtemp(join(tmpdir(), "kv-release-"));
-    previous = await buildPreviousRelease(dir);
+    previous = await buildPreviousRelease(dir, "1.3.0");
   }, 900_000);
   afterAll(() => rm(dir, { recursive: true, force: true }));
 
