@@ -5,35 +5,50 @@ import { comparedCell } from "./table.ts";
 
 const read = (path: string) => readFileSync(new URL(`../${path}`, import.meta.url), "utf8");
 const PAGE = read("docs/operate/performance.md");
-const README = read("README.md").replaceAll(/\s+/g, " ");
+const README = read("README.md");
 
 const rowOf = (title: string) => tableRows(PAGE).find(([first]) => first === title)!;
 
-test.each([
-  ["v3", "Range, 64 connections", "Put, 64 connections"],
-  ["v2", "Linearizable GET, 64 clients", "PUT, 64 clients"],
-])("the README's ranges for %s include the run of the performance page", (api, ...titles) => {
-  const line = new RegExp(
-    `${api}:\\*\\* (\\S+) linearizable reads or (\\S+) writes, (\\S+) and (\\S+) times`,
-  );
-  const ranges = line.exec(README)!.slice(1);
-  const rows = titles.map((title) => rowOf(title).slice(2).map(valueOf));
-  const rates = rows.map(([kvd]) => kvd!);
-  const ratios = rows.map(([kvd, etcd]) => Number((kvd! / etcd!).toFixed(1)));
+/** Returns kv's and etcd's first values in a row of the page. */
+const quote = (title: string) =>
+  rowOf(title)
+    .filter((cell, at) => at > 0 && /^\d/.test(cell))
+    .slice(0, 2)
+    .map((cell) => cell.replace(/ \(.*/, ""));
 
-  for (const [at, value] of [...rates, ...ratios].entries()) {
-    const bounds = ranges[at]!.split("–").map(valueOf);
-    expect(value).toBeGreaterThanOrEqual(bounds[0]!);
-    expect(value).toBeLessThanOrEqual(bounds.at(-1)!);
-  }
+/** The README's rows, and the rows of the performance page that they quote. */
+const QUOTED = new Map([
+  ["Reads per second", "Range, 64 connections"],
+  ["Writes per second", "Put, 64 connections"],
+  ["Writes per second, one client", "Put, one call at a time"],
+  ["Seconds to delete 100,000 keys", "Deleting 100,000 keys by prefix"],
+  ["Failed calls, leader killed", "Killed leader"],
+  ["Failed calls, leader's disk hung", "Leader's disk hangs"],
+  ["Failed calls, follower partitioned", "Partitioned follower"],
+]);
+
+test("the README's table quotes the performance page", () => {
+  const [, , ...rows] = tableRows(/^\| Measurement.*(?:\n\|.*)+/m.exec(README)![0]);
+
+  expect(rows).toEqual([...QUOTED].map(([label, title]) => [label, ...quote(title)]));
 });
 
-test("the README has the failed calls and the failover time of the performance page", () => {
-  const [, kvdCalls, etcdCalls] = rowOf("Rolling restart");
-  const [kvdPause, etcdPause] = rowOf("Killed leader").slice(3);
+test("the README's table has kv's worst rate, cost and failure, compared with etcd 3.5", () => {
+  const rows = tableRows(PAGE.slice(PAGE.indexOf("## The v3 API")));
+  const worstOf = (selected: typeof rows, badness: (values: number[]) => number) =>
+    selected.toSorted((a, b) => badness(b.map(valueOf)) - badness(a.map(valueOf)))[0]![0];
+  const measured = rows.filter((row) => row.length === 4 && /^\d/.test(row[2]!));
+  const failures = rows.filter((row) => row.length === 5 && /^\d/.test(row[1]!));
+  const rates = measured.filter(([, unit]) => unit === "req/s");
+  const costs = measured.filter(([, unit]) => unit !== "req/s");
 
-  expect(README).toContain(`caused ${kvdCalls} failed calls (etcd 3.5: ${etcdCalls})`);
-  expect(README).toContain(`${kvdPause} (etcd: ${etcdPause})`);
+  expect([...QUOTED.values()]).toEqual(
+    expect.arrayContaining([
+      worstOf(rates, ([, , kv, etcd]) => etcd! / kv!),
+      worstOf(costs, ([, , kv, etcd]) => kv! / etcd!),
+      worstOf(failures, ([, kv]) => kv!),
+    ]),
+  );
 });
 
 test("every ratio on the performance page agrees with its cells", () => {

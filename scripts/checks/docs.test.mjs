@@ -27,6 +27,19 @@ const kvctlFlags = [...GLOBAL_FLAGS, VERSION_FLAG, HELP_FLAG, ...commands.flatMa
 /** Public documents whose section numbers a comment may cite. */
 const PUBLIC = /raft paper|thesis|RFC \d+/i;
 
+test("the README has at most 750 words", () => {
+  expect(readFileSync(join(ROOT, "README.md"), "utf8").match(/\S+/g).length).toBeLessThanOrEqual(750);
+});
+
+test.each(["quick-start", "tutorial"])("the %s starts and installs kv as the README does", (name) => {
+  const [readme, page] = ["README.md", `docs/start/${name}.md`].map((path) =>
+    readDocument(path).blocks.map(({ content }) => content),
+  );
+
+  expect([readme[0], page[0]]).toEqual(Array(2).fill(expect.stringContaining("npm start")));
+  expect(page).toContain(readme.find((content) => content.includes("npm install")));
+});
+
 test("finds the flag tables", () => {
   expect(kvdFlags).toContain("data-dir");
   expect(kvctlFlags).toContain("swap-with-value");

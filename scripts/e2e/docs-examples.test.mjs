@@ -97,7 +97,7 @@ test.concurrent.each(tried)("$path", { timeout: PAGE_TIMEOUT_MS }, async (page) 
 async function tryExamples({ path: page, blocks }) {
   await using terminal = new Terminal(page === TUTORIAL ? { node: node20 } : {});
   if (NEEDS_CLUSTER.test(page)) await terminal.run(CLUSTER);
-  if (!blocks.some(({ content }) => /^\w*\$ kvd( |$)/m.test(content))) {
+  if (!blocks.some(({ content }) => /^\w*\$ (kvd|npm start)( |$)/m.test(content))) {
     const level = NEEDS_LEVEL_2.has(page) ? 2 : Number(NEEDS_LEVEL_1.test(page));
     await terminal.run(level > 0 ? `${SERVER} --feature-level=${level}` : SERVER);
   }
@@ -124,10 +124,14 @@ function examplesOf(path) {
   return [...earlier, ...own.map((block) => Object.assign(block, { path }))];
 }
 
-/** Selects the blocks to run. TypeScript examples in package READMEs have their own tests. */
+/**
+ * Selects the blocks to run. TypeScript examples in package READMEs have their own tests, and the
+ * install test runs the README's example of `@kv/replica`.
+ */
 function isExample(path, { language, content }) {
   if (fileNameOf(path, content) !== undefined) return true;
-  const isProgram = language === "ts" || (language === "js" && content.includes('from "@kv/'));
+  const isProgram =
+    language === "ts" || (language === "js" && content.includes('from "@kv/') && path !== "README.md");
   return language === "console" || (isProgram && /^(README|docs\/)/.test(path));
 }
 

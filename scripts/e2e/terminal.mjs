@@ -5,6 +5,7 @@
 //   a2$ kvctl backup …       a command in a second terminal on machine a
 //   $ kvctl … & echo $! >F   a background job, which must redirect its output; it keeps running
 //   abc$ kvd                 the same command on each of three machines
+//   a$ npm start             kvd as a first `npm start` runs it; smoke.mjs tests the script itself
 //   ^C                       interrupts the server on the previous command's machines
 //
 // Example addresses (10.0.0.x and localhost) map to loopback addresses unique to this run, and files go to a
@@ -78,6 +79,8 @@ export class Terminal {
       for (const machine of machines) {
         const step = { machine, isSecondTerminal, command, output };
         if (command === "^C") await this.#interrupt(step);
+        else if (command === "npm start")
+          await this.#serve({ ...step, command: `kvd --feature-level=3 ${DEFAULT_URLS}` });
         else if (/^(?:kvd|etcd)( |$)/.test(command)) await this.#serve(step);
         else await this.#execute(step);
       }

@@ -19,7 +19,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { freePort } from "../../testing/support/free-port.mjs";
@@ -33,6 +33,7 @@ const ROOT = resolve(import.meta.dirname, "../..");
 const SERVES_WITHIN_MS = 30_000;
 /** Turns an unresponsive registry into a failure. */
 const INSTALL_TIMEOUT_MS = 300_000;
+const TARBALLS = "npm run tarballs\n";
 const TESTS_AND_MAPS = /\.test\.|\.map$|(?:^|\/)(?:test|src)\//;
 
 /** The libraries' entry points as the combined package exports them, such as `kv/raft/node`. */
@@ -124,7 +125,7 @@ async function tryLibraries() {
     execFileSync("npm", ["install", ...offline, ...files], { env: libraryEnv, cwd: all, stdio: "pipe" });
     return importsAll(all, "@kv/");
   });
-  await check("tarballs: the README's client example runs", () => runsReadme(all, bin, "@kv/client"));
+  await check("the README's installation leads to its three uses", () => followsReadme());
 
   const alone = newProject();
   await check("the client's tarball alone: the README's client example runs", () => {
@@ -153,16 +154,41 @@ function importsAll(project, scope) {
   return true;
 }
 
+/** Runs the README's installation in a folder that has the tarballs, as the clone has, and then each example. */
+async function followsReadme() {
+  const { blocks } = readDocument("README.md");
+  const [, commands] = blocks.find(({ content }) => content.startsWith(TARBALLS)).content.split(TARBALLS);
+  const clone = join(directory, "clone");
+  mkdirSync(clone);
+  for (const file of packed("*.tgz")) symlinkSync(file, join(clone, basename(file)));
+  const env = { ...libraryEnv, npm_config_prefer_offline: "true" };
+  const options = { env, cwd: clone, encoding: "utf8", timeout: INSTALL_TIMEOUT_MS };
+  const kvctl = execFileSync("bash", ["-ec", `${commands}\ncommand -v kvctl`], options)
+    .trim()
+    .split("\n")
+    .at(-1);
+  const [bin, project] = [dirname(kvctl), join(kvctl, "../../..")];
+
+  const { content } = blocks.find(({ language }) => language === "js");
+  writeFileSync(join(project, "counter.mjs"), content.replace("http://127.0.0.1:7101", await freeUrl()));
+  const countUp = () => execFileSync("node", ["counter.mjs"], { ...options, cwd: project });
+  return (
+    countUp() + countUp() === "1\n2\n" &&
+    (await runsCommands("README.md", bin, libraryEnv)) &&
+    (await runsReadme(project, bin, "@kv/client"))
+  );
+}
+
 /** Runs the README's client example. A git install has its own README, whose example imports `specifier`. */
 function runsReadme(project, bin, specifier) {
   const folder = specifier.startsWith("@") ? ROOT : join(project, "node_modules", "kv");
   const readme = readFileSync(join(folder, "README.md"), "utf8");
   if (!readme.includes(`\`${specifier}\``)) throw new Error(`the README does not mention ${specifier}`);
   const example = /```ts\n([^]*?)```/.exec(readme)[1];
-  return serves(bin, libraryEnv, (_, endpoint) => {
+  return serves(bin, { ...libraryEnv, ETCD_FEATURE_LEVEL: "3" }, (_, endpoint) => {
     writeFileSync(join(project, "example.mjs"), example.replace("http://127.0.0.1:2379", endpoint));
     const options = { env: libraryEnv, cwd: project, encoding: "utf8", timeout: SERVES_WITHIN_MS };
-    return execFileSync("node", ["example.mjs"], options) === "10.0.0.1:80\n";
+    return execFileSync("node", ["example.mjs"], options) === "true\n";
   });
 }
 

@@ -22,7 +22,7 @@ test("the example applies each retried write once while members are killed", asy
   const cwd = mkdtempSync(join(tmpdir(), "kv-replica-readme-"));
   const source = new URL("../src/index.ts", import.meta.url).href;
   let server = SERVER.replace("@kv/replica", source);
-  for (const port of ["7001", "7002", "7003"]) server = server.replace(`:${port}"`, `:${await freePort()}"`);
+  for (const port of ["7101", "7102", "7103"]) server = server.replace(`:${port}"`, `:${await freePort()}"`);
   writeFileSync(join(cwd, "counter.mjs"), MACHINE.replace("@kv/replica", source));
   writeFileSync(join(cwd, "server.mjs"), server);
   const ports = { a: await freePort(), b: await freePort(), c: await freePort() };
