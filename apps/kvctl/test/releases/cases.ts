@@ -336,6 +336,9 @@ const PROGRAMS: Script[] = [
   { name: "lock/fencing token", script: `kvctl lock $P -- env | grep -o '^KV_FENCING_TOKEN=[0-9]*$'` },
   { name: "lock/held", script: "kvctl lock $P -- kvctl lock --wait 0 $P -- echo twice" },
   { name: "lock/released", script: "kvctl lock $P -- true\nkvctl ls $P" },
+  ...since("1.5.0", [
+    { name: "lock/removes its directory", script: "kvctl lock --remove-empty-dir $P/a -- true\nkvctl ls $P" },
+  ]),
   { name: "lock/missing command", script: "kvctl lock $P -- ./missing" },
   { name: "lock/not executable", script: "kvctl lock $P -- ./plain", files: { plain: "" } },
   { name: "lock/killed command", script: `kvctl lock $P -- sh -c 'kill -KILL $$' ${STATUS}` },
