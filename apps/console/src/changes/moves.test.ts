@@ -1,6 +1,6 @@
-import { expect, test } from "vitest";
+import { afterEach, beforeEach, expect, test } from "vitest";
 import type { KeyEvent } from "../live/messages.ts";
-import { changesBelow, feedListener } from "./feed.ts";
+import { changesBelow, clearFeed, feedListener, leaveStream } from "./feed.ts";
 import { RecentChanges, type Grouping } from "./recent.ts";
 
 const at = (key: string, index: number) => ({ key, createdIndex: index, modifiedIndex: index });
@@ -13,6 +13,13 @@ const created = (key: string, fields: object = { value: "x" }): KeyEvent => ({
   action: "create",
   node: { ...at(key, 8), ...fields },
 });
+
+// Test files share the feed's module.
+for (const hook of [beforeEach, afterEach])
+  hook(() => {
+    leaveStream();
+    clearFeed();
+  });
 
 function kinds(events: readonly KeyEvent[], key = "", grouping: Grouping = "each"): string[] {
   const rows = new RecentChanges(key, grouping, 10);

@@ -41,7 +41,7 @@ test("names the upgrade below feature level 2, and the kvctl command of a method
 
   expect(await old.post("/kv/range", ALL)).toMatchObject({
     code: 12,
-    message: expect.stringContaining("upgrade --level 2"),
+    message: expect.stringContaining("upgrade --level 3"),
   });
   expect(await current.post("/maintenance/hash", {})).toMatchObject({
     code: 12,
