@@ -2,7 +2,10 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, test } from "vitest";
+import { TestMember } from "../../test/support/member.ts";
 import { kvctl } from "../../test/support/run-program.ts";
+import { Printer } from "../io/print.ts";
+import { runProgram } from "../program.ts";
 
 test("names the members that are too old if the contacted one does not know the level", async () => {
   // Responds like three members: a and b run 1.1.0, and c is new. The host name tells them apart.
@@ -41,3 +44,30 @@ test("names the members that are too old if the contacted one does not know the 
   expect(stderr.match(/member \w \(\w\) runs etcd or an older kvd/g)).toHaveLength(2);
   expect(stderr).not.toContain("member c");
 });
+
+test.each([
+  [0, [], true],
+  [1, [], true],
+  [3, [], false],
+  [0, ["--level=1"], false],
+  [0, ["--level=3"], false],
+] as const)(
+  "at level %i with %j, advises level 3 on a terminal: %s",
+  async (featureLevel, flags, advises) => {
+    await using member = await new TestMember().start({ featureLevel: featureLevel as never });
+    let stderr = "";
+    const printer = new Printer({
+      stdout: { write: () => undefined },
+      stderr: { write: (text) => void (stderr += text), isTerminal: () => true },
+    });
+    const globals = [...member.targetFlags.split(" "), "--timeout=1m", "--total-timeout=0"];
+
+    const exitCode = await runProgram([...globals, "cluster", "upgrade", "--yes", ...flags], {
+      printer,
+      confirm: () => null,
+      environment: {},
+    });
+
+    expect([exitCode, stderr.includes("kvctl cluster upgrade --level 3")]).toEqual([0, advises]);
+  },
+);

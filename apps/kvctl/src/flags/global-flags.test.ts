@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { FlagValues } from "./flags.ts";
-import { parseGlobals } from "./global-flags.ts";
+import { GLOBAL_FLAGS, parseGlobals } from "./global-flags.ts";
 
 function parse(
   flags: Record<string, string>,
@@ -135,4 +135,16 @@ test.each([
   ],
 ])("derives from %j the proxy settings %j", (environment, proxy) => {
   expect(parse({}, environment).proxy).toEqual(proxy);
+});
+
+describe("the flags that a suggested command repeats", () => {
+  // A new global flag is repeated unless it is listed here.
+  const OMITTED = new Set(["output", "debug", "timeout", "total-timeout"]);
+
+  test.each(GLOBAL_FLAGS.filter(({ name }) => !OMITTED.has(name)))("include --$name", ({ name, kind }) => {
+    const [value, word] = kind === "boolean" ? ["true", `--${name}`] : ["x", `--${name}=x`];
+    const keyPair = { ETCDCTL_CERT_FILE: "a.crt", ETCDCTL_KEY_FILE: "a.key" };
+
+    expect(parse({ [name]: value }, keyPair).targetFlags).toEqual([word]);
+  });
 });

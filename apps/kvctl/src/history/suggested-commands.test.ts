@@ -67,3 +67,14 @@ test.each([0, 1] as const)(
     expect((await member.client.keys.get("/app/color")).node.value).toBe("green");
   },
 );
+
+test("undo restores a directory that was removed after its last ordinary key", async () => {
+  await using member = await new TestMember().start();
+  await member.client.keys.set("/app/jobs/a", "1");
+  await member.client.keys.delete("/app/jobs/a");
+  await member.client.keys.delete("/app/jobs", { dir: true });
+
+  await member.run("undo", "/app", "--yes");
+
+  expect((await member.client.keys.get("/app/jobs")).node.nodes ?? []).toEqual([]);
+});

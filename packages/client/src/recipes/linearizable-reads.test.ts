@@ -48,6 +48,14 @@ describe.each([
     expect((await waiting).fencingIndex).toBeGreaterThan(first.fencingIndex);
   });
 
+  test("a release removes the lock's empty directory", async () => {
+    const held = await lock(client, "/lock", { ...(await lifetime()), removeEmptyDirectory: true });
+
+    await held.release();
+
+    expect(await member.cluster.keys.find("/lock")).toBeNull();
+  });
+
   test("an election has its leader", async () => {
     await campaign(client, "/election", "me", await lifetime());
 

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { campaign, Client, EtcdErrorCode, lock, tryLock } from "../index.ts";
+import { campaign, Client, EtcdError, EtcdErrorCode, lock, tryLock } from "../index.ts";
 import { startTestServer } from "../testing/index.ts";
 
 const NAME = "/locks/order-1";
@@ -137,5 +137,50 @@ test("excludes clients with and without the option, and keeps their tokens incre
   await Promise.all(Array.from({ length: 12 }, () => contend(REMOVES, 2)));
 
   expect(tokens).toEqual([...new Set(tokens)].toSorted((a, b) => a - b));
+  expect(await exists()).toBe(false);
+});
+
+test("without the option, a failed acquisition keeps the directory", async () => {
+  const { client, exists, untilKeys } = await start();
+  const holder = await lock(client, NAME, KEEPS);
+  const cancel = new AbortController();
+  const waiting = lock(client, NAME, { ...KEEPS, signal: cancel.signal });
+  await untilKeys(2);
+  const remove = client.keys.compareAndDelete.bind(client.keys);
+  vi.spyOn(client.keys, "compareAndDelete").mockImplementationOnce(async (...args) => {
+    await holder.release();
+    return remove(...args);
+  });
+
+  cancel.abort(new Error("cancelled"));
+
+  await expect(waiting).rejects.toThrow("cancelled");
+  expect(await exists()).toBe(true);
+});
+
+test("a release succeeds if another client removes the directory first", async () => {
+  const { client, exists } = await start();
+  const held = await lock(client, NAME, REMOVES);
+  const remove = client.keys.delete.bind(client.keys);
+  vi.spyOn(client.keys, "delete").mockImplementationOnce(async (...args) => {
+    await remove(...args);
+    return remove(...args);
+  });
+
+  await held.release();
+
+  expect(await exists()).toBe(false);
+});
+
+test.each(["get", "delete"] as const)("a release retries a %s that fails in an election", async (method) => {
+  const { client, url, exists } = await start();
+  const held = await lock(client, NAME, REMOVES);
+  const fields = { message: "Raft Internal Error", etcdCause: "", index: 0, endpoint: url, attempts: [] };
+  const spy = vi.spyOn(client.keys, method);
+  spy.mockRejectedValueOnce(new EtcdError({ ...fields, errorCode: 300, status: 500 }));
+
+  await held.release();
+
+  expect(spy).toHaveBeenCalledTimes(2);
   expect(await exists()).toBe(false);
 });

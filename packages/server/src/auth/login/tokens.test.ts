@@ -28,3 +28,13 @@ test("the result of parsing a token does not depend on the tokens before it", ()
 
   expect(names).toEqual(["alice", "alice", "bobby", undefined, "alice", undefined, "bobby"]);
 });
+
+test("text that differs from the previous token in any one character is not taken for it", () => {
+  const text = signToken("key", { name: "alice", password: "hash", roles: [] }, 7);
+
+  for (let at = 0; at < text.length; at++) {
+    const token = parseToken(text);
+    const changed = text.slice(0, at) + (text[at] === "1" ? "2" : "1") + text.slice(at + 1);
+    expect(parseToken(changed), `character ${at}`).not.toEqual(token);
+  }
+});

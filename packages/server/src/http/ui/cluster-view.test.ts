@@ -80,3 +80,15 @@ test("rejects a malformed status and ignores unknown fields", () => {
   expect(parseMemberStatus("{}")).toBeNull();
   expect(parseMemberStatus("<html>")).toBeNull();
 });
+
+test.each([0, 1, 2, 3])(
+  "at level %i, advises an upgrade only if it enables features",
+  async (featureLevel) => {
+    const server = Object.assign(new ProbingServer(A, []), { featureLevel });
+
+    expect(await clusterView(server)).toMatchObject({
+      featureLevel,
+      upgradeCommand: featureLevel === 3 ? null : "kvctl cluster upgrade --level 3",
+    });
+  },
+);
