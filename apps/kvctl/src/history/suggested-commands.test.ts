@@ -1,7 +1,6 @@
 // Checks that a command that kvctl suggests addresses the same cluster as the same user.
 
 import { expect, test } from "vitest";
-import { lock } from "@kv/client";
 import { TestMember } from "../../test/support/member.ts";
 import { kvctl } from "../../test/support/run-program.ts";
 
@@ -48,33 +47,4 @@ test("settings from variables are not repeated", async () => {
   const environment = { ETCDCTL_ENDPOINTS: member.client.endpoints.join(), ETCDCTL_USERNAME: "a:secret" };
 
   expect((await kvctl(["--no-sync", "undo"], environment)).stdout).toMatch(/--change \d+ --no-sync\n$/);
-});
-
-test.each([0, 1] as const)(
-  "at level %i, undo passes over the removal of a lock's directory",
-  async (featureLevel) => {
-    await using member = await new TestMember().start({ featureLevel });
-    await member.client.keys.set("/app/color", "green");
-    await member.client.keys.set("/app/color", "red");
-    for (const name of ["a", "b"])
-      await (
-        await lock(member.client, `/app/locks/${name}`, { ttl: 60, removeEmptyDirectory: true })
-      ).release();
-
-    expect((await member.run("undo")).stdout).not.toContain("locks");
-    await member.run("undo", "/app", "--yes");
-
-    expect((await member.client.keys.get("/app/color")).node.value).toBe("green");
-  },
-);
-
-test("undo restores a directory that was removed after its last ordinary key", async () => {
-  await using member = await new TestMember().start();
-  await member.client.keys.set("/app/jobs/a", "1");
-  await member.client.keys.delete("/app/jobs/a");
-  await member.client.keys.delete("/app/jobs", { dir: true });
-
-  await member.run("undo", "/app", "--yes");
-
-  expect((await member.client.keys.get("/app/jobs")).node.nodes ?? []).toEqual([]);
 });

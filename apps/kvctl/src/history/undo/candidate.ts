@@ -37,6 +37,8 @@ export interface Chosen extends Candidate {
 
 /** Translates the revisions of one history, in order. */
 export class CandidateReader {
+  /** Whether the history has the removal of a vacated directory, which is no change. */
+  hasCleanUps = false;
   readonly #root: string;
   readonly #hasMoves: boolean;
   /** The directories that have lost a leased key or a lock's key. The server or a client removes them once they are empty. */
@@ -60,7 +62,9 @@ export class CandidateReader {
       if (before?.expires === true) this.#expiredAt.set(key, revision.index);
       else if (contents === null) lacking ??= key;
       if (!this.#vacated.delete(key) || contents === null) return true;
-      return [...contents].some(([path, { value }]) => value !== null && !isMarkKey(path));
+      const hasFiles = [...contents].some(([path, { value }]) => value !== null && !isMarkKey(path));
+      this.hasCleanUps ||= !hasFiles;
+      return hasFiles;
     });
     const changes = netChanges({ changes: kept }, this.#root);
     for (const key of changes.keys()) if (isMarkKey(key)) changes.delete(key);

@@ -28,6 +28,9 @@ const WEIGHTS = { created: 0.1, changed: 1, deleted: 10 };
 /** What a change adds to `sizeBytes` besides its values. */
 const CHANGE_BYTES = 256;
 
+/** A client removes a lock's directory within 5 s of its key. The history's times have a coarse resolution. */
+const CLEAN_UP_MS = 10_000;
+
 /** A change, which also stands for the earlier writes of the same keys. */
 export interface RecentChange extends Candidate {
   /** The number of keys, or infinity if it is unknown. */
@@ -68,6 +71,8 @@ export class RecentChanges implements Collector {
   runDirectory: string | undefined;
   readonly #options: RecentOptions;
   readonly #groups = new Map<string | number, RecentChange>();
+  /** The removals of empty directories whose last key may have been deleted just before the history starts. */
+  readonly #earlyRemovals = new Set<Revision>();
 
   constructor(options: RecentOptions) {
     this.#options = options;
@@ -104,6 +109,7 @@ export class RecentChanges implements Collector {
       if (this.#groups.get(deletion)?.lease !== undefined) this.#groups.delete(deletion);
       return;
     }
+    if (this.#isEarlyRemoval(revision, unixMs)) this.#earlyRemovals.add(revision);
     const group =
       size > REPEATED_KEYS_MAX || runDirectory !== undefined
         ? index
@@ -131,7 +137,7 @@ export class RecentChanges implements Collector {
 
   readonly finish = async (): Promise<void> => {
     const all = [...this.#groups.values()].toReversed();
-    const outside = all.filter((change) => !this.#isInExpiringDirectory(change));
+    const outside = all.filter((change) => !this.#isInExpiringDirectory(change) && !this.#isCleanUp(change));
     const at = outside.findIndex(({ lease }) => lease === undefined);
     const latest = at === -1 ? outside : outside.slice(0, at);
     const older = outside.slice(latest.length).filter(({ lease }) => lease !== undefined);
@@ -149,6 +155,17 @@ export class RecentChanges implements Collector {
     this.start = Math.max(this.start, older.at(-1)![1].revision.index);
     for (const [group] of older.toSorted(([, a], [, b]) => b.weight - a.weight).slice(CHANGES_MAX / 100))
       this.#groups.delete(group);
+  }
+
+  #isEarlyRemoval({ changes, hiddenCount }: Revision, unixMs: number | null): boolean {
+    const removal = changes.length === 1 && hiddenCount === 0 ? changes[0]?.removal : undefined;
+    if (removal?.contents?.size !== 0 || removal.createdIndex > this.start) return false;
+    return unixMs === null || unixMs - (this.startMs ?? unixMs) <= CLEAN_UP_MS;
+  }
+
+  /** If clients remove the directories of their locks, the start of the history usually cuts through a release. */
+  #isCleanUp({ revision }: Candidate): boolean {
+    return this.reader.hasCleanUps && this.#earlyRemovals.has(revision);
   }
 
   #isInExpiringDirectory({ changes, revision }: Candidate): boolean {
