@@ -78,6 +78,11 @@ export async function startReplica<Command, Result>(
     if (identity !== owner) await writeIdentity(dir, identity);
     const stored = await readMembership(memory);
     await checkRunningMembers(settings, identity, stored);
+    // Peers that start with this list and without `join` can form a second cluster while this member is down.
+    if (identity.bootstrap?.length === 1 && stored.members.length <= 1 && settings.members.size > 1)
+      logger.warn("this member is a cluster of its own; start the other members with join: true", {
+        code: "members-not-joined",
+      });
 
     const { replica, handler } = await connect({
       settings,

@@ -243,3 +243,21 @@ test("rejects an older version's request to join once the cluster uses format 2"
   expect(await response.json()).toEqual({ outcome: "rejected", reason: expect.stringContaining("format 2") });
   expect(a.replica.members).toHaveLength(1);
 });
+
+test("a single member warns about listed peers until one has joined", async () => {
+  const site = new Site();
+  const members = await site.addresses(["a", "b"]);
+  const warningsOfRestart = async (listed: Record<string, string>): Promise<unknown[]> => {
+    await site.stopAll();
+    site.codes.length = 0;
+    await site.start("a", listed);
+    return site.codes.filter((code) => code === "members-not-joined");
+  };
+  const { a } = await site.startAll({ a: members.a });
+  await a.replica.propose("line", PATIENT);
+
+  expect(await warningsOfRestart({ a: members.a })).toHaveLength(0);
+  expect(await warningsOfRestart(members)).toHaveLength(1);
+  await (await site.start("b", members, JOIN)).replica.propose("joined", PATIENT);
+  expect(await warningsOfRestart(members)).toHaveLength(0);
+});
