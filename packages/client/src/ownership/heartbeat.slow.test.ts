@@ -13,7 +13,7 @@ const TTL_MS = 3_000;
  * Keeps a key alive for ten TTLs, or until its loss. The members apply each request immediately.
  * `delayOf` gets the number of a refresh, or 0 for a probe, and returns the delay of its response.
  */
-async function keepAlive(delayOf: (refresh: number) => number, random = () => 0.5) {
+async function keepAlive(delayOf: (refresh: number) => number, random = () => 0.5, probeAfterMs = 0) {
   const time = new SimulatedTime();
   let [index, refreshes] = [1, 0];
   const apply = (path: string): Response => {
@@ -38,6 +38,7 @@ async function keepAlive(delayOf: (refresh: number) => number, random = () => 0.
     transport: { send, close: () => Promise.resolve() },
     clock: { after: time.after.bind(time), monotonicMs: () => time.nowMs },
     random,
+    probeAfterMs,
   });
   const lost = Promise.withResolvers<number>();
   const confirmedAtMs: number[] = [];
@@ -82,3 +83,15 @@ test("returns to the usual number of requests after a late response", async () =
   const late = await keepAlive((refresh) => (refresh === 1 ? TTL_MS / 3 + 80 : TTL_MS / 5));
   expect(late.refreshes).toBeLessThanOrEqual(usual.refreshes + 4);
 });
+
+test.for([300, 900, 1_100, 1_200])(
+  "a failover search delays no refresh on a link whose responses take %i ms",
+  async (delayMs) => {
+    // No probe gets a response, so the search continues.
+    const delayOf = (refresh: number): number => [100 * TTL_MS, 20][refresh] ?? delayMs;
+
+    const searching = await keepAlive(delayOf, undefined, 200);
+
+    expect(searching.confirmedAtMs).toEqual((await keepAlive(delayOf)).confirmedAtMs);
+  },
+);

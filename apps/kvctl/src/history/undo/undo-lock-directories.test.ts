@@ -53,6 +53,7 @@ test("undo reaches the real change if the change log starts in the middle of a r
   expect((await client.keys.get("/app/color")).node.value).toBe("green");
 });
 
+const liveLeasesOf = () => Promise.resolve(new Set<string>());
 const USUAL = { hasLocks: true, createdIndex: 10, unixMs: 10_000 as number | null, files: [] as string[] };
 
 test.each([
@@ -64,7 +65,6 @@ test.each([
   ["is a change if it has a key", { files: ["/old/a"] }, true],
 ])("a removed directory at the start of the history %s", async (_, differences, isChange) => {
   const { hasLocks, createdIndex, unixMs, files } = { ...USUAL, ...differences };
-  const liveLeasesOf = () => Promise.resolve(new Set<string>());
   const recent = new RecentChanges({ root: "", hasMoves: false, liveLeasesOf, shortfallOf: () => null });
   const remove = (
     index: number,
