@@ -18,8 +18,8 @@ test.each(["bash", "zsh", "fish"] as const)("the %s script contains every comman
   }
 });
 
-test("flags ending in -file or -dir complete file names", () => {
-  const named = FLAGS.filter(({ name }) => /-(?:file|dir)$/.test(name));
+test("flags that take a value and end in -file or -dir complete file names", () => {
+  const named = FLAGS.filter(({ name, kind }) => kind !== "boolean" && /-(?:file|dir)$/.test(name));
 
   for (const flag of named) expect([flag.name, flagValue(flag)]).toEqual([flag.name, "file"]);
 });
