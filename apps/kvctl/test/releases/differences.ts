@@ -74,4 +74,7 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   ],
   "1.2.0": [BARE_FRACTION, NEW_LEVEL, HISTORY_ADVICE],
   "1.3.0": [NEW_LEVEL, HISTORY_ADVICE],
+  "1.4.0": [
+    { reason: "The generated kvd.yaml names only one level.", cases: ["cluster/init at each level"] },
+  ],
 };
