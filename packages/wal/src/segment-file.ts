@@ -12,8 +12,11 @@ import { isMissing } from "./system-error.ts";
  */
 const SYNC_WRITE_MAX_BYTES = 256 * 1024;
 
-/** Zeros are written in chunks. After one large write, Linux caches them in large pages, which each fsync writes whole. */
-const ZEROS = new Uint8Array(16 * 1024);
+/**
+ * Zeros are written a page at a time. Linux caches a larger write in one large page, and then counts all of it as written
+ * by each save that changes a part.
+ */
+const ZEROS = new Uint8Array(4 * 1024);
 
 /**
  * A segment that is open for appending. Methods throw system errors, after which the file must not be used.
