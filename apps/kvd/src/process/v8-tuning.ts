@@ -1,5 +1,5 @@
 // Tunes V8 for a server process. The settings are process-wide, so the libraries do not apply them.
-// docs/internals/decisions.md has the measurements.
+// docs/internals/decisions.md has the measurements for pretenuring and for the tick object.
 
 import { executionAsyncResource } from "node:async_hooks";
 import process from "node:process";
