@@ -60,13 +60,13 @@ export const DRIVER = [
   {
     row: 308,
     name: "a leader steps down although every disk has stalled",
-    edits: [["node/disk-stall.ts", "commit >= unstableOffset && ", ""]],
+    edits: [["node/disk-stall.ts", "this.#haveOthersSaved() && ", ""]],
     tests: ["node/disk-stall"],
   },
   {
     row: 309,
     name: "a leader steps down although the other active voters do not form a quorum",
-    edits: [["step-leader.ts", " || active.length <= config.voters.length / 2", ""]],
+    edits: [["step-leader.ts", "active.length <= config.voters.length / 2", "false"]],
     tests: ["transfer"],
   },
   {

@@ -126,7 +126,7 @@ function mayHaveLostEntries({ regressionGuard, log }: Raft): boolean {
 }
 
 /** Scans the committed but unapplied entries for a configuration change, one page at a time. */
-function hasUnappliedConfChange(raft: Raft): boolean {
+export function hasUnappliedConfChange(raft: Raft): boolean {
   const { log } = raft;
   for (let lo = log.applied + 1; lo <= log.committed;) {
     const page = log.slice(lo, log.committed + 1, PAGE_SIZE_BYTES);

@@ -19,6 +19,11 @@ export class Progress {
   readonly id: NodeId;
   /** The highest index known to be replicated durably. */
   match: number = 0;
+  /**
+   * The index through which the peer has reported entries that it is still saving. It only decides where sending resumes,
+   * because the peer can lose them. Invariant: it is at most the leader's last index.
+   */
+  received: number = 0;
   /** The next index to send. */
   next: number;
   state: ProgressState = ProgressState.Probe;
@@ -32,6 +37,8 @@ export class Progress {
   snapshotRetryCount: number = 0;
   /** Whether the peer has responded since the last quorum check. */
   isRecentlyActive: boolean = true;
+  /** Whether the peer's last heartbeat response reported that its application holds writes back. */
+  isThrottled: boolean = false;
   isLearner: boolean;
   /**
    * Whether the peer was added under this leader and has acknowledged nothing yet. Its log should be empty.
@@ -51,6 +58,8 @@ export class Progress {
   /** Resets the progress when the term or role changes. */
   reset(lastIndex: number): void {
     this.match = 0;
+    this.received = 0;
+    this.isThrottled = false;
     this.isNew = false;
     this.next = lastIndex + 1;
     this.sentCommit = 0;
@@ -61,14 +70,14 @@ export class Progress {
   becomeProbe(): void {
     const afterSnapshot = this.state === ProgressState.Snapshot ? this.pendingSnapshot + 1 : 0;
     this.#enter(ProgressState.Probe);
-    this.next = Math.max(this.match + 1, afterSnapshot);
+    this.next = Math.max(this.match + 1, this.received + 1, afterSnapshot);
     this.sentCommit = Math.min(this.sentCommit, this.next - 1);
   }
 
   becomeReplicate(): void {
     this.#enter(ProgressState.Replicate);
     this.snapshotRetryCount = 0;
-    this.next = this.match + 1;
+    this.next = Math.max(this.match, this.received) + 1;
   }
 
   becomeSnapshot(index: number): void {
@@ -134,6 +143,7 @@ export class Progress {
   checkInvariants(lastIndex: number): void {
     assert(this.match < this.next, "match is below next");
     assert(this.match <= lastIndex, "match is at most lastIndex");
+    assert(this.received <= lastIndex, "received is at most lastIndex");
     assert(
       this.inflights.count === 0 || this.state === ProgressState.Replicate,
       "only a replicating peer has appends in flight",

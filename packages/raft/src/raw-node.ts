@@ -99,6 +99,12 @@ export class RawNode {
     return this.#raft.log.lastIndex;
   }
 
+  /** The index through which the log is known to match the current leader's. It need not be durable. @internal */
+  get receivedIndex(): number {
+    const { log, term } = this.#raft;
+    return log.lastTerm === term ? log.lastIndex : log.committed;
+  }
+
   /** Lets a Ready in async mode contain the committed entries through `index` before they are durable. @internal */
   allowUnsavedThrough(index: number): void {
     this.#raft.log.unsavedThrough = index;
@@ -258,6 +264,7 @@ export class RawNode {
    * this node becomes a follower, and the others elect a leader after their election timeout.
    *
    * @returns false, and does nothing, unless this node leads and the other active voters form a quorum without it.
+   *   No quorum is required while a committed configuration change is unapplied, because the voters are then outdated.
    */
   stepDown(): boolean {
     return this.#guarded(stepDown);

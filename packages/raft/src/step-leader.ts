@@ -1,6 +1,7 @@
 // Message handling for the leader: append proposals, and track each peer's progress from its responses
 // (Raft paper §5.3, §5.4). Hot path.
 
+import { hasUnappliedConfChange } from "./election.ts";
 import { assertLeaderWasMember } from "./log-conflict.ts";
 import { kindOf, MessageType, type Message } from "./message.ts";
 import { proposeMessage } from "./propose.ts";
@@ -53,6 +54,7 @@ function stepFromPeer(raft: Raft, peer: Progress, message: Message): void {
     case MessageType.HeartbeatResp:
       peer.isRecentlyActive = true;
       peer.isFlowPaused = false;
+      peer.isThrottled = message.reject;
       if (message.index > 0) handleReceipt(raft, peer, message.index);
       if (peer.match < raft.log.lastIndex || peer.state === ProgressState.Probe) sendAppend(raft, peer);
       acknowledgeReads(raft, message);
@@ -73,10 +75,13 @@ function stepFromPeer(raft: Raft, peer: Progress, message: Message): void {
 }
 
 /**
- * Reopens the window of a peer that has received the entries through `index`, but is still saving them. A receipt is
- * no acknowledgement, so it never counts towards a commit.
+ * Continues to send to a peer that has received the entries through `index`, but is still saving them. A receipt ends a
+ * probe and reopens the window, as an acknowledgement does, but it never counts towards a commit.
  */
 function handleReceipt(raft: Raft, peer: Progress, index: number): void {
+  if (index > raft.log.lastIndex) return;
+  peer.received = index;
+  if (peer.state === ProgressState.Probe && index >= peer.next - 1) peer.becomeReplicate();
   if (peer.state !== ProgressState.Replicate) return;
   peer.inflights.freeThrough(index);
   while (sendNextEntries(raft, peer));
@@ -84,6 +89,7 @@ function handleReceipt(raft: Raft, peer: Progress, index: number): void {
 
 /** Handles a rejected append by lowering `next` to where the logs may match and retrying. */
 function handleReject(raft: Raft, peer: Progress, message: Message): void {
+  peer.received = Math.min(peer.received, message.rejectHint);
   if (reportsLostEntries(raft, peer, message)) {
     peer.match = message.rejectHint;
     peer.becomeProbe();
@@ -186,9 +192,12 @@ function checkQuorum(raft: Raft): void {
 export function stepDown(raft: Raft): boolean {
   const { progresses, config } = raft.tracker;
   const active = progresses.filter(
-    ({ id, isRecentlyActive }) => id !== raft.id && isRecentlyActive && config.voters.includes(id),
+    ({ id, isRecentlyActive, isThrottled }) =>
+      id !== raft.id && isRecentlyActive && !isThrottled && config.voters.includes(id),
   );
-  if (raft.role !== Role.Leader || active.length <= config.voters.length / 2) return false;
+  if (raft.role !== Role.Leader) return false;
+  // The others may have applied a removal that this node has not. They then need a smaller quorum than it does.
+  if (active.length <= config.voters.length / 2 && !hasUnappliedConfChange(raft)) return false;
   const transferee = active.toSorted((a, b) => b.match - a.match).find(({ id }) => raft.supportsTransfer(id));
   if (transferee === undefined) {
     raft.becomeFollower(raft.term, NONE);

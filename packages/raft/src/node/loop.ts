@@ -105,9 +105,9 @@ export class Loop {
   constructor(options: LoopOptions) {
     this.#options = options;
     this.#messages = new Queue(options.maxQueuedMessages);
-    this.#diskStall = new DiskStallDetector(options.electionTicks);
     const { raft, clock, tickMs, maxDueTicks, maxUnsavedBytes: maxBytes, unsavedRules: rules } = options;
     this.unsaved = new UnsavedEntries({ raft, appends: this.#appends, maxBytes, rules });
+    this.#diskStall = new DiskStallDetector(raft, this.unsaved, options.electionTicks);
     // The timer only schedules an iteration, so that received messages are stepped before ticks.
     this.#ticker = new Ticker({ clock, tickMs, maxDueCount: maxDueTicks, onDue: () => this.schedule() });
     this.schedule();
@@ -299,7 +299,7 @@ export class Loop {
     const { raft, reads, disk } = this.#options;
     raft.tick(dueCount);
     reads.tick(raft, dueCount);
-    if (disk.isSaving) this.#diskStall.tick(raft, dueCount, this.unsaved.hasCapacity);
+    this.#diskStall.tick(dueCount, disk.isSaving);
   }
 
   // Proposals are held during a save and become one batch when the disk is free, or when the save turns out to be slow.
@@ -358,7 +358,7 @@ export class Loop {
     this.#announce(ready);
     reads.onReadStates(ready.readStates);
     if (ready.messages.length > 0) this.#send(ready.messages);
-    this.#appends.add(ready);
+    this.#appends.add(this.#isPassingDisk() ? this.#sendRejections(ready) : ready);
     this.#maybeSave();
     const { applyRequest } = ready;
     if (applyRequest !== null) {
@@ -366,6 +366,18 @@ export class Loop {
       apply.add(applyRequest);
     }
     reads.settle(apply.applied);
+  }
+
+  /**
+   * Sends the rejections of appends without waiting for the disk, and returns the rest of the Ready. A rejection promises
+   * nothing, and the leader needs it to resend lost entries.
+   */
+  #sendRejections(ready: Ready): Ready {
+    const request = ready.appendRequest;
+    if (request === null || !request.responses.some(isRejectedAppend)) return ready;
+    this.#send(request.responses.filter(isRejectedAppend));
+    const responses = request.responses.filter((response) => !isRejectedAppend(response));
+    return { ...ready, appendRequest: { ...request, responses } };
   }
 
   #maybeSave(): void {
@@ -447,13 +459,18 @@ export class Loop {
       for (const message of messages) {
         // Tag forwarded proposals with the term. etcd members also ignore messages from older terms.
         if (isLocalProposal(message, raft.id)) message.term = raft.term;
-        // Without this receipt, the leader would stop sending once its window of unacknowledged appends is full.
-        else if (message.type === MessageType.HeartbeatResp && this.#isPassingDisk())
-          message.index = raft.lastIndex;
+        else if (message.type === MessageType.HeartbeatResp) this.#addDiskState(message);
       }
     }
     reporter.metrics.sentMessages += messages.length;
     sender.send(messages);
+  }
+
+  /** Adds to a heartbeat response what the leader cannot learn from acknowledgements. etcd ignores both fields. */
+  #addDiskState(response: Message): void {
+    response.reject = this.unsaved.isThrottled;
+    // Without this receipt, the leader would stop sending after a probe, or once its window of appends is full.
+    if (this.#isPassingDisk()) response.index = this.#options.raft.receivedIndex;
   }
 
   #announce({ softState }: Ready): void {
@@ -471,4 +488,8 @@ export class Loop {
 // Whether this follower submitted the proposal, and may therefore retry it in a later term.
 function isLocalProposal({ type, from }: Message, id: NodeId): boolean {
   return type === MessageType.Prop && from === id;
+}
+
+function isRejectedAppend({ type, reject }: Message): boolean {
+  return type === MessageType.AppResp && reject;
 }

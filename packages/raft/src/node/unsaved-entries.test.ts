@@ -148,7 +148,57 @@ test("a vote that is merged with later requests is still fsynced before it is se
   expect(sick.sent.filter(({ type, to }) => type === MessageType.VoteResp && to === other.id)).toEqual([]);
 });
 
+test("a follower with a hung disk catches up after any loss of messages, compaction or change of leader", async () => {
+  const fault = fc.constantFrom("reset", "silent loss", "compaction", "new leader", "burst");
+  const property = fc.asyncProperty(fc.array(fault, { minLength: 1, maxLength: 5 }), async (faults) => {
+    // Five members, so that the others can elect a leader while they have a quorum to spare.
+    const group = await started(ROOMY, 5);
+    const sick = await stall(group, "follower");
+    for (const kind of ["burst", ...faults]) {
+      const { leader } = group;
+      if (kind === "reset" || kind === "silent loss") group.cut(sick);
+      // Several appends are needed to send these again.
+      for (let count = kind === "burst" ? 3 : 1; count > 0; count--)
+        leader.node.submit(new Uint8Array(600_000));
+      await group.settle();
+      if (kind === "reset") leader.node.reportUnreachable(sick.id);
+      else if (kind === "compaction") await group.tick(1).then(() => snapshotOf(leader));
+      else if (kind === "new leader")
+        void leader.node.transferLeader(group.followers().find((one) => one !== sick)!.id);
+      await group.settle();
+      group.heal();
+      await group.tick(4);
+
+      sick.node.submit(bytes(kind));
+      await group.settle();
+      expect(sick.machine.values.at(-1)).toBe(kind);
+    }
+    expect([sick.fatal, sick.machine.restored]).toEqual([[], []]);
+    sick.disk.release();
+    await group.tick(2);
+    expect(group.leader.node.status().progress?.[sick.id]?.match).toBe(sick.node.appliedIndex);
+  });
+  await fc.assert(property, { numRuns: sampled(60), examples: [[["compaction", "reset", "silent loss"]]] });
+});
+
+test("a follower that crashes with unsaved entries receives them again", async () => {
+  const group = await started();
+  const sick = await stall(group, "follower");
+  group.leader.node.submit(bytes("second"));
+  await group.tick(2);
+
+  const disk = await TestDisk.copyOf(sick.disk);
+  void sick.node.stop();
+  sick.disk.fail(new Error("power loss"));
+  const restarted = group.start(sick.id, disk, ROOMY);
+  group.leader.node.reportUnreachable(sick.id);
+  await group.tick(3);
+
+  expect(savedValues(restarted).slice(-2)).toEqual(["first", "second"]);
+});
+
 const needsSave = ({ data }: { data: Uint8Array | null }) => text(data) === "barrier";
+const RULES = { isAllowed: () => true, needsSave, isThrottled: () => false };
 
 const LEARNER = {
   id: parseNodeId("9"),
@@ -161,7 +211,7 @@ test.each([
   ["a configuration change", ({ node }: Member) => node.submitConfChange(LEARNER)],
   ["an entry that the rules name", ({ node }: Member) => node.submit(bytes("barrier"))],
 ])("%s waits for the disk, and so do the entries after it", async (_name, submit) => {
-  const group = await started({ ...ROOMY, unsavedRules: { isAllowed: () => true, needsSave } });
+  const group = await started({ ...ROOMY, unsavedRules: RULES });
   const sick = await stall(group, "follower");
   const index = sick.node.appliedIndex;
 
@@ -180,7 +230,7 @@ test.each([
 test("whatever a member has saved, its next stall delays no entry", async () => {
   const values = fc.array(fc.constantFrom("plain", "barrier"), { maxLength: 4 });
   const property = fc.asyncProperty(values, fc.constantFrom(...ROLES), async (earlier, role) => {
-    const group = await started({ ...ROOMY, unsavedRules: { isAllowed: () => true, needsSave } });
+    const group = await started({ ...ROOMY, unsavedRules: RULES });
     for (const value of earlier) {
       const { disk } = await stall(group, role);
       group.leader.node.submit(bytes(value));
@@ -204,6 +254,86 @@ test("a leader that cannot save a configuration change hands over", async () => 
   await group.tick(14);
 
   expect(group.leader).not.toBe(sick);
+});
+
+test("a leader hands over if a removal that it cannot save leaves it without its previous quorum", async () => {
+  const group = await started(ROOMY, 4);
+  const sick = await stall(group, "leader");
+  const leaving = group.followers().at(-1)!;
+
+  sick.node.submitConfChange({ ...LEARNER, type: ConfChangeType.RemoveNode, nodeId: leaving.id });
+  await group.settle();
+  group.cut(leaving);
+  await group.tick(40);
+
+  group.leader.node.submit(bytes("after"));
+  await group.tick(1);
+  expect(group.leader.machine.values.at(-1)).toBe("after");
+});
+
+/** Starts three members, each of which is throttled while its ID is in the returned set. */
+async function throttleable(): Promise<{ group: Cluster; throttled: Set<string> }> {
+  const group = new Cluster(0);
+  onTestFinished(() => group.stop());
+  const throttled = new Set<string>();
+  const bootstrap = ["1", "2", "3"].map((id) => ({ id: parseNodeId(id) }));
+  for (const { id } of bootstrap) {
+    const unsavedRules = { ...RULES, isThrottled: () => throttled.has(id) };
+    group.start(id, new TestDisk(), { ...ROOMY, bootstrap, unsavedRules });
+  }
+  await group.elect();
+  await group.tick(2);
+  return { group, throttled };
+}
+
+test.each([
+  ["works", "works", true],
+  ["hangs", "works", true],
+  ["works", "hangs", false],
+  ["works", "is throttled", false],
+  ["hangs", "is throttled", false],
+])("if a throttled leader's disk %s and a follower %s, it hands over: %s", async (own, other, handsOver) => {
+  const { group, throttled } = await throttleable();
+  const { leader } = group;
+  const follower = group.followers()[1]!;
+  throttled.add(leader.id);
+  if (own === "hangs") leader.disk.hold();
+  if (other === "hangs") follower.disk.hold();
+  else if (other === "is throttled") throttled.add(follower.id);
+
+  for (let ticks = 1; ticks <= 30; ticks++) {
+    await group.tick(1);
+    if (ticks <= 10) expect(group.leader).toBe(leader);
+    if (ticks === 14) expect(group.leader !== leader).toBe(handsOver);
+    group.leader.node.submit(bytes("small"));
+  }
+
+  expect(group.leader !== leader).toBe(handsOver);
+});
+
+test("a leader that is throttled repeatedly, but only briefly, keeps leading", async () => {
+  const { group, throttled } = await throttleable();
+  const { leader } = group;
+
+  for (let round = 0; round < 4; round++) {
+    throttled.add(leader.id);
+    await group.tick(9);
+    throttled.clear();
+    await group.tick(1);
+  }
+
+  expect(group.leader).toBe(leader);
+});
+
+test("a throttled follower with a hung disk stops applying, so that its clients move", async () => {
+  const { group, throttled } = await throttleable();
+  const sick = await stall(group, "follower");
+
+  throttled.add(sick.id);
+  group.leader.node.submit(bytes("second"));
+  await group.tick(2);
+
+  expect(sick.machine.values).toEqual(["first"]);
 });
 
 test("a snapshot follows the save of its last entry", async () => {

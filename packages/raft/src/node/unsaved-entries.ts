@@ -16,6 +16,8 @@ export interface UnsavedRules {
   readonly isAllowed: () => boolean;
   /** Whether a normal entry must be saved before it is applied. */
   readonly needsSave: (entry: Entry) => boolean;
+  /** Whether the application holds writes back, for example until a snapshot is written. */
+  readonly isThrottled: () => boolean;
 }
 
 export interface UnsavedEntriesOptions {
@@ -48,7 +50,13 @@ export class UnsavedEntries {
   /** Whether the node can apply more entries without its disk. */
   get hasCapacity(): boolean {
     const { raft, appends, maxBytes } = this.#options;
-    return appends.unsavedBytes < maxBytes && this.#barrier <= raft.savedIndex && this.isOn;
+    const isBelowLimit = appends.unsavedBytes < maxBytes && !this.isThrottled;
+    return isBelowLimit && this.#barrier <= raft.savedIndex && this.isOn;
+  }
+
+  /** See `UnsavedRules.isThrottled`. */
+  get isThrottled(): boolean {
+    return this.#options.rules?.isThrottled() === true;
   }
 
   /** Whether the disk may lack an entry that the node has let be applied. */

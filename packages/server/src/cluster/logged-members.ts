@@ -38,7 +38,8 @@ export function hasUnappliedConfChange(appliedIndex: number, log: MemoryStorage)
   return entriesAfter(appliedIndex, log)?.some(({ type }) => type !== EntryType.Normal) ?? true;
 }
 
-function entriesAfter(index: number, log: MemoryStorage): readonly Entry[] | null {
+/** Returns the entries after `index`, which must be below the last index, or null if they are compacted. */
+export function entriesAfter(index: number, log: MemoryStorage): readonly Entry[] | null {
   if (index + 1 < log.firstIndex()) return null;
   const entries = log.entries(index + 1, log.lastIndex() + 1, Number.POSITIVE_INFINITY);
   return typeof entries === "object" && "length" in entries ? entries : null;

@@ -62,6 +62,13 @@ export interface EntryKind<R> {
   prepare(request: R): R;
   /** Converts the request's wall clock times, in place, to the clock that expires keys. */
   adjustTimes(request: R, clock: { adjustForClockSkew(instant: bigint): bigint }): void;
+  /**
+   * Whether a member may apply a committed entry before its own WAL has it. A crash then undoes the entry on that member
+   * until it has caught up. Hot path.
+   *
+   * @throws {RaftError} like `decode`.
+   */
+  mayApplyAhead(data: Uint8Array): boolean;
   /** Whether the request must pass the admission gate, which enforces quotas and the memory budget. */
   isBudgeted(request: R): boolean;
   /** Returns each possible outcome of a budgeted request. There is at least one. */

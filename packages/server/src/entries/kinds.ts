@@ -37,7 +37,9 @@ export function isV2Request(request: Proposal): request is Request {
 }
 
 /** Returns the kind of a normal entry, without decoding it. */
-export function kindOfEntry(data: Uint8Array): Pick<EntryKind<Proposal>, "level" | "decode"> {
+export function kindOfEntry(
+  data: Uint8Array,
+): Pick<EntryKind<Proposal>, "level" | "decode" | "mayApplyAhead"> {
   for (const kind of NEWEST_FIRST) if (kind.matches(data)) return kind;
   return V2_KIND;
 }

@@ -1,11 +1,10 @@
 // Describes the requests in raft entries without applying them.
 
 import { EntryType, RaftError, type Entry } from "@kv/raft";
+import { isAccountPath } from "./auth-paths.ts";
 import type { RequestSummary, TxnSummary } from "./entry-kind.ts";
 import { isV2Request, kindOf, kindOfEntry, type Proposal } from "./kinds.ts";
 import { VERSION_PATH, type Request } from "./v2/request.ts";
-
-const ATTRIBUTES_PATH = /^\/0\/members\/\w+\/attributes$/;
 
 /** Describes a request of any feature level. Returns null for an empty, membership, v3 or corrupt entry. */
 export function summarizeRequest(entry: Entry): RequestSummary | null {
@@ -37,11 +36,23 @@ export function clusterVersionIn(entry: Entry): string | null {
   return request?.method === "PUT" && request.path === VERSION_PATH ? request.val : null;
 }
 
-/** Whether an entry sets the cluster version or a member's attributes, which a start reads from its own WAL. */
-export function changesCluster(entry: Entry): boolean {
-  if (entry.data === null || kindOfEntry(entry.data).level > 0 || !mentionsPath(entry, "/0/")) return false;
-  const request = v2RequestIn(entry);
-  return request?.method === "PUT" && (request.path === VERSION_PATH || ATTRIBUTES_PATH.test(request.path));
+/** Whether a normal entry must be in a member's own WAL before that member applies it. */
+export function needsSave({ data }: Entry): boolean {
+  try {
+    return data !== null && data.length > 0 && !kindOfEntry(data).mayApplyAhead(data);
+  } catch (error) {
+    if (error instanceof RaftError) return true; // the applier decides what a malformed entry does
+    throw error;
+  }
+}
+
+/** Whether an entry can change a user, a role, the enabled flag or the token key. */
+export function changesAccounts(entry: Entry): boolean {
+  const summary = needsSave(entry) ? summarizeRequest(entry) : null;
+  if (summary === null) return false;
+  return "path" in summary
+    ? isAccountPath(summary.path)
+    : summary.operations.some(({ target }) => isAccountPath(target));
 }
 
 function requestIn({ type, data }: Entry): Proposal | null {

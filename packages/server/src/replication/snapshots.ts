@@ -126,6 +126,11 @@ export class Snapshots {
     return this.#coveredBytes + this.#logBytes > this.#deps.logLimitBytes() * (1 - KEPT_RATIO);
   }
 
+  /** Whether large entries must wait for the snapshot in progress. */
+  get isDelaying(): boolean {
+    return this.mustDelay(DELAYED_BYTES);
+  }
+
   /** Whether `mustDelay` holds for any of the entries in an append from the leader. */
   mustDelayEntries(entries: readonly Entry[]): boolean {
     return this.#taking !== null && entries.some(({ data }) => this.mustDelay(data?.length ?? 0));
@@ -179,7 +184,7 @@ export class Snapshots {
 
   get #isThrottled(): boolean {
     const { now, sleep } = this.#deps;
-    if (sleep === undefined || this.mustDelay(DELAYED_BYTES)) return false;
+    if (sleep === undefined || this.isDelaying) return false;
     return now() < this.#throttledUntilMs && this.#logBytes < THROTTLE.maxLogBytes;
   }
 

@@ -5,7 +5,7 @@ import { RaftNode, type AsyncStateMachine, type StableStorage } from "@kv/raft/n
 import type { HttpTransport } from "@kv/rafthttp";
 import type { Cluster } from "../cluster/cluster.ts";
 import { MAX_INFLIGHT_APPENDS } from "../config/config.ts";
-import { changesCluster } from "../entries/summary.ts";
+import { needsSave } from "../entries/summary.ts";
 import { unsavedLimitBytes } from "../memory/allocation.ts";
 import { processLimits } from "../memory/process-limits.ts";
 import type { CompatMode } from "./peers/compat-mode.ts";
@@ -55,8 +55,11 @@ export function startNode(
     snapshotTimeoutMs: Number.POSITIVE_INFINITY, // the transport always reports the outcome
     machine,
     maxUnsavedBytes: unsavedLimitBytes(processLimits()),
-    // Level 0 keeps etcd's order. Members, their attributes and the level must not get ahead of the WAL.
-    unsavedRules: { isAllowed: () => cluster.featureLevel > 0 && isStarted(), needsSave: changesCluster },
+    unsavedRules: {
+      isAllowed: () => cluster.featureLevel > 0 && isStarted(), // level 0 keeps etcd's order
+      needsSave,
+      isThrottled: () => context.later.snapshots().isDelaying,
+    },
     clock,
     tickMs: config.heartbeatMs,
     // A new cluster has no leader to wait for, so it campaigns early. A restarted member first waits for a

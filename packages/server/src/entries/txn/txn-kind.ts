@@ -1,5 +1,6 @@
 // The entry kind of transactions and lease operations.
 
+import { mayWriteAhead, mentionsInternalPath } from "../apply-ahead.ts";
 import { changeOf } from "../changes.ts";
 import type { EntryKind, GuardedWrite } from "../entry-kind.ts";
 import { isClusterMetadata } from "../v2/v2-kind.ts";
@@ -15,6 +16,10 @@ export const TXN_KIND: EntryKind<TxnRequest> = {
   prepare: (request) => request,
   adjustTimes(request, clock) {
     if (request.time !== 0n) request.time = clock.adjustForClockSkew(request.time);
+  },
+  mayApplyAhead(data) {
+    const request = mentionsInternalPath(data) ? decodeTxnRequest(data) : null;
+    return request === null || request.writes.every(({ path }) => mayWriteAhead(path));
   },
   // Quotas, users, roles and lease fences are exempt, so that an operator can change them while the budget is full.
   isBudgeted: ({ writes, leaseOps }) =>

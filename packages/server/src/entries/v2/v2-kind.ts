@@ -1,6 +1,7 @@
 // The entry kind of etcd's v2 requests.
 
 import { formatTimestamp } from "@kv/store";
+import { mayWriteAhead, mentionsInternalPath } from "../apply-ahead.ts";
 import { changeOf, type Change } from "../changes.ts";
 import type { EntryKind } from "../entry-kind.ts";
 import { guardPut } from "./guarded-put.ts";
@@ -17,6 +18,10 @@ export const V2_KIND: EntryKind<Request> = {
   prepare: validateRequest,
   adjustTimes(request, clock) {
     if (request.expiration !== 0n) request.expiration = clock.adjustForClockSkew(request.expiration);
+  },
+  mayApplyAhead(data) {
+    const request = mentionsInternalPath(data) ? decodeRequest(data) : null;
+    return request === null || request.method === "QGET" || mayWriteAhead(request.path);
   },
   // Cluster writes are small and essential. Auth writes are exempt so that a client that fills the memory can
   // have its permissions revoked.

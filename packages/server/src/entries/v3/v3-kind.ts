@@ -68,6 +68,7 @@ export const V3_KIND: EntryKind<V3Request> = {
   decode,
   prepare: (request) => request,
   adjustTimes: () => undefined,
+  mayApplyAhead: () => true, // it writes only clients' keys and leases
   isBudgeted: ({ txn }) =>
     txn === undefined || operationsOf(txn).some(({ requestPut }) => requestPut !== undefined),
   branchesOf: ({ txn }, store) => (txn === undefined ? [{ changes: [] }] : flatBranchesOf(txn, store)),
