@@ -137,7 +137,7 @@ kind: PodDisruptionBudget
 metadata:
   name: kvd
 spec:
-  # A member that is waiting or catching up is not ready, so it counts as unavailable.
+  # A member that is waiting, catching up or has a hung disk is not ready, so it counts as unavailable.
   maxUnavailable: 1
   selector:
     matchLabels: { app.kubernetes.io/name: kvd }

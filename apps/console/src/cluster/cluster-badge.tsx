@@ -1,4 +1,4 @@
-// The header badge that shows the number of reachable members and the leader.
+// The header badge that shows the number of working members and the leader.
 
 import { linkTo } from "../route.ts";
 import { healthOf } from "./health.ts";
@@ -18,11 +18,11 @@ export function ClusterBadge() {
   if (view === null) return null;
   const { state, title } = healthOf(view);
   const leader = view.members.find(({ id }) => id === view.leader);
-  const reachableCount = view.members.filter(({ isReachable }) => isReachable).length;
+  const workingCount = view.members.filter(({ quorumFault }) => quorumFault === null).length;
   return (
     <a class={`badge ${state}`} href={linkTo("cluster")} title={title}>
       <span class="dot" />
-      {reachableCount}/{view.members.length} {leader === undefined ? "no leader" : memberName(leader)}
+      {workingCount}/{view.members.length} {leader === undefined ? "no leader" : memberName(leader)}
     </a>
   );
 }

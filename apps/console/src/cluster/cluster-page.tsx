@@ -2,7 +2,7 @@
 
 import { age, number, size } from "../parts/format.ts";
 import { Chart } from "./chart.tsx";
-import { healthOf } from "./health.ts";
+import { describeFaults, healthOf } from "./health.ts";
 import { BackupButton, TransferButton } from "./operations.tsx";
 import { lagOf, memberName, type ClusterView, type MemberView } from "./view.ts";
 import { cluster, clusterProblem, samples } from "./watch.ts";
@@ -80,13 +80,15 @@ function MemberCard({ member, view }: { readonly member: MemberView; readonly vi
   const role = roleOf(member, view);
   const followers = view.members.find((one) => one.id === view.leader)?.status?.followers;
   const lag = lagOf(view, id);
+  const isSick = isReachable && member.quorumFault !== null;
   return (
-    <article class={`member ${role}`}>
+    <article class={`member ${role}${isSick ? " warn" : ""}`}>
       <h2>
         <span class="dot" />
         {memberName(member)}
         <span class="role">{role}</span>
       </h2>
+      {isSick && <p class="note">{describeFaults([member])}, so it cannot acknowledge writes.</p>}
       {isReachable ? (
         <dl>
           <Metric name="Lag" value={lag === null ? "–" : number(lag)} />

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { healthOf } from "./health.ts";
-import type { ClusterView, MemberView } from "./view.ts";
+import type { ClusterView, MemberView, QuorumFault } from "./view.ts";
 
 const status = {
   role: "follower",
@@ -14,24 +14,30 @@ const status = {
   followers: null,
 } as const;
 
+const FAULTS: Record<string, QuorumFault> = {
+  "-": "unreachable",
+  "?": "unreachable",
+  d: "disk stalled",
+  l: "lagging",
+};
+
 /**
- * `+` is reachable, `-` unreachable, `?` never started. The first reachable member leads unless `leader` is
- * null.
+ * `+` is healthy, `-` unreachable, `?` never started, `d` has a stalled disk and `l` lags. The first reachable member
+ * leads unless `leader` is null.
  */
-function cluster(members: string, options: { leader?: null; behind?: number } = {}): ClusterView {
+function cluster(members: string, options: { leader?: null } = {}): ClusterView {
   const names = ["alpha", "beta", "gamma", "delta", "epsilon"];
   const views = members.split("").map((sign, at): MemberView => ({
     id: `${at + 1}`,
     name: sign === "?" ? "" : (names[at] ?? ""),
     clientUrls: [],
     peerUrls: [],
-    isReachable: sign === "+",
-    status: sign === "+" ? status : null,
+    isReachable: FAULTS[sign] !== "unreachable",
+    quorumFault: FAULTS[sign] ?? null,
+    status: FAULTS[sign] === "unreachable" ? null : status,
   }));
   const leader = options.leader === null ? null : (views.find(({ isReachable }) => isReachable)?.id ?? null);
-  const followers = Object.fromEntries(
-    views.map(({ id }) => [id, { behind: options.behind ?? 0, latencyMs: 1 }]),
-  );
+  const followers = Object.fromEntries(views.map(({ id }) => [id, { behind: 0, latencyMs: 1 }]));
   return {
     clusterId: "c",
     answeredBy: "1",
@@ -96,13 +102,13 @@ test.each([
     cluster("+--", { leader: null }),
     "down",
     "beta and gamma are unreachable",
-    "No quorum: writes fail until 2 of 3 members are connected. Reads may be stale. This member may be partitioned from a working majority. Check the other members' consoles before restarting them.",
+    "No quorum: writes fail until 2 of 3 members are connected and save them. Reads may be stale. This member may be partitioned from a working majority. Check the other members' consoles before restarting them.",
   ],
   [
     cluster("+-", { leader: null }),
     "down",
     "beta is unreachable",
-    "No quorum: writes fail until 2 of 2 members are connected. Reads may be stale.",
+    "No quorum: writes fail until 2 of 2 members are connected and save them. Reads may be stale.",
   ],
   [
     cluster("++-", { leader: null }),
@@ -111,10 +117,22 @@ test.each([
     "Writes are unavailable until the leader election completes.",
   ],
   [
-    cluster("+++", { behind: 12_345 }),
+    cluster("+l+"),
     "warn",
-    "beta lags by 12,345 entries",
-    "Leader: alpha. A lagging member adds no fault tolerance until it catches up.",
+    "beta is lagging",
+    "Leader: alpha. Writes are available. One more failure loses quorum.",
+  ],
+  [
+    cluster("d++++"),
+    "warn",
+    "alpha has a stalled disk",
+    "Leader: alpha. Writes are available. Tolerates 1 more failure.",
+  ],
+  [
+    cluster("+d-"),
+    "down",
+    "gamma is unreachable; beta has a stalled disk",
+    "No quorum: writes fail until 2 of 3 members are connected and save them. Reads may be stale.",
   ],
 ])("summarizes cluster state %#", (view, state, title, detail) => {
   expect(healthOf(view)).toEqual({ state, title, detail });
@@ -130,5 +148,18 @@ test("a learner adds no fault tolerance", () => {
     state: "healthy",
     title: "Healthy: 2 of 2 members",
     detail: expect.stringContaining("Any failure loses quorum."),
+  });
+});
+
+test("a learner's fault is named, but costs no fault tolerance", () => {
+  const all = cluster("+++d");
+  const members = all.members.map((one) =>
+    one.name === "delta" ? { ...one, isLearner: true as const } : one,
+  );
+
+  expect(healthOf({ ...all, members })).toEqual({
+    state: "warn",
+    title: "Learner delta has a stalled disk",
+    detail: "Leader: alpha. Writes are available. Tolerates 1 more failure.",
   });
 });

@@ -1,7 +1,7 @@
 // Summarizes cluster health: what is wrong, whether writes work, and how many failures it tolerates.
 
 import { age, count } from "../parts/format.ts";
-import { lagOf, memberName, type ClusterView } from "./view.ts";
+import { memberName, type ClusterView, type MemberView, type QuorumFault } from "./view.ts";
 
 /** `healthy` needs no action, `warn` needs attention, and `down` means that writes fail. */
 export interface Health {
@@ -10,8 +10,13 @@ export interface Health {
   readonly detail: string;
 }
 
-/** A member is reported as lagging above this many entries. */
-const LAG_WARNING_ENTRIES = 1_000;
+/** The words that follow one name, and several names. */
+const FAULT_TEXTS: Readonly<Record<QuorumFault, readonly [string, string]>> = {
+  unreachable: ["is unreachable", "are unreachable"],
+  "disk stalled": ["has a stalled disk", "have stalled disks"],
+  "snapshot stalled": ["has a stalled snapshot", "have stalled snapshots"],
+  lagging: ["is lagging", "are lagging"],
+};
 
 /** This member cannot distinguish a failed majority from a network partition. */
 const CUT_OFF =
@@ -24,41 +29,35 @@ export function healthOf(cluster: ClusterView): Health {
   const { leader } = cluster;
   const members = cluster.members.filter(({ isLearner }) => isLearner !== true);
   const quorum = Math.floor(members.length / 2) + 1;
-  const unreachable = members.filter(({ isReachable, name }) => !isReachable && name !== "");
-  const unstarted = members.filter(({ isReachable, name }) => !isReachable && name === "");
-  const reachableCount = members.length - unreachable.length - unstarted.length;
-  const missing = describeMissing(unreachable.map(memberName), unstarted.length);
+  const faults = describeFaults(members);
+  const spare = members.filter(({ quorumFault }) => quorumFault === null).length - quorum;
 
+  if (spare < 0) {
+    const unreachable = members.filter(
+      ({ quorumFault, name }) => quorumFault === "unreachable" && name !== "",
+    );
+    return {
+      state: "down",
+      title: faults,
+      detail: `No quorum: writes fail until ${quorum} of ${members.length} members are connected and save them. Reads may be stale.${unreachable.length >= quorum ? CUT_OFF : ""}`,
+    };
+  }
   if (leader === null) {
-    return reachableCount < quorum
-      ? {
-          state: "down",
-          title: missing === "" ? "No quorum" : missing,
-          detail: `No quorum: writes fail until ${quorum} of ${members.length} members are connected. Reads may be stale.${unreachable.length >= quorum ? CUT_OFF : ""}`,
-        }
-      : {
-          state: "down",
-          title: "No leader",
-          detail: "Writes are unavailable until the leader election completes.",
-        };
+    return {
+      state: "down",
+      title: "No leader",
+      detail: "Writes are unavailable until the leader election completes.",
+    };
   }
   const head = members.find(({ id }) => id === leader);
   const name = head === undefined ? leader : memberName(head);
-  const spare = reachableCount - quorum;
   const margin = spare > 0 ? `Tolerates ${count(spare, "more failure")}.` : "One more failure loses quorum.";
   const degraded = `Leader: ${name}. Writes are available. ${margin}`;
-  if (missing !== "") return { state: "warn", title: missing, detail: degraded };
-  const learner = cluster.members.find(({ isLearner, isReachable }) => isLearner === true && !isReachable);
-  if (learner !== undefined)
-    return { state: "warn", title: `Learner ${memberName(learner)} is unreachable`, detail: degraded };
-  const slow = members.find(({ id }) => (lagOf(cluster, id) ?? 0) > LAG_WARNING_ENTRIES);
-  if (slow !== undefined) {
-    const lag = count(lagOf(cluster, slow.id) ?? 0, "entry", "entries");
-    return {
-      state: "warn",
-      title: `${memberName(slow)} lags by ${lag}`,
-      detail: `Leader: ${name}. A lagging member adds no fault tolerance until it catches up.`,
-    };
+  if (faults !== "") return { state: "warn", title: faults, detail: degraded };
+  const learner = cluster.members.find(({ quorumFault }) => quorumFault !== null);
+  if (learner !== undefined) {
+    const title = `Learner ${memberName(learner)} ${FAULT_TEXTS[learner.quorumFault!][0]}`;
+    return { state: "warn", title, detail: degraded };
   }
   const leadingMs = head?.status?.leadingMs ?? null;
   const leads =
@@ -77,9 +76,15 @@ export function healthOf(cluster: ClusterView): Health {
   };
 }
 
-function describeMissing(unreachable: readonly string[], unstartedCount: number): string {
-  if (unreachable.length > 0)
-    return `${LIST.format(unreachable)} ${unreachable.length === 1 ? "is" : "are"} unreachable`;
+/** Names the members that do not count toward quorum, with the reasons. Returns "" if all count. */
+export function describeFaults(members: readonly MemberView[]): string {
+  const started = members.filter(({ name }) => name !== "");
+  const phrases = Object.entries(FAULT_TEXTS).flatMap(([fault, [one, many]]) => {
+    const names = started.filter(({ quorumFault }) => quorumFault === fault).map(memberName);
+    return names.length === 0 ? [] : `${LIST.format(names)} ${names.length === 1 ? one : many}`;
+  });
+  if (phrases.length > 0) return phrases.join("; ");
+  const unstartedCount = members.filter(({ quorumFault }) => quorumFault !== null).length;
   if (unstartedCount === 0) return "";
   return unstartedCount === 1
     ? "A new member has not started yet"

@@ -20,7 +20,8 @@ export function TransferButton({
 }) {
   const isOpen = useSignal(false);
   const leader = view.members.find(({ id }) => id === view.leader);
-  const isEligible = member !== leader && member.status !== null && member.isLearner !== true;
+  const isVoting = member.isLearner !== true && member.quorumFault === null;
+  const isEligible = member !== leader && member.status !== null && isVoting;
   if (me.value?.isRoot !== true || me.value.isReadOnly || leader?.status == null || !isEligible) return null;
   const isOnLeader = leader.id === view.answeredBy;
   const transfer = async (): Promise<void> => {

@@ -5,7 +5,14 @@ test("reports no lag for an unreachable member", () => {
   const status = {
     followers: { b: { behind: 3, latencyMs: 1 }, c: { behind: 40_928, latencyMs: null } },
   } as unknown as MemberStatus;
-  const member = { name: "", clientUrls: [], peerUrls: [], isReachable: true, status: null };
+  const member = {
+    name: "",
+    clientUrls: [],
+    peerUrls: [],
+    isReachable: true,
+    quorumFault: null,
+    status: null,
+  };
   const cluster: ClusterView = {
     clusterId: "1",
     answeredBy: "a",

@@ -16,6 +16,8 @@ export interface MemberStatus {
   > | null;
 }
 
+export type QuorumFault = "unreachable" | "lagging" | "disk stalled" | "snapshot stalled";
+
 export interface MemberView {
   readonly id: string;
   /** Empty until the member first starts. */
@@ -25,6 +27,8 @@ export interface MemberView {
   readonly isReachable: boolean;
   /** Time since the responding member lost contact with this one. Absent if it has had none since it started. */
   readonly lastSeenAgoMs?: number;
+  /** Why the member does not count toward quorum, or null if it does. */
+  readonly quorumFault: QuorumFault | null;
   /** Set for a non-voting member. */
   readonly isLearner?: true;
   /** Null if the member is unreachable or runs etcd. */

@@ -9,7 +9,7 @@ import { maximumLag, memberName, type ClusterView } from "./view.ts";
 const POLL_INTERVAL_MS = 2_000;
 /** The poll interval while only the header badge is visible. */
 const BACKGROUND_POLL_INTERVAL_MS = 6_000;
-/** The server waits 1 s for its peers, or 5 s for a peer that hangs during the TLS handshake. */
+/** The server waits up to three election timeouts for hung and lagging peers. */
 const RESPONSE_TIMEOUT_MS = 8_000;
 const SAMPLE_LIMIT = 150;
 

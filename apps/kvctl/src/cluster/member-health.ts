@@ -48,15 +48,18 @@ export function probeMembers(
   members: readonly Member[],
   signal?: AbortSignal,
 ): Promise<readonly MemberHealth[]> {
-  return Promise.all(members.map((member) => probeMember(client, member, members, signal)));
+  return Promise.all(
+    members.map(async (member) => (await probeMember(client, member, members, signal)).health),
+  );
 }
 
-async function probeMember(
+/** Probes one of `members`. `endpoint` is the client URL that has responded, if any. */
+export async function probeMember(
   client: Client,
   member: Member,
   members: readonly Member[],
   signal: AbortSignal | undefined,
-): Promise<MemberHealth> {
+): Promise<{ readonly health: MemberHealth; readonly endpoint: string | null }> {
   for (const endpoint of member.clientURLs) {
     const startMs = performance.now();
     const isHealthy = await client.health({ endpoint, signal }).catch(nullOnFailure);
@@ -67,7 +70,7 @@ async function probeMember(
       client.stats.self({ endpoint, signal }).catch(nullOnFailure),
       client.stats.raft({ endpoint, signal }).catch(nullOnFailure),
     ]);
-    return {
+    const health: MemberHealth = {
       member,
       state: isApart ? "other cluster" : isHealthy ? "healthy" : "unhealthy",
       // A leader that lost quorum reports StateLeader until it hears from a new leader.
@@ -76,8 +79,10 @@ async function probeMember(
       raftIndex: raft?.raftIndex ?? null,
       latencyMs,
     };
+    return { health, endpoint };
   }
-  return { member, state: "unreachable", isLeader: false, raftTerm: null, raftIndex: null, latencyMs: null };
+  const unknown = { isLeader: false, raftTerm: null, raftIndex: null, latencyMs: null };
+  return { health: { member, state: "unreachable", ...unknown }, endpoint: null };
 }
 
 /**

@@ -11,6 +11,8 @@ const member = z.object({
   isLearner: z.boolean(),
   autoPromote: z.optional(z.boolean()),
   behind: z.nullable(z.number()),
+  quorumFault: z.nullish(z.string()),
+  saved: z.nullish(z.object({ term: z.number(), index: z.number() })),
   version: z.nullish(z.string()),
   featureLevel: z.nullish(z.number()),
   leaseRatio: z.nullish(z.number()),
@@ -29,24 +31,26 @@ const member = z.object({
 /** A member as `/kv/members` describes it. */
 export type MemberDetails = z.infer<typeof member>;
 
-/** A member waits up to a second for a hung peer before it lists the members. */
-const LIST_TIMEOUT_MS = 2_500;
+/** A member waits up to three election timeouts for its hung and lagging peers before it lists the members. */
+const LIST_TIMEOUT_MS = 20_000;
 
-/** Lists the members with their roles and lag. The timeout is at least `timeoutMs`. */
-export async function listMemberDetails(client: Client, timeoutMs: number = 0): Promise<MemberDetails[]> {
-  const response = await client.request("GET", "/kv/members", {
-    timeoutMs: Math.max(timeoutMs, LIST_TIMEOUT_MS),
-  });
-  return parse(z.object({ members: z.array(member) }), response).members;
+type ListOptions = RequestOptions & { readonly endpoint?: string };
+
+/** Lists the members with their roles, lag and quorum faults. */
+export async function listMemberDetails(client: Client, options: ListOptions): Promise<MemberDetails[]> {
+  return parse(z.object({ members: z.array(member) }), await getMembers(client, options)).members;
 }
 
 /** Returns the store index after an endpoint's latest recovery, 0 if it has had none, or null for an older kvd. */
-export async function readRecoveryEpoch(
-  client: Client,
-  options: RequestOptions & { readonly endpoint: string },
-): Promise<number | null> {
-  const response = await client.request("GET", "/kv/members", options);
+export async function readRecoveryEpoch(client: Client, options: ListOptions): Promise<number | null> {
+  const response = await getMembers(client, options);
   return parse(z.object({ recoveryEpoch: z.optional(z.number()) }), response).recoveryEpoch ?? null;
+}
+
+/** The timeout is at least `LIST_TIMEOUT_MS`, so call it only on an endpoint that has just responded. */
+function getMembers(client: Client, options: ListOptions): Promise<unknown> {
+  const timeoutMs = Math.max(options.timeoutMs ?? 0, LIST_TIMEOUT_MS);
+  return client.request("GET", "/kv/members", { ...options, timeoutMs });
 }
 
 export async function addLearner(

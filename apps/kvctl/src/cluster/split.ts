@@ -21,14 +21,13 @@ export async function describeSplit(session: Session, timeoutMs: number): Promis
   if (configured.length < 2) return null;
   const responses = await Promise.all(
     configured.map(async (endpoint): Promise<View[]> => {
-      const [members, self, epoch] = await Promise.all([
+      const [members, self] = await Promise.all([
         client.members.list({ endpoint, timeoutMs }).catch(nullOnFailure),
         client.stats.self({ endpoint, timeoutMs }).catch(nullOnFailure),
-        readRecoveryEpoch(client, { endpoint, timeoutMs }).catch(nullOnFailure),
       ]);
-      return members === null
-        ? []
-        : [{ endpoint, clusterId: clusterIds.get(endpoint) ?? null, members, self, epoch }];
+      if (members === null) return [];
+      const epoch = await readRecoveryEpoch(client, { endpoint, timeoutMs }).catch(nullOnFailure);
+      return [{ endpoint, clusterId: clusterIds.get(endpoint) ?? null, members, self, epoch }];
     }),
   );
   const views = responses.flat();

@@ -1,5 +1,5 @@
 // `cluster status` prints each member's role, version, lag and health, then the feature level, memory use and the
-// reach of the history. It needs no credentials.
+// reach of the history. It needs no credentials, and succeeds only if every member serves and counts toward quorum.
 //
 // Fields that etcd or an older kvd does not report are null, or `-` in the table.
 
@@ -10,7 +10,8 @@ import type { Call } from "../cli/command.ts";
 import type { MemberHealth } from "./member-health.ts";
 import type { MemberMetrics } from "./member-metrics.ts";
 import type { MemberDetails } from "./responses.ts";
-import { allMembers, probeMembers } from "./member-health.ts";
+import { allMembers } from "./member-health.ts";
+import { surveyMembers, type SurveyedMember } from "./quorum-survey.ts";
 import { listMemberDetails } from "./responses.ts";
 import { capacityWarnings, readMemberMetrics, summarizeMetrics } from "./member-metrics.ts";
 import { describeSplit } from "./split.ts";
@@ -22,7 +23,9 @@ interface MemberRow extends MemberMetrics {
   readonly role: "leader" | "follower" | "learner" | null;
   /** The number of committed raft entries that the member lacks. */
   readonly lag: number | null;
-  readonly health: MemberHealth["state"] | "not started" | "catching up";
+  /** `healthy`, or the reason why the member is not. */
+  readonly health: string;
+  readonly saved: SurveyedMember["saved"];
   readonly clientURLs: readonly string[];
   /** The time of the oldest state that each source can restore, in ISO 8601. */
   readonly historyStart: { readonly changeLog: string | null; readonly files: string | null } | null;
@@ -35,14 +38,15 @@ export async function printStatus({ words, printer, globals, connect }: Call): P
   await using session = await connect();
   const { client, signal } = session;
   const members = await allMembers(client, signal);
-  const listing = listMemberDetails(client, globals.timeoutMs).catch(nullOnFailure);
+  const { timeoutMs } = globals;
   // Each probe has its own --timeout. With the total timeout, one hung member would hide all the others.
-  const [healths, details, metrics, split] = await Promise.all([
-    probeMembers(client, members),
-    listing,
-    Promise.all(members.map(async (member) => readMemberMetrics(client, member, await listing))),
-    describeSplit(session, globals.timeoutMs),
+  const [{ members: healths, details: surveyed }, split] = await Promise.all([
+    surveyMembers(client, members, { timeoutMs }),
+    describeSplit(session, timeoutMs),
   ]);
+  // Behind a proxy or NAT, only the endpoint may be reachable.
+  const details = surveyed ?? (await listMemberDetails(client, { timeoutMs }).catch(nullOnFailure));
+  const metrics = await Promise.all(members.map((member) => readMemberMetrics(client, member, details)));
   const leader = healths.find(({ isLeader }) => isLeader);
   const rows = healths
     .map((health, at) => {
@@ -61,6 +65,8 @@ export async function printStatus({ words, printer, globals, connect }: Call): P
     printer.text(formatTable(["NAME", "ID", "ROLE", "VERSION", "LAG", "HEALTH"], cells));
     for (const line of summarizeMetrics(rows)) printer.line(line);
     for (const line of rows.flatMap(describeHistory)) printer.line(line);
+    // A disaster recovery chooses its survivor by these lines.
+    if (leader === undefined) for (const line of rows.flatMap(describeSaved)) printer.line(line);
     for (const warning of warnings) printer.line(`Warning: ${warning}`);
   }
   if (split !== null) printer.note(split);
@@ -68,13 +74,15 @@ export async function printStatus({ words, printer, globals, connect }: Call): P
 }
 
 function rowOf(
-  { member: { name, id, clientURLs }, state, isLeader, raftIndex }: MemberHealth,
+  surveyed: SurveyedMember,
   known: {
     detail: MemberDetails | undefined;
     leader: MemberHealth | undefined;
     metrics: MemberMetrics | null;
   },
 ): MemberRow {
+  const { member, state, isLeader, raftIndex, saved } = surveyed;
+  const { name, id, clientURLs } = member;
   const { detail, leader } = known;
   const { version = null, featureLevel = null, memory = null } = known.metrics ?? {};
   const isRunning = state === "healthy" || state === "unhealthy";
@@ -83,12 +91,25 @@ function rowOf(
   const leaderIndex = leader?.raftIndex ?? null;
   const estimate = isRunning && leaderIndex !== null && raftIndex !== null ? leaderIndex - raftIndex : null;
   const lag = detail?.behind ?? (estimate === null ? null : Math.max(0, estimate));
-  // A learner that awaits promotion is not healthy yet, so that scripts can wait for it.
-  const isPending = state === "healthy" && detail?.autoPromote === true;
-  const health = clientURLs.length === 0 ? "not started" : isPending ? "catching up" : state;
+  const health = healthOf(surveyed, detail?.autoPromote === true);
   const start = detail?.historyStart ?? null;
   const historyStart = start && { changeLog: isoTime(start.changeLogMs), files: isoTime(start.filesMs) };
-  return { name, id, role, version, lag, health, clientURLs, featureLevel, memory, historyStart };
+  return { name, id, role, version, lag, health, clientURLs, featureLevel, memory, historyStart, saved };
+}
+
+/** Returns the most specific reason why a member is not healthy, if there is one. */
+function healthOf({ member, state, quorumFault }: SurveyedMember, awaitsPromotion: boolean): string {
+  if (member.clientURLs.length === 0) return "not started";
+  if (state === "unreachable" || state === "other cluster") return state;
+  if (quorumFault === "disk stalled" || quorumFault === "snapshot stalled") return quorumFault;
+  if (state === "unhealthy") return state;
+  // A learner that awaits promotion is not healthy yet, so that scripts can wait for it.
+  if (awaitsPromotion) return "catching up";
+  return quorumFault === "unreachable" ? "peer URL unreachable" : (quorumFault ?? state);
+}
+
+function describeSaved({ name, saved }: MemberRow): string[] {
+  return saved === null ? [] : [`Saved on ${name}: term ${saved.term}, index ${saved.index}`];
 }
 
 function isoTime(unixMs: number | null): string | null {

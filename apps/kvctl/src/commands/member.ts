@@ -8,8 +8,8 @@ import type { Printer } from "../io/print.ts";
 import type { Call, Command, CommandGroup } from "../cli/command.ts";
 import { checkPeerUrls, unreachableFrom } from "../cluster/peer-urls.ts";
 
-/** The default --timeout of a removal. The server waits a second or two for an unresponsive member. */
-const REMOVAL_TIMEOUT_MS = 3_000;
+/** The default --timeout of an addition or removal. The server waits a second or two for an unresponsive member. */
+const CHANGE_TIMEOUT_MS = 3_000;
 
 const list: Command = {
   name: "list",
@@ -117,7 +117,7 @@ const add: Command = {
     const learner = { peerURLs: [peerUrl], autoPromote: !flags.has("no-promote") };
     const change: Promise<Member> = isLearner
       ? (await import("../cluster/responses.ts")).addLearner(client, learner, limit)
-      : client.members.add([peerUrl], limit);
+      : client.members.add([peerUrl], { ...limit, timeoutMs: changeTimeoutMs(globals) });
     const added = await changed(change, printer);
     // Report the ID before the next request, which may fail.
     const message = `Added ${isLearner ? "learner" : "member"} named ${name} with ID ${added.id} to cluster`;
@@ -136,6 +136,11 @@ const add: Command = {
     }
   },
 };
+
+/** Both timeouts equal --timeout if the user has set it. */
+function changeTimeoutMs({ listing, timeoutMs }: Call["globals"]): number {
+  return Math.min(listing.timeoutMs, Math.max(timeoutMs, CHANGE_TIMEOUT_MS));
+}
 
 /** Prints the environment variables that the new member needs to start. */
 function printSettings(
@@ -207,8 +212,7 @@ const remove: Command = {
       members.length === 2
         ? " A two-member cluster needs both members for quorum. If this member is permanently lost, restart the other once with --force-new-cluster, which removes it."
         : "";
-    // Both timeouts equal --timeout if the user has set it.
-    const timeoutMs = Math.min(globals.listing.timeoutMs, Math.max(globals.timeoutMs, REMOVAL_TIMEOUT_MS));
+    const timeoutMs = changeTimeoutMs(globals);
     await changed(
       client.members.remove(id, { timeoutMs, signal: prompt === null ? signal : undefined }),
       printer,

@@ -453,7 +453,10 @@ const OPERATIONS: Script[] = [
   {
     name: "cluster/status -o json",
     script: "kvctl -o json cluster status",
-    varying: { ANY: /(?<="version":")[^"]+|(?<="warnings":\[)[^\]]*/g, INT: /(?<=Bytes":)\d+/g },
+    varying: {
+      ANY: /(?<="version":")[^"]+|(?<="warnings":\[)[^\]]*/g,
+      INT: /(?<=(?:Bytes|"term|"index)":)\d+/g,
+    },
   },
   { name: "cluster/verify", script: "kvctl cluster verify >out" },
   {

@@ -21,6 +21,11 @@ const HISTORY_ADVICE: Difference = {
   cases: ["history/text"],
 };
 
+const SAVED_ENTRY: Difference = {
+  reason: "Each member has the new field `saved`.",
+  cases: ["cluster/status -o json"],
+};
+
 /** The differences from each release's recording. */
 export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   "1.0.0": [
@@ -72,9 +77,11 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       cases: ["export/json: booleans and numbers", "export/json: lists", "export/json: TTLs"],
     },
   ],
-  "1.2.0": [BARE_FRACTION, NEW_LEVEL, HISTORY_ADVICE],
-  "1.3.0": [NEW_LEVEL, HISTORY_ADVICE],
+  "1.2.0": [BARE_FRACTION, NEW_LEVEL, HISTORY_ADVICE, SAVED_ENTRY],
+  "1.3.0": [NEW_LEVEL, HISTORY_ADVICE, SAVED_ENTRY],
   "1.4.0": [
     { reason: "The generated kvd.yaml names only one level.", cases: ["cluster/init at each level"] },
+    SAVED_ENTRY,
   ],
+  "1.5.0": [SAVED_ENTRY],
 };

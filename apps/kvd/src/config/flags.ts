@@ -168,7 +168,7 @@ const TABLE = {
   "strict-reconfig-check": clustering(
     boolean,
     "false",
-    "reject membership changes that would cause quorum loss; if unset, feature level 1 checks removals",
+    "reject membership changes that would cause quorum loss; if unset, only above feature level 0",
   ),
   "verify-interval": clustering(
     duration,

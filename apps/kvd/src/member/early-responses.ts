@@ -22,7 +22,7 @@ const WAITING: HttpResponse = {
 const starting = (): string => "member is starting";
 const STARTING_CHECKS: ProbeChecks = {
   livez: { serializable_read: () => null },
-  readyz: { serializable_read: starting, linearizable_read: starting, non_learner: starting },
+  readyz: { serializable_read: starting, linearizable_read: starting, non_learner: starting, disk: starting },
 };
 
 /**

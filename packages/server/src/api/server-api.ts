@@ -2,7 +2,7 @@
 
 import type { NodeId, Status } from "@kv/raft";
 import { Listing, type NodeFields, type StoreEvent, type StoreStats } from "@kv/store";
-import type { IndexAges, MemberStatus } from "./status-api.ts";
+import type { DiskStatus, IndexAges, MemberStatus, QuorumFault } from "./status-api.ts";
 import type { Maintenance } from "./maintenance-api.ts";
 import type { Request } from "../entries/v2/request.ts";
 import type { LeaseService, LeaseStatus, TxnService } from "./txn-api.ts";
@@ -180,6 +180,8 @@ export interface Server {
   readonly files?: FileService | undefined;
   /** @internal */
   readonly historyStart?: MemberStatus["historyStart"];
+  /** Absent on a gateway. @internal */
+  readonly diskStatus?: DiskStatus;
   /** Returns the approximate ages of store indexes at a Unix time. Absent on a gateway. @internal */
   indexAges?(nowMs: number): IndexAges;
   /**
@@ -288,6 +290,13 @@ export interface Server {
   learners?(): readonly NodeId[];
   /** Returns each member's status by ID, at most a second old. Without it, the console shows only this member's. */
   memberStatuses?(): Promise<ReadonlyMap<NodeId, MemberProbeResult>>;
+  /**
+   * Returns why each member does not count toward quorum, or null if it does. The result is at most a second old, and a
+   * lagging member delays it by an election timeout. Absent on a gateway.
+   *
+   * @internal
+   */
+  quorumFaults?(): Promise<ReadonlyMap<NodeId, QuorumFault | null>>;
   /** @deprecated Use `memberStatuses`. Called only if that method is missing. */
   askMembers?(): Promise<ReadonlyMap<NodeId, MemberProbeResult>>;
 }

@@ -49,11 +49,38 @@ export interface MemberStatus {
     | undefined;
   /** @internal Older releases do not report it. */
   readonly historyStart?: HistoryStart | undefined;
+  /** @internal kv 1.5 does not report it. */
+  readonly disk?: DiskStatus | undefined;
   /** Time since it became the leader; null on other members. */
   readonly leadingMs: number | null;
   /** Replication status by member ID; null unless this member is the leader. */
   readonly followers: Readonly<Record<string, FollowerStatus>> | null;
 }
+
+/**
+ * What a member has saved. It can have applied more.
+ *
+ * @internal
+ */
+export interface DiskStatus {
+  /** The index and term of the last raft entry on its disk. */
+  readonly savedIndex: number;
+  readonly savedTerm: number;
+  /** The age of the WAL write in progress, or 0. */
+  readonly waitMs: number;
+  /** Whether it holds large writes back until a snapshot is written. */
+  readonly isThrottled: boolean;
+}
+
+/**
+ * The reasons why a member does not count toward quorum.
+ *
+ * @internal
+ */
+export const QUORUM_FAULTS = ["unreachable", "lagging", "disk stalled", "snapshot stalled"] as const;
+
+/** @internal */
+export type QuorumFault = (typeof QUORUM_FAULTS)[number];
 
 /**
  * The Unix time of the oldest state that each source of a member can restore, or null if it is unknown.

@@ -45,6 +45,7 @@ const statusSchema: z.ZodType<MemberStatus> = z.object({
     .object({ changeLogMs: count.nullable(), filesMs: count.nullable() })
     .optional()
     .catch(undefined),
+  disk: z.object({ savedIndex: count, savedTerm: count, waitMs: count, isThrottled: z.boolean() }).optional(),
   leadingMs: count.nullable(),
   followers: z.record(z.string(), z.object({ behind: count, latencyMs: count.nullable() })).nullable(),
 });
@@ -65,6 +66,7 @@ export type StatusSource = Pick<
   | "featureLevel"
   | "capacity"
   | "historyStart"
+  | "diskStatus"
   | "raftStatus"
   | "selfStats"
   | "leaderStats"
@@ -89,6 +91,7 @@ export function memberStatus(server: StatusSource, nowMs: number): MemberStatus 
     featureLevel: server.featureLevel,
     capacity: server.capacity,
     historyStart: server.historyStart,
+    disk: server.diskStatus,
     leadingMs: isLeader ? Math.max(0, nowMs - leaderStartTimeMs) : null,
     followers: isLeader ? followersOf(server) : null,
   };

@@ -1,12 +1,23 @@
 // Rejects membership changes before they are proposed: any that leaves no voter and, with the strict
-// checks, any that leaves too few started or connected voters for a quorum.
+// checks, any that leaves too few voters that have started or that count toward quorum.
 
 import type { NodeId } from "@kv/raft";
 import { MemberError, type Member } from "../api/server-api.ts";
+import type { QuorumFault } from "../api/status-api.ts";
+
+/** The members that do not count toward quorum. */
+type Faults = ReadonlyMap<NodeId, QuorumFault>;
+
+const FAULT_TEXTS: Readonly<Record<QuorumFault, string>> = {
+  unreachable: "is unreachable",
+  lagging: "is lagging",
+  "disk stalled": "has a stalled disk",
+  "snapshot stalled": "has a stalled snapshot",
+};
 
 const LOOPBACK_URL = /^https?:\/\/(?:localhost|127\.[\d.]+|0\.0\.0\.0|\[::1?\]):/i;
 
-/** A change that would make the quorum depend on a disconnected member. Clients receive the message. */
+/** A change that would make the quorum depend on a member with a `QuorumFault`. Clients receive the message. */
 export class QuorumLossError extends MemberError {
   /** The error that the v3 API reports instead. */
   readonly kind: "unhealthy" | "not-enough-started" | "learner-not-ready";
@@ -37,14 +48,10 @@ export function checkQuorumAfterAdd(members: readonly Member[], learners: readon
   if (startedCount < quorumOf(memberCount)) throw tooFewStarted();
 }
 
-/** Checks that every voter is connected, before an addition raises the quorum. @throws {QuorumLossError} */
-export function checkAllConnected(voters: readonly Member[], connected: ReadonlySet<NodeId>): void {
-  const names = voters
-    .filter(({ id }) => !connected.has(id))
-    .map(describeMember)
-    .join(", ");
-  if (names !== "")
-    throw new QuorumLossError("unhealthy", `cannot add a voter; disconnected or lagging: ${names}`);
+/** Checks that `needed` voters count toward quorum, before an addition raises the quorum. @throws {QuorumLossError} */
+export function checkFaultsBeforeAdd(voters: readonly Member[], needed: number, faults: Faults): void {
+  if (voters.length - faults.size >= needed) return;
+  throw new QuorumLossError("unhealthy", `cannot add a voter: ${describeFaults(voters, faults)}`);
 }
 
 /**
@@ -73,10 +80,14 @@ export function checkLearnersStarted(
   members: readonly Member[],
   learners: readonly NodeId[],
 ): void {
-  // A duplicate gets its own error when it is applied, from which installers recognize a repeated call.
-  const isDuplicate = members.some((one) => one.peerUrls.some((url) => peerUrls.includes(url)));
-  if (isDuplicate || members.every((one) => isStarted(one) || !learners.includes(one.id))) return;
+  if (isDuplicate(peerUrls, members)) return;
+  if (members.every((one) => isStarted(one) || !learners.includes(one.id))) return;
   throw new MemberError("E_BAD_CONTEXT", "etcdserver: too many learner members in cluster");
+}
+
+/** Whether an addition gets its own error when it is applied, from which installers recognize a repeated call. */
+export function isDuplicate(peerUrls: readonly string[], members: readonly Member[]): boolean {
+  return members.some((one) => one.peerUrls.some((url) => peerUrls.includes(url)));
 }
 
 /** Checks that a quorum of started members remains. @throws {MemberError} `E_NOT_ENOUGH_STARTED` */
@@ -89,15 +100,25 @@ export function checkQuorumAfterRemove(
   if (remaining.filter(isStarted).length < quorumOf(remaining.length)) throw tooFewStarted();
 }
 
-/** Checks that a quorum of the voters that remain after a removal is connected. @throws {QuorumLossError} */
-export function checkConnectedQuorum(remaining: readonly Member[], connected: ReadonlySet<NodeId>): void {
+/** Checks that a quorum of the voters that remain after a removal has no fault. @throws {QuorumLossError} */
+export function checkFaultsAfterRemove(remaining: readonly Member[], faults: Faults): void {
   if (remaining.length === 0) throw new QuorumLossError("not-enough-started", "cannot remove the only voter");
-  const missing = remaining.filter(({ id }) => !connected.has(id));
-  if (remaining.length - missing.length >= quorumOf(remaining.length)) return;
-  const names = missing.map(describeMember).join(", ");
+  if (remaining.filter(({ id }) => !faults.has(id)).length >= quorumOf(remaining.length)) return;
   const kind =
     remaining.filter(isStarted).length < quorumOf(remaining.length) ? "not-enough-started" : "unhealthy";
-  throw new QuorumLossError(kind, `removal would cause quorum loss; disconnected or lagging: ${names}`);
+  throw new QuorumLossError(kind, `removal would cause quorum loss: ${describeFaults(remaining, faults)}`);
+}
+
+function describeFaults(members: readonly Member[], faults: Faults): string {
+  return members
+    .filter(({ id }) => faults.has(id))
+    .map((member) => `${describeMember(member)} ${describeFault(faults.get(member.id)!)}`)
+    .join(", ");
+}
+
+/** Returns the words that follow a member's name in an error message. */
+export function describeFault(fault: QuorumFault): string {
+  return FAULT_TEXTS[fault];
 }
 
 /** Identifies a member in an error message, by its peer URLs if it has no name yet. */

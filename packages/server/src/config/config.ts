@@ -80,7 +80,7 @@ export interface ServerConfig {
   /** Rejects additions and removals that would cause quorum loss, at every feature level. Default: false. */
   readonly strictReconfigCheck: boolean;
   /**
-   * At feature level 1, rejects removals that would cause quorum loss even without `strictReconfigCheck`.
+   * From feature level 1 on, rejects changes that would cause quorum loss even without `strictReconfigCheck`.
    * Default: true, unless `strictReconfigCheck` is explicitly false.
    */
   readonly strictRemovalCheck?: boolean;

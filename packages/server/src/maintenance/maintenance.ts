@@ -20,6 +20,7 @@ import { transferOnRequest } from "../replication/leader-transfer.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import type { Request } from "../entries/v2/request.ts";
 import type { Member } from "../api/server-api.ts";
+import type { QuorumFault } from "../api/status-api.ts";
 import { Backups } from "./backups.ts";
 import { LearnerPromoter } from "./learner-promoter.ts";
 import { StateVerifier } from "./state-verifier.ts";
@@ -33,6 +34,8 @@ export interface MaintenanceDeps {
   /** Adds a member as a learner. */
   readonly addMember: (peerUrls: readonly string[], learner: LearnerOptions) => Promise<Member>;
   readonly promoteMember: (id: NodeId) => Promise<void>;
+  /** See `MemberProber.faultOf`. */
+  readonly faultOf: (id: NodeId) => Promise<QuorumFault | null>;
 }
 
 /** Runs from construction until `stop`. */
@@ -109,12 +112,9 @@ export class MemberMaintenance implements Maintenance {
   }
 
   transferLeadership(to: NodeId | null): Promise<NodeId> {
-    const { config, stack } = this.#deps;
-    const { node, transport, leadership } = stack;
-    return transferOnRequest(
-      { node, transport, leader: leadership.leader, electionMs: config.electionMs },
-      to,
-    );
+    const { config, stack, faultOf } = this.#deps;
+    const { node, transport } = stack;
+    return transferOnRequest({ node, transport, faultOf, electionMs: config.electionMs }, to);
   }
 
   async promoteLearner(id: NodeId): Promise<void> {

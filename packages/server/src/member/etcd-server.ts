@@ -17,13 +17,13 @@ import type {
   SelfStats,
   Server,
 } from "../api/server-api.ts";
-import type { HistoryStart, IndexAges } from "../api/status-api.ts";
+import type { DiskStatus, HistoryStart, IndexAges, QuorumFault } from "../api/status-api.ts";
 import type { LeaseService, TxnService } from "../api/txn-api.ts";
 import type { UsageService } from "../api/usage-api.ts";
 import type { V3Service } from "../api/v3-api.ts";
 import { waitUntilReady } from "../api/wait-ready.ts";
+import { MemberProber } from "../cluster/member-prober.ts";
 import type { ProbeContext } from "../cluster/probe-peers.ts";
-import { statusPoller } from "../cluster/status-poller.ts";
 import { releaseOf, type ServerConfig } from "../config/config.ts";
 import { MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
 import { HealthMonitor } from "../diagnostics/health-monitor.ts";
@@ -86,7 +86,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   readonly #local: LocalMember;
   readonly #dispatcher: Dispatcher;
   readonly #reconfigurer: Reconfigurer;
-  readonly #pollStatuses: ReturnType<typeof statusPoller>;
+  readonly #prober: MemberProber;
   readonly #tasks: BackgroundTasks;
 
   /**
@@ -121,6 +121,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       stack,
       addMember: (peerUrls, learner) => this.#reconfigurer.add(peerUrls, learner),
       promoteMember: (id) => this.#reconfigurer.promote(id),
+      faultOf: (id) => this.#prober.faultOf(id),
     }));
     const files = openFiles(context, stack, shutdown);
     const readiness = (this.readiness = createReadiness(context, stack));
@@ -140,11 +141,18 @@ export class EtcdServer implements Server, AsyncDisposable {
       config.electionMs,
     ));
     const readBarrier = (): Promise<void> => dispatcher.readBarrier();
+    const prober = (this.#prober = new MemberProber({
+      ...context,
+      server: local,
+      members: () => stack.cluster.members(),
+      transport,
+    }));
     this.#reconfigurer = new Reconfigurer({
       server: local,
       config,
       clock,
       stack,
+      faultOf: (id) => prober.faultOf(id),
       readiness,
       readBarrier,
       shutdown,
@@ -152,15 +160,11 @@ export class EtcdServer implements Server, AsyncDisposable {
     const proposerDeps = { server: local, store, proposals, budget: memory.budget, clock, random };
     this.txn = this.leases = new TxnProposer(proposerDeps);
     this.v3 = new V3Proposer(proposerDeps, requestLimiter(config, memory.budget, logger));
-    this.#pollStatuses = statusPoller(local, {
-      ...context,
-      inactiveSince: (id) => transport.inactiveSince(id),
-    });
     const usage = (this.usage = new MemberUsage({
       ...context,
       server: local,
       stack,
-      memberStatuses: this.#pollStatuses,
+      memberStatuses: prober.statuses,
     }));
     this.localState = createLocalState(context, stack, local, shutdown);
     this.files = files?.server;
@@ -256,6 +260,11 @@ export class EtcdServer implements Server, AsyncDisposable {
   /** @internal */
   get historyStart(): HistoryStart {
     return this.#local.historyStart;
+  }
+
+  /** @internal */
+  get diskStatus(): DiskStatus {
+    return this.#local.diskStatus;
   }
 
   get maintenance(): Maintenance {
@@ -363,7 +372,12 @@ export class EtcdServer implements Server, AsyncDisposable {
   }
 
   memberStatuses(): Promise<ReadonlyMap<NodeId, MemberProbeResult>> {
-    return this.#pollStatuses();
+    return this.#prober.statuses();
+  }
+
+  /** @internal */
+  quorumFaults(): Promise<ReadonlyMap<NodeId, QuorumFault | null>> {
+    return this.#prober.faults();
   }
 
   /** @deprecated Use `memberStatuses`. */

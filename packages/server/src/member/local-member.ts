@@ -2,7 +2,7 @@
 
 import { NONE, type NodeId } from "@kv/raft";
 import type { FollowerStats, Member, RaftStatus, SelfStats, Server } from "../api/server-api.ts";
-import type { HistoryStart } from "../api/status-api.ts";
+import type { DiskStatus, HistoryStart } from "../api/status-api.ts";
 import { shownToClients } from "../cluster/placeholder-urls.ts";
 import { clusterVersionOf } from "../cluster/versions.ts";
 import { RELEASE, releaseOf } from "../config/config.ts";
@@ -72,6 +72,10 @@ export class LocalMember {
   get historyStart(): HistoryStart {
     const [first] = this.#stack.store.changes.timestamps();
     return { changeLogMs: first?.unixMs ?? null, filesMs: this.#parts.fileReach?.startMs ?? null };
+  }
+
+  get diskStatus(): DiskStatus {
+    return this.#stack.diskStatus;
   }
 
   members(): readonly Member[] {

@@ -5,47 +5,37 @@ import type { Clock } from "../runtime/clock.ts";
 import type { ServerConfig } from "../config/config.ts";
 import type { Recheck } from "../propose/conf-change-proposer.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
-import {
-  MemberError,
-  type ConfirmAccess,
-  type Member,
-  type MemberProbeResult,
-  type Server,
-} from "../api/server-api.ts";
-import { probePeer } from "../cluster/probe-peers.ts";
+import { MemberError, type ConfirmAccess, type Member, type Server } from "../api/server-api.ts";
+import type { QuorumFault } from "../api/status-api.ts";
 import type { StartReadiness } from "./readiness.ts";
 import { urlsBeforeGrowing } from "../cluster/placeholder-urls.ts";
 import {
-  checkAllConnected,
-  checkConnectedQuorum,
+  checkFaultsAfterRemove,
+  checkFaultsBeforeAdd,
   checkLearnersStarted,
   checkMemberId,
   checkQuorumAfterAdd,
   checkQuorumAfterRemove,
   checkReachableFrom,
   checkVoterAfterRemove,
+  isDuplicate,
   QuorumLossError,
   quorumOf,
 } from "../cluster/reconfig-check.ts";
 import { encodeMemberContext, encodePromotionContext, memberId, newMember } from "../cluster/member.ts";
 import type { LearnerOptions } from "../api/maintenance-api.ts";
-import { memberStatus, type StatusSource } from "../cluster/member-status.ts";
-import { findReplicating, isReplicating, type ReplicationProbeDeps } from "../cluster/replication-probe.ts";
+import { findQuorumFaults } from "../cluster/quorum-fault.ts";
 import { parsePeerUrls } from "../cluster/urls.ts";
 import type { Shutdown } from "./shutdown.ts";
 
-/** A probe opens a new connection, which can take longer than a short election timeout. */
-const PROBE_TIMEOUT_MIN_MS = 1_000;
-
 /** Dependencies of a `Reconfigurer`. */
 export interface ReconfigurerDeps {
-  readonly server: StatusSource & Pick<Server, "members"> & { learners(): readonly NodeId[] };
+  readonly server: Pick<Server, "id" | "members"> & { learners(): readonly NodeId[] };
   readonly config: ServerConfig;
   readonly clock: Clock;
-  readonly stack: Pick<
-    RaftStack,
-    "cluster" | "hasUnappliedConfChange" | "membership" | "memory" | "transport"
-  >;
+  readonly stack: Pick<RaftStack, "cluster" | "hasUnappliedConfChange" | "membership" | "memory">;
+  /** See `MemberProber.faultOf`. */
+  readonly faultOf: (id: NodeId) => Promise<QuorumFault | null>;
   readonly readiness: StartReadiness;
   readonly readBarrier: () => Promise<void>;
   readonly shutdown: Pick<Shutdown, "isClosing" | "isRemoved">;
@@ -54,21 +44,17 @@ export interface ReconfigurerDeps {
 /** Implements `addMember`, `removeMember` and `updateMember` of {@link Server}. */
 export class Reconfigurer {
   readonly #deps: ReconfigurerDeps;
-  readonly #probeDeps: ReplicationProbeDeps;
   /** The removals in progress on this member. */
   readonly #removals = new Set<{ readonly id: NodeId }>();
 
   constructor(deps: ReconfigurerDeps) {
     this.#deps = deps;
-    this.#probeDeps = {
-      clock: deps.clock,
-      electionMs: deps.config.electionMs,
-      leader: () => deps.server.leader,
-      probe: (id) => this.#probe(id),
-    };
   }
 
-  /** Adds a learner, or a voter if `learner` is null. `wantsChecks` is for clients that, unlike kvctl, check nothing. */
+  /**
+   * Adds a learner, or a voter if `learner` is null. `wantsChecks` selects etcd 3's checks, which require every voter to
+   * count toward quorum.
+   */
   async add(
     peerUrls: readonly string[],
     learner: LearnerOptions | null,
@@ -87,8 +73,10 @@ export class Reconfigurer {
     const member = newMember(memberId(urls, "", seconds), urls);
     const type = learner === null ? ConfChangeType.AddNode : ConfChangeType.AddLearner;
     // As in etcd, --strict-reconfig-check=false does not lift the limit on learners.
-    const isChecked = wantsChecks && (this.#isStrict || learner !== null);
-    const recheck = isChecked ? this.#recheck(() => this.#checkAddition(urls, learner)) : undefined;
+    const isChecked = learner === null ? this.#isStrict : wantsChecks;
+    const check = (): Promise<void> =>
+      wantsChecks ? this.#checkAddition(urls, learner) : this.#checkRaisedQuorum(urls);
+    const recheck = isChecked ? this.#recheck(check) : undefined;
     await recheck?.();
     if (confirm !== undefined) await confirm().then(recheck);
     await stack.membership.change(type, member.id, encodeMemberContext(member, learner), recheck);
@@ -124,13 +112,13 @@ export class Reconfigurer {
     // The checks need the current membership, and a leader that reports the learner's progress.
     await this.#deps.readBarrier();
     stack.cluster.checkPromote(id);
-    const isInSync = await isReplicating(id, this.#probeDeps);
+    const fault = await this.#deps.faultOf(id);
     if (stack.memory.isTooSmall(id))
       throw new QuorumLossError(
         "learner-not-ready",
         "cannot promote a learner that has too little memory for the keys",
       );
-    if (!isInSync)
+    if (fault !== null)
       throw new QuorumLossError(
         "learner-not-ready",
         "can only promote a learner member which is in sync with leader",
@@ -178,40 +166,31 @@ export class Reconfigurer {
     const voters = this.#voters();
     checkQuorumAfterAdd(voters, []);
     checkReachableFrom(urls, voters);
-    const ids = voters.map(({ id }) => id);
-    checkAllConnected(voters, await findReplicating(ids, ids.length, this.#probeDeps));
+    checkFaultsBeforeAdd(voters, voters.length, await this.#findFaults(voters, voters.length));
   }
 
-  /** Checks that a connected quorum remains, whether or not the `earlier` removals in progress succeed. */
+  /** Checks that the present voters can form the larger quorum. A single member is exempt, or it could never grow. */
+  async #checkRaisedQuorum(urls: readonly string[]): Promise<void> {
+    if (isDuplicate(urls, this.#deps.server.members())) return;
+    const voters = this.#voters();
+    const needed = Math.min(voters.length, quorumOf(voters.length + 1));
+    checkFaultsBeforeAdd(voters, needed, await this.#findFaults(voters, needed));
+  }
+
+  /** Checks that a working quorum remains, whether or not the `earlier` removals in progress succeed. */
   async #checkRemoval(id: NodeId, earlier: readonly NodeId[]): Promise<void> {
     const voters = this.#voters();
     const remaining = voters.filter((member) => member.id !== id);
     if (remaining.length === voters.length) return;
-    const enough = quorumOf(remaining.length) + earlier.length;
-    const connected = await findReplicating(
-      remaining.map((member) => member.id),
-      enough,
-      this.#probeDeps,
-    );
-    // In the worst case, only the removals of connected voters succeed.
-    const staying = remaining.filter((member) => !(earlier.includes(member.id) && connected.has(member.id)));
-    checkConnectedQuorum(staying, connected);
+    const faults = await this.#findFaults(remaining, quorumOf(remaining.length) + earlier.length);
+    // In the worst case, only the removals of working voters succeed.
+    const staying = remaining.filter((member) => !earlier.includes(member.id) || faults.has(member.id));
+    checkFaultsAfterRemove(staying, faults);
   }
 
-  async #probe(id: NodeId): Promise<MemberProbeResult> {
-    const { server, config, clock, stack } = this.#deps;
-    if (id === server.id) return { isReachable: true, status: memberStatus(server, clock.unixMs()) };
-    const member = stack.cluster.member(id);
-    if (member === null) return { isReachable: false, status: null };
-    const timeoutMs = Math.max(PROBE_TIMEOUT_MIN_MS, config.electionMs);
-    const { status } = await probePeer(member, "status", {
-      ...config,
-      timeoutMs,
-      clusterId: stack.cluster.id,
-    });
-    // Another process may respond at the member's URL. etcd reports no ID, so its raft stream identifies it.
-    const isReachable = status === null ? stack.transport.activeSince(id) !== null : status?.id === id;
-    return { isReachable, status: isReachable ? (status ?? null) : null };
+  #findFaults(members: readonly Member[], enough: number): Promise<ReadonlyMap<NodeId, QuorumFault>> {
+    const ids = members.map(({ id }) => id);
+    return findQuorumFaults(ids, enough, this.#deps.faultOf);
   }
 
   async #whenMembersKnown(): Promise<void> {

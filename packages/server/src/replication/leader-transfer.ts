@@ -7,6 +7,8 @@ import { NONE, RaftError, type NodeId } from "@kv/raft";
 import type { RaftNode } from "@kv/raft/node";
 import type { HttpTransport } from "@kv/rafthttp";
 import { ErrorCode, EtcdError } from "@kv/store";
+import type { QuorumFault } from "../api/status-api.ts";
+import { describeFault } from "../cluster/reconfig-check.ts";
 import type { Clock } from "../runtime/clock.ts";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
 import type { Proposals } from "../propose/proposals.ts";
@@ -32,10 +34,13 @@ export interface LeaderTransferDeps {
  * @throws {EtcdError} 209 if the transferee cannot lead, or 300 after two election timeouts.
  */
 export async function transferOnRequest(
-  deps: Pick<LeaderTransferDeps, "node" | "transport" | "electionMs"> & { readonly leader: NodeId },
+  deps: Pick<LeaderTransferDeps, "node" | "transport" | "electionMs"> & {
+    readonly faultOf: (id: NodeId) => Promise<QuorumFault | null>;
+  },
   requested: NodeId | null,
 ): Promise<NodeId> {
-  const { node, leader, electionMs } = deps;
+  const { node, faultOf, electionMs } = deps;
+  const leader = node.status().lead;
   if (requested === leader && leader !== NONE) return leader;
   if (leader !== node.id) throw new KvError(KvErrorCode.NotLeader, leader === NONE ? "" : leader);
   const transferee = transferees(deps).find((id) => requested === null || id === requested);
@@ -43,6 +48,10 @@ export async function transferOnRequest(
     const subject = requested === null ? "no other member is" : "the transferee is not";
     throw new EtcdError(ErrorCode.InvalidField, `${subject} a connected voter that runs kvd`, 0);
   }
+  // The leader accepts no writes during a transfer, which such a member would let time out.
+  const fault = await faultOf(transferee);
+  if (fault !== null)
+    throw new EtcdError(ErrorCode.InvalidField, `the transferee ${describeFault(fault)}`, 0);
   try {
     await node.transferLeader(transferee, { timeoutMs: 2 * electionMs });
   } catch (error) {

@@ -15,11 +15,13 @@ import type { RaftNode } from "@kv/raft/node";
 import type { HttpHandler, HttpTransport } from "@kv/rafthttp";
 import type { Store } from "@kv/store";
 import type { Member } from "../api/server-api.ts";
+import type { DiskStatus } from "../api/status-api.ts";
 import type { Applier } from "../apply/applier.ts";
 import { checkTakeoverMtls } from "../auth/takeover/takeover-mtls.ts";
 import { Cluster } from "../cluster/cluster.ts";
 import { hasUnappliedConfChange, loggedMembers } from "../cluster/logged-members.ts";
 import { limitChangeLog, releaseOf, requestTimeoutMs, type ServerConfig } from "../config/config.ts";
+import { assert } from "../errors/assert.ts";
 import { FirstContact } from "../guards/first-contact.ts";
 import type { MemberMemory } from "../memory/member-memory.ts";
 import { QuotaTable } from "../memory/quota-table.ts";
@@ -181,11 +183,21 @@ export class RaftStack {
   /**
    * Whether this member has applied everything that it knows to be committed, and cannot learn more by
    * itself. False for a joining member, which has nothing yet, and for a single member, which is about to
-   * elect itself and commit the rest of its log.
+   * elect itself and commit the rest of its log. Also false while an account change in its WAL is undecided, because the
+   * member might admit a user whose deletion it has confirmed.
    */
   get hasOwnState(): boolean {
     const { index } = this.applier;
-    return this.replay.isDone && index > 0 && index >= this.inbox.leaderCommit && !this.#isAlone;
+    const neededIndex = Math.max(1, this.inbox.leaderCommit, this.replay.openAccountIndex);
+    return this.replay.isDone && index >= neededIndex && !this.#isAlone;
+  }
+
+  get diskStatus(): DiskStatus {
+    const { memory } = this.#context.started;
+    const savedIndex = memory.lastIndex();
+    const term = memory.term(savedIndex);
+    assert(typeof term === "number", "the raft log has the term of its last entry");
+    return { savedIndex, savedTerm: term, waitMs: this.disk.waitMs, isThrottled: this.snapshots.isDelaying };
   }
 
   get fsyncDurations(): DurationHistogram {
@@ -319,8 +331,8 @@ export class RaftStack {
     node.on("droppedChanges", (changes) => this.membership.returned(changes));
     node.on("leader", ({ lead, term }) => {
       if (lead === this.leadership.leader) return; // only the role has changed
-      const diskWaitMs = this.leadership.isOwn ? Math.round(this.disk.waitMs) : 0;
-      if (diskWaitMs >= config.electionMs)
+      const diskWaitMs = Math.round(this.disk.waitMs);
+      if (this.leadership.isOwn && (diskWaitMs >= config.electionMs || this.snapshots.isDelaying))
         logger.warn("leader stepped down during a disk stall", { code: "leader-disk-stall", diskWaitMs });
       events.onLeader(lead, term);
       this.leadership.changed(lead);

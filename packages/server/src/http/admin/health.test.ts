@@ -42,7 +42,7 @@ test("a member without a leader is live, and ready only for local reads", async 
   expect(await probe(server, "/livez")).toStrictEqual([200, "ok\n"]);
   expect(await probe(server, "/readyz")).toStrictEqual([
     503,
-    "[+]serializable_read ok\n[-]linearizable_read failed: etcdserver: no leader\n[+]non_learner ok\n\n",
+    "[+]serializable_read ok\n[-]linearizable_read failed: etcdserver: no leader\n[+]non_learner ok\n[+]disk ok\n\n",
   ]);
   expect(await probe(server, "/readyz?exclude=linearizable_read")).toStrictEqual([200, "ok\n"]);
 });
@@ -53,6 +53,25 @@ test("a learner is not ready", async () => {
 
   expect(await probe(server, "/readyz")).toStrictEqual([503, expect.stringContaining("[-]non_learner")]);
 });
+
+test.each([
+  [4_999, 1, 200],
+  [5_000, 1, 503],
+  [5_000, 0, 200],
+])(
+  "after a save has waited for %i ms with %i committed entries unsaved, /readyz is %i",
+  async (waitMs, unsaved, status) => {
+    const server = member();
+    const savedIndex = server.raftStatus().commit - unsaved;
+    Object.assign(server, { diskStatus: { savedIndex, savedTerm: 1, waitMs, isThrottled: false } });
+
+    const probes = await Promise.all(
+      ["/readyz", "/readyz/disk", "/livez", "/health"].map((url) => probe(server, url)),
+    );
+
+    expect(probes.map(([code]) => code)).toStrictEqual([status, status, 200, 200]);
+  },
+);
 
 test("probes do not wait for a member that is replaying its WAL", async () => {
   const readiness = new StartReadiness({

@@ -17,6 +17,9 @@ const ETCD3_HEALTHY: HttpResponse = { ...HEALTHY, body: '{"health":"true","reaso
 export const NO_LEADER = "RAFT NO LEADER";
 const NO_PROGRESS = "RANGE ERROR:etcdserver: request timed out";
 
+/** A save that has waited this long fails the `disk` check. Shorter stalls must not move clients to other members. */
+const DISK_WAIT_MAX_MS = 5_000;
+
 const PROBE_PATH = /^\/(livez|readyz)(?:\/(.*))?$/s;
 
 /**
@@ -94,6 +97,12 @@ export function serverChecks(server: Server): ProbeChecks {
         return server.leader === "0" ? "etcdserver: no leader" : "raft log is not advancing";
       },
       non_learner: () => (server.learners?.().includes(server.id) === true ? "member is a learner" : null),
+      // If all disks stall, no member is a better choice, and nothing is committed.
+      disk() {
+        const { diskStatus: disk } = server;
+        if (disk === undefined || disk.waitMs < DISK_WAIT_MAX_MS) return null;
+        return server.raftStatus().commit > disk.savedIndex ? "WAL write has not completed" : null;
+      },
     },
   };
 }

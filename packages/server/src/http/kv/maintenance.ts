@@ -8,6 +8,7 @@ import type { HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
 import { audit } from "../../auth/access/audit-record.ts";
+import { quorumFaultIn } from "../../cluster/quorum-fault.ts";
 import { describeMember } from "../../cluster/reconfig-check.ts";
 import { UrlError } from "../../cluster/urls.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
@@ -176,7 +177,7 @@ async function listMembers(
   maintenance: Maintenance,
   { server }: RouteDeps,
 ): Promise<HttpResponse> {
-  const statuses = await server.memberStatuses?.();
+  const [statuses, faults] = await Promise.all([server.memberStatuses?.(), server.quorumFaults?.()]);
   // Only the leader knows how far each member has replicated.
   const leader = statuses?.get(server.leader)?.status ?? null;
   const lagOf = (id: NodeId): number | null => {
@@ -188,10 +189,13 @@ async function listMembers(
   const members = server.members().map((member) => {
     const probe = statuses?.get(member.id);
     const status = member.id === server.id ? server : probe?.status;
+    const disk = member.id === server.id ? server.diskStatus : probe?.status?.disk;
     return {
       ...memberFields(member, maintenance),
       behind: lagOf(member.id),
       reachable: member.id === server.id || probe?.isReachable === true,
+      quorumFault: quorumFaultIn(faults, member.id),
+      saved: disk === undefined ? null : { term: disk.savedTerm, index: disk.savedIndex },
       version: status?.programVersion ?? null,
       featureLevel: status?.featureLevel ?? null,
       historyStart: status?.historyStart ?? null,

@@ -1,6 +1,7 @@
 // The named schemas of the OpenAPI description. openapi.test.ts checks real responses against them.
 
 import { z } from "zod";
+import { QUORUM_FAULTS } from "../../api/status-api.ts";
 
 type Name = "Error" | "Node" | "V2Node" | "V2Event" | "TxnResult" | "TxnError" | "Member";
 
@@ -65,6 +66,14 @@ export function namedSchemas(): Schemas {
       autoPromote: z.boolean().optional(),
       behind: index.nullable().describe("The lag in raft entries, or null if it is unknown."),
       reachable: z.boolean().optional().describe("Whether the responding member can reach its peer URL."),
+      quorumFault: z
+        .enum(QUORUM_FAULTS)
+        .nullish()
+        .describe("Why the member cannot acknowledge writes, or null if it can."),
+      saved: z
+        .object({ term: index, index })
+        .nullish()
+        .describe("The last raft entry on the member's disk. The member can have applied more."),
       version: z.string().nullish().describe("The version of kvd."),
       featureLevel: z.int().nullish(),
       memory: z

@@ -2,7 +2,9 @@
 
 import type { NodeId } from "@kv/raft";
 import { memberStatus } from "../../cluster/member-status.ts";
+import { quorumFaultIn } from "../../cluster/quorum-fault.ts";
 import type { MemberProbeResult, Server } from "../../api/server-api.ts";
+import type { QuorumFault } from "../../api/status-api.ts";
 import { ADVISED_LEVEL, UPGRADE_COMMAND } from "../../errors/upgrade-advice.ts";
 
 /** The response of `/ui/api/cluster`. */
@@ -10,7 +12,7 @@ export interface ClusterView {
   readonly clusterId: string;
   /** The member that served the request. */
   readonly answeredBy: NodeId;
-  /** null if there is no leader, in which case writes fail. */
+  /** null if there is no leader. */
   readonly leader: NodeId | null;
   /** Number of watchers on this member. */
   readonly watchers: number;
@@ -24,6 +26,8 @@ export interface ClusterView {
     readonly name: string;
     readonly clientUrls: readonly string[];
     readonly peerUrls: readonly string[];
+    /** Why the member does not count toward quorum, or null if it does. */
+    readonly quorumFault: QuorumFault | null;
     /** Set only for a learner. */
     readonly isLearner?: true;
   })[];
@@ -31,8 +35,11 @@ export interface ClusterView {
 
 /** Queries all members, or reports only this member if the server cannot query its peers. */
 export async function clusterView(server: Server): Promise<ClusterView> {
-  const responses =
-    (await (server.memberStatuses?.() ?? server.askMembers?.())) ?? new Map([[server.id, ownStatus(server)]]);
+  const [statuses, faults] = await Promise.all([
+    server.memberStatuses?.() ?? server.askMembers?.(),
+    server.quorumFaults?.(),
+  ]);
+  const responses = statuses ?? new Map([[server.id, ownStatus(server)]]);
   const learners = server.learners?.() ?? [];
   const members = server.members().map(({ id, name, clientUrls, peerUrls }) => ({
     id,
@@ -40,6 +47,7 @@ export async function clusterView(server: Server): Promise<ClusterView> {
     clientUrls,
     peerUrls,
     ...(responses.get(id) ?? { isReachable: false, status: null }),
+    quorumFault: responses.get(id)?.isReachable === true ? quorumFaultIn(faults, id) : "unreachable",
     ...(learners.includes(id) ? { isLearner: true as const } : {}),
   }));
   const { featureLevel = 0 } = server;

@@ -2,13 +2,9 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { EntryType, parseNodeId } from "@kv/raft";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { ServerConfig } from "../../config/config.ts";
 import { listenKv } from "../../http/engine/kv/kv.ts";
-import { attributesPath } from "../../cluster/cluster.ts";
-import { changesCluster } from "../../entries/summary.ts";
-import { encodeRequest } from "../../entries/v2/request-codec.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { createServer, type EtcdServer } from "../../server.ts";
 import {
@@ -132,12 +128,18 @@ test("a member's request to remove itself succeeds if it learns of the removal f
 
 /** Starts a cluster at level 1, and returns a member with the given role whose disk hangs. */
 async function hungAtLevel1(path: string, stack: AsyncDisposableStack, isLeader: boolean) {
-  const members = await startThree(path, stack, { ...STEADY, featureLevel: 1 });
+  const members = await startThree(path, stack, { ...STEADY, featureLevel: 1, strictRemovalCheck: true });
   await until(() => members.every(({ server }) => server.featureLevel === 1 && server.readiness.isReady));
   for (const { server } of members) await server.do(newRequest("QGET", "/1"));
   const sick = members.find(({ server }) => (server.leader === server.id) === isLeader)!;
   sick.disk.hold();
-  return { sick: sick.server, disk: sick.disk, healthy: members.find((member) => member !== sick)!.server };
+  const servers = members.map(({ server }) => server);
+  return {
+    sick: sick.server,
+    disk: sick.disk,
+    healthy: servers.find((one) => one !== sick.server)!,
+    servers,
+  };
 }
 
 test.each([true, false])(
@@ -172,14 +174,44 @@ test("a higher feature level takes effect on a member only once its WAL has it",
   await until(() => sick.featureLevel === 2);
 });
 
-test.each([
-  ["PUT", "/0/version", true],
-  ["PUT", attributesPath(parseNodeId("1f")), true],
-  ["QGET", "/0/version", false],
-  ["PUT", "/1/0/members/1f/attributes", false],
-  ["PUT", "/0/last_backup", false],
-] as const)("whether %s %s waits for the member's own disk is %s", (method, path, waits) => {
-  const data = encodeRequest(newRequest(method, path));
+test.each([true, false])(
+  "every member judges a hung disk alike, and allows only changes that keep a quorum (leader: %s)",
+  { timeout: 180_000 },
+  async (isLeader) => {
+    await using directory = await temporaryDirectory();
+    await using stack = new AsyncDisposableStack();
+    const { sick, healthy, servers } = await hungAtLevel1(directory.path, stack, isLeader);
+    await until(() => sick.diskStatus.waitMs >= STEADY.electionMs);
+    const reason = `${sick.id} (${sick.selfStats().name}) has a stalled disk`;
 
-  expect(changesCluster({ term: 1, index: 1, type: EntryType.Normal, data })).toBe(waits);
+    for (const server of servers) {
+      const faults = [...(await server.quorumFaults())].filter(([, fault]) => fault !== null);
+      expect(faults).toEqual([[sick.id, "disk stalled"]]);
+      await expect(server.removeMember(healthy.id)).rejects.toThrow(reason);
+      await expect(server.addMember(["http://127.0.0.1:1"])).rejects.toThrow(reason);
+      await expect(server.addCheckedMember(["http://127.0.0.1:1"], false)).rejects.toThrow(reason);
+    }
+    if (!isLeader) {
+      const leader = servers.find(({ id }) => id === sick.leader)!;
+      const transfer = leader.maintenance.transferLeadership(sick.id);
+      await expect(transfer).rejects.toMatchObject({ etcdCause: "the transferee has a stalled disk" });
+    }
+    expect(sick.diskStatus.savedIndex).toBeLessThan(sick.raftIndex);
+
+    await healthy.removeMember(sick.id);
+    await healthy.do(newRequest("PUT", "/1/after"));
+  },
+);
+
+test("an account change takes effect on a member only once its WAL has it", async () => {
+  await using directory = await temporaryDirectory();
+  await using stack = new AsyncDisposableStack();
+  const { sick, disk, healthy } = await hungAtLevel1(directory.path, stack, false);
+
+  await healthy.do({ ...newRequest("PUT", "/2/enabled"), val: "true" });
+  await until(() => sick.raftStatus().commit >= healthy.raftStatus().commit);
+  expect(sick.peek("/2/enabled")).toBeNull();
+
+  disk.release();
+  await until(() => sick.peek("/2/enabled") === "true");
 });
