@@ -78,8 +78,9 @@ const LANES = [
     suites: [
       { name: "client-simulator", weight: 20, command: members(`sim --client ${seeds(5_000)}`) },
       { name: "member-mutations", weight: 10, command: members("test:mutations") },
-      { name: "member-simulator", weight: 17, command: members(`sim ${seeds(20_000)}`) },
+      { name: "member-simulator", weight: 13, command: members(`sim ${seeds(20_000)}`) },
       { name: "sick-member-simulator", weight: 6, command: members(`sim --sick ${seeds(2_000)}`) },
+      { name: "operator-simulator", weight: 4, command: members(`sim --operator ${seeds(2_000)}`) },
       { name: "takeover-simulator", weight: 4, command: members(`sim --takeover ${seeds(1_000)}`) },
       { name: "simulator", weight: 7, command: raft(`sim ${seeds(100_000)}`) },
       {

@@ -150,6 +150,19 @@ export const SICK_COVERED = [
   "acknowledgedBeforeOwnFsync",
 ] as const;
 
+/** The counters of a simulation with a cautious operator. */
+export const OPERATOR_COVERED = [
+  "hungDisk",
+  "slowDisk",
+  "leaderSickened",
+  "stopAllowed",
+  "stopDenied",
+  "removalAllowed",
+  "removalDenied",
+  "additionAllowed",
+  "additionDenied",
+] as const;
+
 /** The additional counters of a simulation with applications. */
 export const CLIENT_COVERED = [
   "badGateway",
@@ -181,6 +194,7 @@ export type Covered = (
   | typeof COVERED
   | typeof TAKEOVER_COVERED
   | typeof SICK_COVERED
+  | typeof OPERATOR_COVERED
   | typeof CLIENT_COVERED
 )[number];
 

@@ -11,6 +11,7 @@
 //   --v3           skip the seeds that stay below feature level 2
 //   --takeover     replace an etcd 3 cluster instead of running a plan
 //   --sick         make one member sick instead of injecting the usual faults, and check progress
+//   --operator     stop, remove and add members among sick disks, whenever the cluster allows it
 //   --failures N   stop after this many failures (default 5)
 //   --no-shrink    do not shrink failing plans
 
@@ -18,7 +19,14 @@ import { createHash } from "node:crypto";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { z } from "zod";
-import { CLIENT_COVERED, COVERED, SICK_COVERED, TAKEOVER_COVERED, type Covered } from "./coverage.ts";
+import {
+  CLIENT_COVERED,
+  COVERED,
+  OPERATOR_COVERED,
+  SICK_COVERED,
+  TAKEOVER_COVERED,
+  type Covered,
+} from "./coverage.ts";
 import { isLifecycleSeed } from "./lifecycle-plan.ts";
 import { shrink, simulate, type SimulationOptions, type SimulationResult } from "./simulation.ts";
 import type { SeedResult } from "./seed-worker.ts";
@@ -46,6 +54,7 @@ const argumentsSchema = z.object({
   v3: z.boolean().default(false),
   takeover: z.boolean().default(false),
   sick: z.boolean().default(false),
+  operator: z.boolean().default(false),
   shrink: z.boolean().default(true),
 });
 
@@ -66,6 +75,7 @@ const { values } = parseArgs({
     v3: flag,
     takeover: flag,
     sick: flag,
+    operator: flag,
     shrink: flag,
   },
   allowNegative: true,
@@ -80,18 +90,31 @@ const parsed = argumentsSchema
     ({ sick, takeover, client, v3, lifecycle }) => !(sick && (takeover || client || v3 || lifecycle)),
     "--sick has its own plan, so it excludes --takeover, --client, --v3 and --lifecycle",
   )
+  .refine(
+    ({ operator, sick, takeover, client, v3, lifecycle, keep }) =>
+      !(operator && (sick || takeover || client || v3 || lifecycle || keep)),
+    "--operator has no plan, so it excludes the other scenarios and --keep",
+  )
   .safeParse(values);
 if (!parsed.success) {
   process.stderr.write(`${z.prettifyError(parsed.error)}\n`);
   process.exit(2);
 }
 const options = parsed.data;
-const { client, takeover, sick } = options;
+const { client, takeover, sick, operator } = options;
 const isGood = options.seed === undefined ? await runMany() : await runOne(options.seed);
 if (!isGood) process.exitCode = 1;
 
 async function runOne(seed: number): Promise<boolean> {
-  const { violation, digest } = await simulate({ seed, client, takeover, sick, keep: options.keep, print });
+  const { violation, digest } = await simulate({
+    seed,
+    client,
+    takeover,
+    sick,
+    operator,
+    keep: options.keep,
+    print,
+  });
   if (violation !== null) print(`FAILED ${violation.invariant} at ${violation.timeMs} ms: ${violation.text}`);
   print(`digest ${digest}`);
   print(violation === null ? "1 passed, 0 failed" : "0 passed, 1 failed");
@@ -120,7 +143,7 @@ async function runMany(): Promise<boolean> {
   }
   reportCoverage(passed + failed, "seeds", options.seeds);
   const usual = client ? [...COVERED, ...CLIENT_COVERED] : COVERED;
-  const counters = takeover ? TAKEOVER_COVERED : sick ? SICK_COVERED : usual;
+  const counters = takeover ? TAKEOVER_COVERED : sick ? SICK_COVERED : operator ? OPERATOR_COVERED : usual;
   print(counters.map((kind) => `${kind} ${coverage.get(kind) ?? 0}`).join(", "));
   print(
     `${passed + failed} seeds, ${(simulatedMs / 3_600_000).toFixed(1)} simulated hours, ${stepCount} steps, ${cpuSeconds()} s of CPU`,
@@ -140,12 +163,12 @@ function* tasks(): Generator<SimulationOptions> {
   const end = options.from + options.seeds;
   for (let seed = options.from; seed < end && process.uptime() < options.minutes * 60; seed++)
     if ((!options.lifecycle || isLifecycleSeed(seed)) && (!options.v3 || isV3Seed(seed)))
-      yield { seed, client, takeover, sick };
+      yield { seed, client, takeover, sick, operator };
 }
 
 async function report(seed: number, result: SimulationResult): Promise<void> {
   print(`FAILED seed ${seed}: ${result.violation?.invariant}: ${result.violation?.text}`);
-  if (takeover || !options.shrink) return;
+  if (takeover || operator || !options.shrink) return;
   const keep = await shrink({ seed, client, sick }, result);
   for (const action of result.actions) if (keep.includes(action.number)) print(`  ${JSON.stringify(action)}`);
   print(

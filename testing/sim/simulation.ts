@@ -5,6 +5,7 @@
 import type { Violation } from "@kv/raft/sim";
 import { Applications } from "./applications/applications.ts";
 import { withClientFaults, type ClientAction } from "./applications/plan.ts";
+import { CautiousOperator } from "./cautious-operator.ts";
 import type { SimCluster } from "./cluster.ts";
 import type { Covered } from "./coverage.ts";
 import { virtualizeGlobals } from "./environment/globals.ts";
@@ -41,6 +42,8 @@ export interface SimulationOptions {
   readonly takeover?: boolean | undefined;
   /** Makes one member sick instead of injecting the usual faults, and checks progress. Default: false. */
   readonly sick?: boolean | undefined;
+  /** Stops, removes and adds members among sick disks instead of running a plan. Default: false. */
+  readonly operator?: boolean | undefined;
   /** The numbers of the plan's actions to execute. Default: all. */
   readonly keep?: readonly number[] | undefined;
   /** Receives the trace: faults, events, responses and the members' log output. */
@@ -62,8 +65,9 @@ export interface SimulationResult {
 /** Runs a simulation until it completes or violates an invariant. */
 export async function simulate(options: SimulationOptions): Promise<SimulationResult> {
   const world = new World(options.seed, options.print ?? null);
-  if (options.takeover === true) {
-    await world.run(() => new Takeover(world, options.seed).run());
+  if (options.takeover === true || options.operator === true) {
+    const Scenario = options.takeover === true ? Takeover : CautiousOperator;
+    await world.run(() => new Scenario(world, options.seed).run());
     return resultOf(world, [], null);
   }
   const hasHandlers =
