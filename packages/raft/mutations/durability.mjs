@@ -11,10 +11,10 @@ export const DURABILITY = [
     edits: [
       [
         "node/loop.ts",
-        "this.#appends.add(ready);",
+        "this.#appends.add(this.",
         `const acks = (ready.appendRequest?.responses ?? []).filter((one) => one.type === 4 && one.to !== raft.id);
     if (acks.length > 0) this.#send(acks);
-    this.#appends.add(ready);`,
+    this.#appends.add(this.`,
       ],
     ],
     tests: ["node/node"],

@@ -169,7 +169,7 @@ export const MEMBERSHIP_AND_STORAGE = [
   },
   {
     row: 43,
-    edits: [["progress.ts", "this.match = 0;\n    this.isNew = false;", "this.isNew = false;"]],
+    edits: [["progress.ts", "this.match = 0;\n    this.received = 0;", "this.received = 0;"]],
     tests: ["flow-control"],
   },
   {
