@@ -1,8 +1,8 @@
 // Models what a power loss leaves of a real directory tree, for code that uses node:fs in this process.
 //
-// It follows POSIX: an fsync of a file makes its content durable, an fsync of a directory makes its entries durable,
-// and nothing else does. The model therefore intercepts only fsyncs, and reads the tree to see what each one covers.
-// The fsyncs in the tree do not reach the disk, which keeps the tests fast.
+// It follows POSIX: an fsync of a file makes its content durable, an O_DSYNC write its own range, an fsync of a
+// directory its entries, and nothing else does. The model therefore intercepts only those calls, and reads the tree to
+// see what each one covers. The fsyncs in the tree do not reach the disk, which keeps the tests fast.
 
 import fs from "node:fs";
 import { open } from "node:fs/promises";
@@ -34,6 +34,13 @@ export class PowerLossModel {
       );
       this.#replace(fs, `${name}Sync`, (real) => (fd) => void (fsync(fd) || real(fd)));
     }
+    this.#replace(fs, "writev", (real) => (fd, sources, position, done) => {
+      if (!isDsync(fd)) return real(fd, sources, position, done);
+      return real(fd, sources, position, (error, count) => {
+        if (error === null) this.#fsync(fd, { start: position, end: position + count });
+        done(error, count);
+      });
+    });
     for (const name of ["sync", "datasync"])
       this.#replace(
         fileHandle,
@@ -86,13 +93,13 @@ export class PowerLossModel {
     this.#cleanup.defer(() => (owner[name] = real));
   }
 
-  /** Returns false if the descriptor is outside the tree. */
-  #fsync(fd) {
+  /** Makes a file durable, or only `range` of it. Returns false if the descriptor is outside the tree. */
+  #fsync(fd, range) {
     const inodes = this.#scan();
     const inode = this.#inodes.get(idOf(fs.fstatSync(fd, { bigint: true })));
     if (inode === undefined) return false;
     this.#recordStates(inodes);
-    inode.durable = inode.cached;
+    inode.durable = range === undefined ? inode.cached : withRange(inode, range);
     return true;
   }
 
@@ -161,6 +168,17 @@ function treeOf(root, pick) {
   };
   visit(root, "");
   return Object.fromEntries(entries.toSorted(([a], [b]) => (a < b ? -1 : 1)));
+}
+
+function isDsync(fd) {
+  if (process.platform !== "linux") return false;
+  const [, flags] = /^flags:\s+(\d+)/m.exec(fs.readFileSync(`/proc/self/fdinfo/${fd}`, "latin1"));
+  return (Number.parseInt(flags, 8) & fs.constants.O_DSYNC) !== 0;
+}
+
+/** Returns a file's durable content, with one range taken from its cached content. */
+function withRange({ cached, durable }, { start, end }) {
+  return durable.slice(0, start).padEnd(start, "\0") + cached.slice(start, end) + durable.slice(end);
 }
 
 function idOf({ dev, ino }) {

@@ -1,4 +1,14 @@
-import { closeSync, fsyncSync, mkdirSync, openSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import {
+  closeSync,
+  constants,
+  fsyncSync,
+  mkdirSync,
+  openSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+  writev,
+} from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -18,6 +28,18 @@ test("a file needs an fsync of its content and of each new directory entry", asy
   const trees = ["", "a", "a/file"].map((name) => (fsync(join(disk.path, name)), disk.durable()));
 
   expect(trees).toEqual([{ a: null }, { a: null, "a/file": "" }, { a: null, "a/file": "text" }]);
+});
+
+test.runIf(process.platform === "linux")("an O_DSYNC write makes only its own range durable", async () => {
+  using disk = await PowerLossModel.start();
+  disk.restore({ file: "a" });
+  writeFileSync(join(disk.path, "file"), "b", { flag: "a" });
+  const fd = openSync(join(disk.path, "file"), constants.O_WRONLY | constants.O_DSYNC);
+
+  await new Promise((resolve) => writev(fd, [Buffer.from("c")], 2, resolve));
+  closeSync(fd);
+
+  expect(disk.durable()).toEqual({ file: "a\0c" });
 });
 
 test.each([

@@ -38,6 +38,11 @@ export class Encoder {
     return this.#crc;
   }
 
+  /** Whether `take` would return nothing. */
+  get isEmpty(): boolean {
+    return this.#frames.length === 0;
+  }
+
   /** Encodes the first record of a segment, which carries the CRC over from the previous segment. */
   putCrc(): void {
     this.#putLength(3 + uint64Size(this.#crc));

@@ -1,6 +1,6 @@
 // The file system interface of this package, and its node:fs implementation. Tests substitute a disk that
-// injects faults. Operations fail with the system error and are never retried. Hot path: `writeSync`,
-// `datasyncSync`.
+// injects faults. Operations fail with the system error and are never retried. Hot path: the writes and
+// fsyncs.
 
 import * as fs from "node:fs";
 import * as fsPromises from "node:fs/promises";
@@ -31,7 +31,28 @@ export interface FileHandle {
   datasync(): Promise<void>;
   /** Like `datasync`, but blocks the calling thread. */
   datasyncSync(): void;
+  /**
+   * Opens the file a second time, for writes that need no `datasync`. Call it before the file is renamed. If it is
+   * absent, the WAL calls `write` and then `datasync`.
+   *
+   * @internal
+   */
+  readonly openDurable?: (() => Promise<DurableWriter>) | undefined;
   /** Closes the file. The handle must not be used afterwards. */
+  close(): Promise<void>;
+}
+
+/**
+ * A file that is open with O_DSYNC.
+ *
+ * @internal
+ */
+export interface DurableWriter {
+  /**
+   * Writes `sources` consecutively, and resolves to the number of bytes written once they are durable. Unlike an
+   * fsync, it does not make the rest of the file durable.
+   */
+  write(sources: readonly Uint8Array[], position: number): Promise<number>;
   close(): Promise<void>;
 }
 
@@ -95,8 +116,11 @@ export const nodeFileSystem: FileSystem = {
 
   makeDirectory: (directory) => makeDirectory(resolvePath(directory)),
 
-  open: async (path, mode, permissions) =>
-    new NodeFileHandle(await fromCallback((done) => fs.open(path, OPEN_FLAGS[mode], permissions, done))),
+  async open(path, mode, permissions) {
+    const fd = await fromCallback<number>((done) => fs.open(path, OPEN_FLAGS[mode], permissions, done));
+    // Windows lacks O_DSYNC. On macOS it does not flush the drive's cache, which Node's fdatasync does.
+    return new NodeFileHandle(fd, process.platform === "linux" ? () => openDurable(path) : undefined);
+  },
 
   rename: (from, to) => fsPromises.rename(from, to),
 
@@ -135,9 +159,11 @@ const OPEN_FLAGS = { read: "r", write: "r+", create: "w" } as const;
 
 class NodeFileHandle implements FileHandle {
   readonly fd: number;
+  readonly openDurable: FileHandle["openDurable"];
 
-  constructor(fd: number) {
+  constructor(fd: number, open: FileHandle["openDurable"]) {
     this.fd = fd;
+    this.openDurable = open;
   }
 
   async read(target: Uint8Array, position: number): Promise<number> {
@@ -178,6 +204,16 @@ class NodeFileHandle implements FileHandle {
   close(): Promise<void> {
     return fromCallback((done) => fs.close(this.fd, done));
   }
+}
+
+async function openDurable(path: string): Promise<DurableWriter> {
+  const fd = await fromCallback<number>((done) =>
+    fs.open(path, fs.constants.O_WRONLY | fs.constants.O_DSYNC, done),
+  );
+  return {
+    write: (sources, position) => fromCallback((done) => fs.writev(fd, sources, position, done)),
+    close: () => fromCallback((done) => fs.close(fd, done)),
+  };
 }
 
 function fromCallback<T = void>(start: (done: (error: Error | null, value: T) => void) => void): Promise<T> {

@@ -13,17 +13,18 @@ interface Log {
   readonly syncs: string[];
   /** The simulated duration of each fsync. */
   syncMs: number;
+  nowMs: number;
 }
 
 async function openLog(): Promise<Log> {
   const disk = new SimulatedDisk();
-  let nowMs = 0;
-  const wal = await createLog(disk, { now: () => nowMs });
-  const log: Log = { disk, wal, syncs: [], syncMs: 0.2 };
+  const clock = { nowMs: 0 };
+  const wal = await createLog(disk, { now: () => clock.nowMs });
+  const log: Log = Object.assign(clock, { disk, wal, syncs: [], syncMs: 0.2 });
   disk.beforeOperation = (operation) => {
     if (operation !== "datasync" && operation !== "datasyncSync") return;
     log.syncs.push(operation);
-    nowMs += log.syncMs;
+    log.nowMs += log.syncMs;
   };
   return log;
 }
@@ -44,6 +45,18 @@ describe("inline fsync", () => {
     expect(log.syncs[0]).toBe("datasync");
     expect(log.syncs.slice(0, 36)).not.toContain("datasyncSync");
     expect(log.syncs.at(-1)).toBe("datasyncSync");
+  });
+
+  test("also writes the commit index that follows it, unless that comes late", async () => {
+    const log = await openLog();
+    await saveUnbatched(log, MANY);
+    log.disk.blockingWriteCount = 0;
+
+    await saveUnbatched(log, 1);
+    log.nowMs += 5;
+    await log.wal.save(stateOf(MANY + 1), [], false);
+
+    expect(log.disk.blockingWriteCount).toBe(2);
   });
 
   test("is not used without mayBlock", async () => {

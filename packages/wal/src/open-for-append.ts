@@ -51,7 +51,6 @@ export async function continueLog(place: WalContext, found: LogFound): Promise<W
   const { offset, crc } = tail.cleanStop ?? { offset: tail.endOffset, crc: tail.crc };
   if (tail.cleanStop !== null && !(await hasHardLinks(place, tail.segment))) {
     const file = await SegmentFile.open(place.directory, tail.segment, offset, place.fileSystem);
-    await file.datasync();
     await place.fileSystem.syncDirectory(place.directory);
     return new WalWriter(file, new Encoder(crc), metadata, hardState, last);
   }

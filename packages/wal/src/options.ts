@@ -32,7 +32,7 @@ export interface WalOptions {
    * @internal
    */
   readonly preallocate?: boolean;
-  /** Called with the duration of each WAL fdatasync, for metrics. */
+  /** Called with the duration of each durable write or fdatasync of the WAL, for metrics. */
   readonly onFsync?: (durationMs: number) => void;
   /** A monotonic clock in milliseconds. Default: `performance.now`. */
   readonly now?: () => number;
@@ -42,10 +42,17 @@ export interface WalOptions {
 /** Options for `Wal.save`. */
 export interface SaveOptions {
   /**
-   * Allows the fsync to block the event loop if the disk has been fast, which avoids the thread pool's latency. Set
+   * Allows the write and its fsync to block the event loop if the disk has been fast, which avoids the thread pool's latency. Set
    * it if the caller has no other work. Default: false.
    */
   readonly mayBlock?: boolean;
   /** @deprecated Use `mayBlock`. If both are set, the fsync blocks only if both are true. */
   readonly isLone?: boolean;
+  /**
+   * Allows a save without an fsync to resolve before its write, which then joins the next one. It must schedule `flush`
+   * in case no write follows, and return a function that cancels it. Until then, a crash of the process loses the save.
+   *
+   * @internal
+   */
+  readonly flushLater?: (flush: () => void) => () => void;
 }

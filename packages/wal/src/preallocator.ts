@@ -24,10 +24,10 @@ export class Preallocator {
     this.#segmentSizeBytes = segmentSizeBytes;
   }
 
-  /** Call it between the write of a save and its fsync. Only the write of a large save may still be running. */
-  afterWrite(file: SegmentFile, saveBytes: number): void {
+  /** Registers a save before its write. Returns the offset up to which zeros must follow it, or null if none are due. */
+  zerosEndAfter(file: SegmentFile, saveBytes: number): number | null {
     this.#smallSaveCount = saveBytes < LARGE_SAVE_BYTES ? this.#smallSaveCount + 1 : 0;
-    if (file.hasZeros || this.#smallSaveCount < SMALL_SAVE_STREAK) return;
-    file.writeZerosUpTo(Math.min(file.sizeBytes + AHEAD_BYTES, this.#segmentSizeBytes));
+    if (file.zeroBytes > saveBytes || this.#smallSaveCount < SMALL_SAVE_STREAK) return null;
+    return Math.min(file.sizeBytes + saveBytes + AHEAD_BYTES, this.#segmentSizeBytes);
   }
 }

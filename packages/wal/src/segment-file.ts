@@ -1,16 +1,16 @@
 // The segment being appended to: its frames, and the zeros that may follow them (see preallocator.ts).
+//
+// A frozen file system blocks even a write into the page cache, so only the `…Sync` methods run on the event loop.
 
 import * as path from "node:path";
 import { SEGMENT_MODE, writeAll, writeAllSync } from "./file-system.ts";
-import type { FileHandle, FileSystem } from "./file-system.ts";
+import type { DurableWriter, FileHandle, FileSystem } from "./file-system.ts";
 import { UNFINISHED_SUFFIX } from "./segment.ts";
 import type { Segment } from "./segment.ts";
 import { isMissing } from "./system-error.ts";
 
-/**
- * Writes up to this size are synchronous (2 to 5 µs into the page cache). Larger ones use the thread pool.
- */
-const SYNC_WRITE_MAX_BYTES = 256 * 1024;
+/** The most unsynced bytes that a durable write repeats. They are commit indexes, of about 40 bytes each. */
+const REPEATED_MAX_BYTES = 4 * 1024;
 
 /**
  * Zeros are written a page at a time. Linux caches a larger write in one large page, and then counts all of it as written
@@ -24,20 +24,24 @@ const ZEROS = new Uint8Array(4 * 1024);
 export class SegmentFile {
   readonly segment: Segment;
   readonly #file: FileHandle;
+  readonly #durable: DurableWriter | null;
+  /** A copy of the frames after `#syncedBytes`, if they fit. */
+  readonly #unsynced = new Uint8Array(REPEATED_MAX_BYTES);
   /** The end of the last frame. */
   #sizeBytes: number;
   /** The end of the zeros. The file's size is the larger of this and `#sizeBytes`. */
   #zerosEnd = 0;
-  /** The end of the frames that this object has fsynced. It is at most `#sizeBytes`. */
-  #syncedBytes = 0;
+  /** The end of the frames that this object has made durable. It is at most `#sizeBytes`. */
+  #syncedBytes: number;
 
-  private constructor(segment: Segment, file: FileHandle, sizeBytes: number) {
+  private constructor(segment: Segment, file: FileHandle, durable: DurableWriter | null, sizeBytes: number) {
     this.segment = segment;
     this.#file = file;
-    this.#sizeBytes = sizeBytes;
+    this.#durable = durable;
+    this.#sizeBytes = this.#syncedBytes = sizeBytes;
   }
 
-  /** Opens a segment and truncates it to `sizeBytes`, which drops any zeros that etcd 3 preallocated. */
+  /** Opens a segment and durably truncates it to `sizeBytes`, which drops any zeros that etcd 3 preallocated. */
   static async open(
     directory: string,
     segment: Segment,
@@ -47,7 +51,8 @@ export class SegmentFile {
     const file = await fileSystem.open(path.join(directory, segment.name), "write", SEGMENT_MODE);
     try {
       await file.truncate(sizeBytes);
-      return new SegmentFile(segment, file, sizeBytes);
+      await file.datasync();
+      return new SegmentFile(segment, file, (await file.openDurable?.()) ?? null, sizeBytes);
     } catch (error) {
       await file.close();
       throw error;
@@ -72,15 +77,17 @@ export class SegmentFile {
       blank === null
         ? await recreateFile(fileSystem, unfinished)
         : await fileSystem.open(blank, "write", SEGMENT_MODE);
+    let durable: DurableWriter | null = null;
     try {
-      const segmentFile = new SegmentFile(segment, file, 0);
+      durable = (await file.openDurable?.()) ?? null;
+      const segmentFile = new SegmentFile(segment, file, durable, 0);
       await segmentFile.append(content);
       await segmentFile.datasync();
       await fileSystem.rename(unfinished, finished);
       await fileSystem.syncDirectory(directory);
       return segmentFile;
     } catch (error) {
-      await file.close();
+      await Promise.all([file.close(), durable?.close()]);
       // Remove the partial file, which wastes space on a full disk. Report the original error even if that
       // fails.
       await fileSystem.remove(unfinished).catch(() => undefined);
@@ -97,34 +104,60 @@ export class SegmentFile {
     return this.#syncedBytes === this.#sizeBytes;
   }
 
-  /** Whether zeros follow the last frame. */
-  get hasZeros(): boolean {
-    return this.#zerosEnd > this.#sizeBytes;
+  /** The number of zeros that follow the last frame. */
+  get zeroBytes(): number {
+    return Math.max(0, this.#zerosEnd - this.#sizeBytes);
+  }
+
+  /** Appends `bytes` without making them durable. They must not change until it resolves. */
+  async append(bytes: Uint8Array): Promise<void> {
+    await writeAll(this.#file, bytes, this.#sizeBytes);
+    this.#noteAppend(bytes);
+  }
+
+  /** Like `append`, but blocks the event loop. */
+  appendSync(bytes: Uint8Array): void {
+    writeAllSync(this.#file, bytes, this.#sizeBytes);
+    this.#noteAppend(bytes);
   }
 
   /**
-   * Appends `bytes` with one system call. Returns null if the write completed synchronously. Otherwise it
-   * returns a promise, and `bytes` must not change until that resolves.
+   * Like `append` and then `datasync`, but normally with one trip to the thread pool. An O_DSYNC write makes only its
+   * own range durable, so it starts with the unsynced frames.
    */
-  append(bytes: Uint8Array): Promise<void> | null {
-    if (bytes.length > SYNC_WRITE_MAX_BYTES) return this.#appendInPool(bytes);
-    writeAllSync(this.#file, bytes, this.#sizeBytes);
-    this.#sizeBytes += bytes.length;
-    return null;
+  async appendDurably(bytes: Uint8Array): Promise<void> {
+    const unsyncedBytes = this.#sizeBytes - this.#syncedBytes;
+    if (this.#durable !== null && unsyncedBytes <= REPEATED_MAX_BYTES) {
+      const sources = unsyncedBytes === 0 ? [bytes] : [this.#unsynced.subarray(0, unsyncedBytes), bytes];
+      // After a short write, the `append` below surfaces the error.
+      if ((await this.#durable.write(sources, this.#syncedBytes)) === unsyncedBytes + bytes.length) {
+        this.#syncedBytes = this.#sizeBytes += bytes.length;
+        return;
+      }
+    }
+    await this.append(bytes);
+    await this.datasync();
   }
 
-  /** Writes zeros after the last frame, up to the offset `end`. */
-  writeZerosUpTo(end: number): void {
+  /**
+   * Writes zeros after the last frame, up to the offset `end`. The pages are submitted together, because each would
+   * otherwise wait for an event-loop iteration.
+   */
+  async writeZerosUpTo(end: number): Promise<void> {
+    const writes: Promise<void>[] = [];
     for (let position = this.#sizeBytes; position < end; position = this.#zerosEnd) {
       const chunk = ZEROS.subarray(position % ZEROS.length).subarray(0, end - position);
-      writeAllSync(this.#file, chunk, position);
+      writes.push(writeAll(this.#file, chunk, position));
       this.#zerosEnd = position + chunk.length;
     }
+    // A failure closes the descriptor, so no write may still be queued then.
+    for (const result of await Promise.allSettled(writes))
+      if (result.status === "rejected") throw result.reason;
   }
 
   /** Truncates the file after its last frame. */
   async dropZeros(): Promise<void> {
-    if (this.hasZeros) await this.#file.truncate(this.#sizeBytes);
+    if (this.zeroBytes > 0) await this.#file.truncate(this.#sizeBytes);
     this.#zerosEnd = 0;
   }
 
@@ -139,12 +172,13 @@ export class SegmentFile {
     this.#syncedBytes = this.#sizeBytes;
   }
 
-  close(): Promise<void> {
-    return this.#file.close();
+  async close(): Promise<void> {
+    await Promise.all([this.#file.close(), this.#durable?.close()]);
   }
 
-  async #appendInPool(bytes: Uint8Array): Promise<void> {
-    await writeAll(this.#file, bytes, this.#sizeBytes);
+  #noteAppend(bytes: Uint8Array): void {
+    const offset = this.#sizeBytes - this.#syncedBytes;
+    if (offset + bytes.length <= REPEATED_MAX_BYTES) this.#unsynced.set(bytes, offset);
     this.#sizeBytes += bytes.length;
   }
 }

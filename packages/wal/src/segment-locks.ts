@@ -152,7 +152,7 @@ export class SegmentLocks {
   async #hasMandatoryLocks(): Promise<boolean> {
     const file = await this.#options.fileSystem.open(this.#blanks[0]!.path, "write", SEGMENT_MODE);
     try {
-      file.writeSync(new Uint8Array(1), 1, 0);
+      await file.write(new Uint8Array(1), 1, 0);
       await file.truncate(0);
       return false;
     } catch (error) {

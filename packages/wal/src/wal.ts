@@ -42,6 +42,9 @@ const NON_WAL_NAME = /^(?:\.(?!.*\.wal)|lost\+found$)/;
 
 const FIRST_SEGMENT = segmentAt(0, 0);
 
+/** Larger saves never run inline, because copying them into the page cache takes too long. */
+const INLINE_MAX_BYTES = 256 * 1024;
+
 /**
  * A WAL that is open for writing. Concurrent calls run in order, but at most one `save` may be in flight.
  *
@@ -64,6 +67,8 @@ export class Wal implements AsyncDisposable {
   readonly #syncs: FsyncTimer;
   readonly #preallocator: Preallocator;
   #isSaving = false;
+  /** Cancels the flush of the latest deferred save. */
+  #cancelFlush: (() => void) | null = null;
   #closing: Promise<void> | null = null;
 
   private constructor(
@@ -194,8 +199,8 @@ export class Wal implements AsyncDisposable {
   }
 
   /**
-   * Appends `entries` and then `hardState`, if any, with one write. If `sync` is true, one fdatasync makes
-   * them durable before the promise resolves.
+   * Appends `entries` and then `hardState`, if any, with one write. If `sync` is true, they are durable when
+   * the promise resolves. The event loop does not wait for the disk unless `options.mayBlock` allows it.
    *
    * `entries` must be consecutive and may overwrite uncommitted entries. Do not modify the arguments until
    * the promise resolves.
@@ -213,9 +218,10 @@ export class Wal implements AsyncDisposable {
     // `isLone` is the old name of `mayBlock`. A wrapper may set just one of them to false, so either disables
     // blocking.
     const mayBlock = (options.mayBlock ?? options.isLone) === true && options.isLone !== false;
-    const shouldWait = sync && this.#syncs.shouldWait(mayBlock);
+    const shouldWait = sync ? this.#syncs.shouldWait(mayBlock) : this.#syncs.followsInline();
     try {
-      const save = (): Promise<void> | null => this.#save(hardState, entries, sync, shouldWait);
+      const save = (): Promise<void> | null =>
+        this.#save(hardState, entries, sync, shouldWait, options.flushLater);
       await this.#operations.run(() => this.#startSyncMarkers()?.then(() => save() ?? undefined) ?? save());
     } finally {
       this.#isSaving = false;
@@ -231,8 +237,7 @@ export class Wal implements AsyncDisposable {
       const writer = this.#writerOrThrow();
       if (writer.format >= format) return;
       writer.beginWrite().putFormat(format);
-      await writer.file.append(writer.encoder.take());
-      await this.#syncs.run(writer.file);
+      await this.#syncs.run(writer.file, writer.encoder.take());
       writer.format = format;
     });
   }
@@ -242,8 +247,7 @@ export class Wal implements AsyncDisposable {
     return this.#operations.run(async () => {
       const writer = this.#writerOrThrow();
       writer.beginWrite().putSnapshotPosition(at);
-      await writer.file.append(writer.encoder.take());
-      await this.#syncs.run(writer.file);
+      await this.#syncs.run(writer.file, writer.encoder.take());
       writer.noteSnapshot(at.index);
     });
   }
@@ -341,16 +345,16 @@ export class Wal implements AsyncDisposable {
       return null;
     assert(writer.file.isSynced, "opening the WAL and raising its format end with an fsync");
     writer.hasSyncMarkers = true;
-    const written = writer.file.append(writer.beginWrite().take());
-    return Promise.resolve(written).then(() => this.#syncs.run(writer.file));
+    return this.#syncs.run(writer.file, writer.beginWrite().take());
   }
 
-  /** Returns null if it did not have to wait, as for a new commit index or an inline fsync. */
+  /** Returns null if it did not have to wait, as for an inline fsync or a deferred save. */
   #save(
     hardState: HardState | null,
     entries: readonly Entry[],
     sync: boolean,
     shouldWait: boolean,
+    flushLater?: SaveOptions["flushLater"],
   ): Promise<void> | null {
     const writer = this.#writerOrThrow();
     writer.checkSave(hardState, entries);
@@ -360,20 +364,44 @@ export class Wal implements AsyncDisposable {
       sync || entries.length === 0 || !writer.hasSyncMarkers,
       "entries are fsynced before the next write",
     );
+    // Only one save is deferred at a time, so that later ones cannot postpone its flush.
+    const isDeferred = flushLater !== undefined && !sync && writer.encoder.isEmpty;
     const encoder = writer.beginWrite();
     for (let i = 0; i < entries.length; i++) encoder.putEntry(entries[i]!);
     if (hasState) encoder.putState(hardState);
 
-    const bytes = encoder.take();
-    const { file } = writer;
-    const written = file.append(bytes);
-    if (sync && writer.hasSyncMarkers) this.#preallocator.afterWrite(file, bytes.length);
-    let saved = written;
-    if (sync && written !== null) saved = written.then(() => this.#syncs.run(file));
-    else if (sync && shouldWait) this.#syncs.runInline(file);
-    else if (sync) saved = this.#syncs.run(file);
+    this.#cancelFlush?.();
+    this.#cancelFlush = isDeferred ? flushLater(this.#flush) : null;
+    if (isDeferred) {
+      writer.noteSave(hardState, entries);
+      return null;
+    }
+    const saved = this.#write(writer, encoder.take(), sync, shouldWait);
     if (saved === null) return this.#finishSave(writer, hardState, entries);
     return saved.then(() => this.#finishSave(writer, hardState, entries) ?? undefined);
+  }
+
+  /** Writes a deferred save. If that fails, the queue rejects the next operation with the error. */
+  readonly #flush = (): void => {
+    this.#operations.run(() => this.#writerOrThrow().flush()).catch(() => undefined);
+  };
+
+  /** Returns null if it has written inline. */
+  #write(writer: WalWriter, bytes: Uint8Array, sync: boolean, shouldWait: boolean): Promise<void> | null {
+    const { file } = writer;
+    const zerosEnd =
+      sync && writer.hasSyncMarkers ? this.#preallocator.zerosEndAfter(file, bytes.length) : null;
+    if (zerosEnd !== null) {
+      return file
+        .append(bytes)
+        .then(() => file.writeZerosUpTo(zerosEnd))
+        .then(() => this.#syncs.run(file));
+    }
+    if (!shouldWait || bytes.length > INLINE_MAX_BYTES)
+      return sync ? this.#syncs.run(file, bytes) : file.append(bytes);
+    if (sync) this.#syncs.runInline(file, bytes);
+    else file.appendSync(bytes);
+    return null;
   }
 
   #finishSave(
@@ -389,7 +417,7 @@ export class Wal implements AsyncDisposable {
   /** Fsyncs the current segment and starts the next one. */
   async #cut(writer: WalWriter): Promise<void> {
     const { file } = writer;
-    assert(!file.hasZeros, "the zeros end within the segment's size");
+    assert(file.zeroBytes === 0, "the zeros end within the segment's size");
     await this.#syncs.run(file);
     const segment = segmentAt(file.segment.sequence + 1, writer.lastIndex + 1);
     const header = writer.takeSegmentHeader();
@@ -416,6 +444,7 @@ export class Wal implements AsyncDisposable {
 
   async #close(): Promise<void> {
     const isHealthy = await this.#operations.close();
+    this.#cancelFlush?.();
     try {
       if (this.#writer !== null) await (isHealthy ? this.#writer.close() : this.#writer.file.close());
     } catch (cause) {

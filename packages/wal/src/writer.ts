@@ -41,10 +41,11 @@ export class WalWriter {
     this.#lastTerm = last.term;
   }
 
-  /** Returns the encoder for the next write, which already holds a sync marker if one is due. */
+  /** Returns the encoder for the next write, which already holds a deferred save, or a sync marker if one is due. */
   beginWrite(): Encoder {
     const { encoder, file } = this;
-    if (this.hasSyncMarkers && file.isSynced) encoder.putSyncMarker(this.format, file.sizeBytes);
+    if (this.hasSyncMarkers && file.isSynced && encoder.isEmpty)
+      encoder.putSyncMarker(this.format, file.sizeBytes);
     return encoder;
   }
 
@@ -106,9 +107,15 @@ export class WalWriter {
     this.#lastTerm = 0; // the replaced entry may have had a higher term
   }
 
+  /** Writes a deferred save, unless another write has included it. */
+  async flush(): Promise<void> {
+    if (!this.encoder.isEmpty) await this.file.append(this.encoder.take());
+  }
+
   /** Fsyncs, writes the clean-shutdown marker and closes the file. Do not call this after a failure. */
   async close(): Promise<void> {
     const { file } = this;
+    await this.flush();
     await file.dropZeros();
     await file.datasync();
     if (this.hardState.term > 0) {

@@ -139,6 +139,16 @@ export class SimDisk {
       datasyncSync: () => {
         if (this.#survives(process)) file.datasyncSync();
       },
+      // One operation, with an fsync's latency. A crash can still separate its write from its fsync.
+      openDurable: async () => {
+        const durable = await file.openDurable!();
+        const writeDurably = async (sources: readonly Uint8Array[], position: number): Promise<number> => {
+          const bytes = Buffer.concat(sources);
+          const written = this.#survives(process) ? write(bytes, bytes.length, position) : 0;
+          return this.#later(process, true, () => durable.write([bytes.subarray(0, written)], position));
+        };
+        return { write: writeDurably, close: () => durable.close() };
+      },
       close: () => file.close(),
     };
   }

@@ -12,6 +12,7 @@ import type { QuotaTable } from "../memory/quota-table.ts";
 import { ConfChangeProposer } from "../propose/conf-change-proposer.ts";
 import { IdGenerator } from "../propose/id-generator.ts";
 import { Proposals } from "../propose/proposals.ts";
+import { DeferredCommits } from "./disk/deferred-commits.ts";
 import { TimedSaves } from "./disk/disk-stall.ts";
 import { FormatGuard } from "./disk/format-guard.ts";
 import { InlineFsyncPolicy } from "./disk/inline-fsync.ts";
@@ -39,11 +40,12 @@ export function wrapStorage(
 ): { readonly disk: TimedSaves; readonly formatGuard: FormatGuard } {
   const now = (): number => clock.now();
   const { storage } = started;
+  const commits = new DeferredCommits(clock, () => later.node().appliedConfState.voters.length > 1);
   const formatGuard = new FormatGuard({
     storage: {
       save: (batch) =>
         batch.snapshot === null
-          ? storage.save(batch)
+          ? storage.save(commits.prepare(batch))
           : divergence.logId.saveBeforeSnapshot(batch.snapshot).then(() => storage.save(batch)),
       saveSnapshot: (snapshot) => storage.saveSnapshot(snapshot),
       raiseFormat: (format) => storage.raiseFormat(format),

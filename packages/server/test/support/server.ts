@@ -56,7 +56,8 @@ export class StoppableDisk {
     return {
       read: (target, position) => handle.read(target, position),
       writeSync: (source, length, position) => handle.writeSync(source, length, position),
-      write: (source, length, position) => handle.write(source, length, position),
+      // Without the thread pool and O_DSYNC, a save reaches `datasync` within one iteration, which `idle` relies on.
+      write: async (source, length, position) => handle.writeSync(source, length, position),
       truncate: (sizeBytes) => handle.truncate(sizeBytes),
       close: () => handle.close(),
       datasyncSync: () => {

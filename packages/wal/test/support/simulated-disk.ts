@@ -60,6 +60,8 @@ export class SimulatedDisk implements FileSystem {
   /** The requested length of each write. */
   readonly writes: number[] = [];
   datasyncCount = 0;
+  /** The number of writes that blocked the calling thread. */
+  blockingWriteCount = 0;
 
   /** Makes only the `nth` later call of an operation fail. */
   failOnce(broken: DiskOperation, nth = 1): void {
@@ -207,12 +209,32 @@ export class SimulatedDisk implements FileSystem {
       const written = Buffer.concat([file.durable], from);
       file.durable = Buffer.concat([written, file.bytes.subarray(from)]);
     };
+    // As with O_DSYNC, only the written range becomes durable. Faults see a "write" and then a "datasync".
+    const writeDurably = async (sources: readonly Uint8Array[], start: number): Promise<number> => {
+      const source = Buffer.concat(sources);
+      const end = start + writeSync(source, source.length, start);
+      const others = file.unsynced.filter(
+        ({ position, bytes }) => position < start || position + bytes.length > end,
+      );
+      const before = file.durable;
+      sync("datasync");
+      if (others.length === 0) return end - start;
+      file.durable = Buffer.concat([before], Math.max(before.length, end));
+      file.bytes.copy(file.durable, start, start, end);
+      file.unsynced = others;
+      file.changedFrom = Math.min(...others.map(({ position }) => position));
+      return end - start;
+    };
     return {
+      openDurable: async () => ({ write: writeDurably, close: async () => {} }),
       read: async (target, position) => {
         this.beforeOperation("read", name);
         return file.bytes.copy(target, 0, position);
       },
-      writeSync,
+      writeSync: (source, length, position) => {
+        this.blockingWriteCount++;
+        return writeSync(source, length, position);
+      },
       write: async (source, length, position) => writeSync(source, length, position),
       truncate: async (sizeBytes) => {
         this.beforeOperation("truncate", name);

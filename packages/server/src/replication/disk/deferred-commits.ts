@@ -1,0 +1,42 @@
+// Lets a busy member write a commit index together with its next entries. With a single writer, every other save is
+// only a commit index, and its trip to the thread pool would cost three members 6% of their throughput.
+//
+// A commit index is never fsynced, and after a crash the member learns it again from a quorum. A single member does not
+// defer, because it would gain little.
+
+import type { SaveBatch } from "@kv/raft/node";
+import type { SaveOptions } from "@kv/wal";
+import type { Clock } from "../../runtime/clock.ts";
+
+/** How long a commit index waits for the next save. */
+const DEFER_MS = 10;
+
+/** A longer gap between saves ends a busy period. */
+const PAUSE_MS = 100;
+
+/** The number of saves without such a gap that makes a member busy. After a short burst, deferring would gain little. */
+const BUSY_AFTER = 100;
+
+/** Decides which saves the WAL may defer. */
+export class DeferredCommits {
+  readonly #clock: Pick<Clock, "now" | "after">;
+  readonly #hasPeers: () => boolean;
+  #lastSaveMs = Number.NEGATIVE_INFINITY;
+  #busyCount = 0;
+
+  constructor(clock: Pick<Clock, "now" | "after">, hasPeers: () => boolean) {
+    this.#clock = clock;
+    this.#hasPeers = hasPeers;
+  }
+
+  /** Registers a save, and returns the batch to pass to the storage. */
+  prepare(batch: SaveBatch): SaveBatch & SaveOptions {
+    const nowMs = this.#clock.now();
+    this.#busyCount = nowMs - this.#lastSaveMs <= PAUSE_MS ? this.#busyCount + 1 : 0;
+    this.#lastSaveMs = nowMs;
+    if (batch.mustSync || this.#busyCount < BUSY_AFTER || !this.#hasPeers()) return batch;
+    return { ...batch, flushLater: this.#flushLater };
+  }
+
+  readonly #flushLater = (flush: () => void): (() => void) => this.#clock.after(DEFER_MS, flush);
+}
