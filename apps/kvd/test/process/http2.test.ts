@@ -170,6 +170,38 @@ function startTraefik({ address, dir, url, ca }: Setup): ServerProcess {
   return new ServerProcess(flags, { command: ["traefik"] });
 }
 
+test.runIf(hasOpenssl && isInstalled("haproxy", ["-v"]))(
+  "large requests and responses on one connection of HAProxy do not deadlock",
+  async () => {
+    const { member, url, ca } = await startPreferring();
+    const host = nextHost();
+    const address = `${host}:${(await freePorts(host, 1))[0]}`;
+    const front = `https://${address}`;
+    await using _ = startHaproxy({ address, dir: member.dir, url, ca });
+    await until(
+      "HAProxy",
+      async () => (await send(front, "GET /version")).fields[":status"] === 200 || null,
+      SLOW,
+    );
+    const session = connect(front, { rejectUnauthorized: false, maxSessionMemory: 100 }).on(
+      "error",
+      () => undefined,
+    );
+    onTestFinished(() => session.destroy());
+    const form = `value=${"x".repeat(1_000_000)}`;
+    const put = async () => {
+      const stream = session.request({ ":method": "PUT", ":path": "/v2/keys/large", ...FORM });
+      return JSON.parse(await text(stream.end(form))).node.value.length;
+    };
+    await put();
+
+    // Each response contains the value, and arrives while other requests are being sent.
+    const lengths = await Promise.all(Array.from({ length: 8 }, async () => [await put(), await put()]));
+
+    expect(new Set(lengths.flat())).toEqual(new Set([1_000_000]));
+  },
+);
+
 for (const [name, start, isPresent] of [
   ["HAProxy", startHaproxy, isInstalled("haproxy", ["-v"])],
   ["Traefik", startTraefik, isInstalled("traefik", ["version"])],

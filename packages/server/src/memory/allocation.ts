@@ -106,7 +106,7 @@ export const CACHE_SIZES: Readonly<Record<Cache, number>> = {
  * The bounds that a test checks for `ledgerOf`, in multiples of the process's memory, with a heap limit of half that
  * memory. `lasting` bounds the runtime and the stored data, and `sum` bounds all rows.
  */
-export const OVERCOMMITMENT = { lasting: 0.9, sum: 2.7 } as const;
+export const OVERCOMMITMENT = { lasting: 0.9, sum: 2.8 } as const;
 
 /** The fraction of the heap that the store leaves which gRPC connections may take. */
 const CONNECTIONS_HEAP_RATIO = 0.5;
@@ -208,8 +208,9 @@ interface Pool {
 /** Returns the pools that all listeners and members of a process share. */
 export function processPools(
   limits: ProcessLimits,
-): Readonly<Record<"uploads" | "backlog" | "streams", Pool>> {
+): Readonly<Record<"uploads" | "backlog" | "streams" | "input", Pool>> {
   const sizeBytes = budgetBytes(limits, "clustered");
+  const inputBytes = Math.min((limits.residentBytes - BASE_RESIDENT_BYTES) / 5, 4 * limits.heapBytes);
   return {
     // Large request bodies. The pool is small, because each takes `UPLOAD_COPIES` times its size.
     uploads: poolOf(sizeBytes / 10, UPLOAD_FAIR_RATIOS.reserve, UPLOAD_FAIR_RATIOS.share),
@@ -218,6 +219,8 @@ export function processPools(
     backlog: poolOf(Math.max(16 * MIB, sizeBytes / 4), 1 / 2, 1 / 8),
     // HTTP/2 streams. The minimum is 2,048 of them.
     streams: poolOf(Math.max(32 * MIB, sizeBytes / 2), 1 / 4, 1 / 16),
+    // HTTP/2 input that waits for its turn. Its buffers are off the heap, apart from 1/64 for their objects.
+    input: poolOf(Math.max(16 * MIB, inputBytes), 1 / 8, 1 / 32),
   };
 }
 
@@ -235,7 +238,7 @@ export function ledgerOf(
 } {
   const stored = allocate(budgetBytes(limits, mode));
   const storeBytes = stored.keysBytes + stored.historyBytes;
-  const { uploads, backlog, streams } = processPools(limits);
+  const { uploads, backlog, streams, input } = processPools(limits);
   const spareBytes = retainedLimitBytes(limits, storeBytes);
   const lasting = { runtime: BASE_RESIDENT_BYTES, ...stored };
   const transient = {
@@ -246,6 +249,7 @@ export function ledgerOf(
     bodyBacklog: backlog.limit + backlog.reserve,
     headBacklog: backlog.limit + backlog.reserve,
     streams: streams.limit + streams.reserve,
+    streamInput: input.limit + input.reserve,
     storeFromLeader: mode === "clustered" ? storeBytes : 0,
     unsavedEntries: mode === "clustered" ? unsavedLimitBytes(limits) : 0,
     staleSnapshotData: spareBytes,

@@ -15,6 +15,7 @@ import { silentLogger } from "./silent-logger.ts";
 import type { Listener, ListenOptions } from "../../../src/http/engine/engine.ts";
 import { kvEngineWith } from "../../../src/http/engine/kv/kv.ts";
 import { grpcTransport } from "../../../src/http/engine/http2/http2-connection.ts";
+import { inputBudget } from "../../../src/http/engine/http2/input-budget.ts";
 import { streamBudget } from "../../../src/http/engine/http2/limits.ts";
 
 interface TestListener {
@@ -42,7 +43,9 @@ export async function listen(
   onTestFinished(async () => {
     for (const session of sessions) session.destroy();
     await listener.close();
-    await until(() => expect([streamBudget.total, uploadBacklog.total]).toEqual([0, 0]));
+    await until(() =>
+      expect([streamBudget.total, uploadBacklog.total, inputBudget.total]).toEqual([0, 0, 0]),
+    );
   });
   const dial = (dialOptions: Parameters<typeof connect>[1] = {}): ClientHttp2Session => {
     const session = connect(listener.url, dialOptions).on("error", () => undefined);

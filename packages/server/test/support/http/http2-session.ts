@@ -2,10 +2,10 @@
 
 import * as fc from "fast-check";
 import { FrameReader } from "../../../src/http/engine/http2/protocol/frame-reader.ts";
-import { Flag, FrameType, NO_BYTES } from "../../../src/http/engine/http2/protocol/frames.ts";
+import { Flag, FrameType } from "../../../src/http/engine/http2/protocol/frames.ts";
 import { encodeHeaders } from "../../../src/http/engine/http2/protocol/hpack.ts";
 import { Session } from "../../../src/http/engine/http2/protocol/session.ts";
-import { windowsFor } from "../../../src/http/engine/http2/known-clients.ts";
+import { WINDOWS } from "../../../src/http/engine/http2/limits.ts";
 import type { Stream } from "../../../src/http/engine/http2/protocol/stream.ts";
 
 type Bytes = Uint8Array | readonly number[];
@@ -121,7 +121,7 @@ export class TestSession {
         onWritten: () => undefined,
         onEnd: () => void (this.isEnded = true),
       },
-      windowsFor(NO_BYTES),
+      WINDOWS,
     );
     this.send().sent.length = 0;
   }

@@ -5,6 +5,7 @@ import { expect, onTestFinished, TestRunner, vi } from "vitest";
 import type { Server } from "../../../src/api/server-api.ts";
 import { EtcdServer } from "../../../src/member/etcd-server.ts";
 import { AdmissionGate } from "../../../src/memory/admission-gate.ts";
+import { inputBudget } from "../../../src/http/engine/http2/input-budget.ts";
 import { uploadBacklog } from "../../../src/memory/upload-budget.ts";
 import { ReaderBudget } from "../../../src/http/call/reader-budget.ts";
 import { clientHandler, type ClientHandlerDeps } from "../../../src/http/client-handler.ts";
@@ -69,12 +70,12 @@ function trackReservations(): Census {
     readers.mockRestore();
     gate.mockRestore();
   });
-  const uploadBytes = uploadBacklog.total; // the backlog belongs to the process
+  const uploadBytes = uploadBacklog.total + inputBudget.total; // the budgets belong to the process
   return () => ({
     readerReservations: reservations.size,
     gateReservations: gate.mock.calls.filter(([id], at) =>
       (gate.mock.contexts[at] as AdmissionGate).isReserved(id),
     ).length,
-    uploadBytes: Math.max(0, uploadBacklog.total - uploadBytes),
+    uploadBytes: Math.max(0, uploadBacklog.total + inputBudget.total - uploadBytes),
   });
 }

@@ -20,7 +20,16 @@ import {
   until,
 } from "../../../../test/support/http/grpc-listener.ts";
 import { responseShareBytes } from "./call-queues.ts";
-import { BACKLOG, CONCURRENT_STREAMS, STREAM_COST, streamBudget, WINDOWS } from "./limits.ts";
+import {
+  BACKLOG,
+  CONCURRENT_STREAMS,
+  NARROW_STALL_MS,
+  STREAM_COST,
+  streamBudget,
+  WIDE_INPUT_BYTES,
+  WINDOWS,
+} from "./limits.ts";
+import { inputBudget } from "./input-budget.ts";
 import { GrpcCode } from "./grpc-status.ts";
 import type { StreamRequest } from "./stream-request.ts";
 
@@ -33,8 +42,12 @@ function take(budget: typeof streamBudget, sizeBytes: number): Disposable {
   return { [Symbol.dispose]: () => budget.add("127.0.0.1", -sizeBytes) };
 }
 
-function takeBoth(streamBytes: number, backlogBytes: number): Disposable {
-  const taken = [take(streamBudget, streamBytes), take(uploadBacklog, backlogBytes)];
+function takeAll(streamBytes: number, backlogBytes: number, inputBytes: number): Disposable {
+  const taken = [
+    take(streamBudget, streamBytes),
+    take(uploadBacklog, backlogBytes),
+    take(inputBudget, inputBytes),
+  ];
   return { [Symbol.dispose]: () => taken.forEach((one) => one[Symbol.dispose]()) };
 }
 
@@ -66,23 +79,28 @@ test.each([
   ["grpc-java", { enablePush: false, maxConcurrentStreams: 0, initialWindowSize: 2 ** 20 }],
   ["gRPC's C core", { customSettings: { 0xfe03: 1 } }],
   ["HAProxy", { enablePush: false, maxConcurrentStreams: 100 }],
-])("announces the same high limit on streams to %s", async (_name, settings) => {
-  const [{ maxConcurrentStreams }] = await once((await listen(echo)).dial({ settings }), "remoteSettings");
+])("announces the same windows and the same high limit on streams to %s", async (_name, settings) => {
+  const [{ maxConcurrentStreams, initialWindowSize }] = await once(
+    (await listen(echo)).dial({ settings }),
+    "remoteSettings",
+  );
 
   expect(maxConcurrentStreams).toBe(Math.min(65_536, CONCURRENT_STREAMS));
   expect(maxConcurrentStreams).toBeGreaterThan(1_900);
+  expect(initialWindowSize).toBe(WINDOWS.streamBytes);
 });
 
 test.each([1, 20_000, 200_000])(
   "serves other calls and streams while 500 calls of %i bytes wait for their results or for memory",
   async (sizeBytes) => {
     const { session, state, release } = await blocking();
-    using _ = takeBoth(POOLS.streams.limit - 3 * MB, BACKLOG.stepwiseBytes);
+    using _ = takeAll(POOLS.streams.limit - 3 * MB, BACKLOG.stepwiseBytes, WIDE_INPUT_BYTES);
     const blocked = burst(session, 500, "/blocked", message(sizeBytes));
-    await until(() => expect(session.remoteSettings.initialWindowSize).toBe(WINDOWS.narrowBytes));
+    await until(() => expect(state.readCount).toBeGreaterThan(0));
 
     expect((await unary(session, "/unary", message(7_000))).body).toHaveLength(7_005);
     expect((await unary(session, "/stream", message(300_000))).body).toHaveLength(300_005);
+    expect(session.remoteSettings.initialWindowSize).toBe(WINDOWS.narrowBytes);
     expect(state.startedCount * STREAM_COST.residentBytes).toBeLessThan(1.5 * MB);
     release();
     expect(await statusesOf(blocked)).toEqual(new Set(["0"]));
@@ -107,7 +125,7 @@ test.each([
   const { session, dial, state, release } = await blocking();
   const blocked = [];
   {
-    using _ = take(uploadBacklog, takenBytes);
+    using _ = takeAll(0, takenBytes, WIDE_INPUT_BYTES);
     blocked.push(...burst(session, 30, "/blocked", message(100_000)));
     await until(() => expect(state.readCount).toBe(count));
     expect((await unary(dial(), "/unary", message(MB))).body).toHaveLength(MB + 5);
@@ -134,7 +152,7 @@ test.each([1, 20_000])(
       return ok(null);
     });
     const session = dial();
-    using _ = takeBoth(POOLS.streams.limit - 3 * MB, BACKLOG.stepwiseBytes);
+    using _ = takeAll(POOLS.streams.limit - 3 * MB, BACKLOG.stepwiseBytes, WIDE_INPUT_BYTES);
 
     const waiters = burst(session, 140, "/lock", message(sizeBytes));
     const last = unary(session, "/lock", message(sizeBytes), { token: "last" });
@@ -187,6 +205,7 @@ test.each([
     using _ = take(budget, takenBytes);
     const results = burst(session, 12, "/blocked", message(100_000));
     await until(() => expect(state.readCount).toBe(count));
+    await roundTrip(session);
 
     const closed = listener.close();
 
@@ -199,6 +218,91 @@ test.each([
     await closed;
   },
 );
+
+test("reads the requests of waiting calls while the input budget has space", async () => {
+  const { session, state, release } = await blocking();
+  using _ = takeAll(POOLS.streams.limit - 300_000, BACKLOG.stepwiseBytes, 0);
+
+  const blocked = burst(session, 12, "/blocked", message(MB));
+
+  await until(() => expect(inputBudget.total).toBeGreaterThan(10.9 * MB));
+  expect(state.readCount).toBeLessThanOrEqual(1);
+  release();
+  expect(await statusesOf(blocked)).toEqual(new Set(["0"]));
+});
+
+test("widens all connections if a running call stalls, but not while calls wait for their results", async () => {
+  const { session, dial, clock, state, release } = await blocking();
+  const other = dial();
+  using _ = takeAll(0, BACKLOG.stepwiseBytes, WIDE_INPUT_BYTES);
+  const windowsLater = async () => {
+    for (let i = 0; i < 4; i++) {
+      clock.advance(NARROW_STALL_MS);
+      await Promise.all([session, other].map(roundTrip));
+    }
+    return [session, other].map(({ remoteSettings }) => remoteSettings.initialWindowSize);
+  };
+  const blocked = burst(session, 3, "/blocked", message(MB));
+  await unary(other, "/unary", message(100_000));
+  await until(() => expect(state.readCount).toBe(1));
+  await roundTrip(session);
+  expect(await windowsLater()).toEqual([WINDOWS.narrowBytes, WINDOWS.narrowBytes]);
+
+  const stalled = call(other, "/unary");
+  stalled.stream.write(message(MB).subarray(0, 100));
+  await roundTrip(other);
+
+  expect(await windowsLater()).toEqual([WINDOWS.streamBytes, WINDOWS.streamBytes]);
+  stalled.stream.destroy();
+  release();
+  expect(await statusesOf(blocked)).toEqual(new Set(["0"]));
+});
+
+const clientSettings = fc.record(
+  {
+    enablePush: fc.boolean(),
+    maxConcurrentStreams: fc.constantFrom(0, 1, 100, 2 ** 31 - 1),
+    initialWindowSize: fc.constantFrom(100, 65_535, 65_536, 2 ** 24),
+  },
+  { requiredKeys: [] },
+);
+
+test("with any client settings, a burst that exceeds the free memory waits and succeeds", async () => {
+  let released = withResolvers<void>();
+  const { dial } = await listen(async (request) => {
+    await request.body(2 * MB);
+    await released.promise;
+    return ok(null);
+  });
+  const clients = fc.array(clientSettings, { minLength: 1, maxLength: 2 });
+  const sizes = fc.integer({ min: 30_000, max: 1.5 * MB });
+
+  const property = fc.asyncProperty(clients, sizes, async (all, sizeBytes) => {
+    const sessions = all.map((settings) => dial({ settings, maxSessionMemory: 1_000 }));
+    await Promise.all(sessions.map(roundTrip));
+    // A client can use its connection's window before it learns that its streams are narrow.
+    const freeBytes = all.length * (2 * WINDOWS.connectionBytes + 4 * MB);
+    using _ = takeAll(0, BACKLOG.stepwiseBytes, POOLS.input.limit - freeBytes);
+    const body = message(sizeBytes);
+
+    const results = sessions.flatMap((one) =>
+      burst(one, Math.ceil((2 * freeBytes) / all.length / sizeBytes), "/unary", body),
+    );
+
+    // No call finishes until the clients have sent all that their windows allow.
+    for (const session of sessions)
+      for (let sentBytes = -Infinity; session.socket.bytesWritten - sentBytes > 1_000;) {
+        sentBytes = session.socket.bytesWritten;
+        await roundTrip(session);
+      }
+    released.resolve();
+
+    expect(await statusesOf(results)).toEqual(new Set(["0"]));
+    released = withResolvers();
+    for (const session of sessions) session.destroy();
+  });
+  await fc.assert(property, { numRuns: sampled(10) });
+});
 
 const group = fc.record({
   connection: fc.nat(2),
@@ -225,9 +329,10 @@ test("any mix of bursts and cancellations arrives whole, stays within the backlo
     fc.array(group, { maxLength: 8 }),
     freeStreamBytes,
     backlogBytes,
-    async (groups, freeBytes, takenBytes) => {
+    fc.constantFrom(0, WIDE_INPUT_BYTES - 200_000),
+    async (groups, freeBytes, takenBytes, inputBytes) => {
       {
-        using _ = takeBoth(POOLS.streams.limit - freeBytes, takenBytes);
+        using _ = takeAll(POOLS.streams.limit - freeBytes, takenBytes, inputBytes);
         const checks = groups.flatMap(({ connection, count, sizeBytes, kind, isCancelled }) =>
           Array.from({ length: count }, async (_item, at) => {
             const body = message(sizeBytes);
@@ -245,7 +350,12 @@ test("any mix of bursts and cancellations arrives whole, stays within the backlo
         await Promise.all(checks);
       }
       await until(() =>
-        expect([streamBudget.total, uploadBacklog.total, responseShareBytes()]).toEqual([0, 0, Infinity]),
+        expect([streamBudget.total, uploadBacklog.total, inputBudget.total, responseShareBytes()]).toEqual([
+          0,
+          0,
+          0,
+          Infinity,
+        ]),
       );
     },
   );

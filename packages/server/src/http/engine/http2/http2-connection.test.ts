@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { constants } from "node:http2";
 import { setImmediate } from "node:timers/promises";
 import { ListenerClosingError, type HttpRequest } from "@kv/rafthttp/http";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { withResolvers } from "../../../runtime/with-resolvers.ts";
 import { withCors } from "../../middleware/cors.ts";
 import { withBrowserChecks } from "../../middleware/origin-checks.ts";
@@ -18,6 +18,8 @@ import {
 import { RawConnection } from "../../../../test/support/http/raw-connection.ts";
 import { GOAWAY_GRACE_MS } from "../limits.ts";
 import { grpcTransport } from "./http2-connection.ts";
+import { inputBudget } from "./input-budget.ts";
+import { WIDE_INPUT_BYTES, WINDOWS } from "./limits.ts";
 import { isGrpcCall } from "./stream-request.ts";
 
 test.each([0, 10, 70_000, 2_000_000])("serves a unary call of %i bytes with trailers", async (size) => {
@@ -135,17 +137,18 @@ test("pulls a response no faster than the client reads it", async () => {
   expect((await result()).body.length).toBe(100 * 40_005);
 });
 
-test("reads a request no faster than the handler does", async () => {
+test("if input is short, reads only the connection's window ahead of the handler", async () => {
   const started = withResolvers<void>();
   const { dial } = await listen((request) => started.promise.then(() => echo(request)));
-  const session = dial();
-  const { stream, result } = call(session, "/unary");
-  stream.end(message(1_000_000));
+  inputBudget.add("other", WIDE_INPUT_BYTES);
+  onTestFinished(() => inputBudget.add("other", -WIDE_INPUT_BYTES));
+  const session = dial({ maxSessionMemory: 100 });
+  const results = [1, 2, 3].map(() => unary(session, "/unary", message(3_000_000)));
   for (let i = 0; i < 20; i++) await roundTrip(session);
 
-  expect(session.socket.bytesWritten).toBeLessThan(200_000);
+  expect(session.socket.bytesWritten).toBeLessThan(WINDOWS.connectionBytes + 200_000);
   started.resolve();
-  expect((await result()).body.length).toBe(1_000_005);
+  for (const { body } of await Promise.all(results)) expect(body.length).toBe(3_000_005);
 });
 
 test("drain sends GOAWAY and lets a call finish", async () => {

@@ -7,7 +7,6 @@
 import { randomBytes } from "node:crypto";
 import type { Socket } from "node:net";
 import type { HttpResponse } from "@kv/rafthttp/http";
-import { uploadBacklog } from "../../../memory/upload-budget.ts";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
 import { withResolvers } from "../../../runtime/with-resolvers.ts";
 import { TaskQueue, type Task } from "../../../scheduling/scheduler.ts";
@@ -16,22 +15,24 @@ import { EXPECTATION_FAILED, OVERLOADED, SERVER_OPTIONS } from "../error-pages.t
 import type { Expiring } from "../kv/deadlines.ts";
 import type { Http2Server, Http2Transport } from "../kv/http2-preface.ts";
 import type { ConnectionContext } from "../kv/kv-connection.ts";
-import { HEAD_SIZE_MAX_BYTES, HEAD_TIME_MAX_MS, LINGER_MS } from "../limits.ts";
+import { BODY_STEP_BYTES, HEAD_SIZE_MAX_BYTES, HEAD_TIME_MAX_MS, LINGER_MS } from "../limits.ts";
 import { parseTarget } from "../target.ts";
 import type { CallMetrics } from "./call-metrics.ts";
 import { CallQueues } from "./call-queues.ts";
 import { GRPC_TYPE, codeIn, GrpcCode, grpcFailure, headerBlockOf } from "./grpc-status.ts";
-import { isGateway, windowsFor } from "./known-clients.ts";
+import { isInputShort, resolveStall } from "./input-budget.ts";
+import { isGateway } from "./known-clients.ts";
 import {
-  BACKLOG,
   CONCURRENT_STREAMS,
   FLUSH_MAX_MS,
   FREE_STREAMS,
+  NARROW_STALL_MS,
   SESSION_COST,
   STREAM_COST,
   streamBudget,
   UPSTREAM_BYTES,
   WAITING_CALL_BYTES,
+  WINDOWS,
 } from "./limits.ts";
 import { MemoryQueue } from "./memory-queue.ts";
 import { plainBlockOf } from "./plain-response.ts";
@@ -61,7 +62,7 @@ export function grpcTransport(
 ): Http2Transport {
   return {
     accepts: (settings) => !isGateway(settings) || servesV3(),
-    open: (socket, context, settings) => new Http2Connection(socket, context, settings, metrics),
+    open: (socket, context) => new Http2Connection(socket, context, metrics),
   };
 }
 
@@ -85,8 +86,12 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   /** The size of the calls that the connection limit covers, in units of `STREAM_COST`, and its maximum so far. */
   #freeUnits = 0;
   #chargedUnits = 0;
-  /** Set from the moment that a call waits or the upload backlog is short until neither holds. */
-  #isNarrow = false;
+  /** Invariant: it is set while `calls` has a waiting call. */
+  #hasWaitingCalls = false;
+  /** Invariant: it has a deadline while the session is narrow. */
+  readonly #stallCheck: Expiring = { expire: () => this.#checkStall() };
+  /** The socket's `bytesRead` when that deadline was set. */
+  #checkedBytes = 0;
   #isQueued = false;
   #isPaused = false;
   /** What the deadline is for. At the first the client gets a ping, and at the others it is disconnected. */
@@ -94,15 +99,16 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   #pingPayload: Buffer | null = null;
   #drained: PromiseWithResolvers<void> | null = null;
 
-  constructor(socket: Socket, context: ConnectionContext, settings: Buffer, metrics: CallMetrics) {
+  constructor(socket: Socket, context: ConnectionContext, metrics: CallMetrics) {
     this.socket = socket;
     this.context = context;
     this.metrics = metrics;
-    this.#session = new Session(socket, context.batcher, this, windowsFor(settings), CONCURRENT_STREAMS);
+    this.#session = new Session(socket, context.batcher, this, WINDOWS, CONCURRENT_STREAMS);
     this.writer = this.#session.writer;
     socket.once("close", () => {
       this.#session.end();
       context.deadlines.clear(this);
+      context.deadlines.clear(this.#stallCheck);
     });
     context.limit?.charge(socket, SESSION_COST);
   }
@@ -170,7 +176,7 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
       return this.#reject(stream, isGrpc, this.overloaded(stream, isGrpc));
     this.#callCount++;
     const exchange = new StreamExchange(stream, target, { isGrpc, method, isWaiting, costBytes }, this);
-    if (isWaiting) this.narrow();
+    if (isWaiting) this.#hasWaitingCalls = true;
     else this.#opened.push(exchange);
   }
 
@@ -184,7 +190,9 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   }
 
   narrow(): void {
-    this.#session.setNarrow((this.#isNarrow = true));
+    if (this.#session.isNarrow) return;
+    this.#session.setNarrow(true);
+    this.#awaitProgress();
   }
 
   onInput(input: StreamInput): void {
@@ -234,11 +242,31 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
     stream.end(headerBlockOf(response.headers));
   }
 
-  /** Starts the calls for which there is memory again, and widens the streams once the burst is over. */
+  /** Starts the calls for which there is memory again, and widens the streams once a quarter of the input is gone. */
   #advanceQueues(): void {
-    const hasUploads = this.uploads.advance();
-    if (!this.#isNarrow || this.calls.advance() || hasUploads) return;
-    if (uploadBacklog.total <= BACKLOG.eagerBytes) this.#session.setNarrow((this.#isNarrow = false));
+    this.uploads.advance();
+    if (this.#hasWaitingCalls) this.#hasWaitingCalls = this.calls.advance();
+    if (this.#session.isNarrow && !isInputShort(0.75)) this.#session.setNarrow(false);
+  }
+
+  #awaitProgress(): void {
+    this.#checkedBytes = this.socket.bytesRead;
+    this.context.deadlines.set(this.#stallCheck, NARROW_STALL_MS);
+  }
+
+  /** Resolves a stall, and widens the streams if other connections have made space. */
+  #checkStall(): void {
+    const session = this.#session;
+    if (!session.isNarrow) return;
+    const isStalled =
+      !session.hasInput &&
+      this.socket.bytesRead - this.#checkedBytes < BODY_STEP_BYTES &&
+      [...session.streams].some(
+        ([, { listener }]) => listener instanceof StreamExchange && listener.input.isDue,
+      );
+    if (isStalled) resolveStall();
+    this.#advanceQueues();
+    if (session.isNarrow) this.#awaitProgress();
   }
 
   /** Queues the connection if it has work, and pauses the socket while input waits. */

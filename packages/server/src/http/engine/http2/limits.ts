@@ -2,9 +2,8 @@
 // deadlines are those of HTTP/1.1, in ../limits.ts.
 
 import { processPools, readerLimitBytes } from "../../../memory/allocation.ts";
-import { FairShare } from "../../../memory/fair-share.ts";
+import { FairShare, type FairShareLimits } from "../../../memory/fair-share.ts";
 import { processLimits } from "../../../memory/process-limits.ts";
-import { DEFAULT_WINDOW_BYTES } from "./protocol/frames.ts";
 import type { Windows } from "./protocol/settings.ts";
 
 /** The resident memory and the heap of a connection without streams. See docs/reference/resource-limits.md. */
@@ -32,15 +31,30 @@ export const CONCURRENT_STREAMS: number = Math.floor(
   POOLS.streams.limit / (STREAM_COST.residentBytes + 1_024),
 );
 
+/** The limits of `inputBudget`. */
+export const INPUT_POOL: FairShareLimits = POOLS.input;
+
 /**
- * A message of up to 64 KiB needs no round trip, unless a burst has narrowed the connection's streams. Until the client
- * learns of that, it can send the connection's window, and the upload backlog has space for 64 of those.
+ * Above this total in `inputBudget`, a connection that adds to it narrows its streams. The rest of the budget holds the
+ * connection windows, which clients can use until they learn of that. The maximum holds 100 of the largest gRPC
+ * messages, which is what HAProxy lets one client send concurrently.
  */
+export const WIDE_INPUT_BYTES: number = Math.min(
+  POOLS.input.limit / 4,
+  processLimits().heapBytes / 4,
+  2 ** 28,
+);
+
+/** The windows of every client. */
 export const WINDOWS: Windows = {
-  streamBytes: DEFAULT_WINDOW_BYTES,
+  streamBytes: 2 ** 24, // above the largest request
   narrowBytes: 512,
   connectionBytes: Math.min(2 ** 22, Math.floor(POOLS.backlog.limit / 64)),
+  duplexBytes: Math.floor(Math.min(WIDE_INPUT_BYTES, POOLS.input.limit / 8)),
 };
+
+/** A narrow connection has stalled if it delivers under `BODY_STEP_BYTES` in this time while a handler waits for input. */
+export const NARROW_STALL_MS = 500;
 
 /** A connection may always run this many calls of each method. It exceeds `FREE_STREAMS`, so a free call never waits. */
 const UNQUEUED_CALLS = 8;
@@ -52,13 +66,17 @@ export function mayStartCall(runningCount: number, activeCount: number): boolean
   return runningCount < UNQUEUED_CALLS || 2 * activeCount * STREAM_COST.residentBytes < freeBytes;
 }
 
-/** The rules for the upload backlog, whose total decides how a message of 8 KiB or more arrives. */
-export const BACKLOG: Readonly<Record<"eagerBytes" | "stepwiseBytes" | "stepwiseCount", number>> = {
-  /** Up to this total, a client may send a whole message at once. Above it, the streams of its connection narrow. */
+/** The rules for the upload backlog, whose total decides when a handler gets a message of 8 KiB or more. */
+export const BACKLOG: Readonly<
+  Record<"eagerBytes" | "stepwiseBytes" | "stepwiseCount" | "wideBytes", number>
+> = {
+  /** Up to this total, a message is reserved whole, and its client may send all of it at once. */
   eagerBytes: POOLS.backlog.limit / 4,
-  /** Up to this total, a connection may send `stepwiseCount` messages, each a window at a time. Above it, only one. */
+  /** Up to this total, a connection may run `stepwiseCount` messages that are not reserved whole. Above it, only one. */
   stepwiseBytes: POOLS.backlog.limit / 2,
   stepwiseCount: 8,
+  /** Above this total, connections narrow as if the input budget were short. Many small frames can cause that. */
+  wideBytes: POOLS.backlog.limit * 0.75,
 };
 
 /** A whole response up to this size is part of `STREAM_COST`. The reader budget counts larger ones. */

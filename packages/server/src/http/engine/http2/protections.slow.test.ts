@@ -3,7 +3,7 @@ import { connect, constants, type ClientHttp2Session } from "node:http2";
 import { setImmediate } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import type { HttpHandler, HttpRequest } from "@kv/rafthttp/http";
-import { expect, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { rejectionReasonOf } from "../../../errors/rejection.ts";
 import { uploadBacklog, uploadBudget } from "../../../memory/upload-budget.ts";
 import { setVerifiedUser } from "../../../runtime/client-identity.ts";
@@ -23,6 +23,7 @@ import { BODY_STEP_MS, HEAD_TIME_MAX_MS } from "../limits.ts";
 import { listenNode } from "../node/node.ts";
 import { GrpcCode, grpcFailure } from "./grpc-status.ts";
 import { grpcTransport } from "./http2-connection.ts";
+import { inputBudget } from "./input-budget.ts";
 import {
   call,
   echo,
@@ -40,6 +41,7 @@ import {
   SESSION_COST,
   STREAM_COST,
   streamBudget,
+  WIDE_INPUT_BYTES,
 } from "./limits.ts";
 import { isGrpcCall } from "./stream-request.ts";
 
@@ -236,9 +238,16 @@ const consume: HttpHandler = async ({ chunks }) => {
   return ok(null);
 };
 
+/** Adds enough input to narrow a connection while the input budget is short. */
+async function narrow(session: ClientHttp2Session): Promise<void> {
+  await roundTrip(session);
+  await unary(session, "/stream", message(30_000));
+}
+
 test("counts a streamed message until it is complete, and rejects one that does not fit", async () => {
   const session = (await listen(consume)).dial();
-  using _ = fill(uploadBacklog, "127.0.0.1", 300_000);
+  using _ = fill(inputBudget, "127.0.0.1", 300_000);
+  await narrow(session);
 
   const many = Buffer.concat(Array.from({ length: 30 }, () => message(50_000)));
   expect((await unary(session, "/stream", many)).status).toBe("0");
@@ -274,10 +283,10 @@ test("counts the input that arrives together with the headers", async () => {
   await using connection = await RawConnection.open(listener.url);
   const data = frame(DATA, 0, 1, "x".repeat(7_000)); // one is free, but two are not
   await sendAll(connection, START + frame(HEADERS, END_HEADERS, 1, CALL) + data);
-  const firstBytes = uploadBacklog.total;
+  const firstBytes = inputBudget.total;
 
   await sendAll(connection, data);
-  const secondBytes = uploadBacklog.total;
+  const secondBytes = inputBudget.total;
   finished.resolve();
 
   expect(firstBytes).toBe(0);
@@ -501,7 +510,7 @@ test("the node engine logs that it cannot serve v3", async () => {
   expect(warn).toHaveBeenCalledWith("the v3 API needs --http-engine=kv", expect.anything());
 });
 
-test("keeps its flow control while a handler reads more slowly than the client sends", async () => {
+test("if input is short, a client sends no faster than its handler reads", async () => {
   const sizes: number[] = [];
   const { dial } = await listen(async (request) => {
     for await (const chunk of request.chunks) {
@@ -511,6 +520,8 @@ test("keeps its flow control while a handler reads more slowly than the client s
     return ok(null);
   });
   const session = dial();
+  using _ = fill(inputBudget, "other", WIDE_INPUT_BYTES);
+  await narrow(session);
 
   const body = Buffer.concat(Array.from({ length: 2_000 }, () => message(1_000)));
   expect((await unary(session, "/stream", body)).status).toBe("0");
@@ -550,12 +561,15 @@ test("keeps the connection of a client that cancels thousands of calls", async (
 });
 
 const largeCall = (id: number) => frame(HEADERS, END_HEADERS, id, CALL) + frame(DATA, 0, id, "\0\0\x10\0\0");
-const wideWindow = (id: number) => frame(WINDOW_UPDATE, 0, id, "\0\x10\0\x05");
+/** The start of a WINDOW_UPDATE of about 1 MiB. */
+const wideWindow = (id: number) => frame(WINDOW_UPDATE, 0, id, "\0\x10\0\0").slice(0, -2);
 
-test("opens the window for a whole message only while the upload backlog is nearly empty", async () => {
+test("opens a narrow window for a whole message only while the upload backlog is nearly empty", async () => {
   const { listener } = await listen(echo);
   await using connection = await RawConnection.open(listener.url);
 
+  inputBudget.add("other", WIDE_INPUT_BYTES);
+  onTestFinished(() => inputBudget.add("other", -WIDE_INPUT_BYTES));
   await sendAll(connection, START + largeCall(1));
   expect(uploadBacklog.total).toBeGreaterThan(1_000_000);
   using _ = fill(uploadBacklog, "other", 5_000_000);
@@ -624,26 +638,4 @@ test("keeps a quiet connection open after the reply to its ping", async () => {
   connection.send(frame(HEADERS, END_HEADERS, 1, CALL) + frame(DATA, END_STREAM, 1, "served"));
 
   expect(await connection.until("served")).toContain("served");
-});
-
-const largestCall = (id: number) =>
-  frame(HEADERS, END_HEADERS, id, CALL) +
-  frame(DATA, 0, id, "x".repeat(16_384)).repeat(128) +
-  frame(DATA, END_STREAM, id, "x");
-
-test("reads a proxy's large requests without any window update, which it may be unable to read", async () => {
-  const sizes: number[] = [];
-  const { listener } = await listen(
-    async (request) => (sizes.push((await request.body(3_000_000)).length), ok(null)),
-  );
-  await using connection = await RawConnection.open(listener.url);
-  const haproxy = frame(SETTINGS, 0, 0, "\0\x02\0\0\0\0\0\x03\0\0\0\x64");
-
-  await sendAll(connection, PREFACE + haproxy);
-  expect(connection.received).toContain("\0\x04\0\x40\0\0");
-  expect(connection.received).toContain(frame(WINDOW_UPDATE, 0, 0, "\x3f\xff\0\x01"));
-  connection.pause();
-  connection.send([1, 3, 5].map(largestCall).join(""));
-
-  await until(() => expect(sizes).toEqual([2_097_153, 2_097_153, 2_097_153]));
 });

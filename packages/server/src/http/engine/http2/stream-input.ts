@@ -2,8 +2,9 @@
 // is read like the message of a unary call, with Content-Length in place of the prefix. Hot path.
 //
 // HTTP/2's flow control limits the unread bytes of a stream, but neither the number of streams that have some nor the
-// number of buffers that hold them. So each chunk counts in the upload backlog until its message is complete.
-// A unary message of 8 KiB or more gets its window only once the backlog has space for it, so a burst waits in its client.
+// number of buffers that hold them. So each chunk counts until its message is complete: its bytes in the input budget, and
+// its object in the upload backlog. The handler gets a unary message of 8 KiB or more only once the backlog has space for
+// it. If the input budget is short, the connection narrows, and the rest of a burst waits in its client.
 
 import { HttpBodyError, type HttpRequest } from "@kv/rafthttp/http";
 import { rejection } from "../../../errors/rejection.ts";
@@ -13,6 +14,7 @@ import type { Expiring } from "../kv/deadlines.ts";
 import type { ConnectionContext } from "../kv/kv-connection.ts";
 import { BODY_STEP_BYTES, BODY_STEP_MS, BUDGETED_BODY_BYTES } from "../limits.ts";
 import { LARGE_BODY_BYTES } from "../upload.ts";
+import { inputBudget, isInputShort } from "./input-budget.ts";
 import { BACKLOG, WINDOWS } from "./limits.ts";
 import type { MemoryQueue, Waiter } from "./memory-queue.ts";
 import { Http2Code } from "./protocol/frames.ts";
@@ -31,6 +33,9 @@ const FREE_INPUT_BYTES = BUDGETED_BODY_BYTES + 8 * CHUNK_OVERHEAD_BYTES;
 /** `WAITING_CALL_BYTES` covers this much. */
 const WAITING_INPUT_BYTES = WINDOWS.narrowBytes + CHUNK_OVERHEAD_BYTES;
 
+/** A running message yields this many chunks at a time. The others stay counted while its reader waits. */
+const STEP_CHUNKS = 4;
+
 const CONTINUE = encodeHeaders([[":status", "100"]]);
 
 /** The connection of a request. */
@@ -38,14 +43,14 @@ export interface InputOwner {
   readonly context: ConnectionContext;
   /** The unary messages of 8 KiB or more, until their calls have a response. */
   readonly uploads: MemoryQueue;
-  /** Keeps new streams from sending more than a narrow window before they have memory. */
+  /** Keeps streams from sending more than a narrow window until their handler reads. */
   narrow(): void;
   /** Asks for a call of `settle` after the current slice of input. */
   onInput(input: StreamInput): void;
 }
 
 /**
- * The request body of one stream. The stream is reset if the input stalls. If the input does not fit into the backlog,
+ * The request body of one stream. The stream is reset if the input stalls. If the input does not fit into memory,
  * the handler gets an error, so that it responds with a status.
  */
 export class StreamInput implements Expiring, Waiter {
@@ -68,13 +73,17 @@ export class StreamInput implements Expiring, Waiter {
   /** The cost of the chunks that have not been read, and of all chunks that are still needed. */
   #unreadBytes = 0;
   #heldBytes = 0;
-  /** The part of `#heldBytes` that the call's cost covers, and the rest, which counts in the backlog. */
+  /** The number of chunks in `#heldBytes`. */
+  #heldCount = 0;
+  /** Invariant: the call's cost covers `#freeBytes` of `#heldBytes`, and `#backlogBytes` plus `#inputBytes` is the rest. */
   #freeBytes: number = FREE_INPUT_BYTES;
-  #countedBytes = 0;
+  #backlogBytes = 0;
+  #inputBytes = 0;
   #caller = "";
   /** The state of a unary message in `uploads`. A small one stays `unqueued`. */
   #upload: "unqueued" | "waiting" | "running" = "unqueued";
-  /** The bytes of a unary message that the handler has read. */
+  /** The bytes of a unary message that have arrived, and that the handler has read. */
+  #receivedBytes = 0;
   #takenBytes = 0;
   /** What a unary message holds apart from its unread chunks: `#takenBytes`, or its reservation once it runs. */
   #messageBytes = 0;
@@ -98,6 +107,11 @@ export class StreamInput implements Expiring, Waiter {
     return this.#upload === "waiting";
   }
 
+  /** Whether the handler waits for the rest of a message. */
+  get isDue(): boolean {
+    return this.#hasDeadline && this.#wake !== null;
+  }
+
   /** Notes whether the call has started. Until then, its cost covers less input. */
   setStarted(isStarted: boolean): void {
     this.#freeBytes = isStarted ? FREE_INPUT_BYTES : WAITING_INPUT_BYTES;
@@ -110,6 +124,7 @@ export class StreamInput implements Expiring, Waiter {
     if (chunk !== null) {
       this.#chunks.push(chunk);
       this.#freshCount++;
+      this.#receivedBytes += chunk.length;
     }
     if (this.#isSettled) this.#owner.onInput(this);
     this.#isSettled = false;
@@ -129,6 +144,7 @@ export class StreamInput implements Expiring, Waiter {
       }
       for (const chunk of fresh) this.#chunks.push(chunk);
       this.#unreadBytes += costBytes;
+      this.#heldCount += fresh.length;
       this.#hold(this.#heldBytes + costBytes);
     }
     this.#wake?.();
@@ -139,9 +155,9 @@ export class StreamInput implements Expiring, Waiter {
     if (!this.#stream.isInputEnded || this.#isClosed) return null;
     const sizeBytes = sizeOf(this.#chunks);
     if (sizeBytes > limitBytes || sizeBytes >= LARGE_BODY_BYTES) return null;
-    const addedBytes = sizeBytes > FREE_INPUT_BYTES ? sizeBytes - this.#heldBytes : 0;
-    if (addedBytes > 0 && !uploadBacklog.allows(clientIdentity(this.#request), addedBytes)) return null;
-    this.#hold(sizeBytes);
+    if (sizeBytes > FREE_INPUT_BYTES && uploadBacklog.total + sizeBytes > BACKLOG.eagerBytes) return null;
+    this.#heldCount = 0;
+    this.#hold((this.#messageBytes = sizeBytes));
     this.#freshCount = 0;
     this.#isRead = true;
     return joined(this.#chunks.splice(0));
@@ -161,8 +177,9 @@ export class StreamInput implements Expiring, Waiter {
       if (this.#isClosed) throw this.#failure ?? new HttpBodyError("aborted", "the stream has closed");
       if (this.#upload === "waiting") await this.#untilInput(false);
       else if (this.#chunks.length > 0) {
-        if (isUnary) yield* this.#takeUnary();
-        else yield this.#takeMessages();
+        if (!isUnary) yield this.#takeMessages();
+        else if (this.#upload === "unqueued" && this.#peekSize() >= BUDGETED_BODY_BYTES) this.#queueUpload();
+        else yield* this.#takeUnary();
       } else if (this.#stream.isInputEnded) return this.#onRead(isUnary);
       else {
         // The narrow window is enough for the start of a unary message, which decides whether it must wait.
@@ -174,10 +191,12 @@ export class StreamInput implements Expiring, Waiter {
 
   fits(runningCount: number): boolean {
     if (runningCount === 0 || this.#fitsWhole) return true;
+    // With a wide window, the message arrives while it waits. A reader that starts early would only hold memory longer.
+    if (!this.#stream.isInputEnded && !this.#stream.isNarrow) return false;
     return runningCount < BACKLOG.stepwiseCount && uploadBacklog.total <= BACKLOG.stepwiseBytes;
   }
 
-  /** Reserves the whole message if it fits, which saves a round trip per 64 KiB, or else its start. */
+  /** Reserves the whole message if it fits, which saves a narrow stream a round trip per 64 KiB, or else its start. */
   start(): void {
     const isWhole = this.#fitsWhole;
     const sizeBytes = isWhole ? this.#expectedBytes : Math.min(this.#expectedBytes, LARGE_BODY_BYTES);
@@ -185,7 +204,7 @@ export class StreamInput implements Expiring, Waiter {
     this.#upload = "running";
     this.#messageBytes += missingBytes;
     this.#hold(this.#heldBytes + missingBytes);
-    if (isWhole && !this.#isClosed) this.#stream.openWhole(missingBytes);
+    if (isWhole && !this.#isClosed) this.#stream.openWhole(sizeBytes - this.#receivedBytes);
     this.#wake?.();
   }
 
@@ -206,7 +225,7 @@ export class StreamInput implements Expiring, Waiter {
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#chunks.length = this.#freshCount = 0;
+    this.#chunks.length = this.#freshCount = this.#heldCount = 0;
     this.#hold(0);
     this.#clearDeadline();
     if (this.#upload !== "unqueued") this.#owner.uploads.leave(this);
@@ -216,10 +235,11 @@ export class StreamInput implements Expiring, Waiter {
 
   /** The size of a unary message. One of unknown length counts as large once it has filled a narrow window. */
   get #expectedBytes(): number {
-    if (this.#stream.isInputEnded && this.#chunks.length === 0) return this.#messageBytes;
-    if (this.#isGrpc) return Math.max(this.#messageBytes, PREFIX_BYTES + this.#missingBytes);
-    const unknownBytes = this.#messageBytes < WINDOWS.narrowBytes ? 0 : LARGE_BODY_BYTES;
-    return Number(this.#request.header("content-length") ?? unknownBytes);
+    const sizeBytes = this.#receivedBytes;
+    if (this.#stream.isInputEnded) return sizeBytes;
+    if (this.#isGrpc) return Math.max(sizeBytes, this.#hasLength ? PREFIX_BYTES + this.#missingBytes : 0);
+    const unknownBytes = sizeBytes < WINDOWS.narrowBytes ? 0 : LARGE_BODY_BYTES;
+    return Math.max(sizeBytes, Number(this.#request.header("content-length") ?? unknownBytes));
   }
 
   /** Whether the start of a unary message has been read, and has a length. */
@@ -232,9 +252,14 @@ export class StreamInput implements Expiring, Waiter {
     return uploadBacklog.total + Math.max(0, this.#expectedBytes - this.#messageBytes) <= BACKLOG.eagerBytes;
   }
 
+  /** Returns `#expectedBytes` without taking a chunk. Call it once for each chunk of an incomplete prefix. */
+  #peekSize(): number {
+    if (this.#isGrpc) for (const chunk of this.#chunks) this.#readPrefix(chunk, 0);
+    return this.#expectedBytes;
+  }
+
   #takeUnary(): Buffer[] {
-    const chunks = this.#take();
-    if (this.#isGrpc) for (const chunk of chunks) this.#readPrefix(chunk, 0);
+    const chunks = this.#take(this.#upload === "running" ? STEP_CHUNKS : Infinity);
     const sizeBytes = sizeOf(chunks);
     this.#takenBytes += sizeBytes;
     if (this.#upload === "running") {
@@ -242,16 +267,13 @@ export class StreamInput implements Expiring, Waiter {
       const excessBytes = Math.max(0, Math.min(this.#takenBytes, LARGE_BODY_BYTES) - this.#messageBytes);
       this.#messageBytes += excessBytes;
       this.#hold(this.#heldBytes - sizeBytes + excessBytes);
-    } else {
-      this.#messageBytes = this.#takenBytes;
-      if (this.#expectedBytes >= BUDGETED_BODY_BYTES) this.#queueUpload();
-    }
+    } else this.#messageBytes = this.#takenBytes;
     return chunks;
   }
 
   #queueUpload(): void {
     const { uploads } = this.#owner;
-    if (this.#stream.isInputEnded || !this.#stream.canWait || this.fits(uploads.runningCount)) {
+    if (this.fits(uploads.runningCount)) {
       uploads.run();
       return this.start();
     }
@@ -263,20 +285,24 @@ export class StreamInput implements Expiring, Waiter {
   #onRead(isUnary: boolean): void {
     this.#clearDeadline();
     this.#isRead = isUnary;
-    if (isUnary) this.#hold(this.#messageBytes);
+    if (!isUnary) return;
+    this.#heldCount = 0;
+    this.#hold(this.#messageBytes);
   }
 
   #takeMessages(): Buffer {
     const readBytes = this.#unreadBytes;
-    const chunk = joined(this.#take());
+    const chunk = joined(this.#take(Infinity));
+    this.#unreadBytes = 0;
     this.#stream.refillWindow();
-    if (this.#endsMessage(chunk)) this.#hold(this.#prefixBytes === 0 ? 0 : readBytes);
+    if (!this.#endsMessage(chunk)) return chunk;
+    this.#heldCount = 0;
+    this.#hold(this.#prefixBytes === 0 ? 0 : readBytes);
     return chunk;
   }
 
-  #take(): Buffer[] {
-    const chunks = this.#chunks.splice(0);
-    this.#unreadBytes = 0;
+  #take(count: number): Buffer[] {
+    const chunks = this.#chunks.splice(0, count);
     this.#stepBytes += sizeOf(chunks);
     return chunks;
   }
@@ -300,15 +326,21 @@ export class StreamInput implements Expiring, Waiter {
   }
 
   #hold(sizeBytes: number): void {
-    const addedBytes = Math.max(0, sizeBytes - this.#freeBytes) - this.#countedBytes;
+    const heapBytes = Math.min(sizeBytes, this.#messageBytes + this.#heldCount * CHUNK_OVERHEAD_BYTES);
+    const backlogBytes = Math.max(0, heapBytes - this.#freeBytes);
+    const addedBacklog = backlogBytes - this.#backlogBytes;
+    const addedInput = Math.max(0, sizeBytes - this.#freeBytes) - backlogBytes - this.#inputBytes;
     this.#heldBytes = sizeBytes;
-    if (addedBytes === 0) return;
-    if (this.#countedBytes === 0) this.#caller = clientIdentity(this.#request);
-    this.#countedBytes += addedBytes;
-    uploadBacklog.add(this.#caller, addedBytes);
-    if (addedBytes < 0) return;
-    if (uploadBacklog.total > BACKLOG.eagerBytes) this.#owner.narrow();
-    if (uploadBacklog.allows(this.#caller, 0)) return;
+    if (addedBacklog === 0 && addedInput === 0) return;
+    if (this.#backlogBytes + this.#inputBytes === 0) this.#caller = clientIdentity(this.#request);
+    this.#backlogBytes += addedBacklog;
+    this.#inputBytes += addedInput;
+    uploadBacklog.add(this.#caller, addedBacklog);
+    inputBudget.add(this.#caller, addedInput);
+    if (addedBacklog + addedInput <= 0) return;
+    if (isInputShort(1)) this.#owner.narrow();
+    const fitsBacklog = addedBacklog <= 0 || uploadBacklog.allows(this.#caller, 0);
+    if (fitsBacklog && (addedInput <= 0 || inputBudget.allows(this.#caller, 0))) return;
     this.#failure = rejection("overloaded", "too many uploads are in progress; retry later");
     this.close();
   }

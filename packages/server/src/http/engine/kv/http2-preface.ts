@@ -25,7 +25,7 @@ export interface Http2Transport {
   readonly isPreferred?: (() => boolean) | undefined;
   /** Whether the handler may open a connection for each request, which the stream budget then counts. Default: false. */
   readonly isForwarding?: boolean;
-  open(socket: Socket, context: ConnectionContext, settings: Buffer): Http2Server;
+  open(socket: Socket, context: ConnectionContext): Http2Server;
 }
 
 /** The server side of one HTTP/2 connection. */

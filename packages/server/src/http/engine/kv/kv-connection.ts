@@ -379,7 +379,7 @@ export class KvConnection implements BodyOwner, Expiring, ConnectionState {
     if (this.#isHeld) return deadlines.set(this, HEAD_TIME_MAX_MS);
     this.#input.clear();
     this.#releaseHead();
-    this.#grpc = this.#http2 = http2.open(this.#socket, this.#context, settings);
+    this.#grpc = this.#http2 = http2.open(this.#socket, this.#context);
     this.#socket.resume();
     this.#http2.read(bytes.subarray(PREFACE.length));
     if (this.#context.isLeaving) void this.#http2.drain();

@@ -15,6 +15,9 @@ export const STREAMS_MAX = 65_536;
 /** Received DATA is returned to the connection's window in steps of this size, or of a quarter of a smaller window. */
 export const WINDOW_STEP_BYTES = 1_048_576;
 
+/** A response above this size is large. HAProxy 2.6 buffers a smaller one, and keeps reading its connection. */
+export const SMALL_RESPONSE_BYTES = 8_192;
+
 /**
  * The allowance for frames that do no work, such as PING, SETTINGS, RST_STREAM and empty DATA. Each stream and each
  * DATA frame adds `earned` to it without a limit, so a client may cancel every call that it has made.

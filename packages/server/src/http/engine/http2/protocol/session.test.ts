@@ -42,10 +42,10 @@ test.each<[string, Buffer[], string]>([
   ["DATA on an idle stream", [data(1, 1)], "GOAWAY 1"],
   ["DATA after the request", [headers(1, EndStream), data(1, 1)], "RST 1: 5"],
   ["DATA after the client's reset", [headers(1), reset(1), data(1, 1)], "RST 1: 5"],
-  ["DATA beyond the window", [headers(1), repeated(data(1, 16_384), 4)], "RST 1: 3"],
+  ["DATA beyond the window", [headers(1), repeated(data(1, 16_384), 1_025)], "RST 1: 3"],
   [
     "padding beyond the window",
-    [headers(1), repeated(data(1, 16_383), 4), frame(Data, Padded, 1, [2, 0, 0, 0])],
+    [headers(1), repeated(data(1, 16_384), 1_023), data(1, 16_381), frame(Data, Padded, 1, [2, 0, 0, 0])],
     "RST 1: 3",
   ],
   ["padding beyond the frame", [headers(1), frame(Data, Padded, 1, [1])], "GOAWAY 1"],
@@ -218,6 +218,7 @@ test.each([
 ])("lends a large message its part of the connection's window until it %s", (_name, end) => {
   const client = new TestSession().send(headers(1), headers(3));
   client.streams.get(3)!.close(8);
+  client.session.setNarrow(true);
   client.streams.get(1)!.openWhole(2_000_000);
   expect(grantedTo(client.send(), 1)).toBeGreaterThanOrEqual(2_000_000);
   expect(grantedTo(client, 0)).toBe(2_000_000);
@@ -244,12 +245,18 @@ test("narrowing spares the streams that are being read, and accepts data that wa
     streamBytes,
     narrowBytes,
   ]);
-  expect([1, 3, 5].map((id) => narrowBytes + grantedTo(client, id))).toEqual([
-    streamBytes,
-    streamBytes,
-    narrowBytes,
-  ]);
+  expect([1, 3, 5].map((id) => narrowBytes + grantedTo(client, id))).toEqual([65_535, 65_535, narrowBytes]);
   expect(client.errors).toEqual([]);
+});
+
+test("widens the connection's window once, ahead of the first large response", () => {
+  const client = new TestSession().send(headers(1), headers(3));
+  for (const id of [1, 3]) client.streams.get(id)!.write(Buffer.alloc(limits.SMALL_RESPONSE_BYTES));
+
+  for (const id of [1, 3]) client.streams.get(id)!.write(Buffer.alloc(1));
+
+  expect(client.send().sent.map(({ type }) => type)).toEqual([Data, Data, WindowUpdate, Data, Data]);
+  expect(grantedTo(client, 0)).toBe(client.session.windows.duplexBytes);
 });
 
 const frozenTime = () => vi.spyOn(performance, "now").mockReturnValue(0);
@@ -397,9 +404,9 @@ test("replies to grpc-go's bandwidth ping after a large response, or after a del
   client.streams.get(1)!.respond(OK);
   expect(client.send().sent.map(({ type }) => type)).toEqual([Headers]);
   client.streams.get(1)!.write(Buffer.alloc(16_384));
-  expect(client.send().sent.map(({ type }) => type)).toEqual([Headers, Data, Ping]);
+  expect(client.send().sent.map(({ type }) => type)).toEqual([Headers, WindowUpdate, Data, Ping]);
 
   client.send(probe);
-  await vi.waitFor(() => expect(client.send().sent).toHaveLength(4), { timeout: 20_000 });
-  expect(client.sent[3]).toEqual({ type: Ping, flags: Ack, id: 0, payload: probe.subarray(9) });
+  await vi.waitFor(() => expect(client.send().sent).toHaveLength(5), { timeout: 20_000 });
+  expect(client.sent[4]).toEqual({ type: Ping, flags: Ack, id: 0, payload: probe.subarray(9) });
 });

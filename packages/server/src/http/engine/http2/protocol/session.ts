@@ -58,6 +58,8 @@ export class Session implements StreamHost {
   #hasWiderWindows = false;
   /** What the connection's window lacks. It is negative while the client still has a loan that has ended. */
   #owedBytes = 0;
+  /** Invariant: the client gets `duplexBytes` once, ahead of every DATA frame that makes a response large. */
+  #isDuplex = false;
   #lastId = 0;
   /** Frames of streams up to this ID may have been sent before the client saw our RST_STREAM. */
   #lastResetId = 0;
@@ -134,12 +136,12 @@ export class Session implements StreamHost {
   }
 
   /**
-   * Changes the initial window of all streams, except those that have called `refillWindow`. The wide window is still
-   * enforced, because the client learns of the change only after a round trip.
+   * Changes the initial window of all streams. Those that have called `refillWindow` stay open. The wide window is
+   * still enforced, because the client learns of the change only after a round trip.
    */
   setNarrow(isNarrow: boolean): void {
     const { streamBytes, narrowBytes } = this.windows;
-    if (isNarrow === this.isNarrow || narrowBytes === streamBytes || this.#isEnded) return;
+    if (isNarrow === this.isNarrow || this.#isEnded) return;
     this.isNarrow = isNarrow;
     this.#allowedFrames++; // for the client's acknowledgement
     const setting = [Setting.InitialWindowSize, isNarrow ? narrowBytes : streamBytes] as const;
@@ -152,6 +154,11 @@ export class Session implements StreamHost {
     if (this.#owedBytes < Math.min(limits.WINDOW_STEP_BYTES, this.windows.connectionBytes / 4)) return;
     this.writer.word(FrameType.WindowUpdate, 0, this.#owedBytes);
     this.#owedBytes = 0;
+  }
+
+  onLargeResponse(): void {
+    if (!this.#isDuplex) this.writer.word(FrameType.WindowUpdate, 0, this.windows.duplexBytes);
+    this.#isDuplex = true;
   }
 
   /**

@@ -9,6 +9,11 @@ export interface Windows {
   /** Replaces `streamBytes` while the session is narrow. */
   readonly narrowBytes: number;
   readonly connectionBytes: number;
+  /**
+   * Added to `connectionBytes` before the first large response. A proxy may read neither the rest of that response nor
+   * any later WINDOW_UPDATE until it has sent its pending requests.
+   */
+  readonly duplexBytes: number;
 }
 
 /** Returns the payload of the server's first SETTINGS frame. */

@@ -1,8 +1,17 @@
 // One HTTP/2 stream: its state, and flow control in both directions.
 
 import type { FrameWriter } from "./frame-writer.ts";
-import { Flag, FrameType, Http2Code, INT31_MAX, NO_BYTES, PAYLOAD_MAX_BYTES } from "./frames.ts";
+import {
+  DEFAULT_WINDOW_BYTES,
+  Flag,
+  FrameType,
+  Http2Code,
+  INT31_MAX,
+  NO_BYTES,
+  PAYLOAD_MAX_BYTES,
+} from "./frames.ts";
 import type { HeaderList } from "./header-list.ts";
+import { SMALL_RESPONSE_BYTES } from "./limits.ts";
 import type { Windows } from "./settings.ts";
 
 /** The session of a stream. */
@@ -15,6 +24,8 @@ export interface StreamHost {
   readonly isNarrow: boolean;
   /** Adds to the connection's receive window. A negative size is deducted from later additions. */
   replenish(sizeBytes: number): void;
+  /** Called before each DATA frame that takes a response above `SMALL_RESPONSE_BYTES`. */
+  onLargeResponse(): void;
   /** Takes up to `sizeBytes` from the connection's window. If it returns 0, it calls `sendFrame` later. */
   takeWindow(stream: Stream, sizeBytes: number): number;
   /** `code` is null if the client needs no RST_STREAM. */
@@ -47,9 +58,9 @@ export class Stream {
   #windowOffset = 0;
   /** What the client may still send, counted from the wide initial window. */
   #receiveWindow: number;
-  #keepsWide = false;
-  /** What a stream that keeps its wide window has got in return for the narrowing. The client keeps it afterwards. */
-  #compensatedBytes = 0;
+  /** Invariant: once it is set, narrowing leaves the client a window, so a pending read never waits for memory. */
+  #isBeingRead = false;
+  #responseBytes = 0;
   /** What `openWhole` has added to the connection's window until the request ends. */
   #loanBytes = 0;
   /** What is missing of the request's content-length, or null if it has none. */
@@ -67,9 +78,9 @@ export class Stream {
     this.#missingBytes = length === undefined ? null : Number(length);
   }
 
-  /** Whether the client's windows can make a request wait. */
-  get canWait(): boolean {
-    return this.#host.windows.narrowBytes < this.#host.windows.streamBytes;
+  /** Whether the client sends only what `refillWindow` and `openWhole` ask for. */
+  get isNarrow(): boolean {
+    return this.#host.isNarrow;
   }
 
   /** Sends the response's header block. */
@@ -120,22 +131,20 @@ export class Stream {
   /** Lets the client send the `sizeBytes` that are missing of its request without another round trip. */
   openWhole(sizeBytes: number): void {
     if (this.isClosed || this.isInputEnded) return;
-    this.#openWindow(sizeBytes + this.#host.windows.streamBytes, sizeBytes + 1);
+    const wantedBytes = this.#withheldBytes + sizeBytes;
+    this.#openWindow(wantedBytes + DEFAULT_WINDOW_BYTES, wantedBytes + 1);
     this.#host.replenish((this.#loanBytes = sizeBytes));
   }
 
-  /** Restores the wide window once the client has used half of it, and exempts the stream from narrowing. */
+  /** Restores the window once the client has used half of it: the wide one, or 64 KiB while the session is narrow. */
   refillWindow(): void {
-    const { windows, isNarrow } = this.#host;
-    this.#keepsWide = true;
-    if (isNarrow) this.onNarrowed();
-    this.#openWindow(windows.streamBytes, windows.streamBytes / 2);
+    const sizeBytes = this.isNarrow ? DEFAULT_WINDOW_BYTES : this.#host.windows.streamBytes;
+    this.#isBeingRead = true;
+    this.#openWindow(this.#withheldBytes + sizeBytes, this.#withheldBytes + sizeBytes / 2);
   }
 
   onNarrowed(): void {
-    if (!this.#keepsWide || this.#compensatedBytes > 0 || this.isClosed || this.isInputEnded) return;
-    this.#compensatedBytes = this.#host.windows.streamBytes - this.#host.windows.narrowBytes;
-    this.#host.writer.word(FrameType.WindowUpdate, this.id, this.#compensatedBytes);
+    if (this.#isBeingRead) this.refillWindow();
   }
 
   /** Sends one frame of the pending output. Returns whether it could and more is pending. */
@@ -150,8 +159,7 @@ export class Stream {
   /** `frameBytes` is the length of the frame, which includes its padding. */
   onData(chunk: Buffer, frameBytes: number): void {
     if (this.isInputEnded) return this.close(Http2Code.StreamClosed);
-    if ((this.#receiveWindow -= frameBytes) + this.#compensatedBytes < 0)
-      return this.close(Http2Code.FlowControl);
+    if ((this.#receiveWindow -= frameBytes) < 0) return this.close(Http2Code.FlowControl);
     if (this.#missingBytes !== null && (this.#missingBytes -= chunk.length) < 0)
       return this.close(Http2Code.Protocol);
     if (this.#isDiscarding) this.refillWindow();
@@ -177,6 +185,11 @@ export class Stream {
       this.close(Http2Code.FlowControl);
   }
 
+  /** The part of `#receiveWindow` that the narrow setting takes from the client. */
+  get #withheldBytes(): number {
+    return this.isNarrow ? this.#host.windows.streamBytes - this.#host.windows.narrowBytes : 0;
+  }
+
   /** Lets the client send `sizeBytes` more than it has, unless it may still send `minBytes`. */
   #openWindow(sizeBytes: number, minBytes: number): void {
     if (this.isClosed || this.isInputEnded || this.#receiveWindow >= minBytes) return;
@@ -197,6 +210,7 @@ export class Stream {
     const count = host.takeWindow(this, Math.min(output.length - start, PAYLOAD_MAX_BYTES, windowBytes));
     if (count === 0) return false;
     this.#windowOffset -= count;
+    if ((this.#responseBytes += count) > SMALL_RESPONSE_BYTES) host.onLargeResponse();
     if ((this.sentBytes += count) === output.length) this.output = null;
     const payload = count === output.length ? output : output.subarray(start, start + count);
     host.writer.frame(FrameType.Data, 0, this.id, payload);
