@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { newRequest } from "../../packages/server/src/entries/v2/request.ts";
 import { listing, scenario } from "./scenario.test.support.ts";
 
-const USER = "/2/users/former";
+const USER = "/2/users/deleted";
 const SEEDS = Array.from({ length: 24 }, (_, at) => at + 1);
 
 test.each(SEEDS)("seed %i: a member never admits a user whose deletion it has applied", (seed) =>

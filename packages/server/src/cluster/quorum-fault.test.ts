@@ -58,7 +58,7 @@ function cluster(situation: Situation): QuorumFaultDeps {
   };
 }
 
-test("a member counts exactly if it responds, saves and catches up, whatever its role and whoever leads", async () => {
+test("a member counts exactly if it responds, saves and catches up, in any role and with or without a leader", async () => {
   const situation = fc.record({
     id: fc.constantFrom(LEADER, FOLLOWER),
     leader: fc.constantFrom(LEADER, NONE),

@@ -19,7 +19,7 @@ export interface Counts {
 /** Returns the current metrics. Histograms are live references, and other values are copies. */
 export function collectMetrics(stack: RaftStack, stats: Stats, counts: Counts): ServerMetrics {
   const { id, proposals, snapshots, store, leadership, transport } = stack;
-  const { unstableOffset, commit, progress } = stack.node.status();
+  const { commit, progress } = stack.node.status();
   const others = stack.cluster.members().filter((member) => member.id !== id);
   const isActive = (other: NodeId): boolean => transport.activeSince(other) !== null;
   return {
@@ -34,7 +34,7 @@ export function collectMetrics(stack: RaftStack, stats: Stats, counts: Counts): 
     isLeader: leadership.leader === id,
     leaderChanges: counts.leaderChanges,
     isModern: stack.compatMode.compat === "modern",
-    savedIndex: unstableOffset - 1,
+    savedIndex: stack.diskStatus.savedIndex,
     committedIndex: commit,
     appliedIndex: stack.applier.index,
     reads: counts.reads,

@@ -22,8 +22,8 @@ export function isInputShort(ratio: number): boolean {
 }
 
 /**
- * Doubles the limit, which widens all connections. A proxy may hold the input of a running call behind that of a waiting
- * one, even on another connection. If the input then exceeds the budget, calls are rejected, which also ends the stall.
+ * Doubles the limit, which widens all connections. A proxy may send the input of a running call only after a waiting
+ * call's, even on another connection. If the input then exceeds the budget, calls are rejected, which ends the stall.
  */
 export function resolveStall(): void {
   stallLimitBytes = 2 * Math.max(WIDE_INPUT_BYTES, inputBudget.total);
