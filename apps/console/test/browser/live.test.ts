@@ -116,7 +116,7 @@ describe.skipIf(path === null)("console live updates", () => {
     await verdict("One more failure loses quorum.");
     await second.crash();
     await verdict("m2 and m3 are unreachable");
-    await verdict("No quorum: writes fail until 2 of 3 members are connected.");
+    await verdict("No quorum: writes fail until 2 of 3 members are connected and save them.");
     await page.getByText("1/3 no leader").waitFor();
 
     third.process.signal("SIGCONT");
