@@ -40,7 +40,7 @@ export function wrapStorage(
 ): { readonly disk: TimedSaves; readonly formatGuard: FormatGuard } {
   const now = (): number => clock.now();
   const { storage } = started;
-  const commits = new DeferredCommits(clock, () => later.node().appliedConfState.voters.length > 1);
+  const commits = new DeferredCommits(clock);
   const formatGuard = new FormatGuard({
     storage: {
       save: (batch) =>

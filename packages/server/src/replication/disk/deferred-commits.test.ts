@@ -3,19 +3,18 @@ import { expect, test } from "vitest";
 import { DeferredCommits } from "./deferred-commits.ts";
 
 const COMMIT: SaveBatch = { hardState: null, entries: [], snapshot: null, mustSync: false, isLone: false };
-const BUSY = { hasPeers: true, saveCount: 100, gapMs: 1, mustSync: false };
+const BUSY = { saveCount: 100, gapMs: 1, mustSync: false };
 
 test.each([
   { name: "a busy member's commit index waits for 10 ms", ...BUSY, delaysMs: [10] },
-  { name: "a single member does not wait", ...BUSY, hasPeers: false, delaysMs: [] },
   { name: "a short burst does not make a member busy", ...BUSY, saveCount: 99, delaysMs: [] },
   { name: "saves with long gaps do not make a member busy", ...BUSY, gapMs: 101, delaysMs: [] },
   { name: "a save with an fsync does not wait", ...BUSY, mustSync: true, delaysMs: [] },
-])("$name", ({ hasPeers, saveCount, gapMs, mustSync, delaysMs }) => {
+])("$name", ({ saveCount, gapMs, mustSync, delaysMs }) => {
   let nowMs = 0;
   const timers: number[] = [];
   const clock = { now: () => (nowMs += gapMs), after: (delayMs: number) => (timers.push(delayMs), () => {}) };
-  const commits = new DeferredCommits(clock, () => hasPeers);
+  const commits = new DeferredCommits(clock);
   for (let n = 0; n < saveCount; n++) commits.prepare(COMMIT);
 
   commits.prepare({ ...COMMIT, mustSync }).flushLater?.(() => {});

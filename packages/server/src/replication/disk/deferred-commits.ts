@@ -1,8 +1,7 @@
-// Lets a busy member write a commit index together with its next entries. With a single writer, every other save is
-// only a commit index, and its trip to the thread pool would cost three members 6% of their throughput.
+// Lets a busy member write a commit index together with its next entries. Every other save is only a commit index, and
+// its trip to the thread pool would delay the next entries.
 //
-// A commit index is never fsynced, and after a crash the member learns it again from a quorum. A single member does not
-// defer, because it would gain little.
+// A commit index is never fsynced, and after a crash the member learns it again from a quorum.
 
 import type { SaveBatch } from "@kv/raft/node";
 import type { SaveOptions } from "@kv/wal";
@@ -20,13 +19,11 @@ const BUSY_AFTER = 100;
 /** Decides which saves the WAL may defer. */
 export class DeferredCommits {
   readonly #clock: Pick<Clock, "now" | "after">;
-  readonly #hasPeers: () => boolean;
   #lastSaveMs = Number.NEGATIVE_INFINITY;
   #busyCount = 0;
 
-  constructor(clock: Pick<Clock, "now" | "after">, hasPeers: () => boolean) {
+  constructor(clock: Pick<Clock, "now" | "after">) {
     this.#clock = clock;
-    this.#hasPeers = hasPeers;
   }
 
   /** Registers a save, and returns the batch to pass to the storage. */
@@ -34,7 +31,7 @@ export class DeferredCommits {
     const nowMs = this.#clock.now();
     this.#busyCount = nowMs - this.#lastSaveMs <= PAUSE_MS ? this.#busyCount + 1 : 0;
     this.#lastSaveMs = nowMs;
-    if (batch.mustSync || this.#busyCount < BUSY_AFTER || !this.#hasPeers()) return batch;
+    if (batch.mustSync || this.#busyCount < BUSY_AFTER) return batch;
     return { ...batch, flushLater: this.#flushLater };
   }
 
