@@ -452,3 +452,25 @@ test("B-36: sends the prefix that storage returns and advances next by that much
   expect(indexes(node.drain())).toEqual([[3, 4], [5]]);
   expect(peer(node).next).toBe(6);
 });
+
+test("a peer that loses entries after their receipt is sent all of them again", () => {
+  const COUNT = 4;
+  for (let received = 1; received <= COUNT; received++) {
+    for (let kept = 0; kept < received; kept++) {
+      const node = replicating();
+      const { term, lastIndex: match } = node.raw;
+      propose(node, COUNT);
+      node.drain();
+      node.raw.step(message(HeartbeatResp, { from: "2", to: "1", term, index: match + received }));
+      node.drain();
+
+      reject(node, match + COUNT, match + kept);
+
+      const resent = node.drain().filter(({ type }) => type === App);
+      expect(
+        resent.map(({ index }) => index),
+        `${kept} of ${received} kept`,
+      ).toEqual([match + kept]);
+    }
+  }
+});

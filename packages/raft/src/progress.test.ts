@@ -125,3 +125,20 @@ test("J-29: checkInvariants detects an invalid match and in-flight appends to a 
   peer.inflights.add(2, 1);
   expect(() => peer.checkInvariants(20)).toThrow("in flight");
 });
+
+test("reset keeps only the learner flag and the backoff of snapshots", () => {
+  const [used, unused] = [progress({}), progress({})];
+  // Every field is changed, so that a new field cannot be left out of `reset` unnoticed.
+  for (const [name, value] of Object.entries(used)) {
+    if (name === "isLearner" || name === "snapshotRetryCount") continue;
+    if (typeof value === "number") Object.assign(used, { [name]: value + 7 });
+    if (typeof value === "boolean") Object.assign(used, { [name]: !value });
+  }
+  used.state = Replicate;
+  used.inflights.add(1, 1);
+
+  for (const peer of [used, unused]) peer.reset(3);
+
+  expect(used).toEqual(unused);
+  expect(used.inflights.count).toBe(0);
+});

@@ -1,5 +1,6 @@
 import { execFileSync } from "node:child_process";
-import { chmod, mkdtemp, rm, stat, writeFile } from "node:fs/promises";
+import { constants, readdirSync, readFileSync, statSync } from "node:fs";
+import { chmod, mkdtemp, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -87,3 +88,34 @@ test.runIf(process.platform === "linux")("makeDirectory works in a parent that t
     expect((await stat(join(parent, "new"))).isDirectory()).toBe(true);
   }),
 );
+
+// The tests of power losses simulate the disk, so they assume what this one checks.
+test.runIf(process.platform === "linux")(
+  "a durable writer opens its file with O_DSYNC, and writes at the given position",
+  () =>
+    inTemporaryDirectory(async (directory) => {
+      const path = join(directory, "segment");
+      await writeFile(path, "012345");
+      const file = await nodeFileSystem.open(path, "write", 0o600);
+      const durable = await file.openDurable!();
+      await file.close();
+
+      const flags = openFlagsOf(path);
+      await durable.write([Buffer.from("a"), Buffer.from("bc")], 2);
+      await durable.close();
+
+      expect(flags.map((one) => one & constants.O_DSYNC)).toEqual([constants.O_DSYNC]);
+      expect(await readFile(path, "utf8")).toBe("01abc5");
+    }),
+);
+
+/** Returns the flags of each descriptor that this process has for `path`. */
+function openFlagsOf(path: string): number[] {
+  const { dev, ino } = statSync(path);
+  return readdirSync("/proc/self/fd").flatMap((fd) => {
+    const target = statSync(`/proc/self/fd/${fd}`, { throwIfNoEntry: false });
+    if (target?.dev !== dev || target.ino !== ino) return [];
+    const [, octal] = /^flags:\s+(\d+)/m.exec(readFileSync(`/proc/self/fdinfo/${fd}`, "utf8"))!;
+    return Number.parseInt(octal!, 8);
+  });
+}

@@ -116,3 +116,24 @@ test("repeated slow saves do not count as a stall", async () => {
   expect(group.leader).toBe(leader);
   expect(leader.machine.entries.map(({ data }) => text(data))).toContain("1");
 });
+
+const SIZES = [2, 3, 4, 5].flatMap((size) =>
+  Array.from({ length: size }, (_, working) => ({ size, working })),
+);
+
+test.each(SIZES)(
+  "a stalled leader of $size steps down only if the $working followers whose disks work are a quorum",
+  async ({ size, working }) => {
+    const group = new Cluster(size);
+    onTestFinished(() => group.stop());
+    const leader = await group.elect();
+    await group.tick(2);
+    const { term } = leader.node.status();
+    for (const { disk } of [leader, ...group.followers().slice(working)]) disk.hold();
+    leader.node.submit(bytes("a"));
+
+    await group.tick(40);
+
+    expect(leader.node.status().term > term).toBe(working > size / 2);
+  },
+);

@@ -113,3 +113,22 @@ test("a member that the result lacks does not count", () => {
 
   expect([quorumFaultIn(faults, LEADER), quorumFaultIn(faults, FOLLOWER)]).toEqual([null, "unreachable"]);
 });
+
+test("a member must reach the highest commit index that any of the queried members knows", async () => {
+  const index = fc.integer({ min: 0, max: 4 });
+  const indexes = fc.record({ local: index, own: index, leader: index, saved: index });
+  const property = fc.asyncProperty(indexes, async ({ local, own, leader, saved }) => {
+    const disk = { savedIndex: saved, savedTerm: 1, waitMs: 0, isThrottled: false };
+    const followers = { [FOLLOWER]: { behind: Math.max(0, leader - saved), latencyMs: 1 } };
+    const probe: QuorumFaultDeps["probe"] = async (id) => ({
+      isReachable: true,
+      status: id === LEADER ? { ...STATUS, commit: leader, followers } : { ...STATUS, commit: own, disk },
+    });
+
+    const fault = await findQuorumFault(FOLLOWER, { ...cluster({}), commit: () => local, probe });
+
+    // A leader that lacks a commit of another member has been replaced, so its report proves nothing.
+    expect(fault).toBe(Math.min(saved, leader) >= Math.max(local, own, leader) ? null : "lagging");
+  });
+  await fc.assert(property, { numRuns: 1_000 });
+});

@@ -1,8 +1,17 @@
 import type { NodeId } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { checkQuorumAfterAdd, checkQuorumAfterRemove } from "./reconfig-check.ts";
+import {
+  checkFaultsAfterRemove,
+  checkFaultsBeforeAdd,
+  checkQuorumAfterAdd,
+  checkQuorumAfterRemove,
+  describeFault,
+  describeMember,
+} from "./reconfig-check.ts";
 import type { Member } from "../api/server-api.ts";
+import { QUORUM_FAULTS } from "../api/status-api.ts";
 
 /**
  * One letter per member, with IDs from 1: `s` is started, `l` a running learner, `-` added but never started.
@@ -52,6 +61,29 @@ test.each([
   expect(outcomeOf(() => checkQuorumAfterRemove(members(states), learners(states), parseNodeId(id)))).toEqual(
     rejection,
   );
+});
+
+test("a change passes exactly if enough voters have no fault of any kind, and its error names every fault", () => {
+  const states = fc.array(fc.constantFrom(null, null, null, ...QUORUM_FAULTS), {
+    minLength: 1,
+    maxLength: 7,
+  });
+  const property = fc.property(states, (faultList) => {
+    const voters = members("s".repeat(faultList.length));
+    const faults = new Map(
+      voters.flatMap(({ id }, at) => (faultList[at] ? [[id, faultList[at]] as const] : [])),
+    );
+    const quorum = Math.floor(voters.length / 2) + 1;
+    const reasons = voters
+      .filter(({ id }) => faults.has(id))
+      .map((voter) => `${describeMember(voter)} ${describeFault(faults.get(voter.id)!)}`);
+    const rejection = { kind: "unhealthy", message: expect.stringContaining(reasons.join(", ")) };
+    const expected = voters.length - faults.size >= quorum ? null : expect.objectContaining(rejection);
+
+    expect(outcomeOf(() => checkFaultsAfterRemove(voters, faults))).toEqual(expected);
+    expect(outcomeOf(() => checkFaultsBeforeAdd(voters, quorum, faults))).toEqual(expected);
+  });
+  fc.assert(property, { numRuns: 500 });
 });
 
 function outcomeOf(check: () => void): unknown {

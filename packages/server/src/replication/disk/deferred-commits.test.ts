@@ -1,4 +1,5 @@
 import type { SaveBatch } from "@kv/raft/node";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { DeferredCommits } from "./deferred-commits.ts";
 
@@ -20,4 +21,22 @@ test.each([
   commits.prepare({ ...COMMIT, mustSync }).flushLater?.(() => {});
 
   expect(timers).toEqual(delaysMs);
+});
+
+test("a commit index is deferred exactly if no pause lies within the last 100 saves", () => {
+  const burst = fc.record({ saveCount: fc.integer({ min: 1, max: 150 }), gapMs: fc.constantFrom(0, 1, 100) });
+  const property = fc.property(fc.array(burst, { maxLength: 5 }), (bursts) => {
+    let nowMs = 0;
+    const commits = new DeferredCommits({ now: () => nowMs, after: () => () => {} }, () => true);
+
+    for (const { saveCount, gapMs } of bursts) {
+      const deferred = Array.from({ length: saveCount }, (_, at) => {
+        nowMs += at === 0 ? 101 : gapMs;
+        return commits.prepare(COMMIT).flushLater !== undefined;
+      });
+
+      expect(deferred).toEqual(deferred.map((_, at) => at >= 100));
+    }
+  });
+  fc.assert(property);
 });
