@@ -32,7 +32,7 @@ const UNIT_TESTS = [
   "scripts/{api,checks,ci,release}/**/*.test.mjs",
   "testing/etcd-e2e/*.test.ts",
   "testing/support/*.test.mjs",
-  "bench/*.test.ts",
+  "bench/**/*.test.ts",
 ];
 
 // Unit test files share worker processes, because importing the sources again for each file takes as long as the

@@ -6,7 +6,7 @@ import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import process from "node:process";
 
-const file = (name: string): string => join(import.meta.dirname, `${name}.ts`);
+const file = (path: string): string => join(import.meta.dirname, `${path}.ts`);
 const FROM_SOURCE = "--conditions=@kv/source";
 
 const PAGE_OPTIONS = `--members 1 --peers etcd,consul
@@ -16,27 +16,27 @@ const PAGE_OPTIONS = `--members 1 --peers etcd,consul
 
 /** The arguments for Node.js, by benchmark. */
 const BENCHMARKS = new Map([
-  ["compare", [file("compare")]],
-  ["dns", [file("dns")]],
-  ["everyday", [file("everyday")]],
-  ["gateway", [FROM_SOURCE, file("gateway")]],
-  ["large", [file("large-values")]],
-  ["million", [FROM_SOURCE, file("million")]],
-  ["operations", [file("operation-table")]],
-  ["page", [file("main"), ...PAGE_OPTIONS]],
-  ["recipes", [FROM_SOURCE, file("recipes")]],
-  ["render", [file("render")]],
-  ["size", [file("size")]],
-  ["snapshot", [file("snapshot")]],
-  ["starts", [file("starts")]],
-  ["takeover", [file("takeover")]],
-  ["v3", [file("v3")]],
-  ["writes", [file("write-cost")]],
+  ["compare", [file("report/compare")]],
+  ["dns", [file("experiments/dns")]],
+  ["everyday", [file("experiments/everyday")]],
+  ["gateway", [FROM_SOURCE, file("experiments/gateway")]],
+  ["large", [file("experiments/large-values")]],
+  ["million", [FROM_SOURCE, file("experiments/million/million")]],
+  ["operations", [file("scenarios/operation-table")]],
+  ["page", [file("scenarios/main"), ...PAGE_OPTIONS]],
+  ["recipes", [FROM_SOURCE, file("experiments/recipes/recipes")]],
+  ["render", [file("report/render")]],
+  ["size", [file("scenarios/size")]],
+  ["snapshot", [file("experiments/snapshot")]],
+  ["starts", [file("experiments/starts")]],
+  ["takeover", [file("experiments/takeover")]],
+  ["v3", [file("scenarios/v3/v3")]],
+  ["writes", [file("experiments/write-cost")]],
 ]);
 
 const options = process.argv.slice(2);
 const name = options[0]?.startsWith("-") === false ? options.shift() : undefined;
-const command = name === undefined ? [file("main")] : BENCHMARKS.get(name);
+const command = name === undefined ? [file("scenarios/main")] : BENCHMARKS.get(name);
 if (command === undefined) {
   process.stderr.write(
     `unknown benchmark "${name}"; expected one of: ${[...BENCHMARKS.keys()].join(", ")}\n`,
