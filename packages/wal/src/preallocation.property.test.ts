@@ -2,6 +2,7 @@
 
 import type { Entry, HardState } from "@kv/raft";
 import { describe, expect, test } from "vitest";
+import { sampled } from "../../../testing/support/sampled.mjs";
 import {
   BEGINNING,
   createLog,
@@ -28,6 +29,9 @@ const EXHAUSTIVE = { timeout: 120_000 };
 const FIRST_SEGMENT = `${WAL_DIR}/${FIRST_SEGMENT_NAME}`;
 const SECTOR_BYTES = 512;
 const SMALL_SEGMENTS = { preallocate: true, segmentSizeBytes: 8_000 };
+
+/** The quick tier tries every fifth offset, size or bit, and CI tries each. */
+const STRIDE = 5 / sampled(5);
 
 async function createPreallocated(disk: SimulatedDisk, options: Partial<WalOptions> = {}): Promise<Wal> {
   const wal = await createLog(disk, { preallocate: true, ...options });
@@ -121,7 +125,7 @@ async function writeRandomly(
 }
 
 describe("a power loss", () => {
-  const seeds = process.env["KV_CASES"] === "all" ? 1_000 : 100;
+  const seeds = process.env["KV_CASES"] === "all" ? 1_000 : 40;
 
   test("keeps every fsynced save, whichever of the other sectors survive", EXHAUSTIVE, async () => {
     const sampleDisk = new SimulatedDisk();
@@ -176,7 +180,7 @@ describe("a power loss", () => {
   });
 
   test("tears a save at any alignment to the sectors", EXHAUSTIVE, async () => {
-    for (let shift = 1; shift <= SECTOR_BYTES; shift++) {
+    for (let shift = 1; shift <= SECTOR_BYTES; shift += STRIDE) {
       const disk = new SimulatedDisk();
       const wal = await createPreallocated(disk, { segmentSizeBytes: 3_000 });
       await wal.save(null, [entryOf(1, 1, 130 + shift)], true);
@@ -197,7 +201,7 @@ describe("a power loss", () => {
 
 test("a sync marker follows every fsync and nothing else, and the first is durable before any zeros", async () => {
   const operations = new Set<string>();
-  for (let seed = 1; seed <= 10; seed++) {
+  for (let seed = 1; seed <= sampled(10); seed++) {
     const next = numbersOf(seed);
     const disk = new SimulatedDisk();
     // A clock that does not advance makes the disk fast enough for inline fsyncs.
@@ -238,7 +242,7 @@ describe("corruption", () => {
       const bytes = disk.content(FIRST_SEGMENT);
 
       for (const content of [bytes, bytes.subarray(0, endOfFrames(bytes))]) {
-        for (let bit = 0; bit < endOfFrames(bytes) * 8; bit++) {
+        for (let bit = 0; bit < endOfFrames(bytes) * 8; bit += STRIDE) {
           const flipped = Buffer.from(content);
           flipped[bit >>> 3]! ^= 1 << (bit & 7);
 
@@ -252,7 +256,7 @@ describe("corruption", () => {
   );
 
   test("of one bit is rejected in the last save, wherever in a sector that ends", EXHAUSTIVE, async () => {
-    for (let shift = 1; shift <= SECTOR_BYTES; shift++) {
+    for (let shift = 1; shift <= SECTOR_BYTES; shift += STRIDE) {
       const disk = new SimulatedDisk();
       const wal = await createPreallocated(disk, { segmentSizeBytes: 3_000 });
       await wal.save(null, [entryOf(1, 1, 200 + shift)], true);
@@ -268,7 +272,7 @@ describe("corruption", () => {
     await commit(await createPreallocated(disk, { segmentSizeBytes: 1_100 }), entryOf(1));
     const bytes = disk.content(FIRST_SEGMENT);
 
-    for (let offset = endOfFrames(bytes); offset < bytes.length; offset++) {
+    for (let offset = endOfFrames(bytes); offset < bytes.length; offset += STRIDE) {
       const flipped = Buffer.from(bytes);
       flipped[offset] = 1 << (offset & 7);
 
@@ -297,7 +301,7 @@ describe("corruption", () => {
   );
 
   test("of a sector is rejected before the last two saves of a writer without sync markers", async () => {
-    for (let seed = 1; seed <= 40; seed++) {
+    for (let seed = 1; seed <= sampled(40); seed++) {
       const next = numbersOf(seed);
       const disk = new SimulatedDisk();
       const marked = await createPreallocated(disk, SMALL_SEGMENTS);
@@ -358,7 +362,7 @@ describe("corruption", () => {
 
 describe("the zeros", () => {
   test("cause no warning and no copy after a crash, however few remain", async () => {
-    for (let sizeBytes = 780; sizeBytes < 900; sizeBytes++) {
+    for (let sizeBytes = 780; sizeBytes < 900; sizeBytes += STRIDE) {
       const disk = new SimulatedDisk();
       await commit(await createPreallocated(disk, { segmentSizeBytes: 1_100 }), entryOf(1, 1, sizeBytes));
 
@@ -428,7 +432,7 @@ describe("the zeros", () => {
 });
 
 test("a reader that the server overtakes does not report a hole", async () => {
-  for (let seed = 1; seed <= 50; seed++) {
+  for (let seed = 1; seed <= sampled(50); seed++) {
     const next = numbersOf(seed);
     const disk = new SimulatedDisk();
     const wal = await createPreallocated(disk, { segmentSizeBytes: 20_000 });
