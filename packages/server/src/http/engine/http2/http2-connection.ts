@@ -7,6 +7,7 @@
 import { randomBytes } from "node:crypto";
 import type { Socket } from "node:net";
 import type { HttpResponse } from "@kv/rafthttp/http";
+import { assert } from "../../../errors/assert.ts";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
 import { withResolvers } from "../../../runtime/with-resolvers.ts";
 import { TaskQueue, type Task } from "../../../scheduling/scheduler.ts";
@@ -74,6 +75,7 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   readonly calls = new CallQueues();
   readonly uploads = new MemoryQueue();
   isNew = true;
+  /** Invariant: it is between 0 and `#callCount`. */
   pendingCount = 0;
   readonly #session: Session;
   /** The calls that the current slice of input has opened, and the requests that it has added to. */
@@ -83,8 +85,9 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   readonly #tasks = new TaskQueue({ order: "fifo" });
   /** The calls that are not over. A call that is reset counts until its handler returns. */
   #callCount = 0;
-  /** The size of the calls that the connection limit covers, in units of `STREAM_COST`, and its maximum so far. */
+  /** The size of the calls that the connection limit covers, in units of `STREAM_COST`. */
   #freeUnits = 0;
+  /** What the connection limit counts. Invariant: it is the maximum of `#freeUnits` so far. */
   #chargedUnits = 0;
   /** Invariant: it is set while `calls` has a waiting call. */
   #hasWaitingCalls = false;
@@ -211,6 +214,8 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
   onFinished(stream: Stream, isFree: boolean): void {
     this.#callCount--;
     if (isFree) this.#freeUnits -= unitsOf(stream);
+    assert(this.pendingCount >= 0 && this.pendingCount <= this.#callCount, "a pending call is not over");
+    assert(this.#freeUnits >= 0 && this.#freeUnits <= this.#chargedUnits, "each free call is charged once");
     this.#advanceQueues();
     this.#maybeDrained();
   }

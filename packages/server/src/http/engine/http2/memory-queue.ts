@@ -1,6 +1,8 @@
 // Makes the calls of one connection wait for memory, in order. A queue advances when one of its own calls has finished,
 // so connections need no shared list of waiters, and each gets its turn.
 
+import { assert } from "../../../errors/assert.ts";
+
 /** A call that needs memory. */
 export interface Waiter {
   /** Whether the call may start alongside `runningCount` others of its queue. It must be true for 0. */
@@ -26,12 +28,14 @@ export class MemoryQueue {
 
   /** Queues a call that does not fit. */
   wait(waiter: Waiter): void {
+    assert(this.#runningCount > 0, "a call waits only while another one runs");
     (this.#waiting ??= new Set()).add(waiter);
   }
 
   /** Removes a call, whether it runs or waits. Call it once. */
   leave(waiter: Waiter): void {
     if (this.#waiting?.delete(waiter) !== true) this.#runningCount--;
+    assert(this.#runningCount >= 0, "a call leaves its queue once");
     this.advance();
   }
 

@@ -2,6 +2,7 @@
 
 import type { Socket } from "node:net";
 import { HttpBodyError, ListenerClosingError, type HttpHeaders, type HttpResponse } from "@kv/rafthttp/http";
+import { assert } from "../../../errors/assert.ts";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
 import { chunkBytesOf } from "../../../runtime/split-chunk.ts";
 import { INTERNAL_ERROR } from "../error-pages.ts";
@@ -84,6 +85,7 @@ export class StreamExchange implements StreamListener, Expiring {
   readonly #owner: StreamOwner;
   readonly #request: StreamRequest;
   readonly #queued: QueuedCall;
+  /** Invariant: `streamBudget` includes it until the call is over. */
   #costBytes: number;
   readonly #counts: CallCounter | undefined;
   readonly #startMs: number;
@@ -97,7 +99,7 @@ export class StreamExchange implements StreamListener, Expiring {
   #abortReason: HttpBodyError | null = null;
   #source: AsyncIterator<Uint8Array | string> | null = null;
   #onWritten: (() => void) | null = null;
-  /** The size of the parts of the body so far, including the one that is being sent. */
+  /** The size of the body so far. Invariant: it is the stream's `responseBytes` plus what its `output` has not sent. */
   #bodyBytes = 0;
   /** `ended` means that the trailers are decided. They may still wait behind the body. */
   #phase: "handling" | "responding" | "ended" = "handling";
@@ -372,6 +374,7 @@ export class StreamExchange implements StreamListener, Expiring {
   #write(part: Uint8Array | string): boolean {
     if (this.#phase === "ended" || this.destroyed) return true;
     const bytes = typeof part === "string" ? bytesOf(part) : part;
+    assert(this.#bodyBytes === this.#stream.responseBytes, "a part is sent whole before the next one");
     this.#bodyBytes += bytes.length;
     if (this.isGrpc) this.#owner.metrics.sentBytes += bytes.length;
     return this.#stream.write(bytes);
@@ -423,6 +426,8 @@ export class StreamExchange implements StreamListener, Expiring {
 
   #release(): void {
     if (--this.#openCount > 0) return;
+    assert(this.#openCount === 0, "a call is released once");
+    assert(this.#costBytes <= streamBudget.total, "the stream budget includes each call's cost");
     this.#request.releaseBody();
     streamBudget.add(this.#caller, -this.#costBytes);
     this.#queued.leave();

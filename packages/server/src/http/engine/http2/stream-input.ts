@@ -7,6 +7,7 @@
 // it. If the input budget is short, the connection narrows, and the rest of a burst waits in its client.
 
 import { HttpBodyError, type HttpRequest } from "@kv/rafthttp/http";
+import { assert } from "../../../errors/assert.ts";
 import { rejection } from "../../../errors/rejection.ts";
 import { uploadBacklog } from "../../../memory/upload-budget.ts";
 import { clientIdentity } from "../../../runtime/client-identity.ts";
@@ -59,7 +60,7 @@ export class StreamInput implements Expiring, Waiter {
   readonly #owner: InputOwner;
   readonly #isGrpc: boolean;
   #failure: Error | null = null;
-  /** The unread input. The last `#freshCount` chunks are not counted yet. */
+  /** The unread input. The last `#freshCount` chunks are not counted yet. Invariant: a reader takes none of those. */
   #chunks: Buffer[] = [];
   #freshCount = 0;
   #isSettled = true;
@@ -70,8 +71,9 @@ export class StreamInput implements Expiring, Waiter {
   /** The position in the current message: the bytes of its prefix so far, and the payload that is still missing. */
   #prefixBytes = 0;
   #missingBytes = 0;
-  /** The cost of the chunks that have not been read, and of all chunks that are still needed. */
+  /** The cost of the chunks of a streaming call that have not been read. Invariant: it is at least their size. */
   #unreadBytes = 0;
+  /** The cost of all chunks that are still needed. Invariant: it includes `#messageBytes`, and is 0 after `close`. */
   #heldBytes = 0;
   /** The number of chunks in `#heldBytes`. */
   #heldCount = 0;
@@ -82,7 +84,7 @@ export class StreamInput implements Expiring, Waiter {
   #caller = "";
   /** The state of a unary message in `uploads`. A small one stays `unqueued`. */
   #upload: "unqueued" | "waiting" | "running" = "unqueued";
-  /** The bytes of a unary message that have arrived, and that the handler has read. */
+  /** The bytes of a unary message that have arrived, and that the handler has read. Invariant: it reads no more. */
   #receivedBytes = 0;
   #takenBytes = 0;
   /** What a unary message holds apart from its unread chunks: `#takenBytes`, or its reservation once it runs. */
@@ -262,6 +264,7 @@ export class StreamInput implements Expiring, Waiter {
     const chunks = this.#take(this.#upload === "running" ? STEP_CHUNKS : Infinity);
     const sizeBytes = sizeOf(chunks);
     this.#takenBytes += sizeBytes;
+    assert(this.#takenBytes <= this.#receivedBytes, "a handler reads at most the bytes that have arrived");
     if (this.#upload === "running") {
       // A client may send more than it has declared. The upload budget counts a message from `LARGE_BODY_BYTES` on.
       const excessBytes = Math.max(0, Math.min(this.#takenBytes, LARGE_BODY_BYTES) - this.#messageBytes);
@@ -293,6 +296,7 @@ export class StreamInput implements Expiring, Waiter {
   #takeMessages(): Buffer {
     const readBytes = this.#unreadBytes;
     const chunk = joined(this.#take(Infinity));
+    assert(chunk.length <= readBytes, "the cost of the unread chunks is at least their size");
     this.#unreadBytes = 0;
     this.#stream.refillWindow();
     if (!this.#endsMessage(chunk)) return chunk;
@@ -302,6 +306,7 @@ export class StreamInput implements Expiring, Waiter {
   }
 
   #take(count: number): Buffer[] {
+    assert(this.#freshCount === 0, "a chunk is counted before it is read");
     const chunks = this.#chunks.splice(0, count);
     this.#stepBytes += sizeOf(chunks);
     return chunks;
@@ -326,6 +331,10 @@ export class StreamInput implements Expiring, Waiter {
   }
 
   #hold(sizeBytes: number): void {
+    assert(
+      this.#isClosed ? sizeBytes === 0 : sizeBytes >= this.#messageBytes,
+      "an open input holds at least its message, and a closed one nothing",
+    );
     const heapBytes = Math.min(sizeBytes, this.#messageBytes + this.#heldCount * CHUNK_OVERHEAD_BYTES);
     const backlogBytes = Math.max(0, heapBytes - this.#freeBytes);
     const addedBacklog = backlogBytes - this.#backlogBytes;
@@ -337,6 +346,14 @@ export class StreamInput implements Expiring, Waiter {
     this.#inputBytes += addedInput;
     uploadBacklog.add(this.#caller, addedBacklog);
     inputBudget.add(this.#caller, addedInput);
+    assert(
+      this.#backlogBytes + this.#inputBytes === Math.max(0, sizeBytes - this.#freeBytes),
+      "the two budgets count what the call's cost does not cover",
+    );
+    assert(
+      this.#inputBytes >= 0 && this.#inputBytes <= inputBudget.total,
+      "the input budget includes each stream's part",
+    );
     if (addedBacklog + addedInput <= 0) return;
     if (isInputShort(1)) this.#owner.narrow();
     const fitsBacklog = addedBacklog <= 0 || uploadBacklog.allows(this.#caller, 0);

@@ -1,5 +1,6 @@
 // Splits a connection's input into frames. It copies only a frame that spans two reads.
 
+import { assert } from "../../../../errors/assert.ts";
 import { check, HEAD_BYTES, Http2Code, INT31_MAX, NO_BYTES, PAYLOAD_MAX_BYTES } from "./frames.ts";
 
 /** A received frame. Its payload is the part of `bytes` from `start` to `end`. */
@@ -14,6 +15,7 @@ export interface Frame {
 
 export class FrameReader {
   #input: Buffer = NO_BYTES;
+  /** The position of the next frame. Invariant: it is within `#input`. */
   #at = 0;
   /** An incomplete frame. The buffer has the size of a frame's head, or of the whole frame once that is known. */
   #partial: Buffer | null = null;
@@ -69,6 +71,7 @@ export class FrameReader {
 
   #consume(sizeBytes: number): void {
     if ((this.#at += sizeBytes) < this.#input.length) return;
+    assert(this.#at === this.#input.length, "a frame ends within the input");
     this.#input = NO_BYTES;
     this.#at = 0;
   }

@@ -4,6 +4,7 @@
 // progress, and later frames collect in one buffer meanwhile.
 
 import type { Writable } from "node:stream";
+import { assert } from "../../../../errors/assert.ts";
 import type { Batched, WriteBatcher } from "../../kv/write-batcher.ts";
 import { isBandwidthPing } from "../known-clients.ts";
 import { Flag, FrameType, HEAD_BYTES, NO_BYTES, PAYLOAD_MAX_BYTES } from "./frames.ts";
@@ -58,6 +59,7 @@ export class FrameWriter implements Batched {
   }
 
   frame(type: number, flags: number, streamId: number, payload: Uint8Array): void {
+    assert(payload.length <= PAYLOAD_MAX_BYTES, "a frame has at most 16 KiB");
     const at = this.#length;
     const end = at + HEAD_BYTES + payload.length;
     if (end > this.#buffer.length) this.#grow(end);

@@ -2,6 +2,7 @@
 // serves every connection. Hot path.
 
 import type { HttpHeaders } from "@kv/rafthttp/http";
+import { assert } from "../../../../errors/assert.ts";
 import { check, ConnectionError, Http2Code, NO_BYTES } from "./frames.ts";
 import { HeaderField, HeaderList } from "./header-list.ts";
 import { STATIC_TABLE } from "./hpack-tables.ts";
@@ -19,6 +20,7 @@ const STATIC_FIELDS = STATIC_TABLE.map(([name, value = ""]) => new HeaderField(n
 export class HpackDecoder {
   /** The dynamic table, newest entry last. */
   readonly #table: HeaderField[] = [];
+  /** Invariant: it is the sum of the entries' sizes, so it is 0 exactly if the table is empty. */
   #tableBytes = 0;
   #tableLimitBytes = TABLE_MAX_BYTES;
   #bytes: Buffer = NO_BYTES;
@@ -69,6 +71,10 @@ export class HpackDecoder {
 
   #evict(): void {
     while (this.#tableBytes > this.#tableLimitBytes) this.#tableBytes -= this.#table.shift()!.sizeBytes;
+    assert(
+      (this.#tableBytes === 0) === (this.#table.length === 0),
+      "the table's size is that of its entries",
+    );
   }
 
   /** Reads an integer that starts in the `mask` bits of the next byte. */

@@ -1,6 +1,7 @@
 // The server side of an HTTP/2 connection (RFC 9113), without push and priorities. It knows neither gRPC nor timers,
 // and parses its input only when it is asked to. Hot path.
 
+import { assert } from "../../../../errors/assert.ts";
 import { ChurnMap } from "../../../../runtime/churn-map.ts";
 import type { WriteBatcher } from "../../kv/write-batcher.ts";
 import { FrameReader, type Frame } from "./frame-reader.ts";
@@ -54,6 +55,7 @@ export class Session implements StreamHost {
   readonly #headers: HeaderReader;
   /** Streams that wait for the connection's window or for the socket. They send one frame in turn. */
   readonly #waiting = new Set<Stream>();
+  /** The connection's send window. Invariant: it is never negative, because SETTINGS changes only those of streams. */
   #windowBytes = DEFAULT_WINDOW_BYTES;
   #hasWiderWindows = false;
   /** What the connection's window lacks. It is negative while the client still has a loan that has ended. */
@@ -196,6 +198,7 @@ export class Session implements StreamHost {
     }
     const count = Math.min(sizeBytes, this.#windowBytes);
     this.#windowBytes -= count;
+    assert(count > 0 && this.#windowBytes >= 0, "DATA fits the connection's window");
     this.#allowedFrames += limits.OVERHEAD_FRAMES.earned;
     return count;
   }

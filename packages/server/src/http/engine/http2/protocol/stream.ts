@@ -1,5 +1,6 @@
 // One HTTP/2 stream: its state, and flow control in both directions.
 
+import { assert } from "../../../../errors/assert.ts";
 import type { FrameWriter } from "./frame-writer.ts";
 import {
   DEFAULT_WINDOW_BYTES,
@@ -50,18 +51,19 @@ export class Stream {
   isClosed = false;
   /** Whether the client has sent its whole request. */
   isInputEnded = false;
-  /** The bytes of the current `write`, and how many of them have been sent. */
+  /** The bytes of the current `write`, and how many of them have been sent. Invariant: one `write` is pending at most. */
   output: Uint8Array | null = null;
   sentBytes = 0;
+  /** The payload of all DATA frames that have been sent. */
+  responseBytes = 0;
   readonly #host: StreamHost;
   /** The send window minus the initial one, so that a change of the setting need not update each stream. */
   #windowOffset = 0;
-  /** What the client may still send, counted from the wide initial window. */
+  /** What the client may still send, counted from the wide initial window. Invariant: only DATA lowers it. */
   #receiveWindow: number;
   /** Invariant: once it is set, narrowing leaves the client a window, so a pending read never waits for memory. */
   #isBeingRead = false;
-  #responseBytes = 0;
-  /** What `openWhole` has added to the connection's window until the request ends. */
+  /** What `openWhole` has added to the connection's window until the request ends. Invariant: there is one loan at most. */
   #loanBytes = 0;
   /** What is missing of the request's content-length, or null if it has none. */
   #missingBytes: number | null;
@@ -91,6 +93,7 @@ export class Stream {
   /** Returns false if some bytes must wait. The caller must then wait for `onWritten` before it writes again. */
   write(bytes: Uint8Array): boolean {
     if (this.isClosed || bytes.length === 0) return true;
+    assert(this.output === null, "a write waits for the previous one");
     this.output = bytes;
     this.sentBytes = 0;
     while (this.output !== null) if (!this.#sendData(bytes)) return false;
@@ -131,6 +134,7 @@ export class Stream {
   /** Lets the client send the `sizeBytes` that are missing of its request without another round trip. */
   openWhole(sizeBytes: number): void {
     if (this.isClosed || this.isInputEnded) return;
+    assert(this.#loanBytes === 0 && sizeBytes >= 0, "a stream gets one loan, for the bytes that are missing");
     const wantedBytes = this.#withheldBytes + sizeBytes;
     this.#openWindow(wantedBytes + DEFAULT_WINDOW_BYTES, wantedBytes + 1);
     this.#host.replenish((this.#loanBytes = sizeBytes));
@@ -193,6 +197,7 @@ export class Stream {
   /** Lets the client send `sizeBytes` more than it has, unless it may still send `minBytes`. */
   #openWindow(sizeBytes: number, minBytes: number): void {
     if (this.isClosed || this.isInputEnded || this.#receiveWindow >= minBytes) return;
+    assert(sizeBytes > this.#receiveWindow, "a window update is positive");
     this.#host.writer.word(FrameType.WindowUpdate, this.id, sizeBytes - this.#receiveWindow);
     this.#receiveWindow = sizeBytes;
   }
@@ -209,8 +214,9 @@ export class Stream {
     if (windowBytes <= 0) return false;
     const count = host.takeWindow(this, Math.min(output.length - start, PAYLOAD_MAX_BYTES, windowBytes));
     if (count === 0) return false;
+    assert(count <= windowBytes && start + count <= output.length, "DATA fits its window and its write");
     this.#windowOffset -= count;
-    if ((this.#responseBytes += count) > SMALL_RESPONSE_BYTES) host.onLargeResponse();
+    if ((this.responseBytes += count) > SMALL_RESPONSE_BYTES) host.onLargeResponse();
     if ((this.sentBytes += count) === output.length) this.output = null;
     const payload = count === output.length ? output : output.subarray(start, start + count);
     host.writer.frame(FrameType.Data, 0, this.id, payload);
