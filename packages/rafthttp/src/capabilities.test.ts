@@ -165,7 +165,7 @@ describe("if the peer has not sent the capability header", () => {
     a.transport.addPeer(B, ["http://127.0.0.1:1"]);
 
     expect(a.transport.canReceivePreVote(B)).toBe(false);
-    const first = await openMessageStream(a, "1");
+    const first = await openMessageStream(a, "4");
     expect(a.transport.canReceivePreVote(B)).toBe(true);
     a.transport.send([new Message(MessageType.PreVote, B, A, 4)]);
     expect(await firstType(first)).toBe(MessageType.PreVote);
@@ -175,7 +175,7 @@ describe("if the peer has not sent the capability header", () => {
     expect(await firstType(second)).toBe(MessageType.Vote);
     expect([a.transport.dialect(B), a.transport.canReceivePreVote(B)]).toEqual(["etcd2", false]);
 
-    const third = await openMessageStream(a, "1");
+    const third = await openMessageStream(a, "4");
     a.transport.send([new Message(MessageType.PreVote, B, A, 7)]);
     expect(await firstType(third)).toBe(MessageType.PreVote);
     expect(a.transport.dialect(B)).toBe("kv");
@@ -183,37 +183,77 @@ describe("if the peer has not sent the capability header", () => {
   });
 });
 
-test("at feature level 1, closes an older peer's stream and rejects its requests", async () => {
+test("above level 0, closes the stream of etcd and rejects its requests", async () => {
   await using a = await TestMember.start("a");
   a.transport.addPeer(B, ["http://127.0.0.1:1"]);
-  const stream = await openMessageStream(a, "1");
+  const stream = await openMessageStream(a, null);
   const ended = once(stream.resume(), "end");
 
-  a.transport.requireFeatureLevel(1);
+  a.transport.requireFeatureLevel(3);
 
   await ended;
   const body = encodeMessage(new Message(MessageType.HeartbeatResp, A, B, 2));
-  const headers = { "x-min-cluster-version": "100.1.0" };
+  const headers = { "x-min-cluster-version": "100.3.0" };
   const responses = await Promise.all([
     sendRequest(a, "POST", "/raft", { body, announcement: null }),
-    sendRequest(a, "POST", "/raft", { body, announcement: "1" }),
-    sendRequest(a, "GET", "/raft/stream/message/b", { announcement: "1" }),
-    sendRequest(a, "POST", "/raft", { body, headers, announcement: "2" }),
+    openMessageStream(a, null),
+    sendRequest(a, "POST", "/raft", { body, headers, announcement: "4" }),
   ]);
-  expect(responses.map(({ statusCode }) => statusCode)).toEqual([412, 412, 412, 204]);
+  expect(responses.map(({ statusCode }) => statusCode)).toEqual([412, 412, 204]);
   for (const response of responses) response.destroy();
 });
 
-test("at feature level 1, announces a minimum version that older peers reject", async () => {
+test("above level 0, announces a minimum version that etcd rejects", async () => {
   await using peer = await ScriptedPeer.start();
   await using a = await TestMember.start("a");
-  a.transport.requireFeatureLevel(1);
+  a.transport.requireFeatureLevel(3);
   a.transport.addRemote(B, [peer.url]);
 
   a.transport.send([new Message(MessageType.Vote, B, A, 5)]);
   await peer.until(/^POST/);
 
-  expect(peer.requests.map(({ headers }) => headers["x-min-cluster-version"])).toEqual(["100.1.0"]);
+  expect(peer.requests.map(({ headers }) => headers["x-min-cluster-version"])).toEqual(["100.3.0"]);
+});
+
+describe.each([
+  ["1", false],
+  ["2", false],
+  ["3", false],
+  ["4", true],
+  ["5", true],
+])("a kv peer that announces %s may send raft messages: %s", (announcement, isAccepted) => {
+  const vote = new Message(MessageType.Vote, A, B, 2);
+
+  test("in its own requests, even at level 0", async () => {
+    await using a = await TestMember.start("a");
+    a.transport.addPeer(B, ["http://127.0.0.1:1"]);
+
+    const posted = await sendRequest(a, "POST", "/raft", { body: encodeMessage(vote), announcement });
+    const stream = await openMessageStream(a, announcement);
+    stream.destroy();
+
+    expect([posted.statusCode, stream.statusCode]).toEqual(isAccepted ? [204, 200] : [412, 412]);
+    expect(a.events.count(/peer-release-too-old/)).toBe(isAccepted ? 0 : 1);
+  });
+
+  test("on a stream that it serves", async () => {
+    const frame = Buffer.concat([Buffer.alloc(8), encodeMessage(vote)]);
+    frame.writeUInt32BE(frame.length - 8, 4);
+    let dialCount = 0;
+    const redialled = Promise.withResolvers<void>();
+    await using server = createServer((incoming, outgoing) => {
+      if (incoming.url !== "/raft/stream/message/a") return void outgoing.writeHead(404).end();
+      outgoing.writeHead(200, { "x-etcd-cluster-id": CLUSTER, [CAPABILITY_HEADER]: announcement }).end(frame);
+      if (++dialCount === 2) redialled.resolve();
+    }).listen(0, "127.0.0.1");
+    await once(server, "listening");
+    await using a = await TestMember.start("a");
+
+    a.transport.addPeer(B, [`http://127.0.0.1:${portOf(server)}`]);
+    await redialled.promise;
+
+    expect(a.events.count(/^process /) > 0).toBe(isAccepted);
+  });
 });
 
 describe("protocol detection", () => {
@@ -222,7 +262,7 @@ describe("protocol detection", () => {
     a.transport.addPeer(B, ["http://127.0.0.1:1"]);
     const body = encodeMessage(new Message(MessageType.HeartbeatResp, A, B, 2));
 
-    for (const announcement of ["1", null, "1"]) {
+    for (const announcement of ["4", null, "4"]) {
       await sendRequest(a, "POST", "/raft", { headers: { "x-server-from": "b" }, body, announcement });
     }
     // Requests that cannot be attributed to a peer are ignored.
@@ -314,7 +354,7 @@ class ScriptedPeer implements AsyncDisposable {
       incoming.on("end", () => {
         if (incoming.method === "POST") this.posted.push(decodeMessage(new Uint8Array(Buffer.concat(body))));
         if (this.clusterId !== null) outgoing.setHeader("x-etcd-cluster-id", this.clusterId);
-        if (this.announces) outgoing.setHeader(CAPABILITY_HEADER, "1");
+        if (this.announces) outgoing.setHeader(CAPABILITY_HEADER, "4");
         outgoing.statusCode = incoming.method === "POST" ? 204 : 404;
         outgoing.end();
         this.requests.push({ line: `${incoming.method} ${incoming.url}`, headers: incoming.headers });

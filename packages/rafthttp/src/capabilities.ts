@@ -16,6 +16,15 @@ export const CAPABILITY_HEADER = "x-kv-raft";
  */
 export const CAPABILITY_LEVEL: string = String(MAX_FEATURE_LEVEL + 1);
 
+/**
+ * The capability level of kv 1.5, which 1.4 announces too. Earlier releases can drop permissions, and the divergence
+ * check cannot tell their stale disks from current ones, so a member accepts no raft message from them.
+ */
+const OLDEST_CAPABILITY_LEVEL = 4;
+
+/** The response to such a release, and the reason for closing its stream. */
+export const RELEASE_TOO_OLD = "the kv release is too old for this cluster: upgrade it to 1.5 first";
+
 /** The minimum cluster versions that peers announce at the feature levels that this release supports. */
 export const LEVEL_VERSIONS: readonly string[] = Array.from({ length: MAX_FEATURE_LEVEL }, (_, i) =>
   levelVersion(i + 1),
@@ -37,6 +46,12 @@ export function protocolOf(header: string | readonly string[] | undefined): Peer
 /** Returns the highest feature level that the sender of a capability header supports. */
 export function maxFeatureLevelOf(header: string | readonly string[] | undefined): number {
   return Math.max(0, capabilityOf(header) - 1);
+}
+
+/** Reports whether the sender of a capability header is a kv release that must not share a cluster with this one. */
+export function isReleaseTooOld(header: string | readonly string[] | undefined): boolean {
+  const capability = capabilityOf(header);
+  return capability > 0 && capability < OLDEST_CAPABILITY_LEVEL;
 }
 
 function capabilityOf(header: string | readonly string[] | undefined): number {

@@ -352,20 +352,6 @@ test("warns if two processes alternately dial as the same member", async () => {
   expect(events.count(/^warn .*duplicate-peer-process/)).toBe(1);
 });
 
-test("assumes that a peer checks a proposal's term unless it is kv and sends no process ID", async () => {
-  const { transport } = member();
-  const dial = async (headers: Readonly<Record<string, string>>): Promise<boolean> => {
-    const path = `/raft/stream/message/${PEER}`;
-    await transport.handler(request({ method: "GET", path, headers: { ...DIALLER, ...headers } }));
-    return transport.checksProposalTerm(PEER);
-  };
-
-  expect(transport.checksProposalTerm(PEER)).toBe(true);
-  expect(await dial({ "x-kv-raft": "1" })).toBe(false);
-  expect(await dial({ "x-kv-raft": "1", "x-kv-process": "1" })).toBe(true);
-  expect(await dial({ "x-kv-raft": "1" })).toBe(false);
-  expect(await dial({})).toBe(true); // etcd
-});
 
 test("returns a proposal to the receiver while the message stream may reopen, then POSTs it", async () => {
   const { transport, receiver } = member();

@@ -7,9 +7,11 @@ import { BodyReader } from "./body-reader.ts";
 import {
   CAPABILITY_LEVEL,
   CAPABILITY_HEADER,
+  isReleaseTooOld,
   LEVEL_VERSIONS,
   maxFeatureLevelOf,
   protocolOf,
+  RELEASE_TOO_OLD,
 } from "./capabilities.ts";
 import type { TransportContext } from "./context.ts";
 import { reasonOf } from "./errors.ts";
@@ -261,7 +263,6 @@ function openStream(context: HandlerContext, request: HttpRequest): HttpResponse
   const maxFeatureLevel = maxFeatureLevelOf(request.header(CAPABILITY_HEADER));
   peer.dialled({
     process,
-    dialect,
     maxFeatureLevel,
     logId: request.header(LOG_ID_HEADER),
     address: request.remote.address,
@@ -291,6 +292,13 @@ function checkSender(
   const server = request.header("x-server-version") ?? UNANNOUNCED_VERSION;
   const minCluster = request.header("x-min-cluster-version") ?? UNANNOUNCED_VERSION;
   const address = request.remote.address;
+  if (isReleaseTooOld(request.header(CAPABILITY_HEADER))) {
+    context.warnings.warn("rejected request from a kv release older than 1.5", {
+      code: "peer-release-too-old",
+      address,
+    });
+    return errorResponse(412, RELEASE_TOO_OLD, headers);
+  }
   if (maxFeatureLevelOf(request.header(CAPABILITY_HEADER)) < context.featureLevel()) {
     context.warnings.warn("rejected request from a peer that does not support the feature level", {
       code: "peer-level-too-low",

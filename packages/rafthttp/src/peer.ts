@@ -34,7 +34,6 @@ const STREAM_LOST = "the peer is not receiving the stream";
 interface Dialler {
   /** The process ID header, or "" if it is absent. */
   readonly process: string;
-  readonly dialect: PeerProtocol;
   readonly maxFeatureLevel: number;
   readonly logId?: string | undefined;
   readonly address: string;
@@ -60,7 +59,6 @@ export class Peer {
   #streamlessSince: number;
   #attachedAt = 0;
   #droppedCount = 0;
-  #checksProposalTerm = true;
   #maxFeatureLevel = 0;
   /** The log ID of the latest stream request, and the process ID of the latest POST. */
   #logId: string | undefined;
@@ -136,15 +134,6 @@ export class Peer {
     this.#capabilities.observe(dialect);
   }
 
-  /**
-   * Whether the peer drops a proposal whose term is not the current one. etcd does, and so does every kv that
-   * sends a process ID. Older kv releases forward it to the leader of a later term. True until the peer has
-   * dialled.
-   */
-  get checksProposalTerm(): boolean {
-    return this.#checksProposalTerm;
-  }
-
   /** Records the process ID of a POST, and reports whether it differs from that of the previous one. */
   isNewPoster(process: string): boolean {
     const isNew = process !== this.#poster;
@@ -154,11 +143,10 @@ export class Peer {
   }
 
   /** Records the sender of a stream request, and warns if two processes run as this peer. */
-  dialled({ process, dialect, maxFeatureLevel, logId, address }: Dialler): void {
+  dialled({ process, maxFeatureLevel, logId, address }: Dialler): void {
     this.#pipeline.observeProcess(process);
     this.#logId = logId;
     this.#maxFeatureLevel = maxFeatureLevel;
-    this.#checksProposalTerm = process !== "" || dialect !== "kv";
     const otherAddress = this.#processes.observe(process, address);
     if (otherAddress === null) return;
     this.#warnings.warn("two processes are using the same member ID", {

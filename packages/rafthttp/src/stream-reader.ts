@@ -3,7 +3,7 @@
 
 import type { NodeId } from "@kv/raft";
 import type { Dispatcher } from "undici";
-import { CAPABILITY_HEADER, protocolOf, type Capabilities } from "./capabilities.ts";
+import { CAPABILITY_HEADER, isReleaseTooOld, protocolOf, RELEASE_TOO_OLD, type Capabilities } from "./capabilities.ts";
 import { IdleTimeout } from "./clock.ts";
 import type { TransportContext } from "./context.ts";
 import { PROCESS_HEADER } from "./duplicate-member.ts";
@@ -184,6 +184,8 @@ class StreamCall implements Dispatcher.DispatchHandler {
     statusCode: number,
     headers: Readonly<Record<string, string | string[] | undefined>>,
   ): void {
+    if (statusCode === 200 && isReleaseTooOld(headers[CAPABILITY_HEADER]))
+      return this.abort(new TransportError("E_STATUS", RELEASE_TOO_OLD));
     this.#readTimeout.touch();
     this.#statusCode = statusCode;
     if (statusCode === 200) {

@@ -233,22 +233,9 @@ export class HttpTransport implements AsyncDisposable {
     return this.#peers.get(id)?.isUnknownToPeer ?? false;
   }
 
-  /**
-   * Whether a peer drops a proposal whose term is not the current one, which makes it safe to resend a lost
-   * proposal. False only for early kv releases.
-   */
-  checksProposalTerm(id: NodeId): boolean {
-    return this.#peers.get(id)?.checksProposalTerm ?? true;
-  }
-
   /** @deprecated Use `canReceivePreVote`. */
   getsAll(id: NodeId): boolean {
     return this.canReceivePreVote(id);
-  }
-
-  /** @deprecated Use `checksProposalTerm`. */
-  heedsTerms(id: NodeId): boolean {
-    return this.checksProposalTerm(id);
   }
 
   /**

@@ -105,8 +105,6 @@ test.each([
   [{ syncMs: 4, isServing: true }, {}, false],
   [{ syncMs: Number.NaN }, {}, false],
   [{ syncMs: Number.NaN }, { hasLogId: true }, true],
-  [{ syncMs: null }, { hasLogId: true }, false],
-  [{ syncMs: null }, { isServing: true }, true],
 ])("a longer log with %o, against a shorter one with %o, is an anachronism: %s", (long, short, expected) => {
   const end = { commit: 10, syncMs: 5, hasLogId: false, isServing: false };
   const [a, b] = [

@@ -75,8 +75,8 @@ export function lastSyncMs(log: MemoryStorage): number {
 /** What a member reports about the end of its committed log. */
 export interface LogEnd {
   readonly commit: number;
-  /** See `lastSyncMs`. Null for an older release, which reports only its samples. */
-  readonly syncMs: number | null;
+  /** See `lastSyncMs`. */
+  readonly syncMs: number;
   readonly hasLogId: boolean;
   readonly isServing: boolean;
 }
@@ -90,11 +90,6 @@ export function isAnachronism(a: LogEnd, b: LogEnd): boolean {
   if (a.commit === b.commit) return false;
   // A log whose cluster has a quorum is the current one.
   if (longer.isServing) return false;
-  // An older release reports no time, so the longer log cannot be shown to precede its log.
-  if (shorter.syncMs === null) return false;
-  // Without a time, suspect the longer log only if the other side has a quorum. A wrong suspicion then costs no
-  // availability.
-  if (longer.syncMs === null) return shorter.isServing;
   const hasBothTimes = !Number.isNaN(longer.syncMs) && !Number.isNaN(shorter.syncMs);
   if (hasBothTimes) return longer.syncMs < shorter.syncMs;
   const isShorterEstablished = shorter.hasLogId || shorter.isServing;

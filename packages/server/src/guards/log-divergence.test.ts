@@ -6,7 +6,6 @@ import { nodeFileSystem, pathsOf } from "@kv/wal";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { systemClock } from "../runtime/clock.ts";
 import { memberConfig, rememberingLogger, temporaryDirectory } from "../../test/support/server.ts";
-import { hashOf } from "./log-digest.ts";
 import { DivergenceCheck, type DivergenceContext } from "./log-divergence.ts";
 import { openLogId } from "../datadir/markers.ts";
 
@@ -33,55 +32,21 @@ test("a member adopts a log ID only from a healthy peer of its cluster whose log
   let nowMs = 0;
   const check = await checkOf([() => ({ member: B, healthy: "true", logId: X, ...reports.shift() })], {
     clock: { ...systemClock, now: () => (nowMs += 1_000) },
-    leader: () => B,
     isHealthy: () => true,
   });
   const learn = () => (check.learnLogId(1), check.logId.value);
   expect(await vi.waitUntil(learn, { timeout: 20_000, interval: 5 })).toBe(Y);
 });
 
-const LONGER = { 900: "9:b" };
-const SHORTER = { logId: "none", commit: "200", syncMs: "NaN", healthy: "false" };
-
-test.each<[string, string, object, object | null, Partial<DivergenceContext>?]>([
-  ["is ignored", "the third voter lacks its entries too", LONGER, SHORTER],
-  ["is ignored", "a sample differs that only it has taken", { 100: "9:b" }, null],
-  ["waits", "the third voter is down", LONGER, null],
-  ["passes", "the third voter has its entries", LONGER, { ...SHORTER, commit: "900" }],
-  ["passes", "the third voter has another log", LONGER, { ...SHORTER, 2: "2:another" }],
-  ["passes", "the third voter runs kv 1.2", LONGER, {}],
-  ["passes", "the third voter runs etcd", LONGER, null, { isEtcd: (id) => id === C }],
-  ["passes", "the third member is a learner", LONGER, SHORTER, { learners: () => [C] }],
-  ["passes", "this member has no data", LONGER, null, { started: { id: A, memory: new MemoryStorage() } }],
-  ["passes", "it is the leader", LONGER, null, { leader: () => B }],
-  ["passes", "its log is shorter", { 1: "1:b" }, null],
-  ["passes", "the logs have a common entry", { ...LONGER, 100: `2:${hashOf("")}` }, null],
-])("without a quorum, a peer on kv 1.2 %s if %s", async (expected, _, older, third, overrides = {}) => {
-  let [nowMs, isDelivered] = [0, false];
-  const rounds: (() => void)[] = [];
-  const { guard } = await checkOf([() => older, () => third], {
-    clock: { ...systemClock, now: () => nowMs, after: (_ms, resume) => (rounds.push(resume), () => {}) },
-    deliver: () => void (isDelivered = true),
-    ...overrides,
-  });
-  const vote = new Message(MessageType.Vote, A, B, 10);
-  guard.handshake(B, "unknown");
-  guard.holds(vote);
-  const settle = () =>
-    vi.waitUntil(() => isDelivered || (expected !== "passes" && rounds.length > 0), 20_000);
-  for (nowMs of [0, 9_000, 11_000]) {
-    rounds.pop()?.();
-    await settle();
-    expect(guard.holds(vote)).toBe(expected === "is ignored" || (expected === "waits" && nowMs < 10_000));
-  }
-});
+const PEER = { member: B, logId: "none", commit: "200", syncMs: "NaN", healthy: "false" };
 
 test.each([
-  ["peer-log-unverified", "has no entry in common", LONGER],
+  ["peer-log-unverified", "has a longer log with no entry in common", { 900: "9:b", commit: "900" }],
   ["peer-log-differs", "has a different entry", { 100: "9:b" }],
-])("a member logs only %s if a peer on kv 1.2 %s", async (code, _, older) => {
+])("a member logs only %s if a peer %s", async (code, _, report) => {
   const lines: string[] = [];
-  const { guard } = await checkOf([() => older, () => SHORTER], {
+  const { guard } = await checkOf([() => ({ ...PEER, ...report }), () => ({ ...PEER, member: C })], {
+    isHealthy: () => true,
     clock: { ...systemClock, after: () => () => {} },
     logger: rememberingLogger(lines),
   });
@@ -120,7 +85,6 @@ async function checkOf(reports: (() => object | null)[], overrides: Partial<Dive
     config: { ...memberConfig(""), electionMs: 20_000 },
     started: { id: A, memory },
     members: () => members,
-    leader: () => NONE,
     learners: () => [],
     random: () => 0,
     isEtcd: () => false,

@@ -1,6 +1,6 @@
 // Compares kvd's raft log with those of its peers (GET /kv/past), by log ID and by digest. The digest finds what the ID
 // cannot: it works with a peer that has no ID, and detects members whose disks were restored from an earlier point in
-// time. An "older release" is a kvd that reports only its digest. The policy is in divergence-guard.ts.
+// time. The policy is in divergence-guard.ts.
 
 import type { Message, NodeId } from "@kv/raft";
 import { z } from "zod";
@@ -12,15 +12,12 @@ import type { ServerConfig } from "../config/config.ts";
 import { ClusterDataError } from "../errors/fatal-errors.ts";
 import type { Clock } from "../runtime/clock.ts";
 import type { Logger } from "../runtime/logger.ts";
-import { DivergenceGuard, isOutvoted, type Comparison } from "./divergence-guard.ts";
+import { DivergenceGuard, type Comparison } from "./divergence-guard.ts";
 import { digestLog, firstDifference, isAnachronism, lastSyncMs, type LogEnd } from "./log-digest.ts";
 import { chooseLogId, LOG_ID, LogId, type StartedLog } from "./log-id.ts";
 import { waitLogger } from "../runtime/wait-logger.ts";
 
 const LEARN_INTERVAL_MS = 1_000;
-
-/** How long `#checkAgainstVoters` waits for a voter that does not respond, which may be starting or paused. */
-const VOTER_TIMEOUT_MS = 10_000;
 
 const digestSchema: z.ZodType<LogDigest> = z.record(z.string(), z.string());
 
@@ -32,8 +29,6 @@ export interface DivergenceContext extends ProbeContext {
   readonly started: StartedLog;
   readonly members: () => readonly Member[];
   readonly learners: () => readonly NodeId[];
-  /** The current leader, or `NONE`. */
-  readonly leader: () => NodeId;
   readonly isEtcd: (peer: NodeId) => boolean;
   /** Whether this member is ready, and has recently applied an entry. */
   readonly isHealthy: () => boolean;
@@ -44,10 +39,8 @@ export interface DivergenceContext extends ProbeContext {
 }
 
 interface LogComparison extends Comparison {
-  /** The peer's `LogId.report`. It is empty for an older release. */
+  /** The peer's `LogId.report`. */
   readonly logId: string;
-  /** The peer's commit index. For an older release, it is the index of its last sample. */
-  readonly commit: number;
   readonly fields: Readonly<Record<string, string | number>>;
 }
 
@@ -56,8 +49,6 @@ export class DivergenceCheck {
   readonly logId: LogId;
   readonly guard: DivergenceGuard<LogComparison>;
   readonly #context: DivergenceContext;
-  /** For each peer in `#checkAgainstVoters`, the end of the wait for voters. */
-  readonly #deadlinesMs = new Map<NodeId, number>();
   #learnAtMs = 0;
 
   constructor(context: DivergenceContext) {
@@ -68,7 +59,7 @@ export class DivergenceCheck {
       id: context.id,
       learners: context.learners,
       peers: () => this.#peers(),
-      compare: async (peer) => this.#checkAgainstVoters(peer, await this.#compare(peer)),
+      compare: (peer) => this.#compare(peer),
       isServing: context.isHealthy,
       isStopped: context.isCancelled,
       sleep: (delayMs) => new Promise((resolve) => void context.clock.after(delayMs, resolve)),
@@ -90,7 +81,7 @@ export class DivergenceCheck {
     });
   }
 
-  /** Returns the response to GET /kv/past. An older release looks up only indexes, so it ignores the named fields. */
+  /** Returns the response to GET /kv/past. */
   report(): LogDigest {
     const { started, isHealthy } = this.#context;
     return {
@@ -146,49 +137,17 @@ export class DivergenceCheck {
   }
 
   /**
-   * Marks the result as different if the peer runs an older release, has no entry in common with this member, and has
-   * committed more than most voters. Nothing else distinguishes a stale disk from a peer that is ahead, and those
-   * voters can elect a leader without the peer. A voter that does not respond counts among them until
-   * `VOTER_TIMEOUT_MS` has passed. The rule does not apply to the leader, or while this member has no data.
-   */
-  async #checkAgainstVoters(peer: NodeId, result: LogComparison | null): Promise<LogComparison | null> {
-    const { id, started, clock, leader, learners, isEtcd } = this.#context;
-    const isSuspect =
-      result?.isUnproven === true &&
-      isOlderRelease(result) &&
-      result.commit > started.memory.initialState().hardState.commit &&
-      leader() !== peer &&
-      this.logId.report !== "pending"; // a member without data has nothing to lose
-    if (!isSuspect) {
-      this.#deadlinesMs.delete(peer);
-      return result;
-    }
-    const voters = [id, ...this.#peers()].filter((voter) => !learners().includes(voter));
-    const queried = voters.filter((voter) => voter !== id && voter !== peer && !isEtcd(voter));
-    const others = await Promise.all(queried.map((voter) => this.#compare(voter)));
-    const agreeing = others
-      .filter((one) => one !== null)
-      .filter((one) => !isOlderRelease(one) && !one.differs);
-    const shorter = agreeing.filter(({ commit }) => commit < result.commit);
-    const shorterCount = Number(voters.includes(id)) + shorter.length;
-    if (isOutvoted(shorterCount, voters.length) || !this.#deadlinesMs.has(peer))
-      this.#deadlinesMs.set(peer, clock.now() + VOTER_TIMEOUT_MS);
-    const awaited = others.filter((one) => one === null && clock.now() < this.#deadlinesMs.get(peer)!);
-    return { ...result, differs: result.differs || isOutvoted(shorterCount + awaited.length, voters.length) };
-  }
-
-  /**
    * Queries a peer and compares its log with this member's. Returns null if the peer runs etcd or does not respond, or
-   * if another member responds at its URL.
+   * if the response does not name that member.
    */
   async #compare(peer: NodeId): Promise<LogComparison | null> {
-    const { config, clusterId, members, started, isEtcd, leader } = this.#context;
+    const { config, clusterId, members, started, isEtcd } = this.#context;
     const member = members().find((one) => one.id === peer);
     if (member === undefined || isEtcd(peer)) return null;
     const { digest = null } = await probePeer(member, "digest", { ...slowLinkOptions(config), clusterId });
     if (digest === null) return null;
     const report = digestSchema.safeParse(parseJsonObject(digest)).data ?? {}; // a later release may differ
-    const { logId = "", healthy, member: responder = peer } = report;
+    const { logId = "", healthy, member: responder } = report;
     if (responder !== peer) return null;
     const [own, ownLogId] = [digestLog(started.memory, report), this.logId.value];
     const raftIndex = firstDifference(own, report);
@@ -196,29 +155,22 @@ export class DivergenceCheck {
     const hasCommonEntry = Object.keys(own).some((index) => index in report);
     const isProvenDifferent = raftIndex !== null || (hasLogIds && logId !== ownLogId);
     const isProven = isProvenDifferent || hasLogIds || hasCommonEntry;
-    const end = logEndOf(report, leader() === peer);
     return {
-      differs: isProven ? isProvenDifferent : isAnachronism(logEndOf(this.report(), false), end),
+      differs: isProven ? isProvenDifferent : isAnachronism(logEndOf(this.report()), logEndOf(report)),
       isUnproven: !isProven,
       isServing: healthy === "true",
       logId,
-      commit: end.commit,
       fields: raftIndex === null ? { peer, logId: this.logId.report, peerLogId: logId } : { peer, raftIndex },
     };
   }
 }
 
-function isOlderRelease({ logId }: LogComparison): boolean {
-  return logId === "";
-}
-
-/** Reads a response to GET /kv/past. An older release does not report whether it is healthy, so the leader counts as healthy. */
-function logEndOf(report: LogDigest, isLeader: boolean): LogEnd {
-  const { commit, syncMs, logId = "", healthy } = report;
+/** Reads a response to GET /kv/past. */
+function logEndOf({ commit, syncMs, logId = "", healthy }: LogDigest): LogEnd {
   return {
-    commit: Number(commit ?? Math.max(0, ...Object.keys(report).map(Number))),
-    syncMs: syncMs === undefined ? null : Number(syncMs),
+    commit: Number(commit),
+    syncMs: Number(syncMs),
     hasLogId: LOG_ID.test(logId),
-    isServing: healthy === undefined ? isLeader : healthy === "true",
+    isServing: healthy === "true",
   };
 }

@@ -427,7 +427,6 @@ export class EtcdServer implements Server, AsyncDisposable {
       ...probes,
       ...this.#context,
       learners: () => this.learners(),
-      leader: () => this.leader,
       isEtcd: (id) => this.#stack.transport.dialect(id) === "etcd2",
       isHealthy: () => this.isHealthy(),
       members: () => this.members().filter(({ id }) => !this.#stack.isRemoved(id)),

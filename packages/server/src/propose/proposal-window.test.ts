@@ -36,7 +36,6 @@ function link(bytesPerMs: number, latencyMs = 0) {
       return "ok";
     },
     term: () => 1,
-    leaderChecksTerm: () => false,
     defer: (callback) => deferred.push(callback),
     timeoutCause: () => "timed out",
   });

@@ -22,14 +22,12 @@ function proposalsOn(
   readonly submitted: Uint8Array[];
   become: (next: Outcome) => void;
   inTerm: (next: number) => void;
-  setLeaderChecksTerm: (next: boolean) => void;
   advance: (ms: number) => void;
   endIteration: () => void;
 } {
   let outcome = start;
   let nowMs = 0;
   let term = 1;
-  let leaderChecksTerm = true;
   const submitted: Uint8Array[] = [];
   const deferred: (() => void)[] = [];
   const proposals = new Proposals({
@@ -41,7 +39,6 @@ function proposalsOn(
       return outcome;
     },
     term: () => term,
-    leaderChecksTerm: () => leaderChecksTerm,
     defer: (callback) => deferred.push(callback),
     timeoutCause: (startMs) => `began at ${startMs}`,
     ...memory,
@@ -55,9 +52,6 @@ function proposalsOn(
     },
     inTerm: (next) => {
       term = next;
-    },
-    setLeaderChecksTerm: (next) => {
-      leaderChecksTerm = next;
     },
     advance: (ms) => {
       nowMs += ms;
@@ -299,23 +293,6 @@ describe("when the leader is lost", () => {
     expect(pathsOf(submitted)).toEqual(["/1/a"]);
   });
 
-  test("does not retry a proposal sent to a leader that may forward it in a later term", () => {
-    const { proposals, submitted, inTerm, setLeaderChecksTerm } = proposalsOn("ok");
-    setLeaderChecksTerm(false);
-    for (const path of ["/1/a", "/1/b"]) void proposals.propose(newRequest("PUT", path), null);
-    proposals.sentOutOfOrder(submitted[1] ?? new Uint8Array());
-    inTerm(2);
-    setLeaderChecksTerm(true);
-    void proposals.propose(newRequest("PUT", "/1/c"), null);
-    submitted.length = 0;
-
-    proposals.termBegan(2);
-    expect(submitted).toHaveLength(0);
-    inTerm(3);
-    proposals.termBegan(3);
-
-    expect(pathsOf(submitted)).toEqual(["/1/c"]);
-  });
 
   test("retries later if the driver is busy", () => {
     const { proposals, submitted, become, inTerm, endIteration } = proposalsOn("ok");

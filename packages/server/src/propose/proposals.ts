@@ -81,11 +81,6 @@ export interface ProposalsDeps {
   readonly submit: (data: Uint8Array) => SubmitOutcome;
   /** Returns the current raft term. */
   readonly term: () => number;
-  /**
-   * Whether the leader drops proposals made in another term. Default: true. A leader without this check may
-   * forward a proposal to its successor much later, so proposals sent to it are never retried.
-   */
-  readonly leaderChecksTerm?: () => boolean;
   /** Runs the callback after pending socket input has been read. */
   readonly defer: (callback: () => void) => void;
   /** Returns etcd's timeout message for a request that started at `startMs`. */
@@ -292,7 +287,7 @@ export class Proposals {
     if (suffix < 0) return;
     if (suffix === this.#sentinel?.suffix) this.#sentinel = null;
     this.#sentinel?.before.delete(suffix);
-    this.#sent(suffix, "out-of-order");
+    this.waiting.setDelivery(suffix, "out-of-order", this.#deps.term());
   }
 
   /**
@@ -504,14 +499,9 @@ export class Proposals {
     this.#sentinel?.before.delete(suffix); // it is now sent after the sentinel
     const outcome = this.#deps.submit(data);
     if (outcome !== "ok") return outcome;
-    this.#sent(suffix, "in-order");
+    this.waiting.setDelivery(suffix, "in-order", this.#deps.term());
     if (this.#stalledSinceMs === Number.POSITIVE_INFINITY) this.#stalledSinceMs = this.#deps.now();
     return outcome;
-  }
-
-  #sent(suffix: number, delivery: "in-order" | "out-of-order"): void {
-    if (this.#deps.leaderChecksTerm?.() === false) this.waiting.setDelivery(suffix, "unknown");
-    else this.waiting.setDelivery(suffix, delivery, this.#deps.term());
   }
 
   #requeue(suffix: number): void {

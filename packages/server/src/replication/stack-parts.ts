@@ -77,7 +77,6 @@ export function createProposers(
         ? "dropped"
         : later.node().submit(data),
     term: () => later.node().term,
-    leaderChecksTerm: () => later.transport().checksProposalTerm(leadership.leader),
     defer: (callback) => clock.defer(callback),
     timeoutCause: (startMs) => leadership.timeoutCause(startMs),
     hasLostLeader: () => leadership.leaderlessMs >= 2 * config.electionMs,

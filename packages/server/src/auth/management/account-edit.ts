@@ -35,8 +35,6 @@ export class AccountEdit {
   readonly writes: TxnWrite[] = [];
   /** Whether another edit must continue the change after this one has committed. */
   isPartial = false;
-  /** Whether the edit stores a permission that kv 1.2 would ignore. */
-  addsRange = false;
   readonly #store: Pick<Store, "peekNode">;
   readonly #records = new AuthRecords(this);
   readonly #isEnabled: boolean;
@@ -170,10 +168,7 @@ export class AccountEdit {
     if (type === null && !permittedRanges(role).some((other) => isSameRange(other, range)))
       throw etcdV3Error("permission-not-granted");
     if (type !== null) checkLength(range.key, range.rangeEnd);
-    const changed = withRange(role, range, type);
-    this.#putRole(changed);
-    const hasGrown = (changed.ranges?.length ?? 0) > (role.ranges?.length ?? 0);
-    this.addsRange = hasGrown || (type !== null && this.writes.length > 0);
+    this.#putRole(withRange(role, range, type));
   }
 
   #revokeFromAll(role: string): void {

@@ -20,7 +20,7 @@ test("falls back to plain votes after a long election if a kv peer opens no stre
   const received: MessageType[] = [];
   const other = createHttpServer((request, response) => {
     const isPost = request.url === "/raft";
-    response.setHeader("X-Kv-Raft", "1");
+    response.setHeader("X-Kv-Raft", "4");
     response.setHeader("X-Etcd-Cluster-ID", request.headers["x-etcd-cluster-id"] ?? "");
     void buffer(request).then((body) => {
       if (isPost) received.push(decodeMessage(body).type);

@@ -53,7 +53,7 @@ test("elects a leader with the vote of a lagging member that cannot be dialled",
   const b = server.members().find(({ id }) => id !== server.id)?.id ?? NONE;
   const headers = {
     "x-etcd-cluster-id": server.clusterId,
-    "x-kv-raft": "1",
+    "x-kv-raft": "4",
     "x-raft-to": server.id,
     "x-server-from": b,
     "x-server-version": server.version,

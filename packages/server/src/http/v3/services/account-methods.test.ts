@@ -179,23 +179,6 @@ test("a change does not commit after its caller has lost the root role", async (
   await admin("user/get", { name: "alice" });
 });
 
-test("a grant needs every member's support, which an unreachable member must have shown before", async () => {
-  const { server, admin, attempt } = await start();
-  const other = { ...server.members()[0]!, id: parseNodeId("b"), name: "b" };
-  const members = [...server.members(), other];
-  vi.spyOn(server, "members").mockReturnValue(members);
-  const old = memberStatus(server, 0);
-  const hints = [];
-  for (const [at, status] of [null, old, { ...old, supportsRanges: true }, null, old].entries()) {
-    vi.spyOn(server, "memberStatuses").mockResolvedValue(
-      new Map([[other.id, { isReachable: status !== null, status }]]),
-    );
-    const { message = "ok" } = await attempt("role/grant", { name: "app", perm: { key: `k${at}` } });
-    hints.push(message.split(": ").at(-1));
-  }
-  expect(hints).toEqual(["start or remove member b", "upgrade member b", "ok", "ok", "upgrade member b"]);
-  await admin("role/revoke", { role: "app", ...APP });
-});
 
 test("accepts a password hash, and audits changes without secrets", async () => {
   const { v3, server, admin, attempt } = await start();
