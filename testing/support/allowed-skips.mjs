@@ -19,8 +19,6 @@ const ALLOWED_SKIPS = [
       "apps/kvd/test/etcd/programs/replace-etcd3.long.test.ts",
       "apps/kvd/test/etcd/replace-etcd3.test.ts",
       "apps/kvd/test/etcd/takeover-access.test.ts",
-      "apps/kvd/test/etcd/takeover-mixed.long.test.ts",
-      "apps/kvd/test/etcd/takeover-with-release.long.test.ts",
       "apps/kvd/test/etcd/v3/differential.test.ts",
       "apps/kvd/test/etcd/v3/snapshot.test.ts",
       "apps/kvd/test/gateway-faults/etcd-upgrade.test.ts",

@@ -3,10 +3,7 @@
 import { expect, test, vi } from "vitest";
 import { TestMember } from "../test/support/member.ts";
 
-test.each([
-  ["a change log", ["files"]],
-  ["an older server's history", ["files", "history"]],
-])("%s determines the state at its first index, and no earlier one", async (_name, blocked) => {
+test("a change log determines the state at its first index, and no earlier one", async () => {
   await using member = await new TestMember().start({ watchHistoryBytes: 4_096 });
   const values = new Map<number, string>();
   const write = async (value: string) =>
@@ -18,7 +15,7 @@ test.each([
   const readLog = async () =>
     (await fetch(`${member.client.endpoints[0]}/kv/history/app?recursive=true`)).text();
   await vi.waitUntil(async () => (await readLog()).split(timestamp).length > 2, { timeout: 30_000 });
-  member.blocked = blocked;
+  member.blocked = ["files"];
   const start = Number(/starts after index (\d+)/.exec((await member.run("history", "/app")).stderr)?.[1]);
   expect(values.has(start - 1)).toBe(true);
 

@@ -352,7 +352,6 @@ test("warns if two processes alternately dial as the same member", async () => {
   expect(events.count(/^warn .*duplicate-peer-process/)).toBe(1);
 });
 
-
 test("returns a proposal to the receiver while the message stream may reopen, then POSTs it", async () => {
   const { transport, receiver } = member();
   const reported: string[] = [];

@@ -3,7 +3,13 @@
 
 import type { NodeId } from "@kv/raft";
 import type { Dispatcher } from "undici";
-import { CAPABILITY_HEADER, isReleaseTooOld, protocolOf, RELEASE_TOO_OLD, type Capabilities } from "./capabilities.ts";
+import {
+  CAPABILITY_HEADER,
+  isReleaseTooOld,
+  protocolOf,
+  RELEASE_TOO_OLD,
+  type Capabilities,
+} from "./capabilities.ts";
 import { IdleTimeout } from "./clock.ts";
 import type { TransportContext } from "./context.ts";
 import { PROCESS_HEADER } from "./duplicate-member.ts";

@@ -12,7 +12,7 @@ import { until } from "../../harness/until.ts";
 import { fill, PROGRESS } from "../application.ts";
 import type { Row } from "../row.ts";
 import type { Cluster, Run } from "../run.ts";
-import { buildPreviousRelease } from "../../harness/previous-release.ts";
+import { buildPreviousRelease, PREVIOUS_RELEASE } from "../../harness/previous-release.ts";
 
 /** Exceeds the 5,000 entries that kvd and etcd keep after a snapshot, plus ten snapshot intervals. */
 const LAG = { entries: 6_500, snapshotCount: 100 };
@@ -32,18 +32,18 @@ export const MEMBER_ROWS: readonly Row[] = [
   },
   {
     name: "upgrade",
-    title: "a rolling upgrade from 1.4.0, and a member's rollback",
+    title: "a rolling upgrade from the previous release, and a member's rollback",
     isLong: true,
     tolerates: [],
-    perform: (run) => upgradeFrom(run, "1.4.0", 3),
+    perform: (run) => upgrade(run, 3),
   },
   {
     name: "upgrade-level",
-    title: "a rolling upgrade from 1.3.0, a member's rollback, and the next level",
+    title: "a rolling upgrade at level 2, a member's rollback, and the next level",
     isLong: true,
     tolerates: [],
     async perform(run) {
-      await upgradeFrom(run, "1.3.0", 2);
+      await upgrade(run, 2);
       await raiseLevel(run);
     },
   },
@@ -185,12 +185,13 @@ export async function addToEtcd(
   );
 }
 
-/** Upgrades a cluster of a release, rolls its leader back, and upgrades that member again. */
-async function upgradeFrom(run: Run, version: "1.3.0" | "1.4.0", level: 2 | 3): Promise<void> {
+/** Upgrades a cluster of the previous release, rolls its leader back, and upgrades that member again. */
+async function upgrade(run: Run, level: 2 | 3): Promise<void> {
+  const { version } = PREVIOUS_RELEASE;
   await using stack = new AsyncDisposableStack();
   const dir = await mkdtemp(join(tmpdir(), "kv-release-"));
   stack.defer(() => rm(dir, { recursive: true, force: true }));
-  const command = [process.execPath, await buildPreviousRelease(dir, version)] as const;
+  const command = [process.execPath, await buildPreviousRelease(dir)] as const;
   const cluster = await run.startKv({ command, level });
   await run.kvctl("backup", "--to", join(cluster.dir, "backups"));
   await restartMembers(run);

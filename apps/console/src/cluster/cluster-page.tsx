@@ -104,9 +104,7 @@ function MemberCard({ member, view }: { readonly member: MemberView; readonly vi
       ) : (
         <p class="note">{describeAbsence(member)}</p>
       )}
-      {isReachable && status === null && (
-        <p class="note">No details available: this member runs etcd or an older kvd.</p>
-      )}
+      {isReachable && status === null && <p class="note">No details available: this member runs etcd.</p>}
       <dl class="urls">
         <Metric name="ID" value={id} />
         <Metric name="Peer URL" value={peerUrls.join(" ")} />

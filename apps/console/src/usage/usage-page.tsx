@@ -100,7 +100,7 @@ function Storage({ directory }: { readonly directory: string }) {
 }
 
 function Quotas() {
-  const { data, error } = usePoll<{ quotas: Quota[]; unenforcedBy: string[] }>("/kv/quotas?stale=true");
+  const { data, error } = usePoll<{ quotas: Quota[] }>("/kv/quotas?stale=true");
   return (
     <section>
       <h2>Quotas</h2>
@@ -111,51 +111,39 @@ function Quotas() {
         </p>
       )}
       {data !== null && data.quotas.length > 0 && (
-        <>
-          {data.unenforcedBy.length > 0 && (
-            <p class="warning">
-              These members are too old to enforce quotas: {data.unenforcedBy.join(", ")}.
-            </p>
-          )}
-          <Table label="Quotas" columns={["Applies to"]} numbers={["Used", "Limit", "Share"]}>
-            {data.quotas
-              .toSorted((a, b) => usedRatio(b.used, b.limit) - usedRatio(a.used, a.limit))
-              .map(({ kind, name, used, limit }) => (
-                <tr key={`${kind} ${name}`}>
-                  <td>
-                    {kind === "bytes" ? (
-                      <a href={linkTo("usage", name)}>{visibleKey(name)}</a>
-                    ) : (
-                      ["Leases of ", visible(name)]
-                    )}
-                  </td>
-                  <td class="figure">{kind === "bytes" ? size(used) : number(used)}</td>
-                  <td class="figure">{kind === "bytes" ? size(limit) : number(limit)}</td>
-                  <td class="figure">
-                    <Meter label={`Quota of ${name}`} used={used} total={limit} isLimit />
-                  </td>
-                </tr>
-              ))}
-          </Table>
-        </>
+        <Table label="Quotas" columns={["Applies to"]} numbers={["Used", "Limit", "Share"]}>
+          {data.quotas
+            .toSorted((a, b) => usedRatio(b.used, b.limit) - usedRatio(a.used, a.limit))
+            .map(({ kind, name, used, limit }) => (
+              <tr key={`${kind} ${name}`}>
+                <td>
+                  {kind === "bytes" ? (
+                    <a href={linkTo("usage", name)}>{visibleKey(name)}</a>
+                  ) : (
+                    ["Leases of ", visible(name)]
+                  )}
+                </td>
+                <td class="figure">{kind === "bytes" ? size(used) : number(used)}</td>
+                <td class="figure">{kind === "bytes" ? size(limit) : number(limit)}</td>
+                <td class="figure">
+                  <Meter label={`Quota of ${name}`} used={used} total={limit} isLimit />
+                </td>
+              </tr>
+            ))}
+        </Table>
       )}
     </section>
   );
 }
 
 function Clients() {
-  const { data, error } = usePoll<{ clients: Client[]; missing: string[]; missingBytes: string[] }>(
-    "/kv/top",
-  );
+  const { data, error } = usePoll<{ clients: Client[]; missing: string[] }>("/kv/top");
   return (
     <section>
       <h2>Clients</h2>
       <Problem text={error && `Failed to read the clients: ${error.message}`} />
       {data !== null && data.missing.length > 0 && (
         <p class="warning">These members did not report their clients: {data.missing.join(", ")}.</p>
-      )}
-      {data !== null && data.missingBytes.length > 0 && (
-        <p class="warning">These members are too old to count bytes: {data.missingBytes.join(", ")}.</p>
       )}
       {data !== null && (
         <Table label="Clients" columns={["Client"]} numbers={CLIENT_COLUMNS.map(([, title]) => title)}>

@@ -14,7 +14,7 @@ const PERCENTAGE_MAX_RATIO = 10;
 
 /** A field is null if the member is unreachable or does not report it. */
 export interface MemberMetrics {
-  /** The program and its version, such as `kvd 1.2.0` or `etcd 2.3.8`. */
+  /** The program and its version, such as `kvd 1.5.0` or `etcd 2.3.8`. */
   readonly version: string | null;
   readonly featureLevel: number | null;
   /** The memory budget for keys. */
@@ -33,7 +33,7 @@ interface MemberReport extends MemberMetrics {
   readonly quotaRatio: number;
 }
 
-/** Returns a member's fields from `/kv/members`. etcd and kvd 1.0 report them only in their metrics. */
+/** Returns a member's fields from `/kv/members`. If etcd has responded instead, it reads that member's metrics. */
 export async function readMemberMetrics(
   client: Client,
   member: Member,
@@ -88,15 +88,6 @@ export async function readAppliedIndex(
   return sample(text ?? "", "etcd_server_proposals_applied_total");
 }
 
-/** Returns the highest feature level that a member reports, 0 if it reports none, or null if it is unreachable. */
-export async function readMaxFeatureLevel(client: Client, { clientURLs }: Member): Promise<number | null> {
-  for (const endpoint of clientURLs) {
-    const text = await readText(client.download("/metrics", { endpoint })).catch(nullOnFailure);
-    if (text !== null) return sample(text, "kv_feature_level_max") ?? 0;
-  }
-  return null;
-}
-
 /** Returns lines with the cluster's feature level and memory use, as far as they are known. */
 export function summarizeMetrics(
   members: readonly (MemberMetrics & {
@@ -130,7 +121,6 @@ export function summarizeMetrics(
 export function capacityWarnings(members: readonly (MemberReport | null)[]): string[] {
   const warning = (limit: string, command: string, ratioOf: (member: MemberReport) => number): string[] => {
     const ratio = Math.max(...members.map((member) => (member === null ? 0 : ratioOf(member))));
-    // For a quota of 0, a member that runs 1.1.0 reports the amount in use as the ratio.
     if (ratio >= PERCENTAGE_MAX_RATIO) return [`More than 100% of ${limit} is in use. See kvctl ${command}.`];
     return ratio >= WARNING_RATIO
       ? [`${Math.round(100 * ratio)}% of ${limit} is in use. See kvctl ${command}.`]

@@ -1,13 +1,11 @@
 // `cluster upgrade` raises the feature level. The step is permanent, so it needs confirmation.
 
-import { EtcdErrorCode, type Client } from "@kv/client";
+import { EtcdErrorCode } from "@kv/client";
 import { isCode } from "@kv/client/internal";
 import { ADVISED_LEVEL, UPGRADE_COMMAND } from "@kv/server/internal";
 import { argumentError, KvctlError } from "../errors/kvctl-error.ts";
 import type { Call } from "../cli/command.ts";
-import { readMaxFeatureLevel } from "./member-metrics.ts";
 
-const INVALID_FIELD = 209;
 const CONSEQUENCE =
   "This cannot be undone: etcd and older versions of kvd can no longer join or open the data.";
 
@@ -24,13 +22,8 @@ export async function upgradeCluster(call: Call): Promise<void> {
   try {
     await client.request("PUT", "/kv/level", { json: { level: wanted }, idempotent: true, signal });
   } catch (cause) {
-    const notRaised = (reason: string): KvctlError =>
-      new KvctlError("E_ARGUMENT", `The feature level was not raised: ${reason}`, { cause });
-    if (isCode(cause, EtcdErrorCode.FeatureLevelTooLow)) throw notRaised(cause.etcdCause);
-    // A member that does not know the level rejects it as invalid, without looking at its peers.
-    const isUnknown = wanted > 1 && isCode(cause, INVALID_FIELD, EtcdErrorCode.NotImplemented);
-    const obstacles = isUnknown ? await findObstacles(client, wanted) : [];
-    throw obstacles.length > 0 ? notRaised(obstacles.join("; ")) : cause;
+    if (!isCode(cause, EtcdErrorCode.FeatureLevelTooLow)) throw cause;
+    throw new KvctlError("E_ARGUMENT", `The feature level was not raised: ${cause.etcdCause}`, { cause });
   }
   report(call, "Raised the feature level to", wanted);
 }
@@ -59,15 +52,4 @@ async function confirmUpgrade({ confirm }: Call, endpoint: string, level: number
   if (prompt === null) throw new KvctlError("E_ARGUMENT", `${CONSEQUENCE} Confirm with --yes.`);
   if (!(await prompt(`${CONSEQUENCE}\nRaise the cluster at ${endpoint} to feature level ${level}? [y/N] `)))
     throw new KvctlError("E_ARGUMENT", "The feature level was not raised");
-}
-
-/** Describes each member that is unreachable or does not support a level above 1. */
-async function findObstacles(client: Client, level: number): Promise<string[]> {
-  const obstacles = (await client.members.list()).map(async (member) => {
-    const supported = await readMaxFeatureLevel(client, member);
-    const name = member.name === "" ? member.id : `${member.name} (${member.id})`;
-    if (supported === null) return `member ${name} is not reachable`;
-    return supported < level ? `member ${name} runs etcd or an older kvd: upgrade it first` : [];
-  });
-  return (await Promise.all(obstacles)).flat();
 }

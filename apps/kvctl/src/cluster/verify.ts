@@ -32,7 +32,7 @@ export async function verifyCluster({ words, printer, globals, connect }: Call):
     printer.text(formatTable(["NAME", "ID", "HASH"], rows));
     if (equal) printer.line(`All members have the same state at raft index ${raftIndex}`);
     else if (differs) printer.line(`Members have different state at raft index ${raftIndex}`);
-    else printer.line("Inconclusive: a member is unreachable or busy, or runs etcd or an older kvd");
+    else printer.line("Inconclusive: a member is unreachable or busy, or runs etcd");
   }
   return equal ? ExitCode.Success : differs ? ExitCode.Different : ExitCode.Unhealthy;
 }

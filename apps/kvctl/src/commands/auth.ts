@@ -1,14 +1,11 @@
 // `auth init|enable|disable|rotate-key`.
 
-import { ClientError, EtcdError, type Member } from "@kv/client";
+import { ClientError, EtcdError } from "@kv/client";
 import type { Session } from "../connection/session.ts";
 import { nullOnFailure } from "../errors/format-error.ts";
 import { init } from "./auth-init.ts";
 import { authCommand, noArguments } from "./auth-command.ts";
 import type { CommandGroup } from "../cli/command.ts";
-
-/** Keeps an unreachable member from delaying `rotate-key`. */
-const PROBE_TIMEOUT_MS = 3_000;
 
 const enable = authCommand({
   name: "enable",
@@ -48,12 +45,8 @@ const rotateKey = authCommand({
   summary: "replace the key that signs v3 tokens; clients then log in again",
   example: "kvctl auth rotate-key -u root",
   read: noArguments,
-  run: async (session, _input, printer) => {
-    const { client, signal } = session;
-    const members = await client.members.list({ signal });
+  run: async ({ client, signal }) => {
     await client.request("POST", "/kv/auth/rotate-key", { idempotent: true, signal });
-    for (const warning of await Promise.all(members.map((member) => backupWarning(session, member))))
-      if (warning !== null) printer.warn(warning);
     return ["Rotated the signing key. All v3 tokens are revoked."];
   },
 });
@@ -63,19 +56,6 @@ export const auth: CommandGroup = {
   summary: "set up, enable or disable authentication",
   commands: [init, enable, disable, rotateKey],
 };
-
-/** Returns a warning unless a member has `rotate-key`. The release that added it also omits the key from backups. */
-async function backupWarning({ client }: Session, { name, id, clientURLs }: Member): Promise<string | null> {
-  const reports = await Promise.all(
-    clientURLs.map((endpoint) =>
-      client.features({ endpoint, timeoutMs: PROBE_TIMEOUT_MS }).catch(nullOnFailure),
-    ),
-  );
-  const report = reports.find((one) => one !== null);
-  if (report?.features.includes("rotate-key") === true) return null;
-  const cause = report ? "runs kv 1.2 or older, so" : "is unreachable. If it runs kv 1.2,";
-  return `member ${name || id} ${cause} its backups will contain the new key: upgrade it, and rotate the key again`;
-}
 
 /** Patterns that match all keys. etcd 2.1 gave the guest role the second form. */
 const ALL_KEYS = ["/*", "*"];

@@ -16,7 +16,6 @@ async function set(values: Readonly<Record<string, string>>): Promise<number> {
   return (await txn.commit()).index;
 }
 
-const OLDER = ["history", "files"];
 const files = (): string[] => ["--data-dir", member.dataDir];
 const exported = async (): Promise<string> => (await member.run("export", "/app")).stdout;
 const failed = (message: RegExp): object => ({
@@ -27,8 +26,7 @@ const failed = (message: RegExp): object => ({
 
 describe.each([
   ["a change log", ["files"], () => []],
-  ["a member's files", ["history", "watch"], () => []],
-  ["an older server", OLDER, () => []],
+  ["a member's files", ["history"], () => []],
   ["a data directory", [], files],
 ])("from %s", (_name, blocked, source) => {
   beforeEach(() => void (member.blocked = blocked));
@@ -49,7 +47,7 @@ describe.each([
     const { stdout, stderr } = await member.run("history", "/app", "--limit", 9, ...source());
     const json = await member.run("-o", "json", "history", "/app/b", ...source());
 
-    const hasUndo = blocked !== OLDER && source().length === 0;
+    const hasUndo = source().length === 0;
     const undo = (at: number): string =>
       hasUndo ? `; to revert it: kvctl undo --change ${at} /app ${member.targetFlags}` : "";
     expect(stderr).toBe("history starts after index 0\n");
@@ -166,13 +164,14 @@ test.each(["--batches", "--batches --hidden"])(
   },
 );
 
-test("restores a deleted directory from the files, which an older server's error names", async () => {
-  member.blocked = OLDER;
+test("restores a deleted directory from the data directory if a proxy blocks the history", async () => {
+  member.blocked = ["history", "files"];
   const good = await set({ "/app/a": "1", "/app/_b": "2" });
   await member.client.keys.delete("/app", { recursive: true });
 
-  expect(await member.run("rollback", "/app", "--to", good)).toEqual(failed(/contents of \/app.*--data-dir/));
-  expect(await member.run("rollback", "/app", "--to", "1m")).toEqual(failed(/no times.*--data-dir/));
+  expect(await member.run("rollback", "/app", "--to", good)).toEqual(
+    failed(/not offer the history.*--data-dir/),
+  );
   expect(await member.run("rollback", "/app", "--to", good, ...files())).toMatchObject({
     stdout: '+ /a "1"\n',
     stderr: expect.stringContaining("1 hidden key omitted"),
@@ -183,7 +182,7 @@ test("restores a deleted directory from the files, which an older server's error
 });
 
 test("reports where the server's history starts, and `data inspect --log` omits no key", async () => {
-  member.blocked = OLDER;
+  member.blocked = ["files"];
   await member.start({ watchHistoryBytes: 0 });
   const good = await set({ "/app/a": "1" });
   await set({ "/app/a": "2" });
@@ -191,36 +190,10 @@ test("reports where the server's history starts, and `data inspect --log` omits 
   for (let round = 0; round < 8; round++) await set(others);
 
   expect((await member.run("history", "/app")).stderr).toMatch(/starts after index [1-9]/);
-  expect(await member.run("export", "/app", "--at", good)).toEqual(failed(/history starts.*--data-dir/));
+  expect(await member.run("export", "/app", "--at", good)).toEqual(
+    failed(/change log of \/app starts at.*--data-dir/),
+  );
   expect((await member.run("data", "inspect", "--log", member.dataDir)).stdout).toContain("/other/127");
-});
-
-test("fails if a refresh, which an older server does not report, gave a permanent key a TTL", async () => {
-  member.blocked = OLDER;
-  const good = await set({ "/app/a": "1" });
-  await member.client.keys.refresh("/app/a", 600);
-
-  expect(await member.run("export", "/app", "--at", good)).toEqual(failed(/TTL of \/app\/a/));
-});
-
-test("names the keys that a refresh may have given a TTL, and restores the others", async () => {
-  member.blocked = OLDER;
-  await member.start({ watchHistoryBytes: 0 });
-  const { keys } = member.client;
-  await set({ "/app/a": "1", "/app/dir/b": "1", "/app/gone": "1", "/app/old": "1" });
-  const others = Object.fromEntries(Array.from({ length: 128 }, (_, i) => [`/other/${i}`, ""]));
-  for (let round = 0; round < 8; round++) await set(others);
-  const good = (await keys.set("/app/heartbeat", "1", { ttl: 600 })).node.modifiedIndex;
-  for (const name of ["dir", "gone", "heartbeat", "old"]) await keys.refresh(`/app/${name}`, 600);
-  await member.client.txn().set("/app/a", "2").delete("/app/gone").commit();
-
-  expect(await member.run("rollback", "/app", "--to", good)).toEqual({
-    exitCode: 0,
-    stdout: '- /a "2"\n+ /a "1"\n',
-    stderr: expect.stringContaining("TTL refresh: /app/gone, /app/dir, /app/old; to check"),
-  });
-  expect(await member.run("rollback", "/app/gone", "--to", good)).toEqual(failed(/TTL of.*--data-dir/));
-  expect((await member.run("rollback", "/app", "--to", good, ...files())).stdout).toBe('+ /gone "1"\n');
 });
 
 test("the files show the refresh that gave a key a TTL, but no heartbeats", async () => {
@@ -230,15 +203,6 @@ test("the files show the refresh that gave a key a TTL, but no heartbeats", asyn
   const { stdout } = await member.run("history", "/app", ...files());
 
   expect(stdout.match(/--to \d+/g)).toEqual([`--to ${good - 1}`, `--to ${good}`]);
-});
-
-test("names a deleted directory that only looked empty to an older server", async () => {
-  member.blocked = OLDER;
-  const good = await set({ "/app/dir/sub/_a": "1" });
-  await member.client.keys.delete("/app/dir", { recursive: true });
-
-  expect((await member.run("rollback", "/app", "--to", good)).stderr).toMatch(/hidden keys.*: \/app\/dir;/);
-  expect((await member.run("rollback", "/app", "--to", good, ...files())).stdout).toBe("+ /dir/sub/\n");
 });
 
 test("a rollback needs only a permission for DIR/*", async () => {

@@ -46,7 +46,7 @@ export interface Revision {
   readonly hiddenCount: number;
   /** Whether the revision is a run that began before the history starts. */
   readonly isPartial: boolean;
-  /** Whether one of its transactions also wrote keys outside the subtree. A watch stream does not show that. */
+  /** Whether one of its transactions also wrote keys outside the subtree. */
   readonly isShared?: boolean;
   /** The directory of the run, if the revision is one. */
   readonly runDirectory?: string | undefined;
@@ -82,8 +82,6 @@ export interface PastState {
   readonly nodes: ReadonlyMap<string, Version>;
   /** The number of hidden keys that are known to be missing from `nodes`. */
   readonly hiddenCount: number;
-  /** What the source could not determine. None of it makes a rollback change or delete a key. */
-  readonly warnings?: readonly string[];
 }
 
 /** A source cannot establish what was requested, but another one may. */

@@ -44,15 +44,13 @@ async function printFromCluster(call: Call, limit: number | undefined): Promise<
   await using sources = await ClusterSources.open(call, subtree);
   let wantedCount = limit ?? 1;
   let previous: RecentRevisions | undefined;
-  let watched: RecentRevisions | undefined;
   const all = await sources.collect((kind) => {
     // The files replace a log that is incomplete, so they must reach as far.
     if (kind === "files" && limit === undefined && previous?.reach !== 0)
       wantedCount = Math.max(wantedCount, previous?.count ?? 0);
     previous = new RecentRevisions(limit, wantedCount, kind !== "files");
-    if (kind === "watch") watched = previous;
     return previous;
-  }, true);
+  });
   if (subtree.includesHidden && !sources.namesHidden)
     throw argumentError("--hidden requires root, --data-dir or --backup");
   const last = all.at(-1)!;
@@ -65,7 +63,7 @@ async function printFromCluster(call: Call, limit: number | undefined): Promise<
   if (note !== null) call.printer.note(note);
   const more = limit === undefined ? `pass --limit ${2 * best.count}` : "raise --limit";
   const advice = best.isCut || (suffices && sources.offersFiles) ? more : sources.advice;
-  best.replay(printerOf(call, best.reach, advice, best !== watched));
+  best.replay(printerOf(call, best.reach, advice, true));
 }
 
 /**

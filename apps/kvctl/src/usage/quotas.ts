@@ -18,7 +18,6 @@ import { directoryPath, slowRequest } from "./requests.ts";
 import { formatShare, formatSize, parseSize } from "./sizes.ts";
 
 const quotaSchema = z.object({ kind: z.string(), name: z.string(), limit: z.number(), used: z.number() });
-const unenforcedBy = z.array(z.string());
 
 export async function setQuota(call: Call): Promise<void> {
   const { words, flags, globals, printer } = call;
@@ -32,7 +31,7 @@ export async function setQuota(call: Call): Promise<void> {
   if (user !== undefined && !(await client.auth.isEnabled({ signal })))
     printer.warn("a user's quota has no effect until authentication is enabled");
   const response = parse(
-    z.object({ quota: quotaSchema, unenforcedBy }),
+    z.object({ quota: quotaSchema }),
     await client.request("PUT", path, { ...slowRequest(call, signal), json: { limit }, idempotent: true }),
   );
   const { kind, name, used } = response.quota;
@@ -40,7 +39,6 @@ export async function setQuota(call: Call): Promise<void> {
   if (globals.output === "json") printer.json(response);
   else printer.line(`Set the quota of ${name}, which uses ${usage}`);
   if (used > limit) printer.warn(`${name} already exceeds this quota, and cannot grow`);
-  warnIfUnenforced(call, response.unenforcedBy);
   if (kind !== "bytes") return;
   // The quota is set, so a failed check must not fail the command.
   await warnIfV3KeysElsewhere(call, session, used).catch((error: unknown) =>
@@ -55,7 +53,7 @@ export async function listQuotas(call: Call): Promise<void> {
   if (call.words.length > 0) throw usageError("no arguments accepted", "kvctl quota list");
   await using session = await call.connect();
   const response = parse(
-    z.object({ quotas: z.array(quotaSchema), unenforcedBy }),
+    z.object({ quotas: z.array(quotaSchema) }),
     await session.client.request("GET", "/kv/quotas", slowRequest(call, session.signal)),
   );
   const rows = response.quotas.map(({ kind, name, used, limit }) => [
@@ -67,7 +65,6 @@ export async function listQuotas(call: Call): Promise<void> {
   ]);
   if (call.globals.output === "json") call.printer.json(response);
   else call.printer.text(formatTable(["KIND", "NAME", "USED", "LIMIT", "USE%"], rows));
-  warnIfUnenforced(call, response.unenforcedBy);
 }
 
 export async function removeQuota(call: Call): Promise<void> {
@@ -133,9 +130,4 @@ function quotaPath(call: Call): string {
 
 function amountOf(kind: string, amount: number): string {
   return kind === "bytes" ? formatSize(amount) : String(amount);
-}
-
-function warnIfUnenforced({ printer }: Call, members: readonly string[]): void {
-  for (const name of members)
-    printer.warn(`member ${name} runs an older release and does not enforce quotas; upgrade it`);
 }

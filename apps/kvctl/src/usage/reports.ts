@@ -26,13 +26,11 @@ const clientsSchema = z.object({
       connections: count,
       watches: count,
       leases: count,
-      // A member that runs 1.1.0 counts no bytes.
-      receivedBytes: z.optional(count),
-      sentBytes: z.optional(count),
+      receivedBytes: count,
+      sentBytes: count,
     }),
   ),
   missing: z.array(z.string()),
-  missingBytes: z.optional(z.array(z.string())),
 });
 
 type Clients = z.infer<typeof clientsSchema>;
@@ -101,9 +99,7 @@ function clientTable({ clients }: Clients): string {
       kind === "user" ? name : name === "" ? `(${kind}s)` : `${kind}@${name}`,
       ...[requests, writes, errors].map((rate) => rate.toFixed(1)),
       ...[connections, watches, leases].map(String),
-      ...[bytes.receivedBytes, bytes.sentBytes].map((rate) =>
-        rate === undefined ? "-" : formatSize(Math.round(rate)),
-      ),
+      ...[bytes.receivedBytes, bytes.sentBytes].map((rate) => formatSize(Math.round(rate))),
     ],
   );
   return formatTable(
@@ -112,11 +108,8 @@ function clientTable({ clients }: Clients): string {
   );
 }
 
-function warningsOf({ missing, missingBytes = [] }: Clients): string[] {
-  return [
-    ...missing.map((name) => `member ${name} is not counted: it is unreachable or runs an older release`),
-    ...missingBytes.map((name) => `the bytes of member ${name} are not counted: it runs an older release`),
-  ];
+function warningsOf({ missing }: Clients): string[] {
+  return missing.map((name) => `member ${name} is not counted: it is unreachable or runs etcd`);
 }
 
 function screenOf(clients: Clients): string[] {

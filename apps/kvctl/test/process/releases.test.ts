@@ -11,7 +11,10 @@ import { ROOT, recordingOf, startScriptRunner } from "../releases/script-runner.
 import type { ScriptRunner } from "../releases/script-runner.ts";
 
 const CHANGELOG = readFileSync(join(ROOT, "apps/kvctl/CHANGELOG.md"), "utf8");
-const RELEASES = CHANGELOG.match(/(?<=^## )[1-9]\d*\.\d+\.\d+$/gm) ?? [];
+const OLDEST = "1.5.0";
+const RELEASES = (CHANGELOG.match(/(?<=^## )\d+\.\d+\.\d+$/gm) ?? []).filter(
+  (release) => release.localeCompare(OLDEST, "en", { numeric: true }) >= 0,
+);
 
 let runner: ScriptRunner;
 beforeAll(async () => void (runner = await startScriptRunner(ROOT)));
@@ -26,8 +29,8 @@ async function replay(recorded: Case): Promise<CaseResult> {
   return result;
 }
 
-test("every release from 1.0.0 on has a recording", () => {
-  expect(RELEASES).toEqual(expect.arrayContaining(["1.0.0", ...Object.keys(DIFFERENCES)]));
+test(`every release from ${OLDEST} on has a recording`, () => {
+  expect(RELEASES).toEqual(expect.arrayContaining([OLDEST, ...Object.keys(DIFFERENCES)]));
   expect(RELEASES.filter((release) => !existsSync(recordingOf(release)))).toEqual([]);
 });
 

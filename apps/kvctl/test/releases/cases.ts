@@ -5,8 +5,6 @@ export interface Script {
   readonly name: string;
   /** Runs with `sh -e` in an empty folder. `$P` is an unused directory, and `$FIXTURES` holds released data. */
   readonly script: string;
-  /** The first release that has the commands and flags. Default: 1.0.0. */
-  readonly since?: string;
   readonly files?: Readonly<Record<string, string>>;
   /** The keys to create below `$P`, each with the form of its PUT request. */
   readonly keys?: Readonly<Record<string, string>>;
@@ -71,9 +69,6 @@ const applies = (name: string, file: string, text: string, flags = ""): Script =
   files: { [file]: text },
 });
 
-const since = (release: string, scripts: readonly Script[]): Script[] =>
-  scripts.map((script) => ({ ...script, since: release }));
-
 const EXPORTED = {
   text: TEXT,
   "text like numbers": NUMBER_LIKE,
@@ -137,32 +132,23 @@ const FILES: Script[] = [
     script: `kvctl export --format ${format} $P >a.${format}\nkvctl apply $P --file a.${format} --prune`,
     keys: { ...TEXT, ...NUMBER_LIKE, ...TYPED, ...LISTS },
   })),
-  ...since("1.1.0", [
-    applies("lists as keys", "a.yaml", "a: [007, {b: false}]\nc: {}\n", "--lists keys"),
-    applies("documents", "a.yaml", "a: 1\n---\na: 2\n---\nb: 3\n", "--documents 1,3"),
-    applies(
-      "variables",
-      "a.yaml",
-      "a: ${UNSET:-007}\nb: $${P}\nc:\n  - ${UNSET:-80}\n",
-      "--variables expand",
-    ),
-    applies("json with comments", "a.jsonc", '{"a": 1, // note\n}'),
-    {
-      name: "apply/layers",
-      script: "kvctl apply $P --file a.yaml --file b.env",
-      files: { "a.yaml": "a: 1\nb: [1]\n", "b.env": "a=007\n" },
-    },
-    {
-      name: "export/yaml: lists as keys",
-      script: "kvctl export --format yaml --lists keys $P",
-      keys: values({ "a/0": "007", "a/1": "false" }),
-    },
-  ]),
+  applies("lists as keys", "a.yaml", "a: [007, {b: false}]\nc: {}\n", "--lists keys"),
+  applies("documents", "a.yaml", "a: 1\n---\na: 2\n---\nb: 3\n", "--documents 1,3"),
+  applies("variables", "a.yaml", "a: ${UNSET:-007}\nb: $${P}\nc:\n  - ${UNSET:-80}\n", "--variables expand"),
+  applies("json with comments", "a.jsonc", '{"a": 1, // note\n}'),
+  {
+    name: "apply/layers",
+    script: "kvctl apply $P --file a.yaml --file b.env",
+    files: { "a.yaml": "a: 1\nb: [1]\n", "b.env": "a=007\n" },
+  },
+  {
+    name: "export/yaml: lists as keys",
+    script: "kvctl export --format yaml --lists keys $P",
+    keys: values({ "a/0": "007", "a/1": "false" }),
+  },
 
-  ...since("1.2.0", [
-    ...exports("json --scalars typed", EXPORTED),
-    ...exports("yaml --scalars text", EXPORTED),
-  ]),
+  ...exports("json --scalars typed", EXPORTED),
+  ...exports("yaml --scalars text", EXPORTED),
 
   { name: "diff/equal", script: "kvctl diff $P/x $P/y", keys: values({ "x/a": "", "y/a": "" }) },
   {
@@ -188,16 +174,14 @@ const FILES: Script[] = [
     files: { "a.json": '[{"key":"/a","value":"false"},{"key":"/b/c","value":""}]' },
   },
   { name: "import/invalid line", script: `echo '{"key":1}' | kvctl import $P ${STATUS}\nkvctl ls $P` },
-  ...since("1.1.0", [
-    {
-      name: "import/binary",
-      script: `echo '{"key":"/a","valueBase64":"/wDD"}' | kvctl import $P\nkvctl get --raw $P/a | od -An -tx1`,
-    },
-    {
-      name: "import/consul",
-      script: `echo '[{"key":"a/b","flags":0,"value":"MDA3"}]' | kvctl import $P\nkvctl export $P`,
-    },
-  ]),
+  {
+    name: "import/binary",
+    script: `echo '{"key":"/a","valueBase64":"/wDD"}' | kvctl import $P\nkvctl get --raw $P/a | od -An -tx1`,
+  },
+  {
+    name: "import/consul",
+    script: `echo '[{"key":"a/b","flags":0,"value":"MDA3"}]' | kvctl import $P\nkvctl export $P`,
+  },
 ];
 
 const KEYS: Script[] = [
@@ -259,68 +243,60 @@ const KEYS: Script[] = [
     cluster: LEVEL_1,
     varying: { HEX: LEASE_ID },
   },
-  ...since("1.1.0", [
-    { name: "history/text", script: "kvctl set $P/a ''\nkvctl rm $P/d/b\nkvctl history $P", keys: SMALL },
-    { name: "history/-o json", script: "kvctl -o json history $P", keys: { ...SMALL, ...BINARY } },
-    { name: "rollback/dry run", script: "kvctl rollback $P --to {{B-2}} --dry-run", keys: SMALL },
-    {
-      name: "rollback/applied",
-      script: "kvctl set $P/a 1\nkvctl rollback $P --to {{B-1}}\nkvctl export $P",
-      keys: SMALL,
-    },
-    { name: "rollback/-o json", script: "kvctl -o json rollback $P --to {{B-1}}", keys: SMALL },
-    { name: "rollback/future index", script: "kvctl rollback $P --to {{B+100}}", keys: SMALL },
-    { name: "export/at an index", script: "kvctl export $P --at {{B-1}}", keys: SMALL },
-  ]),
-  ...since("1.2.0", [
-    { name: "history/limit", script: "kvctl history $P --limit 1 | grep '^[+-]'", keys: SMALL },
-    { name: "undo/dry run", script: "kvctl undo $P --dry-run\nkvctl export $P", keys: SMALL },
-    {
-      name: "undo/deleted directory",
-      script: "kvctl rm --recursive $P/d\nkvctl undo $P --yes\nkvctl export $P",
-      keys: SMALL,
-    },
-    { name: "undo/-o json", script: "kvctl -o json undo $P --yes", keys: SMALL },
-    { name: "undo/unconfirmed", script: `kvctl undo $P >out ${STATUS}\nkvctl export $P`, keys: SMALL },
-    {
-      name: "undo/earlier change",
-      script: "kvctl undo $P --change {{B-1}} --queues --yes\nkvctl export $P",
-      keys: SMALL,
-    },
-    {
-      name: "undo/redo",
-      script: `kvctl undo $P --change {{B}} --yes >out
+  { name: "history/text", script: "kvctl set $P/a ''\nkvctl rm $P/d/b\nkvctl history $P", keys: SMALL },
+  { name: "history/-o json", script: "kvctl -o json history $P", keys: { ...SMALL, ...BINARY } },
+  { name: "rollback/dry run", script: "kvctl rollback $P --to {{B-2}} --dry-run", keys: SMALL },
+  {
+    name: "rollback/applied",
+    script: "kvctl set $P/a 1\nkvctl rollback $P --to {{B-1}}\nkvctl export $P",
+    keys: SMALL,
+  },
+  { name: "rollback/-o json", script: "kvctl -o json rollback $P --to {{B-1}}", keys: SMALL },
+  { name: "rollback/future index", script: "kvctl rollback $P --to {{B+100}}", keys: SMALL },
+  { name: "export/at an index", script: "kvctl export $P --at {{B-1}}", keys: SMALL },
+  { name: "history/limit", script: "kvctl history $P --limit 1 | grep '^[+-]'", keys: SMALL },
+  { name: "undo/dry run", script: "kvctl undo $P --dry-run\nkvctl export $P", keys: SMALL },
+  {
+    name: "undo/deleted directory",
+    script: "kvctl rm --recursive $P/d\nkvctl undo $P --yes\nkvctl export $P",
+    keys: SMALL,
+  },
+  { name: "undo/-o json", script: "kvctl -o json undo $P --yes", keys: SMALL },
+  { name: "undo/unconfirmed", script: `kvctl undo $P >out ${STATUS}\nkvctl export $P`, keys: SMALL },
+  {
+    name: "undo/earlier change",
+    script: "kvctl undo $P --change {{B-1}} --queues --yes\nkvctl export $P",
+    keys: SMALL,
+  },
+  {
+    name: "undo/redo",
+    script: `kvctl undo $P --change {{B}} --yes >out
         kvctl undo $P --change {{B}} --redo {{B}} --yes
         kvctl export $P`,
-      keys: SMALL,
-    },
-    {
-      name: "rollback/to an empty directory",
-      script: "kvctl rollback $P --to {{B-3}} --queues --yes",
-      keys: SMALL,
-    },
-  ]),
-  ...since("1.3.0", [
-    {
-      name: "undo/list",
-      script: "kvctl set /a 1\nkvctl undo --since 1h --limit 5 | grep -o '[a-z]* /a .*' | tr -s ' '",
-      cluster: LEVEL_2,
-      varying: { INT: /(?<=--change )\d+/g },
-    },
-    {
-      name: "undo/change without a path",
-      script: "kvctl undo --change {{B}} --yes >out\nkvctl export $P",
-      keys: SMALL,
-    },
-    { name: "undo/to an index", script: "kvctl undo $P --to {{B-2}} --yes\nkvctl export $P", keys: SMALL },
-  ]),
-  ...since("1.4.0", [
-    {
-      name: "undo/range",
-      script: "kvctl undo $P --change {{B-2}}..{{B-1}} --yes\nkvctl export $P",
-      keys: SMALL,
-    },
-  ]),
+    keys: SMALL,
+  },
+  {
+    name: "rollback/to an empty directory",
+    script: "kvctl rollback $P --to {{B-3}} --queues --yes",
+    keys: SMALL,
+  },
+  {
+    name: "undo/list",
+    script: "kvctl set /a 1\nkvctl undo --since 1h --limit 5 | grep -o '[a-z]* /a .*' | tr -s ' '",
+    cluster: LEVEL_2,
+    varying: { INT: /(?<=--change )\d+/g },
+  },
+  {
+    name: "undo/change without a path",
+    script: "kvctl undo --change {{B}} --yes >out\nkvctl export $P",
+    keys: SMALL,
+  },
+  { name: "undo/to an index", script: "kvctl undo $P --to {{B-2}} --yes\nkvctl export $P", keys: SMALL },
+  {
+    name: "undo/range",
+    script: "kvctl undo $P --change {{B-2}}..{{B-1}} --yes\nkvctl export $P",
+    keys: SMALL,
+  },
 ];
 
 /** A job that reports its start on the FIFO `started`, and cleans up on SIGTERM once its current step has exited. */
@@ -336,9 +312,7 @@ const PROGRAMS: Script[] = [
   { name: "lock/fencing token", script: `kvctl lock $P -- env | grep -o '^KV_FENCING_TOKEN=[0-9]*$'` },
   { name: "lock/held", script: "kvctl lock $P -- kvctl lock --wait 0 $P -- echo twice" },
   { name: "lock/released", script: "kvctl lock $P -- true\nkvctl ls $P" },
-  ...since("1.5.0", [
-    { name: "lock/removes its directory", script: "kvctl lock --remove-empty-dir $P/a -- true\nkvctl ls $P" },
-  ]),
+  { name: "lock/removes its directory", script: "kvctl lock --remove-empty-dir $P/a -- true\nkvctl ls $P" },
   { name: "lock/missing command", script: "kvctl lock $P -- ./missing" },
   { name: "lock/not executable", script: "kvctl lock $P -- ./plain", files: { plain: "" } },
   { name: "lock/killed command", script: `kvctl lock $P -- sh -c 'kill -KILL $$' ${STATUS}` },
@@ -364,82 +338,78 @@ const PROGRAMS: Script[] = [
       wait $! ${STATUS}
       kvctl get $P/a`,
   },
-  ...since("1.1.0", [
-    {
-      name: "exec/text",
-      script: "kvctl exec $P -- printenv db_host db_password empty lines padded unicode",
-      keys: TEXT,
-    },
-    {
-      name: "exec/other values",
-      script: "kvctl exec $P -- printenv agent version off zones",
-      keys: { ...NUMBER_LIKE, ...TYPED, ...LISTS },
-    },
-    {
-      name: "exec/layers and status",
-      script: `A=0 B=0 kvctl exec $P/x $P/y -- sh -c 'echo $A $B $C; exit 7'`,
-      keys: values({ "x/A": "1", "x/C": "1", "y/C": "2" }),
-    },
-    { name: "exec/NUL", script: "kvctl exec $P -- echo started", keys: BINARY },
-    {
-      name: "exec/variable that loads code",
-      script: "kvctl exec $P -- echo started",
-      keys: values({ LD_PRELOAD: "x" }),
-    },
-    { name: "exec/missing directory", script: "kvctl exec $P -- echo started" },
-    { name: "exec/missing command", script: "kvctl exec $P -- ./missing", keys: SMALL },
-    {
-      name: "pull/files",
-      script: "kvctl pull $P --to out\ntail out/a out/d/b out/d/c\nod -An -tx1 out/binary",
-      keys: { ...SMALL, ...BINARY },
-    },
-    {
-      name: "pull/update",
-      script: `kvctl pull $P --to out --mode 640
+  {
+    name: "exec/text",
+    script: "kvctl exec $P -- printenv db_host db_password empty lines padded unicode",
+    keys: TEXT,
+  },
+  {
+    name: "exec/other values",
+    script: "kvctl exec $P -- printenv agent version off zones",
+    keys: { ...NUMBER_LIKE, ...TYPED, ...LISTS },
+  },
+  {
+    name: "exec/layers and status",
+    script: `A=0 B=0 kvctl exec $P/x $P/y -- sh -c 'echo $A $B $C; exit 7'`,
+    keys: values({ "x/A": "1", "x/C": "1", "y/C": "2" }),
+  },
+  { name: "exec/NUL", script: "kvctl exec $P -- echo started", keys: BINARY },
+  {
+    name: "exec/variable that loads code",
+    script: "kvctl exec $P -- echo started",
+    keys: values({ LD_PRELOAD: "x" }),
+  },
+  { name: "exec/missing directory", script: "kvctl exec $P -- echo started" },
+  { name: "exec/missing command", script: "kvctl exec $P -- ./missing", keys: SMALL },
+  {
+    name: "pull/files",
+    script: "kvctl pull $P --to out\ntail out/a out/d/b out/d/c\nod -An -tx1 out/binary",
+    keys: { ...SMALL, ...BINARY },
+  },
+  {
+    name: "pull/update",
+    script: `kvctl pull $P --to out --mode 640
         touch out/foreign
         kvctl rm --recursive $P/d
         kvctl pull $P --to out --mode 640 --reload-cmd 'touch out/reloaded'
         ls out
         stat -c %a out/a`,
-      keys: SMALL,
-    },
-    {
-      name: "pull/failed check",
-      script: `kvctl pull $P --to out --check-cmd false ${STATUS}\ntest -e out/a`,
-      keys: SMALL,
-    },
-    { name: "pull/missing directory", script: "kvctl pull $P --to out" },
-    {
-      name: "dns/records",
-      // freePort holds the UDP port on 127.0.0.1 as its lock.
-      script: `kvctl dns $P --listen 127.0.0.2:{{FREE}} --domain kv.internal >log &
+    keys: SMALL,
+  },
+  {
+    name: "pull/failed check",
+    script: `kvctl pull $P --to out --check-cmd false ${STATUS}\ntest -e out/a`,
+    keys: SMALL,
+  },
+  { name: "pull/missing directory", script: "kvctl pull $P --to out" },
+  {
+    name: "dns/records",
+    // freePort holds the UDP port on 127.0.0.1 as its lock.
+    script: `kvctl dns $P --listen 127.0.0.2:{{FREE}} --domain kv.internal >log &
         trap "kill $!" EXIT
         until node query.mjs >records 2>errors; do :; done
         cat records`,
-      keys: values({ "web/a": "10.0.0.1:8080", "web/b": "[fd00::1]:8080" }),
-      files: {
-        "query.mjs": `import { Resolver } from "node:dns/promises";
+    keys: values({ "web/a": "10.0.0.1:8080", "web/b": "[fd00::1]:8080" }),
+    files: {
+      "query.mjs": `import { Resolver } from "node:dns/promises";
 const dns = new Resolver();
 dns.setServers(["127.0.0.2:{{FREE}}"]);
 console.log(...(await dns.resolve4("web.kv.internal")), ...(await dns.resolve6("web.kv.internal")));
 for (const line of (await dns.resolveSrv("web.kv.internal")).map((r) => r.name + ":" + r.port).sort()) console.log(line);
 `,
-      },
     },
-  ]),
-  ...since("1.2.0", [
-    {
-      name: "exec/hidden key",
-      script: "kvctl exec $P --hidden _token -- printenv _token",
-      keys: values({ a: "1", _token: "007" }),
-    },
-    { name: "exec/wait", script: "kvctl exec $P --wait 30s -- printenv a", keys: SMALL },
-    {
-      name: "pull/owner",
-      script: 'kvctl pull $P --to out --owner "$(id -u):$(id -g)"\ntest -O out/a\ncat out/a',
-      keys: SMALL,
-    },
-  ]),
+  },
+  {
+    name: "exec/hidden key",
+    script: "kvctl exec $P --hidden _token -- printenv _token",
+    keys: values({ a: "1", _token: "007" }),
+  },
+  { name: "exec/wait", script: "kvctl exec $P --wait 30s -- printenv a", keys: SMALL },
+  {
+    name: "pull/owner",
+    script: 'kvctl pull $P --to out --owner "$(id -u):$(id -g)"\ntest -O out/a\ncat out/a',
+    keys: SMALL,
+  },
 ];
 
 const OPERATIONS: Script[] = [
@@ -513,12 +483,11 @@ const OPERATIONS: Script[] = [
   { name: "data/inspect an empty folder", script: "kvctl -o json data inspect ." },
   { name: "data/cut a valid WAL", script: `${UNPACK}\nkvctl data cut .` },
   { name: "data/export", script: `${UNPACK}\nkvctl export --data-dir . --hidden /tail` },
-  ...since("1.1.0", [
-    { name: "data/history", script: `${UNPACK}\nkvctl -o json history --data-dir . /tail/deleted` },
-    { name: "backup/export", script: `kvctl export --backup ${BACKUP} /tail/nested` },
-    {
-      name: "quota/lifecycle",
-      script: `kvctl user add app:007
+  { name: "data/history", script: `${UNPACK}\nkvctl -o json history --data-dir . /tail/deleted` },
+  { name: "backup/export", script: `kvctl export --backup ${BACKUP} /tail/nested` },
+  {
+    name: "quota/lifecycle",
+    script: `kvctl user add app:007
         kvctl quota set /app 50MiB
         kvctl quota set --user app --leases 10
         kvctl quota list
@@ -527,70 +496,63 @@ const OPERATIONS: Script[] = [
         kvctl set /app/a 1 ${STATUS}
         kvctl quota remove /app
         kvctl set /app/a 1`,
-      cluster: LEVEL_1,
-    },
-    {
-      name: "du/text",
-      script: "kvctl du $P | tr -s ' '",
-      keys: SMALL,
-      varying: { ANY: /^[\d.]+(?:Ki)?B/gm },
-    },
-    {
-      name: "du/-o json",
-      script: "kvctl -o json du $P",
-      keys: SMALL,
-      varying: { INT: /(?<=[bB]ytes":)\d+/g },
-    },
-    { name: "top/columns", script: "kvctl top --once | head -n 1 | tr -s ' '" },
-  ]),
-  ...since("1.2.0", [
-    {
-      name: "cluster/upgrade to level 2",
-      script: "kvctl cluster upgrade --level 2 --yes\nkvctl cluster upgrade --level 2 --yes",
-      cluster: LEVEL_1,
-    },
-    {
-      name: "cluster/init at each level",
-      script: `kvctl cluster init --dir one --level 1 a=10.0.0.1 >out
+    cluster: LEVEL_1,
+  },
+  {
+    name: "du/text",
+    script: "kvctl du $P | tr -s ' '",
+    keys: SMALL,
+    varying: { ANY: /^[\d.]+(?:Ki)?B/gm },
+  },
+  {
+    name: "du/-o json",
+    script: "kvctl -o json du $P",
+    keys: SMALL,
+    varying: { INT: /(?<=[bB]ytes":)\d+/g },
+  },
+  { name: "top/columns", script: "kvctl top --once | head -n 1 | tr -s ' '" },
+  {
+    name: "cluster/upgrade to level 2",
+    script: "kvctl cluster upgrade --level 2 --yes\nkvctl cluster upgrade --level 2 --yes",
+    cluster: LEVEL_1,
+  },
+  {
+    name: "cluster/init at each level",
+    script: `kvctl cluster init --dir one --level 1 a=10.0.0.1 >out
         kvctl cluster init --dir two a=10.0.0.1 >out
         grep -rh 'feature-level:' one two`,
-    },
-  ]),
-  ...since("1.3.0", [
-    {
-      name: "auth/rotate-key",
-      script: "echo rootpw | kvctl auth init >out\nkvctl -u root:rootpw auth rotate-key",
-      cluster: LEVEL_2,
-    },
-    {
-      name: "restore/etcd snapshot",
-      script: `${ETCD_SNAPSHOT}\nkvctl restore etcd.db --data-dir data >out\nkvctl export --data-dir data /tail/nested`,
-    },
-    {
-      name: "data/inspect an etcd snapshot",
-      script: `${ETCD_SNAPSHOT}\nkvctl -o json data inspect --takeover etcd.db`,
-      varying: { INT: /(?<=(?:neededBytes|MiB)":)\d+/g },
-    },
-  ]),
-  ...since("1.4.0", [
-    {
-      name: "cluster/upgrade to level 3",
-      script: "kvctl cluster upgrade --level 3 --yes\nkvctl cluster upgrade --level 3 --yes",
-      cluster: LEVEL_2,
-    },
-    {
-      name: "restore/level 3 at level 2",
-      script: `kvctl restore "$FIXTURES/1.4.0/level-3/kv.backup" --level 2 --data-dir data >out
+  },
+  {
+    name: "auth/rotate-key",
+    script: "echo rootpw | kvctl auth init >out\nkvctl -u root:rootpw auth rotate-key",
+    cluster: LEVEL_2,
+  },
+  {
+    name: "restore/etcd snapshot",
+    script: `${ETCD_SNAPSHOT}\nkvctl restore etcd.db --data-dir data >out\nkvctl export --data-dir data /tail/nested`,
+  },
+  {
+    name: "data/inspect an etcd snapshot",
+    script: `${ETCD_SNAPSHOT}\nkvctl -o json data inspect --takeover etcd.db`,
+    varying: { INT: /(?<=(?:neededBytes|MiB)":)\d+/g },
+  },
+  {
+    name: "cluster/upgrade to level 3",
+    script: "kvctl cluster upgrade --level 3 --yes\nkvctl cluster upgrade --level 3 --yes",
+    cluster: LEVEL_2,
+  },
+  {
+    name: "restore/level 3 at level 2",
+    script: `kvctl restore "$FIXTURES/1.4.0/level-3/kv.backup" --level 2 --data-dir data >out
         kvctl export --data-dir data /tail/v3/raw`,
-    },
-    {
-      name: "user/etcdctl's flag and variable",
-      script: `echo rootpw | kvctl auth init >out
+  },
+  {
+    name: "user/etcdctl's flag and variable",
+    script: `echo rootpw | kvctl auth init >out
         kvctl --user root:rootpw user list
         ETCDCTL_USER=root:rootpw kvctl user list`,
-      cluster: LEVEL_2,
-    },
-  ]),
+    cluster: LEVEL_2,
+  },
 ];
 
 export const CASES: readonly Script[] = [...FILES, ...KEYS, ...PROGRAMS, ...OPERATIONS];

@@ -20,7 +20,6 @@ export async function record(release: string, runner: ScriptRunner): Promise<voi
   const lines: string[] = [];
   const unrepeatable: string[] = [];
   for (const script of CASES) {
-    if (release.localeCompare(script.since ?? "", "en", { numeric: true }) < 0) continue;
     const input = caseOf(script);
     const first = await runner.run(input);
     // The write gives the second run another base index, even if the case only reads.

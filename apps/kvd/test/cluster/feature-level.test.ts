@@ -91,7 +91,10 @@ test(
     });
     const headers = { "x-kv-raft": "2", "x-server-version": "2.3.8", "x-min-cluster-version": "100.1.0" };
     const response = await fetch(`${member.peerUrl}/raft`, { method: "POST", headers });
-    expect([response.status, await response.text()]).toEqual([412, expect.stringContaining("upgrade it to 1.5 first")]);
+    expect([response.status, await response.text()]).toEqual([
+      412,
+      expect.stringContaining("upgrade it to 1.5 first"),
+    ]);
 
     // 1.1.0 restores backups up to level 1, and reads WALs up to format 2.
     const backups = joinPath(member.dir, "backups");

@@ -63,7 +63,7 @@ export interface StateComparison {
   readonly raftIndex: number;
   /** Whether every member reported the same hash. An unknown hash never counts as equal. */
   readonly equal: boolean;
-  /** SHA-256 hashes by member ID. Null for etcd, an older kvd, or an unreachable, busy or restarted member. */
+  /** SHA-256 hashes by member ID. Null for etcd, and for an unreachable, busy or restarted member. */
   readonly members: Readonly<Record<string, string | null>>;
 }
 

@@ -11,19 +11,11 @@ export interface MemberStatus {
   readonly etcdIndex: number;
   readonly uptimeMs: number;
   readonly memoryBytes: number;
-  /** The memory budget that peers must respect. Reported only on the peer port, and not by older releases. */
+  /** The memory budget that peers must respect. Reported only on the peer port. */
   readonly memoryBudgetBytes?: number;
-  /**
-   * Reported only on the peer port, and not by releases that ignore quotas.
-   *
-   * @internal
-   */
-  readonly enforcesQuotas?: boolean;
-  /** @internal Whether roles can have key ranges. Reported only on the peer port, from kv 1.3 on. */
-  readonly supportsRanges?: boolean;
   /** @internal Whether the cluster records a takeover of etcd 3. Reported only on the peer port. */
   readonly isTakenOver?: boolean;
-  /** @internal The learners, whose budgets this member ignores. Reported only on the peer port, and not by older releases. */
+  /** @internal The learners, whose budgets this member ignores. Reported only on the peer port. */
   readonly learners?: readonly string[];
   readonly version: string;
   /** kvd's own version. Older releases do not report it. */

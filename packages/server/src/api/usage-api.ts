@@ -64,11 +64,10 @@ export interface ClientTracker {
 /** Usage reports and quotas. Reads are local, and writes need feature level 1. */
 export interface UsageService {
   readonly clients: ClientTracker;
-  /** Returns the heaviest clients of all members, and the names of the members that reported nothing or no bytes. */
+  /** Returns the heaviest clients of all members, and the names of the members that did not report. */
   top(): Promise<{
     readonly clients: readonly ClientRow[];
     readonly missing: readonly string[];
-    readonly missingBytes: readonly string[];
   }>;
   /**
    * The totals always include hidden keys, and the children only with `listsHidden`.
@@ -77,8 +76,6 @@ export interface UsageService {
    */
   directory(key: string, options: { readonly listsHidden: boolean }): Promise<DirectoryUsage>;
   quotas(): readonly QuotaStatus[];
-  /** Returns the names of the reachable members whose release ignores quotas. */
-  unenforcedBy(): Promise<readonly string[]>;
   setQuota(kind: QuotaKind, name: string, limit: number): Promise<QuotaStatus>;
   /** @throws {EtcdError} 100 if there is no such quota. */
   removeQuota(kind: QuotaKind, name: string): Promise<void>;

@@ -19,8 +19,6 @@ const statusSchema: z.ZodType<MemberStatus> = z.object({
   uptimeMs: count,
   memoryBytes: count,
   memoryBudgetBytes: count.exactOptional(),
-  enforcesQuotas: z.boolean().exactOptional(),
-  supportsRanges: z.boolean().exactOptional(),
   isTakenOver: z.boolean().exactOptional(),
   learners: z.array(z.string()).exactOptional(),
   version: z.string(),

@@ -164,7 +164,6 @@ export class EtcdServer implements Server, AsyncDisposable {
       ...context,
       server: local,
       stack,
-      memberStatuses: prober.statuses,
     }));
     this.localState = createLocalState(context, stack, local, shutdown);
     this.files = files?.server;

@@ -94,6 +94,7 @@ export function createPeerHandler(
       ...memberStatus(local, clock.unixMs()),
       memoryBudgetBytes: stack.memory.budget.advertisedBytes,
       learners: local.learners(),
+      // A member of 1.5 takes a peer without these two fields for an older release.
       enforcesQuotas: true,
       supportsRanges: true,
       ...(takeoverOf(local) !== null && { isTakenOver: true }),

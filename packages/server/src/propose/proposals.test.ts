@@ -293,7 +293,6 @@ describe("when the leader is lost", () => {
     expect(pathsOf(submitted)).toEqual(["/1/a"]);
   });
 
-
   test("retries later if the driver is busy", () => {
     const { proposals, submitted, become, inTerm, endIteration } = proposalsOn("ok");
     for (const path of ["/1/a", "/1/b"]) void proposals.propose(newRequest("PUT", path), null);

@@ -23,12 +23,8 @@ const RESOURCES = [
   ["leases", 100],
 ] as const;
 
-/** A row as a peer reports it. A member that runs 1.1.0 counts no bytes. */
-export type ReportedRow = Omit<ClientRow, ByteColumn> & Partial<Record<ByteColumn, number | undefined>>;
-type ByteColumn = "receivedBytes" | "sentBytes";
-
 /** Returns the schema of a table. It is a function, so that it costs nothing at startup. */
-export function clientRowsSchema(): z.ZodType<ReportedRow[]> {
+export function clientRowsSchema(): z.ZodType<ClientRow[]> {
   const rate = z.number().describe("Per second, over the last 5 to 10 seconds.");
   return z.array(
     z.object({
@@ -40,8 +36,8 @@ export function clientRowsSchema(): z.ZodType<ReportedRow[]> {
       connections: z.int(),
       watches: z.int(),
       leases: z.int(),
-      receivedBytes: z.number().optional().describe("Bytes per second from the client, including headers."),
-      sentBytes: z.number().optional().describe("Bytes per second to the client, including headers."),
+      receivedBytes: z.number().describe("Bytes per second from the client, including headers."),
+      sentBytes: z.number().describe("Bytes per second to the client, including headers."),
     }),
   );
 }
@@ -70,7 +66,7 @@ export class ClientRows {
     return row;
   }
 
-  add(rows: readonly ReportedRow[], factor: number = 1): void {
+  add(rows: readonly ClientRow[], factor: number = 1): void {
     for (const row of rows) addRow(this.row(row.kind, row.name), row, factor);
   }
 
@@ -109,8 +105,8 @@ function emptyRow(kind: ClientRow["kind"], name: string): ClientRow {
   };
 }
 
-function addRow(sum: ClientRow, row: ReportedRow, factor: number): void {
-  for (const column of CLIENT_COLUMNS) sum[column] += (row[column] ?? 0) * factor;
+function addRow(sum: ClientRow, row: ClientRow, factor: number): void {
+  for (const column of CLIENT_COLUMNS) sum[column] += row[column] * factor;
 }
 
 function largestShare(row: ClientRow, total: ClientRow): number {

@@ -5,7 +5,7 @@ import { ErrorCode, EtcdError, LEASE_LIMITS } from "@kv/store";
 import { storedValueOf } from "@kv/store/internal";
 import type { Member, Server } from "../api/server-api.ts";
 import { CLIENT_RATES } from "../api/usage-api.ts";
-import type { DirectoryUsage, QuotaKind, QuotaStatus, UsageService } from "../api/usage-api.ts";
+import type { ClientRow, DirectoryUsage, QuotaKind, QuotaStatus, UsageService } from "../api/usage-api.ts";
 import { parseJsonObject } from "../cluster/member.ts";
 import { dialOptions, type ServerConfig } from "../config/config.ts";
 import { requireFeatureLevel } from "../config/feature-level.ts";
@@ -18,7 +18,7 @@ import type { RaftStack } from "../replication/raft-stack.ts";
 import type { Clock } from "../runtime/clock.ts";
 import { runSliced } from "../scheduling/time-slicing.ts";
 import { ClientActivity } from "./client-activity.ts";
-import { ClientRows, CLIENTS_PATH, clientRowsSchema, type ReportedRow } from "./client-rows.ts";
+import { ClientRows, CLIENTS_PATH, clientRowsSchema } from "./client-rows.ts";
 import { childKey, largestChildren } from "./largest-children.ts";
 import { NO_CALLER } from "../propose/access-guards.ts";
 
@@ -30,7 +30,6 @@ const PEER_TIMEOUT_MS = 2_000;
 
 export interface MemberUsageDeps {
   readonly server: Pick<Server, "id" | "members" | "featureLevel" | "etcdIndex">;
-  readonly memberStatuses: NonNullable<Server["memberStatuses"]>;
   readonly stack: Pick<RaftStack, "store" | "proposals" | "memory" | "quotas">;
   readonly config: ServerConfig;
   readonly clock: Clock;
@@ -61,10 +60,7 @@ export class MemberUsage implements UsageService {
     const clients = rows.heaviest();
     for (const row of clients) for (const rate of CLIENT_RATES) row[rate] = Math.round(row[rate] * 10) / 10;
     const missing = peers.filter((_, at) => reports[at] === null);
-    const missingBytes = peers.filter(
-      (_, at) => reports[at]?.some((row) => row.sentBytes === undefined) === true,
-    );
-    return { clients, missing: missing.map(nameOf), missingBytes: missingBytes.map(nameOf) };
+    return { clients, missing: missing.map(nameOf) };
   }
 
   async directory(key: string, { listsHidden }: { readonly listsHidden: boolean }): Promise<DirectoryUsage> {
@@ -87,16 +83,6 @@ export class MemberUsage implements UsageService {
 
   quotas(): readonly QuotaStatus[] {
     return this.#table.statuses();
-  }
-
-  async unenforcedBy(): Promise<readonly string[]> {
-    const { server } = this.#deps;
-    const probes = await this.#deps.memberStatuses();
-    const ignoresQuotas = ({ id }: Member): boolean => {
-      const probe = probes.get(id);
-      return id !== server.id && probe?.isReachable === true && probe.status?.enforcesQuotas !== true;
-    };
-    return server.members().filter(ignoresQuotas).map(nameOf);
   }
 
   async setQuota(kind: QuotaKind, name: string, limit: number): Promise<QuotaStatus> {
@@ -145,7 +131,7 @@ export class MemberUsage implements UsageService {
   }
 
   /** Returns null if the peer is unreachable or lacks the route, or if another process responds at its URL. */
-  #reportOf({ id, peerUrls }: Member): Promise<ReportedRow[] | null> {
+  #reportOf({ id, peerUrls }: Member): Promise<ClientRow[] | null> {
     const options = { ...dialOptions(this.#deps.config), timeoutMs: PEER_TIMEOUT_MS };
     return Promise.any(peerUrls.map((url) => fetchPeerRoute(url, CLIENTS_PATH, options))).then(
       (text) => {

@@ -1,5 +1,5 @@
-// Finds a source of history in a running cluster. It tries each member's change log, then each member's snapshots and
-// WAL, which only root may read, and last a watch stream, which is all that older servers offer.
+// Finds a source of history in a running cluster. It tries each member's change log, and then each member's snapshots
+// and WAL, which only root may read.
 
 import { setTimeout } from "node:timers/promises";
 import { ClientError, EtcdError, EtcdErrorCode } from "@kv/client";
@@ -14,7 +14,6 @@ import { onOneLine } from "../../io/escape.ts";
 import { historyFromWal, stateFromWal } from "./from-files.ts";
 import { historyFromLog, readHead, stateFromLog } from "./from-log.ts";
 import type { MemberLog } from "./from-log.ts";
-import { historyFromWatch, stateFromWatch } from "./from-watch.ts";
 import { openMemberFiles } from "./member-files.ts";
 import type { Moment } from "../moment.ts";
 import { OutOfReach } from "../past.ts";
@@ -25,8 +24,6 @@ import type { Timeline } from "./timeline.ts";
 
 /** How long after the first member the others may report the reach of their logs, and still be sorted by it. */
 const PROBE_GRACE_MS = 250;
-/** The status with which a server of kv 1.2 rejects the `readable` parameter. */
-const BAD_REQUEST = 400;
 const LAST = Number.MAX_SAFE_INTEGER;
 
 /** Receives one source's history, and decides whether it needs another. */
@@ -38,7 +35,7 @@ export interface Collector extends HistoryVisitor {
 }
 
 /** The kinds of source, from the least to the most complete. */
-export type SourceKind = "watch" | "log" | "files";
+export type SourceKind = "log" | "files";
 
 /** A reader's result, undefined to try the next source, or null to skip the other sources of its kind. */
 type Outcome<T> = Promise<T | null | undefined>;
@@ -46,10 +43,9 @@ type Outcome<T> = Promise<T | null | undefined>;
 interface Readers<T> {
   readonly log: (log: MemberLog) => Outcome<T>;
   readonly files: (timeline: Timeline) => Outcome<T>;
-  readonly watch: () => Outcome<T>;
 }
 
-type OpenLog = MemberLog & { readonly startIndex: number; readonly imports: boolean };
+type OpenLog = MemberLog & { readonly startIndex: number };
 
 /** The sources of one subtree. */
 export class ClusterSources implements AsyncDisposable {
@@ -60,8 +56,6 @@ export class ClusterSources implements AsyncDisposable {
   readonly hasMoves: boolean;
   /** Whether a change log names hidden keys, as it does on request for root. */
   namesHidden = false;
-  /** Whether the last change log that was read shows an import as one change. */
-  joinsImports = true;
   /** The patterns of the keys that the user may read and write, once a filtered change log has been opened. */
   writable: readonly string[] = ["*"];
   /** How far the cluster's clock is ahead of this machine's, once a change log has been opened. */
@@ -73,7 +67,6 @@ export class ClusterSources implements AsyncDisposable {
   #reason: string | null = null;
   /** The first error of a member that could not be read. */
   #outage: unknown = null;
-  #hasOlderServer = false;
   #files: "untried" | "read" | "denied" = "untried";
 
   private constructor(
@@ -139,19 +132,12 @@ export class ClusterSources implements AsyncDisposable {
     const present = hasLogs ? await readPresent(session, root) : null;
     const onClusterClock = (): Moment =>
       "isAge" in moment ? { unixMs: moment.unixMs + this.clockOffsetMs } : moment;
-    const state = await this.#search<PastState>(["log", "files", "watch"], {
+    const state = await this.#search<PastState>({
       log: async (log) => present && stateFromLog(log, present.nodes, onClusterClock()),
       files: async (timeline) => ({
         ...(await stateFromWal(timeline, this.#subtree, onClusterClock())),
         clusterId: null,
       }),
-      // A watch stream can also establish that a directory was empty when it was deleted.
-      watch: async () => {
-        const reason = this.#reason;
-        const watched = hasLogs ? await this.#try(() => stateFromWatch(session, root, moment)) : undefined;
-        this.#reason = reason ?? this.#reason;
-        return watched;
-      },
     });
     if (state !== undefined) return state;
     if (!hasLogs) this.#reason ??= "--hidden needs a member's snapshot and WAL";
@@ -165,7 +151,7 @@ export class ClusterSources implements AsyncDisposable {
    *
    * @throws {KvctlError} if no source could be read
    */
-  async collect<T extends Collector>(create: (kind: SourceKind) => T, usesWatch: boolean): Promise<T[]> {
+  async collect<T extends Collector>(create: (kind: SourceKind) => T): Promise<T[]> {
     const collectors: T[] = [];
     const visit = async (kind: SourceKind, read: (visitor: T) => Promise<void>): Outcome<true> => {
       const collector = create(kind);
@@ -175,12 +161,8 @@ export class ClusterSources implements AsyncDisposable {
       this.#reason = collector.shortfall();
       return this.#reason === null || undefined;
     };
-    await this.#search(["log", "watch", "files"], {
+    await this.#search({
       log: (log) => visit("log", (visitor) => historyFromLog(log, visitor)),
-      watch: async () =>
-        usesWatch && this.#hasOlderServer
-          ? visit("watch", (visitor) => historyFromWatch(this.session, this.root, visitor))
-          : undefined,
       files: async (timeline) => {
         const openedAtMs = Date.now() + this.clockOffsetMs;
         let hasGap = false;
@@ -196,17 +178,16 @@ export class ClusterSources implements AsyncDisposable {
       },
     });
     if (collectors.length > 0) return collectors;
-    this.#reason ??= this.#hasOlderServer ? "this command needs a server of kv 1.2 or later" : null;
-    throw this.#exhausted(usesWatch ? null : "use kvctl history and kvctl rollback");
+    throw this.#exhausted(null);
   }
 
   [Symbol.asyncDispose](): PromiseLike<void> {
     return this.session[Symbol.asyncDispose]();
   }
 
-  /** Reads one source after another, in the order of `kinds`, and returns the first result. */
-  async #search<T>(kinds: readonly SourceKind[], readers: Readers<T>): Promise<T | undefined> {
-    for (const kind of kinds)
+  /** Reads one source after another, change logs before files, and returns the first result. */
+  async #search<T>(readers: Readers<T>): Promise<T | undefined> {
+    for (const kind of ["log", "files"] as const)
       for await (const read of this.#sources(kind, readers)) {
         const result = await this.#try(read);
         if (result === null) break;
@@ -216,13 +197,12 @@ export class ClusterSources implements AsyncDisposable {
   }
 
   async *#sources<T>(kind: SourceKind, readers: Readers<T>): AsyncGenerator<() => Outcome<T>> {
-    if (kind === "watch") yield readers.watch;
-    else if (kind === "log") for await (const log of this.#logs()) yield () => readers.log(log);
+    if (kind === "log") for await (const log of this.#logs()) yield () => readers.log(log);
     else for await (const timeline of this.#timelines()) yield () => readers.files(timeline);
   }
 
-  /** Yields the members' change logs, longest first. Those that omit the marks of imports come last. */
-  async *#logs(): AsyncGenerator<MemberLog, void, void> {
+  /** Yields the members' change logs, longest first. */
+  #logs(): AsyncGenerator<MemberLog, void, void> {
     const { session, root } = this;
     const { includesHidden, isFiltered = false, onlyCompares = false } = this.#subtree;
     // On a gateway, a directory vanishes with its last key, without an event.
@@ -231,17 +211,7 @@ export class ClusterSources implements AsyncDisposable {
     const open = async (endpoint: string): Promise<OpenLog> => {
       const log = { session, endpoint, root, isRecursive, includesHidden, isFiltered, onlyCompares };
       const sentAtMs = Date.now();
-      const {
-        startIndex,
-        hidden,
-        imports = hidden,
-        writable,
-        time,
-      } = await readHead(log).catch((error: unknown) => {
-        if (!isFiltered || !(error instanceof EtcdError) || error.status !== BAD_REQUEST) throw error;
-        log.isFiltered = false;
-        return readHead(log).catch(explainUnfiltered);
-      });
+      const { startIndex, hidden, writable, time } = await readHead(log);
       this.writable = writable ?? this.writable;
       this.namesHidden = hidden;
       // The member has read its clock while the request was in flight.
@@ -251,12 +221,9 @@ export class ClusterSources implements AsyncDisposable {
       const sorted = offsets.toSorted((a, b) => a - b);
       const [low, high] = [sorted[(sorted.length - 1) >> 1]!, sorted[sorted.length >> 1]!];
       this.clockOffsetMs = Math.abs(low) < Math.abs(high) ? low : high;
-      return { ...log, startIndex, imports };
+      return { ...log, startIndex };
     };
-    for await (const log of this.#probe(open, rankOf)) {
-      this.joinsImports = log.imports;
-      yield log;
-    }
+    return this.#probe(open, ({ startIndex }) => startIndex);
   }
 
   /** Yields the members' files, longest first. */
@@ -306,7 +273,7 @@ export class ClusterSources implements AsyncDisposable {
       if (isCode(error, EtcdErrorCode.Unauthorized)) throw explainDenial(error, this.root.key, this.hasMoves);
       if (error instanceof OutOfReach) this.#reason = error.reason;
       else if (error instanceof WalError || error instanceof StoreDataError) this.#reason = error.message;
-      else if (isMissingRoute(error)) this.#hasOlderServer = true;
+      else if (isMissingRoute(error)) this.#reason ??= "the server or a proxy does not offer the history";
       else if (error instanceof ClientError || error instanceof EtcdError) this.#outage ??= error;
       else throw error;
       return undefined;
@@ -321,16 +288,7 @@ export class ClusterSources implements AsyncDisposable {
   }
 }
 
-function rankOf({ startIndex, imports }: OpenLog): number {
-  return startIndex + (imports ? 0 : LAST / 2);
-}
-
-function explainUnfiltered(error: unknown): never {
-  if (!isCode(error, EtcdErrorCode.Unauthorized)) throw error;
-  throw new OutOfReach("a server of kv 1.2 needs the path of a directory that you may read", "", error);
-}
-
-/** An older server responds with error 605, and a proxy that blocks the route with a page of its own. */
+/** A gateway has no files, and responds with error 605. A proxy that blocks a route responds with a page of its own. */
 function isMissingRoute(error: unknown): boolean {
   if (error instanceof ClientError) return error.code === "E_BAD_RESPONSE";
   if (!(error instanceof EtcdError)) return false;

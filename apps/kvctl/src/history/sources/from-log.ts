@@ -27,7 +27,6 @@ interface Line extends Pick<WireNode, "key" | "keyBase64"> {
   readonly index: number;
   readonly startIndex: number;
   readonly hidden: boolean;
-  readonly imports?: boolean;
   readonly writable?: readonly string[];
   readonly indexes: readonly number[];
   readonly through: number;
@@ -63,7 +62,7 @@ interface Records {
 /** Returns the index after which the member's log is complete, whether it names hidden keys, and the member's clock. */
 export async function readHead(
   log: MemberLog,
-): Promise<Pick<Line, "startIndex" | "hidden" | "imports" | "writable" | "time">> {
+): Promise<Pick<Line, "startIndex" | "hidden" | "writable" | "time">> {
   const lines: Line[] = [];
   for await (const chunk of linesOf(log, Number.MAX_SAFE_INTEGER)) lines.push(...chunk);
   if (typeof lines[0]?.startIndex !== "number") throw incomplete(log);

@@ -4,7 +4,7 @@
 // A run's mark follows the changes that it joins, so revisions wait in a buffer before the visitor gets them.
 
 import type { Node } from "@kv/client";
-import { CURRENT_RUN, importMarkOf } from "@kv/server/internal/history";
+import { CURRENT_RUN } from "@kv/server/internal/history";
 import type { HistoryRecord, RunMark } from "@kv/server/internal/history";
 import type { NodeExtern } from "@kv/store";
 import { isWithin, parentOf } from "../../tree/key-path.ts";
@@ -64,12 +64,7 @@ export class RevisionBuilder {
     else if (record.type === "run") this.#joinRun(record);
     else if (record.type === "import") this.#joinImport(record);
     else if (record.type === "hidden") this.#draftOf(record).hiddenCount++;
-    else {
-      this.#addChange(record);
-      // A member of kv 1.2 shows an import's mark only as a hidden key.
-      const indexes = importMarkOf(record.node);
-      if (indexes !== null) this.#joinImport({ key: record.node.key, through: record.through, indexes });
-    }
+    else this.#addChange(record);
   }
 
   /** Flushes the buffer. Changes after the last timestamp get the time `unixMs`. */

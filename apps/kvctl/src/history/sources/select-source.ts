@@ -65,7 +65,6 @@ export async function readPast(
     await using sources = await ClusterSources.open(call, subtree);
     return await sources.readState(moment);
   });
-  for (const warning of past.warnings ?? []) printer.warn(warning);
   if (past.nodes.get("")?.expires === true)
     throw failure(
       `${onOneLine(subtree.root)} had a TTL or lease at index ${past.index}; history shows its values`,

@@ -62,7 +62,7 @@ export async function changeAt(call: Call, sources: ClusterSources, name: Change
   const root = sources.root.key;
   const create = (): NamedChange =>
     new NamedChange(root, sources.hasMoves, name, typeof name === "number" ? recentOf(sources) : undefined);
-  const { found, reader, laterWrites, shortfall, recent } = (await sources.collect(create, false)).at(-1)!;
+  const { found, reader, laterWrites, shortfall, recent } = (await sources.collect(create)).at(-1)!;
   const reason = shortfall();
   if (reason !== null) throw sources.failure(reason, LAST_RESORT);
   if (found === undefined)
@@ -138,7 +138,7 @@ export function reachesOutside({ revision }: Candidate, isInside: (path: string)
 
 /** Returns the changes of the first source that suffices, or else of the one that reaches furthest back. */
 export async function collectRecent(sources: ClusterSources, options: Search): Promise<RecentChanges> {
-  const all = await sources.collect(() => recentOf(sources, options), false);
+  const all = await sources.collect(() => recentOf(sources, options));
   return all.reduce((best, next) => (next.start <= best.start || next.shortfall() === null ? next : best));
 }
 

@@ -94,7 +94,7 @@ async function interruptedUndo(
 
 describe.each([
   ["a change log", ["files"]],
-  ["a member's files", ["history", "watch"]],
+  ["a member's files", ["history"]],
 ])("from %s", (_name, blocked) => {
   beforeEach(() => void (member.blocked = blocked));
 
@@ -410,13 +410,13 @@ test("history offers no index before a deleted directory whose contents it lacks
   expect((await undo("/app/a")).stderr).toContain("lacks the contents of /app/a");
 });
 
-test("an older server cannot undo, and names the commands that work", async () => {
+test("fails with the cause if a proxy blocks the history", async () => {
   await set({ "/app/a": "1" });
   member.blocked = ["history", "files"];
 
   expect(await undo()).toMatchObject({
     exitCode: 4,
-    stderr: expect.stringMatching(/kv 1\.2.*kvctl rollback/),
+    stderr: expect.stringMatching(/a proxy does not offer the history/),
   });
 });
 

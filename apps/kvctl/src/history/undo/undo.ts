@@ -109,15 +109,6 @@ async function prepare(
       `the change covers more than ${name}; its other keys are left alone; ` +
         `to revert all of it, run${path === undefined ? " as root" : ""}: ${commandFor(call, chosen)}`,
     );
-  if (
-    !sources.joinsImports &&
-    range === undefined &&
-    revision.runDirectory === undefined &&
-    revision.changes.every(({ action }) => action === "set")
-  )
-    printer.warn(
-      "if this change is one step of an import, run kvctl as root; a server of kv 1.2 shows the other steps only to root",
-    );
   for (const [key, { before, after }] of changes)
     if (before?.value === null && !before.expires && after?.value === null && after.expires)
       printer.warn(

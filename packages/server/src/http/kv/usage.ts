@@ -37,7 +37,6 @@ export function usageRoutes({ server: { usage } }: RouteDeps): Route[] {
         200: z.object({
           clients: clientRowsSchema(),
           missing: z.array(z.string()).describe("The members that did not report."),
-          missingBytes: z.array(z.string()).describe("The members whose release counts no bytes."),
         }),
       }),
       handle: usage ? async (call) => call.json(await usage.top()) : null,
@@ -113,7 +112,7 @@ async function listQuotas(call: RouteCall, usage: UsageService, stale: boolean) 
   const isVisible = ({ kind, name }: QuotaStatus): boolean =>
     kind === "leases" ? name === identity.name : isListable(identity, name);
   const quotas = usage.quotas().filter((quota) => identity.isRoot || isVisible(quota));
-  return call.json({ quotas, unenforcedBy: quotas.length === 0 ? [] : await usage.unenforcedBy() });
+  return call.json({ quotas, unenforcedBy: [] });
 }
 
 /** @throws {EtcdError} 209 if the user does not exist. */
@@ -129,7 +128,7 @@ async function setQuota(call: RouteCall, usage: UsageService, kind: QuotaKind, l
   // A quota for a misspelled name would protect nothing.
   if (kind === "leases") requireUser(call, name);
   const quota = await usage.setQuota(kind, name, limit);
-  return call.json({ quota, unenforcedBy: await usage.unenforcedBy() });
+  return call.json({ quota, unenforcedBy: [] });
 }
 
 async function removeQuota(call: RouteCall, usage: UsageService, kind: QuotaKind) {
@@ -161,6 +160,6 @@ function quotaSchema(): z.ZodObject {
 
 function enforcementSchema(): z.ZodObject {
   return z.object({
-    unenforcedBy: z.array(z.string()).describe("The members whose release ignores quotas."),
+    unenforcedBy: z.array(z.string()).describe("Always empty. kvctl 1.5 requires the field."),
   });
 }

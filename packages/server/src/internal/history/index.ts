@@ -9,7 +9,6 @@ export {
   CURRENT_RUN,
   IMPORT_INDEXES_MAX,
   IMPORT_KEY,
-  importMarkOf,
   isMarkKey,
   runMarkOf,
   UNDO_KEY,

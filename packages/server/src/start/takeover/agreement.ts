@@ -171,7 +171,7 @@ class Agreement {
     if (isOfPlan(this.#files.planId, plan)) return;
     await this.#files.discard();
     logger.info("writing the converted data");
-    const id = plan.isIdDrawn ? spliceLogId(drawLogId(random), plan.id) : plan.id;
+    const id = spliceLogId(drawLogId(random), plan.id);
     await this.#files.stage(id, plan.meta, this.#converter.encode(id));
   }
 

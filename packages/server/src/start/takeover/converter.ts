@@ -28,7 +28,7 @@ export class Converter {
   /** Every member converts its own data, which also shows whether it has enough memory. @throws {StartError} */
   async report(): Promise<Pick<EtcdMember, "report" | "v2Counts">> {
     const { report, v2Counts } = (this.#member = await this.#read());
-    return { report: { ...report, level: this.#level }, v2Counts };
+    return { report, v2Counts };
   }
 
   /** Converts the data again if the members agree on another level, at which it may not fit. @throws {StartError} */

@@ -24,6 +24,10 @@ function report(name: string, commit: number, last: number, rest: Partial<EtcdRe
     commit,
     termEnds,
     members: membersOf("abc"),
+    acceptsDrawnId: true,
+    level: 3,
+    keysHash: "x",
+    v2: "none",
     ...data,
     ...rest,
   };
@@ -78,16 +82,14 @@ test("makes another plan if the files of any member change", () => {
   expect(new Set(decisions.flatMap((one) => (one.outcome === "convert" ? one.plan.id : []))).size).toBe(6);
 });
 
-const NEW = { acceptsDrawnId: true, keysHash: "x", v2: "none" } as const;
-
-/** Decides for three complete members. Null stands for kvd 1.3. */
-const decideFor = (changes: readonly (Partial<EtcdReport> | null)[], begunId?: string) =>
+/** Decides for three complete members. */
+const decideFor = (changes: readonly Partial<EtcdReport>[], begunId?: string) =>
   decideTakeover(
-    changes.map((change, at) => report("abc"[at]!, 5, 5, change ? { ...NEW, ...change } : {})),
+    changes.map((change, at) => report("abc"[at]!, 5, 5, change)),
     begunId,
   );
 
-function planOf(changes: readonly (Partial<EtcdReport> | null)[]) {
+function planOf(changes: readonly Partial<EtcdReport>[]) {
   const decision = decideFor(changes);
   if (decision.outcome !== "convert") throw new Error(decision.outcome);
   return decision.plan;
@@ -99,11 +101,10 @@ test.each([
   [[{}, { keysHash: "y" }, {}], { odd: "b", hint: "start etcd, and replace b" }],
   [[{}, {}, { keyCount: 2 }], { odd: "c" }],
   [[{}, {}, { keysHash: "y", ...LAGGING }], { odd: "c" }],
-  [[{ keysHash: "y" }, null, {}], { odd: "a,c" }],
+  [[{ keysHash: "y" }, { keysHash: "z" }, {}], { odd: "a,b,c" }],
   [[{}, {}, { keysHash: "y", revision: 4, ...LAGGING }], null],
-  [[{}, null, {}], null],
-  [[{ v2: "merged" }, null, { v2: "merged" }], null],
-  [[{ v2: "omitted" }, null, { v2: "omitted" }], { members: "b" }],
+  [[{ v2: "merged" }, { v2: "merged" }, { v2: "merged" }], null],
+  [[{ v2: "omitted" }, { v2: "merged" }, { v2: "omitted" }], { members: "b" }],
   [[{ v2: "omitted" }, { v2: "omitted" }, LAGGING], null],
   [[{ v2: "merged" }, { v2: "merged" }, { v2: "undecided" }], { members: "c" }],
 ] as const)("for the reports %j, the rejection has %j", (changes, fields) => {
@@ -111,7 +112,7 @@ test.each([
 });
 
 test("only a plan that has begun is exempt from the checks that kvd 1.3 lacks", () => {
-  const { id: begunId } = planOf([null, null, null]);
+  const { id: begunId } = planOf([{ level: 2 }, {}, {}]);
   const changes = [{ v2: "undecided" }, { keysHash: "y" }, {}] as const;
 
   expect([begunId, "0123456789abcdef"].map((one) => decideFor(changes, one).outcome)).toEqual([
@@ -120,16 +121,14 @@ test("only a plan that has begun is exempt from the checks that kvd 1.3 lacks", 
   ]);
 });
 
-test("the source draws a part of the ID only if all members accept that", () => {
-  const [drawn, mixed] = [planOf([{}, {}, {}]), planOf([{}, null, {}])];
-  const ids = [drawn.id, `00000000${drawn.id.slice(8)}`, `${drawn.id.slice(0, 8)}00000000`, null];
+test("a staged snapshot belongs to a plan if the second halves of their IDs are equal", () => {
+  const plan = planOf([{}, {}, {}]);
+  const ids = [plan.id, `00000000${plan.id.slice(8)}`, `${plan.id.slice(0, 8)}00000000`, null];
 
-  expect(mixed.id).toBe(planOf([null, null, null]).id);
-  expect(ids.map((one) => isOfPlan(one, drawn))).toEqual([true, true, false, false]);
-  expect(ids.map((one) => isOfPlan(one, mixed))).toEqual([true, false, false, false]);
+  expect(ids.map((one) => isOfPlan(one, plan))).toEqual([true, true, false, false]);
 });
 
-function planAt(levels: readonly (number | undefined)[], begunId: string | null = null) {
+function planAt(levels: readonly number[], begunId: string | null = null) {
   const decision = decideTakeover(
     levels.map((level, at) => report("abc"[at]!, 5, 5, { level })),
     begunId,
@@ -139,10 +138,10 @@ function planAt(levels: readonly (number | undefined)[], begunId: string | null 
 }
 
 test("selects level 3 only if all members report it, and finishes a takeover that began at level 2", () => {
-  const previous = planAt([undefined, undefined, undefined]);
+  const previous = planAt([2, 2, 2]);
   const plan = planAt([3, 3, 3]);
   expect([previous.level, plan.level, isOfPlan(previous.id, plan)]).toEqual([2, 3, false]);
-  expect([planAt([3, undefined, 3]), planAt([3, 3, 2]), planAt([3, 3, 3], previous.id)]).toEqual([
+  expect([planAt([3, 2, 3]), planAt([3, 3, 2]), planAt([3, 3, 3], previous.id)]).toEqual([
     previous,
     previous,
     previous,

@@ -29,22 +29,20 @@ export interface EtcdReport {
   readonly keyCount: number;
   /** The members at `commit`, sorted by ID. */
   readonly members: readonly EtcdPeer[];
-  /** Whether the member follows a source that has drawn a part of the plan's ID. kvd 1.3 does not. */
-  readonly acceptsDrawnId?: boolean | undefined;
-  /** The highest feature level that the member supports and its flags allow. kvd 1.3 reports none, and means 2. */
-  readonly level?: number | undefined;
-  /** A hash of the v3 keys at `revision`. kvd 1.3 reports none. */
-  readonly keysHash?: string | undefined;
-  /** What --enable-v2 does with the member's v2 keys, users and roles. kvd 1.3 merges any that it has. */
-  readonly v2?: "none" | "merged" | "omitted" | "undecided" | undefined;
+  /** A source that runs 1.5 draws a part of the plan's ID only if all members report this. */
+  readonly acceptsDrawnId: true;
+  /** The highest feature level that the member's flags allow. */
+  readonly level: number;
+  /** A hash of the v3 keys at `revision`. */
+  readonly keysHash: string;
+  /** What --enable-v2 does with the member's v2 keys, users and roles. */
+  readonly v2: "none" | "merged" | "omitted" | "undecided";
 }
 
 /** What the members agree on. */
 export interface TakeoverPlan {
-  /** A hash of the reports. */
+  /** A hash of the reports. The source replaces its first half with random digits, to get the ID of the new raft log. */
   readonly id: string;
-  /** Whether the source replaces the first half of `id` with random digits. The result is the ID of the new raft log. */
-  readonly isIdDrawn: boolean;
   readonly source: EtcdPeer;
   /** The feature level of the new cluster: the lowest that a member reports. */
   readonly level: number;
@@ -119,49 +117,43 @@ export function decideTakeover(
   ]);
   // A snapshot that was staged with the v2 data belongs to another plan.
   const omission = first.v2 === "omitted" ? [first.v2] : [];
-  const isIdDrawn = all.every(({ acceptsDrawnId }) => acceptsDrawnId === true);
   const planAt = (level: number): TakeoverPlan => {
-    // At level 2, the ID must equal that of kvd 1.3.
+    // At level 2, the ID must match a snapshot that kvd 1.3 has staged.
     const choices = level === V3_LEVEL ? omission : [...omission, level];
     const id = hashOf(JSON.stringify([first.clusterId, source.id, meta.index, inputs, ...choices]));
-    return { id, isIdDrawn, source, level, meta };
+    return { id, source, level, meta };
   };
   const isBegunAtV3Level = isOfPlan(begunId, planAt(V3_LEVEL));
-  const plan = planAt(isBegunAtV3Level ? V3_LEVEL : Math.min(...all.map(({ level = V3_LEVEL }) => level)));
+  const plan = planAt(isBegunAtV3Level ? V3_LEVEL : Math.min(...all.map(({ level }) => level)));
   const error = isOfPlan(begunId, plan) ? null : (checkV2(all, members) ?? checkHashes(all, members));
   return error === null ? { outcome: "convert", plan } : { outcome: "reject", error };
 }
 
 /** Returns an error unless the flags of the reporting members select the same v2 data. */
 export function checkV2(reports: readonly EtcdReport[], members: readonly EtcdPeer[]): StartError | null {
-  const having = (...choices: EtcdReport["v2"][]): string =>
+  const having = (choice: EtcdReport["v2"]): string =>
     namesOf(
-      reports.filter(({ v2 }) => choices.includes(v2)),
+      reports.filter(({ v2 }) => v2 === choice),
       members,
     );
   const hint =
     "on every member, set --enable-v2=true to take over the v2 data, or --enable-v2=false to omit it";
-  const [undecided, omitting, merging] = [
-    having("undecided"),
-    having("omitted"),
-    having("merged", undefined),
-  ];
+  const [undecided, omitting, merging] = [having("undecided"), having("omitted"), having("merged")];
   if (undecided !== "")
     return takeoverError("etcd has v2 keys or users, and --enable-v2 is not set", hint, {
       members: undecided,
     });
   if (omitting === "" || merging === "") return null;
-  const reason = "some members would take over the v2 data, because of --enable-v2=true or an older kvd";
-  return takeoverError(reason, `upgrade any kvd 1.3, and ${hint}`, { members: merging });
+  const reason = "some members would take over the v2 data, because of --enable-v2=true";
+  return takeoverError(reason, hint, { members: merging });
 }
 
 function checkHashes(reports: readonly EtcdReport[], members: readonly EtcdPeer[]): StartError | null {
-  const hashed = reports.filter(({ keysHash }) => keysHash !== undefined);
-  const describe = ({ revision, keysHash = "" }: EtcdReport): string =>
+  const describe = ({ revision, keysHash }: EtcdReport): string =>
     `hash ${keysHash.slice(0, 16)} at revision ${revision}`;
-  for (const { revision } of hashed) {
+  for (const { revision } of reports) {
     const error = findDifference(
-      hashed.filter((one) => one.revision === revision),
+      reports.filter((one) => one.revision === revision),
       describe,
       members,
     );
@@ -194,8 +186,8 @@ function namesOf(reports: readonly EtcdReport[], members: readonly EtcdPeer[]): 
 }
 
 /** Whether a snapshot that was staged under `stagedId` implements a plan. */
-export function isOfPlan(stagedId: string | null, { id, isIdDrawn }: TakeoverPlan): stagedId is string {
-  return stagedId !== null && stagedId === (isIdDrawn ? spliceLogId(stagedId, id) : id);
+export function isOfPlan(stagedId: string | null, { id }: TakeoverPlan): stagedId is string {
+  return stagedId !== null && stagedId === spliceLogId(stagedId, id);
 }
 
 /** Returns the report with the most recent list of members. */

@@ -105,6 +105,7 @@ async function read(paths: Paths, options: ReadOptions): Promise<EtcdMember> {
     keyCount,
     members,
     acceptsDrawnId: true,
+    level: options.level,
     keysHash,
     v2:
       v2Counts.v2Keys + v2Counts.v2Accounts === 0

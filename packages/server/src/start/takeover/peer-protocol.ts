@@ -49,10 +49,10 @@ const PROGRESS: z.ZodType<Progress> = z.object({
     completeThrough: count,
     revision: count,
     keyCount: count,
-    acceptsDrawnId: z.boolean().optional(),
-    level: count.min(V3_LEVEL).optional(),
-    keysHash: z.string().optional(),
-    v2: z.enum(["none", "merged", "omitted", "undecided"]).optional(),
+    acceptsDrawnId: z.literal(true),
+    level: count.min(V3_LEVEL),
+    keysHash: z.string(),
+    v2: z.enum(["none", "merged", "omitted", "undecided"]),
     members: z.array(
       z.object({
         id,
@@ -101,7 +101,8 @@ export async function queryPeer(
       return { progress: null, reason, logId };
     }
     const progress = PROGRESS.safeParse(parseJsonObject(text)).data;
-    return progress?.report.id === peer.id && progress.report.clusterId === clusterId
+    if (progress === undefined) return { progress: null, reason: "it runs a kvd older than 1.5: upgrade it" };
+    return progress.report.id === peer.id && progress.report.clusterId === clusterId
       ? { progress, url }
       : { progress: null, reason: "it has the data of another member or cluster" };
   };

@@ -179,7 +179,6 @@ test("a change does not commit after its caller has lost the root role", async (
   await admin("user/get", { name: "alice" });
 });
 
-
 test("accepts a password hash, and audits changes without secrets", async () => {
   const { v3, server, admin, attempt } = await start();
   const hashedPassword = btoa(JSON.parse(server.peek("/2/users/app")!).password);
