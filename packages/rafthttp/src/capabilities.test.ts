@@ -239,19 +239,17 @@ describe.each([
   test("on a stream that it serves", async () => {
     const frame = Buffer.concat([Buffer.alloc(8), encodeMessage(vote)]);
     frame.writeUInt32BE(frame.length - 8, 4);
-    let dialCount = 0;
-    const redialled = Promise.withResolvers<void>();
     await using server = createServer((incoming, outgoing) => {
-      if (incoming.url !== "/raft/stream/message/a") return void outgoing.writeHead(404).end();
+      if (incoming.url !== "/raft/stream/message/a") return; // only this stream ends
       outgoing.writeHead(200, { "x-etcd-cluster-id": CLUSTER, [CAPABILITY_HEADER]: announcement }).end(frame);
-      if (++dialCount === 2) redialled.resolve();
     }).listen(0, "127.0.0.1");
     await once(server, "listening");
     await using a = await TestMember.start("a");
 
     a.transport.addPeer(B, [`http://127.0.0.1:${portOf(server)}`]);
-    await redialled.promise;
+    const { what } = await a.events.until(/peer-stream-down/);
 
+    expect(what.includes("upgrade it to 1.5")).toBe(!isAccepted);
     expect(a.events.count(/^process /) > 0).toBe(isAccepted);
   });
 });

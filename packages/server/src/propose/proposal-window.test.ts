@@ -202,6 +202,7 @@ test("a v3 write that has waited long is rejected unsent once nothing commits", 
   for (let count = 0; count < 30; count++) void call().then((outcome) => outcomes.push(outcome));
   await run(10_500);
   wire.length = 0;
+  state.freeAtMs = Number.POSITIVE_INFINITY;
   await run(7_100);
 
   expect(outcomes).toHaveLength(30);
