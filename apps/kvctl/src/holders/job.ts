@@ -50,7 +50,7 @@ export class Job {
     });
     // The watchdog already has each descriptor under the command's number.
     const own = { ...program, stdio: program.stdio.map((source, fd) => (source === "ignore" ? source : fd)) };
-    this.send({ program: own, ignoredSignals: inheritance().ignoredSignals, ...limits });
+    this.send({ program: own, ignoresHangup: inheritance().ignoresHangup, ...limits });
   }
 
   /** Aborts when the command itself has exited. Its children may still be running. */

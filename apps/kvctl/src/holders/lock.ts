@@ -42,7 +42,8 @@ async function holdLock(call: Call): Promise<ExitCode> {
   const interrupt = new AbortController();
   trapSignals((name) => {
     if (job !== null) job.signal(name);
-    else if (isTermination(name) && !inheritance().ignoredSignals.includes(name)) interrupt.abort(name);
+    else if (isTermination(name) && !(name === "SIGHUP" && inheritance().ignoresHangup))
+      interrupt.abort(name);
   });
 
   const { signal } = interrupt;

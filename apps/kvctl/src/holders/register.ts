@@ -32,7 +32,7 @@ export async function runRegister(call: Call): Promise<ExitCode> {
   const { key, rest, command, ttl } = holderArguments(call, DEFAULT_TTL_SECONDS);
   const [value = ""] = rest;
   if (value === "" || rest.length > 1) throw argumentError("expected KEY VALUE [-- COMMAND]");
-  const { ignoredSignals } = inheritance();
+  const { ignoresHangup } = inheritance();
   const probe = probeOf(call.flags);
   const drainMs = call.flags.durationMs("drain") ?? 0;
   call.printer.keepPromptsOffStdout();
@@ -44,9 +44,7 @@ export async function runRegister(call: Call): Promise<ExitCode> {
   // timeout(1) signals kvctl and then its group, which must not count as a second Ctrl-C.
   let interruptedAtMs: number | undefined;
   trapSignals((name) => {
-    // Without a command, SIGINT and SIGTERM are the only way to withdraw the key.
-    const isIgnored = ignoredSignals.includes(name) && (job !== null || name === "SIGHUP");
-    if (!isTermination(name) || isIgnored || (name === "SIGHUP" && job !== null)) job?.signal(name);
+    if (!isTermination(name) || (name === "SIGHUP" && (ignoresHangup || job !== null))) job?.signal(name);
     else {
       interruptedAtMs ??= monotonicMs();
       if (name === "SIGINT" && monotonicMs() - interruptedAtMs > DELIVERY_MS) skipDrain.abort();

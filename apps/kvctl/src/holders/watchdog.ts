@@ -21,7 +21,7 @@ import type { Program } from "../process/trampoline.ts";
 
 export interface JobOptions {
   readonly program: Program;
-  readonly ignoredSignals: readonly NodeJS.Signals[];
+  readonly ignoresHangup: boolean;
   /** The time between SIGTERM and SIGKILL. */
   readonly graceMs: number;
   /** When to send SIGKILL, by {@link monotonicMs}. SIGTERM comes `graceMs` earlier. null means never. */
@@ -62,7 +62,7 @@ export async function runWatchdog(): Promise<never> {
   exitProcess(ExitCode.Success);
 }
 
-async function supervise({ program, ignoredSignals, graceMs, deadlineMs }: JobOptions): Promise<Outcome> {
+async function supervise({ program, ignoresHangup, graceMs, deadlineMs }: JobOptions): Promise<Outcome> {
   const queued: Order[] = [];
   let obey = (order: Order): void => void queued.push(order);
   let killAtMs = deadlineMs ?? Infinity;
@@ -84,7 +84,7 @@ async function supervise({ program, ignoredSignals, graceMs, deadlineMs }: JobOp
     witness.guard(-child.pid);
     void report({ type: "started", pid: child.pid });
     void child.status.then(() => report({ type: "exited" }));
-    processes = new TreeRouter(child, ignoredSignals);
+    processes = new TreeRouter(child, ignoresHangup);
   } catch (error) {
     if (!(error instanceof KvctlError)) throw error;
     return { status: error.exitCode, isStopped: false, problem: error.message };

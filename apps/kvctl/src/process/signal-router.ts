@@ -33,7 +33,7 @@ export class TreeRouter {
   /** Resolves to the command's status when the whole tree has exited. */
   readonly done: Promise<ExitCode>;
   readonly #leader: number;
-  readonly #ignoredSignals: readonly NodeJS.Signals[];
+  readonly #ignoresHangup: boolean;
   readonly #forwarded = new Set<NodeJS.Signals>();
   /** The processes that have received a request to exit. Many programs skip their cleanup after a second one. */
   readonly #terminated = new Set<number>();
@@ -41,8 +41,8 @@ export class TreeRouter {
   #isExiting = false;
   #isKilled = false;
 
-  constructor(command: Child, ignoredSignals: readonly NodeJS.Signals[]) {
-    this.#ignoredSignals = ignoredSignals;
+  constructor(command: Child, ignoresHangup: boolean) {
+    this.#ignoresHangup = ignoresHangup;
     this.#leader = command.pid;
     this.done = this.#wait(command);
   }
@@ -50,12 +50,11 @@ export class TreeRouter {
   /** Signals the command, or after its exit, the processes that it has left. */
   forward(signal: Signal): void {
     const { name, target } = signal;
-    const isIgnored = this.#ignoredSignals.includes(name);
     // Under nohup, also protect a command that resets its signals, as Node.js does. A server can still reload.
     const isReload = target === "process" && hasSignal(processStat(this.#leader)?.caughtSignals ?? 0, name);
-    if (name === "SIGHUP" && isIgnored && !isReload) return;
+    if (name === "SIGHUP" && this.#ignoresHangup && !isReload) return;
     this.#forwarded.add(name);
-    const isExit = isTermination(name) && name !== "SIGHUP" && !isIgnored;
+    const isExit = isTermination(name) && name !== "SIGHUP";
     this.#isExiting ||= isExit;
     if (isExit && this.#hasCommandExited) this.#terminated.clear();
     if (isExit && target !== "process") this.#noteRecipients(signal);

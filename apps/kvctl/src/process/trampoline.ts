@@ -1,6 +1,6 @@
 // Builds the command line, environment and descriptors with which a program inherits what kvctl has inherited.
 //
-// Node.js cannot set a child's limits, ignored signals or non-UTF-8 variables, and it makes the child's standard
+// Node.js cannot set a child's ignored signals or non-UTF-8 variables, and it makes the child's standard
 // streams blocking. If any of that matters, a shell script restores it and then replaces itself with the program.
 
 import { accessSync, constants, statSync } from "node:fs";
@@ -39,13 +39,12 @@ export interface Program {
 /** `canEnvSplit` reports whether {@link ENV_PROGRAM} has the option `-S`. */
 export function buildProgram(argv: Argv, options: ProgramOptions, canEnvSplit: () => boolean): Program {
   const { variables = {}, streams = [0, 1, 2], isReplacement = false } = options;
-  const { ignoredSignals, openFilesLimit, rawVariables } = inheritance();
+  const { ignoresHangup, rawVariables } = inheritance();
   const env = { ...process.env, ...variables };
   const sources = new Map([...streams, ...inheritedDescriptors()].map((fd) => [fd, fd]));
   const plain = { argv, env, stdio: stdioOf(sources) };
 
-  const steps = ignoredSignals.map((signal) => `trap '' ${signal.slice("SIG".length)}`);
-  if (openFilesLimit !== null) steps.push(`ulimit -Sn ${openFilesLimit}`);
+  const steps = ignoresHangup ? ["trap '' HUP"] : [];
   // With socket activation, a service uses its sockets only if LISTEN_PID is its own PID (sd_listen_fds(3)).
   if (env["LISTEN_PID"] === String(process.pid) && streams.includes(0)) steps.push("LISTEN_PID=$$");
   const spares = SHELL_DESCRIPTORS.filter((fd) => !sources.has(fd));

@@ -141,12 +141,12 @@ describe.each(["lock /lock", "register /key v", "exec /a"])("%s", (words) => {
     expect(await kvctl.kill("SIGTERM")).toMatchObject({ code: 143 });
   });
 
-  test.each([":", "exec 3>&1"])("keeps ignoring what a wrapper script ignores, after %j", async (setup) => {
-    const wrapper = `trap "" HUP INT; GROUP=$$ "$@"; exit $?`;
-    const script = "kill -HUP -$GROUP; kill -INT -$GROUP; sleep 0.2; grep SigIgn /proc/$$/status";
+  test.each([":", "exec 3>&1"])("keeps ignoring SIGHUP if a wrapper script does, after %j", async (setup) => {
+    const wrapper = `trap "" HUP; GROUP=$$ "$@"; exit $?`;
+    const script = "kill -HUP -$GROUP; sleep 0.2; grep SigIgn /proc/$$/status";
     await using kvctl = start(words, script, `${setup}; set -- setsid sh -c '${wrapper}' sh "$@"`);
 
-    expect([(await kvctl.exit()).code, kvctl.output]).toStrictEqual([0, "SigIgn:\t0000000000000003\n"]);
+    expect([(await kvctl.exit()).code, kvctl.output]).toStrictEqual([0, "SigIgn:\t0000000000000001\n"]);
   });
 });
 

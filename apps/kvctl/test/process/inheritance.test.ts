@@ -62,9 +62,9 @@ const COMMANDS = {
 
 /** Scripts that call "$@". Node.js gives a child sockets as its standard streams. */
 const CALLERS = {
-  "sockets and no special state": 'ulimit -Sn hard; "$@"',
-  "pipes, a limit, ignored signals and unusual variables": String.raw`
-    ulimit -Sn 321; umask 027; trap '' HUP INT QUIT PIPE USR2; export PS4=x SPACES=' a  "b" $c \n'
+  "sockets and no special state": '"$@"',
+  "pipes, a limit, an ignored SIGHUP and unusual variables": String.raw`
+    ulimit -n 321; umask 027; trap '' HUP; export PS4=x SPACES=' a  "b" $c \n'
     export RAW="$(printf "$(printf '\\%o' $(seq 255))")"$'\\c%s\n'
     exported() { :; }; export -f exported
     "$@" < <(:) > >(cat) 2>&1`,
@@ -92,6 +92,7 @@ async function observe(
   const cwd = mkdtempSync(join(member.dir, "run-"));
   const isOnTerminal = caller.includes("terminal");
   const script = `
+    ulimit -Sn hard
     for fd in $(ls /proc/$$/fd); do ((fd < 3 || fd == 255)) || eval "exec $fd>&-"; done
     echo $$ >group; run() { ${line}; }; set -- run
     ${CALLERS[caller]}; exit`;
@@ -154,30 +155,16 @@ describe.concurrent.each(PROGRAMS)("%s", (program) => {
 
 const execLine = (): string => `${KVCTL.join(" ")} --endpoints ${member.clientUrl} exec /app --`;
 
-describe.concurrent.each(["dash", "bash"])("a state that %s changes only for kvctl", (shell) => {
-  test.each([
-    ["a wrapper", `sh -c 'ulimit -Sn 900; exec $COMMAND'`],
-    ["a subshell", "(ulimit -Sn 900; exec $COMMAND)"],
-    ["prlimit", "prlimit --nofile=900: $COMMAND"],
-  ])("%s raises the open-file limit, and the command gets no less", async (_, line) => {
-    const command = `COMMAND=${execLine()} grep files /proc/self/limits`;
-    const limits = await outputOf("env", [command, shell, "-c", `ulimit -Sn 300; ${line}; exit`]);
+test.concurrent.each(["dash", "bash"])(
+  "the manual's commands set a limit and ignore a signal under %s",
+  async (shell) => {
+    const command = `prlimit --nofile=300: env --ignore-signal=INT grep -hE "files|SigIgn" /proc/self/limits /proc/self/status`;
 
-    expect(Number(/\d+/.exec(limits)?.[0])).toBeGreaterThanOrEqual(900);
-  });
-
-  test("a subshell resets an ignored signal", async () => {
-    const script = `trap '' TERM; (trap - TERM; exec ${execLine()} grep SigIgn /proc/self/status); exit`;
-
-    expect(await outputOf(shell, ["-c", script])).toMatch(/^SigIgn:\s+0+\n$/);
-  });
-
-  test("the shell's own limit reaches the command", async () => {
-    const script = `ulimit -Sn 300; ${execLine()} grep files /proc/self/limits; exit`;
-
-    expect(await outputOf(shell, ["-c", script])).toMatch(/files +300 /);
-  });
-});
+    expect(await outputOf(shell, ["-c", `${execLine()} ${command}; exit`])).toMatch(
+      /files +300 [^]*SigIgn:\s+0+2\n$/,
+    );
+  },
+);
 
 const OWN_MOUNTS = ["--user", "--map-root-user", "--mount"];
 
@@ -187,7 +174,7 @@ test.runIf(isInstalled("unshare", [...OWN_MOUNTS, "true"]))(
     const script = String.raw`
       cd "$0" && cp /usr/bin/env real-env && printf '#!/bin/sh\n[ "$1" != -S ]' >old-env && chmod +x old-env &&
       mount --bind old-env /usr/bin/env &&
-      ./real-env discovery.type=single bash -c 'ulimit -Sn 300; "$@" -- printenv discovery.type; exit' - "$@"`;
+      ./real-env discovery.type=single bash -c 'trap "" HUP; "$@" -- printenv discovery.type; exit' - "$@"`;
     const kvctl = [...KVCTL, "--endpoints", member.clientUrl, "lock", "/old-env"];
 
     expect(await outputOf("unshare", [...OWN_MOUNTS, "sh", "-c", script, member.dir, ...kvctl])).toBe(

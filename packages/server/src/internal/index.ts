@@ -11,7 +11,7 @@ export { ADVISED_LEVEL, UPGRADE_COMMAND } from "../errors/upgrade-advice.ts";
 export { listenKv as kvEngine } from "../http/engine/kv/kv.ts";
 export { addressOf } from "../http/kv/address.ts";
 export { warningsOnly } from "../runtime/logger.ts";
-export { isHangupIgnored, isIgnoredByParent } from "../runtime/nohup.ts";
+export { isHangupIgnored } from "../runtime/nohup.ts";
 export { DivergenceGuard, isOutvoted, type Comparison } from "../guards/divergence-guard.ts";
 export { MessageGate } from "../guards/message-gate.ts";
 export { committedEntries, entriesAppliedAtStart } from "../stored/committed.ts";

@@ -20,10 +20,7 @@ let isIgnored: boolean | undefined;
 /** Whether SIGHUP appears to have been ignored at startup. The first call decides, because the parent may exit. */
 export function isHangupIgnored(): boolean {
   return (isIgnored ??=
-    basename(process.env["_"] ?? "") === "nohup" ||
-    isNohupStdin() ||
-    isNohupStdout() ||
-    isIgnoredByParent("SIGHUP"));
+    basename(process.env["_"] ?? "") === "nohup" || isNohupStdin() || isNohupStdout() || isIgnoredByParent());
 }
 
 /** Whether stdin is a write-only /dev/null, which nohup substitutes for a terminal. */
@@ -45,12 +42,12 @@ function isNohupStdout(): boolean {
   }
 }
 
-/** Whether the parent process ignores a signal now. */
-export function isIgnoredByParent(signal: NodeJS.Signals): boolean {
+/** Whether the parent process ignores SIGHUP now. */
+function isIgnoredByParent(): boolean {
   try {
     const mask =
       /^SigIgn:\s*([0-9a-f]+)/m.exec(readFileSync(`/proc/${process.ppid}/status`, "latin1"))?.[1] ?? "0";
-    return ((BigInt(`0x${mask}`) >> BigInt(constants.signals[signal] - 1)) & 1n) === 1n;
+    return ((BigInt(`0x${mask}`) >> BigInt(constants.signals.SIGHUP - 1)) & 1n) === 1n;
   } catch {
     return false; // no /proc, or the parent has exited
   }
