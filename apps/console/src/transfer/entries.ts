@@ -37,14 +37,13 @@ export class EntryError extends Error {
 }
 
 /**
- * Decodes UTF-8, or UTF-16LE with a BOM, like `kvctl import`.
+ * Decodes UTF-8 and strips a byte-order mark, like `kvctl import`.
  *
  * @throws {EntryError} for other encodings, which would import replacement characters.
  */
 export function textInFile(bytes: Uint8Array): string {
-  const isUtf16 = bytes[0] === 0xff && bytes[1] === 0xfe;
   try {
-    return new TextDecoder(isUtf16 ? "utf-16le" : "utf-8", { fatal: true }).decode(bytes);
+    return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
   } catch {
     throw new EntryError("The file is not UTF-8. Save it as UTF-8, and import that.");
   }

@@ -41,14 +41,14 @@ test("accepts the password prompt and negative TTLs in older exports", () => {
   expect(parseEntries(lines)).toEqual([{ key: "/over", value: "1", ttl: 1 }]);
 });
 
-test("decodes UTF-8 and UTF-16 and rejects other encodings", () => {
+test("decodes UTF-8 and rejects other encodings", () => {
   const line = '{"key":"/a","value":"Grüße"}';
   const units = Array.from(`\ufeff${line}`, (character) => character.charCodeAt(0));
   const utf16 = new Uint8Array(units.flatMap((unit) => [unit & 0xff, unit >> 8]));
   const latin1 = Uint8Array.from(line, (character) => character.charCodeAt(0));
 
   expect(textInFile(new TextEncoder().encode(`\ufeff${line}`))).toBe(line);
-  expect(textInFile(utf16)).toBe(line);
+  expect(() => textInFile(utf16)).toThrow(EntryError);
   expect(() => textInFile(latin1)).toThrow(EntryError);
 });
 

@@ -101,8 +101,8 @@ test("prints and writes only the difference from the live state", async () => {
   expect(await server.client.keys.getMany(["/app/b/c"])).toEqual([untouched]);
 
   const applied = await storeIndex();
-  const utf16 = Buffer.from(`\ufeff${file.replaceAll("\n", "\r\n")}`, "utf16le");
-  expect(await apply(utf16)).toEqual({
+  const fromWindows = Buffer.from(`\ufeff${file.replaceAll("\n", "\r\n")}`);
+  expect(await apply(fromWindows)).toEqual({
     exitCode: 0,
     stdout: "",
     stderr: expect.stringMatching(/\nno changes\n$/),

@@ -51,15 +51,6 @@ test("reads a binary value after a password line", async () => {
   expect(value).toEqual(Buffer.from([...Buffer.from("val"), 0xff, 0x0a]));
 });
 
-test.each([
-  ["utf-16le", [0xff, 0xfe, 0x0a, 0x01, 0x0a, 0x00]],
-  ["utf-16be", [0xfe, 0xff, 0x01, 0x0a, 0x00, 0x0a]],
-])("does not mistake half of a %s character for a line feed", async (_name, bytes) => {
-  const line = await new InputBytes(() => input(Uint8Array.from(bytes))).line();
-
-  expect(line).toHaveLength(4);
-});
-
 test("reports the reason for a read error", async () => {
   const cause = Object.assign(new Error("EISDIR: illegal operation on a directory, read"), {
     code: "EISDIR",

@@ -6,7 +6,7 @@ import type { ReadStream } from "node:tty";
 import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import type { Printer } from "./print.ts";
 import { isTerminal } from "./terminal.ts";
-import { decodeText, systemReason, utf16Of } from "./text-file.ts";
+import { decodeText, systemReason } from "./text-file.ts";
 
 // The server rejects larger form bodies.
 const VALUE_LIMIT_BYTES = 10 * 1024 * 1024;
@@ -40,10 +40,10 @@ export class InputBytes {
   async line(): Promise<Buffer | null> {
     let bytes = this.#take();
     for (;;) {
-      const end = lineEnd(bytes);
-      if (end !== null) {
-        this.#ahead = bytes.subarray(end.next);
-        return bytes.subarray(0, end.at);
+      const end = bytes.indexOf(LINE_FEED);
+      if (end >= 0) {
+        this.#ahead = bytes.subarray(end + 1);
+        return bytes.subarray(0, end);
       }
       const chunk = await this.#next();
       if (chunk === null) return bytes.length === 0 ? null : bytes;
@@ -74,20 +74,6 @@ export class InputBytes {
 }
 
 export const standardInput: InputBytes = new InputBytes(() => process.stdin);
-
-/** Finds the end of the first line and the start of the next. In UTF-16, a line feed takes two bytes. */
-function lineEnd(bytes: Buffer): { readonly at: number; readonly next: number } | null {
-  const encoding = utf16Of(bytes);
-  if (encoding === null) {
-    const at = bytes.indexOf(LINE_FEED);
-    return at < 0 ? null : { at, next: at + 1 };
-  }
-  const low = encoding === "utf-16le" ? 0 : 1;
-  for (let at = 0; at + 1 < bytes.length; at += 2) {
-    if (bytes[at + low] === LINE_FEED && bytes[at + 1 - low] === 0) return { at, next: at + 2 };
-  }
-  return null;
-}
 
 /**
  * Reads the raw bytes of a value from stdin until EOF.

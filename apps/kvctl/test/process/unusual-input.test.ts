@@ -71,7 +71,7 @@ describe("a prompted password", () => {
     ["a file", Buffer.from("secret\n"), "root:secret"],
     ["a file without a newline", Buffer.from("secret"), "root:secret"],
     ["a file with CRLF", Buffer.from("secret\r\n"), "root:secret"],
-    ["a file in UTF-16", Buffer.from("\ufeffsecret\r\n", "utf16le"), "root:secret"],
+    ["a file with a byte-order mark", Buffer.from("\ufeffsecret\r\n"), "root:secret"],
     ["an empty file, which is a wrong password", Buffer.alloc(0), "root:"],
   ])("can come from %s", async (_name, bytes, credentials) => {
     const directory = mkdtempSync(join(tmpdir(), "kvctl-edges-"));

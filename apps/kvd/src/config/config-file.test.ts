@@ -53,7 +53,6 @@ test.each([
   ["UTF-8", FILE],
   ["a BOM and CRLF", `\uFEFF${FILE.replaceAll("\n", "\r\n")}`],
   ["CR", FILE.replaceAll("\n", "\r")],
-  ["UTF-16", Buffer.from(`\uFEFF${FILE}`, "utf16le")],
   ["no-break spaces", FILE.replaceAll(": ", ":\u00A0").replaceAll("\n  ", "\n\u00A0 ")],
   ["document markers", `---\n${FILE}...\n`],
 ])("a file with %s gives the same configuration as its flags", async (_, contents) => {
@@ -174,6 +173,10 @@ describe("errors", () => {
   ])("%j is rejected with %s", async (contents, message) => {
     await expect(read(contents)).rejects.toThrow(message);
     await expect(read(contents)).rejects.toThrow(path);
+  });
+
+  test("UTF-16 is rejected", async () => {
+    await expect(read(Buffer.from("\ufeffname: a", "utf16le"))).rejects.toThrow("not a text file in UTF-8");
   });
 
   test("a Latin-1 value is rejected instead of naming another directory", async () => {

@@ -23,8 +23,8 @@ test.each([
   expect(await readPassword(file(content), "root-password-file")).toBe(password);
 });
 
-test.each(["utf8", "utf16le"] as const)("strips a byte-order mark in %s", async (encoding) => {
-  const content = Buffer.from("\ufeffnew-password\r\n", encoding);
+test("strips a byte-order mark", async () => {
+  const content = Buffer.from("\ufeffnew-password\r\n");
 
   expect(await readPassword(file(content), "root-password-file")).toBe("new-password");
 });
@@ -35,6 +35,8 @@ test("returns null if the flag is not set", async () => {
 
 test.each([
   ["an empty file", () => file("\n"), "password-file-empty"],
+  ["UTF-16", () => file(Buffer.from("\ufeffsecret", "utf16le")), "password-file-unreadable"],
+  ["Latin-1", () => file(Buffer.from("größe", "latin1")), "password-file-unreadable"],
   ["no file", () => join(dir, "nowhere"), "password-file-unreadable"],
 ])("fails with %s", async (_, path, code) => {
   await expect(readPassword(path(), "root-password-file")).rejects.toMatchObject({

@@ -1,10 +1,10 @@
 // Reads passwords from files, which keeps them out of the process list.
 
+import { isUtf8 } from "node:buffer";
 import { readFile } from "node:fs/promises";
 import { KvdError } from "../errors.ts";
 import type { FlagName } from "./flags.ts";
 import { isSystemError } from "../log/system-error.ts";
-import { decodeText } from "./text-file.ts";
 
 /**
  * Reads a password file as kvctl does, stripping a byte-order mark, trailing newlines and trailing blank
@@ -21,7 +21,12 @@ export async function readPassword(path: string, flag: FlagName): Promise<string
       cause: error,
     });
   });
-  const password = decodeText(bytes).replace(/[\r\n]\s*$/, "");
+  if (!isUtf8(bytes)) {
+    throw new KvdError("E_PASSWORD_FILE", "password file is not UTF-8", {
+      fields: { code: "password-file-unreadable", flag: `--${flag}`, path },
+    });
+  }
+  const password = new TextDecoder().decode(bytes).replace(/[\r\n]\s*$/, "");
   if (password === "") {
     throw new KvdError("E_PASSWORD_FILE", "password file is empty", {
       fields: { code: "password-file-empty", flag: `--${flag}`, path },

@@ -6,7 +6,6 @@ import { buffer } from "node:stream/consumers";
 import type { Pair, YAMLMap } from "yaml";
 import { KvdError } from "../errors.ts";
 import { isSystemError } from "../log/system-error.ts";
-import { decodeText } from "./text-file.ts";
 
 /** A `key: value` pair. */
 export interface YamlEntry {
@@ -112,8 +111,8 @@ async function readText(path: string): Promise<string> {
     });
   });
   if (bytes.length > FILE_MAX_BYTES) throw invalidConfigFile(`${path}: file is larger than 1 MiB`);
-  const text = decodeText(bytes);
-  if (text.includes("\0")) throw invalidConfigFile(`${path}: not a text file`);
+  const text = new TextDecoder().decode(bytes);
+  if (text.includes("\0")) throw invalidConfigFile(`${path}: not a text file in UTF-8`);
   // YAML allows a bare CR as a line break, but the library does not. Text copied from a web page may have
   // no-break spaces in its indentation and after colons.
   return text
