@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { omitUnreleasedInternals } from "./internal-members.mjs";
+import { omitInternals } from "./internal-members.mjs";
 
 const CODE = `// @public
 export class Store {
@@ -29,17 +29,6 @@ export class Store {
 
 type Key = string;`;
 
-test("omits unreleased internal members and the types that only they use", () => {
-  expect(omitUnreleasedInternals(CODE, [PUBLIC])).toBe(PUBLIC);
-});
-
-test("keeps an internal member that any release lists", () => {
-  const releases = ["compact(): void;", "readonly size: number;"].map(
-    (member) => `export class Store {\n    ${member}\n}\n`,
-  );
-  expect(omitUnreleasedInternals(CODE, releases)).toBe(CODE);
-});
-
-test("does not mistake another declaration's member for a released one", () => {
-  expect(omitUnreleasedInternals(CODE, ["export class Log {\n    compact(): void;\n}\n"])).toBe(PUBLIC);
+test("omits internal members and the types that only they use", () => {
+  expect(omitInternals(CODE)).toBe(PUBLIC);
 });

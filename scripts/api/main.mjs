@@ -4,7 +4,7 @@
 //   main.mjs update           rewrites api/current
 //   main.mjs release NAME     stores the current API in api/releases/NAME
 
-import { globSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync, globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { findBreaks } from "./compatibility.mjs";
@@ -14,11 +14,12 @@ import { findUnmentionedExports } from "./unmentioned-exports.mjs";
 const ROOT = join(import.meta.dirname, "../..");
 const CURRENT = join(ROOT, "api/current");
 const RELEASES = join(ROOT, "api/releases");
+const EXCEPTIONS = join(ROOT, "api/exceptions.json");
 
 const releases = new Map(
-  readdirSync(RELEASES).map((release) => [release, readReports(join(RELEASES, release))]),
+  globSync("*", { cwd: RELEASES }).map((release) => [release, readReports(join(RELEASES, release))]),
 );
-const generate = () => generateReports(ROOT, [...releases.values()]);
+const generate = () => generateReports(ROOT);
 
 const [command, name] = process.argv.slice(2);
 if (command === "update") writeReports(CURRENT, await generate());
@@ -26,7 +27,10 @@ else if (command === "release" && name !== undefined) writeReports(join(RELEASES
 else if (command === "check") {
   const reports = await generate();
   const problems = [...staleReports(reports), ...breaks(reports), ...unmentioned(reports)];
-  console.log(problems.join("\n") || `${reports.size} entry points match their reports and all releases`);
+  console.log(
+    problems.join("\n") ||
+      `${reports.size} entry points match their reports and ${releases.size} recorded releases`,
+  );
   if (problems.length > 0) process.exitCode = 1;
 } else {
   console.error("usage: main.mjs check | update | release NAME");
@@ -41,7 +45,7 @@ function* staleReports(reports) {
 }
 
 function* breaks(reports) {
-  const exceptions = JSON.parse(readFileSync(join(ROOT, "api/exceptions.json"), "utf8"));
+  const exceptions = existsSync(EXCEPTIONS) ? JSON.parse(readFileSync(EXCEPTIONS, "utf8")) : [];
   for (const [release, released] of releases) {
     const accepted = new Set(
       exceptions

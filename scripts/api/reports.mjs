@@ -8,7 +8,7 @@ import { globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync }
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { pathToFileURL } from "node:url";
-import { omitUnreleasedInternals } from "./internal-members.mjs";
+import { omitInternals } from "./internal-members.mjs";
 
 /** The settings of a strict consumer of the packages. */
 export const COMPILER_OPTIONS = {
@@ -23,8 +23,8 @@ export const COMPILER_OPTIONS = {
 
 const EXTENSION = ".api.txt";
 
-/** Returns a map from import specifier (`@kv/raft/node`) to report text. `releases` has such a map per release. */
-export async function generateReports(root, releases) {
+/** Returns a map from import specifier (`@kv/raft/node`) to report text. */
+export async function generateReports(root) {
   const entries = entryPoints(root);
   const modules = await Promise.all(entries.map(({ code }) => import(pathToFileURL(code).href)));
   const folder = mkdtempSync(join(tmpdir(), "kv-api-"));
@@ -41,8 +41,7 @@ export async function generateReports(root, releases) {
           messageCallback: (message) => (message.handled = message.logLevel !== ExtractorLogLevel.Error),
         });
         if (!succeeded) throw new Error(`API Extractor failed on ${specifier}`);
-        const released = releases.flatMap((reports) => reports.get(specifier) ?? []);
-        const declarations = declarationsOf(readFileSync(join(folder, "report.api.md"), "utf8"), released);
+        const declarations = declarationsOf(readFileSync(join(folder, "report.api.md"), "utf8"));
         const runtimeExports = Object.keys(modules[i]).map((name) => `// runtime export: ${name}\n`);
         return [specifier, `${declarations}\n${runtimeExports.join("")}`];
       }),
@@ -111,12 +110,9 @@ function extractorConfig(root, { manifest, types }, folder) {
   });
 }
 
-// Extracts the code block from API Extractor's Markdown. Of its comments, only `@deprecated` is kept.
-function declarationsOf(markdown, releasedReports) {
+// Extracts the code block from API Extractor's Markdown, without comments.
+function declarationsOf(markdown) {
   const code = markdown.slice(markdown.indexOf("```ts\n") + "```ts\n".length, markdown.lastIndexOf("```"));
-  const stripped = omitUnreleasedInternals(code, releasedReports).replaceAll(
-    /^( *)\/\/.*\n/gm,
-    (line, indent) => (line.includes("@deprecated") ? `${indent}// @deprecated\n` : ""),
-  );
+  const stripped = omitInternals(code).replaceAll(/^ *\/\/.*\n/gm, "");
   return `${stripped.trim()}\n`;
 }

@@ -18,7 +18,7 @@ import { memberConfig, startSingle, temporaryDirectory } from "../../test/suppor
 import { findReplacementMarker } from "../datadir/markers.ts";
 
 const FIXTURES = join(import.meta.dirname, "../../fixtures");
-const RELEASES = readdirSync(join(import.meta.dirname, "../../../../api/releases"));
+const RELEASES = readdirSync(FIXTURES).filter((name) => name !== "etcd-3");
 const BEFORE_LEVEL_1 = new Set(["a016240", "3b9799aa"]);
 const LEVEL_1 = RELEASES.filter((name) => !BEFORE_LEVEL_1.has(name)).map((name) => `${name}/level-1`);
 
@@ -38,6 +38,12 @@ const RESTORED_3 = SINCE_LEVEL_3.map((name) => `${name}/restored-3`);
 const FROM_ETCD = SINCE_LEVEL_3.map((name) => `${name}/from-etcd`);
 
 const WITH_V3 = [...LEVEL_2, ...RESTORED_2, ...LEVEL_3, ...RESTORED_3, ...FROM_ETCD];
+
+test("no release's fixtures are missing", () => {
+  const releases = [...BEFORE_LEVEL_2, "1.2.0", "1.3.0", "1.4.0", "1.5.0"];
+
+  expect(RELEASES).toStrictEqual(expect.arrayContaining(releases));
+});
 
 test.for([...RELEASES, ...LEVEL_1, ...RESTORED, ...WITH_V3])(
   "opens a data directory of release %s with all keys, users and roles",
