@@ -135,10 +135,10 @@ describe.each(packages)("$manifest.name", ({ folder, manifest }) => {
 });
 
 describe.each([
-  ["Server layout", "packages/server", "src", ["index.ts", "internal", "deprecated.ts", "server.ts"]],
+  ["Server layout", "packages/server", "src", ["index.ts", "internal", "server.ts"]],
   ["HTTP layout", "packages/server", "src/http", ["client-handler.ts", "peer-handler.ts"]],
   ["Auth layout", "packages/server", "src/auth", ["authorizer.ts"]],
-  ["Client layout", "packages/client", "src", ["index.ts", "internal", "deprecated.ts"]],
+  ["Client layout", "packages/client", "src", ["index.ts", "internal"]],
   [
     "kvctl layout",
     "apps/kvctl",

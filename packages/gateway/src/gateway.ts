@@ -170,8 +170,7 @@ export class Gateway implements Server, AsyncDisposable {
       timeoutMs: HELD_MAX_MS,
       isRegistered: () => this.#registry.isConfirmed,
       onDrained: (heldAt) => {
-        // oxlint-disable-next-line typescript/no-deprecated -- the released name of the option
-        if ((options.supportsCutover ?? options.isGated) === true) void this.#registry.confirmHold(heldAt);
+        if (options.supportsCutover === true) void this.#registry.confirmHold(heldAt);
       },
       onSwitch: (api) => logger.notice("switched the API that serves keys and users", { api }),
     });

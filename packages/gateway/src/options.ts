@@ -32,8 +32,6 @@ export interface GatewayOptions {
    * Default: false.
    */
   readonly supportsCutover?: boolean;
-  /** @deprecated Use {@link supportsCutover}. */
-  readonly isGated?: boolean;
   /** The memory for the events from which `/kv/watch` can resume, up to an eighth of the heap. Default: 32 MiB. */
   readonly watchHistoryBytes?: number | undefined;
   /** Returns the wall-clock time in Unix nanoseconds. */

@@ -589,14 +589,6 @@ describe("preVote", () => {
     },
   );
 
-  test("the deprecated option mayAnswerFormerLeader still applies", () => {
-    const node = new TestNode({ checkQuorum: true, term: 5, mayAnswerFormerLeader: () => false });
-
-    node.raw.step(message(Heartbeat, { from: "2", to: "1", term: 4 }));
-
-    expect(node.drain()).toEqual([]);
-  });
-
   describe("D-39: campaign backoff after deposing leaders without PreVote", () => {
     const NO_PRE_VOTE = { checkQuorum: true, compat: "etcd2", mayReplyToStaleLeader: () => true } as const;
 

@@ -145,8 +145,6 @@ export interface RaftOptions {
    * Default: true under `compat: "modern"`, false under `"etcd2"`.
    */
   readonly mayReplyToStaleLeader?: (id: NodeId) => boolean;
-  /** @deprecated Use `mayReplyToStaleLeader`. */
-  readonly mayAnswerFormerLeader?: (id: NodeId) => boolean;
   /**
    * Under `compat: "etcd2"`, returns whether leadership may be transferred to a member. etcd 2.x does not
    * understand TimeoutNow. Default: to no member. Under `"modern"` every voter qualifies.
@@ -158,7 +156,7 @@ export interface RaftOptions {
 
 /** Options with all defaults filled in. */
 export type ResolvedOptions = Readonly<
-  Required<Omit<RaftOptions, "trace" | "confState" | "mayReplyToStaleLeader" | "mayAnswerFormerLeader">> & {
+  Required<Omit<RaftOptions, "trace" | "confState" | "mayReplyToStaleLeader">> & {
     readonly trace: RaftTrace | null;
     readonly mayReplyToStaleLeader: ((id: NodeId) => boolean) | null;
     readonly confState: ConfState | null;
@@ -208,7 +206,7 @@ export function resolveOptions(options: RaftOptions): ResolvedOptions {
     snapshotWithoutSelf: options.snapshotWithoutSelf ?? "accept",
     retrySnapshotOnUnreachable: options.retrySnapshotOnUnreachable ?? true,
     compat: options.compat ?? "modern",
-    mayReplyToStaleLeader: options.mayReplyToStaleLeader ?? options.mayAnswerFormerLeader ?? null,
+    mayReplyToStaleLeader: options.mayReplyToStaleLeader ?? null,
     supportsTransfer: options.supportsTransfer ?? NO_MEMBER,
     trace: options.trace ?? null,
   });

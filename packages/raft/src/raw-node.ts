@@ -292,11 +292,6 @@ export class RawNode {
     this.#guarded((raft) => raft.peerDown(id));
   }
 
-  /** @deprecated Use `reportPeerDown`. */
-  reportProcessEnded(id: NodeId): void {
-    this.reportPeerDown(id);
-  }
-
   /** Reports whether the snapshot was sent to `id` successfully. */
   reportSnapshot(id: NodeId, ok: boolean): void {
     const message = new Message(MessageType.SnapStatus, NONE, id);

@@ -42,6 +42,3 @@ export {
   type HttpRequest,
   type HttpResponse,
 } from "./http.ts";
-
-// Deprecated aliases
-export * from "./deprecated.ts";

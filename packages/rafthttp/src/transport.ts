@@ -233,11 +233,6 @@ export class HttpTransport implements AsyncDisposable {
     return this.#peers.get(id)?.isUnknownToPeer ?? false;
   }
 
-  /** @deprecated Use `canReceivePreVote`. */
-  getsAll(id: NodeId): boolean {
-    return this.canReceivePreVote(id);
-  }
-
   /**
    * Counts messages to a peer that were dropped for a full queue or lack of a safe connection. 0 for a
    * non-peer.

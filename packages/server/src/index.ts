@@ -2,8 +2,8 @@
 export { createMemoryServer, createServer, EtcdServer } from "./server.ts";
 export type { ServerDeps } from "./member/server-deps.ts";
 export type { StopReason } from "./member/shutdown.ts";
-export { RELEASE, type Release } from "./config/config.ts";
-export type { ServerConfig, ServerOptions } from "./config/public-config.ts";
+export { RELEASE, type Release, type ServerConfig, type ServerOptions } from "./config/config.ts";
+export type { FeatureLevel } from "./config/feature-level.ts";
 export type { MemoryServerConfig } from "./start/in-memory.ts";
 export { warningsOnly } from "./runtime/logger.ts";
 export type { LogFields, Logger } from "./runtime/logger.ts";
@@ -75,6 +75,3 @@ export { parseInitialCluster, parseUrls, UrlError } from "./cluster/urls.ts";
 
 // File system
 export { nodeFileSystem, type FileSystem } from "@kv/wal";
-
-// Deprecated aliases
-export * from "./deprecated.ts";

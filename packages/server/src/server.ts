@@ -4,8 +4,7 @@ import { nodeFileSystem } from "@kv/wal";
 import { bootstrap } from "./start/bootstrap.ts";
 import { bootstrapInMemory, memoryServerConfig, type MemoryServerConfig } from "./start/in-memory.ts";
 import { systemClock } from "./runtime/clock.ts";
-import { withDefaults } from "./config/config.ts";
-import type { ServerOptions } from "./config/public-config.ts";
+import { withDefaults, type ServerOptions } from "./config/config.ts";
 import { warningsOnly } from "./runtime/logger.ts";
 import { EtcdServer } from "./member/etcd-server.ts";
 import type { ServerDeps } from "./member/server-deps.ts";
@@ -19,7 +18,7 @@ export { EtcdServer };
  * @throws {StartError} If the member cannot start. Nothing is left running.
  */
 export async function createServer(
-  options: ServerOptions<"auto", 2 | 3>,
+  options: ServerOptions,
   deps: Partial<ServerDeps> = {},
 ): Promise<EtcdServer> {
   const { clock = systemClock, fileSystem = nodeFileSystem, logger = warningsOnly } = deps;
@@ -46,7 +45,7 @@ export async function createServer(
  * and needs no peer URL.
  */
 export function createMemoryServer(
-  config: MemoryServerConfig<2 | 3>,
+  config: MemoryServerConfig,
   deps: Omit<ServerDeps, "fileSystem">,
 ): EtcdServer {
   const clock = deps.clock ?? systemClock;

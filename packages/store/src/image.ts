@@ -38,11 +38,6 @@ export class StoreImage {
     return this.tree.at(path);
   }
 
-  /** @deprecated Use `peekNode`. */
-  look(path: string): NodeView | null {
-    return this.peekNode(path);
-  }
-
   /** Adds a file and any missing parents. Returns false if the path exists or a parent is a file. */
   addFile(rawPath: string, { value, expiration, createdIndex, modifiedIndex, lease }: ImageFile): boolean {
     const path = canonicalPath(rawPath);

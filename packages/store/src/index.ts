@@ -55,6 +55,3 @@ export { chunkEnd, QUOTED_UNIT_MAX_BYTES, quoteJson, quoteJsonInto } from "./quo
 export { cleanPath, MAX_PATH_DEPTH } from "./path.ts";
 export { formatTimestamp } from "./timestamp.ts";
 export type { UnixNanos } from "./timestamp.ts";
-
-// Deprecated aliases
-export * from "./deprecated.ts";

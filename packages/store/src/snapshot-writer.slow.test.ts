@@ -319,3 +319,17 @@ function bytesField(record: Buffer, wanted: number): Buffer {
   }
   throw new Error(`no field ${wanted}`);
 }
+
+test.each([
+  [{ reuseBuffer: true }, true],
+  [{}, false],
+])("with %j, encode reuses its buffer: %j", async (options, isReused) => {
+  const store = newStore();
+  for (let i = 0; i < 40; i++) store.set(`/1/${i}`, { ...PLAIN, value: "v".repeat(20_000) });
+
+  const buffers: ArrayBufferLike[] = [];
+  for await (const { buffer } of store.freeze().encode({ pause: () => Promise.resolve(), ...options }))
+    buffers.push(buffer);
+
+  expect(new Set(buffers).size < buffers.length).toBe(isReused);
+});

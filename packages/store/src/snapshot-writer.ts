@@ -159,12 +159,10 @@ export class FrozenStore {
   async *encode(options: {
     readonly pause: () => Promise<void>;
     readonly reuseBuffer?: boolean;
-    /** @deprecated Use `reuseBuffer`. */
-    readonly isLent?: boolean;
     /** Stops after the tree and the leases, for hashing. The output is then not a valid snapshot. Default: false. */
     readonly stateOnly?: boolean;
   }): AsyncGenerator<Uint8Array, void, void> {
-    this.#reuseBuffer = (options.reuseBuffer ?? options.isLent) === true;
+    this.#reuseBuffer = options.reuseBuffer === true;
     this.#isStateOnly = options.stateOnly === true;
     for (const chunk of this.slices()) {
       if (chunk !== null) yield chunk;

@@ -222,11 +222,6 @@ export class Store {
     return this.rules.tree.at(path);
   }
 
-  /** @deprecated Use `peekNode`. */
-  look(path: string): NodeView | null {
-    return this.peekNode(path);
-  }
-
   /** Returns up to `limit` nodes that expire at or before `cutoff`, unordered, without removing them. */
   overdue(cutoff: UnixNanos, limit: number): readonly OverdueNode[] {
     return this.rules.tree.expiring

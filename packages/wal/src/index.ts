@@ -43,6 +43,3 @@ export { nodeFileSystem } from "./file-system.ts";
 export type { FileHandle, FileStatus, FileSystem, OpenMode } from "./file-system.ts";
 export { WalError } from "./errors.ts";
 export type { FramePosition, WalErrorCode } from "./errors.ts";
-
-// Deprecated aliases
-export * from "./deprecated.ts";

@@ -46,8 +46,6 @@ export interface SaveOptions {
    * it if the caller has no other work. Default: false.
    */
   readonly mayBlock?: boolean;
-  /** @deprecated Use `mayBlock`. If both are set, the fsync blocks only if both are true. */
-  readonly isLone?: boolean;
   /**
    * Allows a save without an fsync to resolve before its write, which then joins the next one. It must schedule `flush`
    * in case no write follows, and return a function that cancels it. Until then, a crash of the process loses the save.

@@ -215,9 +215,7 @@ export class Wal implements AsyncDisposable {
   ): Promise<void> {
     assert(!this.#isSaving, "at most one save is in flight");
     this.#isSaving = true;
-    // `isLone` is the old name of `mayBlock`. A wrapper may set just one of them to false, so either disables
-    // blocking.
-    const mayBlock = (options.mayBlock ?? options.isLone) === true && options.isLone !== false;
+    const mayBlock = options.mayBlock === true;
     const shouldWait = sync ? this.#syncs.shouldWait(mayBlock) : this.#syncs.followsInline();
     try {
       const save = (): Promise<void> | null =>

@@ -25,7 +25,6 @@ function batchOf(memory: MemoryStorage): SaveBatch {
     entries: from < to ? (memory.entries(from, to, Number.POSITIVE_INFINITY) as readonly Entry[]) : [],
     hardState: memory.initialState().hardState,
     mustSync: true,
-    isLone: false,
   };
 }
 

@@ -44,7 +44,7 @@ test("does not mask the original error if the server is unreachable during clean
     endpoints: [server.url],
     credentials: { username: "root", password: "pw" },
     rounds: 1,
-    patienceMs: 0,
+    probeAfterMs: 0,
   });
 
   const migration = async (): Promise<void> => {

@@ -49,7 +49,7 @@ export interface ProxyConfig {
 
 /** The validated, frozen configuration of the process. */
 export interface KvdConfig {
-  readonly server: ServerConfig<"auto", 2 | 3>;
+  readonly server: ServerConfig;
   readonly listenPeerUrls: readonly string[];
   readonly listenClientUrls: readonly string[];
   /** Listeners that serve only probes and metrics. */
@@ -156,7 +156,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
   const missingCertAuth = missingCertAuthOf(flags, { "": listenClientUrls, "peer-": listenPeerUrls });
   const clientTls = tlsFilesOf(flags, "", listenClientUrls);
   const peerTls = tlsFilesOf(flags, "peer-", listenPeerUrls);
-  const server: ServerConfig<"auto", 2 | 3> = Object.freeze({
+  const server: ServerConfig = Object.freeze({
     name,
     dataDir: dataDirOf(flags),
     walDir: flags.get("wal-dir") || null,

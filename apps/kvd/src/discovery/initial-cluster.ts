@@ -23,10 +23,7 @@ const DNS_OPTIONS = { timeout: 2_000, tries: 2 } as const;
  *
  * @throws {KvdError} `E_CLUSTER`
  */
-export async function withSrvCluster(
-  config: KvdConfig,
-  logger: Logger,
-): Promise<ServerConfig<"auto", 2 | 3>> {
+export async function withSrvCluster(config: KvdConfig, logger: Logger): Promise<ServerConfig> {
   const { server } = config;
   if (config.discoverySrv === "" || (await hasWal(server))) return server;
   const initialCluster = await srvCluster(config, logger);
@@ -45,10 +42,10 @@ export async function withSrvCluster(
  * @throws {KvdError} `E_CLUSTER`, or an error of `joinThroughDiscovery`
  */
 export async function withDiscoveredCluster(
-  server: ServerConfig<"auto", 2 | 3>,
+  server: ServerConfig,
   config: KvdConfig,
   logger: Logger,
-): Promise<ServerConfig<"auto", 2 | 3>> {
+): Promise<ServerConfig> {
   const { discovery } = config;
   if (discovery.url === "") return server;
   if (await hasWal(server)) {

@@ -360,13 +360,3 @@ test("waits for the timeout without probing if probeAfterMs is 0", async () => {
 
   expect(requested).toEqual(["/v2/keys/a"]);
 });
-
-test("accepts the deprecated patienceMs for probeAfterMs", async () => {
-  const members = new Members();
-  members.states.set("http://a", "hung");
-  await using client = members.client({ probeAfterMs: undefined, patienceMs: 250 });
-
-  await members.time.run(client.keys.create("/a", "1"));
-
-  expect(members.written).toMatchObject([{ endpoint: "http://b" }]);
-});

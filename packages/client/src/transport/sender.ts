@@ -52,7 +52,7 @@ export class Cancellation {
 export function senderOf(transport: Transport): Sender {
   return {
     get reportsSending() {
-      return (transport.reportsSending ?? transport.tellsSending) === true;
+      return transport.reportsSending === true;
     },
     send: (request, { signal }) => transport.send({ ...request, signal }),
     close: () => transport.close(),

@@ -42,8 +42,6 @@ export interface Transport {
    * not.
    */
   readonly reportsSending?: true;
-  /** @deprecated Use `reportsSending`. */
-  readonly tellsSending?: true;
   /**
    * Sends a request and resolves when the response headers arrive.
    *

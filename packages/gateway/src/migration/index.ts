@@ -20,4 +20,3 @@ export { GatewayError, type GatewayErrorCode } from "../errors.ts";
 export type { EtcdUser } from "../etcd/client.ts";
 export type { EtcdTls } from "../etcd/connection.ts";
 export { prefixOfControlKey } from "../checks/prefix-overlap.ts";
-export * from "./deprecated.ts";

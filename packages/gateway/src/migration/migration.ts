@@ -62,14 +62,6 @@ export class Migration implements AsyncDisposable {
   }
 
   /**
-   * @deprecated Use {@link compares}.
-   * @internal
-   */
-  get stands(): readonly Compare[] {
-    return this.compares;
-  }
-
-  /**
    * Runs `work` under a hold, retrying if the hold expires. That happens if etcd's disk or this process
    * stalls for 4 s. Gateways then resume, and the resulting error would wrongly blame another writer.
    *

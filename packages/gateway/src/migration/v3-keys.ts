@@ -62,8 +62,6 @@ export interface V3Snapshot extends LastMigration {
    * The revision that the first rollback attempt since the switch began to copy, or null if there was none.
    */
   readonly rollbackRevision: number | null;
-  /** @deprecated Use {@link rollbackRevision}. */
-  readonly backFrom: number | null;
   /** The nodes by store path: keys under `/1`, and users, roles and the auth flag under `/2`. */
   readonly nodes: ReadonlyMap<string, V3Node>;
 }
@@ -250,21 +248,6 @@ export class V3Keys implements AsyncDisposable {
     await this.#switch(migration, [put(this.#layout.serves, Buffer.from(SERVES_V2))], compares);
   }
 
-  /** @deprecated Use {@link readAtRevision}. */
-  readFormer(revision: number): Promise<V3Snapshot | null> {
-    return this.readAtRevision(revision);
-  }
-
-  /** @deprecated Use {@link isAuthEnabled}. */
-  asksForUsers(): Promise<boolean> {
-    return this.isAuthEnabled();
-  }
-
-  /** @deprecated Use {@link beginRollback}. */
-  beginWayBack(migration: Migration, revision: number): Promise<void> {
-    return this.beginRollback(migration, revision);
-  }
-
   /** Closes the connection. */
   [Symbol.asyncDispose](): Promise<void> {
     this.#client.close();
@@ -300,7 +283,6 @@ export class V3Keys implements AsyncDisposable {
       v2Index,
       v2Digests,
       rollbackRevision,
-      backFrom: rollbackRevision,
       nodes,
     };
   }

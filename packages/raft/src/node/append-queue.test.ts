@@ -98,10 +98,10 @@ test.each([
   ["one entry, messages sent", [entry(1, 1)], false, false],
   ["two entries", [entry(1, 1), entry(2, 1)], true, false],
   ["a hard state", [], true, false],
-])("sets mayBlock and its deprecated alias: %s", (_, entries, isQuiet, mayBlock) => {
+])("sets mayBlock: %s", (_, entries, isQuiet, mayBlock) => {
   const queue = queued(ready({ entries, hardState: { term: 1, vote: NONE, commit: 0 } }));
 
-  expect(queue.take(isQuiet).save).toMatchObject({ mayBlock, isLone: mayBlock });
+  expect(queue.take(isQuiet).save).toMatchObject({ mayBlock });
 });
 
 test("requires an fsync for a batch with a snapshot", () => {

@@ -81,7 +81,7 @@ export class AppendQueue {
     const entries = joinEntries(appends);
     const mayBlock = isQuiet && entries.length === 1;
     return {
-      save: { hardState, entries, snapshot, mustSync, mayBlock, isLone: mayBlock },
+      save: { hardState, entries, snapshot, mustSync, mayBlock },
       isWritten: hardState !== null || entries.length > 0 || snapshot !== null,
       responses: joinResponses(appends),
     };

@@ -58,7 +58,6 @@ describe("automatic snapshots", () => {
     expect(first).toBe(4);
     expect(leader.disk.snapshots[0]!.meta.confState.voters).toHaveLength(3);
     expect(leader.node.status().metrics.snapshotsTaken).toBe(2);
-    expect(leader.node.status().figures, "deprecated alias").toStrictEqual(leader.node.status().metrics);
   });
 
   test("takes a snapshot after everyBytes bytes", async () => {

@@ -22,6 +22,3 @@ export type { SaveBatch, SnapshotFiles, StableStorage } from "./interfaces.ts";
 export { MemoryStable } from "./memory-stable.ts";
 export type { AsyncStateMachine, StateMachine } from "./interfaces.ts";
 export type { Transport } from "./interfaces.ts";
-
-// Deprecated aliases
-export type * from "./deprecated.ts";

@@ -34,8 +34,6 @@ export interface SaveBatch {
    * message is pending, so the node has no other work. `RaftNode` always sets it.
    */
   readonly mayBlock?: boolean;
-  /** @deprecated Read `mayBlock`, which has the same value. */
-  readonly isLone: boolean;
 }
 
 /**

@@ -20,7 +20,7 @@ import {
 } from "../types.ts";
 import { addMember, type AddMemberOptions } from "./add-member.ts";
 import type { NodeEvents } from "./events.ts";
-import type { NodeMetrics, NodeStatus, SubmitOutcome } from "./status.ts";
+import type { NodeStatus, SubmitOutcome } from "./status.ts";
 import type { AsyncNodeOptions, NodeOptions } from "./options.ts";
 import { connectParts, type Parts } from "./wiring.ts";
 import { ChangeProposal, DataProposal, type Proposed } from "./proposal.ts";
@@ -260,11 +260,6 @@ export class RaftNode implements AsyncDisposable {
     this.#parts.loop.peerDown(id);
   }
 
-  /** @deprecated Use `reportPeerDown`. */
-  reportProcessEnded(id: NodeId): void {
-    this.reportPeerDown(id);
-  }
-
   /**
    * Reports whether a snapshot reached `id`. Call this for every Snap message passed to `Transport.send`.
    * With `sendSnapshot`, its promise reports the result instead.
@@ -322,8 +317,7 @@ export class RaftNode implements AsyncDisposable {
   }
 
   /** Returns a copy of the node's status and metrics. */
-  status(): NodeStatus & { readonly metrics: NodeMetrics } {
-    const metrics = { ...this.#parts.reporter.metrics };
+  status(): NodeStatus {
     return {
       ...this.#parts.raft.status(),
       isFailed: this.#parts.loop.state === "failed",
@@ -331,8 +325,7 @@ export class RaftNode implements AsyncDisposable {
       queuedProposals: this.#parts.proposals.length,
       droppedProposals: this.#parts.proposals.droppedCount,
       droppedMessages: this.#parts.loop.droppedMessageCount,
-      metrics,
-      figures: metrics,
+      metrics: { ...this.#parts.reporter.metrics },
     };
   }
 

@@ -124,7 +124,6 @@ test("a snapshot from the leader can be written again at its index", async () =>
     entries: [],
     snapshot,
     mustSync: true,
-    isLone: false,
   });
 
   await disk.streamSnapshot(files, metaAt(5), inChunks("again"));
@@ -253,7 +252,6 @@ test("aborts a local snapshot when a newer one arrives from the leader", async (
     entries: [],
     snapshot: { meta: metaAt(9), data: bytes("theirs") },
     mustSync: true,
-    isLone: false,
   });
   next.resolve();
   await Promise.all([own, received]);
@@ -276,7 +274,6 @@ test("writes the leader's snapshot even if the local snapshot's producer fails",
     entries: [],
     snapshot: { meta: metaAt(9), data: bytes("theirs") },
     mustSync: true,
-    isLone: false,
   });
   next.reject(new Error("no more"));
 

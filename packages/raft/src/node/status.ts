@@ -20,10 +20,7 @@ export interface NodeStatus extends Status {
   readonly droppedProposals: number;
   /** Messages dropped because they were misaddressed, rejected by raft, or exceeded the queue limit. */
   readonly droppedMessages: number;
-  /** Always set by `RaftNode.status`. */
-  readonly metrics?: NodeMetrics;
-  /** @deprecated Use `metrics`. */
-  readonly figures: NodeMetrics;
+  readonly metrics: NodeMetrics;
 }
 
 /** Counters since the node started. Durations are in milliseconds. */

@@ -14,7 +14,6 @@ const batch = (snapshot: Snapshot | null): SaveBatch => ({
   entries: [{ term: 1, index: (snapshot?.meta.index ?? 0) + 1, type: 0, data: null }],
   snapshot,
   mustSync: true,
-  isLone: false,
 });
 
 test("a received snapshot waits for the local snapshot write", async () => {

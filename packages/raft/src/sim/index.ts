@@ -22,6 +22,3 @@ export { COVERED, Coverage, type Covered } from "./coverage.ts";
 // Linearizability checking
 export { checkLinearizable, type Verdict } from "./linearizability.ts";
 export type { RegisterFunction, RegisterOperation } from "./history.ts";
-
-// Deprecated aliases
-export type * from "./deprecated.ts";

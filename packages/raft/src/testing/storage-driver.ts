@@ -114,7 +114,7 @@ export class StorageDriver {
     for (const entry of entries) model.write({ kind: "entry", entry });
     if (hardState !== null) model.write({ kind: "hardState", hardState });
     if (mustSync && hardState !== null) this.#syncedCommit = hardState.commit;
-    await this.#stable!.save({ hardState, entries, snapshot, mustSync, mayBlock: false, isLone: false });
+    await this.#stable!.save({ hardState, entries, snapshot, mustSync, mayBlock: false });
   }
 
   #compare(actual: MemoryStorage): void {

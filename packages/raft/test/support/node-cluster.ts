@@ -91,7 +91,7 @@ export class TestDisk implements StableStorage {
     const entries = memory.entries(1, memory.lastIndex() + 1, Infinity) as Entry[];
     const stable = new MemoryStable();
     const { hardState } = memory.initialState();
-    await stable.save({ hardState, entries, snapshot: null, mustSync: true, isLone: false });
+    await stable.save({ hardState, entries, snapshot: null, mustSync: true });
     return new TestDisk(stable);
   }
 

@@ -297,6 +297,4 @@ export interface Server {
    * @internal
    */
   quorumFaults?(): Promise<ReadonlyMap<NodeId, QuorumFault | null>>;
-  /** @deprecated Use `memberStatuses`. Called only if that method is missing. */
-  askMembers?(): Promise<ReadonlyMap<NodeId, MemberProbeResult>>;
 }

@@ -3,7 +3,7 @@
 
 import type { NodeId } from "@kv/raft";
 import { otherInitialMembers } from "../cluster/urls.ts";
-import type { ServerConfig } from "../config/public-config.ts";
+import type { ServerConfig } from "../config/config.ts";
 import type { Member, Server } from "../api/server-api.ts";
 import type { DurationHistogram, ServerMetrics } from "../stats/metrics.ts";
 import type { Check } from "./runner.ts";

@@ -180,7 +180,6 @@ test.each([
     ["code=peer-url-mismatch member=1 registered=http://old:1 configured=http://a:2380"],
   ],
   ["is harmless for a single member", {}, 1, []],
-  ["is left to the program with isWatched", { isWatched: true }, 2, []],
   ["is left to a check with the same code", { checks: [REPLACEMENT] }, 2, ["code=peer-url-mismatch"]],
 ])("a changed peer URL %s", (_, deps, memberCount, expected) => {
   const { state, ready } = monitored(deps);

@@ -9,9 +9,6 @@ import { Diagnostics, type Check, type CheckPhase } from "./runner.ts";
 /** Longer than an election with the default timeouts. */
 const LEADERLESS_MS = 5_000;
 
-/** The checks that the deprecated option `isWatched` turns off. */
-const WATCHED_CODES = ["peer-url-mismatch", "not-a-member"];
-
 export interface HealthMonitorDeps {
   readonly logger: Logger;
   readonly clock: Pick<Clock, "now" | "unixMs">;
@@ -19,7 +16,6 @@ export interface HealthMonitorDeps {
   readonly builtInChecks?: readonly Check<MemberState>[];
   /** Additional checks. Each replaces the built-in check with the same code. */
   readonly checks?: readonly Check<MemberState>[];
-  readonly isWatched?: boolean;
 }
 
 /** The diagnostics of one member. `BackgroundTasks` drives it. */
@@ -31,8 +27,8 @@ export class HealthMonitor {
   #leaderLost: { readonly atMs: number; readonly since: string } | null = null;
 
   constructor(member: Pick<MemberState, "server" | "config">, deps: HealthMonitorDeps) {
-    const { logger, clock, builtInChecks = [], checks = [], isWatched = false } = deps;
-    const replaced = [...checks.map(({ code }) => code), ...(isWatched ? WATCHED_CODES : [])];
+    const { logger, clock, builtInChecks = [], checks = [] } = deps;
+    const replaced = checks.map(({ code }) => code);
     const builtIn = [...memberChecks(), ...builtInChecks].filter(({ code }) => !replaced.includes(code));
     this.#member = member;
     this.#deps = deps;

@@ -89,8 +89,6 @@ export interface ClientHandlerDeps {
    * only if no middleware in front of this handler controls read access. Default: false.
    */
   readonly getFastPath?: boolean;
-  /** @deprecated Use `getFastPath`. */
-  readonly repeatsReads?: boolean;
 }
 
 const OWN_CERTIFICATE_RULES: CertificateRules = { isExplicit: true, replacesEtcd3: false, enablesV2: false };
@@ -154,7 +152,7 @@ interface Apis {
 function withDefaults(given: Partial<ClientHandlerDeps>): Deps {
   return {
     ...given,
-    getFastPath: given.getFastPath ?? given.repeatsReads ?? false,
+    getFastPath: given.getFastPath ?? false,
     now: given.now ?? (() => systemClock.unixNanos()),
     logger: given.logger ?? warningsOnly,
   };

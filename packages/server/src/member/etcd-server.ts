@@ -379,11 +379,6 @@ export class EtcdServer implements Server, AsyncDisposable {
     return this.#prober.faults();
   }
 
-  /** @deprecated Use `memberStatuses`. */
-  askMembers(): Promise<ReadonlyMap<NodeId, MemberProbeResult>> {
-    return this.memberStatuses();
-  }
-
   /** Returns the metrics since the start. The histograms are live objects; the other values are copies. */
   metrics(): ServerMetrics {
     return this.#local.metrics();

@@ -32,10 +32,4 @@ export interface ServerDeps {
   readonly auditLog?: AuditLogOptions | undefined;
   /** Additional diagnostic checks. Each replaces the built-in check with the same code. */
   readonly checks?: readonly Check<MemberState>[];
-  /**
-   * Turns off the warnings `peer-url-mismatch` and `not-a-member`.
-   *
-   * @deprecated Pass `checks` with these codes instead.
-   */
-  readonly isWatched?: boolean;
 }

@@ -26,7 +26,7 @@ async function writeVersion(dataDir: string, where: string): Promise<void> {
     data: isSnapshot ? null : encodeRequest(SET_VERSION),
   };
   const hardState = { term: 1, vote: ID, commit: where === "an uncommitted entry" ? 0 : 1 };
-  await stable.save({ hardState, entries: [entry], snapshot: null, mustSync: true, isLone: false });
+  await stable.save({ hardState, entries: [entry], snapshot: null, mustSync: true });
   if (isSnapshot) {
     const store = new Store({ namespaces: NAMESPACES, now: () => 0n });
     store.set(VERSION_PATH, { dir: false, value: VERSION, expiration: null, refresh: false });

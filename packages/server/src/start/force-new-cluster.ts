@@ -87,7 +87,7 @@ export async function forceNewCluster(
   if (hasFloor || appended.length > 0) {
     // etcd saves only the entries. With the hard state, a crash right after this leaves a single member.
     const batch = { hardState: memory.initialState().hardState, entries: hasFloor ? [] : appended };
-    await stable.save({ ...batch, snapshot: null, mustSync: true, isLone: false });
+    await stable.save({ ...batch, snapshot: null, mustSync: true });
     // While the raft log has its first request, a joining member derives the log ID from that.
     if (memory.firstIndex() > 1) await forkLogId(opened, context);
     // The member keeps its stored peer URLs. If they are stale, adding a second member loses quorum.
@@ -120,7 +120,7 @@ export async function maybeRaiseRestored(
   if (featureLevelOf(store.peek(VERSION_PATH)) > 0 || storedMembers(store).length > 1) return null;
   const raised = await saveRaisedSnapshot(opened, opened.log, store, context);
   const hardState = { ...opened.log.hardState, commit: raised.meta.index };
-  await opened.stable.save({ hardState, entries: [], snapshot: null, mustSync: true, isLone: false });
+  await opened.stable.save({ hardState, entries: [], snapshot: null, mustSync: true });
   const memory = new MemoryStorage();
   memory.applySnapshot(raised);
   memory.setHardState(hardState);

@@ -4,17 +4,18 @@ import { MemoryStable, type SnapshotFiles } from "@kv/raft/node";
 import { emptyState } from "./open-storage.ts";
 import type { Bootstrapped } from "../replication/bootstrapped.ts";
 import { withDefaults, type ServerConfig } from "../config/config.ts";
+import type { FeatureLevel } from "../config/feature-level.ts";
 import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/member.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import type { MemberStorage } from "../replication/disk/storage.ts";
 
-/** The configuration of an in-memory member. `MemoryServerConfig<2 | 3>` also allows those feature levels. */
-export interface MemoryServerConfig<Level extends 2 | 3 = never> {
+/** The configuration of an in-memory member. */
+export interface MemoryServerConfig {
   readonly name: string;
   /** The client URLs to publish. */
   readonly advertiseClientUrls: readonly string[];
   /** The feature level. Default: 0. */
-  readonly featureLevel?: 0 | 1 | Level;
+  readonly featureLevel?: FeatureLevel;
 }
 
 // Part of the member ID, and shown by the members API. Port 0 means no listener.
@@ -43,7 +44,7 @@ class InMemoryStorage extends MemoryStable implements MemberStorage {
 }
 
 /** Returns the initial state of an in-memory member. */
-export function bootstrapInMemory(config: MemoryServerConfig<2 | 3>, now: () => bigint): Bootstrapped {
+export function bootstrapInMemory(config: MemoryServerConfig, now: () => bigint): Bootstrapped {
   const id = memberId(PEER_URLS, "", null);
   const member = newMember(id, PEER_URLS, config.name);
   return {
@@ -57,7 +58,7 @@ export function bootstrapInMemory(config: MemoryServerConfig<2 | 3>, now: () => 
 }
 
 /** Fills in the defaults of a member on disk. */
-export function memoryServerConfig(config: MemoryServerConfig<2 | 3>): ServerConfig {
+export function memoryServerConfig(config: MemoryServerConfig): ServerConfig {
   const { name, advertiseClientUrls, featureLevel = 0 } = config;
   return withDefaults({
     name,

@@ -66,7 +66,7 @@ async function writeLevelEntry(dataDir: string): Promise<void> {
   const data = encodeRequest({ ...newRequest("PUT", VERSION_PATH), val: "100.1.0" });
   const entries = [{ type: EntryType.Normal, term: 1, index: 1, data }];
   const hardState = { term: 1, vote: id, commit: 0 };
-  await stable.save({ hardState, entries, snapshot: null, mustSync: true, isLone: false });
+  await stable.save({ hardState, entries, snapshot: null, mustSync: true });
   await stable.close();
 }
 

@@ -11,8 +11,7 @@ import {
   sameUrls,
   UrlError,
 } from "../cluster/urls.ts";
-import { requestTimeoutMs } from "../config/config.ts";
-import type { ServerConfig } from "../config/public-config.ts";
+import { requestTimeoutMs, type ServerConfig } from "../config/config.ts";
 import { StartError, type ErrorFields } from "../errors/fatal-errors.ts";
 import type { Member } from "../api/server-api.ts";
 import type { StartContext } from "./context.ts";
@@ -56,13 +55,13 @@ export function bootstrapPlan(id: NodeId, members: readonly Member[]): StartPlan
  *
  * @throws {StartError} `E_CLUSTER_CONFIG`
  */
-export async function validateInitialCluster(config: ServerConfig<"auto", 2 | 3>): Promise<void> {
+export async function validateInitialCluster(config: ServerConfig): Promise<void> {
   const listed = readInitialCluster(config);
   const ownUrls = listed.get(config.name);
   if (ownUrls !== undefined && config.initialClusterState !== "existing") await checkOwnUrls(config, ownUrls);
 }
 
-async function checkOwnUrls(config: ServerConfig<"auto", 2 | 3>, ownUrls: readonly string[]): Promise<void> {
+async function checkOwnUrls(config: ServerConfig, ownUrls: readonly string[]): Promise<void> {
   const { name, initialAdvertisePeerUrls: advertised } = config;
   if (!(await sameUrls(ownUrls, advertised))) {
     // Cloned or unnamed machines share a name, which merges their URLs into one member.
@@ -82,7 +81,7 @@ export function readInitialCluster({
   initialCluster,
   initialClusterState,
   initialAdvertisePeerUrls,
-}: ServerConfig<"auto", 2 | 3>): ReadonlyMap<string, readonly string[]> {
+}: ServerConfig): ReadonlyMap<string, readonly string[]> {
   let cluster: ReadonlyMap<string, readonly string[]>;
   try {
     cluster = parseInitialCluster(initialCluster);
@@ -125,11 +124,7 @@ async function checkPeers(local: LocalMembership, context: StartContext): Promis
   }
 }
 
-async function probeMembers(
-  url: string,
-  config: ServerConfig<"auto", 2 | 3>,
-  memberCount: number,
-): Promise<PeerProbe> {
+async function probeMembers(url: string, config: ServerConfig, memberCount: number): Promise<PeerProbe> {
   const peer = { peerUrls: [url] };
   const status = probePeer(peer, "status", config);
   const probe = await probePeer(peer, "logged", config);

@@ -46,7 +46,7 @@ export class ChangeLog {
    */
   readonly listeners: Set<(event: StoreEvent | null) => void> = new Set();
   /**
-   * A `#` field would appear in the declarations, and make this released type nominal.
+   * A `#` field would appear in the declarations, and make this public type nominal.
    *
    * @internal
    */

@@ -68,12 +68,10 @@ export class Snapshotter {
     options: {
       readonly readOnly?: boolean;
       readonly lazySnapshot?: boolean;
-      /** @deprecated Use `lazySnapshot`. */
-      readonly leavesState?: boolean;
     } = {},
   ): Promise<StoredSnapshot | null> {
     const readOnly = options.readOnly ?? false;
-    const isLazy = (options.lazySnapshot ?? options.leavesState) === true;
+    const isLazy = options.lazySnapshot === true;
     for (const name of (await this.#names(readOnly)).toReversed()) {
       const found = isLazy ? await this.#findFile(name, readOnly) : null;
       const snapshot = found ?? (await this.#loadFile(name, readOnly, isLazy));
@@ -190,11 +188,6 @@ export class Snapshotter {
   /** Makes a throttled `purge` finish at full speed. Call it before shutting down. */
   stopThrottling(): void {
     this.#deleter.stopThrottling();
-  }
-
-  /** @deprecated Use `stopThrottling`. */
-  hurry(): void {
-    this.stopThrottling();
   }
 
   #fileOf(meta: SnapshotMeta): string {

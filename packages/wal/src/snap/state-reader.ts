@@ -73,16 +73,13 @@ export interface StateSource extends SnapshotSource {
    * Every source that this package returns has it.
    */
   readReusingBuffer?(): AsyncIterable<Uint8Array>;
-  /** @deprecated Use `readReusingBuffer`. */
-  readLent(): AsyncIterable<Uint8Array>;
 }
 
 /** Returns a source for the state in a file. Each read calls `file`, because a spooled file is renamed. */
 export function stateSource(fileSystem: FileSystem, file: () => string, sizeBytes: number): StateSource {
   const readReusingBuffer = (): AsyncIterable<Uint8Array> => readState(fileSystem, file(), sizeBytes, true);
   const read = (): AsyncIterable<Uint8Array> => readState(fileSystem, file(), sizeBytes);
-  const source = { sizeBytes, read, readReusingBuffer, readLent: readReusingBuffer };
-  return source;
+  return { sizeBytes, read, readReusingBuffer };
 }
 
 /** Returns a snapshot's state, wherever it is. The caller must not retain a chunk after requesting the next. */

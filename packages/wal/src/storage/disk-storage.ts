@@ -12,13 +12,6 @@ import { replayInChunks, type StoredFile } from "../stored-file.ts";
 import type { Wal } from "../wal.ts";
 import type { SnapshotPosition } from "../record.ts";
 
-/**
- * A `SaveBatch` in which the deprecated `isLone` is optional.
- *
- * @inline
- */
-type Batch = Omit<SaveBatch, "isLone"> & SaveOptions;
-
 /** How many snapshots and segments to keep, including those in use. 0 keeps all. */
 export interface Retention {
   readonly maxSnapshots: number;
@@ -74,7 +67,7 @@ export class DiskStorage implements StableStorage {
   }
 
   /** Saves a batch, starting with its received snapshot if it has one. */
-  save(batch: Batch): Promise<void> {
+  save(batch: SaveBatch & SaveOptions): Promise<void> {
     if (batch.snapshot !== null) return this.#saveReceived(batch.snapshot, batch);
     return this.#parts.wal.save(batch.hardState, batch.entries, batch.mustSync, batch);
   }
@@ -167,7 +160,7 @@ export class DiskStorage implements StableStorage {
     }
   }
 
-  async #saveReceived(snapshot: Snapshot, batch: Batch): Promise<void> {
+  async #saveReceived(snapshot: Snapshot, batch: SaveBatch & SaveOptions): Promise<void> {
     await this.saveSnapshot(snapshot);
     await this.#parts.wal.save(hardStateAt(batch.hardState, snapshot), batch.entries, true);
   }

@@ -32,8 +32,6 @@ export interface StorageOptions extends Partial<Retention> {
    * the state is empty. Default: false.
    */
   readonly lazySnapshot?: boolean;
-  /** @deprecated Use `lazySnapshot`. */
-  readonly leavesState?: boolean;
   /** Called with the duration of each WAL fdatasync, for metrics. */
   readonly onFsync?: (durationMs: number) => void;
   /** The size at which the WAL starts a new segment. Default `SEGMENT_SIZE_BYTES`. */
@@ -122,7 +120,7 @@ export async function createStorage(
 export function reopenStorage(paths: StoragePaths, options: StorageOptions = {}): Promise<OpenedStorage> {
   return withLock(paths, options, async (parts, walOptions) => {
     const snapshot = await parts.snapshotter.load({
-      lazySnapshot: (options.lazySnapshot ?? options.leavesState) === true,
+      lazySnapshot: options.lazySnapshot === true,
     });
     const wal = await Wal.open(paths.wal, { ...walOptions, at: snapshot?.meta ?? BEGINNING });
     try {

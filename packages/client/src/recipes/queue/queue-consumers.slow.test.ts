@@ -114,7 +114,7 @@ test("a consumer needs no permission on the directory itself or on tickets", asy
   await item.done();
 });
 
-test("put ignores a lease, and warns that a ttl applies", async () => {
+test("put ignores a lease and a ttl, with a warning", async () => {
   const { client, open, files } = await start(0);
   using warn = vi.spyOn(console, "warn").mockReturnValue();
   const lease = await client.lease({ ttl: 60 });
@@ -122,8 +122,8 @@ test("put ignores a lease, and warns that a ttl applies", async () => {
     await open().put("job", { ...options, signal: lease.signal });
   await lease.revoke();
 
-  expect(await files()).toMatchObject([{ ttl: null }, { ttl: expect.any(Number) }]);
-  expect(warn).toHaveBeenCalledWith(expect.stringContaining("given a ttl"));
+  expect(await files()).toMatchObject([{ ttl: null }, { ttl: null }]);
+  expect(warn).toHaveBeenCalledWith(expect.stringContaining("Queue.put does not support ttl"));
 });
 
 describe("QueueItem.commit", () => {

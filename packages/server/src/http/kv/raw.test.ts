@@ -204,6 +204,17 @@ test("reads after a barrier unless stale is set, and checks permissions before r
   expect((await fixture.get("/kv/raw/a", { headers })).status).toBe(401);
 });
 
+test("offers no fast path by default", async () => {
+  await using member = await TestApi.start();
+  await member.server.do({ ...newRequest("PUT", "/1/a"), val: "1" });
+  const handler = checkedHandler(member.server, { logger });
+
+  for (const url of ["/kv/raw/a?stale=true", "/v2/keys/a"]) {
+    const { status, again } = await handler(fakeRequest("GET", url));
+    expect({ status, again }, url).toStrictEqual({ status: 200, again: undefined });
+  }
+});
+
 test("serves repeated stale reads on the fast path exactly as the handler does, and never with auth", async () => {
   await using member = await TestApi.start();
   const handler = checkedHandler(member.server, { logger, getFastPath: true });

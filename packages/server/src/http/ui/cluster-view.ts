@@ -35,10 +35,7 @@ export interface ClusterView {
 
 /** Queries all members, or reports only this member if the server cannot query its peers. */
 export async function clusterView(server: Server): Promise<ClusterView> {
-  const [statuses, faults] = await Promise.all([
-    server.memberStatuses?.() ?? server.askMembers?.(),
-    server.quorumFaults?.(),
-  ]);
+  const [statuses, faults] = await Promise.all([server.memberStatuses?.(), server.quorumFaults?.()]);
   const responses = statuses ?? new Map([[server.id, ownStatus(server)]]);
   const learners = server.learners?.() ?? [];
   const members = server.members().map(({ id, name, clientUrls, peerUrls }) => ({

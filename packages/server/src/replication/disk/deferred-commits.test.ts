@@ -3,7 +3,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { DeferredCommits } from "./deferred-commits.ts";
 
-const COMMIT: SaveBatch = { hardState: null, entries: [], snapshot: null, mustSync: false, isLone: false };
+const COMMIT: SaveBatch = { hardState: null, entries: [], snapshot: null, mustSync: false };
 const BUSY = { saveCount: 100, gapMs: 1, mustSync: false };
 
 test.each([

@@ -35,7 +35,7 @@ test.each<[string, Uint8Array | null, number, string[]]>([
     onRaise: () => calls.push("exclude peers"),
   });
   const entries = [{ type: EntryType.Normal, term: 1, index: 1, data }];
-  const batch = { entries, hardState: null, snapshot: null, mustSync: true, isLone: false };
+  const batch = { entries, hardState: null, snapshot: null, mustSync: true };
 
   await guard.save(batch);
   await guard.save(batch);

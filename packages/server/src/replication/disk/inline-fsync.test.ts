@@ -31,7 +31,6 @@ function singleBatch(index: number): SaveBatch {
     snapshot: null,
     mustSync: true,
     mayBlock: true,
-    isLone: true,
   };
 }
 
@@ -44,8 +43,8 @@ async function mayBlockAfter(saveCount: number, readsBetween: (n: number) => num
     await saves.save(singleBatch(n));
   }
   const last = saved.at(-1)!;
-  expect(last).toEqual({ ...singleBatch(saveCount), mayBlock: last.isLone, isLone: last.isLone });
-  return last.isLone;
+  expect(last).toEqual({ ...singleBatch(saveCount), mayBlock: last.mayBlock });
+  return last.mayBlock!;
 }
 
 test.each([
@@ -54,8 +53,8 @@ test.each([
   ["others read all the time", () => 2, false],
   ["other clients read occasionally", (n: number) => (n % 500 === 0 ? 1 : 0), false],
   ["others read while the writer reads, too", (n: number) => (n % 500 === 0 ? 2 : 1), false],
-])("decides whether to fsync inline if %s", async (_, readsBetween, isLone) => {
-  expect(await mayBlockAfter(1_900, readsBetween)).toBe(isLone);
+])("decides whether to fsync inline if %s", async (_, readsBetween, mayBlock) => {
+  expect(await mayBlockAfter(1_900, readsBetween)).toBe(mayBlock);
 });
 
 test("does not fsync inline at startup or just after a concurrent read", async () => {
@@ -65,18 +64,18 @@ test("does not fsync inline at startup or just after a concurrent read", async (
 });
 
 test("never fsyncs the SYNC entries of an idle cluster inline", async () => {
-  const isLone = await mayBlockAfter(1_900, () => {
+  const mayBlock = await mayBlockAfter(1_900, () => {
     nowMs += 500;
     return 0;
   });
 
-  expect(isLone).toBe(false);
+  expect(mayBlock).toBe(false);
 });
 
 test("never fsyncs inline if the driver forbids it", async () => {
   await mayBlockAfter(1_100, () => 0);
 
-  await saves.save({ ...singleBatch(1_101), mayBlock: false, isLone: false });
+  await saves.save({ ...singleBatch(1_101), mayBlock: false });
 
-  expect(saved.at(-1)).toEqual({ ...singleBatch(1_101), mayBlock: false, isLone: false });
+  expect(saved.at(-1)).toEqual({ ...singleBatch(1_101), mayBlock: false });
 });

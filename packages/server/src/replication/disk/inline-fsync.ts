@@ -39,9 +39,7 @@ export class InlineFsyncPolicy implements StableStorage {
 
   save(batch: SaveBatch): Promise<void> {
     const isAlone = this.#isAlone();
-    return this.#stable.save(
-      batch.mayBlock === true && !isAlone ? { ...batch, mayBlock: false, isLone: false } : batch,
-    );
+    return this.#stable.save(batch.mayBlock === true && !isAlone ? { ...batch, mayBlock: false } : batch);
   }
 
   #isAlone(): boolean {

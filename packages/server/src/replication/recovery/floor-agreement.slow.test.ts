@@ -237,7 +237,7 @@ test("discards its snapshot if an older kvd writes while the snapshot is spooled
       file.isWritten = true;
       await fsync.promise;
       const read = (): AsyncIterable<Uint8Array> => Readable.from([data]);
-      return { sizeBytes: data.length, read, readLent: read, spool };
+      return { sizeBytes: data.length, read, spool };
     },
   });
   await cluster.until(() => file.isWritten);
