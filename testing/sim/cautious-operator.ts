@@ -118,9 +118,7 @@ export class CautiousOperator {
     if (this.#cluster.members.length <= 1) return Promise.resolve(false);
     const urls = [`http://10.0.1.${++this.#addedCount}:2380`];
     const isEtcd3 = this.#random.chance(0.3);
-    return mayHaveChanged(asked, (server) =>
-      isEtcd3 ? server.addCheckedMember(urls, false) : server.addMember(urls),
-    );
+    return mayHaveChanged(asked, (server) => server.addMember(urls, { etcd3Checks: isEtcd3 }));
   }
 
   async #checkWritable(step: string): Promise<void> {

@@ -23,6 +23,9 @@ export type { MemberState } from "./diagnostics/checks.ts";
 
 // Server API
 export type {
+  AddMemberOptions,
+  ConfirmAccess,
+  MemberChangeOptions,
   RequestContext,
   FollowerStats,
   Member,

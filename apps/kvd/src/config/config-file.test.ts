@@ -196,9 +196,8 @@ describe("errors", () => {
   });
 });
 
-test("reads a request limit as Helm writes it, and only warns about an invalid one", async () => {
-  expect(configFrom(await read("max-request-bytes: 1.048576e+07\nmax-txn-ops: [1, 2]"))).toMatchObject({
-    server: { maxRequestBytes: 10_485_760 },
-    warnings: [{ code: "flag-ignored", flag: "--max-txn-ops" }],
-  });
+test("reads a request limit as Helm writes it, and rejects an invalid one", async () => {
+  expect(configFrom(await read("max-request-bytes: 1.048576e+07")).server.maxRequestBytes).toBe(10_485_760);
+  for (const value of ["[1, 2]", "10k"])
+    await expect(read(`max-txn-ops: ${value}`), value).rejects.toThrow("max-txn-ops");
 });

@@ -8,7 +8,7 @@ import { applyBaseDir } from "./base-dir.ts";
 import { CLIENT_ALLOWED_CN, isEtcd3Boolean, isEtcd3Flag, substituteFor } from "./etcd3-flags.ts";
 import { FlagSet, quote } from "./flag-set.ts";
 import { isListSchema, isNumberSchema } from "./flag-values.ts";
-import { FLAGS, isFlag, LIMIT_FLAGS, SETTING_NAMES } from "./flags.ts";
+import { FLAGS, isFlag, SETTING_NAMES } from "./flags.ts";
 import { nearest } from "./suggest.ts";
 import { invalidConfigFile, readYamlFile } from "./yaml-file.ts";
 import type { YamlEntry } from "./yaml-file.ts";
@@ -160,7 +160,7 @@ function setFlag(flags: FlagSet, name: string, entry: YamlEntry): void {
 function flagText(name: string, entry: YamlEntry): string {
   if (MAPPING_KEYS.has(name) && entry.entries !== null) return entry.entries.map(({ key }) => key).join();
   const isList = !isFlag(name) || name === "initial-cluster" || isListSchema(FLAGS[name].schema);
-  const { data: text, error } = (isList || LIMIT_FLAGS.includes(name) ? list : single).safeParse(entry.value);
+  const { data: text, error } = (isList ? list : single).safeParse(entry.value);
   if (error !== undefined) reject(entry, error.issues[0]?.message ?? "invalid value");
   if (text.includes("\uFFFD")) reject(entry, "value is not valid UTF-8");
   const isFloat = isFlag(name) && isNumberSchema(FLAGS[name].schema) && FLOAT.test(text);

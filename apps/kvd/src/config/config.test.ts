@@ -260,12 +260,10 @@ test("only an explicit --strict-reconfig-check=false turns the removal check off
   expect(config("--strict-reconfig-check=false").server.strictRemovalCheck).toBe(false);
 });
 
-test.each(["--max-txn-ops=10k", "--max-txn-ops=-1", "--max-txn-ops=", "--max-txn-ops"])(
-  "%s only warns",
-  (flag) => {
-    expect(config(flag)).toMatchObject({
-      server: { maxTxnOps: undefined },
-      warnings: [{ code: "flag-ignored", flag: "--max-txn-ops" }],
-    });
-  },
-);
+test.each(["--max-txn-ops=10k", "--max-txn-ops=-1", "--max-request-bytes="])("rejects %s", (flag) => {
+  expect(() => config(flag)).toThrow(/invalid value .* -max-.*: parse error/);
+});
+
+test("rejects a request limit without a value", () => {
+  expect(() => config("--max-txn-ops")).toThrow("flag needs an argument: -max-txn-ops");
+});

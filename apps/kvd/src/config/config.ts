@@ -10,7 +10,7 @@ import { quote } from "./flag-set.ts";
 import type { FlagSet } from "./flag-set.ts";
 import { SWITCH_HINT } from "./etcd3-flags.ts";
 import { urlList } from "./flag-values.ts";
-import { ETCD3_DEFAULTS, FLAGS, LIMIT_FLAGS } from "./flags.ts";
+import { ETCD3_DEFAULTS, FLAGS } from "./flags.ts";
 import { gatewayOf } from "./gateway-config.ts";
 import type { GatewayConfig } from "./gateway-config.ts";
 import { modeWarnings } from "./mode-flags.ts";
@@ -234,11 +234,6 @@ export function configFrom(flags: FlagSet): KvdConfig {
       ...(flags.get("experimental-v3demo") ? [V3_WARNING] : []),
       ...(flags.get("gateway").length > 0 ? modeWarnings(flags, "gateway") : []),
       ...originWarnings(flags.get("cors")),
-      ...LIMIT_FLAGS.filter((flag) => flags.get(flag) === undefined).map((flag) => ({
-        message: "flag ignored: its value is not a whole number",
-        code: "flag-ignored",
-        flag: `--${flag}`,
-      })),
     ],
   });
 }

@@ -13,7 +13,7 @@ import {
   substituteFor,
   SWITCH_HINT,
 } from "./etcd3-flags.ts";
-import { ETCD3_DEFAULTS, FLAGS, IGNORED_FLAGS, isFlag, LIMIT_FLAGS, REMOVED_FLAGS } from "./flags.ts";
+import { ETCD3_DEFAULTS, FLAGS, IGNORED_FLAGS, isFlag, REMOVED_FLAGS } from "./flags.ts";
 import type { FlagName, FlagValue } from "./flags.ts";
 import type { ConfigWarning } from "./types.ts";
 
@@ -122,7 +122,7 @@ export class FlagSet {
       if (value !== null) this.#setFromCommandLine(name, value);
       else if (isBoolean(name)) this.#setFromCommandLine(name, "true");
       else {
-        const next = args[at++] ?? (isFlag(name) && LIMIT_FLAGS.includes(name) ? "" : undefined);
+        const next = args[at++];
         if (next === undefined) throw usageError(`flag needs an argument: -${name}`);
         this.#warnIfFlagLike(name, next);
         this.#setFromCommandLine(name, next);

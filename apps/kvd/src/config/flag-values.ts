@@ -40,9 +40,6 @@ export const unsigned = z.string().transform((literal, context) => {
 /** A non-zero number of milliseconds, used as a divisor. etcd 2.3.8 panics on 0. */
 export const positive = unsigned.refine((value) => value > 0, { error: "must be at least 1" });
 
-/** Like `unsigned`, but any other text yields undefined, because kv 1.2 starts with any value for a request limit. */
-export const requestLimit = z.string().transform((literal) => unsigned.safeParse(literal).data);
-
 const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
 
 /** A number of seconds, or a duration with units such as `1h30m` or `7d`. The result is in milliseconds. */
@@ -143,5 +140,5 @@ export function isListSchema(schema: unknown): boolean {
 
 /** Whether the schema parses a whole number. */
 export function isNumberSchema(schema: unknown): boolean {
-  return [unsigned, positive, integer, requestLimit].some((one) => one === schema);
+  return [unsigned, positive, integer].some((one) => one === schema);
 }

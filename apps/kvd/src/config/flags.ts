@@ -15,7 +15,6 @@ import {
   memberCount,
   origins,
   positive,
-  requestLimit,
   text,
   unsigned,
   urlList,
@@ -94,12 +93,12 @@ const TABLE = {
     "memory for the events from which /kv/watch can resume; if unset, 64 MiB at feature level 3; the memory budget may lower it",
   ),
   "max-txn-ops": member(
-    requestLimit,
+    unsigned,
     "128",
     "operations in a v3 transaction; at most 16384, or fewer if a member has little memory",
   ),
   "max-request-bytes": member(
-    requestLimit,
+    unsigned,
     "1572864",
     "size of a v3 request; at most 33554432, or less if a member has little memory",
   ),
@@ -403,6 +402,3 @@ function inSection(section: string) {
     description,
   });
 }
-
-/** The flags whose invalid or missing value causes only a warning. */
-export const LIMIT_FLAGS: readonly FlagName[] = ["max-txn-ops", "max-request-bytes"];

@@ -98,10 +98,22 @@ export interface RequestContext {
 /**
  * Throws if the caller of a membership change has lost its permission. It needs a quorum, so it runs after the safety
  * checks, whose errors explain a quorum loss.
- *
- * @internal
  */
 export type ConfirmAccess = () => Promise<void>;
+
+/** Options for a membership change. */
+export interface MemberChangeOptions {
+  /** Called just before the change is proposed. If it rejects, the change fails with the same error. */
+  readonly confirm?: ConfirmAccess | undefined;
+}
+
+/** Options for {@link Server.addMember}. */
+export interface AddMemberOptions extends MemberChangeOptions {
+  /** Adds a learner that is not promoted automatically. Default: false. @internal */
+  readonly isLearner?: boolean;
+  /** Applies etcd 3's checks, which require every voter to count toward quorum. Default: false. @internal */
+  readonly etcd3Checks?: boolean;
+}
 
 /** Tracks whether a member has caught up with its cluster after starting. */
 export interface Readiness {
@@ -242,27 +254,13 @@ export interface Server {
    *
    * @throws {MemberError}
    */
-  addMember(peerUrls: readonly string[]): Promise<Member>;
-  /** Like `addMember`, for a client's request. @internal */
-  addConfirmedMember?(peerUrls: readonly string[], confirm: ConfirmAccess): Promise<Member>;
-  /**
-   * Adds a voter, or a learner that is not promoted automatically, with the checks that etcd 3 applies by default.
-   *
-   * @internal
-   */
-  addCheckedMember?(
-    peerUrls: readonly string[],
-    isLearner: boolean,
-    confirm?: ConfirmAccess,
-  ): Promise<Member>;
+  addMember(peerUrls: readonly string[], options?: AddMemberOptions): Promise<Member>;
   /**
    * Permanently removes a member. Resolves when this member has applied the change.
    *
    * @throws {MemberError}
    */
-  removeMember(id: NodeId): Promise<void>;
-  /** Like `removeMember`, for a client's request. @internal */
-  removeConfirmedMember?(id: NodeId, confirm: ConfirmAccess): Promise<void>;
+  removeMember(id: NodeId, options?: MemberChangeOptions): Promise<void>;
   /**
    * Changes a member's peer URLs. Resolves when this member has applied the change.
    *

@@ -7,7 +7,8 @@ import type { FileService } from "../api/files-api.ts";
 import type { LocalState } from "../api/local-state.ts";
 import type { Maintenance } from "../api/maintenance-api.ts";
 import type {
-  ConfirmAccess,
+  AddMemberOptions,
+  MemberChangeOptions,
   RequestContext,
   FollowerStats,
   Member,
@@ -316,31 +317,13 @@ export class EtcdServer implements Server, AsyncDisposable {
     return this.#local.isHealthy();
   }
 
-  addMember(peerUrls: readonly string[]): Promise<Member> {
-    return this.#reconfigurer.add(peerUrls, null);
+  addMember(peerUrls: readonly string[], options: AddMemberOptions = {}): Promise<Member> {
+    const learner = options.isLearner === true ? { autoPromote: false } : null;
+    return this.#reconfigurer.add(peerUrls, learner, options.etcd3Checks, options.confirm);
   }
 
-  /** @internal */
-  addConfirmedMember(peerUrls: readonly string[], confirm: ConfirmAccess): Promise<Member> {
-    return this.#reconfigurer.add(peerUrls, null, false, confirm);
-  }
-
-  /** @internal */
-  addCheckedMember(
-    peerUrls: readonly string[],
-    isLearner: boolean,
-    confirm?: ConfirmAccess,
-  ): Promise<Member> {
-    return this.#reconfigurer.add(peerUrls, isLearner ? { autoPromote: false } : null, true, confirm);
-  }
-
-  removeMember(id: NodeId): Promise<void> {
-    return this.#reconfigurer.remove(id);
-  }
-
-  /** @internal */
-  removeConfirmedMember(id: NodeId, confirm: ConfirmAccess): Promise<void> {
-    return this.#reconfigurer.remove(id, confirm);
+  removeMember(id: NodeId, options: MemberChangeOptions = {}): Promise<void> {
+    return this.#reconfigurer.remove(id, options.confirm);
   }
 
   updateMember(id: NodeId, peerUrls: readonly string[]): Promise<void> {

@@ -85,7 +85,7 @@ test("POST adds a member with validated, sorted URLs and returns it", async () =
 
   const response = await send("POST", "/ignored", '{"name":"n","PeerUrls":[" http://b:1","http://a:1 "]}');
 
-  expect(add).toHaveBeenCalledWith(["http://a:1", "http://b:1"]);
+  expect(add).toHaveBeenCalledWith(["http://a:1", "http://b:1"], {});
   expect(await statusAndBody(response)).toEqual([
     201,
     '{"id":"abc","name":"","peerURLs":["http://a:1","http://b:1"],"clientURLs":[]}\n',

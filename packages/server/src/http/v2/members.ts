@@ -8,7 +8,13 @@ import { audit } from "../../auth/access/audit-record.ts";
 import type { Authorizer } from "../../auth/authorizer.ts";
 import { QuorumLossError } from "../../cluster/reconfig-check.ts";
 import type { Logger } from "../../runtime/logger.ts";
-import { MemberError, type Member, type MemberErrorCode, type Server } from "../../api/server-api.ts";
+import {
+  MemberError,
+  type Member,
+  type MemberChangeOptions,
+  type MemberErrorCode,
+  type Server,
+} from "../../api/server-api.ts";
 import {
   clusterIdHeader,
   internalError,
@@ -91,10 +97,7 @@ export class MembersHandler {
 
   async #add(request: HttpRequest): Promise<HttpResponse> {
     const urls = await this.#readPeerUrls(request);
-    const adding = this.#authorizer.isEnabled
-      ? this.#server.addConfirmedMember?.(urls, () => this.#confirm(request))
-      : undefined;
-    return this.#json(201, memberJson(await (adding ?? this.#server.addMember(urls))));
+    return this.#json(201, memberJson(await this.#server.addMember(urls, this.#changeOptions(request))));
   }
 
   async #removeOrUpdate(request: HttpRequest, name: string): Promise<HttpResponse> {
@@ -105,10 +108,7 @@ export class MembersHandler {
       if (request.method === "DELETE") {
         await drainBody(request);
         await requireRoot(this.#authorizer, request);
-        const removing = this.#authorizer.isEnabled
-          ? this.#server.removeConfirmedMember?.(id, () => this.#confirm(request))
-          : undefined;
-        await (removing ?? this.#server.removeMember(id));
+        await this.#server.removeMember(id, this.#changeOptions(request));
       } else {
         const urls = await this.#readPeerUrls(request);
         await this.#confirm(request);
@@ -133,6 +133,10 @@ export class MembersHandler {
 
   #confirm(request: HttpRequest): Promise<void> {
     return confirmRoot(this.#authorizer, this.#server, request, false);
+  }
+
+  #changeOptions(request: HttpRequest): MemberChangeOptions {
+    return this.#authorizer.isEnabled ? { confirm: () => this.#confirm(request) } : {};
   }
 
   #json(status: number, json: string): HttpResponse {

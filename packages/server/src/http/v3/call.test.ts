@@ -170,16 +170,15 @@ async function steppedMember(role: string) {
   for (const method of ["commit", "grant"] as const) pauseBefore("write", server.v3, method);
   for (const method of ["renew", "revoke"] as const) pauseBefore("write", server.leases, method);
   // A single member cannot repeat these changes, so they have no effect here. member-methods.test.ts runs them.
-  const changeMembers = async (...args: unknown[]) => {
-    const confirm = args.at(-1);
-    if (typeof confirm === "function") await confirm();
+  const changeMembers = async (_: unknown, options?: { confirm?: () => Promise<void> }) => {
+    await options?.confirm?.();
     await onStep?.("write");
     return server.members()[0];
   };
   Object.assign(server, {
-    addCheckedMember: changeMembers,
+    addMember: changeMembers,
     updateMember: changeMembers,
-    removeConfirmedMember: changeMembers,
+    removeMember: changeMembers,
   });
   Object.assign(server.maintenance, { promoteLearner: changeMembers, transferLeadership: changeMembers });
   const count = server.v3.keys.count.bind(server.v3.keys);

@@ -189,7 +189,7 @@ test.each([true, false])(
       expect(faults).toEqual([[sick.id, "disk stalled"]]);
       await expect(server.removeMember(healthy.id)).rejects.toThrow(reason);
       await expect(server.addMember(["http://127.0.0.1:1"])).rejects.toThrow(reason);
-      await expect(server.addCheckedMember(["http://127.0.0.1:1"], false)).rejects.toThrow(reason);
+      await expect(server.addMember(["http://127.0.0.1:1"], { etcd3Checks: true })).rejects.toThrow(reason);
     }
     if (!isLeader) {
       const leader = servers.find(({ id }) => id === sick.leader)!;

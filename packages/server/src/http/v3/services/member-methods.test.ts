@@ -62,7 +62,7 @@ test("a rejected call has etcd's error, is audited as failed and changes nothing
 
 test("a change that times out is audited with an unknown outcome", async () => {
   const { v3, server, call } = await start();
-  vi.spyOn(server, "removeConfirmedMember").mockRejectedValue(
+  vi.spyOn(server, "removeMember").mockRejectedValue(
     new MemberError("E_TIMEOUT", "etcdserver: request timed out"),
   );
   expect(await call("remove", { ID: 7 })).toMatchObject({

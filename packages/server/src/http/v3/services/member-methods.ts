@@ -55,13 +55,13 @@ export function memberMethods({ server, logger }: V3Deps): Method[] {
   const change = async <T>(
     call: V3Call,
     details: Record<string, unknown>,
-    run: (confirm: ConfirmAccess) => Promise<T> | undefined,
+    run: (confirm: ConfirmAccess) => Promise<T>,
   ): Promise<T> => {
     audit(call.request, { details });
     call.beginWrite();
     setMayFailOver(call.request, false); // a membership change is proposed without its caller
     try {
-      const result = await (run(() => call.confirmAccess()) ?? unsupported());
+      const result = await run(() => call.confirmAccess());
       logChange(call.request, logger, server.etcdIndex);
       return result;
     } catch (error) {
@@ -106,7 +106,7 @@ export function memberMethods({ server, logger }: V3Deps): Method[] {
       async handle(call, { peerUrls, isLearner }) {
         const details = { peerURLs: peerUrls, isLearner };
         const member = await change(call, details, (confirm) =>
-          server.addCheckedMember?.(peerUrls, isLearner, confirm),
+          server.addMember(peerUrls, { isLearner, etcd3Checks: true, confirm }),
         );
         audit(call.request, { details: { id: member.id, ...details } });
         return { ...list(call), member: messageOf(member) };
@@ -152,7 +152,7 @@ export function memberMethods({ server, logger }: V3Deps): Method[] {
       response: MEMBERS_RESPONSE,
       async handle(call, request) {
         const id = nodeIdFromBigInt(request.id);
-        await change(call, { id }, (confirm) => server.removeConfirmedMember?.(id, confirm));
+        await change(call, { id }, (confirm) => server.removeMember(id, { confirm }));
         return list(call, id);
       },
     }),
@@ -166,7 +166,7 @@ export function memberMethods({ server, logger }: V3Deps): Method[] {
         const leader = nodeIdFromBigInt(targetId);
         await change(call, { leader }, () => {
           if (server.leader !== server.id) throw etcdV3Error("not-leader");
-          return server.maintenance?.transferLeadership(leader).catch((error: unknown) => {
+          return (server.maintenance ?? unsupported()).transferLeadership(leader).catch((error: unknown) => {
             const isRejected = error instanceof EtcdError && error.errorCode === ErrorCode.InvalidField;
             throw isRejected ? etcdV3Error("bad-transferee") : error;
           });
