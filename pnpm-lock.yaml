@@ -253,7 +253,7 @@ importers:
         specifier: workspace:*
         version: link:../server
       '@kv/store':
-        specifier: workspace:^
+        specifier: workspace:*
         version: link:../store
 
   packages/raft: {}
@@ -261,7 +261,7 @@ importers:
   packages/rafthttp:
     dependencies:
       '@kv/raft':
-        specifier: workspace:^
+        specifier: workspace:*
         version: link:../raft
       undici:
         specifier: 'catalog:'
@@ -270,16 +270,16 @@ importers:
   packages/replica:
     dependencies:
       '@kv/raft':
-        specifier: workspace:^
+        specifier: workspace:*
         version: link:../raft
       '@kv/rafthttp':
-        specifier: workspace:^
+        specifier: workspace:*
         version: link:../rafthttp
       '@kv/server':
         specifier: workspace:*
         version: link:../server
       '@kv/wal':
-        specifier: workspace:^
+        specifier: workspace:*
         version: link:../wal
       zod:
         specifier: 'catalog:'
@@ -288,10 +288,10 @@ importers:
   packages/server:
     dependencies:
       '@kv/raft':
-        specifier: workspace:^
+        specifier: workspace:*
         version: link:../raft
       '@kv/rafthttp':
-        specifier: workspace:^
+        specifier: workspace:*
         version: link:../rafthttp
       '@kv/store':
         specifier: workspace:*
@@ -321,7 +321,7 @@ importers:
   packages/wal:
     dependencies:
       '@kv/raft':
-        specifier: workspace:^
+        specifier: workspace:*
         version: link:../raft
     optionalDependencies:
       '@node-rs/crc32':

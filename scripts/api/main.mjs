@@ -1,6 +1,6 @@
 // Checks the public API of the built packages. See api/README.md.
 //
-//   main.mjs check            fails if api/current is stale, a released API is broken, or a new export is in no guide
+//   main.mjs check            fails if api/current is stale, a released API is broken, or the manual omits an export
 //   main.mjs update           rewrites api/current
 //   main.mjs release NAME     stores the current API in api/releases/NAME
 
@@ -58,8 +58,13 @@ function* breaks(reports) {
 }
 
 function* unmentioned(reports) {
-  const patterns = ["docs/*/*.md", "packages/*/README.md", "packages/*/guide/*.md"];
-  const guides = globSync(patterns, { cwd: ROOT }).map((file) => readFileSync(join(ROOT, file), "utf8"));
-  for (const [specifier, exported] of findUnmentionedExports(reports, [...releases.values()], guides))
-    yield `${specifier}: no guide mentions the new export ${exported}; document it, or move it to /internal`;
+  const read = (file) => readFileSync(join(ROOT, file), "utf8");
+  const pages = globSync(["docs/*/*.md", "packages/*/README.md", "packages/*/guide/*.md"], {
+    cwd: ROOT,
+    exclude: ["docs/contributing/*", "docs/internals/*"],
+  });
+  const examples = globSync("packages/*/examples/**/*.{mjs,mts}", { cwd: ROOT });
+  const guides = [...pages.map(read), ...examples.map((file) => ["```", read(file), "```"].join("\n"))];
+  for (const [specifier, exported] of findUnmentionedExports(reports, guides))
+    yield `${specifier}: the manual does not show the export ${exported}; document it, or move it to /internal`;
 }

@@ -1,7 +1,8 @@
 // Implements --check-config: the validation of a start, and the warnings that would follow it. It is safe to run
 // while the member is running.
 
-import { systemClock, validateInitialCluster } from "@kv/server";
+import { systemClock } from "@kv/server";
+import { validateInitialCluster } from "@kv/server/internal/member";
 import { HISTORY_SHORTENED, shortRetention } from "@kv/server/internal";
 import type { KvdConfig } from "./config/config.ts";
 import { KvdError } from "./errors.ts";

@@ -114,7 +114,7 @@ export class EtcdError extends Error {
   }
 
   override readonly name = "EtcdError";
-  /** A code from {@link ERROR_TABLE}, or null for APIs that have no codes (members, stats, auth). */
+  /** A code from {@link EtcdErrorCode}, or null for APIs that have no codes (members, stats, auth). */
   readonly errorCode: number | null;
   /** The server's `cause` field, usually a key. Empty if the server sent none. */
   readonly etcdCause: string;

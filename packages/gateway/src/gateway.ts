@@ -6,10 +6,7 @@
 //                 └── RevisionWaiter ◄── Mirror ◄── MirrorWatcher
 
 import {
-  validateRequest,
-  memberId,
   MemberError,
-  RELEASE,
   systemClock,
   waitUntilReady,
   type RequestContext,
@@ -24,8 +21,8 @@ import {
   type Server,
   type TxnService,
 } from "@kv/server";
+import { validateRequest, memberId, RELEASE } from "@kv/server/internal/member";
 import {
-  cleanPath,
   ErrorCode,
   EtcdError,
   Listing,
@@ -34,6 +31,7 @@ import {
   type StoreStats,
   type TxnResult,
 } from "@kv/store";
+import { cleanPath } from "@kv/store/internal";
 import { CALL_TIMEOUT_MS, EtcdClient } from "./etcd/client.ts";
 import { etcdErrorOf } from "./errors.ts";
 import type { GatewayOptions } from "./options.ts";

@@ -20,7 +20,8 @@
 //   .kvd/v2-digests   four-byte digests of up to 100,000 v2 files at the switch, which reveal later v2 writes
 //   .kvd/way-back     the revision at which the first rollback attempt began
 
-import { bytesToText, cleanPath, EtcdError, textToBytes } from "@kv/store";
+import { bytesToText, EtcdError, textToBytes } from "@kv/store";
+import { cleanPath } from "@kv/store/internal";
 import type { KeyRange } from "./etcd/messages.ts";
 
 /** The store's root for client keys. Users and roles are under `/2`. */

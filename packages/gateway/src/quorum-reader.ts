@@ -5,7 +5,8 @@
 // because a client that has seen a higher index would conclude that the server was restored from a backup.
 
 import { setTimeout as delay } from "node:timers/promises";
-import { cleanPath, ErrorCode, EtcdError, Store, StoreEvent, type Listing } from "@kv/store";
+import { ErrorCode, EtcdError, Store, StoreEvent, type Listing } from "@kv/store";
+import { cleanPath } from "@kv/store/internal";
 import type { Request } from "@kv/server";
 import { CALL_TIMEOUT_MS, type EtcdClient } from "./etcd/client.ts";
 import { RpcError } from "./etcd/errors.ts";

@@ -1,7 +1,8 @@
 // Gateway discovery. Each gateway publishes its client URLs in a leased key. Clients get these URLs as the
 // member list, because etcd's own members do not serve v2.
 
-import { memberId, type Member } from "@kv/server";
+import type { Member } from "@kv/server";
+import { memberId } from "@kv/server/internal/member";
 import type { EtcdClient } from "./etcd/client.ts";
 import { ignoreRpcError, RpcError } from "./etcd/errors.ts";
 import type { Change } from "./etcd/messages.ts";

@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { changeConfiguration, findConfStateFault, normalizeConfState } from "./conf-change.ts";
-import { compareNodeIds } from "./codec/index.ts";
+import { compareNodeIds } from "./codec/node-id.ts";
 import { id } from "../test/support/cluster.ts";
 import {
   ConfChangeTransition,

@@ -5,7 +5,7 @@
 // Invalid changes are returned as errors instead of thrown, because they come from the log and every replica
 // must handle them the same way.
 
-import { compareNodeIds } from "./codec/index.ts";
+import { compareNodeIds } from "./codec/node-id.ts";
 import { RaftError } from "./errors.ts";
 import {
   ConfChangeTransition,

@@ -1,7 +1,7 @@
 // Entry size accounting. Message and apply limits count encoded bytes; the limit on uncommitted entries
 // counts payload bytes.
 
-import { entrySize } from "./codec/index.ts";
+import { entrySize } from "./codec/entry.ts";
 import type { Entry } from "./types.ts";
 
 /** The memory overhead of one entry, excluding its data. */

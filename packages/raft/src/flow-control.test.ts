@@ -1,7 +1,7 @@
 // The leader's flow control (scenarios C-10 to C-35 of raft-tests.md).
 
 import { describe, expect, test } from "vitest";
-import { entrySize } from "./codec/index.ts";
+import { entrySize } from "./codec/entry.ts";
 import { MessageType, type Message } from "./message.ts";
 import { ProgressState, type ProgressState as State } from "./progress.ts";
 import type { Status } from "./status.ts";

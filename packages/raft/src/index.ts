@@ -5,7 +5,19 @@
  */
 
 // Records
-export * from "./types.ts";
+export { ConfChangeTransition, ConfChangeType, EMPTY_CONF_STATE, EntryType, NONE, Role } from "./types.ts";
+export type {
+  ConfChange,
+  ConfChangeV2,
+  ConfState,
+  Entry,
+  HardState,
+  NodeId,
+  Snapshot,
+  SnapshotMeta,
+  SnapshotSource,
+  SoftState,
+} from "./types.ts";
 export { isKnownToEtcd2, Message, MessageType } from "./message.ts";
 export { RaftError, type RaftErrorCode } from "./errors.ts";
 
@@ -33,4 +45,4 @@ export {
 export { MemoryStorage } from "./memory-storage.ts";
 
 // Codec
-export { compareNodeIds, parseNodeId } from "./codec/index.ts";
+export { parseNodeId } from "./codec/node-id.ts";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { entrySize } from "./codec/index.ts";
+import { entrySize } from "./codec/entry.ts";
 import { RaftLog } from "./log.ts";
 import { MemoryStorage } from "./memory-storage.ts";
 import { COMPACTED, UNAVAILABLE } from "./storage.ts";

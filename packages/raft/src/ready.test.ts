@@ -1,7 +1,7 @@
 // Ready and advance, in synchronous and asynchronous mode (group I of raft-tests.md).
 
 import { describe, expect, test } from "vitest";
-import { entrySize } from "./codec/index.ts";
+import { entrySize } from "./codec/entry.ts";
 import { MessageType, type Message } from "./message.ts";
 import { APPEND_WORKER, APPLY_WORKER, type AppendRequest, type Ready } from "./ready.ts";
 import {

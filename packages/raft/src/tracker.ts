@@ -2,7 +2,7 @@
 // a decision needs a majority of both voter sets (Ongaro's thesis §4.3).
 
 import { assert } from "./assert.ts";
-import { compareNodeIds } from "./codec/index.ts";
+import { compareNodeIds } from "./codec/node-id.ts";
 import { findConfStateFault, normalizeConfState } from "./conf-change.ts";
 import { Inflights } from "./inflights.ts";
 import { Progress } from "./progress.ts";

@@ -25,7 +25,7 @@ export interface Entry {
   readonly data: Uint8Array | null;
 }
 
-/** The state that must survive a crash, in addition to the entries. See also `EMPTY_HARD_STATE`. */
+/** The state that must survive a crash, in addition to the entries. */
 export interface HardState {
   readonly term: number;
   readonly vote: NodeId;

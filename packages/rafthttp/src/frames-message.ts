@@ -1,7 +1,7 @@
 // The codec of the message stream. Each frame is a big-endian uint64 length and an encoded message.
 
 import type { Message } from "@kv/raft";
-import { messageSize, writeMessage, type Writer } from "@kv/raft/codec";
+import { messageSize, writeMessage, type Writer } from "@kv/raft/internal";
 import { ByteQueue } from "./byte-queue.ts";
 import {
   checkLength,

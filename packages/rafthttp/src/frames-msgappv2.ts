@@ -8,15 +8,8 @@
 // Integers are big-endian.
 
 import { Message, MessageType, type Entry, type NodeId } from "@kv/raft";
-import {
-  Slab,
-  decodeEntry,
-  entrySize,
-  messageSize,
-  writeEntry,
-  writeMessage,
-  type Writer,
-} from "@kv/raft/codec";
+import { decodeEntry } from "@kv/raft/codec";
+import { Slab, entrySize, messageSize, writeEntry, writeMessage, type Writer } from "@kv/raft/internal";
 import { ByteQueue } from "./byte-queue.ts";
 import { TransportError } from "./errors.ts";
 import {

@@ -1,5 +1,6 @@
 import { EntryType, Message, MessageType, type Entry } from "@kv/raft";
-import { parseNodeId, Writer } from "@kv/raft/codec";
+import { parseNodeId } from "@kv/raft/codec";
+import { Writer } from "@kv/raft/internal";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { TransportError } from "./errors.ts";

@@ -2,7 +2,8 @@
 // in batches.
 
 import { Message, MessageType, NONE } from "@kv/raft";
-import { decodeMessage, type Writer } from "@kv/raft/codec";
+import { decodeMessage } from "@kv/raft/codec";
+import type { Writer } from "@kv/raft/internal";
 import { TransportError } from "./errors.ts";
 import type { SendingType } from "./stats.ts";
 

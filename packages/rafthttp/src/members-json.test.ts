@@ -2,14 +2,14 @@ import { parseNodeId } from "@kv/raft/codec";
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { TransportError } from "./errors.ts";
-import { decodeMembersJson, encodeMembersJson } from "./members-json.ts";
+import { decodeMembersJson } from "./members-json.ts";
 
 // Recorded from etcd 2.3.8.
 const RECORDED =
   '[{"id":3231065500987551409,"peerURLs":["http://127.0.0.1:22212"]},{"id":14926168586145543212,' +
   '"peerURLs":["http://127.0.0.1:22202"],"name":"A","clientURLs":["http://127.0.0.1:22200"]}]\n';
 
-test("reads and writes IDs above 2^53 exactly", () => {
+test("reads IDs above 2^53 exactly", () => {
   const members = decodeMembersJson(RECORDED);
 
   expect(members).toEqual([
@@ -21,8 +21,6 @@ test("reads and writes IDs above 2^53 exactly", () => {
       clientUrls: ["http://127.0.0.1:22200"],
     },
   ]);
-  expect(encodeMembersJson(members)).toBe(RECORDED);
-  expect(encodeMembersJson(members.toReversed())).toBe(RECORDED);
 });
 
 test("reads IDs if JSON.parse gives revivers no source text, as on Node 20", () => {
@@ -43,25 +41,19 @@ test("reads IDs if JSON.parse gives revivers no source text, as on Node 20", () 
   }
 });
 
-test("round-trips arbitrary members", () => {
+test("reads arbitrary members", () => {
   const id = fc.bigInt({ min: 1n, max: (1n << 64n) - 1n }).map((value) => parseNodeId(value.toString(16)));
   const urls = fc.array(fc.string());
   const member = fc.record({ id, name: fc.string({ unit: "grapheme" }), peerUrls: urls, clientUrls: urls });
   fc.assert(
     fc.property(fc.uniqueArray(member, { selector: (one) => one.id }), (members) => {
-      const json = encodeMembersJson(members);
+      const items = members.map(({ id: hex, name, peerUrls: peerURLs, clientUrls: clientURLs }) => {
+        const rest = JSON.stringify({ name, peerURLs, clientURLs });
+        return `{"id":${BigInt(`0x${hex}`)},${rest.slice(1)}`;
+      });
 
-      const sorted = members.toSorted((a, b) => (BigInt(`0x${a.id}`) < BigInt(`0x${b.id}`) ? -1 : 1));
-      expect(decodeMembersJson(json)).toEqual(sorted);
+      expect(decodeMembersJson(`[${items.join()}]`)).toEqual(members);
     }),
-  );
-});
-
-test("escapes names as Go does", () => {
-  const member = { id: parseNodeId("1"), name: '<&>"\\\u2028\ud800', peerUrls: [], clientUrls: [] };
-
-  expect(encodeMembersJson([member])).toBe(
-    '[{"id":1,"peerURLs":[],"name":"\\u003c\\u0026\\u003e\\"\\\\\\u2028\ufffd"}]\n',
   );
 });
 

@@ -1,8 +1,8 @@
-// The JSON codec for GET /members on a peer URL. IDs are bare 64-bit numbers there, which exceed the
+// Decodes the JSON of GET /members on a peer URL. IDs are bare 64-bit numbers there, which exceed the
 // precision of a JavaScript number, so they are handled as digit strings.
 
 import type { NodeId } from "@kv/raft";
-import { compareNodeIds, nodeIdFromBigInt, nodeIdToBigInt } from "@kv/raft/codec";
+import { nodeIdFromBigInt } from "@kv/raft/internal";
 import { TransportError } from "./errors.ts";
 
 /** A member as its peers see it. `name` and `clientUrls` are empty until the member has published them. */
@@ -11,12 +11,6 @@ export interface MemberInfo {
   readonly name: string;
   readonly peerUrls: readonly string[];
   readonly clientUrls: readonly string[];
-}
-
-/** Encodes the response to GET /members, sorted by ID and with a trailing newline. */
-export function encodeMembersJson(members: readonly MemberInfo[]): string {
-  const items = members.toSorted((a, b) => compareNodeIds(a.id, b.id)).map(encodeMember);
-  return `[${items.join(",")}]\n`;
 }
 
 /**
@@ -28,27 +22,6 @@ export function decodeMembersJson(json: string): readonly MemberInfo[] {
   const list = parseJson(json);
   if (!Array.isArray(list)) throw new TransportError("E_FRAME", "the member list is not a list");
   return list.map(decodeMember);
-}
-
-function encodeMember(member: MemberInfo): string {
-  let json = `{"id":${nodeIdToBigInt(member.id)},"peerURLs":${quoteList(member.peerUrls)}`;
-  if (member.name !== "") json += `,"name":${quote(member.name)}`;
-  if (member.clientUrls.length > 0) json += `,"clientURLs":${quoteList(member.clientUrls)}`;
-  return `${json}}`;
-}
-
-function quoteList(texts: readonly string[]): string {
-  return `[${texts.map(quote).join(",")}]`;
-}
-
-const HTML_UNSAFE = /[<>&\u2028\u2029]/g;
-
-// Quotes a string as Go's encoder does: HTML characters are escaped and invalid Unicode is replaced.
-function quote(text: string): string {
-  return JSON.stringify(text.toWellFormed()).replace(
-    HTML_UNSAFE,
-    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
-  );
 }
 
 /** Matches only `id` keys: only a key precedes a colon, and quotes inside strings are escaped. */

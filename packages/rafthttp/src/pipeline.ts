@@ -2,7 +2,8 @@
 
 import { Readable } from "node:stream";
 import { isKnownToEtcd2, MessageType, type Message, type NodeId } from "@kv/raft";
-import { encodeMessage, messageSize } from "@kv/raft/codec";
+import { encodeMessage } from "@kv/raft/codec";
+import { messageSize } from "@kv/raft/internal";
 import { CAPABILITY_HEADER, protocolOf, type Capabilities } from "./capabilities.ts";
 import { IdleTimeout } from "./clock.ts";
 import type { TransportContext } from "./context.ts";

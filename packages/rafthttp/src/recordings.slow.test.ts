@@ -9,12 +9,13 @@ import { createHash } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { MessageType, type Entry, type Message } from "@kv/raft";
-import { decodeMessage, encodeMessage, parseNodeId, Writer } from "@kv/raft/codec";
+import { decodeMessage, encodeMessage, parseNodeId } from "@kv/raft/codec";
+import { Writer } from "@kv/raft/internal";
 import { describe, expect, test } from "vitest";
 import { isLinkHeartbeat, type FrameDecoder, type FrameEncoder } from "./frames.ts";
 import { MessageDecoder, MessageEncoder } from "./frames-message.ts";
 import { MsgappV2Decoder, MsgappV2Encoder } from "./frames-msgappv2.ts";
-import { decodeMembersJson, encodeMembersJson } from "./members-json.ts";
+import { decodeMembersJson } from "./members-json.ts";
 import { spoolInMemory } from "../test/support/member.ts";
 import { BodyReader } from "./body-reader.ts";
 import { areCompatible } from "./versions.ts";
@@ -155,13 +156,21 @@ describe.each(FOLDERS)("$folder", ({ folder, posts, frames }) => {
     }
   });
 
-  test("re-encodes GET /members responses to the same bytes", () => {
+  test("decodes the GET /members responses", () => {
     for (const { name, request, response, responseBytes } of exchanges) {
       if (!request.line.startsWith("GET /members") || response === undefined) continue;
-      if (responseBytes.includes("isLearner")) continue; // 3.4 has additional member fields
       const text = responseBytes.toString();
+      const ids = Array.from(text.matchAll(/"id":(\d+)/g), ([, digits]) => BigInt(digits!).toString(16));
+      const recorded = JSON.parse(text) as { name?: string; peerURLs: string[]; clientURLs?: string[] }[];
 
-      expect(encodeMembersJson(decodeMembersJson(text)), name).toBe(text);
+      expect(decodeMembersJson(text), name).toEqual(
+        recorded.map((one, i) => ({
+          id: ids[i],
+          name: one.name ?? "",
+          peerUrls: one.peerURLs,
+          clientUrls: one.clientURLs ?? [],
+        })),
+      );
     }
   });
 

@@ -1,5 +1,6 @@
 import { Message, MessageType } from "@kv/raft";
-import { encodeMessage, messageSize, parseNodeId } from "@kv/raft/codec";
+import { encodeMessage, parseNodeId } from "@kv/raft/codec";
+import { messageSize } from "@kv/raft/internal";
 import { expect, test } from "vitest";
 import { messageSlices } from "./snapshot-body.ts";
 

@@ -3,7 +3,7 @@
 
 import { crc32 } from "node:zlib";
 import type { Message, SnapshotSource } from "@kv/raft";
-import { writeMessage, Writer } from "@kv/raft/codec";
+import { writeMessage, Writer } from "@kv/raft/internal";
 
 /** The size of each write. Byte fields smaller than this are copied into a shared buffer. */
 const SLICE_BYTES = 256 * 1024;

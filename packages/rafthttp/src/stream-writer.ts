@@ -1,7 +1,7 @@
 // The sending end of a stream: the unbounded response body of the peer's stream request. Hot path.
 
 import { MessageType, type Message, type NodeId } from "@kv/raft";
-import { Writer } from "@kv/raft/codec";
+import { Writer } from "@kv/raft/internal";
 import type { TransportContext } from "./context.ts";
 import { TransportError } from "./errors.ts";
 import type { FrameEncoder } from "./frames.ts";

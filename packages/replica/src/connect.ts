@@ -3,16 +3,16 @@
 import { randomInt } from "node:crypto";
 import { NONE, type Message } from "@kv/raft";
 import { systemClock } from "@kv/raft/node";
-import { runReplica, type AnyMachine, type ReplicaDriver, type StoredMembership } from "@kv/raft/replica";
+import { runReplica, type AnyMachine, type ReplicaDriver } from "@kv/raft/replica";
+import type { StoredMembership } from "@kv/raft/internal";
 import {
-  forwardedProposals,
   HttpTransport,
   systemClock as transportClock,
-  WarningLimiter,
   type HttpHandler,
   type PeerStats,
   type RaftReceiver,
 } from "@kv/rafthttp";
+import { forwardedProposals, WarningLimiter } from "@kv/rafthttp/internal";
 import type { OpenedStorage } from "@kv/wal";
 import { BootstrapGuard } from "./bootstrap-guard.ts";
 import type { Identity } from "./identity.ts";

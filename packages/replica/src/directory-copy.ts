@@ -3,7 +3,7 @@
 
 import { ConfChangeType, EntryType, NONE } from "@kv/raft";
 import { decodeConfChange } from "@kv/raft/codec";
-import type { StoredMembership } from "@kv/raft/replica";
+import type { StoredMembership } from "@kv/raft/internal";
 import { isOutvoted } from "@kv/server/internal";
 import type { OpenedStorage } from "@kv/wal";
 import { StartError } from "./errors.ts";

@@ -7,14 +7,10 @@ import * as http from "node:http";
 import * as https from "node:https";
 import { json } from "node:stream/consumers";
 import { NONE, RaftError, type MemoryStorage, type NodeId } from "@kv/raft";
-import { readMembership, type MemberRecord, type ReplicaDriver } from "@kv/raft/replica";
-import {
-  checkServerIdentity,
-  HttpBodyError,
-  type HttpHandler,
-  type HttpRequest,
-  type HttpResponse,
-} from "@kv/rafthttp";
+import type { MemberRecord, ReplicaDriver } from "@kv/raft/replica";
+import { readMembership } from "@kv/raft/internal";
+import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp";
+import { checkServerIdentity } from "@kv/rafthttp/internal";
 import { z } from "zod";
 import { MEMBER, NODE_ID, type Identity } from "./identity.ts";
 import { PEER_URL, type ReplicaTls } from "./options.ts";

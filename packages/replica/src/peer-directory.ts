@@ -1,7 +1,8 @@
 // Keeps the transport's peers in step with the membership, and tracks the URLs at which they may be found.
 
 import { NONE, type NodeId } from "@kv/raft";
-import type { ReplicaMember, StoredMembership } from "@kv/raft/replica";
+import type { ReplicaMember } from "@kv/raft/replica";
+import type { StoredMembership } from "@kv/raft/internal";
 import type { HttpTransport } from "@kv/rafthttp";
 import type { Identity } from "./identity.ts";
 import type { Settings } from "./options.ts";

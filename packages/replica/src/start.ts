@@ -2,10 +2,12 @@
 // connects the parts.
 
 import type { WaitOptions } from "@kv/raft/node";
-import { readMembership, type AnyMachine, type Replica } from "@kv/raft/replica";
+import type { AnyMachine, Replica } from "@kv/raft/replica";
+import { readMembership } from "@kv/raft/internal";
 import type { HttpHandler } from "@kv/rafthttp";
 import { kvEngine } from "@kv/server/internal";
-import { lockDirectory, nodeFileSystem, openStorage, type OpenedStorage } from "@kv/wal";
+import { nodeFileSystem, openStorage, type OpenedStorage } from "@kv/wal";
+import { lockDirectory } from "@kv/wal/internal";
 import { writeBackup } from "./backup.ts";
 import { connect } from "./connect.ts";
 import { checkRunningMembers, isNewlyForced } from "./directory-copy.ts";

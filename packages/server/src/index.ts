@@ -2,15 +2,13 @@
 export { createMemoryServer, createServer, EtcdServer } from "./server.ts";
 export type { ServerDeps } from "./member/server-deps.ts";
 export type { StopReason } from "./member/shutdown.ts";
-export { RELEASE, type Release, type ServerConfig, type ServerOptions } from "./config/config.ts";
+export type { ServerConfig, ServerOptions } from "./config/config.ts";
 export type { FeatureLevel } from "./config/feature-level.ts";
 export type { MemoryServerConfig } from "./start/in-memory.ts";
 export { warningsOnly } from "./runtime/logger.ts";
 export type { LogFields, Logger } from "./runtime/logger.ts";
 export { systemClock, type Clock } from "./runtime/clock.ts";
-export { validateRequest } from "./entries/v2/validate-request.ts";
 export { waitUntilReady } from "./api/wait-ready.ts";
-export { heapLimitBytes, heapUsageRatio } from "./memory/process-limits.ts";
 export type { MemoryAreas } from "./memory/allocation.ts";
 export type { MemoryMetrics } from "./memory/budget.ts";
 export type { DurationHistogram, PeerMetrics, ServerMetrics } from "./stats/metrics.ts";
@@ -18,7 +16,7 @@ export type { PeerLinkStats, SentAppends } from "./stats/metrics.ts";
 export { StartError, type ErrorFields, type StartErrorCode } from "./errors/fatal-errors.ts";
 
 // Diagnostics
-export { Diagnostics, type Check, type CheckPhase } from "./diagnostics/runner.ts";
+export type { Check, CheckPhase } from "./diagnostics/runner.ts";
 export type { MemberState } from "./diagnostics/checks.ts";
 
 // Server API
@@ -44,6 +42,7 @@ export type { LocalState, Outage } from "./api/local-state.ts";
 export type { StreamMetrics } from "./streams/metrics.ts";
 export type { Maintenance, BackupStream, StateComparison, LearnerOptions } from "./api/maintenance-api.ts";
 export { MemberError } from "./api/server-api.ts";
+export { UrlError } from "./cluster/urls.ts";
 export {
   newRequest,
   REQUEST_METHODS,
@@ -54,27 +53,18 @@ export {
 
 // HTTP API
 export { clientHandler, type ClientHandlerDeps } from "./http/client-handler.ts";
-export { probeResponse, type ProbeChecks } from "./http/admin/health.ts";
 export { requestListener, type RequestListener } from "./member/request-listener.ts";
 export { KeyMetrics, type CountedMethod, type KeyMethodMetrics } from "./http/v2/keys/key-metrics.ts";
 export type { Console, ConsoleFiles } from "./http/ui/console.ts";
 export type { AdminHooks } from "./http/admin/admin-hooks.ts";
 export { withBrowserChecks, type BrowserChecks } from "./http/middleware/origin-checks.ts";
-export { withAuditLog, type AuditLogOptions } from "./http/call/audit-log.ts";
 export { withCors } from "./http/middleware/cors.ts";
-export type { Bcrypt } from "./auth/login/passwords.ts";
-export { setRootPassword } from "./auth/management/root-password.ts";
 export { listenKv as kvEngine } from "./http/engine/kv/kv.ts";
 export { listenNode as nodeEngine } from "./http/engine/node/node.ts";
 export { ConnectionLimit } from "./http/engine/connection-limit.ts";
 export type { Engine, Listener, ListenOptions } from "./http/engine/engine.ts";
 
 export type { FollowerStatus, MemberStatus } from "./api/status-api.ts";
-
-// URL parsing and member IDs, compatible with etcd
-export { memberId } from "./cluster/member.ts";
-export { validateInitialCluster } from "./start/new-cluster.ts";
-export { parseInitialCluster, parseUrls, UrlError } from "./cluster/urls.ts";
 
 // File system
 export { nodeFileSystem, type FileSystem } from "@kv/wal";

@@ -53,7 +53,7 @@ export interface Watcher {
   onEvent?: ((event: StoreEvent) => void) | null;
   /**
    * Reports whether the consumer can pass events on (true) or is blocked by backpressure (false). The first call
-   * replaces `WATCHER_QUEUE_LIMIT` with limits in bytes: the queue may grow by 16 MiB while the consumer is blocked,
+   * replaces the limit of 100 events with limits in bytes: the queue may grow by 16 MiB while the consumer is blocked,
    * and may hold 64 MiB in total. A consumer that keeps up therefore survives bursts.
    */
   setDraining?(isDraining: boolean): void;

@@ -4,7 +4,7 @@
 //   member/snap/%016x-%016x.snap     the snapshot, if any
 //   member/wal/0-0.wal               crc, metadata, snapshot {0,0}, entries, state, snapshot record
 
-import { nodeIdFromHalves } from "@kv/raft/codec";
+import { nodeIdFromHalves } from "@kv/raft/internal";
 import type { NodeId, Snapshot } from "@kv/raft";
 import type { DataDirPaths } from "./data-dir.ts";
 import { Encoder } from "./encoder.ts";

@@ -4,7 +4,7 @@
 //   record length (8 bytes, little-endian) | record: type, crc, data
 
 import { EntryType } from "@kv/raft";
-import { delimitedSize, uint64Size, writeEntry, writeHardState, Writer } from "@kv/raft/codec";
+import { delimitedSize, uint64Size, writeEntry, writeHardState, Writer } from "@kv/raft/internal";
 import type { Entry, HardState } from "@kv/raft";
 import { encodeCleanMarker } from "./clean-shutdown.ts";
 import { crc32c } from "./crc32c.ts";

@@ -5,7 +5,7 @@
  */
 
 // Storage for a raft node
-export { createStorage, openStorage, reopenStorage } from "./storage/open-storage.ts";
+export { openStorage, reopenStorage } from "./storage/open-storage.ts";
 export type { OpenedStorage, StorageOptions, StoragePaths } from "./storage/open-storage.ts";
 export { forceNewCluster } from "./storage/force-new-cluster.ts";
 export type { StateSource, StoredSnapshot } from "./snap/state-reader.ts";
@@ -14,7 +14,6 @@ export type { DiskParts, Retention } from "./storage/disk-storage.ts";
 
 // The WAL
 export { Wal } from "./wal.ts";
-export { SEGMENT_SIZE_BYTES } from "./options.ts";
 export type { SaveOptions, WalLogger, WalOptions } from "./options.ts";
 export { readLog } from "./log-reader.ts";
 export type { LogContent } from "./replay.ts";
@@ -27,15 +26,14 @@ export { truncateLog } from "./truncate.ts";
 export type { TruncateResult } from "./truncate.ts";
 
 // The data directory
-export { detectDataDir, migrateDataDir, pathsOf, checkWalPresent } from "./data-dir.ts";
-export type { DataDirKind, DataDirPaths } from "./data-dir.ts";
-export { lockDirectory } from "./lock.ts";
+export { pathsOf, checkWalPresent } from "./data-dir.ts";
+export type { DataDirPaths } from "./data-dir.ts";
 export type { DirectoryLock } from "./lock.ts";
 
 // Backups
 export { backUp } from "./backup.ts";
 export type { BackupOptions, BackupPaths, BackupSummary } from "./backup.ts";
-export { checkDataDirEmpty, seedDataDir } from "./seed.ts";
+export { seedDataDir } from "./seed.ts";
 export type { Seed, SeedTarget } from "./seed.ts";
 
 // File system and errors

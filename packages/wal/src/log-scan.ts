@@ -3,7 +3,7 @@
 
 import * as path from "node:path";
 import type { Entry, HardState } from "@kv/raft";
-import { EMPTY_HARD_STATE } from "@kv/raft";
+import { EMPTY_HARD_STATE } from "@kv/raft/internal";
 import type { Decoder } from "./decoder.ts";
 import { frameLengthAt, isZero, recordHeadAt } from "./decoder.ts";
 import { LENGTH_FIELD_BYTES } from "./encoder.ts";

@@ -1,7 +1,8 @@
 // The WAL record types and their payloads. See encoder.ts and decoder.ts for framing. The CRC covers
 // only a record's data, so each payload's shape is validated to catch a bit flip in the record type.
 
-import { decodeHardState, readEntry, Reader, Writer } from "@kv/raft/codec";
+import { decodeHardState } from "@kv/raft/codec";
+import { readEntry, Reader, Writer } from "@kv/raft/internal";
 import { EntryType, NONE } from "@kv/raft";
 import type { Entry, HardState, NodeId } from "@kv/raft";
 

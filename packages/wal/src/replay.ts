@@ -2,7 +2,8 @@
 // repeats an index replaces the earlier entry and all entries after it. The writer's invariants are verified
 // again here.
 
-import { EMPTY_HARD_STATE, EntryType } from "@kv/raft";
+import { EntryType } from "@kv/raft";
+import { EMPTY_HARD_STATE } from "@kv/raft/internal";
 import type { Entry, HardState } from "@kv/raft";
 import type { Decoder } from "./decoder.ts";
 import { reasonOf, WalError } from "./errors.ts";

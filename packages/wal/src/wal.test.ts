@@ -1,4 +1,4 @@
-import { EMPTY_HARD_STATE } from "@kv/raft";
+import { EMPTY_HARD_STATE } from "@kv/raft/internal";
 import { describe, expect, test, vi } from "vitest";
 import { Decoder } from "./decoder.ts";
 import {

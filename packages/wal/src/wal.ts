@@ -7,7 +7,7 @@
 
 import { join, resolve } from "node:path";
 import type { Entry, HardState } from "@kv/raft";
-import { EMPTY_HARD_STATE } from "@kv/raft";
+import { EMPTY_HARD_STATE } from "@kv/raft/internal";
 import { assert } from "./assert.ts";
 import { Encoder } from "./encoder.ts";
 import { WalError } from "./errors.ts";

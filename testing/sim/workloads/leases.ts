@@ -1,7 +1,8 @@
 // Leases. It checks, in true time, that no lease expires before its TTL has passed since an acknowledged grant or
 // renewal was sent, and that none lasts more than 1.5 s longer under a steady leader.
 
-import { LEASE_LIMITS, type Lease, type StoreEvent } from "@kv/store";
+import type { Lease, StoreEvent } from "@kv/store";
+import { LEASE_LIMITS } from "@kv/store/internal";
 import { SYNC_INTERVAL_MS } from "../../../packages/server/src/config/config.ts";
 import { KvErrorCode } from "../../../packages/server/src/errors/kv-error.ts";
 import type { RequestContext } from "../../../packages/server/src/api/server-api.ts";

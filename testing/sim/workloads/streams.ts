@@ -1,7 +1,7 @@
 // Watch streams (/kv/watch). It checks that a stream delivers each event group once, whole and in order, or reports a
 // gap, also if it resumes on another member, and that an initial state matches the events before it.
 
-import { HISTORY_CAPACITY } from "@kv/store";
+import { HISTORY_CAPACITY } from "@kv/store/internal";
 import { ListingSlots } from "../../../packages/server/src/streams/listing-slots.ts";
 import { StreamMetrics } from "../../../packages/server/src/streams/metrics.ts";
 import { StreamHub } from "../../../packages/server/src/streams/stream-hub.ts";

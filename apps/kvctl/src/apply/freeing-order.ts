@@ -1,7 +1,7 @@
 // Orders a run's changes for a full quota or memory budget, which admit only writes that add no bytes.
 
 import type { Node } from "@kv/client";
-import { DIRECTORY_BYTES, FILE_BYTES, stringBytes } from "@kv/store";
+import { DIRECTORY_BYTES, FILE_BYTES, stringBytes } from "@kv/store/internal";
 import { parentOf, parentsOf } from "../tree/key-path.ts";
 import { isDirectory } from "./plan.ts";
 import type { Change } from "./plan.ts";

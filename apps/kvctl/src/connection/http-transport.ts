@@ -4,7 +4,7 @@
 import type { Agent } from "node:http";
 import type { Socket } from "node:net";
 import type { SecureContextOptions } from "node:tls";
-import { checkServerIdentity, normalizePem } from "@kv/client";
+import { checkServerIdentity, normalizePem } from "@kv/client/internal";
 import type { TlsOptions, Transport, TransportRequest, TransportResponse } from "@kv/client";
 import type { ProxySettings } from "../flags/global-flags.ts";
 import { proxyFor } from "./http-proxy.ts";

@@ -3,7 +3,8 @@
 
 import { constants } from "node:buffer";
 import { Readable } from "node:stream";
-import { Client, ClientError, EtcdError, parseEndpoint } from "@kv/client";
+import { Client, ClientError, EtcdError } from "@kv/client";
+import { parseEndpoint } from "@kv/client/internal";
 import type { Transport } from "@kv/client";
 import { usableFromHere } from "./usable-urls.ts";
 import type { Credentials } from "./credentials.ts";

@@ -4,7 +4,7 @@
 
 import { createHash } from "node:crypto";
 import type { Store, WalkedNode } from "@kv/store";
-import { formatTimestamp } from "@kv/store";
+import { formatTimestamp } from "@kv/store/internal";
 import { pluralize } from "../io/pluralize.ts";
 import { readMember } from "./read-member.ts";
 import type { MemberPaths } from "./locate.ts";

@@ -1,6 +1,7 @@
 import { chownSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { lockDirectory, nodeFileSystem } from "@kv/wal";
+import { nodeFileSystem } from "@kv/wal";
+import { lockDirectory } from "@kv/wal/internal";
 import { expect, test } from "vitest";
 import { kvctl, request, temporaryDirectory, traceOf, writeMember } from "../../test/support/data.ts";
 

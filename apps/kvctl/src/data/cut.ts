@@ -1,7 +1,8 @@
 // `data cut` truncates a corrupt WAL. A member must never forget entries that it acknowledged to its peers,
 // so this is allowed only if no other members remain.
 
-import { truncateLog, lockDirectory, nodeFileSystem, readAfterCorruption, WalError } from "@kv/wal";
+import { truncateLog, nodeFileSystem, readAfterCorruption, WalError } from "@kv/wal";
+import { lockDirectory } from "@kv/wal/internal";
 import type { TruncateResult, FramePosition } from "@kv/wal";
 import { argumentError, KvctlError } from "../errors/kvctl-error.ts";
 import type { Call } from "../cli/command.ts";

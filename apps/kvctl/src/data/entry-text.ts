@@ -1,6 +1,7 @@
 // Formats one-line summaries of WAL entries. Values are never shown.
 
-import { summarize, summarizeRequest, type RequestSummary, type TxnSummary } from "@kv/server/stored";
+import { summarize } from "@kv/server/stored";
+import { summarizeRequest, type RequestSummary, type TxnSummary } from "@kv/server/internal/stored";
 import type { Entry } from "@kv/raft";
 import type { FramePosition } from "@kv/wal";
 import { onOneLine } from "../io/escape.ts";

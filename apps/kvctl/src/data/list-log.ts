@@ -1,6 +1,7 @@
 // `data inspect --log` lists each WAL entry with its position and a summary, without values.
 
-import { summarize, summarizeRequest, type TxnSummary } from "@kv/server/stored";
+import { summarize } from "@kv/server/stored";
+import { summarizeRequest, type TxnSummary } from "@kv/server/internal/stored";
 import type { Entry } from "@kv/raft";
 import { nodeFileSystem, readAfterCorruption, scanLog } from "@kv/wal";
 import type { FramePosition, SnapshotPosition } from "@kv/wal";

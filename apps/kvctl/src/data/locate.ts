@@ -2,8 +2,8 @@
 
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
-import { detectDataDir, nodeFileSystem, pathsOf, WalError } from "@kv/wal";
-import { isWalFile } from "@kv/wal/internal";
+import { nodeFileSystem, pathsOf, WalError } from "@kv/wal";
+import { detectDataDir, isWalFile } from "@kv/wal/internal";
 import { systemReason } from "../io/text-file.ts";
 import { DataError } from "./data-error.ts";
 

@@ -3,7 +3,7 @@
 
 import { ClientError, EtcdError } from "@kv/client";
 import type { Client } from "@kv/client";
-import type { V3Snapshot } from "@kv/gateway/migration";
+import type { V3Snapshot } from "@kv/gateway/internal";
 
 /** The role that exists without being created. */
 export const BUILT_IN_ROLE = "root";

@@ -1,8 +1,8 @@
 // Guards against a missing or wrong --prefix. Without it, a command would mistake the control keys of
 // gateways with a prefix for client keys, and migrate to a keyspace that no gateway serves.
 
-import { prefixOfControlKey } from "@kv/gateway/migration";
-import type { Difference, MigrationNode, V3Snapshot } from "@kv/gateway/migration";
+import { prefixOfControlKey } from "@kv/gateway/internal";
+import type { Difference, MigrationNode, V3Snapshot } from "@kv/gateway/internal";
 import type { Call } from "../cli/command.ts";
 import { failure } from "../errors/kvctl-error.ts";
 import { keyOf } from "./connections.ts";

@@ -3,7 +3,7 @@
 
 import { EtcdError } from "@kv/client";
 import type { Client } from "@kv/client";
-import type { V3Snapshot } from "@kv/gateway/migration";
+import type { V3Snapshot } from "@kv/gateway/internal";
 import type { Call } from "../cli/command.ts";
 import { INDEX_KEY } from "./index-key.ts";
 import { failure } from "../errors/kvctl-error.ts";

@@ -1,5 +1,5 @@
 import type { Client } from "@kv/client";
-import type { MigrationNode } from "@kv/gateway/migration";
+import type { MigrationNode } from "@kv/gateway/internal";
 import { expect, test } from "vitest";
 import { removeNodes } from "./connections.ts";
 

@@ -1,7 +1,7 @@
 // Opens etcd's v2 and v3 APIs for a migration command, and provides helpers that those commands share.
 
-import { GatewayError, V3Keys } from "@kv/gateway/migration";
-import type { Difference, MigrationNode, NodeMap } from "@kv/gateway/migration";
+import { GatewayError, V3Keys } from "@kv/gateway/internal";
+import type { Difference, MigrationNode, NodeMap } from "@kv/gateway/internal";
 import { EtcdErrorCode } from "@kv/client";
 import type { Client } from "@kv/client";
 import { isCode } from "@kv/client/internal";

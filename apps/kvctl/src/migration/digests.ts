@@ -4,7 +4,7 @@
 //   byte 0: 1 if hidden keys are included, else 0;  then the digests in ascending order
 
 import { createHash } from "node:crypto";
-import type { MigrationNode, NodeMap } from "@kv/gateway/migration";
+import type { MigrationNode, NodeMap } from "@kv/gateway/internal";
 import { isListed } from "./v2-tree.ts";
 
 const DIGEST_BYTES = 4;

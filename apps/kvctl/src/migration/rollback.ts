@@ -1,7 +1,7 @@
 // Tracks the keys that `to-v3` writes before the switch, so that they can be removed if it fails. Otherwise
 // the next attempt would treat a key since deleted from v2 as a v3 client's key, and resurrect it.
 
-import type { V3Keys, V3Node, V3Snapshot, WriteOptions } from "@kv/gateway/migration";
+import type { V3Keys, V3Node, V3Snapshot, WriteOptions } from "@kv/gateway/internal";
 import { servesMigrated } from "./safety-checks.ts";
 
 export class CopyRollback {

@@ -1,7 +1,7 @@
 // Checks that stop a migration from losing data. Most guard against a second run, when one side is stale or
 // cleared and clients have moved to the other.
 
-import type { Difference, MigrationNode, NodeMap, V3Snapshot } from "@kv/gateway/migration";
+import type { Difference, MigrationNode, NodeMap, V3Snapshot } from "@kv/gateway/internal";
 import { isMissingIn } from "./digests.ts";
 import { INDEX_KEY } from "./index-key.ts";
 import { failure } from "../errors/kvctl-error.ts";

@@ -1,4 +1,4 @@
-import { differenceOf } from "@kv/gateway/migration";
+import { differenceOf } from "@kv/gateway/internal";
 import { afterEach, expect, test, vi } from "vitest";
 import { entryOf, checkHoldDuration, withExpirationsOf, withRewritten } from "./to-v2.ts";
 

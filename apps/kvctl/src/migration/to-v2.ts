@@ -4,8 +4,8 @@
 import { EtcdErrorCode } from "@kv/client";
 import type { Client } from "@kv/client";
 import { isCode } from "@kv/client/internal";
-import { differenceOf } from "@kv/gateway/migration";
-import type { Difference, MigrationNode, NodeMap, V3Node, V3Snapshot } from "@kv/gateway/migration";
+import { differenceOf } from "@kv/gateway/internal";
+import type { Difference, MigrationNode, NodeMap, V3Node, V3Snapshot } from "@kv/gateway/internal";
 import type { Call } from "../cli/command.ts";
 import type { Printer } from "../io/print.ts";
 import { Progress } from "../io/progress.ts";

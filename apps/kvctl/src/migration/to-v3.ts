@@ -3,8 +3,8 @@
 // the result.
 
 import type { Client } from "@kv/client";
-import { differenceOf } from "@kv/gateway/migration";
-import type { Difference, MigrationNode, NodeMap, V3Snapshot } from "@kv/gateway/migration";
+import { differenceOf } from "@kv/gateway/internal";
+import type { Difference, MigrationNode, NodeMap, V3Snapshot } from "@kv/gateway/internal";
 import type { Call } from "../cli/command.ts";
 import type { Printer } from "../io/print.ts";
 import { Progress } from "../io/progress.ts";

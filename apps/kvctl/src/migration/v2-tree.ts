@@ -3,7 +3,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { ClientError, EtcdError } from "@kv/client";
 import type { Client, Node } from "@kv/client";
-import type { MigrationNode } from "@kv/gateway/migration";
+import type { MigrationNode } from "@kv/gateway/internal";
 import type { MemberPaths } from "../data/locate.ts";
 import { readMember } from "../data/read-member.ts";
 import type { MemberData } from "../data/read-member.ts";

@@ -1,7 +1,8 @@
 // Builds the process configuration from flags. The checks run in etcd's order, so that a command line with
 // two errors reports the same one as etcd.
 
-import { UrlError, parseInitialCluster } from "@kv/server";
+import { UrlError } from "@kv/server";
+import { parseInitialCluster } from "@kv/server/internal/member";
 import { ADVISED_LEVEL, FEATURE_LEVELS } from "@kv/server/internal";
 import type { Logger, ServerConfig } from "@kv/server";
 import { KvdError, verifyError } from "../errors.ts";

@@ -2,7 +2,8 @@
 // last colon.
 
 import { isIP } from "node:net";
-import { parseUrls, UrlError } from "@kv/server";
+import { UrlError } from "@kv/server";
+import { parseUrls } from "@kv/server/internal/member";
 import { z } from "zod";
 
 export const text = z.string();

@@ -1,7 +1,7 @@
 // The usage, flag list and version that kvd prints to stdout. The flag list is generated from the flag table.
 
 import process from "node:process";
-import { RELEASE } from "@kv/server";
+import { RELEASE } from "@kv/server/internal/member";
 import { ADVISED_LEVEL } from "@kv/server/internal";
 import { V3_VERSION } from "@kv/server/internal/grpc";
 import { DOCUMENTED_FLAGS, IGNORED_FLAGS } from "./flags.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Diagnostics } from "@kv/server";
+import { Diagnostics } from "@kv/server/internal/member";
 import { coded, recordingLogger } from "../../test/support/recording-logger.ts";
 import { processChecks } from "./process-checks.ts";
 

@@ -1,6 +1,7 @@
 // Diagnostic checks of the process itself: event-loop stalls and heap usage.
 
-import { heapUsageRatio, type Check, type MemberState } from "@kv/server";
+import type { Check, MemberState } from "@kv/server";
+import { heapUsageRatio } from "@kv/server/internal/memory";
 
 const STALL_MS = 500;
 const HEAP_FULL_RATIO = 0.85;

@@ -1,8 +1,8 @@
 // An HTTP client for a discovery service. It uses the v2 keys API under the token's path, which may be any
 // path, and orders query parameters as etcd does.
 
-import { connectionError } from "@kv/client";
-import { checkServerIdentity, systemHosts } from "@kv/rafthttp";
+import { connectionError } from "@kv/client/internal";
+import { checkServerIdentity, systemHosts } from "@kv/rafthttp/internal";
 import { Agent, interceptors, ProxyAgent, request } from "undici";
 import type { Dispatcher } from "undici";
 import { z } from "zod";

@@ -3,7 +3,8 @@
 //
 //   status (size, list) ─► register ─► see self ─► status ─► wait ─► name=url,…
 
-import { parseInitialCluster, UrlError } from "@kv/server";
+import { UrlError } from "@kv/server";
+import { parseInitialCluster } from "@kv/server/internal/member";
 import { discoveryError, DiscoveryService } from "./client.ts";
 import type { DiscoveryResult, DiscoveryNode } from "./client.ts";
 import { KvdError } from "../errors.ts";

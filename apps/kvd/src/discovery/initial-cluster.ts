@@ -4,7 +4,7 @@
 import { Resolver } from "node:dns/promises";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
-import { memberId, parseInitialCluster } from "@kv/server";
+import { memberId, parseInitialCluster } from "@kv/server/internal/member";
 import type { ServerConfig } from "@kv/server";
 import type { KvdConfig } from "../config/config.ts";
 import { hasWal } from "../member/data-dir.ts";

@@ -3,7 +3,7 @@
 
 import { setImmediate as nextIteration } from "node:timers/promises";
 import { Gateway } from "@kv/gateway";
-import { systemHosts } from "@kv/rafthttp";
+import { systemHosts } from "@kv/rafthttp/internal";
 import { clientHandler, KeyMetrics, systemClock } from "@kv/server";
 import type { StopReason } from "@kv/server";
 import { Certificates } from "../tls/reloader.ts";

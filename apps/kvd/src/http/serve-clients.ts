@@ -1,9 +1,11 @@
 // Opens the client listeners of a member, proxy or gateway, with the middleware that all three share.
 
-import { WarningLimiter } from "@kv/rafthttp";
+import { WarningLimiter } from "@kv/rafthttp/internal";
 import type { HttpHandler } from "@kv/rafthttp/http";
-import { systemClock, withAuditLog, withBrowserChecks, withCors } from "@kv/server";
-import type { AuditLogOptions, ConnectionLimit } from "@kv/server";
+import { systemClock, withBrowserChecks, withCors } from "@kv/server";
+import { withAuditLog } from "@kv/server/internal/member";
+import type { ConnectionLimit } from "@kv/server";
+import type { AuditLogOptions } from "@kv/server/internal/member";
 import { GrpcCode, grpcFailure, grpcTransport, isGrpcCall, type GrpcMetrics } from "@kv/server/internal/grpc";
 import type { KvdConfig } from "../config/config.ts";
 import type { Logger } from "../log/logger.ts";

@@ -1,7 +1,7 @@
 // The responses of the client port before the member exists.
 
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { probeResponse, type ProbeChecks } from "@kv/server";
+import { probeResponse, type ProbeChecks } from "@kv/server/internal/member";
 import { healthResponse, isGrpcCall, isV3Request, NO_LEADER, v3Unavailable } from "@kv/server/internal/grpc";
 import type { KvdConfig } from "../config/config.ts";
 

@@ -1,7 +1,8 @@
 // Implements --root-password-file, which resets the root password without stopping the cluster.
 
 import { setTimeout as delay } from "node:timers/promises";
-import { setRootPassword, type EtcdServer } from "@kv/server";
+import type { EtcdServer } from "@kv/server";
+import { setRootPassword } from "@kv/server/internal/member";
 import type { Logger } from "../log/logger.ts";
 import { reasonOf } from "../log/format-error.ts";
 

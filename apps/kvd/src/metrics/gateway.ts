@@ -2,7 +2,7 @@
 // connection.
 
 import type { Gateway } from "@kv/gateway";
-import { heapLimitBytes } from "@kv/server";
+import { heapLimitBytes } from "@kv/server/internal/memory";
 import type { KeyMetrics } from "@kv/server";
 import { addKeyMetrics, byAction, writesOf } from "./keys.ts";
 import { addAuditDrops, addCertificateExpiry } from "./gauges.ts";

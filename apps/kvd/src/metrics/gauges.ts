@@ -3,7 +3,7 @@
 
 import process from "node:process";
 import { getHeapStatistics } from "node:v8";
-import { heapLimitBytes } from "@kv/server";
+import { heapLimitBytes } from "@kv/server/internal/memory";
 import type { ConnectionLimit, EtcdServer, PeerMetrics, ServerMetrics } from "@kv/server";
 import { MAX_FEATURE_LEVEL } from "@kv/server/internal";
 import { clientVersionsOf } from "@kv/server/internal/grpc";

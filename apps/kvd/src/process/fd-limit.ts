@@ -3,7 +3,8 @@
 
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { getHeapStatistics } from "node:v8";
-import { systemClock, WarningLimiter } from "@kv/rafthttp";
+import { systemClock } from "@kv/rafthttp";
+import { WarningLimiter } from "@kv/rafthttp/internal";
 import { ConnectionLimit } from "@kv/server";
 import type { ErrorFields, ServerMetrics } from "@kv/server";
 import { connectionHeapBytes, connectionLimitBytes, processLimits } from "@kv/server/internal/memory";

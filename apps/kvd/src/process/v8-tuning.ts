@@ -4,8 +4,7 @@
 import { executionAsyncResource } from "node:async_hooks";
 import process from "node:process";
 import { setFlagsFromString } from "node:v8";
-import { heapLimitBytes } from "@kv/server";
-import { semiSpacesLimitBytes } from "@kv/server/internal/memory";
+import { heapLimitBytes, semiSpacesLimitBytes } from "@kv/server/internal/memory";
 import { limitOldGeneration } from "./old-generation.ts";
 import { limitYoungGeneration } from "./young-generation.ts";
 

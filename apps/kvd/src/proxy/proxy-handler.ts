@@ -3,8 +3,8 @@
 import { buffer } from "node:stream/consumers";
 import { HttpBodyError } from "@kv/rafthttp/http";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { probeResponse } from "@kv/server";
-import type { ProbeChecks } from "@kv/server";
+import { probeResponse } from "@kv/server/internal/member";
+import type { ProbeChecks } from "@kv/server/internal/member";
 import type { Logger } from "../log/logger.ts";
 import type { ProxyEndpoints } from "./endpoints.ts";
 import { isReadOnlyTxn, isTxn } from "./read-only-txn.ts";

@@ -1,8 +1,8 @@
 // Starts a proxy: finds the cluster, fetches its members and opens the client listeners. A proxy runs no raft
 // and has no peer listener.
 
-import { fetchMembers } from "@kv/rafthttp";
-import type { FetchOptions } from "@kv/rafthttp";
+import { fetchMembers } from "@kv/rafthttp/internal";
+import type { FetchOptions } from "@kv/rafthttp/internal";
 import { systemClock } from "@kv/server";
 import { Certificates } from "../tls/reloader.ts";
 import { checkInitialCluster } from "../config/config.ts";

@@ -2,8 +2,9 @@
 
 import { randomUUID } from "node:crypto";
 import { Readable } from "node:stream";
-import { connectionError } from "@kv/client";
-import { peerConnector, systemClock } from "@kv/rafthttp";
+import { connectionError } from "@kv/client/internal";
+import { systemClock } from "@kv/rafthttp";
+import { peerConnector } from "@kv/rafthttp/internal";
 import type { PeerTlsSource } from "@kv/rafthttp";
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import type { ErrorFields } from "@kv/server";

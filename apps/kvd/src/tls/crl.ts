@@ -5,7 +5,7 @@
 // library would block the event loop while it decodes a long list.
 
 import { readFile } from "node:fs/promises";
-import { normalizePem } from "@kv/client";
+import { normalizePem } from "@kv/client/internal";
 import { KvdError } from "../errors.ts";
 import { isSystemError, systemErrorReason } from "../log/system-error.ts";
 

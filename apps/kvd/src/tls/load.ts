@@ -5,7 +5,7 @@ import type { KeyObject } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { createSecureContext } from "node:tls";
 import type { TlsOptions } from "node:tls";
-import { normalizePem } from "@kv/client";
+import { normalizePem } from "@kv/client/internal";
 import type { PeerTls } from "@kv/rafthttp";
 import type { ErrorFields } from "@kv/server";
 import type { AutoTls, TlsFiles } from "../config/types.ts";

@@ -5,7 +5,7 @@
 // certificate managers publish a renewal.
 
 import type { TlsOptions } from "node:tls";
-import { checkServerIdentity } from "@kv/rafthttp";
+import { checkServerIdentity } from "@kv/rafthttp/internal";
 import type { PeerTls } from "@kv/rafthttp";
 import type { Clock, ListenOptions } from "@kv/server";
 import type { TlsFiles } from "../config/types.ts";

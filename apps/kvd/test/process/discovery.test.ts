@@ -7,7 +7,7 @@ import { get as httpGet, type IncomingMessage } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { memberId } from "@kv/server";
+import { memberId } from "@kv/server/internal/member";
 import { NameServer } from "../support/name-server.ts";
 import { freePorts, nextHost } from "../../../../testing/harness/addresses.ts";
 import { makeCa, makeCertificate } from "../../../../testing/harness/certificates.ts";

@@ -1,7 +1,8 @@
 // The client does not import server code, so it has its own error table. The two must match.
 
-import { ERROR_TABLE } from "@kv/client";
-import { ErrorCode, messageOf, statusOf } from "@kv/store";
+import { ERROR_TABLE } from "@kv/client/internal";
+import { ErrorCode, statusOf } from "@kv/store";
+import { messageOf } from "@kv/store/internal";
 import { expect, test } from "vitest";
 
 test("the client and the store agree on error codes, statuses and messages", () => {

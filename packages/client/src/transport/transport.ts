@@ -45,7 +45,7 @@ export interface Transport {
   /**
    * Sends a request and resolves when the response headers arrive.
    *
-   * @throws the HTTP library's error, which the client classifies with {@link connectionError}
+   * @throws the HTTP library's error, which the client converts to a `ClientError`
    */
   send(request: TransportRequest): Promise<TransportResponse>;
   /** Closes all connections. Must be idempotent. */

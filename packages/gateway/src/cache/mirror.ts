@@ -2,7 +2,7 @@
 // the closest equivalent if a v3 client wrote it. Listings, errors, events and watches therefore come from
 // the regular store.
 
-import { heapLimitBytes } from "@kv/server";
+import { heapLimitBytes } from "@kv/server/internal/memory";
 import {
   bytesToText,
   EtcdError,

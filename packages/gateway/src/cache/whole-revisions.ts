@@ -1,6 +1,6 @@
 // Regroups the fragments of a watch, because the mirror applies a revision atomically.
 
-import { heapLimitBytes } from "@kv/server";
+import { heapLimitBytes } from "@kv/server/internal/memory";
 import type { WatchEvent, WatchResponse } from "../etcd/messages.ts";
 
 /**

@@ -2,7 +2,8 @@
 // the compares verify that etcd is still in that state. A failure is confirmed in the same way, without changes.
 
 import { KvError, KvErrorCode } from "@kv/server/internal/txn";
-import { EtcdError, findOverlap, textToBytes } from "@kv/store";
+import { EtcdError, textToBytes } from "@kv/store";
+import { findOverlap } from "@kv/store/internal";
 import type { Store, Transaction, TxnFailure, TxnResult, TxnWrite } from "@kv/store";
 import { directoryMarker, parentOf } from "../cache/revision-snapshot.ts";
 import type { Change, Compare, TxnRequest } from "../etcd/messages.ts";

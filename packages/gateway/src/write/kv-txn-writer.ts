@@ -2,7 +2,8 @@
 // again after a conflict.
 
 import { checkTxnLimits, KvError, KvErrorCode } from "@kv/server/internal/txn";
-import { cleanPath, ErrorCode, EtcdError, findOverlap, type TxnResult } from "@kv/store";
+import { ErrorCode, EtcdError, type TxnResult } from "@kv/store";
+import { cleanPath, findOverlap } from "@kv/store/internal";
 import { raftError } from "../cache/revision-waiter.ts";
 import { limitErrorOf } from "../errors.ts";
 import { CALL_TIMEOUT_MS } from "../etcd/client.ts";

@@ -2,7 +2,8 @@
 // planned on. A rejection also becomes a transaction, without changes, because the mirror may be stale. Hot
 // path.
 
-import { cleanPath, ErrorCode, EtcdError, textToBytes, type NodeView, type OverdueNode } from "@kv/store";
+import { ErrorCode, EtcdError, textToBytes, type NodeView, type OverdueNode } from "@kv/store";
+import { cleanPath } from "@kv/store/internal";
 import type { Request } from "@kv/server";
 import type { Change, Compare, TxnRequest } from "../etcd/messages.ts";
 import { absent, exists, notModifiedAfter, put, remove } from "../etcd/txn.ts";

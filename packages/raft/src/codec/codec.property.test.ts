@@ -9,15 +9,14 @@ import { decodeMessage, encodeMessage, messageSize } from "./message.ts";
 import { nodeIdFromBigInt } from "./node-id.ts";
 import {
   confStateSize,
-  decodeConfState,
   decodeHardState,
   decodeSnapshot,
-  encodeConfState,
   encodeHardState,
   encodeSnapshot,
   hardStateSize,
   snapshotSize,
 } from "./records.ts";
+import { decodeConfState, encodeConfState } from "../../test/support/conf-state.ts";
 
 const index = fc.oneof(fc.maxSafeNat(), fc.nat(300));
 const id = fc.bigInt({ min: 0n, max: (1n << 64n) - 1n }).map(nodeIdFromBigInt);

@@ -57,7 +57,7 @@ export function writeMessage(writer: Writer, message: Message): void {
  * Reads a raft message from the rest of the current protobuf message. Byte fields are views of the reader's
  * buffer.
  */
-export function readMessage(reader: Reader): Message {
+function readMessage(reader: Reader): Message {
   const message = new Message(MessageType.Hup);
   let entries: Entry[] | null = null;
   while (reader.next()) {

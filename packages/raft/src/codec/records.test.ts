@@ -18,15 +18,14 @@ import { decodeMessage, encodeMessage, messageSize } from "./message.ts";
 import { parseNodeId } from "./node-id.ts";
 import {
   confStateSize,
-  decodeConfState,
   decodeHardState,
   decodeSnapshot,
-  encodeConfState,
   encodeHardState,
   encodeSnapshot,
   hardStateSize,
   snapshotSize,
 } from "./records.ts";
+import { decodeConfState, encodeConfState } from "../../test/support/conf-state.ts";
 
 // A test vector produced by etcd 2.3.8's marshalling. Numbers are decimal strings; IDs and bytes are hex.
 interface Vector {

@@ -20,7 +20,7 @@ export function writeHardState(writer: Writer, state: HardState): void {
 }
 
 /** Reads a hard state from the rest of the current message. */
-export function readHardState(reader: Reader): HardState {
+function readHardState(reader: Reader): HardState {
   let term = 0;
   let vote: NodeId = NONE;
   let commit = 0;
@@ -106,22 +106,6 @@ export function readConfState(reader: Reader): ConfState {
     }
   }
   return { voters, learners, votersOutgoing, learnersNext, autoLeave };
-}
-
-/** Encodes a configuration into a new buffer. */
-export function encodeConfState(state: ConfState): Uint8Array {
-  const writer = new Writer(confStateSize(state));
-  writeConfState(writer, state);
-  return writer.view();
-}
-
-/**
- * Decodes a configuration.
- *
- * @throws {RaftError} E_CODEC.
- */
-export function decodeConfState(bytes: Uint8Array): ConfState {
-  return readConfState(new Reader(bytes));
 }
 
 /** Returns the encoded size in bytes. */

@@ -46,7 +46,7 @@ export interface SnapshotPolicy {
   readonly onError: (error: unknown) => void;
   /**
    * Number of applied entries that triggers a snapshot. Default 10,000. If neither this nor `everyBytes` is set,
-   * the interval grows with the state, up to 192 MiB of raft log. See `isSnapshotDue`.
+   * the interval grows with the state, up to 192 MiB of raft log.
    */
   readonly everyEntries?: number;
   /** Total size of applied entry data, in bytes, that also triggers a snapshot. Default 64 MiB. */

@@ -8,7 +8,6 @@
 export { RaftNode, runNode } from "./node.ts";
 export type { AsyncNodeOptions, NodeOptions } from "./options.ts";
 export type { SnapshotPolicy } from "./auto-snapshots.ts";
-export { isSnapshotDue } from "./snapshot-interval.ts";
 export type { NodeMetrics, NodeStatus, SubmitOutcome } from "./status.ts";
 export type { AddMemberOptions } from "./add-member.ts";
 export type { NodeEvents } from "./events.ts";

@@ -4,7 +4,7 @@
 //   step (peer messages)  ─►  loop ───┼─► Transport
 //   clock                 ─►          └─► StateMachine
 
-import { nodeIdFromHalves } from "../codec/index.ts";
+import { nodeIdFromHalves } from "../codec/node-id.ts";
 import { RaftError } from "../errors.ts";
 import type { Message } from "../message.ts";
 import type { Compat } from "../options.ts";

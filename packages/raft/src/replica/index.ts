@@ -7,8 +7,6 @@
 
 export { runReplica } from "./replica.ts";
 export { CommandError } from "./outcome.ts";
-export { snapshotForNewCluster } from "./format.ts";
-export { readMembership, type StoredMembership } from "./stored-membership.ts";
 export type {
   AnyMachine,
   MemberRecord,

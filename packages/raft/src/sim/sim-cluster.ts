@@ -1,7 +1,8 @@
 // Executes a plan's actions on the simulated members. An action that does not apply at its time does nothing.
 
 import type { BootstrapPeer } from "../bootstrap.ts";
-import { encodeConfChangeV2, nodeIdFromBigInt } from "../codec/index.ts";
+import { encodeConfChangeV2 } from "../codec/index.ts";
+import { nodeIdFromBigInt } from "../codec/node-id.ts";
 import { RaftError } from "../errors.ts";
 import { Message, MessageType } from "../message.ts";
 import {

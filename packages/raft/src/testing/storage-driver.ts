@@ -1,6 +1,6 @@
 // Drives a storage as a raft node would, and compares what it recovers with a model of the log.
 
-import { nodeIdFromHalves } from "../codec/index.ts";
+import { nodeIdFromHalves } from "../codec/node-id.ts";
 import { isEntries } from "../log.ts";
 import type { MemoryStorage } from "../memory-storage.ts";
 import type { StableStorage } from "../node/index.ts";

@@ -1,6 +1,6 @@
 // An in-memory cluster for testing a state machine. It runs real replicas in the simulator's virtual time.
 
-import { nodeIdFromHalves } from "../codec/index.ts";
+import { nodeIdFromHalves } from "../codec/node-id.ts";
 import { RaftError } from "../errors.ts";
 import { systemClock } from "../node/index.ts";
 import type { AnyMachine, ProposeOptions, Replica, ReplicatedMachine } from "../replica/index.ts";

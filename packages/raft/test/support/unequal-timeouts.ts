@@ -1,6 +1,6 @@
 // Simulates unequal election timeouts, as during a rolling configuration change.
 
-import { nodeIdToBigInt } from "../../src/codec/index.ts";
+import { nodeIdToBigInt } from "../../src/codec/node-id.ts";
 import type { NodeOptions } from "../../src/node/index.ts";
 
 /** Returns a `wrap` function that assigns the timeouts to members round-robin by ID. */

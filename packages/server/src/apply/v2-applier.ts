@@ -1,6 +1,7 @@
 // Applies v2 requests to the store, as etcd 2.3 does. Hot path.
 
-import { cleanPath, ErrorCode, EtcdError, type Listing, type Store, type StoreEvent } from "@kv/store";
+import { ErrorCode, EtcdError, type Listing, type Store, type StoreEvent } from "@kv/store";
+import { cleanPath } from "@kv/store/internal";
 import { ETCD_35, type Cluster } from "../cluster/cluster.ts";
 import { resultOf } from "../api/server-api.ts";
 import type { Applied, Proposal } from "../entries/kinds.ts";

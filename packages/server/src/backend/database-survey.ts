@@ -1,8 +1,8 @@
 // Finds what a takeover gets from etcd's database, how much memory that needs, and what prevents it. kvd and the rehearsal
 // in kvctl both use it. It retains no key, so the data may be larger than the heap.
 
-import { LEASE_BYTES, type Store } from "@kv/store";
-import { pathOfKey, RAW_VALUES_LEVEL, rawFormOf, type KeyValue } from "@kv/store/internal";
+import type { Store } from "@kv/store";
+import { LEASE_BYTES, pathOfKey, RAW_VALUES_LEVEL, rawFormOf, type KeyValue } from "@kv/store/internal";
 import { AuthError } from "../auth/accounts/auth-error.ts";
 import { importAccounts } from "../auth/takeover/etcd-accounts.ts";
 import { message } from "../entries/v3/schema.ts";

@@ -4,8 +4,7 @@
 // second pass decodes those. Even the names of deleted keys may be too many for the heap. The first pass therefore divides
 // them into shards, drops shards while they exceed its memory, and runs again for those.
 
-import { FILE_BYTES } from "@kv/store";
-import { storedBytes, type KeyValue, type Tombstones } from "@kv/store/internal";
+import { FILE_BYTES, storedBytes, type KeyValue, type Tombstones } from "@kv/store/internal";
 import { KEY_VALUE } from "../entries/v3/key-messages.ts";
 import { message } from "../entries/v3/schema.ts";
 import { BoltError, valueIn, type OpenBucket } from "./bolt-reader.ts";

@@ -1,7 +1,6 @@
 // Estimates what v3 keys add to `Store.treeBytes`, in constant memory, because they may not fit into the heap.
 
-import { DIRECTORY_BYTES, FILE_BYTES } from "@kv/store";
-import { storedBytes, type StoredValue } from "@kv/store/internal";
+import { DIRECTORY_BYTES, FILE_BYTES, storedBytes, type StoredValue } from "@kv/store/internal";
 import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
 import { hashOf } from "./key-scan.ts";
 

@@ -1,7 +1,7 @@
 // Announces a running cluster to empty members that wait under --initial-cluster-state auto.
 
 import { createHash } from "node:crypto";
-import { fetchPeerRoute } from "@kv/rafthttp";
+import { fetchPeerRoute } from "@kv/rafthttp/internal";
 import type { Member } from "../api/server-api.ts";
 import { dialOptions, type ServerConfig } from "../config/config.ts";
 import { ANNOUNCE_PATH } from "./peer-reports.ts";

@@ -1,7 +1,8 @@
 // The cluster membership and version at the applied index. The store holds them under /0, so that snapshots
 // include them. This class caches them and updates both copies together.
 
-import { compareNodeIds, parseNodeId } from "@kv/raft/codec";
+import { parseNodeId } from "@kv/raft/codec";
+import { compareNodeIds } from "@kv/raft/internal";
 import type { NodeId } from "@kv/raft";
 import { EtcdError, ErrorCode, Store, type NodeExtern } from "@kv/store";
 import { featureLevelOf } from "../config/feature-level.ts";

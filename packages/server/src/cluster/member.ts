@@ -1,9 +1,9 @@
 // Member and cluster IDs, and the three JSON encodings in which the cluster stores a member.
 
 import { createHash } from "node:crypto";
-import { compareNodeIds, nodeIdFromBigInt, nodeIdToBigInt } from "@kv/raft/codec";
+import { compareNodeIds, nodeIdFromBigInt, nodeIdToBigInt } from "@kv/raft/internal";
 import type { NodeId } from "@kv/raft";
-import { quoteJson } from "@kv/store";
+import { quoteJson } from "@kv/store/internal";
 import type { Member } from "../api/server-api.ts";
 import { compareBytewise } from "./urls.ts";
 import type { LearnerOptions } from "../api/maintenance-api.ts";

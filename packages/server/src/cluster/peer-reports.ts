@@ -2,7 +2,7 @@
 
 import type { NodeId } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
-import type { RemoteCluster } from "@kv/rafthttp";
+import type { RemoteCluster } from "@kv/rafthttp/internal";
 import { z } from "zod";
 import { parseJsonObject } from "./member.ts";
 import { isPeerUrl } from "./urls.ts";

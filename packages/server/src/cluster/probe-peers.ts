@@ -1,8 +1,14 @@
 // Queries other members on their peer ports, without raft. All start-up checks get their input here.
 
 import { NONE, type NodeId } from "@kv/raft";
-import { fetchMembers, fetchLogDigest, fetchPeerRoute, fetchStatus, fetchVersion } from "@kv/rafthttp";
-import type { FetchOptions, RemoteCluster, RemoteVersions } from "@kv/rafthttp";
+import {
+  fetchMembers,
+  fetchLogDigest,
+  fetchPeerRoute,
+  fetchStatus,
+  fetchVersion,
+} from "@kv/rafthttp/internal";
+import type { FetchOptions, RemoteCluster, RemoteVersions } from "@kv/rafthttp/internal";
 import type { Clock } from "../runtime/clock.ts";
 import { parseMemberStatus } from "./member-status.ts";
 import type { MemberStatus } from "../api/status-api.ts";

@@ -1,6 +1,6 @@
 // Compares server and cluster versions by major and minor number.
 
-import { compareMinorVersions, parseVersion, type Version } from "@kv/rafthttp";
+import { compareMinorVersions, parseVersion, type Version } from "@kv/rafthttp/internal";
 import { ClusterDataError } from "../errors/fatal-errors.ts";
 import { featureLevelOf, MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
 

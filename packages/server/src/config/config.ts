@@ -2,7 +2,8 @@
 // validation.
 
 import type { Store } from "@kv/store";
-import type { FetchOptions, PeerNetwork, PeerTlsSource } from "@kv/rafthttp";
+import type { PeerNetwork, PeerTlsSource } from "@kv/rafthttp";
+import type { FetchOptions } from "@kv/rafthttp/internal";
 import { FEATURE_LEVELS, type FeatureLevel } from "./feature-level.ts";
 
 /** The default peer URLs. A single member needs no peer listener. */

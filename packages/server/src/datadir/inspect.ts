@@ -5,9 +5,9 @@
 
 import * as nodePath from "node:path";
 import { setImmediate } from "node:timers/promises";
-import { checkWalPresent, detectDataDir, pathsOf, readLog, scanLog, Wal, WalError } from "@kv/wal";
+import { checkWalPresent, pathsOf, readLog, scanLog, Wal, WalError } from "@kv/wal";
+import { detectDataDir, isWalFile, listOrEmpty, StagedSwitch } from "@kv/wal/internal";
 import type { DataDirPaths, FileSystem } from "@kv/wal";
-import { isWalFile, listOrEmpty, StagedSwitch } from "@kv/wal/internal";
 import { Snapshotter } from "@kv/wal/snap";
 import { mayHaveV3Data } from "../backend/database-loader.ts";
 import { newStore } from "../cluster/cluster.ts";

@@ -1,6 +1,6 @@
 // Runs a list of diagnostic checks and logs their findings, each code at most once a minute.
 
-import { WarningLimiter } from "@kv/rafthttp";
+import { WarningLimiter } from "@kv/rafthttp/internal";
 import type { Clock } from "../runtime/clock.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
 import type { LogFields, Logger } from "../runtime/logger.ts";

@@ -1,6 +1,6 @@
 // Diagnostic checks for settings whose effect depends on the feature level of the data.
 
-import { SEGMENT_SIZE_BYTES } from "@kv/wal";
+import { SEGMENT_SIZE_BYTES } from "@kv/wal/internal";
 import type { ServerConfig } from "../config/config.ts";
 import { UPGRADE_COMMAND } from "../errors/upgrade-advice.ts";
 import { walSegmentBytes } from "../memory/allocation.ts";

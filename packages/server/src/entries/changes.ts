@@ -1,6 +1,6 @@
 // What a request may write, in the one form from which the admission gate computes its cost.
 
-import { cleanPath } from "@kv/store";
+import { cleanPath } from "@kv/store/internal";
 import type { DeleteRangeRequest, StoredValue } from "@kv/store/internal";
 import type { Request } from "./v2/request.ts";
 import { escapeBytes } from "./write-cost.ts";

@@ -1,6 +1,7 @@
 import { EntryType, type Entry } from "@kv/raft";
 import { expect, test } from "vitest";
-import { summarize, summarizeRequest, summarizeTxn } from "../stored/index.ts";
+import { summarize } from "../stored/index.ts";
+import { summarizeRequest } from "./summary.ts";
 import { kindOf, type Proposal } from "./kinds.ts";
 import { newTxnRequest } from "./txn/txn-request.ts";
 import { newRequest } from "./v2/request.ts";
@@ -21,7 +22,6 @@ test("describes a v2 request without its value", () => {
     valueBytes: 2,
     expiration: null,
   });
-  expect(summarizeTxn(entry)).toBeNull();
 });
 
 test("describes a transaction, which `summarize` classifies as v3", () => {
@@ -29,7 +29,6 @@ test("describes a transaction, which `summarize` classifies as v3", () => {
   const summary = { checkCount: 0, operations: [{ op: "renew", target: LEASE }] };
 
   expect(summarizeRequest(entry)).toStrictEqual({ method: "TXN", ...summary });
-  expect(summarizeTxn(entry)).toStrictEqual(summary);
   expect(summarize(entry)).toStrictEqual({ kind: "v3" });
 });
 

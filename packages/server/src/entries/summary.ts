@@ -2,7 +2,7 @@
 
 import { EntryType, RaftError, type Entry } from "@kv/raft";
 import { isAccountPath } from "./auth-paths.ts";
-import type { RequestSummary, TxnSummary } from "./entry-kind.ts";
+import type { RequestSummary } from "./entry-kind.ts";
 import { isV2Request, kindOf, kindOfEntry, type Proposal } from "./kinds.ts";
 import { VERSION_PATH, type Request } from "./v2/request.ts";
 
@@ -10,13 +10,6 @@ import { VERSION_PATH, type Request } from "./v2/request.ts";
 export function summarizeRequest(entry: Entry): RequestSummary | null {
   const request = requestIn(entry);
   return request === null ? null : kindOf(request).describe(request);
-}
-
-/** Describes a transaction or a batch of lease operations. Returns null for any other or a corrupt entry. */
-export function summarizeTxn(entry: Entry): TxnSummary | null {
-  const summary = summarizeRequest(entry);
-  if (summary?.method !== "TXN" || !("operations" in summary)) return null;
-  return { checkCount: summary.checkCount, operations: summary.operations };
 }
 
 /** Returns the v2 request in an entry, or null if it has none. */

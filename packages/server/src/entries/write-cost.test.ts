@@ -1,4 +1,4 @@
-import { quoteJson } from "@kv/store";
+import { quoteJson } from "@kv/store/internal";
 import { expect, test } from "vitest";
 import { newRequest } from "./v2/request.ts";
 import { escapeBytes, measureInSlices, valueBytes } from "./write-cost.ts";

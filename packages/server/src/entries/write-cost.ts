@@ -1,7 +1,15 @@
 // Estimates the memory that long values and paths need when they are printed.
 
-import { DIRECTORY_BYTES, FILE_BYTES, QUOTED_UNIT_MAX_BYTES, quoteJson, stringBytes } from "@kv/store";
-import { peekText, storedBytes, type StoredValue } from "@kv/store/internal";
+import {
+  DIRECTORY_BYTES,
+  FILE_BYTES,
+  peekText,
+  QUOTED_UNIT_MAX_BYTES,
+  quoteJson,
+  storedBytes,
+  stringBytes,
+  type StoredValue,
+} from "@kv/store/internal";
 import { nextIteration, sliceEnd } from "../scheduling/time-slicing.ts";
 import type { Request } from "./v2/request.ts";
 

@@ -1,7 +1,8 @@
 // The decision tables of --initial-cluster-state auto: for a member without data, for the leader that it asks to
 // add it, and for a member that was removed. All are pure.
 
-import { compareNodeIds, type NodeId } from "@kv/raft";
+import type { NodeId } from "@kv/raft";
+import { compareNodeIds } from "@kv/raft/internal";
 import { clusterId, newMember } from "../cluster/member.ts";
 import { parseInitialCluster } from "../cluster/urls.ts";
 import type { Member } from "../api/server-api.ts";

@@ -2,7 +2,7 @@
 // each mechanism to the raft stack and runs their timer.
 
 import { ConfChangeType, type NodeId } from "@kv/raft";
-import { fetchStateHash } from "@kv/rafthttp";
+import { fetchStateHash } from "@kv/rafthttp/internal";
 import { every, type Clock } from "../runtime/clock.ts";
 import { requireFeatureLevel } from "../config/feature-level.ts";
 import { encodePromotionContext } from "../cluster/member.ts";

@@ -2,7 +2,7 @@
 // diagnostics. The leader also proposes SYNC entries and the cluster version.
 
 import { Role, type NodeId } from "@kv/raft";
-import { fetchVersion, type FetchOptions } from "@kv/rafthttp";
+import { fetchVersion, type FetchOptions } from "@kv/rafthttp/internal";
 import type { Clock } from "../runtime/clock.ts";
 import { PERIOD_MS, PeriodicTimer } from "../scheduling/periodic-timer.ts";
 import {

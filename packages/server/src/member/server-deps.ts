@@ -28,7 +28,7 @@ export interface ServerDeps {
   readonly signal?: AbortSignal;
   /** The version of the program that runs this member, which the console shows. Default: none. */
   readonly programVersion?: string;
-  /** Records the membership changes of `initialClusterState: "auto"`. For client requests, use `withAuditLog`. */
+  /** Records the membership changes of `initialClusterState: "auto"`. For client requests, use `withAuditLog`. @internal */
   readonly auditLog?: AuditLogOptions | undefined;
   /** Additional diagnostic checks. Each replaces the built-in check with the same code. */
   readonly checks?: readonly Check<MemberState>[];

@@ -13,7 +13,8 @@
 //
 // Hot path: `isNegligible`, `admit`, `reserve` and `release`, at most one call each per write.
 
-import { LEASE_BYTES, type EtcdError, type Store, type TxnCheck } from "@kv/store";
+import type { EtcdError, Store, TxnCheck } from "@kv/store";
+import { LEASE_BYTES } from "@kv/store/internal";
 import type { Branch } from "../entries/changes.ts";
 import { isV2Request, kindOf, type Proposal } from "../entries/kinds.ts";
 import { solePutOf } from "../entries/v3/v3-request.ts";

@@ -3,7 +3,8 @@
 // Each member enforces the smallest budget among itself and the voters, which protects followers with less memory and
 // gives all voters the same history limit. A learner that cannot hold the keys stops instead (member-memory.ts).
 
-import { FILE_BYTES, type Store } from "@kv/store";
+import type { Store } from "@kv/store";
+import { FILE_BYTES } from "@kv/store/internal";
 import type { Member } from "../api/server-api.ts";
 import type { Logger } from "../runtime/logger.ts";
 import { allocate, budgetBytes, MIN_LIMITS, retainedLimitBytes, type MemoryAreas } from "./allocation.ts";

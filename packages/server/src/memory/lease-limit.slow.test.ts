@@ -1,4 +1,5 @@
-import { LEASE_LIMITS, type Store } from "@kv/store";
+import type { Store } from "@kv/store";
+import { LEASE_LIMITS } from "@kv/store/internal";
 import { expect, test, vi } from "vitest";
 import { startedServer } from "../../test/support/http/started-server.ts";
 import { allocate, budgetBytes, limitsFor } from "./allocation.ts";

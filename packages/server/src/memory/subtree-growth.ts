@@ -1,7 +1,15 @@
 // Predicts by how many bytes a request would grow a subtree of the local store.
 
-import { DIRECTORY_BYTES, stringBytes, type Store } from "@kv/store";
-import { BinaryValue, peekText, RawValue, type StoredValue, storedValueOf } from "@kv/store/internal";
+import type { Store } from "@kv/store";
+import {
+  BinaryValue,
+  DIRECTORY_BYTES,
+  peekText,
+  RawValue,
+  storedValueOf,
+  stringBytes,
+  type StoredValue,
+} from "@kv/store/internal";
 import type { Change } from "../entries/changes.ts";
 import { contentBytes, escapeBound, escapeBytes } from "../entries/write-cost.ts";
 

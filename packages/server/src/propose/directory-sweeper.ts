@@ -4,8 +4,8 @@
 // notes the directories that remain, so that the next leader can continue, and the leader deletes them as a v2 client
 // would. Such a delete fails if the directory is no longer empty.
 
-import { cleanPath, type Store } from "@kv/store";
-import { isValuePath } from "@kv/store/internal";
+import type { Store } from "@kv/store";
+import { cleanPath, isValuePath } from "@kv/store/internal";
 import { kindOf } from "../entries/kinds.ts";
 import { encodeRequest } from "../entries/v2/request-codec.ts";
 import { KEYS_NAMESPACE, newRequest } from "../entries/v2/request.ts";

@@ -7,7 +7,7 @@
 // 16-bit prefix. Without the addition, such members could generate the same IDs when they start together, and
 // one would apply its own request in place of the other's entry.
 
-import { nodeIdToBigInt } from "@kv/raft/codec";
+import { nodeIdToBigInt } from "@kv/raft/internal";
 import type { NodeId } from "@kv/raft";
 
 const TWO_32 = 0x1_0000_0000;

@@ -1,6 +1,7 @@
 // Converts the store's lease failures to API errors.
 
-import { ErrorCode, EtcdError, LEASE_LIMITS, type LeaseFailure } from "@kv/store";
+import { ErrorCode, EtcdError, type LeaseFailure } from "@kv/store";
+import { LEASE_LIMITS } from "@kv/store/internal";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
 import { markRejected } from "../errors/rejection.ts";
 

@@ -3,8 +3,8 @@
 // The lease clock adds a second to each deadline, which is part of the data format. It still ends every lease that this
 // mechanism leaves alone, such as one that a previous leader has renewed.
 
-import { LEASE_LIMITS, type Lease, type Store } from "@kv/store";
-import { isV3Lease } from "@kv/store/internal";
+import type { Lease, Store } from "@kv/store";
+import { isV3Lease, LEASE_LIMITS } from "@kv/store/internal";
 import { SYNC_INTERVAL_MS } from "../config/config.ts";
 import type { Proposal } from "../entries/kinds.ts";
 import { encodeTxnRequest } from "../entries/txn/txn-codec.ts";

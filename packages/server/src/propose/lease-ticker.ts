@@ -3,7 +3,7 @@
 // A lease must not expire early, so no interval of real time may be counted twice. A tick therefore covers only
 // monotonic time during which this member was the leader of the term in which the tick is proposed.
 
-import { LEASE_LIMITS } from "@kv/store";
+import { LEASE_LIMITS } from "@kv/store/internal";
 
 export interface LeaseTickerDeps {
   /** Monotonic milliseconds. */

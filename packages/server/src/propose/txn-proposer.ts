@@ -3,7 +3,8 @@
 // Renewals are the bulk of lease traffic, and an entry costs far more than the renewal in it, so they are batched.
 // Hot path: `renew`.
 
-import { findOverlap, type Lease, type Store, type Transaction, type TxnResult } from "@kv/store";
+import type { Lease, Store, Transaction, TxnResult } from "@kv/store";
+import { findOverlap } from "@kv/store/internal";
 import type { Clock } from "../runtime/clock.ts";
 import type { MemoryBudget } from "../memory/budget.ts";
 import { requireFeatureLevel } from "../config/feature-level.ts";

@@ -1,7 +1,7 @@
 // Logs warnings for events of the raft node.
 
 import type { RaftNode } from "@kv/raft/node";
-import { WarningLimiter } from "@kv/rafthttp";
+import { WarningLimiter } from "@kv/rafthttp/internal";
 import { reasonOf } from "../errors/fatal-errors.ts";
 import type { Clock } from "../runtime/clock.ts";
 import type { Logger } from "../runtime/logger.ts";

@@ -1,7 +1,8 @@
 // Receives messages and connection events from the transport, and decides which messages reach raft.
 
 import { MessageType, type Message, type NodeId } from "@kv/raft";
-import { forwardedProposals, type RaftReceiver } from "@kv/rafthttp";
+import type { RaftReceiver } from "@kv/rafthttp";
+import { forwardedProposals } from "@kv/rafthttp/internal";
 import { WalError } from "@kv/wal";
 import type { Cluster } from "../cluster/cluster.ts";
 import type { Leadership } from "./leadership.ts";

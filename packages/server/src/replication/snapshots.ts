@@ -2,7 +2,7 @@
 // instantly and encoded incrementally while entries continue to be applied.
 
 import { RaftError, type ConfState, type Entry } from "@kv/raft";
-import { isSnapshotDue } from "@kv/raft/node";
+import { isSnapshotDue } from "@kv/raft/internal";
 import type { FrozenStore } from "@kv/store";
 import { CATCH_UP } from "../config/config.ts";
 import type { Logger } from "../runtime/logger.ts";

@@ -1,7 +1,8 @@
 // Creates the parts of a raft stack whose settings are long. raft-stack.ts calls these functions in order.
 
 import type { NodeId, Snapshot } from "@kv/raft";
-import { fetchStatus, type HttpTransport } from "@kv/rafthttp";
+import type { HttpTransport } from "@kv/rafthttp";
+import { fetchStatus } from "@kv/rafthttp/internal";
 import { Applier } from "../apply/applier.ts";
 import type { Cluster } from "../cluster/cluster.ts";
 import { dialOptions, requestTimeoutMs } from "../config/config.ts";

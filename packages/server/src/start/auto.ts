@@ -4,7 +4,8 @@
 // repeated. A lost disk changes it, so an empty member never runs under an ID that has voted before.
 
 import type { NodeId } from "@kv/raft";
-import { fetchPeerRoute, type HttpRequest, type HttpResponse } from "@kv/rafthttp";
+import type { HttpRequest, HttpResponse } from "@kv/rafthttp";
+import { fetchPeerRoute } from "@kv/rafthttp/internal";
 import { decideAuto } from "../guards/decide-auto.ts";
 import { memberId } from "../cluster/member.ts";
 import { formatInitialCluster, isPeerUrl, otherInitialUrls, parsePeerUrls } from "../cluster/urls.ts";

@@ -1,7 +1,8 @@
 // Turns a configuration and a data directory into the state that a member starts from.
 
 import { randomInt } from "node:crypto";
-import { migrateDataDir, pathsOf, WalError } from "@kv/wal";
+import { pathsOf, WalError } from "@kv/wal";
+import { migrateDataDir } from "@kv/wal/internal";
 import type { Store } from "@kv/store";
 import { startClock } from "../cluster/probe-peers.ts";
 import { NEWER_KVD_REQUIRED } from "../cluster/versions.ts";

@@ -2,7 +2,8 @@
 
 import { EMPTY_CONF_STATE, EntryType, parseNodeId } from "@kv/raft";
 import { Store } from "@kv/store";
-import { createStorage, nodeFileSystem, pathsOf } from "@kv/wal";
+import { nodeFileSystem, pathsOf } from "@kv/wal";
+import { createStorage } from "@kv/wal/internal";
 import { buffer } from "node:stream/consumers";
 import { describe, expect, test } from "vitest";
 import { NAMESPACES } from "../cluster/cluster.ts";

@@ -7,7 +7,7 @@ import type { AddressInfo } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { parseNodeId, type NodeId } from "@kv/raft";
-import { systemHosts } from "@kv/rafthttp";
+import { systemHosts } from "@kv/rafthttp/internal";
 import { encodeMemberContext, newMember } from "../cluster/member.ts";
 import type { ServerConfig } from "../config/config.ts";
 import type { Member } from "../api/server-api.ts";

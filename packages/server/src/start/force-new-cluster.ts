@@ -16,7 +16,8 @@
 import { setImmediate } from "node:timers/promises";
 import { ConfChangeType, EntryType, MemoryStorage } from "@kv/raft";
 import type { ConfState, Entry, HardState, NodeId, Snapshot } from "@kv/raft";
-import { compareNodeIds, encodeConfChange } from "@kv/raft/codec";
+import { encodeConfChange } from "@kv/raft/codec";
+import { compareNodeIds } from "@kv/raft/internal";
 import type { Store } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
 import { mayForceNewCluster } from "./force-check.ts";

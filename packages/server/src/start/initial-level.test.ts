@@ -1,5 +1,6 @@
 import { EntryType, parseNodeId } from "@kv/raft";
-import { createStorage, nodeFileSystem, pathsOf } from "@kv/wal";
+import { nodeFileSystem, pathsOf } from "@kv/wal";
+import { createStorage } from "@kv/wal/internal";
 import { rm } from "node:fs/promises";
 import { createReadStream } from "node:fs";
 import { join } from "node:path";

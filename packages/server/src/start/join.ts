@@ -1,6 +1,6 @@
 // Joins a running cluster: fetches its membership and finds this member in it.
 
-import type { RemoteCluster } from "@kv/rafthttp";
+import type { RemoteCluster } from "@kv/rafthttp/internal";
 import { decideStart, enforce } from "../guards/decide-start.ts";
 import { compareBytewise, otherInitialUrls, sameUrls } from "../cluster/urls.ts";
 import { releaseOf } from "../config/config.ts";

@@ -1,7 +1,8 @@
 // Bootstraps a new cluster. Every member derives the same IDs and the same first entries from
 // --initial-cluster, without coordination.
 
-import { compareNodeIds, type NodeId } from "@kv/raft";
+import type { NodeId } from "@kv/raft";
+import { compareNodeIds } from "@kv/raft/internal";
 import { decideStart, enforce, type LocalMembership } from "../guards/decide-start.ts";
 import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/member.ts";
 import {

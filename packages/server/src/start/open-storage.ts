@@ -8,8 +8,8 @@
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import { MemoryStorage } from "@kv/raft";
 import type { Store } from "@kv/store";
-import { createStorage, reopenStorage, SEGMENT_SIZE_BYTES } from "@kv/wal";
-import { stateOf } from "@kv/wal/internal";
+import { reopenStorage } from "@kv/wal";
+import { createStorage, SEGMENT_SIZE_BYTES, stateOf } from "@kv/wal/internal";
 import type { OpenedStorage, StorageOptions } from "@kv/wal";
 import { checkPeersTakeoverMtls, checkTakeoverMtls } from "../auth/takeover/takeover-mtls.ts";
 import { newStore } from "../cluster/cluster.ts";

@@ -3,7 +3,8 @@
 
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { migrateDataDir, nodeFileSystem } from "@kv/wal";
+import { nodeFileSystem } from "@kv/wal";
+import { migrateDataDir } from "@kv/wal/internal";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { z } from "zod";
 import { PowerLossModel } from "../../../../testing/support/power-loss.mjs";

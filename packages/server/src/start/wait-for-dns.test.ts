@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { systemHosts } from "@kv/rafthttp";
+import { systemHosts } from "@kv/rafthttp/internal";
 import { rememberingLogger } from "../../test/support/server.ts";
 import { waitForNames } from "./wait-for-dns.ts";
 

@@ -4,7 +4,7 @@
 
 import { isIP } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import { systemHosts } from "@kv/rafthttp";
+import { systemHosts } from "@kv/rafthttp/internal";
 import type { Logger } from "../runtime/logger.ts";
 
 /** The containers of a new cluster may get their names only as they start, one after another. */

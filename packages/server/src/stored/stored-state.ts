@@ -1,7 +1,8 @@
 // Rebuilds a member's state from its files, offline, with the same applier that a running member uses.
 
 import { EntryType, NONE, type Entry, type NodeId, type Snapshot, type SnapshotMeta } from "@kv/raft";
-import { compareNodeIds, decodeConfChange } from "@kv/raft/codec";
+import { decodeConfChange } from "@kv/raft/codec";
+import { compareNodeIds } from "@kv/raft/internal";
 import type { Store, UnixNanos } from "@kv/store";
 import { Cluster, ETCD_35, newStore } from "../cluster/cluster.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";

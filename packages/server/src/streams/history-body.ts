@@ -1,6 +1,7 @@
 // The body of `GET /kv/history`: a cursor in the change log that produces JSON lines at its reader's pace.
 
-import { eventBytes, type ChangeLog, type StoreEvent } from "@kv/store";
+import type { ChangeLog, StoreEvent } from "@kv/store";
+import { eventBytes } from "@kv/store/internal";
 import type { MemoryHolder } from "../memory/memory-holder.ts";
 import { chunksOf, nodeParts } from "./chunks.ts";
 import { concerns, recordsOf, type HistoryRecord, type HistoryScope } from "./history-records.ts";

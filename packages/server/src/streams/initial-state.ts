@@ -1,7 +1,7 @@
 // Reads the state of a watch's keys at one index, for a stream with `initial=true`.
 
-import { EtcdError, FILE_BYTES, Listing, type NodeExtern, type StoreEvent } from "@kv/store";
-import { copyExtern, valueLengthOf } from "@kv/store/internal";
+import { EtcdError, Listing, type NodeExtern, type StoreEvent } from "@kv/store";
+import { copyExtern, FILE_BYTES, valueLengthOf } from "@kv/store/internal";
 import { overwrittenFiles } from "../memory/memory-holder.ts";
 import type { WatchFilter } from "./feed.ts";
 import type { LocalState } from "../api/local-state.ts";

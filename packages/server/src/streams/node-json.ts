@@ -1,7 +1,7 @@
 // Serializes store nodes as the JSON of the /kv/ API. Hot path: runs for each streamed node.
 
-import { formatTimestamp, textToBytes, type NodeExtern } from "@kv/store";
-import { textOrRawOf } from "@kv/store/internal";
+import { textToBytes, type NodeExtern } from "@kv/store";
+import { formatTimestamp, textOrRawOf } from "@kv/store/internal";
 import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
 
 /** For short text, a scan for anything but unescaped ASCII costs less than a call of `JSON.stringify`. */

@@ -2,8 +2,7 @@
 // events, so a slow reader costs no memory, and gets a gap only if the log has evicted one of its events or has
 // dropped their large values. Hot path.
 
-import { eventBytes } from "@kv/store";
-import { findQuietPaths, type Search } from "@kv/store/internal";
+import { eventBytes, findQuietPaths, type Search } from "@kv/store/internal";
 import { WATCHER_BYTES, type MemoryHolder } from "../memory/memory-holder.ts";
 import type { Batch, BatchReader } from "./batch-reader.ts";
 import { chunksOf } from "./chunks.ts";

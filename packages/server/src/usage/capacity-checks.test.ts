@@ -1,4 +1,5 @@
-import { LEASE_LIMITS, Store } from "@kv/store";
+import { Store } from "@kv/store";
+import { LEASE_LIMITS } from "@kv/store/internal";
 import { expect, test } from "vitest";
 import { allocate } from "../memory/allocation.ts";
 import { QuotaTable } from "../memory/quota-table.ts";

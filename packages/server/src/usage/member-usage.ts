@@ -1,8 +1,8 @@
 // A member's usage reports and quota changes.
 
-import { fetchPeerRoute } from "@kv/rafthttp";
-import { ErrorCode, EtcdError, LEASE_LIMITS } from "@kv/store";
-import { storedValueOf } from "@kv/store/internal";
+import { fetchPeerRoute } from "@kv/rafthttp/internal";
+import { ErrorCode, EtcdError } from "@kv/store";
+import { LEASE_LIMITS, storedValueOf } from "@kv/store/internal";
 import type { Member, Server } from "../api/server-api.ts";
 import { CLIENT_RATES } from "../api/usage-api.ts";
 import type { ClientRow, DirectoryUsage, QuotaKind, QuotaStatus, UsageService } from "../api/usage-api.ts";

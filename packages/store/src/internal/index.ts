@@ -1,6 +1,6 @@
 /**
- * `@kv/store/internal`: the flat key space of etcd's v3 API, for kv's own packages. It is outside the compatibility
- * policy.
+ * `@kv/store/internal`: the flat key space of etcd's v3 API, limits and encodings, for kv's own packages. It is outside
+ * the compatibility policy.
  *
  * @internal
  * @module
@@ -18,7 +18,7 @@ export {
   textOf,
   type StoredValue,
 } from "../binary-value.ts";
-export { writeByteString } from "../byte-strings.ts";
+export { compareText, writeByteString } from "../byte-strings.ts";
 export type { FlatKeys } from "../flat/flat-keys.ts";
 export { FrozenKeys, type ExtraNode } from "../flat/frozen-keys.ts";
 export { fillImage, mergeV2Tree } from "../flat/key-image.ts";
@@ -36,9 +36,22 @@ export { namesAround, namesOfPath, namesTouching } from "../history/names.ts";
 export { findQuietPaths } from "../history/quiet-paths.ts";
 export type { QuietSpan, Search } from "../history/quiet-span.ts";
 export { Tombstones } from "../history/tombstones.ts";
-export { storedBytes } from "../memory-cost.ts";
+export {
+  DIRECTORY_BYTES,
+  eventBytes,
+  FILE_BYTES,
+  LEASE_BYTES,
+  storedBytes,
+  stringBytes,
+} from "../memory-cost.ts";
 export { sortInSlices } from "../sorted-runs.ts";
 export { STAT_NAMES } from "../stats.ts";
-export { MANY_LEASES_LEVEL } from "../txn/leases.ts";
+export { LEASE_LIMITS, MANY_LEASES_LEVEL } from "../txn/leases.ts";
 export { isV3Lease } from "../txn/lease-table.ts";
-export { holds as holdsCheck } from "../txn/planner.ts";
+export { findOverlap, holds as holdsCheck } from "../txn/planner.ts";
+export { messageOf } from "../errors.ts";
+export { HISTORY_CAPACITY } from "../event-history.ts";
+export { statsToJson } from "../json.ts";
+export { cleanPath, MAX_PATH_DEPTH } from "../path.ts";
+export { QUOTED_UNIT_MAX_BYTES, quoteJson, quoteJsonInto } from "../quote-json.ts";
+export { formatTimestamp } from "../timestamp.ts";

@@ -41,7 +41,7 @@ const EXPIRED_LEASES_PER_TICK = 1_024;
 
 /**
  * The reason why a lease operation failed. `lease-not-found` includes another user's lease, `lease-exists` is an ID
- * collision, and the others mean that one of {@link LEASE_LIMITS} was reached.
+ * collision, and the others mean that the limit of leases, or of keys on one lease, was reached.
  */
 export type LeaseFailure = "lease-not-found" | "lease-exists" | "too-many-leases" | "too-many-keys";
 

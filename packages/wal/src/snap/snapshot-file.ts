@@ -7,7 +7,8 @@
 //
 // From 32 GiB on, the two lengths take the whole header, and the CRC field follows the metadata.
 
-import { decodeSnapshot, encodeSnapshot, Reader } from "@kv/raft/codec";
+import { decodeSnapshot, encodeSnapshot } from "@kv/raft/codec";
+import { Reader } from "@kv/raft/internal";
 import type { Snapshot, SnapshotMeta } from "@kv/raft";
 import { combineCrc32c, crc32c } from "../crc32c.ts";
 

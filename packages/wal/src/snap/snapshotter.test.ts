@@ -1,6 +1,7 @@
 import { EMPTY_CONF_STATE } from "@kv/raft";
 import type { NodeId, SnapshotMeta } from "@kv/raft";
-import { encodeSnapshot, Writer } from "@kv/raft/codec";
+import { encodeSnapshot } from "@kv/raft/codec";
+import { Writer } from "@kv/raft/internal";
 import { array, assert as checkProperty, asyncProperty, uint8Array } from "fast-check";
 import { describe, expect, test } from "vitest";
 import { sampled } from "../../../../testing/support/sampled.mjs";

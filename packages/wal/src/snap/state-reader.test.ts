@@ -1,5 +1,6 @@
 import { EMPTY_CONF_STATE, type SnapshotSource } from "@kv/raft";
-import { encodeSnapshot, Writer } from "@kv/raft/codec";
+import { encodeSnapshot } from "@kv/raft/codec";
+import { Writer } from "@kv/raft/internal";
 import { expect, test } from "vitest";
 import { crc32c } from "../crc32c.ts";
 import { SimulatedDisk, systemError } from "../../test/support/simulated-disk.ts";

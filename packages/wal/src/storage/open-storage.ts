@@ -3,9 +3,9 @@
 
 import * as path from "node:path";
 import { setImmediate } from "node:timers/promises";
-import { EMPTY_HARD_STATE, MemoryStorage } from "@kv/raft";
+import { MemoryStorage } from "@kv/raft";
+import { EMPTY_HARD_STATE, Slab } from "@kv/raft/internal";
 import type { Entry, NodeId } from "@kv/raft";
-import { Slab } from "@kv/raft/codec";
 import { detectDataDir, pathsOf, checkWalPresent } from "../data-dir.ts";
 import type { DataDirPaths } from "../data-dir.ts";
 import { WalError } from "../errors.ts";
@@ -34,7 +34,7 @@ export interface StorageOptions extends Partial<Retention> {
   readonly lazySnapshot?: boolean;
   /** Called with the duration of each WAL fdatasync, for metrics. */
   readonly onFsync?: (durationMs: number) => void;
-  /** The size at which the WAL starts a new segment. Default `SEGMENT_SIZE_BYTES`. */
+  /** The size at which the WAL starts a new segment. Default: 64 MB. */
   readonly segmentSizeBytes?: number;
   /** See `WalOptions.preallocate`. @internal */
   readonly preallocate?: boolean;

@@ -1,5 +1,4 @@
-import { compareText } from "@kv/store";
-import { boundsOf, includes, pathOfKey } from "@kv/store/internal";
+import { boundsOf, compareText, includes, pathOfKey } from "@kv/store/internal";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { sampled } from "../../../../../testing/support/sampled.mjs";

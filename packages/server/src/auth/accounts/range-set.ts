@@ -1,7 +1,6 @@
 // A union of key ranges of the v3 API.
 
-import { compareText } from "@kv/store";
-import { boundsOf, includes, type KeyRange } from "@kv/store/internal";
+import { boundsOf, compareText, includes, type KeyRange } from "@kv/store/internal";
 
 type Bounds = ReturnType<typeof boundsOf>;
 

@@ -1,6 +1,7 @@
 // Roles: named sets of permissions, stored as JSON.
 
-import { quoteJson, textToBytes } from "@kv/store";
+import { textToBytes } from "@kv/store";
+import { quoteJson } from "@kv/store/internal";
 import type { KeyRange } from "@kv/store/internal";
 import { AuthError } from "./auth-error.ts";
 import { covers } from "./key-patterns.ts";

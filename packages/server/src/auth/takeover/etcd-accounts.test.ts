@@ -1,5 +1,5 @@
-import { compareText, Store } from "@kv/store";
-import { boundsOf, includes, pathOfKey } from "@kv/store/internal";
+import { Store } from "@kv/store";
+import { boundsOf, compareText, includes, pathOfKey } from "@kv/store/internal";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { AuthRecords } from "../accounts/auth-records.ts";

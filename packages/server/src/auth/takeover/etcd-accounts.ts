@@ -1,6 +1,7 @@
 // Converts users and roles to and from the records in etcd 3's database.
 
-import { compareText, quoteJson, type Store } from "@kv/store";
+import type { Store } from "@kv/store";
+import { compareText, quoteJson } from "@kv/store/internal";
 import type { KeyRange } from "@kv/store/internal";
 import { AUTH_ENABLED_PATH } from "../../entries/auth-paths.ts";
 import { message, REPEATED, type Schema } from "../../entries/v3/schema.ts";

@@ -3,7 +3,7 @@
 
 import { Buffer } from "node:buffer";
 import { RaftError } from "@kv/raft";
-import { Reader, Slab, Writer } from "@kv/raft/codec";
+import { Reader, Slab, Writer } from "@kv/raft/internal";
 import type { TxnCheck, TxnWrite } from "@kv/store";
 import { readText } from "../v2/request-codec.ts";
 import { KEY_TTL_MAX, newTxnRequest, type LeaseOp, type TxnRequest } from "./txn-request.ts";

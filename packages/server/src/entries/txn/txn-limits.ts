@@ -1,6 +1,7 @@
 // The limits of transactions and leases that are checked before a request enters the raft log.
 
-import { cleanPath, ErrorCode, EtcdError, type Transaction } from "@kv/store";
+import { ErrorCode, EtcdError, type Transaction } from "@kv/store";
+import { cleanPath } from "@kv/store/internal";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { expandedPathBytes } from "../write-cost.ts";
 import { KEY_MAX_BYTES } from "../v2/validate-request.ts";

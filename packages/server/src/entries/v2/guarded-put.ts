@@ -3,7 +3,8 @@
 // - a request that would fail now becomes an empty transaction, after which it fails like a quorum read. The gate has
 //   charged nothing for it, but it could succeed by the time that it is applied.
 
-import { cleanPath, EtcdError, type Store, type TxnCheck } from "@kv/store";
+import { EtcdError, type Store, type TxnCheck } from "@kv/store";
+import { cleanPath } from "@kv/store/internal";
 import type { GuardedWrite } from "../entry-kind.ts";
 import { newTxnRequest, type TxnRequest } from "../txn/txn-request.ts";
 import { putKindOf, type Request } from "./request.ts";

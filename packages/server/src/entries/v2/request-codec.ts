@@ -4,7 +4,7 @@
 // scalars are written even if zero and optional fields only if set.
 
 import { Buffer, isUtf8 } from "node:buffer";
-import { Reader, Slab, Writer } from "@kv/raft/codec";
+import { Reader, Slab, Writer } from "@kv/raft/internal";
 import { bytesToText, textToBytes } from "@kv/store";
 import { decodeInvalidUtf8 } from "../../runtime/invalid-utf8.ts";
 import { REQUEST_METHODS, newRequest, type Request, type RequestMethod, type Uint64 } from "./request.ts";

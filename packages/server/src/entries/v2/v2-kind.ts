@@ -1,6 +1,6 @@
 // The entry kind of etcd's v2 requests.
 
-import { formatTimestamp } from "@kv/store";
+import { formatTimestamp } from "@kv/store/internal";
 import { mayWriteAhead, mentionsInternalPath } from "../apply-ahead.ts";
 import { changeOf, type Change } from "../changes.ts";
 import type { EntryKind } from "../entry-kind.ts";

@@ -1,9 +1,10 @@
 // Validates a v3 transaction before it is executed or proposed. The order of the checks is etcd's, because it decides
 // which error a client gets. Hot path.
 
-import { MAX_PATH_DEPTH, textToBytes } from "@kv/store";
+import { textToBytes } from "@kv/store";
 import {
   forEachTxn,
+  MAX_PATH_DEPTH,
   pathOfKey,
   SortOrder,
   SortTarget,

@@ -1,4 +1,4 @@
-import { quoteJson } from "@kv/store";
+import { quoteJson } from "@kv/store/internal";
 import { expect, test } from "vitest";
 import { quotedText } from "./quoted-text.ts";
 import { SLICE_UNITS } from "../../scheduling/time-slicing.ts";

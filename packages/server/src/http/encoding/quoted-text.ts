@@ -1,8 +1,7 @@
 // Encodes a long string as JSON bytes, one slice at a time. Fully escaped, 10 MB become 60 MB. Doing that in
 // one step could exhaust the heap and block the event loop for much of a second.
 
-import { QUOTED_UNIT_MAX_BYTES, quoteJson, quoteJsonInto } from "@kv/store";
-import { textOf, type RawValue } from "@kv/store/internal";
+import { QUOTED_UNIT_MAX_BYTES, quoteJson, quoteJsonInto, textOf, type RawValue } from "@kv/store/internal";
 import { nextIteration, SLICE_UNITS, sliceEnd } from "../../scheduling/time-slicing.ts";
 
 /**

@@ -1,7 +1,8 @@
 // Builds error responses: the JSON format of the keys API, the message format of other resources, and plain
 // text. Unexpected errors are logged and returned as a generic 500.
 
-import { quoteJson, type EtcdError } from "@kv/store";
+import type { EtcdError } from "@kv/store";
+import { quoteJson } from "@kv/store/internal";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { quotedText } from "./quoted-text.ts";

@@ -6,7 +6,7 @@
 
 import type { Server, Socket } from "node:net";
 import { Server as TlsServer, TLSSocket } from "node:tls";
-import { WarningLimiter } from "@kv/rafthttp";
+import { WarningLimiter } from "@kv/rafthttp/internal";
 import { clientIdentity, hasUnverifiedLogin, verifiedUser } from "../../runtime/client-identity.ts";
 import { ChurnMap } from "../../runtime/churn-map.ts";
 import { systemClock } from "../../runtime/clock.ts";

@@ -3,7 +3,7 @@ import { Socket } from "node:net";
 import { assert as assertProperty, asyncProperty, string } from "fast-check";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { WarningLimiter } from "@kv/rafthttp";
+import { WarningLimiter } from "@kv/rafthttp/internal";
 import { ManualClock } from "../../../test/support/manual-clock.ts";
 import { RawConnection } from "../../../test/support/http/raw-connection.ts";
 import { silentLogger } from "../../../test/support/http/silent-logger.ts";

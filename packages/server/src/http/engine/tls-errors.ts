@@ -3,7 +3,7 @@
 
 import { Socket, type Server } from "node:net";
 import { TLSSocket } from "node:tls";
-import { WarningLimiter } from "@kv/rafthttp";
+import { WarningLimiter } from "@kv/rafthttp/internal";
 import { systemClock } from "../../runtime/clock.ts";
 import type { Logger } from "../../runtime/logger.ts";
 import type { ListenOptions } from "./engine.ts";

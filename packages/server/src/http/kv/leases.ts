@@ -1,8 +1,8 @@
 // Serves /kv/leases. Hot path: `renew`.
 
 import type { HttpResponse } from "@kv/rafthttp/http";
-import { LEASE_LIMITS, type Lease } from "@kv/store";
-import { RESULT_KEY_BYTES } from "@kv/store/internal";
+import type { Lease } from "@kv/store";
+import { LEASE_LIMITS, RESULT_KEY_BYTES } from "@kv/store/internal";
 import { z } from "zod";
 import { audit } from "../../auth/access/audit-record.ts";
 import { requireFeatureLevel } from "../../config/feature-level.ts";

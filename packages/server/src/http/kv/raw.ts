@@ -3,7 +3,8 @@
 
 import { isUtf8 } from "node:buffer";
 import type { HttpResponse } from "@kv/rafthttp/http";
-import { bytesToText, MAX_PATH_DEPTH } from "@kv/store";
+import { bytesToText } from "@kv/store";
+import { MAX_PATH_DEPTH } from "@kv/store/internal";
 import { z } from "zod";
 import { assert } from "../../errors/assert.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";

@@ -1,7 +1,8 @@
 // Converts keys, values and nodes between the store and the JSON of the /kv/ API. Keys and values are byte
 // strings, so one that is not valid UTF-8 travels in `keyBase64` or `valueBase64` instead.
 
-import { bytesToText, cleanPath, MAX_PATH_DEPTH } from "@kv/store";
+import { bytesToText } from "@kv/store";
+import { cleanPath, MAX_PATH_DEPTH } from "@kv/store/internal";
 import { z } from "zod";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
 import { invalidField } from "./params.ts";

@@ -2,7 +2,8 @@
 // handler, writes the audit line and turns errors into responses. Hot path.
 
 import { HttpBodyError, type HttpHandler, type HttpResponse } from "@kv/rafthttp/http";
-import { cleanPath, ErrorCode, EtcdError } from "@kv/store";
+import { ErrorCode, EtcdError } from "@kv/store";
+import { cleanPath } from "@kv/store/internal";
 import { auditOf } from "../../auth/access/audit-record.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { logAction } from "../call/audit-log.ts";

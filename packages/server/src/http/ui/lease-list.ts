@@ -1,6 +1,6 @@
 // Lists leases for the console. Unlike `GET /kv/leases`, it filters and pages, so that polling stays cheap.
 
-import { LEASE_LIMITS } from "@kv/store";
+import { LEASE_LIMITS } from "@kv/store/internal";
 import type { LeaseService } from "../../api/txn-api.ts";
 import { runSliced } from "../../scheduling/time-slicing.ts";
 import { clientKey } from "../../streams/node-json.ts";

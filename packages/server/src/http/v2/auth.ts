@@ -2,7 +2,8 @@
 // method, permissions and body in the same order as etcd, and builds the responses.
 
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
-import { bytesToText, EtcdError, quoteJson } from "@kv/store";
+import { bytesToText, EtcdError } from "@kv/store";
+import { quoteJson } from "@kv/store/internal";
 import type { z } from "zod";
 import { audit } from "../../auth/access/audit-record.ts";
 import { AuthError, type AuthErrorCode } from "../../auth/accounts/auth-error.ts";

@@ -3,7 +3,8 @@
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
-import { EtcdError, quoteJson } from "@kv/store";
+import { EtcdError } from "@kv/store";
+import { quoteJson } from "@kv/store/internal";
 import { audit } from "../../auth/access/audit-record.ts";
 import type { Authorizer } from "../../auth/authorizer.ts";
 import { QuorumLossError } from "../../cluster/reconfig-check.ts";

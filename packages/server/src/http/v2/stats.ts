@@ -1,6 +1,6 @@
 // Handlers for /v2/stats/self, /v2/stats/leader and /v2/stats/store.
 
-import { quoteJson, statsToJson } from "@kv/store";
+import { quoteJson, statsToJson } from "@kv/store/internal";
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import type { FollowerStats, SelfStats, Server } from "../../api/server-api.ts";
 import { compareBytewise } from "../../cluster/urls.ts";

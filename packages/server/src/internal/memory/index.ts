@@ -14,4 +14,9 @@ export {
   limitsFor,
 } from "../../memory/allocation.ts";
 export { collectGarbage } from "../../memory/gc-pacer.ts";
-export { processLimits, semiSpacesLimitBytes } from "../../memory/process-limits.ts";
+export {
+  heapLimitBytes,
+  heapUsageRatio,
+  processLimits,
+  semiSpacesLimitBytes,
+} from "../../memory/process-limits.ts";

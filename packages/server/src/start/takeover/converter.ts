@@ -1,7 +1,8 @@
 // Turns a member's etcd data into kv's first snapshot, and logs the progress.
 
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
-import { LEASE_LIMITS, type Store } from "@kv/store";
+import type { Store } from "@kv/store";
+import { LEASE_LIMITS } from "@kv/store/internal";
 import { V3_LEVEL } from "../../config/feature-level.ts";
 import { AUTH_ENABLED_PATH } from "../../entries/auth-paths.ts";
 import { allocate, budgetBytes } from "../../memory/allocation.ts";

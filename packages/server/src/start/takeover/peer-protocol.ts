@@ -1,6 +1,7 @@
 // The routes through which the members of a takeover exchange their reports and the converted snapshot.
 
-import { fetchPeerRoute, type HttpHandler } from "@kv/rafthttp";
+import type { HttpHandler } from "@kv/rafthttp";
+import { fetchPeerRoute } from "@kv/rafthttp/internal";
 import type { StagedSwitch } from "@kv/wal/internal";
 import { z } from "zod";
 import { parseJsonObject } from "../../cluster/member.ts";

@@ -1,7 +1,7 @@
 // The protocol of one Watch call: it handles the client's requests in order, and sends the events of its watches.
 // Responses follow etcd 3.5.16.
 
-import { compareText } from "@kv/store";
+import { compareText } from "@kv/store/internal";
 import type { KeyChange, KeyRange } from "@kv/store/internal";
 import type { LocalState } from "../../api/local-state.ts";
 import type { ResponseHeader } from "../../entries/v3/key-messages.ts";

@@ -6,7 +6,7 @@
 //        └─ error, last response ┴──→ ended: discards input until the client closes
 
 import type { Socket } from "node:net";
-import type { WarningLimiter } from "@kv/rafthttp";
+import type { WarningLimiter } from "@kv/rafthttp/internal";
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import { HttpBodyError } from "@kv/rafthttp/http";
 import type { Logger } from "../../../runtime/logger.ts";

@@ -3,7 +3,7 @@
 
 import { createServer as createTcpServer, type Server, type Socket } from "node:net";
 import { createServer as createTlsServer, type TlsOptions } from "node:tls";
-import { WarningLimiter } from "@kv/rafthttp";
+import { WarningLimiter } from "@kv/rafthttp/internal";
 import { ChurnMap } from "../../../runtime/churn-map.ts";
 import { systemClock, type Clock } from "../../../runtime/clock.ts";
 import { RequestScheduler } from "../request-scheduler.ts";

@@ -13,7 +13,7 @@ import {
 } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
 import type { Socket } from "node:net";
-import { WarningLimiter } from "@kv/rafthttp";
+import { WarningLimiter } from "@kv/rafthttp/internal";
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import { HttpBodyError } from "@kv/rafthttp/http";
 import { systemClock } from "../../../runtime/clock.ts";

@@ -1,6 +1,6 @@
 // Fast path for consecutive GETs of single keys that differ only in the path. Hot path.
 
-import { MAX_PATH_DEPTH } from "@kv/store";
+import { MAX_PATH_DEPTH } from "@kv/store/internal";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import type { Authorizer } from "../../../auth/authorizer.ts";
 import type { Server } from "../../../api/server-api.ts";

@@ -2,8 +2,8 @@
 // records which versions need no escaping, and keeps the bytes of the others on their second use. It does not
 // keep them on first use, because allocation costs more than quoting.
 
-import { quoteJson, type NodeExtern, type StoreEvent } from "@kv/store";
-import { textOrRawOf, valueLengthOf } from "@kv/store/internal";
+import type { NodeExtern, StoreEvent } from "@kv/store";
+import { quoteJson, textOrRawOf, valueLengthOf } from "@kv/store/internal";
 import { sizeOf } from "../../engine/response-body.ts";
 import { EventLines } from "./event-lines.ts";
 import { ResponseCache } from "./response-cache.ts";

@@ -1,8 +1,8 @@
 // Serializes a directory listing incrementally. The output is identical to that of write-key-event.ts, but is
 // produced node by node, and each directory's key prefix is built only once.
 
-import { formatTimestamp, quoteJson, type ListingSink, type NodeFields } from "@kv/store";
-import { textOrRawOf, valueLengthOf } from "@kv/store/internal";
+import type { ListingSink, NodeFields } from "@kv/store";
+import { formatTimestamp, quoteJson, textOrRawOf, valueLengthOf } from "@kv/store/internal";
 import { quotedSlices } from "../../encoding/quoted-text.ts";
 import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
 import { KEYS_NAMESPACE } from "../../../entries/v2/request.ts";

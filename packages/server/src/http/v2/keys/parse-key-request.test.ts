@@ -1,6 +1,7 @@
 import * as fc from "fast-check";
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { EtcdError, MAX_PATH_DEPTH } from "@kv/store";
+import { EtcdError } from "@kv/store";
+import { MAX_PATH_DEPTH } from "@kv/store/internal";
 import { newRequest, type Request } from "../../../entries/v2/request.ts";
 import { parseKeyRequest, type KeyMethod, type RawKeyRequest } from "./parse-key-request.ts";
 

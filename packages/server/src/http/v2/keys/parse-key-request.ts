@@ -1,7 +1,8 @@
 // Converts the path, query and form of a key request into a Request. The order of the checks is part of the
 // API, because the first failure is reported. Hot path.
 
-import { ErrorCode, EtcdError, MAX_PATH_DEPTH } from "@kv/store";
+import { ErrorCode, EtcdError } from "@kv/store";
+import { MAX_PATH_DEPTH } from "@kv/store/internal";
 import {
   KEYS_NAMESPACE,
   newRequest,

@@ -1,6 +1,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { formatTimestamp, StoreEvent, type Action, type NodeExtern } from "@kv/store";
+import { StoreEvent, type Action, type NodeExtern } from "@kv/store";
+import { formatTimestamp } from "@kv/store/internal";
 import { keyEventJson, keyEventJsonWithoutNodes } from "./write-key-event.ts";
 
 const PLAIN = { refresh: false };

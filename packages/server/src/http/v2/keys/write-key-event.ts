@@ -1,7 +1,8 @@
 // Serializes key events byte for byte as etcd does: fields in a fixed order, with empty, zero and false
 // values omitted. Hot path.
 
-import { formatTimestamp, quoteJson, type NodeFields, type NodeExtern, type StoreEvent } from "@kv/store";
+import type { NodeFields, NodeExtern, StoreEvent } from "@kv/store";
+import { formatTimestamp, quoteJson } from "@kv/store/internal";
 import { KEYS_NAMESPACE } from "../../../entries/v2/request.ts";
 
 type File = NodeExtern & { readonly value: string };

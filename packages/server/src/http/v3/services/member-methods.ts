@@ -1,7 +1,7 @@
 // The methods that list and change members, and transfer leadership. member/reconfigurer.ts has their safety checks.
 
 import type { NodeId } from "@kv/raft";
-import { nodeIdFromBigInt, nodeIdToBigInt } from "@kv/raft/codec";
+import { nodeIdFromBigInt, nodeIdToBigInt } from "@kv/raft/internal";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { MemberError, type ConfirmAccess, type Member } from "../../../api/server-api.ts";
 import { audit } from "../../../auth/access/audit-record.ts";

@@ -1,0 +1,24 @@
+/**
+ * `@kv/rafthttp/internal`: peer queries and helpers for kv's own packages, outside the compatibility policy.
+ *
+ * @internal
+ * @module
+ */
+
+export { peerConnector } from "../dispatcher.ts";
+export { systemHosts } from "../dns-cache.ts";
+export { forwardedProposals } from "../forwarded-proposals.ts";
+export { WarningLimiter } from "../log.ts";
+export {
+  fetchLogDigest,
+  fetchMembers,
+  fetchPeerRoute,
+  fetchStateHash,
+  fetchStatus,
+  fetchVersion,
+  type FetchOptions,
+  type RemoteCluster,
+  type RemoteVersions,
+} from "../peer-client.ts";
+export { checkServerIdentity } from "../tls-identity.ts";
+export { compareMinorVersions, parseVersion, type Version } from "../versions.ts";
