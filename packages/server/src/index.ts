@@ -3,7 +3,6 @@ export { createMemoryServer, createServer, EtcdServer } from "./server.ts";
 export type { ServerDeps } from "./member/server-deps.ts";
 export type { StopReason } from "./member/shutdown.ts";
 export type { ServerConfig, ServerOptions } from "./config/config.ts";
-export type { FeatureLevel } from "./config/feature-level.ts";
 export type { MemoryServerConfig } from "./start/in-memory.ts";
 export { warningsOnly } from "./runtime/logger.ts";
 export type { LogFields, Logger } from "./runtime/logger.ts";

@@ -4,7 +4,6 @@ import { MemoryStable, type SnapshotFiles } from "@kv/raft/node";
 import { emptyState } from "./open-storage.ts";
 import type { Bootstrapped } from "../replication/bootstrapped.ts";
 import { withDefaults, type ServerConfig } from "../config/config.ts";
-import type { FeatureLevel } from "../config/feature-level.ts";
 import { clusterId, encodeMemberContext, memberId, newMember } from "../cluster/member.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import type { MemberStorage } from "../replication/disk/storage.ts";
@@ -15,7 +14,7 @@ export interface MemoryServerConfig {
   /** The client URLs to publish. */
   readonly advertiseClientUrls: readonly string[];
   /** The feature level. Default: 0. */
-  readonly featureLevel?: FeatureLevel;
+  readonly featureLevel?: 0 | 1 | 2 | 3;
 }
 
 // Part of the member ID, and shown by the members API. Port 0 means no listener.
