@@ -27,7 +27,7 @@ test("a commit index is deferred exactly if no pause lies within the last 100 sa
   const burst = fc.record({ saveCount: fc.integer({ min: 1, max: 150 }), gapMs: fc.constantFrom(0, 1, 100) });
   const property = fc.property(fc.array(burst, { maxLength: 5 }), (bursts) => {
     let nowMs = 0;
-    const commits = new DeferredCommits({ now: () => nowMs, after: () => () => {} }, () => true);
+    const commits = new DeferredCommits({ now: () => nowMs, after: () => () => {} });
 
     for (const { saveCount, gapMs } of bursts) {
       const deferred = Array.from({ length: saveCount }, (_, at) => {
