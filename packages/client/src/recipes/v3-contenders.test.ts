@@ -5,7 +5,7 @@ import { startTestServer } from "../testing/index.ts";
 const TTL = { ttl: 60 };
 
 async function start(name = "/e", directory = name) {
-  const server = await startTestServer({ featureLevel: 2 });
+  const server = await startTestServer({ featureLevel: 3 });
   onTestFinished(() => server.close());
   const { client, url } = server;
   const v3 = async (path: string, body: object) =>

@@ -27,7 +27,7 @@ function stream(event: string, data: object): Step {
   return (response) => void response.write(`event: ${event}\ndata: ${JSON.stringify(data)}\n\n`);
 }
 
-const LEVEL_1 = json({ level: 1, features: ["watch"] });
+const LEVEL_3 = json({ level: 3, features: ["watch"] });
 const BAD_GATEWAY = text("Bad Gateway", 502);
 
 test("views show only the net effect of a transaction that replaces a directory", async () => {
@@ -79,7 +79,7 @@ test("a cache reports outages, also at start, and never polls during them", asyn
   await using server = await ScriptedServer.start(
     cut,
     pair(7),
-    LEVEL_1,
+    LEVEL_3,
     ...outage,
     stream("progress", { index: 20 }),
   );
@@ -98,7 +98,7 @@ test("a cache reports outages, also at start, and never polls during them", asyn
 
 test("a cache does not poll during an outage if its stream has delivered only a comment", async () => {
   const outage = [BAD_GATEWAY, stream("progress", { index: 20 })];
-  await using server = await ScriptedServer.start(pair(7), LEVEL_1, text(": waiting\n\n", 200), ...outage);
+  await using server = await ScriptedServer.start(pair(7), LEVEL_3, text(": waiting\n\n", 200), ...outage);
   await using client = new Client({ endpoints: [server.url], rounds: 1, clock: instantClock(900) });
   await using cache = await Cache.open(client, "/d");
 
@@ -108,7 +108,7 @@ test("a cache does not poll during an outage if its stream has delivered only a 
 });
 
 test.for<[string, Step[]]>([
-  ["a proxy blocks streams", [LEVEL_1, BAD_GATEWAY]],
+  ["a proxy blocks streams", [LEVEL_3, BAD_GATEWAY]],
   ["a proxy denies feature detection", [text("Forbidden", 403)]],
   ["feature detection fails", [BAD_GATEWAY]],
 ])("a cache reads again instead of applying a polled event if %s", async ([, steps]) => {
@@ -175,7 +175,7 @@ test("a cache preserves bytes in its first read and in events", async () => {
 test("a cache can start stale, and catches up when a quorum responds", async () => {
   const quorum = Promise.withResolvers<void>();
   const delayed: Step = (...args) => void quorum.promise.then(() => pair(9)(...args));
-  await using server = await ScriptedServer.start(BAD_GATEWAY, pair(7), delayed, LEVEL_1, () => undefined);
+  await using server = await ScriptedServer.start(BAD_GATEWAY, pair(7), delayed, LEVEL_3, () => undefined);
   await using client = new Client({ endpoints: [server.url], rounds: 1, clock: instantClock(900) });
   await using cache = await Cache.open(client, "/d", { allowStaleStart: true, onStatus: vi.fn() });
   expect([cache.get("/d/a"), cache.stale, cache.connected]).toEqual(["7", true, false]);

@@ -6,7 +6,7 @@ import { collect } from "../../../test/support/scripted-server.ts";
 import { SimulatedTime } from "../../../test/support/simulation.ts";
 import { startTestServer } from "../../testing/index.ts";
 
-async function start(itemCount: number, featureLevel: 0 | 1 = 1) {
+async function start(itemCount: number, featureLevel: 0 | 3 = 3) {
   const server = await startTestServer({ featureLevel });
   onTestFinished(() => server.close());
   const { client } = server;
@@ -47,7 +47,7 @@ test.for([
   },
 );
 
-describe.each([0, 1] as const)("at feature level %i", (level) => {
+describe.each([0, 3] as const)("at feature level %i", (level) => {
   test("an idle consumer gets an item whose ticket is abandoned", async () => {
     const { client, paths, open } = await start(1, level);
     await client.keys.set("/q/claim-tickets/crashed", "");
