@@ -4,7 +4,18 @@ import { sampled } from "../../../testing/support/sampled.mjs";
 import { storedValueOf } from "./binary-extern.ts";
 import { binaryOf, BinaryValue, compareValues, peekText, type StoredValue } from "./binary-value.ts";
 import { bytesToText, compareText } from "./byte-strings.ts";
-import { ALL, apply, changesSince, del, FILE, newStore, put, read, textOf } from "../test/support/flat.ts";
+import {
+  ALL,
+  apply,
+  bytesOf,
+  changesSince,
+  del,
+  FILE,
+  newStore,
+  put,
+  read,
+  textOf,
+} from "../test/support/flat.ts";
 import { SortOrder, SortTarget } from "./flat/requests.ts";
 import { JsonReader } from "./json-reader.ts";
 import { JsonWriter } from "./json-writer.ts";
@@ -154,15 +165,18 @@ test("the nodes of an event with binary values are plain objects with their text
   expect(JSON.stringify(structuredClone(withBytes))).toBe(JSON.stringify(withText));
 });
 
-test("a restarted store has each value of its history, and shares the latest with its tree", () => {
-  const [store, restarted] = [newStore(), newStore()];
-  for (const byte of [0xfe, 0xff]) apply(store, put("/a", "", { value: pack(Buffer.alloc(200, byte)) }));
+test.each([2, 3])(
+  "a restarted store of level %i has each value, and shares the latest with its tree",
+  (level) => {
+    const [store, restarted] = [newStore(level), newStore(level)];
+    for (const byte of [0xfe, 0xff]) apply(store, put("/a", "", { value: pack(Buffer.alloc(200, byte)) }));
 
-  restarted.recover(Buffer.from(textOf(store.freeze())));
+    restarted.recover(bytesOf(store.freezeWithLog()));
 
-  expect(changesSince(restarted, 0)).toEqual(changesSince(store, 0));
-  expect(changesSince(restarted, 0)[1]?.kv.value).toBe(restarted.flat.get("/a")?.value);
-});
+    expect(changesSince(restarted, 0)).toEqual(changesSince(store, 0));
+    expect(changesSince(restarted, 0)[1]?.kv.value).toBe(restarted.flat.get("/a")?.value);
+  },
+);
 
 test.each([pack, bytesToText])(
   "writes during a snapshot change nothing in it, wherever it pauses (%#)",

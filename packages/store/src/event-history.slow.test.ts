@@ -17,7 +17,7 @@ function rewritten(level: number, count: number, valueBytes: number): Store {
 }
 
 function loaded(frozen: FrozenStore): Store {
-  const store = newStore();
+  const store = newStore(2);
   store.changes.favorSmallEvents();
   store.recover(bytesOf(frozen));
   return store;

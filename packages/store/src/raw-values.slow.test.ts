@@ -27,7 +27,7 @@ const bytesOf = (frozen: FrozenStore): Buffer =>
   Buffer.concat([...frozen.slices()].filter((chunk) => chunk !== null));
 
 function loaded(snapshot: Uint8Array): Store {
-  const store = newStore();
+  const store = newStore(2);
   store.recover(snapshot);
   return store;
 }
@@ -36,7 +36,7 @@ async function loadedInChunks(snapshot: Uint8Array, chunkBytes: number): Promise
   async function* chunks(): AsyncGenerator<Uint8Array> {
     for (let at = 0; at < snapshot.length; at += chunkBytes) yield snapshot.subarray(at, at + chunkBytes);
   }
-  const store = newStore();
+  const store = newStore(2);
   await store.recoverInSlices(chunks(), { pause: async () => {} });
   return store;
 }

@@ -215,7 +215,7 @@ describe("before feature level 2", () => {
     const store = newStore(1);
     store.set("/1/a", { ...FILE, value: "1" });
     store.update("/1/a", { ...FILE, value: "2" });
-    store.featureLevel = 2;
+    store.featureLevel = 3;
 
     expect(store.flat.get("/a")).toMatchObject({ createRevision: 1, modRevision: 2, version: 1 });
     expect(() => read(store, { ...ALL, revision: 1 })).toThrow("compacted");
@@ -225,7 +225,7 @@ describe("before feature level 2", () => {
   });
 
   test("a snapshot has no revisions", () => {
-    const store = newStore();
+    const store = newStore(2);
     apply(store, put("/a"), put("/b"));
     expect(textOf(store.freeze(10))).toContain('"Revisions":[2,2,1]');
 

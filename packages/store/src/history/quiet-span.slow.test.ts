@@ -34,7 +34,7 @@ import {
 import { findQuietPaths } from "./quiet-paths.ts";
 import type { Search } from "./quiet-span.ts";
 
-function member(historyBytes: number, level = 2): Store {
+function member(historyBytes: number, level = 3): Store {
   const store = newStore(level);
   store.changes.favorSmallEvents();
   store.limitHistory(historyBytes);
@@ -42,7 +42,7 @@ function member(historyBytes: number, level = 2): Store {
 }
 
 function restarted(store: Store, historyBytes: number): Store {
-  const next = member(historyBytes);
+  const next = member(historyBytes, store.featureLevel);
   next.recover(bytesOf(store.freezeWithLog()));
   return next;
 }
@@ -127,7 +127,7 @@ describe("with random writes and snapshots", { timeout: 300_000 }, () => {
 
   test("a range can continue exactly if no later revision has lost a change, and reads as it was", () => {
     const property = fc.property(stepsOf(flatWrites(PLAIN_KEYS)), someRanges, (steps, ranges) => {
-      const pair = new Pair(2, steps);
+      const pair = new Pair(3, steps);
       for (const keyRange of ranges) {
         const revisions = changesSince(pair.full, 0, keyRange).map(({ kv }) => kv.modRevision);
         const lastLost = revisions.findLast((revision) => revision < pair.small.changes.startIndex) ?? 0;
@@ -148,7 +148,7 @@ describe("with random writes and snapshots", { timeout: 300_000 }, () => {
       stepsOf(anyWrites),
       someRanges,
       (steps, later, ranges) => {
-        const pair = new Pair(2, steps);
+        const pair = new Pair(3, steps);
         for (const keyRange of ranges) for (const since of pair.evicted) checkKeys(pair, keyRange, since);
         for (const [at, [write, count]] of later.entries()) {
           let slice = 0;
@@ -160,9 +160,9 @@ describe("with random writes and snapshots", { timeout: 300_000 }, () => {
     fc.assert(property, RUNS);
   });
 
-  test.each([1, 2])("a span of paths hides no event at level %i", (level) => {
+  test.each([1, 2, 3])("a span of paths hides no event at level %i", (level) => {
     const property = fc.property(
-      stepsOf(level === 2 ? anyWrites : treeWrites),
+      stepsOf(level === 1 ? treeWrites : anyWrites),
       fc.boolean(),
       (steps, recursive) => {
         const pair = new Pair(level, steps);
@@ -250,7 +250,7 @@ test("knows nothing from before a restore, a snapshot without tombstones, or wri
 test("rebuilds no revision from before level 2", () => {
   const store = member(60_000, 1);
   store.set("/1/a", { ...FILE, value: "v" });
-  store.featureLevel = 2;
+  store.featureLevel = 3;
   apply(store, put("/b"));
   wrap(store);
   const { flat } = restarted(store, 60_000);
@@ -261,7 +261,7 @@ test("rebuilds no revision from before level 2", () => {
 });
 
 test("a snapshot has a removed directory of any depth, in fields that older releases can skip", () => {
-  const store = member(2 ** 28);
+  const store = member(2 ** 28, 2);
   store.leases.grantFlat("0000000000000001", 10, null, 0);
   apply(store, put("/d"), put(`${"/d".repeat(900)}/x`, "\udcff", { lease: "0000000000000001" }));
   apply(store, put("/d", "again"));

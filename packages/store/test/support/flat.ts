@@ -16,7 +16,7 @@ import type {
 export const ALL = { key: "\0", rangeEnd: "\0" };
 export const FILE = { dir: false, expiration: null, refresh: false };
 
-export function newStore(featureLevel = 2): Store {
+export function newStore(featureLevel = 3): Store {
   const store = new Store({ namespaces: ["/0", "/1"], now: () => 0n });
   store.featureLevel = featureLevel;
   store.limitHistory(2 ** 28);
