@@ -22,7 +22,7 @@ test("a member of a larger cluster has no banner", async () => {
 });
 
 test("the banner waits for the feature level that the member was started with", async () => {
-  const banner = await bannerOf(["--feature-level=1"], { featureLevel: 0 }, { featureLevel: 1 });
+  const banner = await bannerOf(["--feature-level=3"], { featureLevel: 0 }, { featureLevel: 3 });
 
-  expect(banner).toContain("is ready at feature level 1");
+  expect(banner).toContain("is ready at feature level 3");
 });

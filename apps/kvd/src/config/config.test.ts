@@ -16,7 +16,7 @@ test.each([
   ["--discovery=http://127.0.0.1:1/a", "cannot be combined with --discovery"],
   ["--discovery-srv=example.com", "cannot be combined with --discovery-srv"],
 ])("rejects the state auto with %s", (flag, message) => {
-  expect(() => config("--initial-cluster-state=auto", "--feature-level=1", flag)).toThrow(message);
+  expect(() => config("--initial-cluster-state=auto", "--feature-level=3", flag)).toThrow(message);
 });
 
 test.each(["--initial-feature-level=3", "--replace-etcd3"])("accepts the state auto with only %s", (flag) => {

@@ -93,7 +93,7 @@ function sampleMetrics(): ServerMetrics {
 
 function observed(metrics: () => ServerMetrics = sampleMetrics): Observed {
   return {
-    server: { id: A, version: "2.3.8", clusterVersion: "2.3.0", featureLevel: 1, metrics },
+    server: { id: A, version: "2.3.8", clusterVersion: "2.3.0", featureLevel: 3, metrics },
     diskUsage: async () => ({ logBytes: 30, snapshotBytes: 31, freeBytes: 32 }),
     clients: { open: 33, capacity: 34 },
     certificates: [
@@ -163,7 +163,7 @@ test("exports etcd 3's names for renamed metrics, and the member's state", async
     'etcd_server_id{server_id="a"} 1',
     'etcd_server_version{server_version="2.3.8"} 1',
     'etcd_cluster_version{cluster_version="2.3"} 1',
-    "kv_feature_level 1",
+    "kv_feature_level 3",
     "kv_feature_level_max 3",
     'etcd_network_active_peers{Local="a",Remote="b"} 1',
     'etcd_network_active_peers{Local="a",Remote="c"} 0',
