@@ -30,7 +30,7 @@ test("a generated client uses keys, transactions and leases", async () => {
     { key: "/dir/a b", value: "1&2" },
   ]);
   expect(await api.grantLease({ ttl: 60 })).toMatchObject({ status: 409, data: { errorCode: 600 } });
-  expect((await api.raiseFeatureLevel({ level: 1 })).data).toEqual({ level: 1 });
+  expect((await api.raiseFeatureLevel({ level: 3 })).data).toEqual({ level: 3 });
   const { id } = (await api.grantLease({ ttl: 60 })).data;
   const txn = {
     checks: [{ key: "/dir/b", exists: false }],

@@ -73,7 +73,7 @@ function load(buckets: Partial<Buckets>, options: Partial<LoadOptions> = {}) {
   return loadEtcdDatabase("db", {
     fileSystem: fileSystemOf(buckets),
     v2: null,
-    level: 2,
+    level: 3,
     budgetBytes: 1e9,
     pause: async () => {},
     ...options,
@@ -197,7 +197,10 @@ test("at level 3, rejects leases above a quarter of the budget, and names limits
     message: "etcd has 70000 leases, but the memory budget allows 68750",
     hint: expect.stringContaining(`--max-old-space-size=${limitsFor(70_000 * 1_600, "clustered").heapMiB}`),
   });
-  for (const options of [{ level: 3, budgetBytes: 1.2e8 }, { budgetBytes: 1.1e8 }])
+  for (const options of [
+    { level: 3, budgetBytes: 1.2e8 },
+    { level: 2, budgetBytes: 1.1e8 },
+  ])
     expect((await load(database, options)).store.leases.size).toBe(70_000);
 }, 60_000);
 

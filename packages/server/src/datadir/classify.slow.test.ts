@@ -22,7 +22,7 @@ const FLAGS: readonly Partial<ServerConfig>[] = [
   { forceNewCluster: true },
   { replaceEtcd3: true },
   { takeOverV3Data: true },
-  { takeOverV3Data: true, featureLevel: 2 },
+  { takeOverV3Data: true, featureLevel: 3 },
   { walDir: "elsewhere" },
 ];
 

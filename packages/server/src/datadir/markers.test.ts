@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { memberConfig, startSingle, temporaryDirectory } from "../../test/support/server.ts";
 import { findReplacementMarker } from "./markers.ts";
 
-const SWITCH = { replaceEtcd3: true, initialFeatureLevel: 2 } as const;
+const SWITCH = { replaceEtcd3: true, initialFeatureLevel: 3 } as const;
 
 test("only a successful start records the switch, which keeps the level and survives a move of the data", async () => {
   await using directory = await temporaryDirectory();

@@ -30,7 +30,7 @@ test("a member warns about its retention limits once the level has a history", a
   };
   expect(await warningsAfter(2_000)).toEqual([]);
 
-  await server.raiseFeatureLevel(1);
+  await server.raiseFeatureLevel(3);
 
   expect(await warningsAfter(2_000)).toEqual([expect.stringContaining("max-wals=2")]);
 });
@@ -38,8 +38,8 @@ test("a member warns about its retention limits once the level has a history", a
 test.each([
   [0, { initialFeatureLevel: 3 }, 1],
   [2, { initialFeatureLevel: 3 }, 1],
-  [2, { initialFeatureLevel: 2 }, 0],
-  [0, { initialFeatureLevel: 2, featureLevel: 2 }, 0],
+  [3, { initialFeatureLevel: 3 }, 0],
+  [0, { initialFeatureLevel: 3, featureLevel: 3 }, 0],
 ] as const)("data of level %i with %j causes %i warnings", async (level, options, count) => {
   await using directory = await temporaryDirectory();
   const first = await startSingle(memberConfig(directory.path, { initialFeatureLevel: level }));
@@ -54,7 +54,7 @@ test.each([
 
 test.each([
   [{}, 1],
-  [{ featureLevel: 1 }, 0],
+  [{ featureLevel: 3 }, 0],
   [{ initialFeatureLevel: 3 }, 0],
 ] as const)("a member with %j logs %i times that features are off", async (options, count) => {
   await using directory = await temporaryDirectory();

@@ -47,8 +47,6 @@ const OF_PROGRAM = new Set(["misc/metrics"]);
 /** Cases that Node's parser decides differently. See engine/node/node.ts. */
 const OF_NODE_PARSER = new Set(["http/method-lower-case-405"]);
 
-const LEVELS = [1, 2] as const;
-
 const CASE_TIMEOUT_MS = 30_000;
 
 const cases = readdirSync(new URL("cases/", CONFORMANCE))
@@ -67,7 +65,7 @@ const isExpectedToFail = (title: string): boolean => OF_PROGRAM.has(title);
 async function runAlone(
   recorded: RecordedCase,
   listen: Engine = listenKv,
-  level: 0 | 1 | 2 = 0,
+  level: 0 | 3 = 0,
 ): Promise<string[]> {
   await using server = await startedServer(level);
   const handler = clientHandler(server, { now, logger: silentLogger, process: fakeProcess() });
@@ -90,8 +88,7 @@ beforeAll(() => {
   for (const { title, recorded } of titled) {
     if (recorded.slow !== true) continue;
     slowRuns.set(title, runAlone(recorded));
-    for (const level of LEVELS)
-      slowRuns.set(`${title} at level ${level}`, runAlone(recorded, listenKv, level));
+    slowRuns.set(`${title} at level 3`, runAlone(recorded, listenKv, 3));
   }
 });
 
@@ -105,18 +102,13 @@ test.each(expectedToPass)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title
   expect(await (slowRuns.get(title) ?? runAlone(recorded))).toEqual([]);
 });
 
-// CI runs each case at one of the higher levels, and the long tier at both.
-const atLevels = LEVELS.flatMap((level) =>
-  expectedToPass
-    .filter(
-      ({ recorded }, index) =>
-        isLong || recorded.slow === true || (index + level) % (isWhole ? LEVELS.length : 8) === 0,
-    )
-    .map(({ title, recorded }) => ({ title: `${title} at level ${level}`, recorded, level })),
-);
+// By default, a quarter of the selected cases also run at level 3. CI runs all of them.
+const atLevel3 = expectedToPass
+  .filter((_, index) => isWhole || index % 4 === 0)
+  .map(({ title, recorded }) => ({ title: `${title} at level 3`, recorded }));
 
-test.each(atLevels)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title, recorded, level }) => {
-  expect(await (slowRuns.get(title) ?? runAlone(recorded, listenKv, level))).toEqual([]);
+test.each(atLevel3)("$title", { timeout: CASE_TIMEOUT_MS }, async ({ title, recorded }) => {
+  expect(await (slowRuns.get(title) ?? runAlone(recorded, listenKv, 3))).toEqual([]);
 });
 
 // Raw bytes and HTTP/1.0 have no equivalent in HTTP/2, and the bridge uses Node's parser.

@@ -118,6 +118,12 @@ async function stateOf(store: Store) {
   return [state.toString("latin1"), store.index, store.stats()];
 }
 
+/** Like `stateOf`, at the level in the snapshot's header, which a restore gives to the loaded store. */
+function restoredStateOf({ store, header }: ReturnType<typeof load>) {
+  store.featureLevel = header.level;
+  return stateOf(store);
+}
+
 /** Lists the v3 keys, each with the TTL of its lease, or else the shortest TTL on its path. */
 function keysOf(store: Store) {
   const nodes = [...store.walk("/1")];
@@ -162,7 +168,7 @@ test("a snapshot has the whole state at its start, and etcd's buckets alone have
 
     const own = load(snapshot);
     own.store.checkInvariants();
-    expect(await stateOf(own.store)).toEqual(state);
+    expect(await restoredStateOf(own)).toEqual(state);
     expect([own.header, own.keepsLeases, own.isOutdated]).toEqual([{ ...ORIGIN, index }, false, false]);
     expect(snapshot.includes("signing key")).toBe(false);
 
@@ -191,7 +197,7 @@ test("a store of several slices and branch levels is saved while its keys are ov
     for (let at = 0; at < 20; at++) put(store, { key: keyAt(pauses * 20 + at) });
     if (++pauses === 2) store.delete("/1/1", { dir: true, recursive: true });
   });
-  expect(await stateOf(load(snapshot).store)).toEqual(state);
+  expect(await restoredStateOf(load(snapshot))).toEqual(state);
 }, 120_000);
 
 test.each<[string, (buckets: Buckets) => unknown, string[]]>([

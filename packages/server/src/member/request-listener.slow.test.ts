@@ -62,7 +62,7 @@ test("serves requests when mounted in an existing HTTP server", async () => {
 test("serves transactions and watch streams with kvApi", async () => {
   await using app = await startApp(undefined, { kvApi: true });
   await vi.waitUntil(() => app.member.clusterVersion, { timeout: 20_000 });
-  await fetch(`${app.url}/kv/level`, { method: "PUT", body: '{"level":1}' });
+  await fetch(`${app.url}/kv/level`, { method: "PUT", body: '{"level":3}' });
   const [stream] = await once(get(`${app.url}/kv/watch?key=/a`), "response");
 
   const body = JSON.stringify({ writes: [{ op: "set", key: "/a", value: "mounted" }] });

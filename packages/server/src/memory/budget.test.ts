@@ -219,7 +219,7 @@ test("only a small v2 write skips the gate, without quotas and while half of the
   gate.release(1);
   expect(gate.isNegligible(small)).toBe(true);
 
-  store.featureLevel = 1;
+  store.featureLevel = 3;
   store.transact(newTxnRequest({ writes: quotaWrites("bytes", "/a", 0, "1") }));
   expect(gate.isNegligible(small)).toBe(false);
 });

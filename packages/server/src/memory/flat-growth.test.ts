@@ -75,7 +75,7 @@ function isValid(txn: FlatTxn): boolean {
 test("a transaction grows a directory by at most its prediction, whichever branch it takes and whatever it moves", () => {
   const property = fc.property(fc.array(txnsOf(["a", "b", "", "~value"]), { maxLength: 8 }), (list) => {
     const store = new Store({ namespaces: ["/0", "/1"], now: () => 0n });
-    store.featureLevel = 2;
+    store.featureLevel = 3;
     const used = () => store.usage.at("/1/q")?.sizeBytes ?? 0;
     for (const txn of list) {
       const predictions = flatBranchesOf(txn, store).map((branch) => {
@@ -126,7 +126,7 @@ test.each([
   ["may not remove the directory", false, [removeBelow("/q/b", 2), put("/q/c/0", LARGE)], []],
 ])("at a full limit, a transaction that %s is admitted: %s", (_, isAdmitted, success, failure) => {
   const { store, gate, budget } = gateOf();
-  store.featureLevel = 2;
+  store.featureLevel = 3;
   applyV3(store, requestOf(["/q/a/0", "/q/a/1", "/q/a/2", "/q/b/0"].map((key) => put(key, LARGE))), false);
   budget.quota.limit = store.treeBytes;
   const request = requestOf(success, failure, absent("/x"));
@@ -150,7 +150,7 @@ test("the memory budget counts the escapes of the shorter of two values for one 
 
 test("a full memory budget rejects puts and grants, but no delete or overwrite of the same size", () => {
   const { store, gate, budget } = gateOf();
-  store.featureLevel = 2;
+  store.featureLevel = 3;
   const value = "x".repeat(1_000_000);
   for (let at = 0; store.treeBytes <= budget.quota.limit; at++)
     applyV3(store, requestOf([put(`/${at}`, value)]), false);

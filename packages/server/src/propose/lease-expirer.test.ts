@@ -12,7 +12,7 @@ const ID = "0000000000000001";
 const GRANT = { id: ID, ttl: 2, keptDepth: 0 };
 
 test("a member ends a v3 lease within half a second after its TTL, whenever it was granted or renewed", async () => {
-  await using api = await TestApi.start(2);
+  await using api = await TestApi.start();
   const { server } = api;
   for (let round = 0; round < 10; round++) {
     await server.v3.grant(GRANT, null);
@@ -26,7 +26,7 @@ test("a member ends a v3 lease within half a second after its TTL, whenever it w
 });
 
 test("a member keeps a lease that becomes due while its renewal is in raft", async () => {
-  await using api = await TestApi.start(2);
+  await using api = await TestApi.start();
   await api.server.v3.grant(GRANT, null);
   await api.advance(2_100);
   using submit = vi.spyOn(RaftNode.prototype, "submit");

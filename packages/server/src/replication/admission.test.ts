@@ -102,9 +102,9 @@ class Members {
   peakBytes = 0;
   troughBytes = Infinity;
 
-  constructor(kind: "quota" | "memory", headroomBytes: number, level: 1 | 2 = 1) {
+  constructor(kind: "quota" | "memory", headroomBytes: number) {
     for (const { store } of this.members) {
-      store.featureLevel = level;
+      store.featureLevel = 3;
       store.leases.grant(LEASE, 60, null);
       for (const key of KEYS) {
         const files = ["jobs", "blobs", "own", "q/items"].map((dir) => set(`${dir}/${key}`, 6_000));
@@ -241,7 +241,7 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
     await fc.assert(property, { seed: 1, numRuns: sampled(15), endOnFailure: true });
   });
 
-  const raceAtLevel2 = (...requests: Proposal[]) => new Members(kind, -Infinity, 2).race(...requests);
+  const raceWhenFull = (...requests: Proposal[]) => new Members(kind, -Infinity).race(...requests);
   const move = (from: string, to: string) => txn(remove(from), set(to, 5_500));
 
   test.each([
@@ -258,9 +258,9 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
     ["transaction", () => txn(set("jobs/0", 6_000))],
     ["v3", () => v3("jobs/0", 6_000)],
   ])("a %s overwrite gets no credit for bytes that another member has spent", async (_name, overwrite) => {
-    expect(await raceAtLevel2(overwrite(), overwrite())).toEqual([null, null]);
+    expect(await raceWhenFull(overwrite(), overwrite())).toEqual([null, null]);
     for (const freeing of [remove("jobs/0"), set("jobs/0", 1)])
-      expect(await raceAtLevel2(txn(freeing, set("a", 5_500)), overwrite())).toEqual([null, kind]);
+      expect(await raceWhenFull(txn(freeing, set("a", 5_500)), overwrite())).toEqual([null, kind]);
   });
 
   test("a move gets no credit for a parent directory that another member deletes", async () => {
@@ -420,7 +420,7 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
 
 async function responsesOf(list: (() => Proposal)[], hasGuards: boolean): Promise<unknown[]> {
   const { store, budget, outbox, proposals, applier } = memberOf(1, { nowMs: 0, hasLeader: true });
-  store.featureLevel = 2;
+  store.featureLevel = 3;
   const responses: unknown[] = [];
   for (const request of list) {
     // With this worst case in flight, the gate measures every request, and finds that it fits.

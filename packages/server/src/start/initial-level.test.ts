@@ -15,7 +15,7 @@ import { createServer } from "../server.ts";
 import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../../test/support/server.ts";
 
 const FIXTURES = join(import.meta.dirname, "../../fixtures");
-const INITIAL = { initialFeatureLevel: 2 } as const;
+const INITIAL = { initialFeatureLevel: 3 } as const;
 
 /** A single member becomes ready only after it has raised the level. */
 async function levelAfterStart(dataDir: string, options: Partial<ServerConfig>): Promise<number> {
@@ -28,13 +28,13 @@ test("new data gets the initial level, also if the first start ends before an el
   const deps = { logger: silentLogger, clock: new ManualClock() };
   await (await createServer(memberConfig(directory.path, INITIAL), deps)).close();
 
-  expect(await levelAfterStart(directory.path, { ...INITIAL, featureLevel: 1 })).toBe(2);
+  expect(await levelAfterStart(directory.path, { ...INITIAL, featureLevel: 1 })).toBe(3);
 });
 
 test("a cluster keeps its level if its initial level is raised later", async () => {
   await using directory = await temporaryDirectory();
+  expect(await levelAfterStart(directory.path, { initialFeatureLevel: 2 })).toBe(2);
   expect(await levelAfterStart(directory.path, INITIAL)).toBe(2);
-  expect(await levelAfterStart(directory.path, { initialFeatureLevel: 3 })).toBe(2);
 });
 
 test.for([
@@ -51,7 +51,7 @@ test.for([
 
 test("a backup keeps its level if it is restored in place of a cluster with an initial level", async () => {
   await using directory = await temporaryDirectory();
-  expect(await levelAfterStart(directory.path, INITIAL)).toBe(2);
+  expect(await levelAfterStart(directory.path, INITIAL)).toBe(3);
   for (const name of ["wal", "snap"]) await rm(join(directory.path, "member", name), { recursive: true });
   const backup = createReadStream(join(FIXTURES, "1.1.0/level-1/kv.backup"));
   await restoreBackup(backup, { dataDir: directory.path, level: 0 });
@@ -87,18 +87,18 @@ describe("auto with only an initial level", () => {
     expect(await levelAfterStart(directory.path, {})).toBe(0);
   });
 
-  test.for([1, 2] as const)("opens data of level 0 once featureLevel is %i", async (featureLevel) => {
+  test("opens data of level 0 once featureLevel is 3", async () => {
     await using directory = await temporaryDirectory();
     unpackArchive(join(FIXTURES, "1.0.0/data.tar.gz"), directory.path);
 
     await expect(
-      open(directory.path, { featureLevel }).then((server) => server.close()),
+      open(directory.path, { featureLevel: 3 }).then((server) => server.close()),
     ).resolves.toBeUndefined();
   });
 
   test.for<[string, (dataDir: string) => Promise<unknown>]>([
     ["only in the WAL", writeLevelEntry],
-    ["from an earlier start", (dataDir) => levelAfterStart(dataDir, { featureLevel: 1 })],
+    ["from an earlier start", (dataDir) => levelAfterStart(dataDir, { featureLevel: 3 })],
     [
       "in a snapshot",
       (dataDir) => restoreBackup(createReadStream(join(FIXTURES, "1.1.0/level-1/kv.backup")), { dataDir }),

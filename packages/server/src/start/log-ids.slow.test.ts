@@ -61,7 +61,7 @@ const WAYS: Record<
   "a forced recovery from a copy of the WAL": [
     async (directory) => {
       const [source, target] = [join(directory, "a"), join(directory, "copy")];
-      await logIdOf(source, { featureLevel: 1, initialFeatureLevel: 1 });
+      await logIdOf(source, { featureLevel: 3, initialFeatureLevel: 3 });
       const options = { fileSystem: nodeFileSystem, random: (bytes: Uint8Array) => bytes.fill(1) };
       await backUp({ source: pathsOf(source), target: pathsOf(target) }, options);
       return target;

@@ -114,10 +114,7 @@ test.each<[string, (member: V3Member) => Promise<unknown>, unknown]>([
 
 test("open watches continue while a member installs a level 3 snapshot", async () => {
   const [leader, follower] = [new V3Member(), new V3Member()];
-  for (const member of [leader, follower]) {
-    member.store.featureLevel = 3;
-    member.put("/app/seen");
-  }
+  for (const member of [leader, follower]) member.put("/app/seen");
   const [stream, client] = [follower.watch(["/app"]), follower.open()];
   await stream.until("progress");
   await client.request(create(prefix("/app/")));

@@ -18,7 +18,7 @@ import {
 } from "../../src/maintenance/etcd-snapshot.ts";
 
 export const ORIGIN = {
-  level: 2,
+  level: 3,
   clusterId: "c1",
   raftIndex: 40,
   raftTerm: 3,
@@ -41,7 +41,7 @@ const NAMES = [
 export type Buckets = Record<(typeof NAMES)[number], (readonly [Buffer, Buffer])[]>;
 
 export function newStore(): Store {
-  return Object.assign(new Store({ namespaces: NAMESPACES, now: () => 0n }), { featureLevel: 2 });
+  return Object.assign(new Store({ namespaces: NAMESPACES, now: () => 0n }), { featureLevel: 3 });
 }
 
 /** Writes a file, or a directory for null. The TTL counts from the time of the snapshot. */

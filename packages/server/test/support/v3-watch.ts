@@ -24,7 +24,7 @@ export class V3Member extends TestMember {
 
   constructor(historyBytes: number = 2 ** 28) {
     super(historyBytes);
-    this.store.featureLevel = 2;
+    this.store.featureLevel = 3;
   }
 
   /** Puts the keys in one revision, and returns it. */

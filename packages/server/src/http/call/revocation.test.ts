@@ -28,7 +28,7 @@ const EXEMPT =
 
 /** The valid bodies of the declared routes and methods that require one. */
 const BODIES: Record<string, object | string> = {
-  "/kv/level": { level: 2 },
+  "/kv/level": { level: 3 },
   "/kv/txn": { checks: [{ key: "/alice/a", exists: true }], writes: [set("/alice/a")] },
   "POST /kv/leases": { ttl: 60 },
   "/kv/members": { peerURLs },
@@ -80,7 +80,7 @@ const OTHER_WRITES: readonly Write[] = [
 ];
 
 async function declaredWrites(): Promise<Write[]> {
-  await using server = await startedServer(2);
+  await using server = await startedServer(3);
   const routes = routesOf(server).filter(
     ({ method, path }) => !/GET|HEAD/.test(method) && !EXEMPT.test(path),
   );
@@ -222,8 +222,8 @@ test("no write of a large burst commits after a revocation", async () => {
   expect(server.peek("/1/alice/new")).toBeNull();
 });
 
-test.for([1, 2] as const)("at level %i, a write depends on each role of its user", async (level) => {
-  await using api = await TestApi.start(level);
+test("a write depends on each role of its user", async () => {
+  await using api = await TestApi.start();
   await api.enableAuth();
   const { server } = api;
   const roles = ["a", "b", "c"];
@@ -487,7 +487,7 @@ test("a v2 PUT with guards has the responses, events and counts of one without",
     "/_h?value=%ff",
   ];
   const run = async (isEnabled: boolean) => {
-    await using api = await TestApi.start(2);
+    await using api = await TestApi.start();
     await api.enableAuth();
     await api.server.do(write("/2/enabled", String(isEnabled)));
     const { changes, index } = api.server.localState.store;

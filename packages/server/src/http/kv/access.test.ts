@@ -153,7 +153,7 @@ test.each<[line: string, role: string, body?: object | string]>([
 
 /** The routes by request line. Each test sends requests to its own member. */
 async function declaredRoutes(): Promise<[string, Route][]> {
-  await using server = await startedServer(1);
+  await using server = await startedServer(3);
   return allRoutes(server).map((route) => [lineOf(route), route]);
 }
 

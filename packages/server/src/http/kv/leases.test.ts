@@ -199,7 +199,7 @@ describe("/kv/leases", () => {
   });
 
   it("rejects a v3 put on a lease while a revocation has fenced it", async () => {
-    await using api = await TestApi.start(2);
+    await using api = await TestApi.start();
     const lease = await api.grant(60);
     const txn = {
       compare: [],

@@ -15,10 +15,10 @@ test("PUT /kv/level only raises the level, and only the peer port's /version sho
   for (const body of ["", "{", '{"level":4}', '{"level":"1"}', '{"level":1,"x":1}'])
     expect(await put(body)).toBe(400);
   expect([await put('{"level":0}'), server.featureLevel]).toEqual([200, 0]);
-  expect([await put('{"level":1}'), await put('{"level":1}'), await put('{"level":0}')]).toEqual([
+  expect([await put('{"level":3}'), await put('{"level":3}'), await put('{"level":0}')]).toEqual([
     200, 200, 400,
   ]);
-  expect(await get("/kv/features")).toMatchObject({ level: 1 });
-  expect(await get("/version")).toMatchObject({ etcdcluster: "2.3.0" });
-  expect(await get("/version", server.peerHandler)).toMatchObject({ etcdcluster: "100.1.0" });
+  expect(await get("/kv/features")).toMatchObject({ level: 3 });
+  expect(await get("/version")).toMatchObject({ etcdcluster: "3.5.0" });
+  expect(await get("/version", server.peerHandler)).toMatchObject({ etcdcluster: "100.3.0" });
 });

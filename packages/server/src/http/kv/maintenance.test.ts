@@ -49,12 +49,12 @@ test("POST /kv/verify changes neither the store nor its hash", async () => {
   expect(server.etcdIndex).toBe(index);
 });
 
-test("POST /kv/members needs level 1, and admits any read replicas but one learner to promote", async () => {
+test("POST /kv/members fails at level 0, and admits any read replicas but one learner to promote", async () => {
   await using server = await startedServer();
   const add = (port: number, fields = {}) =>
     send(server, "POST", "/kv/members", { peerURLs: [`http://127.0.0.1:${port}`], ...fields });
   expect(await add(1)).toMatchObject([409, { errorCode: 600 }]);
-  await server.raiseFeatureLevel(1);
+  await server.raiseFeatureLevel(3);
 
   expect(await add(2, { autoPromote: false })).toMatchObject([201, { isLearner: true, autoPromote: false }]);
   const [, learner] = await add(1);
@@ -84,7 +84,7 @@ test("POST /kv/members needs level 1, and admits any read replicas but one learn
   );
   expect(members).toContainEqual(expect.objectContaining({ id: server.id, isLearner: false, behind: 0 }));
   const memory = { usedBytes: expect.any(Number), budgetBytes: expect.any(Number), full: false };
-  expect(members).toContainEqual(expect.objectContaining({ reachable: true, featureLevel: 1, memory }));
+  expect(members).toContainEqual(expect.objectContaining({ reachable: true, featureLevel: 3, memory }));
   expect(members).toContainEqual(expect.objectContaining({ reachable: false, version: null, memory: null }));
   expect(await send(server, "POST", "/kv/leader", { id: learner.id })).toMatchObject([
     400,

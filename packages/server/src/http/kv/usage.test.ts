@@ -147,7 +147,7 @@ test("rejects invalid quota requests", async () => {
   await using api = await TestApi.start(0);
   const codeOf = async (line: string, body?: object) => (await api.send(line, body))[1]["errorCode"];
   expect(await codeOf("PUT /kv/quotas/bytes/a", { limit: 1 })).toBe(600);
-  await api.send("PUT /kv/level", { level: 1 });
+  await api.send("PUT /kv/level", { level: 3 });
   for (const path of ["bytes", "bytes/a/../b", "bytes/%ff", "leases/unknown"])
     expect(await codeOf(`PUT /kv/quotas/${path}`, { limit: 1 }), path).toBe(209);
   expect(await codeOf("PUT /kv/quotas/bytes/a", { limit: -1 })).toBe(209);

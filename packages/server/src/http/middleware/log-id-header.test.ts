@@ -6,13 +6,13 @@ import { silentLogger } from "../../../test/support/http/silent-logger.ts";
 import { startedServer } from "../../../test/support/http/started-server.ts";
 
 test.each([
-  [1, "/v2/keys/?quorum=true&recursive=true", true],
-  [1, "/v2/keys/missing?quorum=true", true],
-  [1, "/v2/keys/a?recursive=true&wait=true", true],
-  [1, "/kv/list/", true],
+  [3, "/v2/keys/?quorum=true&recursive=true", true],
+  [3, "/v2/keys/missing?quorum=true", true],
+  [3, "/v2/keys/a?recursive=true&wait=true", true],
+  [3, "/kv/list/", true],
   [0, "/kv/watch?key=/a", true],
   [0, "/v2/keys/?quorum=true", false],
-  [1, "/v2/keys/", false],
+  [3, "/v2/keys/", false],
 ] as const)("at level %i, GET %s has the log ID: %s", async (level, url, hasId) => {
   await using server = await startedServer(level);
 

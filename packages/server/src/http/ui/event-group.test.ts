@@ -25,7 +25,7 @@ test.each([
 
 test("does not count the directory that a v3 delete empties", () => {
   const store = new Store({ namespaces: ["/1"], now: () => 0n });
-  store.featureLevel = 2;
+  store.featureLevel = 3;
   store.set("/1/d/a", { dir: false, value: "v", expiration: null, refresh: false });
   const success = [{ requestDeleteRange: { key: "/d/a", rangeEnd: "", prevKv: false } }];
   store.flat.apply({ compare: [], success, failure: [] }, { mayAttach: () => true, wantsResults: false });

@@ -192,7 +192,7 @@ test("pages and filters the instances of several directories", async () => {
 });
 
 test("lists v3 contenders by create revision, without the lock's own value", async () => {
-  await using member = await startedServer(2);
+  await using member = await startedServer(3);
   handler = checkedHandler(member, { logger: silentLogger, console: { isReadOnly: false, load } });
   const v3 = async (path: string, body: object) =>
     bodyOf(await handler(fakeRequest("POST", `/v3/${path}`, { body: JSON.stringify(body) })));

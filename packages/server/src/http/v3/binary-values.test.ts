@@ -1,4 +1,4 @@
-// Binary values on a member: which requests leave them as bytes, and that they cost as much as their text.
+// Binary values on a member: which requests leave them as bytes, and what they count in a quota.
 
 import { expect, test } from "vitest";
 import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
@@ -27,12 +27,12 @@ test("the v3 API, quotas, usage reports and listings without values leave a valu
   expect(kvs.map((kv) => Reflect.get(Object(kv?.value), "isBytes"))).toEqual([true, true, true]);
 });
 
-test("a binary value counts two bytes per unit in a quota, before and after another API has read it", async () => {
+test("a binary value counts its length and 48 bytes in a quota, before and after another API has read it", async () => {
   const v3 = await V3Client.start();
   const usage = async () => ((await v3.api.send("GET /kv/usage/q"))[1] as { bytes: number }).bytes;
   await v3.post("/kv/put", { key: "/q/a", value: "" });
   const emptyBytes = await usage();
-  await v3.api.send("PUT /kv/quotas/bytes/q", { limit: emptyBytes + 400 });
+  await v3.api.send("PUT /kv/quotas/bytes/q", { limit: emptyBytes + 248 });
 
   const replies = [];
   for (const length of [201, 200])
@@ -41,6 +41,6 @@ test("a binary value counts two bytes per unit in a quota, before and after anot
 
   expect(replies).toMatchObject([{ code: 8 }, { status: 200 }]);
   expect(v2).toMatchObject({ node: { value: "\ufffd".padEnd(200, "a") } });
-  expect(await usage()).toBe(emptyBytes + 400);
+  expect(await usage()).toBe(emptyBytes + 248);
   expect((await v3.post("/kv/range", { key: "/q/a" })).kvs[0].value).toBe(btoa(binary(200)));
 });

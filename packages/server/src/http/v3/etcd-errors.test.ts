@@ -9,7 +9,7 @@ import { startedServer } from "../../../test/support/http/started-server.ts";
 import { GRPC_FORMAT } from "./formats/grpc-format.ts";
 
 async function newHandler() {
-  const server = await startedServer(2);
+  const server = await startedServer(3);
   onTestFinished(() => server.close());
   return checkedHandler(server, { logger: silentLogger });
 }

@@ -55,8 +55,8 @@ test("a write neither moves a file nor removes a directory that the caller may n
   }
 });
 
-test.each([1, 2] as const)(
-  "at level %i, /a/~value has the permissions of /a only from level 2 on",
+test.each([0, 3] as const)(
+  "at level %i, /a/~value has the permissions of /a only with the v3 API",
   async (level) => {
     await using api = await TestApi.start(level);
     await api.enableAuth();
@@ -67,7 +67,7 @@ test.each([1, 2] as const)(
       "PUT /v2/keys/exact/~other",
     ];
     const replies = await Promise.all(lines.map((line) => api.send(line, undefined, "alice")));
-    expect(replies.map(([status]) => status < 300)).toEqual([level === 2, level === 2, false]);
+    expect(replies.map(([status]) => status < 300)).toEqual([level === 3, level === 3, false]);
   },
 );
 

@@ -17,7 +17,7 @@ const base64 = (text: string): string => Buffer.from(text).toString("base64");
 const ALL = { key: "AA==", range_end: "AA==" };
 const put = (key: string, value = "") => ({ key: base64(key), value: base64(value) });
 
-async function member(level: 1 | 2 = 2) {
+async function member(level: 0 | 3 = 3) {
   const server = await startedServer(level);
   onTestFinished(() => server.close());
   const handler = checkedHandler(server, { logger: silentLogger });
@@ -36,8 +36,8 @@ async function member(level: 1 | 2 = 2) {
   return { server, send, post, fill };
 }
 
-test("names the upgrade below feature level 2, and the kvctl command of a method that it lacks", async () => {
-  const [old, current] = [await member(1), await member()];
+test("names the upgrade at feature level 0, and the kvctl command of a method that it lacks", async () => {
+  const [old, current] = [await member(0), await member()];
 
   expect(await old.post("/kv/range", ALL)).toMatchObject({
     code: 12,

@@ -126,10 +126,17 @@ test("a member's request to remove itself succeeds if it learns of the removal f
   expect(await follower.server.stopped).toBe("removed");
 });
 
-/** Starts a cluster at level 1, and returns a member with the given role whose disk hangs. */
-async function hungAtLevel1(path: string, stack: AsyncDisposableStack, isLeader: boolean) {
-  const members = await startThree(path, stack, { ...STEADY, featureLevel: 1, strictRemovalCheck: true });
-  await until(() => members.every(({ server }) => server.featureLevel === 1 && server.readiness.isReady));
+/** Starts a cluster, and returns a member with the given role whose disk hangs. */
+async function startWithHungDisk(
+  path: string,
+  stack: AsyncDisposableStack,
+  isLeader: boolean,
+  featureLevel: 1 | 3 = 3,
+) {
+  const members = await startThree(path, stack, { ...STEADY, featureLevel, strictRemovalCheck: true });
+  await until(() =>
+    members.every(({ server }) => server.featureLevel === featureLevel && server.readiness.isReady),
+  );
   for (const { server } of members) await server.do(newRequest("QGET", "/1"));
   const sick = members.find(({ server }) => (server.leader === server.id) === isLeader)!;
   sick.disk.hold();
@@ -143,12 +150,12 @@ async function hungAtLevel1(path: string, stack: AsyncDisposableStack, isLeader:
 }
 
 test.each([true, false])(
-  "from level 1 on, a member with a hung disk serves and reports the stall (leader: %s)",
+  "at level 3, a member with a hung disk serves and reports the stall (leader: %s)",
   { timeout: 180_000 },
   async (isLeader) => {
     await using directory = await temporaryDirectory();
     await using stack = new AsyncDisposableStack();
-    const { sick, disk } = await hungAtLevel1(directory.path, stack, isLeader);
+    const { sick, disk } = await startWithHungDisk(directory.path, stack, isLeader);
 
     // These exceed the leader's window of appends.
     for (let n = 0; n < 700; n++) await sick.do({ ...newRequest("PUT", "/1/a"), val: `/0/members/${n}` });
@@ -164,14 +171,14 @@ test.each([true, false])(
 test("a higher feature level takes effect on a member only once its WAL has it", async () => {
   await using directory = await temporaryDirectory();
   await using stack = new AsyncDisposableStack();
-  const { sick, disk, healthy } = await hungAtLevel1(directory.path, stack, false);
+  const { sick, disk, healthy } = await startWithHungDisk(directory.path, stack, false, 1);
 
-  await healthy.raiseFeatureLevel(2);
+  await healthy.raiseFeatureLevel(3);
   await until(() => sick.raftStatus().commit >= healthy.raftStatus().commit);
   expect(sick.featureLevel).toBe(1);
 
   disk.release();
-  await until(() => sick.featureLevel === 2);
+  await until(() => sick.featureLevel === 3);
 });
 
 test.each([true, false])(
@@ -180,7 +187,7 @@ test.each([true, false])(
   async (isLeader) => {
     await using directory = await temporaryDirectory();
     await using stack = new AsyncDisposableStack();
-    const { sick, healthy, servers } = await hungAtLevel1(directory.path, stack, isLeader);
+    const { sick, healthy, servers } = await startWithHungDisk(directory.path, stack, isLeader);
     await until(() => sick.diskStatus.waitMs >= STEADY.electionMs);
     const reason = `${sick.id} (${sick.selfStats().name}) has a stalled disk`;
 
@@ -206,7 +213,7 @@ test.each([true, false])(
 test("an account change takes effect on a member only once its WAL has it", async () => {
   await using directory = await temporaryDirectory();
   await using stack = new AsyncDisposableStack();
-  const { sick, disk, healthy } = await hungAtLevel1(directory.path, stack, false);
+  const { sick, disk, healthy } = await startWithHungDisk(directory.path, stack, false);
 
   await healthy.do({ ...newRequest("PUT", "/2/enabled"), val: "true" });
   await until(() => sick.raftStatus().commit >= healthy.raftStatus().commit);

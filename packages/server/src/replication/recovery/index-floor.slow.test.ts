@@ -67,7 +67,7 @@ test.for([false, true])(
   async (forceNewCluster) => {
     await using directory = await temporaryDirectory();
     await restoreBackup(createReadStream(BACKUP), { dataDir: directory.path, level: 0 });
-    const auto = { ...memberConfig(directory.path), initialClusterState: "auto", featureLevel: 1 } as const;
+    const auto = { ...memberConfig(directory.path), initialClusterState: "auto", featureLevel: 3 } as const;
     const clock = new ManualClock();
     vi.spyOn(clock, "unixNanos").mockReturnValue(BigInt(NOW_MS) * 1_000_000n);
 
@@ -95,7 +95,7 @@ test("members that are restored with different clocks get the same index and clu
 test("each forced start raises the index, and a restart keeps it", async () => {
   await using directory = await temporaryDirectory();
   const [original, copy] = [join(directory.path, "original"), join(directory.path, "copy")];
-  await run(original, NOW_MS, { featureLevel: 1 });
+  await run(original, NOW_MS, { featureLevel: 3 });
   await cp(original, copy, { recursive: true });
   for (const [seconds, dataDir] of [original, original, copy].entries()) {
     const { index, watch } = await run(dataDir, NOW_MS + seconds * 1_000, { forceNewCluster: true });
@@ -111,7 +111,7 @@ test("a new cluster keeps the short scale through restarts, an upgrade and repea
   expect((await run(dataDir, NOW_MS)).index).toBe(3);
   for (const seconds of [1, 2]) {
     await using server = (await startSingle(memberConfig(dataDir))).server;
-    await server.raiseFeatureLevel(1);
+    await server.raiseFeatureLevel(3);
     dataDir = join(directory.path, String(seconds));
     const clock = { ...systemClock, unixMs: () => NOW_MS + seconds * 1_000 };
     const backup = Readable.from([await buffer(server.maintenance.openBackup({ record: false }))]);
@@ -167,7 +167,7 @@ test("a forced start at level 0 keeps the index", async () => {
 
 test.for([1971, 2250])("a clock in %i leads to a fixed bump and a warning", async (year) => {
   await using directory = await temporaryDirectory();
-  const before = await run(directory.path, NOW_MS, { featureLevel: 1 });
+  const before = await run(directory.path, NOW_MS, { featureLevel: 3 });
   const { index, output } = await run(directory.path, Date.UTC(year, 0), { forceNewCluster: true });
   expect(index).toBe(before.index + INDEX_BUMP + 2); // the mark and the attributes
   expect(output).toContain("index-ahead-of-clock");
@@ -175,7 +175,7 @@ test.for([1971, 2250])("a clock in %i leads to a fixed bump and a warning", asyn
 
 test("a forced start that is interrupted before its snapshot changes nothing", async () => {
   await using directory = await temporaryDirectory();
-  const before = await run(directory.path, NOW_MS, { featureLevel: 1 });
+  const before = await run(directory.path, NOW_MS, { featureLevel: 3 });
   const fileSystem = { ...nodeFileSystem, rename: () => Promise.reject(new Error("power loss")) };
   const config = memberConfig(directory.path, { forceNewCluster: true });
   const interrupt = () =>

@@ -411,7 +411,8 @@ describe("lost history", () => {
     [11, 2_000, "0@0 canceled compacted=1013"],
     [0, 0, "0@0 canceled compacted=2"],
   ])("delivers or compacts after a snapshot with %i + 1 + %i changes", async (before, after, expected) => {
-    const [member, leader] = [new V3Member(), new V3Member()];
+    // The leader's change log, and so its snapshot, has only the last 1,000 events.
+    const [member, leader] = [new V3Member(), new V3Member(0)];
     member.fill("/d", 10);
     leader.fill("/d", before);
     leader.put("/a");

@@ -1,4 +1,4 @@
-// A JSON client of the v3 API for an in-memory member at feature level 2, with an audit log.
+// A JSON client of the v3 API for an in-memory member at feature level 3, with an audit log.
 
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { onTestFinished } from "vitest";
@@ -33,7 +33,7 @@ export class V3Client {
 
   /** Starts a member for the current test. `prefixes` limits its audit log. */
   static async start(prefixes: string[] = []): Promise<V3Client> {
-    const api = await TestApi.start(2);
+    const api = await TestApi.start();
     onTestFinished(() => api[Symbol.asyncDispose]());
     return new V3Client(api, prefixes);
   }
@@ -82,7 +82,7 @@ export class V3Client {
 
 /** Returns the declarations of the methods that a member serves, by name. */
 export async function declaredMethods(): Promise<[string, UnaryMethod | StreamMethod][]> {
-  await using server = await startedServer(2);
+  await using server = await startedServer(3);
   const { v3, leases, localState } = server;
   const deps = routeDepsOf(server);
   const readers = { reserve: () => null, mayReserve: () => false };

@@ -84,7 +84,7 @@ function ok(body: HttpResponse["body"], headers: HttpResponse["headers"] = []): 
 }
 
 async function member() {
-  const server = await startedServer(2);
+  const server = await startedServer(3);
   onTestFinished(() => server.close());
   const origins = ["https://app.example"];
   const handler = withCors(clientHandler(server, { logger: silentLogger }), origins);

@@ -16,7 +16,7 @@ let server: EtcdServer;
 let handler: HttpHandler;
 
 beforeEach(async () => {
-  server = await startedServer(1);
+  server = await startedServer(3);
   handler = checkedHandler(server, { logger, now });
 });
 afterEach(() => server.close());
@@ -68,7 +68,7 @@ test("every JSON response matches its schema and has no undescribed field", asyn
   expect(await call("GET /kv/targets/{key}", "d")).toHaveLength(1);
   await call("GET /v2/keys/{key}", "?recursive=true");
   await call("DELETE /v2/keys/{key}", "d/b");
-  await call("PUT /kv/level", "", { level: 1 });
+  await call("PUT /kv/level", "", { level: 3 });
   await call("POST /kv/leader", "", { id: server.id });
   for (const line of [
     "GET /kv/",

@@ -9,7 +9,7 @@ const base64 = (text: string): string => Buffer.from(text).toString("base64");
 const NAME = base64("job");
 
 async function member() {
-  const server = await startedServer(2);
+  const server = await startedServer(3);
   onTestFinished(() => server.close());
   const handler = checkedHandler(server, { logger: silentLogger });
   const send = async (path: string, body: object, signal?: AbortSignal) =>
