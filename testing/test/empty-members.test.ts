@@ -34,7 +34,8 @@ describe("new and existing", () => {
 
   test("a replacement joins although its first peer still lists the previous member", () =>
     scenario(async ({ a, b, c, d, run, sleep, isolate }) => {
-      await run([a, b, c, d], listing("new", [a, b, c, d]));
+      // The quorum check would reject a fourth voter while one of three is unreachable.
+      await run([a, b, c, d], { ...listing("new", [a, b, c, d]), strictReconfigCheck: false });
       await sleep(1_000);
       const id = d.server!.id;
       isolate(a, [b, c]);
