@@ -159,7 +159,7 @@ test.each(["new", "auto"] as const)(
     }),
 );
 
-test.each([0, 1] as const)(
+test.each([0, 3] as const)(
   "the members that a forced recovery has dropped stop, despite its new log ID (level %i)",
   (featureLevel) =>
     scenario(async ({ a, b, c, run, sleep, until }) => {
@@ -174,7 +174,7 @@ test.each([0, 1] as const)(
         await run([a], { ...options, forceNewCluster: true });
         logIds.add(a.server!.logId);
       }
-      expect(logIds.size).toBe(2 + featureLevel);
+      expect(logIds.size).toBe(featureLevel === 0 ? 2 : 3);
 
       for (const host of [b, c]) host.start(options);
       await until(() => b.server !== null && c.server !== null);

@@ -165,5 +165,5 @@ export function listing(
   hosts: readonly ScriptedHost[],
 ): Partial<ServerConfig> {
   const initialCluster = hosts.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
-  return { initialClusterState, initialCluster, featureLevel: 1 };
+  return { initialClusterState, initialCluster, featureLevel: 3 };
 }
