@@ -16,9 +16,9 @@ function isWrite({ method, url, body }: RoutedRequest): boolean {
 }
 
 describe.each([
-  ["apply", 1],
+  ["apply", 3],
   ["apply --batches", 0],
-  ["rollback", 1],
+  ["rollback", 3],
 ] as const)("%s at feature level %i", (command, featureLevel) => {
   /** Restores the keys `missing` and `changed`, and deletes `extra`. */
   async function race(interfere: (client: Client) => Promise<unknown>): Promise<string> {

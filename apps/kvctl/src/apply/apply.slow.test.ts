@@ -19,7 +19,7 @@ afterEach(async () => {
   await server.close();
 });
 
-async function useLevel(featureLevel: 0 | 1): Promise<void> {
+async function useLevel(featureLevel: 0 | 3): Promise<void> {
   await server.close();
   server = await startTestServer({ featureLevel });
 }
@@ -159,8 +159,8 @@ test("replaces a key with a directory and back, but never deletes hidden keys", 
 });
 
 test.each([
-  ["128 keys", 1, 128, 1],
-  ["a value over 1 MiB", 1, 1, 1_100_000],
+  ["128 keys", 3, 128, 1],
+  ["a value over 1 MiB", 3, 1, 1_100_000],
   ["level 0", 0, 2, 1],
 ] as const)("requires --batches for %s", async (_name, level, count, length) => {
   await useLevel(level);
@@ -195,7 +195,7 @@ test.each(["yaml", "json", "env", "jsonl"])("finds no change in its own export a
   expect((await apply(stdout, "--prune", "--format", format)).stderr).toBe("no changes\n");
 });
 
-test.each([0, 1] as const)("needs only a permission for DIR/* at level %i", async (level) => {
+test.each([0, 3] as const)("needs only a permission for DIR/* at level %i", async (level) => {
   await useLevel(level);
   const { auth } = server.client;
   await auth.setPassword("root", "secret");
@@ -215,7 +215,7 @@ test.each([0, 1] as const)("needs only a permission for DIR/* at level %i", asyn
     expect(await run(...user, ...words)).toMatchObject(failed(4, "read permission for /other/*"));
 });
 
-test.each([0, 1] as const)("a file with only comments creates the directory at level %i", async (level) => {
+test.each([0, 3] as const)("a file with only comments creates the directory at level %i", async (level) => {
   await useLevel(level);
   expect(await apply("# none", "--dry-run")).toMatchObject({ exitCode: 0, stdout: "+ /\n" });
   expect(await server.client.keys.find("/app")).toBeNull();

@@ -13,7 +13,7 @@ test.each([
 ] as const)(
   "at level %i with %j, advises level 3 on a terminal: %s",
   async (featureLevel, flags, advises) => {
-    await using member = await new TestMember().start({ featureLevel: featureLevel as never });
+    await using member = await new TestMember().start({ featureLevel });
     let stderr = "";
     const printer = new Printer({
       stdout: { write: () => undefined },

@@ -146,7 +146,7 @@ test("a restart, a backup and an export keep the keys, and the data commands des
   );
   expect(await member.run("data", "inspect", member.dataDir)).toMatchObject({
     exitCode: 0,
-    stdout: expect.stringContaining("feature level 2"),
+    stdout: expect.stringContaining("feature level 3"),
   });
   expect((await member.run("lease", "list")).stdout).toContain(String(YEARS));
 
@@ -165,7 +165,7 @@ test("a restart, a backup and an export keep the keys, and the data commands des
   expect(await restored.commit(put("foo", ""))).toBeGreaterThan(await member.index());
 });
 
-test("errors name the path of a v3 key, but only at level 2", async () => {
+test("errors name the path of a v3 key, but not at level 0", async () => {
   await using member = await new V3Member().start();
   await member.commit(put("foo", "1"), put("/a", "2"), put("/a/b", "3"));
   const note = "The v3 key foo has the path '/~relative/foo'\n";
@@ -178,12 +178,12 @@ test("errors name the path of a v3 key, but only at level 2", async () => {
   expect((await member.run("get", "/a")).stdout).toBe("2\n");
   expect((await member.run("get", "bar")).stderr).not.toContain("v3");
 
-  await using older = await new TestMember().start();
+  await using older = await new TestMember().start({ featureLevel: 0 });
   for (const key of ["/~relative/foo", "/a/~value"]) await older.client.keys.set(key, "1");
   for (const key of ["foo", "/a"]) expect((await older.run("get", key)).stderr).not.toContain("v3");
 });
 
-test("quota set names the path of the v3 keys that it misses, but only at level 2", async () => {
+test("quota set names the path of the v3 keys that it misses, but not at level 1", async () => {
   await using member = await new V3Member().start();
   const stderrOf = async (directory: string) => (await member.run("quota", "set", directory, "1MiB")).stderr;
   const warning = "does not cover the v3 keys under rel/, whose path is '/~relative/rel'\n";
@@ -194,6 +194,6 @@ test("quota set names the path of the v3 keys that it misses, but only at level 
   expect(await stderrOf("rel")).toContain(warning);
   for (const directory of ["/rel/", "/~relative/rel", "/"]) expect(await stderrOf(directory)).toBe("");
 
-  await using older = await new TestMember().start();
+  await using older = await new TestMember().start({ featureLevel: 1 });
   expect((await older.run("quota", "set", "rel/", "1MiB")).stderr).toBe("");
 });

@@ -29,7 +29,7 @@ test.each([
   ["job", "job", true, [[expect.stringContaining("to share it, lock '/~relative/job'")]]],
   ["other", "job", true, []],
 ])("recognizes the v3 lock %s when it locks %s", async (name, directory, isFree, warnings) => {
-  await using server = await startTestServer({ featureLevel: 2 });
+  await using server = await startTestServer({ featureLevel: 3 });
   const { client } = server;
   await client.request("POST", "/v3/kv/put", { json: { key: btoa(name) } });
   await client.request("POST", "/v3/lease/grant", { json: { ID: 31, TTL: 600 } });

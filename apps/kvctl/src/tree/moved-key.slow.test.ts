@@ -14,7 +14,7 @@ const KEY = "/config/db";
 
 class Member extends TestMember {
   override async start(): Promise<this> {
-    await super.start({ featureLevel: 2 as never });
+    await super.start();
     await this.client.keys.set(KEY, "old");
     return this;
   }
@@ -216,8 +216,8 @@ test("a permission to write only the key is sufficient and necessary", async () 
   expect((await member.run("set", "/plain", "x")).stderr).toContain("102");
 });
 
-test("below level 2, ~value is an ordinary name", async () => {
-  await using member = await new TestMember().start();
+test("at level 0, ~value is an ordinary name", async () => {
+  await using member = await new TestMember().start({ featureLevel: 0 });
   await member.client.keys.set("/a/~value", "1");
   for (const argv of [
     ["get", "/a"],

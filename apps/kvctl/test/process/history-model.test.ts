@@ -134,7 +134,7 @@ test.each([0, 1, 2])("every source gives the exact state or an error (run %i)", 
 });
 
 test.each([
-  ["level 1 keeps a snapshot for the oldest WAL segment", {}, 0],
+  ["level 3 keeps a snapshot for the oldest WAL segment", {}, 0],
   ["with --max-snapshots, only a backup reaches that far", { maxSnapshots: 5 }, 4],
   ["at level 0, only a backup reaches that far", { featureLevel: 0 }, 4],
 ] as const)("%s", async (_name, more, exitCode) => {
@@ -161,8 +161,8 @@ test.each([
 });
 
 test.each([
-  ["level 1 keeps more than five small WAL segments", {}, 0],
-  ["--max-wals limits the WAL at level 1", { maxWals: 5 }, 4],
+  ["level 3 keeps more than five small WAL segments", {}, 0],
+  ["--max-wals limits the WAL at level 3", { maxWals: 5 }, 4],
   ["level 0 keeps five WAL segments", { featureLevel: 0 }, 4],
 ] as const)("%s", async (_name, more, exitCode) => {
   const options = { snapshotCount: 2, walSegmentBytes: 50_000, ...more };

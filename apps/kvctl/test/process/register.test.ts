@@ -17,7 +17,7 @@ import { until } from "../../../../testing/harness/until.ts";
 
 const SERVICE = ["--", "sh", "-c", "echo started $$; exec sleep 120"];
 
-describe.concurrent.each([0, 1])("at level %i", (level) => {
+describe.concurrent.each([0, 3])("at level %i", (level) => {
   let member: Member;
 
   beforeAll(async () => void (member = await startSingle([`--feature-level=${level}`])));

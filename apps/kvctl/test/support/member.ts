@@ -4,7 +4,7 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { Client } from "@kv/client";
 import { clientHandler, createServer, kvEngine, systemClock } from "@kv/server";
-import type { Clock, Logger, ServerOptions } from "@kv/server";
+import type { Clock, Logger } from "@kv/server";
 import { boundsOf } from "@kv/store/internal";
 import type { KeyValue, RequestOp } from "@kv/store/internal";
 import { expect } from "vitest";
@@ -46,9 +46,9 @@ export class TestMember {
   #stop = (): Promise<void> => Promise.resolve();
 
   /** Starts or restarts the member, which then purges its old files. */
-  async start(options: Partial<ServerOptions> = {}): Promise<this> {
+  async start(options: Partial<Parameters<typeof createServer>[0]> = {}): Promise<this> {
     await this.stop();
-    const config = { name: "a", dataDir: this.dataDir, featureLevel: 1, ...options } as const;
+    const config = { name: "a", dataDir: this.dataDir, featureLevel: 3, ...options } as const;
     this.hasPurged = false;
     const observer: Logger = {
       ...logger,
@@ -122,10 +122,6 @@ const ALL = { key: "\0", rangeEnd: "\0" };
 export const YEARS = 9_000_000_000;
 
 export class V3Member extends TestMember {
-  override start(options: Parameters<TestMember["start"]>[0] = {}): Promise<this> {
-    return super.start({ featureLevel: 2 as never, ...options });
-  }
-
   async commit(...success: RequestOp[]): Promise<number> {
     return (await this.server.v3.commit({ compare: [], success, failure: [] }, null)).header.revision;
   }

@@ -8,7 +8,7 @@ import { RecentChanges } from "./recent-changes.ts";
 
 const REMOVES = { ttl: 60, removeEmptyDirectory: true };
 
-test.each([0, 1] as const)(
+test.each([0, 3] as const)(
   "at level %i, undo passes over the removal of a lock's directory",
   async (featureLevel) => {
     await using member = await new TestMember().start({ featureLevel });
