@@ -262,7 +262,7 @@ describe.runIf(isInstalled("openssl", ["version"]))("--replace-etcd3", { timeout
     const { peer, spare, metrics, start } = await newSetup("http");
     await using _ = start(
       "flags",
-      `initial-cluster=a=${peer},b=${spare} initial-cluster-state=${state} feature-level=1`,
+      `initial-cluster=a=${peer},b=${spare} initial-cluster-state=${state} feature-level=3`,
     );
 
     await expect.poll(() => call(`${metrics}/health?serializable=true`), POLL).toBe(HEALTHY);

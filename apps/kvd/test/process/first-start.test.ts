@@ -71,12 +71,12 @@ describe.runIf(isInstalled("script", ["-qec", "true", "/dev/null"]))("on a termi
     expect(await screenOf(member, [], /leads the cluster/)).not.toMatch(BANNER);
   });
 
-  test("the banner at feature level 1 does not suggest an upgrade", async () => {
+  test("the banner at feature level 3 does not suggest an upgrade", async () => {
     await using member = await newMember("a");
 
-    const screen = await screenOf(member, [alone(member), "--feature-level=1"], BANNER);
+    const screen = await screenOf(member, [alone(member), "--feature-level=3"], BANNER);
 
-    expect(screen).toContain("is ready at feature level 1");
+    expect(screen).toContain("is ready at feature level 3");
     expect(screen).not.toContain("cluster upgrade");
   });
 

@@ -37,7 +37,7 @@ test("a proxy responds with UNIMPLEMENTED, and a gateway cannot take it or a mem
 test("a restarted member completes no gRPC handshake until it has a quorum, but serves probes", async () => {
   await using cluster = await startCluster(2, {
     timeouts: "production",
-    flagsOf: () => ["--initial-feature-level=2"],
+    flagsOf: () => ["--initial-feature-level=3"],
   });
   const [first, second] = cluster.members;
   for (const member of cluster.members) await member.crash();

@@ -73,7 +73,7 @@ test.runIf(hasOpenssl)(
   "a member without --replace-etcd3 prefers HTTP/1.1, and also serves HTTP/2",
   async () => {
     await using member = await newMember("a");
-    const { url, ca } = await startWithTls(member, ["--feature-level=2"]);
+    const { url, ca } = await startWithTls(member, ["--feature-level=3"]);
 
     await until(
       "the v3 API",

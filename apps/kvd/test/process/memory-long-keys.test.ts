@@ -62,7 +62,7 @@ test.each(CASES)(
   async (shape, units) => {
     await using member = await newMember("single");
     member.env = { NODE_OPTIONS: "--max-old-space-size=64" };
-    await member.start([...initialCluster([member]), "--feature-level=1", "--consul-api"]);
+    await member.start([...initialCluster([member]), "--feature-level=3", "--consul-api"]);
     await member.process.logged(/set the initial cluster version/);
     const send = (method: string, path: string, body: object = {}): Promise<Response> =>
       fetch(member.clientUrl + path, { method, body: JSON.stringify(body) });

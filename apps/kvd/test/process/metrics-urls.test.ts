@@ -26,7 +26,7 @@ test.each([
     (peer: string, absent: string) => [
       `--initial-cluster=default=${peer},b=${absent}`,
       "--initial-cluster-state=auto",
-      "--feature-level=1",
+      "--feature-level=3",
     ],
   ],
   ["proxy", 503, (_: string, absent: string) => ["--proxy=on", `--initial-cluster=b=${absent}`]],

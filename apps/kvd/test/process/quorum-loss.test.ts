@@ -53,7 +53,7 @@ test("a member without quorum serves local reads, reports unhealthy, and acknowl
 test("a member without a leader fails gRPC calls so that clients repeat them, and lets JSON calls wait", async () => {
   await using cluster = await startCluster(2, {
     timeouts: "production",
-    flagsOf: () => ["--initial-feature-level=2"],
+    flagsOf: () => ["--initial-feature-level=3"],
   });
   const leader = await cluster.leader();
   const { clientUrl } = cluster.others(leader)[0]!;
