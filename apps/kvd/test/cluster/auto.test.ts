@@ -12,7 +12,7 @@ import { SteadyWriters, type WriteInOrder } from "../../../../testing/harness/st
 import { until } from "../../../../testing/harness/until.ts";
 import { getJson, keys, put } from "../../../../testing/harness/keys.ts";
 
-const AUTO = ["--initial-cluster-state=auto", "--feature-level=1"];
+const AUTO = ["--initial-cluster-state=auto", "--feature-level=3"];
 
 async function statusOf(url: string, init?: RequestInit): Promise<number> {
   const response = await fetch(url, init);
@@ -42,7 +42,7 @@ test(
       await Promise.all(["a", "b", "c", "d", "e"].map((name) => newMember(name))),
     );
     const listed = cluster.members.slice(0, 3);
-    const flags = [...initialCluster(listed), "--initial-cluster-state=auto", "--initial-feature-level=2"];
+    const flags = [...initialCluster(listed), "--initial-cluster-state=auto", "--initial-feature-level=3"];
     await Promise.all(listed.map((member) => startVoter(member, flags)));
     const firstIds = await memberIds((await cluster.leader(listed)).clientUrl);
     const load = new SteadyWriters(listed.map(writerAt), 20);
@@ -65,13 +65,13 @@ test(
       const ids = await memberIds(clientUrl);
       expect([...ids.keys()].toSorted()).toStrictEqual(["a", "b", "c", "d", "e"]);
       expect(ids.get(name)).not.toBe(firstIds.get(name));
-      expect(await getJson(`${clientUrl}/kv/features`)).toMatchObject({ level: 2 });
+      expect(await getJson(`${clientUrl}/kv/features`)).toMatchObject({ level: 3 });
     }
   },
 );
 
 test("empty members join a restored one, but a second restored one exits", { timeout: 120_000 }, async () => {
-  await using source = await startSingle(["--feature-level=1"]);
+  await using source = await startSingle(["--feature-level=3"]);
   const file = join(source.dir, "backup");
   await kvctl([source], "set", "/a", "kept");
   await kvctl([source], "user", "add", "root:secret");

@@ -46,10 +46,10 @@ test(
 );
 
 test.runIf(isInstalled("etcd", ["--version"]))(
-  "etcd rejects a level 1 WAL even without the snapshot",
+  "etcd rejects a level 3 WAL even without the snapshot",
   { timeout: 120_000 },
   async () => {
-    await using member = await startSingle(["--feature-level=1"]);
+    await using member = await startSingle(["--feature-level=3"]);
     await postJson(`${member.clientUrl}/kv/txn`, TXN);
     const snap = joinPath(member.dataDir, "member", "snap");
     await until(

@@ -5,7 +5,7 @@ import { startCluster } from "../../../../testing/harness/cluster.ts";
 import { getJson, keys, postJson } from "../../../../testing/harness/keys.ts";
 import { until } from "../../../../testing/harness/until.ts";
 
-const FLAGS = ["--feature-level=1", "--snapshot-count=10"];
+const FLAGS = ["--feature-level=3", "--snapshot-count=10"];
 
 test("a lease survives a crash of all members, and expires when it is no longer renewed", async () => {
   await using cluster = await startCluster(3, { flagsOf: () => FLAGS });
@@ -18,7 +18,7 @@ test("a lease survives a crash of all members, and expires when it is no longer 
     postJson(`${url}/kv/txn`, { writes: [{ op: "set", key, value: "up", lease }] });
 
   // One key is restored from a snapshot, and the last one from the WAL.
-  const lease = await until("feature level 1", () => grant(3_600));
+  const lease = await until("feature level 3", () => grant(3_600));
   await attach("/first", lease);
   for (let i = 0; i < 20; i++) await postJson(`${url}/kv/leases/${lease}/renew`, {});
   await attach("/last", lease);

@@ -37,11 +37,11 @@ function mismatchIs(value: number, members: readonly Member[]): Promise<unknown>
 }
 
 test("a snapshot from the leader keeps the revisions of v3 keys, and verify notices another version", async () => {
-  await using cluster = await startCluster(3, { flagsOf: () => ["--snapshot-count=5", "--feature-level=2"] });
+  await using cluster = await startCluster(3, { flagsOf: () => ["--snapshot-count=5", "--feature-level=3"] });
   const leader = await cluster.leader();
   const [lagging] = cluster.others(leader) as [Member];
   const lease = await until(
-    "level 2",
+    "level 3",
     async () => (await v3(leader, "lease/grant", { TTL: 9e9 }))["ID"] ?? null,
   );
   await lagging.process.kill("SIGTERM");
@@ -111,7 +111,7 @@ test("the periodic comparison finds a member with a different value, until that 
 });
 
 test("a new leader promotes a pending learner, and never a read replica", async () => {
-  await using cluster = await startCluster(2, { flagsOf: () => ["--feature-level=1"] });
+  await using cluster = await startCluster(2, { flagsOf: () => ["--feature-level=3"] });
   await using replica = await newMember("replica");
   await using learner = await newMember("learner");
   const via = cluster.members;
@@ -137,7 +137,7 @@ test("a new leader promotes a pending learner, and never a read replica", async 
   expect(table).toMatch(/^learner +\w+ +follower +kvd \S+ +\d+ +healthy$/m);
   expect(table).toMatch(/^replica +\w+ +learner +kvd \S+ +\d+ +healthy$/m);
   await put(replica.clientUrl, "/key", "forwarded");
-  expect(table).toMatch(/^Feature level: 1$/m);
+  expect(table).toMatch(/^Feature level: 3$/m);
 
   await kvctl([previous], "member", "promote", "replica");
   expect(await until("a healthy cluster", () => kvctl([previous], "cluster", "status"))).toMatch(
@@ -149,8 +149,8 @@ async function idOf({ clientUrl }: Member): Promise<string> {
   return JSON.parse(await (await fetch(`${clientUrl}/v2/stats/self`)).text()).id;
 }
 
-test("at level 1, no removal makes the quorum depend on a member that has just frozen", async () => {
-  await using cluster = await startCluster(4, { flagsOf: () => ["--feature-level=1"] });
+test("at level 3, no removal makes the quorum depend on a member that has just frozen", async () => {
+  await using cluster = await startCluster(4, { flagsOf: () => ["--feature-level=3"] });
   await Promise.all(cluster.members.map((member) => member.process.logged(/raised the feature level/)));
   const leader = await cluster.leader();
   const [frozen, ...healthy] = cluster.others(leader) as [Member, Member, Member];
@@ -201,9 +201,9 @@ test("status reports a full memory budget until keys are deleted", async () => {
 });
 
 test("a small member limits the cluster only as a voter, and exits as a learner if the keys do not fit", async () => {
-  await using voter = await startSingle(["--feature-level=1"]);
+  await using voter = await startSingle(["--feature-level=3"]);
   await using small = await newMember("small");
-  await until("level 1", async () => (await status()).includes("Feature level: 1") || null);
+  await until("level 3", async () => (await status()).includes("Feature level: 3") || null);
   const added = await kvctl([voter], "member", "add", "--learner", "--no-promote", "small", small.peerUrl);
   small.env = { ...settingsIn(added), NODE_OPTIONS: "--max-old-space-size=80" };
   await small.start();

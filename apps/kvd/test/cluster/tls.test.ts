@@ -110,7 +110,7 @@ describe.runIf(hasOpenssl)("client and peer TLS", () => {
     const pair = [await secureMember("listed"), await secureMember("joiner")] as const;
     await using listed = pair[0].member;
     await using joiner = pair[1].member;
-    const flags = [...initialCluster([listed]), "--initial-cluster-state=auto", "--feature-level=1"];
+    const flags = [...initialCluster([listed]), "--initial-cluster-state=auto", "--feature-level=3"];
 
     for (const { member, files } of pair)
       await member.start([...flags, ...peerFlags(files), ...clientFlags(files)]);

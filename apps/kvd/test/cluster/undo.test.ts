@@ -10,7 +10,7 @@ import { startCluster } from "../../../../testing/harness/cluster.ts";
 import { kvctl, TIMEOUT_FLAGS } from "../../../../testing/harness/kvctl.ts";
 import { until } from "../../../../testing/harness/until.ts";
 
-const FLAGS = ["--feature-level=1", "--snapshot-count=20"];
+const FLAGS = ["--feature-level=3", "--snapshot-count=20"];
 
 test("restores 10,000 keys from a member's files, and an interrupted run names the command that continues", async () => {
   await using cluster = await startCluster(3, { flagsOf: () => FLAGS });
@@ -27,7 +27,7 @@ test("restores 10,000 keys from a member's files, and an interrupted run names t
     }
   };
   const exported = (): Promise<string> => kvctl(members, "export", "--quorum", "/config");
-  await until("the feature level", async () => (await client.features()).level === 1);
+  await until("the feature level", async () => (await client.features()).level === 3);
   await fill("/config", 100);
   const before = await exported();
   await client.keys.delete("/config", { recursive: true });
