@@ -1,4 +1,4 @@
-// A level 1 backup that is restored at level 0 must open in etcd.
+// A level 3 backup that is restored at level 0 must open in etcd.
 
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -10,7 +10,7 @@ import { isInstalled, outputOf } from "../../../../testing/harness/programs.ts";
 const hasEtcd = isInstalled("etcd", ["--enable-v2=true", "--version"]) && isInstalled("etcdctl", ["version"]);
 
 test.skipIf(!hasEtcd)("etcd serves the keys of a backup that is restored with --level 0", async () => {
-  await using kvd = await startSingle(["--feature-level=1"]);
+  await using kvd = await startSingle(["--feature-level=3"]);
   await using etcd = await newMember("etcd", ["etcd", "--enable-v2=true"]);
   const written = await put(kvd.clientUrl, "/key", "value");
   const [backups, restored] = [join(kvd.dir, "backups"), join(kvd.dir, "restored")];

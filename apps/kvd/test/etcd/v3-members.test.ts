@@ -17,9 +17,9 @@ test.runIf(isInstalled("etcdctl", ["--help"]))(
   async () => {
     // A busy machine must cause neither an election nor a failed probe.
     const timing = ["--election-timeout=10000"];
-    await using first = await startSingle(["--feature-level=2", ...timing]);
+    await using first = await startSingle(["--feature-level=3", ...timing]);
     await using second = await newMember("second");
-    const [firstId] = (await until("level 2", () => etcdctl(first, "member list").catch(() => null))).split(
+    const [firstId] = (await until("level 3", () => etcdctl(first, "member list").catch(() => null))).split(
       ",",
     );
 

@@ -110,7 +110,7 @@ test.skipIf(ETCD_35 === "").each([
   [["lock", "/job"], "/job"],
   [["elect", "job", "http://a"], "/~relative/job"],
 ])("etcdctl %j and kvctl lock %s exclude each other", async (args, directory) => {
-  await using member = await startSingle(["--initial-feature-level=2"]);
+  await using member = await startSingle(["--initial-feature-level=3"]);
   const endpoints = `--endpoints=${member.clientUrl}`;
   const run = (...words: string[]) => outputOf(ETCDCTL, [endpoints, ...words]);
   const contend = () => new ServerProcess(args, { command: [ETCDCTL, endpoints] });

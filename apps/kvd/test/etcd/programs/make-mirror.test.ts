@@ -149,7 +149,7 @@ class Side implements AsyncDisposable {
 async function startSide(name: "etcd" | "kvd"): Promise<Side> {
   await using stack = new AsyncDisposableStack();
   const side = stack.use(new Side(await newMember(name, name === "etcd" ? [ETCD] : undefined)));
-  const settings = name === "etcd" ? { "unsafe-no-fsync": true } : { "feature-level": 2, ...SMALL_LOG };
+  const settings = name === "etcd" ? { "unsafe-no-fsync": true } : { "feature-level": 3, ...SMALL_LOG };
   const flags = Object.entries(settings).map((pair) => `--${pair.join("=")}`);
   await side.member.start([...initialCluster([side.member]), ...flags]);
   await until("the v3 API", () => side.etcdctl("get", "/"), WAIT);

@@ -14,7 +14,7 @@ import type { Dice } from "./requests.ts";
 export const COMPACTED = "etcdserver: mvcc: required revision has been compacted";
 
 /** A run's history fits into kvd's limit, so only a restart from a snapshot shortens it. */
-const KVD_FLAGS = ["--feature-level=2", "--snapshot-count=700", `--watch-history-bytes=${2 ** 28}`];
+const KVD_FLAGS = ["--feature-level=3", "--snapshot-count=700", `--watch-history-bytes=${2 ** 28}`];
 
 export class ServerPair {
   readonly etcd: Client;

@@ -99,7 +99,7 @@ test.skipIf(ETCD_35 === "").each(["etcd", ...NEWER])(
   "keys, revisions, leases and users go to etcd number %# and back",
   { timeout: 300_000 },
   async (command) => {
-    await using kvd = await startSingle(["--initial-feature-level=2"]);
+    await using kvd = await startSingle(["--initial-feature-level=3"]);
     await using etcd = await newMember("etcd", [command]);
     const file = join(kvd.dir, "snapshot.db");
     await dump(kvd);
@@ -148,7 +148,7 @@ test.skipIf(ETCD_35 === "")(
   "a cluster is saved without quorum, and restored with etcdutl",
   { timeout: 300_000 },
   async () => {
-    await using cluster = await startCluster(2, { flagsOf: () => ["--initial-feature-level=2"] });
+    await using cluster = await startCluster(2, { flagsOf: () => ["--initial-feature-level=3"] });
     const [survivor, lost] = cluster.members as [Member, Member];
     const file = join(survivor.dir, "snapshot.db");
     await dump(survivor);
