@@ -209,7 +209,7 @@ describe.skipIf(path === null)("console access control", () => {
 
   test("shows a role's key ranges, and does not delete another role in its place", async () => {
     await using member = await newMember("a");
-    await member.start([...initialCluster([member]), "--feature-level=2"]);
+    await member.start([...initialCluster([member]), "--feature-level=3"]);
     const body = JSON.stringify({ name: "web/", perm: { key: btoa("<b>"), range_end: btoa("\xff") } });
     for (const action of ["add", "grant"])
       expect((await fetch(`${member.clientUrl}/v3/auth/role/${action}`, { method: "POST", body })).ok).toBe(

@@ -37,7 +37,7 @@ describe.skipIf(path === null)("console services, locks and leases", () => {
   }
 
   beforeAll(async () => {
-    server = await startSingle(["--feature-level=1"]);
+    server = await startSingle(["--feature-level=3"]);
     client = new Client({ endpoints: [server.clientUrl] });
     browser = await Browser.start(path ?? "");
     for (let rack = 0; rack < 100; rack++) {

@@ -1,4 +1,4 @@
-// Tests the console's features for operators on a cluster at feature level 1.
+// Tests the console's features for operators on a cluster at feature level 3.
 
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -21,7 +21,7 @@ describe.skipIf(path === null)("console for operators", () => {
   };
 
   beforeAll(async () => {
-    cluster = await startCluster(3, { flagsOf: () => ["--feature-level=1"] });
+    cluster = await startCluster(3, { flagsOf: () => ["--feature-level=3"] });
     leader = await cluster.leader();
     keys = new Keys(leader.clientUrl);
     browser = await Browser.start(path ?? "");
@@ -75,7 +75,7 @@ describe.skipIf(path === null)("console for operators", () => {
   });
 
   test("shows a key's lease and keeps it when the key is saved", async () => {
-    await expect.poll(() => call("/kv/features"), { timeout: 20_000 }).toMatchObject({ level: 1 });
+    await expect.poll(() => call("/kv/features"), { timeout: 20_000 }).toMatchObject({ level: 3 });
     const { id: lease } = await call("/kv/leases", { ttl: 600 });
     await call("/kv/txn", { writes: [{ op: "set", key: "/leased", value: "1", lease }] });
     const page = await browser.open(leader.clientUrl, "#/keys/leased");

@@ -55,7 +55,7 @@ describe.skipIf(path === null)("console revert", () => {
     Promise.all(names.map(async (key) => ((await read(key)) as { value: string } | null)?.value));
 
   beforeAll(async () => {
-    server = await startSingle(["--feature-level=1"]);
+    server = await startSingle(["--feature-level=3"]);
     keys = new Keys(server.clientUrl);
     browser = await Browser.start(path ?? "");
     page = await browser.open(server.clientUrl, "#/changes");

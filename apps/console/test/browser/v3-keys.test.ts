@@ -11,7 +11,7 @@ const LEASED_KEYS = 5_000;
 test.skipIf(path === null)(
   "shows, edits, searches and reverts v3 keys, and lists a large lease",
   async () => {
-    await using server = await startSingle(["--feature-level=2"]);
+    await using server = await startSingle(["--feature-level=3"]);
     await using browser = await Browser.start(path ?? "");
     const v3 = async (method: string, body: object): Promise<Record<string, unknown>> =>
       (
@@ -19,7 +19,7 @@ test.skipIf(path === null)(
       ).json();
     const put = (key: string, value: string) => v3("kv/put", { key: btoa(key), value: btoa(value) });
     const read = async (key: string) => (await v3("kv/range", { key: btoa(key) }))["kvs"];
-    const lease = await until("level 2", async () => (await v3("lease/grant", { TTL: 9e9 }))["ID"] ?? null);
+    const lease = await until("level 3", async () => (await v3("lease/grant", { TTL: 9e9 }))["ID"] ?? null);
     const page = await browser.open(server.clientUrl, "#/changes");
     const dialog = page.getByRole("dialog");
     const button = (name: string) => page.getByRole("button", { name, exact: true });
@@ -67,8 +67,19 @@ test.skipIf(path === null)(
     await button(`${LEASED_KEYS} more`).click();
     await dialog.getByText("The list omits 4,001 more keys.").waitFor();
     await page.goto(`${server.clientUrl}/ui/#/cluster`);
-    await page.getByText("kvctl cluster upgrade --level 3").waitFor();
-    expect(await page.locator(".figures").textContent()).toContain("Feature level2");
+    await page.getByText("Feature level").locator("..").getByText("3", { exact: true }).waitFor();
+    expect(await page.getByText("kvctl cluster upgrade").count()).toBe(0);
     expect(browser.complaints).toEqual([]);
   },
 );
+
+test.skipIf(path === null)("advises the upgrade at feature level 0, which has no v3 keys", async () => {
+  await using server = await startSingle();
+  await using browser = await Browser.start(path ?? "");
+
+  const page = await browser.open(server.clientUrl, "#/cluster");
+
+  await page.getByText("kvctl cluster upgrade --level 3").waitFor();
+  expect(await page.locator(".figures").textContent()).toContain("Feature level0");
+  expect(browser.complaints).toEqual([]);
+});
