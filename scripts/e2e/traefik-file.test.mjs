@@ -46,11 +46,11 @@ ${STEPS.map((step) => `    ${step}: { headers: { customRequestHeaders: { X-Step:
 test.runIf(isInstalled("traefik", ["version"]))(
   "Traefik serves an applied file as it serves the file",
   async () => {
-    await using cluster = await startCluster(1, { flagsOf: () => ["--consul-api", "--feature-level=1"] });
+    await using cluster = await startCluster(1, { flagsOf: () => ["--consul-api", "--feature-level=3"] });
     const [{ clientUrl, dir }] = cluster.members;
     const file = join(dir, "dynamic.yml");
     writeFileSync(file, dynamicFile(clientUrl));
-    await until("feature level 1", () =>
+    await until("feature level 3", () =>
       promisify(execFile)(KVCTL[0], [
         ...KVCTL.slice(1),
         `--endpoints=${clientUrl}`,

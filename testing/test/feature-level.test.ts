@@ -73,19 +73,19 @@ test("one error names all members that prevent the upgrade from level 0 to 2", (
   }));
 
 test("a new cluster reaches its initial level", () =>
-  withCluster({ featureLevel: 1, initialFeatureLevel: 2 }, async (cluster) => {
-    expect(levels(cluster)).toEqual([2, 2, 2]);
+  withCluster({ featureLevel: 1, initialFeatureLevel: 3 }, async (cluster) => {
+    expect(levels(cluster)).toEqual([3, 3, 3]);
   }));
 
-test("a member that joins from a level 1 snapshot gets the format record", () =>
-  withCluster({ featureLevel: 1, snapshotCatchUpEntries: 0 }, async (cluster, world) => {
+test("a member that joins from a level 3 snapshot gets the format record", () =>
+  withCluster({ featureLevel: 3, snapshotCatchUpEntries: 0 }, async (cluster, world) => {
     cluster.operator.add(() => {});
     await world.sleep(5_000);
     const { disk, running, restoredAtMs } = cluster.machine(3);
-    expect([levels(cluster), restoredAtMs > 0]).toEqual([[1, 1, 1, 1], true]);
+    expect([levels(cluster), restoredAtMs > 0]).toEqual([[3, 3, 3, 3], true]);
     const at = { index: Number.MAX_SAFE_INTEGER, term: 0 };
     const log = await readLog("/data/member/wal", { at, fileSystem: disk.mount(running!.process) });
-    expect(log.format).toBe(2);
+    expect(log.format).toBe(4);
   }));
 
 test("reads through the barrier see the last write and cause no disk operation", () =>
