@@ -15,12 +15,9 @@ const PAGE_TIMEOUT_MS = 300_000;
 /** The server for pages that do not start their own. */
 const SERVER = `s$ kvd ${DEFAULT_URLS}`;
 
-/** Pages whose server needs feature level 1. */
-const NEEDS_LEVEL_1 =
-  /^docs\/\w+\/(configuration-files|transactions|leases|locks|retries|integrations|share-a-cluster)\.md$/;
-
-/** Pages whose server needs level 2. The README gets it from a first `npm start`. */
-const NEEDS_LEVEL_2 = new Set(["README.md", "docs/develop/etcd3-programs.md"]);
+/** Pages whose server needs feature level 3. The README gets it from a first `npm start`. */
+const NEEDS_LEVEL_3 =
+  /^(README|docs\/\w+\/(configuration-files|transactions|leases|locks|retries|integrations|share-a-cluster|etcd3-programs))\.md$/;
 
 /** Pages that continue from the state that another page's examples leave. */
 const PREREQUISITES = new Map([
@@ -98,8 +95,7 @@ async function tryExamples({ path: page, blocks }) {
   await using terminal = new Terminal(page === TUTORIAL ? { node: node20 } : {});
   if (NEEDS_CLUSTER.test(page)) await terminal.run(CLUSTER);
   if (!blocks.some(({ content }) => /^\w*\$ (kvd|npm start)( |$)/m.test(content))) {
-    const level = NEEDS_LEVEL_2.has(page) ? 2 : Number(NEEDS_LEVEL_1.test(page));
-    await terminal.run(level > 0 ? `${SERVER} --feature-level=${level}` : SERVER);
+    await terminal.run(NEEDS_LEVEL_3.test(page) ? `${SERVER} --feature-level=3` : SERVER);
   }
   const firstProgram = blocks.find(({ language }) => language !== "console");
   for (const block of blocks) {

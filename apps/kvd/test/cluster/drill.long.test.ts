@@ -26,7 +26,7 @@ async function healthyMembers(via: readonly Member[]): Promise<readonly Status[]
 }
 
 test("backs up, replaces a member, transfers leadership, verifies, and restores a destroyed cluster", async () => {
-  await using cluster = await startCluster(3, { flagsOf: () => ["--feature-level=1"] });
+  await using cluster = await startCluster(3, { flagsOf: () => ["--feature-level=3"] });
   await using fresh = await newMember("m4");
   const [first, second, third] = cluster.members as [Member, Member, Member];
   const asRoot = (...args: string[]): Promise<string> => kvctl([first, second], ...ROOT, ...args);
