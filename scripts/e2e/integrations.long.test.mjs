@@ -19,7 +19,7 @@ import { readDocument } from "../checks/documents.mjs";
 
 const { blocks } = readDocument("docs/develop/integrations.md");
 const PASSWORD = "battery-staple";
-const MEMBER_FLAGS = ["--consul-api", "--feature-level=1"];
+const MEMBER_FLAGS = ["--consul-api", "--feature-level=3"];
 /** kvctl reports a loss after 80% of its TTL of 10 s. This makes the outage outlast the TTL. */
 const PAST_TTL_MS = 2_000;
 const OBSERVE_INTERVAL_MS = 200;

@@ -116,7 +116,7 @@ test.concurrent.runIf(hasNginx && isInstalled("haproxy", ["-v"]))(
   async () => {
     await using cluster = await startCluster(3, {
       timeouts: "production",
-      flagsOf: () => ["--feature-level=1"],
+      flagsOf: () => ["--feature-level=3"],
     });
     const [{ clientUrl, dir }, ...others] = cluster.members;
     const [dns, secondDns, ...balancers] = await Promise.all([1, 2, 3, 4].map(freeAddress));

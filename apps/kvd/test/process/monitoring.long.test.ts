@@ -35,7 +35,7 @@ async function recordQuorumLoss(): Promise<{ readonly healthy: Page; readonly fa
     await keys("GET", leader.clientUrl, "/missing");
     await (await fetch(`${leader.clientUrl}/kv/raw/key`)).text();
     // A level can be raised only once all members have reported their versions.
-    await (await fetch(`${leader.clientUrl}/kv/level`, { method: "PUT", body: '{"level":1}' })).text();
+    await (await fetch(`${leader.clientUrl}/kv/level`, { method: "PUT", body: '{"level":3}' })).text();
     const quota = `${leader.clientUrl}/kv/quotas/bytes/${encodeURIComponent('a"\\\n')}`;
     await (await fetch(quota, { method: "PUT", body: '{"limit":0}' })).text();
     const page = await scrape(leader.clientUrl);
@@ -130,7 +130,8 @@ describe.skipIf(!isInstalled("promtool", ["--version"]))("contrib/monitoring", (
     ["KvdStateMismatch", (name) => (name === "kv_state_mismatch" ? 1 : undefined)],
     ["KvdDiskFull", (name) => (name === "kv_disk_free_bytes" ? 1e8 : undefined)],
     ["KvdMemoryBudget", (name) => (name === 'kv_memory_used_bytes{area="keys"}' ? 1e12 : undefined)],
-    ["KvdLeaseLimit", (name) => (name === "kv_leases" ? 60_000 : undefined)],
+    // The scraped limit depends on the machine's memory.
+    ["KvdLeaseLimit", (name) => ({ kv_leases: 60_000, kv_leases_limit: 65_536 })[name]],
     ["KvdQuota", (name) => (name === "kv_quota_max_used_ratio" ? 0.8 : undefined)],
     ["KvdQuota", (name) => (name === "kv_quota_leases_max_used_ratio" ? 0.8 : undefined)],
     ["KvdAuditRecordsDropped", (name, n) => (name === "kv_audit_records_dropped_total" ? n : undefined)],
