@@ -1,6 +1,5 @@
 import { expect, test } from "vitest";
 import { TestMember } from "../../test/support/member.ts";
-import { kvctl } from "../../test/support/run-program.ts";
 import { Printer } from "../io/print.ts";
 import { runProgram } from "../program.ts";
 

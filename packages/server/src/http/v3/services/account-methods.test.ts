@@ -1,9 +1,7 @@
 // What the comparison with etcd cannot cover: other APIs, other members and races.
 
-import { parseNodeId } from "@kv/raft/codec";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { useCheapBcrypt } from "../../../../test/support/cheap-bcrypt.ts";
-import { memberStatus } from "../../../cluster/member-status.ts";
 import { V3Client } from "../../../../test/support/http/v3-client.ts";
 
 const [OK, DENIED] = [{ status: 200 }, { code: 7 }];
