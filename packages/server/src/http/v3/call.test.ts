@@ -61,7 +61,7 @@ const SAMPLES: Record<string, [request: object, steps: string]> = {
   RoleGet: [{ role: "alice" }, "upload barrier"],
   RoleList: [{}, "upload barrier"],
   RoleDelete: [{ role: "alice" }, "upload barrier write"],
-  RoleGrantPermission: [{ name: "alice", perm: { key } }, "upload barrier barrier write"],
+  RoleGrantPermission: [{ name: "alice", perm: { key } }, "upload barrier write"],
   RoleRevokePermission: [{ role: "alice", key: btoa("/exact") }, "upload barrier write"],
 };
 
