@@ -256,6 +256,16 @@ importers:
         specifier: workspace:*
         version: link:../store
 
+  packages/http:
+    dependencies:
+      '@kv/rafthttp':
+        specifier: workspace:*
+        version: link:../rafthttp
+    devDependencies:
+      '@kv/store':
+        specifier: workspace:*
+        version: link:../store
+
   packages/raft: {}
 
   packages/rafthttp:
@@ -269,15 +279,15 @@ importers:
 
   packages/replica:
     dependencies:
+      '@kv/http':
+        specifier: workspace:*
+        version: link:../http
       '@kv/raft':
         specifier: workspace:*
         version: link:../raft
       '@kv/rafthttp':
         specifier: workspace:*
         version: link:../rafthttp
-      '@kv/server':
-        specifier: workspace:*
-        version: link:../server
       '@kv/wal':
         specifier: workspace:*
         version: link:../wal
@@ -287,6 +297,9 @@ importers:
 
   packages/server:
     dependencies:
+      '@kv/http':
+        specifier: workspace:*
+        version: link:../http
       '@kv/raft':
         specifier: workspace:*
         version: link:../raft
@@ -333,6 +346,9 @@ importers:
       '@kv/client':
         specifier: workspace:^
         version: link:../packages/client
+      '@kv/http':
+        specifier: workspace:^
+        version: link:../packages/http
       '@kv/raft':
         specifier: workspace:^
         version: link:../packages/raft

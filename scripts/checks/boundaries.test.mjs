@@ -25,8 +25,10 @@ const TABLE = {
     // zlib provides the CRC-32 of a snapshot transfer.
     node: ["crypto", "dns", "dns/promises", "net", "stream", "stream/promises", "tls", "zlib"],
   },
+  // The engines know nothing about keys, users or members. @kv/rafthttp defines the handler that they serve.
+  "@kv/http": { kv: ["@kv/rafthttp"], npm: [], node: ANY },
   "@kv/server": {
-    kv: ["@kv/raft", "@kv/rafthttp", "@kv/store", "@kv/wal"],
+    kv: ["@kv/http", "@kv/raft", "@kv/rafthttp", "@kv/store", "@kv/wal"],
     // A bcrypt check takes 50 ms, so the native module runs it off the event loop. bcryptjs is the fallback
     // if the native module is not installed.
     npm: ["@node-rs/bcrypt", "bcryptjs", "zod"],
@@ -40,9 +42,8 @@ const TABLE = {
     // DNS lookup time does not count towards etcd's timeout.
     node: ["crypto", "dns", "http2", "net", "timers/promises", "tls"],
   },
-  // From @kv/server it uses only the HTTP engine, the message gate and the default logger.
   "@kv/replica": {
-    kv: ["@kv/raft", "@kv/rafthttp", "@kv/server", "@kv/wal"],
+    kv: ["@kv/http", "@kv/raft", "@kv/rafthttp", "@kv/wal"],
     npm: ["zod"],
     node: ["crypto", "fs/promises", "http", "https", "path", "stream/consumers", "timers/promises"],
   },
@@ -95,6 +96,21 @@ test("every package has a row in the table", () => {
   const names = packages.map(({ manifest }) => manifest.name);
 
   expect(new Set(names)).toStrictEqual(new Set(Object.keys(TABLE)));
+});
+
+test("installing @kv/replica installs neither @kv/server nor @kv/store", () => {
+  const installed = new Set(["@kv/replica"]);
+  // Iterating over a Set also visits the names that are added meanwhile.
+  for (const name of installed) {
+    const { dependencies, optionalDependencies, peerDependencies } =
+      packages.find(({ manifest }) => manifest.name === name)?.manifest ?? {};
+    for (const next of Object.keys({ ...dependencies, ...optionalDependencies, ...peerDependencies }))
+      installed.add(next);
+  }
+
+  expect(installed).toContain("undici"); // an indirect dependency
+  expect(installed).not.toContain("@kv/server");
+  expect(installed).not.toContain("@kv/store");
 });
 
 describe.each(packages)("$manifest.name", ({ folder, manifest }) => {
@@ -170,17 +186,6 @@ describe.each([
 
     expect(wrong).toStrictEqual([]);
   });
-});
-
-test("the HTTP engines import nothing that knows keys, users or members", () => {
-  const allowed =
-    /^(node:|@kv\/rafthttp|src\/(http\/engine|errors|runtime|scheduling)\/|src\/memory\/(allocation|fair-share|process-limits|upload-budget)\.ts)/;
-  const imports = sourceImports(join(ROOT, "packages/server")).filter(({ file }) =>
-    file.startsWith("src/http/engine/"),
-  );
-
-  expect(imports).not.toHaveLength(0);
-  expect(imports.filter(({ target }) => !allowed.test(target))).toStrictEqual([]);
 });
 
 test("the store's flat API builds on the change log, and both on the key space", () => {

@@ -38,7 +38,7 @@ test.each([
   {
     name: "the TCP keepalive settings",
     pattern: /const PROBE_INTERVAL_MS = .*|const PROBES_MAX = .*|setKeepAlive\(true, PROBE_INTERVAL_MS.*/g,
-    places: ["apps/kvctl", "packages/client", "packages/server"],
+    places: ["apps/kvctl", "packages/client", "packages/http"],
   },
   {
     name: "isV3Contender",

@@ -8,7 +8,7 @@ import { HELP_FLAG } from "../../apps/kvctl/src/flags/flags.ts";
 import { GLOBAL_FLAGS, VERSION_FLAG } from "../../apps/kvctl/src/flags/global-flags.ts";
 import { FLAGS, IGNORED_FLAGS } from "../../apps/kvd/src/config/flags.ts";
 import { connectionMemory, connectionsWithin } from "../../apps/kvd/src/process/fd-limit.ts";
-import { connectionLimitBytes } from "../../packages/server/src/memory/allocation.ts";
+import { connectionLimitBytes } from "../../packages/http/src/memory/allocation.ts";
 import {
   HISTORY_SNAPSHOT_BYTES,
   HISTORY_WAL_BYTES,

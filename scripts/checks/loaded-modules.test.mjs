@@ -6,7 +6,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { expect, test } from "vitest";
 
-test("importing @kv/replica loads no store module", () => {
+test("importing @kv/replica loads no server or store module", () => {
   const program = `
     import { registerHooks } from "node:module";
     registerHooks({ load: (url, context, next) => (console.log(url), next(url, context)) });
@@ -18,8 +18,8 @@ test("importing @kv/replica loads no store module", () => {
     encoding: "utf8",
   });
 
-  expect(loaded).toContain("/packages/server/dist/http/engine/");
-  expect(loaded.match(/packages\/store\/.*/g)).toBeNull();
+  expect(loaded).toContain("/packages/http/dist/engine/");
+  expect(loaded.match(/packages\/(server|store)\/.*/g)).toBeNull();
 });
 
 test("kvctl bundles only zod/mini, because the full API would enlarge the chunk that every command loads", () => {

@@ -86,7 +86,7 @@ const LANES = [
       {
         name: "http-fuzz",
         weight: 6,
-        command: `KV_FUZZ_SEED=${2 + SEED} pnpm --filter @kv/server run fuzz:http`,
+        command: `KV_FUZZ_SEED=${2 + SEED} pnpm --filter @kv/http run fuzz:http`,
       },
     ],
   },

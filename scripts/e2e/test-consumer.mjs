@@ -3,6 +3,7 @@
 // - Each README example must type-check under both module resolutions, run, and print the expected output.
 //   The templates in consumer/ supply what an example assumes, such as a server.
 // - The client must install without the server, and raft must type-check without Node's types.
+// - The replica must install without the server and the store.
 // - If KV_BUN names a Bun binary, raft's simulator must produce identical events there.
 // - The client's transport must pass client-runtime.mjs on each runtime.
 // - If KV_OLDEST_NODE names the oldest supported Node, the examples also run on it.
@@ -40,6 +41,7 @@ const BROWSER = { lib: ["es2024", "esnext.disposable", "dom"], types: [] };
 
 /** The expected output of each file in consumer/. */
 const PRINTS = {
+  "http.ts": /^200 you asked for \/hello\n$/,
   "raft.ts": /^entry \d+: 1\nentry \d+: 3\nentry \d+: 6\n$/,
   "raft-machine-test.ts": /pass 2\n[^]*fail 0\n/,
   "raft-storage-test.ts": /pass 10\n[^]*fail 0\n/,
@@ -227,6 +229,16 @@ try {
     name.startsWith("@kv+server"),
   );
   report("the client alone brings no server", hasServer ? "node_modules has @kv/server" : null);
+
+  const replica = join(directory, "replica");
+  createProject(replica, ["@kv/replica"], tarballs);
+  cpSync(join(project, "replica.ts"), join(replica, "replica.ts"));
+  typeCheck("the replica alone", replica, ["replica.ts"]);
+  run("the replica alone runs", replica, process.execPath, ["replica.ts"], PRINTS["replica.ts"]);
+  const extra = readdirSync(join(replica, "node_modules/.pnpm")).find((name) =>
+    /^@kv\+(server|store)/.test(name),
+  );
+  report("the replica brings no server or store", extra === undefined ? null : `node_modules has ${extra}`);
 
   const core = join(directory, "core");
   createProject(core, ["@kv/raft"], tarballs);

@@ -7,8 +7,8 @@ import { ReaderBudget, type ReaderBudgetDeps } from "../../packages/server/src/h
 import { clientHandler, type ClientHandlerDeps } from "../../packages/server/src/http/client-handler.ts";
 import type { MemoryHolder } from "../../packages/server/src/memory/memory-holder.ts";
 import type { EtcdServer } from "../../packages/server/src/server.ts";
-import { silentLogger } from "../../packages/server/test/support/http/silent-logger.ts";
-import { ManualClock } from "../../packages/server/test/support/manual-clock.ts";
+import { silentLogger } from "../../packages/http/test/support/silent-logger.ts";
+import { ManualClock } from "../../packages/http/test/support/manual-clock.ts";
 
 /** The budget tracks only requests that have a socket, so this one gives each request an unconnected socket. */
 class SimulatedReaders extends ReaderBudget {

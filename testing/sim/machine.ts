@@ -1,12 +1,12 @@
 // A machine that runs one member under a supervisor, as systemd runs kvd. It reports a violation if the member
 // exits or fails to start without an injected reason.
 
+import type { LogFields, Logger } from "@kv/http";
 import { MessageType, type NodeId } from "@kv/raft";
 import { decodeMessage } from "@kv/raft/codec";
 import type { HttpHandler } from "@kv/rafthttp";
 import type { ServerOptions } from "../../packages/server/src/config/config.ts";
 import { ClusterDataError, reasonOf, StartError } from "../../packages/server/src/errors/fatal-errors.ts";
-import type { LogFields, Logger } from "../../packages/server/src/runtime/logger.ts";
 import { createServer, type EtcdServer } from "../../packages/server/src/server.ts";
 import { LOGGED } from "./coverage.ts";
 import { SimDisk } from "./environment/disk.ts";

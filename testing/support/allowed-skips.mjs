@@ -46,7 +46,7 @@ const ALLOWED_SKIPS = [
       "apps/kvctl/src/connection/http-transport.test.ts",
       "packages/client/src/transport/node/connector.test.ts",
       "packages/rafthttp/src/dispatcher.test.ts",
-      "packages/server/src/http/engine/engines.slow.test.ts",
+      "packages/http/src/engine/engines.slow.test.ts",
     ],
   },
 ];

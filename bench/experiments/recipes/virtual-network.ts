@@ -9,9 +9,9 @@ import type {
   TransportResponse,
 } from "../../../packages/client/src/index.ts";
 import { EventQueue } from "../../../packages/raft/src/sim/event-queue.ts";
-import { isStream, stopSource } from "../../../packages/server/src/http/engine/response-body.ts";
+import { isStream, stopSource } from "../../../packages/http/src/engine/response-body.ts";
 import { bodyOf, fakeRequest } from "../../../packages/server/test/support/http/fake-request.ts";
-import { silentLogger as logger } from "../../../packages/server/test/support/http/silent-logger.ts";
+import { silentLogger as logger } from "../../../packages/http/test/support/silent-logger.ts";
 import { clientHandler, createMemoryServer } from "../../../packages/server/src/index.ts";
 
 const URL = "http://server.invalid:2379";

@@ -5,7 +5,7 @@
 // The member creates that record only after it has durably left this phase. kvd follows the same rule.
 
 import type { Message, NodeId } from "@kv/raft";
-import { MessageGate } from "@kv/server/internal";
+import { MessageGate } from "@kv/rafthttp/internal";
 import { earlierRunError } from "./first-start.ts";
 import { writeIdentity, type Identity } from "./identity.ts";
 import type { PeerDirectory } from "./peer-directory.ts";

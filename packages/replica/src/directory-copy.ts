@@ -4,7 +4,7 @@
 import { ConfChangeType, EntryType, NONE } from "@kv/raft";
 import { decodeConfChange } from "@kv/raft/codec";
 import type { StoredMembership } from "@kv/raft/internal";
-import { isOutvoted } from "@kv/server/internal";
+import { isOutvoted } from "@kv/rafthttp/internal";
 import type { OpenedStorage } from "@kv/wal";
 import { StartError } from "./errors.ts";
 import type { Identity } from "./identity.ts";

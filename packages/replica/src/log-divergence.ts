@@ -4,7 +4,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { Message } from "@kv/raft";
 import type { ReplicaDriver } from "@kv/raft/replica";
-import { DivergenceGuard, type Comparison } from "@kv/server/internal";
+import { DivergenceGuard, type Comparison } from "@kv/rafthttp/internal";
 import { StartError } from "./errors.ts";
 import type { Identity } from "./identity.ts";
 import type { Settings } from "./options.ts";

@@ -1,9 +1,8 @@
 // The options of `startReplica` and their validation.
 
+import { warningsOnly, type Logger } from "@kv/http";
 import type { ReplicatedMachine } from "@kv/raft/replica";
 import { parsePeerUrl } from "@kv/rafthttp";
-import type { Logger } from "@kv/server";
-import { warningsOnly } from "@kv/server/internal";
 import { z } from "zod";
 import { StartError } from "./errors.ts";
 

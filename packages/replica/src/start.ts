@@ -1,11 +1,11 @@
 // Starts a replica: locks the data directory, listens, establishes the member's identity, opens the WAL and
 // connects the parts.
 
+import { kvEngine } from "@kv/http";
 import type { WaitOptions } from "@kv/raft/node";
 import type { AnyMachine, Replica } from "@kv/raft/replica";
 import { readMembership } from "@kv/raft/internal";
 import type { HttpHandler } from "@kv/rafthttp";
-import { kvEngine } from "@kv/server/internal";
 import { nodeFileSystem, openStorage, type OpenedStorage } from "@kv/wal";
 import { lockDirectory } from "@kv/wal/internal";
 import { writeBackup } from "./backup.ts";

@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { warningsOnly } from "@kv/server";
+import { warningsOnly } from "@kv/http";
 import { onTestFinished } from "vitest";
 import { freePort } from "../../../testing/support/free-port.mjs";
 import { startReplica, type AnyMachine, type DurableReplica, type StartOptions } from "../src/index.ts";

@@ -4,12 +4,11 @@ export type { ServerDeps } from "./member/server-deps.ts";
 export type { StopReason } from "./member/shutdown.ts";
 export type { ServerConfig, ServerOptions } from "./config/config.ts";
 export type { MemoryServerConfig } from "./start/in-memory.ts";
-export { warningsOnly } from "./runtime/logger.ts";
-export type { LogFields, Logger } from "./runtime/logger.ts";
+export { warningsOnly } from "@kv/http";
+export type { LogFields, Logger } from "@kv/http";
 export { systemClock, type Clock } from "./runtime/clock.ts";
 export { waitUntilReady } from "./api/wait-ready.ts";
-export type { MemoryAreas } from "./memory/allocation.ts";
-export type { MemoryMetrics } from "./memory/budget.ts";
+export type { MemoryAreas, MemoryMetrics } from "./memory/budget.ts";
 export type { DurationHistogram, PeerMetrics, ServerMetrics } from "./stats/metrics.ts";
 export type { PeerLinkStats, SentAppends } from "./stats/metrics.ts";
 export { StartError, type ErrorFields, type StartErrorCode } from "./errors/fatal-errors.ts";
@@ -58,10 +57,8 @@ export type { Console, ConsoleFiles } from "./http/ui/console.ts";
 export type { AdminHooks } from "./http/admin/admin-hooks.ts";
 export { withBrowserChecks, type BrowserChecks } from "./http/middleware/origin-checks.ts";
 export { withCors } from "./http/middleware/cors.ts";
-export { listenKv as kvEngine } from "./http/engine/kv/kv.ts";
-export { listenNode as nodeEngine } from "./http/engine/node/node.ts";
-export { ConnectionLimit } from "./http/engine/connection-limit.ts";
-export type { Engine, Listener, ListenOptions } from "./http/engine/engine.ts";
+export { ConnectionLimit, kvEngine, nodeEngine } from "@kv/http";
+export type { Engine, Listener, ListenOptions } from "@kv/http";
 
 export type { FollowerStatus, MemberStatus } from "./api/status-api.ts";
 

@@ -1,11 +1,11 @@
 // Starts a member. Start reading here, and continue with member/etcd-server.ts.
 
+import { warningsOnly } from "@kv/http";
 import { nodeFileSystem } from "@kv/wal";
 import { bootstrap } from "./start/bootstrap.ts";
 import { bootstrapInMemory, memoryServerConfig, type MemoryServerConfig } from "./start/in-memory.ts";
 import { systemClock } from "./runtime/clock.ts";
 import { withDefaults, type ServerOptions } from "./config/config.ts";
-import { warningsOnly } from "./runtime/logger.ts";
 import { EtcdServer } from "./member/etcd-server.ts";
 import type { ServerDeps } from "./member/server-deps.ts";
 

@@ -6,8 +6,8 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { clientHandler } from "../src/http/client-handler.ts";
-import { listenKv } from "../src/http/engine/kv/kv.ts";
-import { silentLogger as logger } from "./support/http/silent-logger.ts";
+import { listenKv } from "../../http/src/engine/kv/kv.ts";
+import { silentLogger as logger } from "../../http/test/support/silent-logger.ts";
 import { startedServer } from "./support/http/started-server.ts";
 
 const MODULES = join(import.meta.dirname, "..", "node_modules");

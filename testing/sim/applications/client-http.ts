@@ -3,7 +3,7 @@
 
 import { PassThrough } from "node:stream";
 import type { HttpHandler } from "@kv/rafthttp";
-import { isStream, stopSource } from "../../../packages/server/src/http/engine/response-body.ts";
+import { isStream, stopSource } from "../../../packages/http/src/engine/response-body.ts";
 import { bodyOf, fakeRequest } from "../../../packages/server/test/support/http/fake-request.ts";
 import { simulatedClientHandler } from "../client-port.ts";
 import type { Host, Socket } from "../environment/network.ts";

@@ -1,6 +1,6 @@
 // Replaces the global timers and random UUIDs that the client and the HTTP handlers use outside their `Clock`.
 
-import { scheduler } from "../../../packages/server/src/scheduling/scheduler.ts";
+import { scheduler } from "@kv/http/internal/runtime";
 import type { World } from "./world.ts";
 
 /** Binds the globals to a world, and returns a function that restores them. Sliced work pauses for `sliceMs`. */

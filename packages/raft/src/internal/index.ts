@@ -5,6 +5,7 @@
  * @module
  */
 
+export { assert } from "../assert.ts";
 export { entrySize, readEntry, writeEntry } from "../codec/entry.ts";
 export { messageSize, writeMessage } from "../codec/message.ts";
 export { compareNodeIds, nodeIdFromBigInt, nodeIdFromHalves, nodeIdToBigInt } from "../codec/node-id.ts";

@@ -6,9 +6,11 @@
  */
 
 export { peerConnector } from "../dispatcher.ts";
+export { DivergenceGuard, isOutvoted, type Comparison } from "../divergence-guard.ts";
 export { systemHosts } from "../dns-cache.ts";
 export { forwardedProposals } from "../forwarded-proposals.ts";
 export { WarningLimiter } from "../log.ts";
+export { MessageGate } from "../message-gate.ts";
 export {
   fetchLogDigest,
   fetchMembers,

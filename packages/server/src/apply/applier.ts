@@ -3,10 +3,10 @@
 //
 // Hot path: one call per committed entry.
 
+import { assert } from "@kv/http/internal/runtime";
 import { ConfChangeType, EntryType, NONE, type ConfChange, type Entry, type NodeId } from "@kv/raft";
 import { EtcdError } from "@kv/store";
 import { isVerbatim } from "../entries/v3/v3-request.ts";
-import { assert } from "../errors/assert.ts";
 import type { ConfChangeProposer, ConfChangeOutcome } from "../propose/conf-change-proposer.ts";
 import { ClusterDataError } from "../errors/fatal-errors.ts";
 import type { IdGenerator } from "../propose/id-generator.ts";

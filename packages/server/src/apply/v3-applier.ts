@@ -1,9 +1,9 @@
 // Applies V3 entries to the store.
 
+import { assert } from "@kv/http/internal/runtime";
 import type { Store } from "@kv/store";
 import { LEASE_FENCE_PREFIX } from "../entries/auth-paths.ts";
 import { holdsGuards, type V3Outcome, type V3Request } from "../entries/v3/v3-request.ts";
-import { assert } from "../errors/assert.ts";
 
 /** Applies a decoded entry. `wantsResults` is true if a local client waits. */
 export function applyV3(store: Store, request: V3Request, wantsResults: boolean): V3Outcome {

@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
 import { MemoryServer } from "../../test/support/http/memory-server.ts";
 import { fakeRequest } from "../../test/support/http/fake-request.ts";
-import { clientIdentity, hasUnverifiedLogin } from "../runtime/client-identity.ts";
+import { clientIdentity, hasUnverifiedLogin } from "../../../http/src/runtime/client-identity.ts";
 import { rememberingLogger } from "../../test/support/server.ts";
 import { AuthStore } from "./management/auth-store.ts";
 import { AuthFailureLog } from "./login/failure-log.ts";

@@ -1,11 +1,11 @@
 // Authenticates and authorizes requests. Hot path: with auth disabled it checks one flag, and with auth
 // enabled it is synchronous for cached passwords.
 
+import { clientIdentity, resetConnectionUser, setVerifiedUser } from "@kv/http/internal/runtime";
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { cancelledError, isCancelled } from "../propose/cancellation.ts";
 import type { RequestContext } from "../api/server-api.ts";
 import { auditOf } from "./access/audit-record.ts";
-import { clientIdentity, resetConnectionUser, setVerifiedUser } from "../runtime/client-identity.ts";
 import type { AuthStore, GuardedPaths } from "./management/auth-store.ts";
 import {
   certificateClaimOf,

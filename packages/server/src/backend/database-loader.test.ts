@@ -1,3 +1,4 @@
+import { allocate, budgetBytes, limitsFor } from "@kv/http/internal/memory";
 import { Store } from "@kv/store";
 import { boundsOf, findQuietPaths, includes, type KeyValue } from "@kv/store/internal";
 import type { FileSystem } from "@kv/wal";
@@ -16,7 +17,6 @@ import {
   snapshotOf,
   type Buckets,
 } from "../../test/support/etcd-snapshot.ts";
-import { allocate, budgetBytes, limitsFor } from "../memory/allocation.ts";
 import { usesShortScale } from "../replication/recovery/index-floor.ts";
 import { loadEtcdDatabase, mayHaveV3Data, type LoadOptions } from "./database-loader.ts";
 import { ETCD_LEASE, revisionBytes } from "./records.ts";

@@ -4,6 +4,7 @@
 // ignored: they would revive keys, leases and permissions that etcd's clients did not have.
 
 import { createHash } from "node:crypto";
+import { limitsFor } from "@kv/http/internal/memory";
 import type { Store } from "@kv/store";
 import {
   fillImage,
@@ -16,7 +17,6 @@ import {
 import type { FileSystem } from "@kv/wal";
 import { importAccounts } from "../auth/takeover/etcd-accounts.ts";
 import { recordTakeover } from "../auth/accounts/takeover-record.ts";
-import { limitsFor } from "../memory/allocation.ts";
 import { keysBytesFor, leaseLimit } from "../memory/lease-limit.ts";
 import { markShortScale } from "../replication/recovery/index-floor.ts";
 import { runSliced } from "../scheduling/time-slicing.ts";

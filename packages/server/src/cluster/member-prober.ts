@@ -1,12 +1,12 @@
 // Collects the status of the members. Uses the peer URLs, because members can always reach each other there
 // and have the certificates for them.
 
+import type { Logger } from "@kv/http";
 import type { NodeId } from "@kv/raft";
 import type { HttpTransport } from "@kv/rafthttp";
 import type { Member, MemberProbeResult } from "../api/server-api.ts";
 import type { QuorumFault } from "../api/status-api.ts";
 import type { Clock } from "../runtime/clock.ts";
-import type { Logger } from "../runtime/logger.ts";
 import { memberStatus, type StatusSource } from "./member-status.ts";
 import { probePeer, type ProbeOptions } from "./probe-peers.ts";
 import { findQuorumFault } from "./quorum-fault.ts";

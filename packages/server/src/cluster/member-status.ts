@@ -1,8 +1,8 @@
 // The status that a member reports at `GET /kv/status` on its peer port.
 
+import { residentMemoryBytes } from "@kv/http/internal/runtime";
 import { NONE, Role } from "@kv/raft";
 import { z } from "zod";
-import { residentMemoryBytes } from "../runtime/resident-memory.ts";
 import type { FollowerStats, Server } from "../api/server-api.ts";
 import { parseJsonObject } from "./member.ts";
 import type { MemberStatus } from "../api/status-api.ts";

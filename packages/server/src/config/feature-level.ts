@@ -3,7 +3,7 @@
 // has raft entries or files that etcd and older kv releases would misread, so raising the level locks those programs
 // out. Level N is stored as cluster version 100.N.0.
 
-import { assert } from "../errors/assert.ts";
+import { assert } from "@kv/http/internal/runtime";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
 
 /** Each level's cluster version and WAL format, in order. Every level needs a WAL format of its own. */

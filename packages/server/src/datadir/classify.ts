@@ -3,13 +3,13 @@
 // A member that starts from the wrong directory looks healthy while its keys are missing. A directory that could be
 // misread is therefore rejected.
 
+import type { LogFields } from "@kv/http";
 import type { Store } from "@kv/store";
 import type { OpenedStorage, WalError } from "@kv/wal";
 import { storedMembers } from "../cluster/cluster.ts";
 import { StartError, type ErrorFields, type StartErrorCode } from "../errors/fatal-errors.ts";
 import { hasStarted } from "../guards/decide-start.ts";
 import { LAST_BACKUP_PATH } from "../maintenance/backups.ts";
-import type { LogFields } from "../runtime/logger.ts";
 import type { EtcdutlRestore } from "./etcdutl-files.ts";
 import type { DataDirFacts, DataDirFlags } from "./inspect.ts";
 

@@ -4,6 +4,7 @@
 // Each write takes a store index. Members that different releases have restored separately must end up with equal states,
 // so the order of the writes must not change.
 
+import { assert } from "@kv/http/internal/runtime";
 import { EMPTY_CONF_STATE, type ConfState, type NodeId } from "@kv/raft";
 import type { Store } from "@kv/store";
 import type { Member } from "../api/server-api.ts";
@@ -12,7 +13,6 @@ import { attributesJson, raftAttributesJson } from "../cluster/member.ts";
 import { clusterVersionAt } from "../config/feature-level.ts";
 import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
-import { assert } from "../errors/assert.ts";
 
 export interface FirstSnapshot {
   /** Replaces the stored membership and feature level. A forced recovery has applied its changes already. */

@@ -2,6 +2,7 @@
 // bytes must not change. The markers of a takeover are in `StagedSwitch` of @kv/wal, because they are file names.
 
 import { join } from "node:path";
+import type { Logger } from "@kv/http";
 import type { NodeId } from "@kv/raft";
 import type { FileSystem } from "@kv/wal";
 import { z } from "zod";
@@ -10,7 +11,6 @@ import { membersSchema } from "../cluster/peer-reports.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
 import type { FirstStart } from "../guards/first-contact.ts";
 import { LOG_ID, type LogIdFile } from "../guards/log-id.ts";
-import type { Logger } from "../runtime/logger.ts";
 import { StateFile, type DataDir } from "./state-file.ts";
 
 /** The content of each JSON marker. */

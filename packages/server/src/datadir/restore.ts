@@ -7,6 +7,7 @@
 
 import { randomInt } from "node:crypto";
 import { join } from "node:path";
+import { warningsOnly } from "@kv/http";
 import type { NodeId } from "@kv/raft";
 import { StoreDataError } from "@kv/store";
 import { nodeFileSystem, pathsOf, seedDataDir, type FileSystem } from "@kv/wal";
@@ -19,7 +20,6 @@ import { levelInfo, MAX_FEATURE_LEVEL, V3_LEVEL } from "../config/feature-level.
 import { clusterId, memberId, newMember } from "../cluster/member.ts";
 import { NO_PEER_URLS } from "../config/config.ts";
 import { compareBytewise, parseInitialCluster, UrlError } from "../cluster/urls.ts";
-import { warningsOnly } from "../runtime/logger.ts";
 import { AGREEMENT_PATH } from "../replication/recovery/floor-agreement.ts";
 import {
   INDEX_BUMP,

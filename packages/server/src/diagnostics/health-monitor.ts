@@ -1,8 +1,8 @@
 // Runs a member's diagnostic checks, and tracks how long the member has been without a leader.
 
+import type { Logger } from "@kv/http";
 import { NONE, type NodeId } from "@kv/raft";
 import type { Clock } from "../runtime/clock.ts";
-import type { Logger } from "../runtime/logger.ts";
 import { describe, memberChecks, type MemberState } from "./checks.ts";
 import { Diagnostics, type Check, type CheckPhase } from "./runner.ts";
 

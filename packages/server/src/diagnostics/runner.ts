@@ -1,9 +1,9 @@
 // Runs a list of diagnostic checks and logs their findings, each code at most once a minute.
 
+import type { LogFields, Logger } from "@kv/http";
 import { WarningLimiter } from "@kv/rafthttp/internal";
 import type { Clock } from "../runtime/clock.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
-import type { LogFields, Logger } from "../runtime/logger.ts";
 
 /** When a check runs: once at startup, once when the server becomes ready, or on every poll. */
 export type CheckPhase = "start" | "ready" | "poll";

@@ -1,12 +1,11 @@
 // Diagnostic checks for settings whose effect depends on the feature level of the data.
 
+import type { LogFields } from "@kv/http";
+import { walSegmentBytes, processLimits } from "@kv/http/internal/memory";
 import { SEGMENT_SIZE_BYTES } from "@kv/wal/internal";
 import type { ServerConfig } from "../config/config.ts";
 import { UPGRADE_COMMAND } from "../errors/upgrade-advice.ts";
-import { walSegmentBytes } from "../memory/allocation.ts";
-import { processLimits } from "../memory/process-limits.ts";
 import { HISTORY_WAL_BYTES } from "../replication/disk/storage.ts";
-import type { LogFields } from "../runtime/logger.ts";
 import type { MemberState } from "./checks.ts";
 import type { Check } from "./runner.ts";
 

@@ -1,6 +1,6 @@
 // Errors that stop a member. Client errors are `EtcdError`; rejected membership changes are `MemberError`.
 
-import type { LogFields } from "../runtime/logger.ts";
+import type { LogFields } from "@kv/http";
 
 /** The category of a {@link StartError}. Its `fields.code` names the exact cause. */
 export type StartErrorCode =

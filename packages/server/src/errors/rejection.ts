@@ -1,10 +1,10 @@
 // Marks the errors of requests that had no effect and never will. Error 300 also covers timeouts, after which a write
 // may still commit. The bodies of /v2 are etcd's, so a response header carries the difference.
 
+import { OverloadedError, REJECTION_HEADER } from "@kv/http/internal/runtime";
 import type { HttpHeaders } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError, statusOf } from "@kv/store";
 import type { KvError } from "./kv-error.ts";
-import { REJECTION_HEADER } from "./rejection-header.ts";
 
 /**
  * Why a request was rejected. Clients retry `overloaded` and `unavailable`, which are temporary states of one member.
@@ -17,6 +17,11 @@ const reasons = new WeakMap<Error, RejectionReason>();
 /** Returns error 300 for a request that was never proposed. */
 export function rejection(reason: RejectionReason, cause: string, index: number = 0): EtcdError {
   return markRejected(new EtcdError(ErrorCode.RaftInternal, cause, index), reason);
+}
+
+/** Converts an engine's `OverloadedError` to a rejection, and returns any other error unchanged. */
+export function fromBodyError(error: unknown): unknown {
+  return error instanceof OverloadedError ? rejection("overloaded", error.message) : error;
 }
 
 /** Returns why a request was rejected, or undefined if the error is not a rejection. */
@@ -49,6 +54,7 @@ export function describeError(error: EtcdError | KvError, isWrite: boolean): str
 
 /** Returns `headers`, followed by the reason if `error` is a rejection. */
 export function withRejection(headers: HttpHeaders, error: unknown): HttpHeaders {
-  const reason = error instanceof Error ? reasons.get(error) : undefined;
+  const cause = fromBodyError(error);
+  const reason = cause instanceof Error ? reasons.get(cause) : undefined;
   return reason === undefined ? headers : [...headers, [REJECTION_HEADER, reason]];
 }

@@ -1,12 +1,12 @@
 // The decision table for start-up: whether this member may start, given what its peers report. A peer that
 // does not respond proves nothing, because that is normal while a cluster starts.
 
+import type { Logger } from "@kv/http";
 import type { NodeId } from "@kv/raft";
 import { featureLevelOf } from "../config/feature-level.ts";
 import { isLowerRelease, NEWER_KVD_REQUIRED, requiresNewerKvd } from "../cluster/versions.ts";
 import { RELEASE, type Release } from "../config/config.ts";
 import { StartError, type ErrorFields, type StartErrorCode } from "../errors/fatal-errors.ts";
-import type { Logger } from "../runtime/logger.ts";
 import type { Member } from "../api/server-api.ts";
 import type { PeerProbe } from "../cluster/probe-peers.ts";
 

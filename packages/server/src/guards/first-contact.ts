@@ -9,17 +9,17 @@
 // The marker is a file in the data directory, which makes the check continue after a restart. While it exists, this data
 // directory has not published the member's URLs, so any publication that a peer knows came from a previous directory.
 
+import type { Logger } from "@kv/http";
 import type { Message, NodeId } from "@kv/raft";
 import type { HttpRequest } from "@kv/rafthttp";
 import type { Clock } from "../runtime/clock.ts";
 import { otherInitialUrls } from "../cluster/urls.ts";
 import { requestTimeoutMs, type ServerConfig } from "../config/config.ts";
 import { StartError } from "../errors/fatal-errors.ts";
-import type { Logger } from "../runtime/logger.ts";
 import type { Member } from "../api/server-api.ts";
 import { probePeer, type PeerProbe } from "../cluster/probe-peers.ts";
 import { decideStart, hasStarted } from "./decide-start.ts";
-import { MessageGate } from "./message-gate.ts";
+import { MessageGate } from "@kv/rafthttp/internal";
 import { waitLogger } from "../runtime/wait-logger.ts";
 
 /** Caps the senders, and the URLs of each, that request headers can register. */

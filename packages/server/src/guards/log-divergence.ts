@@ -2,6 +2,7 @@
 // cannot: it works with a peer that has no ID, and detects members whose disks were restored from an earlier point in
 // time. The policy is in divergence-guard.ts.
 
+import type { Logger } from "@kv/http";
 import type { Message, NodeId } from "@kv/raft";
 import { z } from "zod";
 import type { Member } from "../api/server-api.ts";
@@ -11,8 +12,7 @@ import { probePeer, slowLinkOptions, type ProbeContext } from "../cluster/probe-
 import type { ServerConfig } from "../config/config.ts";
 import { ClusterDataError } from "../errors/fatal-errors.ts";
 import type { Clock } from "../runtime/clock.ts";
-import type { Logger } from "../runtime/logger.ts";
-import { DivergenceGuard, type Comparison } from "./divergence-guard.ts";
+import { DivergenceGuard, type Comparison } from "@kv/rafthttp/internal";
 import { digestLog, firstDifference, isAnachronism, lastSyncMs, type LogEnd } from "./log-digest.ts";
 import { chooseLogId, LOG_ID, LogId, type StartedLog } from "./log-id.ts";
 import { waitLogger } from "../runtime/wait-logger.ts";

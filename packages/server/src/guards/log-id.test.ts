@@ -3,7 +3,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { encodeRequest } from "../entries/v2/request-codec.ts";
 import { newRequest } from "../entries/v2/request.ts";
-import { LogId } from "./log-id.ts";
+import { chooseLogId, LogId } from "./log-id.ts";
 
 const HALF = fc.stringMatching(/^[0-9a-f]{8}$/);
 
@@ -54,4 +54,19 @@ test("a member keeps its own ID, and otherwise stores only that of the snapshot 
     expect(logId.value).toBe(saved[0]);
   });
   await fc.assert(property);
+});
+
+const [A, B, C, D] = [parseNodeId("a"), parseNodeId("b"), parseNodeId("c"), parseNodeId("d")];
+const [X, Y] = ["1".repeat(16), "2".repeat(16)];
+
+test.each([
+  [A, [X, undefined], X],
+  [A, [X, Y], null],
+  [A, ["none", "none"], expect.stringMatching(/^[0-9a-f]{16}$/)],
+  [D, ["none", "none"], null],
+  [A, ["none", "pending"], null],
+  [A, ["none", ""], null],
+  [A, ["none", undefined], null],
+])("the member %s, whose peers report the log IDs %j, chooses %s", (own, reports, expected) => {
+  expect(chooseLogId(own, new Map([B, C].map((id, at) => [id, reports[at]])), () => 1)).toEqual(expected);
 });

@@ -1,10 +1,10 @@
 // Looks for the old cluster after --force-new-cluster, while the forced member already runs.
 
+import type { Logger } from "@kv/http";
 import type { NodeId } from "@kv/raft";
 import type { Member } from "../api/server-api.ts";
 import { pollPeers, probePeers, type ProbeContext } from "../cluster/probe-peers.ts";
 import type { ServerConfig } from "../config/config.ts";
-import type { Logger } from "../runtime/logger.ts";
 import { decideStart, enforce } from "./decide-start.ts";
 
 /** Machines that are restored together do not start at the same moment. */

@@ -10,7 +10,7 @@ import {
   type FakeRequestOptions,
 } from "../../test/support/http/fake-request.ts";
 import { MemoryServer } from "../../test/support/http/memory-server.ts";
-import { silentLogger } from "../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../http/test/support/silent-logger.ts";
 
 const NOW = 1_795_000_000_000_000_000n;
 

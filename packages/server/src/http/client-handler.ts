@@ -1,8 +1,11 @@
 // Routes requests on the client port. Middleware such as CORS wraps this handler. Hot path.
 
+import { warningsOnly, type Logger } from "@kv/http";
+import { discard } from "@kv/http/internal";
+import { readerLimitBytes, processLimits } from "@kv/http/internal/memory";
+import { REJECTION_HEADER, noteUncheckedPassword } from "@kv/http/internal/runtime";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { describeError, rejection } from "../errors/rejection.ts";
-import { REJECTION_HEADER } from "../errors/rejection-header.ts";
 import { AuthStore } from "../auth/management/auth-store.ts";
 import { AuthFailureLog } from "../auth/login/failure-log.ts";
 import { Authorizer, hasFailedLogin, needsCertificateFlag } from "../auth/authorizer.ts";
@@ -10,11 +13,7 @@ import { installedBcrypt } from "../auth/login/bcrypt-fallback.ts";
 import { NEEDS_FLAG, type CertificateRules } from "../auth/login/certificate-user.ts";
 import { Passwords } from "../auth/login/passwords.ts";
 import { accessGuardsOf, allowUnguarded } from "../propose/access-guards.ts";
-import { noteUncheckedPassword } from "../runtime/client-identity.ts";
 import { systemClock } from "../runtime/clock.ts";
-import { warningsOnly, type Logger } from "../runtime/logger.ts";
-import { readerLimitBytes } from "../memory/allocation.ts";
-import { processLimits } from "../memory/process-limits.ts";
 import { ReaderBudget, type ReaderBudgetDeps } from "./call/reader-budget.ts";
 import { RequestMeter } from "./call/request-meter.ts";
 import { RouteMetrics } from "../stats/route-metrics.ts";
@@ -25,7 +24,6 @@ import { AuthHandler } from "./v2/auth.ts";
 import { isCleanPath, redirectToCleanPath } from "./middleware/clean-path.ts";
 import { consulRoutes, rejectConsulRequest } from "./consul/routes.ts";
 import { debugVarsHandler } from "./admin/debug-vars.ts";
-import { discard } from "./engine/response-body.ts";
 import {
   clusterIdHeader,
   keyErrorResponse,

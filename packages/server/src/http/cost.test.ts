@@ -6,7 +6,7 @@ import { afterEach, beforeEach, expect, test, vi, type MockInstance } from "vite
 import { clientHandler } from "./client-handler.ts";
 import { bodyOf, fakeRequest, type FakeRequestOptions } from "../../test/support/http/fake-request.ts";
 import { MemoryServer } from "../../test/support/http/memory-server.ts";
-import { silentLogger } from "../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../http/test/support/silent-logger.ts";
 
 const SIZE = 100_000;
 const STRAY = "\xff".repeat(SIZE);

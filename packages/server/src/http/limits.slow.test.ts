@@ -1,13 +1,13 @@
 // Checks that both engines reject oversized requests quickly, with a clear error, and without retaining
 // memory.
 
+import type { Listener } from "@kv/http";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { checkedHandler } from "../../test/support/http/leak-check.ts";
-import type { Listener } from "./engine/engine.ts";
-import { listenKv } from "./engine/kv/kv.ts";
-import { listenNode } from "./engine/node/node.ts";
-import { RawConnection } from "../../test/support/http/raw-connection.ts";
-import { silentLogger } from "../../test/support/http/silent-logger.ts";
+import { listenKv } from "../../../http/src/engine/kv/kv.ts";
+import { listenNode } from "../../../http/src/engine/node/node.ts";
+import { RawConnection } from "../../../http/test/support/raw-connection.ts";
+import { silentLogger } from "../../../http/test/support/silent-logger.ts";
 import { startedServer } from "../../test/support/http/started-server.ts";
 import type { EtcdServer } from "../server.ts";
 

@@ -3,14 +3,14 @@
 // Their quirks match etcd's.
 
 import { readdirSync } from "node:fs";
+import type { Engine } from "@kv/http";
 import { beforeAll, describe, expect, test } from "vitest";
-import type { Engine } from "./engine/engine.ts";
-import { listenKv } from "./engine/kv/kv.ts";
-import { listenNode } from "./engine/node/node.ts";
+import { listenKv } from "../../../http/src/engine/kv/kv.ts";
+import { listenNode } from "../../../http/src/engine/node/node.ts";
 import { clientHandler } from "./client-handler.ts";
 import { listenThroughHttp2 } from "../../test/support/http/http2-bridge.ts";
 import { fakeProcess } from "../../test/support/http/fake-process.ts";
-import { silentLogger } from "../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../http/test/support/silent-logger.ts";
 import { startedServer } from "../../test/support/http/started-server.ts";
 
 interface RecordedCase {

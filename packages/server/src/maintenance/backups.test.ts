@@ -1,8 +1,8 @@
 import { Store } from "@kv/store";
 import { expect, test } from "vitest";
 import { NAMESPACES } from "../cluster/cluster.ts";
-import { silentLogger } from "../../test/support/http/silent-logger.ts";
-import { ManualClock } from "../../test/support/manual-clock.ts";
+import { silentLogger } from "../../../http/test/support/silent-logger.ts";
+import { ManualClock } from "../../../http/test/support/manual-clock.ts";
 import { BackupDecoder } from "./backup-format.ts";
 import { Backups } from "./backups.ts";
 

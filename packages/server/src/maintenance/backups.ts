@@ -3,11 +3,11 @@
 // That time is replicated. A per-member value would reset on restart and disappear with the member that served
 // the backup, and the stale-backup alert would be wrong in both cases.
 
+import type { Logger } from "@kv/http";
 import type { Store } from "@kv/store";
 import type { Clock } from "../runtime/clock.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
-import type { Logger } from "../runtime/logger.ts";
 import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { newRequest, type Request } from "../entries/v2/request.ts";
 import { backupFileName, encodeBackup, type BackupHeader } from "./backup-format.ts";

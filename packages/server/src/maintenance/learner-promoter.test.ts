@@ -1,7 +1,7 @@
 import type { Status } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
 import { expect, test } from "vitest";
-import { silentLogger } from "../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../http/test/support/silent-logger.ts";
 import { LearnerPromoter } from "./learner-promoter.ts";
 
 /** Ticks once per step, and returns the steps at which a promotion was proposed. */

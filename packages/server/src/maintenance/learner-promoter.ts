@@ -4,9 +4,9 @@
 // entry that existed at its start, and the learner keeps up once a round takes at most an election timeout.
 // The mark is stored with the member, so a new leader continues.
 
+import type { Logger } from "@kv/http";
 import type { NodeId, Status } from "@kv/raft";
 import { reasonOf } from "../errors/fatal-errors.ts";
-import type { Logger } from "../runtime/logger.ts";
 
 export interface LearnerPromoterDeps {
   readonly logger: Logger;

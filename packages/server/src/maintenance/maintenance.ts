@@ -1,6 +1,7 @@
 // A member's maintenance operations: backups, state comparison, leader transfer and learners. This file connects
 // each mechanism to the raft stack and runs their timer.
 
+import type { Logger } from "@kv/http";
 import { ConfChangeType, type NodeId } from "@kv/raft";
 import { fetchStateHash } from "@kv/rafthttp/internal";
 import { every, type Clock } from "../runtime/clock.ts";
@@ -15,7 +16,6 @@ import type {
 } from "../api/maintenance-api.ts";
 import { dialOptions, requestTimeoutMs, VERIFY_INTERVAL_MS, type ServerConfig } from "../config/config.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
-import type { Logger } from "../runtime/logger.ts";
 import { transferOnRequest } from "../replication/leader-transfer.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import type { Request } from "../entries/v2/request.ts";

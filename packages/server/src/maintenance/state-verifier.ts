@@ -6,16 +6,16 @@
 //
 // A mismatch is logged and stops nothing, because a false alarm must not cause an outage.
 
+import type { Logger } from "@kv/http";
+import { withResolvers } from "@kv/http/internal/runtime";
 import type { NodeId } from "@kv/raft";
 import type { FrozenStore } from "@kv/store";
 import { z } from "zod";
 import type { Clock } from "../runtime/clock.ts";
 import { parseJsonObject } from "../cluster/member.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
-import type { Logger } from "../runtime/logger.ts";
 import { HASH_PATH, newRequest, type Request } from "../entries/v2/request.ts";
 import type { Member } from "../api/server-api.ts";
-import { withResolvers } from "../runtime/with-resolvers.ts";
 import type { StateComparison } from "../api/maintenance-api.ts";
 import { hashChunks } from "./state-hash.ts";
 

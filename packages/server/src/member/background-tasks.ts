@@ -1,6 +1,7 @@
 // A member's timers. Every member publishes its attributes, times out proposals, purges old files and runs
 // diagnostics. The leader also proposes SYNC entries and the cluster version.
 
+import type { Logger } from "@kv/http";
 import { Role, type NodeId } from "@kv/raft";
 import { fetchVersion, type FetchOptions } from "@kv/rafthttp/internal";
 import type { Clock } from "../runtime/clock.ts";
@@ -17,7 +18,6 @@ import type { ServerConfig } from "../config/config.ts";
 import type { HealthMonitor } from "../diagnostics/health-monitor.ts";
 import type { FileReach } from "../maintenance/file-reach.ts";
 import type { MemberMaintenance } from "../maintenance/maintenance.ts";
-import type { Logger } from "../runtime/logger.ts";
 import { MEMBERS } from "../cluster/cluster.ts";
 import { publishesShortScale } from "../replication/recovery/index-floor.ts";
 import { attributesJson } from "../cluster/member.ts";

@@ -1,13 +1,13 @@
 // The cluster's side of --initial-cluster-state auto. The leader adds an empty member as a learner, after it has
 // removed the member whose disk was lost, if any. Each step can be repeated, also by another leader.
 
+import type { Logger } from "@kv/http";
 import { ConfChangeType, type NodeId } from "@kv/raft";
 import { decideAddition, type MemberView } from "../guards/decide-auto.ts";
 import { audit } from "../auth/access/audit-record.ts";
 import type { Clock } from "../runtime/clock.ts";
 import { requestTimeoutMs, type ServerConfig, NO_PEER_URLS } from "../config/config.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
-import type { Logger } from "../runtime/logger.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import { newRequest } from "../entries/v2/request.ts";
 import type { Readiness } from "../api/server-api.ts";

@@ -1,6 +1,6 @@
+import type { Logger } from "@kv/http";
 import { expect, test, vi } from "vitest";
 import { LifecycleLog } from "./lifecycle-log.ts";
-import type { Logger } from "../runtime/logger.ts";
 import { rememberingLogger } from "../../test/support/server.ts";
 
 test("a fatal error is logged with its whole cause chain", () => {

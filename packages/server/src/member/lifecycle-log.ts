@@ -1,9 +1,9 @@
 // Logs a member's start, leader changes and removal. etcd's lines keep their text, because scripts wait for them.
 
+import type { Logger } from "@kv/http";
 import { NONE, type NodeId } from "@kv/raft";
 import { V3_VERSION } from "../config/config.ts";
 import { clusterVersionAt, featureLevelOf } from "../config/feature-level.ts";
-import type { Logger } from "../runtime/logger.ts";
 import type { Bootstrapped } from "../replication/bootstrapped.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
 

@@ -1,11 +1,11 @@
 // What all parts of a member share. It is complete before the first part is created.
 
 import { randomInt } from "node:crypto";
+import type { Logger } from "@kv/http";
 import { nodeFileSystem, type FileSystem } from "@kv/wal";
 import type { ServerConfig } from "../config/config.ts";
 import type { Bootstrapped } from "../replication/bootstrapped.ts";
 import type { Clock } from "../runtime/clock.ts";
-import type { Logger } from "../runtime/logger.ts";
 import { Stats } from "../stats/stats.ts";
 import type { Counts } from "./collect-metrics.ts";
 import type { ServerDeps } from "./server-deps.ts";

@@ -1,11 +1,11 @@
 // Publishes the member's name and client URLs to the cluster after each start.
 
+import type { Logger } from "@kv/http";
 import { newRequest } from "../entries/v2/request.ts";
 import { attributesPath } from "../cluster/cluster.ts";
 import { attributesJson } from "../cluster/member.ts";
 import type { NodeId } from "@kv/raft";
 import type { Member } from "../api/server-api.ts";
-import type { Logger } from "../runtime/logger.ts";
 import type { Proposals } from "../propose/proposals.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
 import { NO_CALLER } from "../propose/access-guards.ts";

@@ -4,6 +4,7 @@
 // mount. The member therefore moves the old data aside, so that its next start is empty and replaces it once more.
 
 import { join } from "node:path";
+import type { Logger } from "@kv/http";
 import type { NodeId } from "@kv/raft";
 import { pathsOf, type FileSystem } from "@kv/wal";
 import type { Member } from "../api/server-api.ts";
@@ -18,7 +19,6 @@ import {
 import { otherInitialUrls } from "../cluster/urls.ts";
 import type { ServerConfig } from "../config/config.ts";
 import type { Clock } from "../runtime/clock.ts";
-import type { Logger } from "../runtime/logger.ts";
 import { findSuccessor } from "../guards/decide-auto.ts";
 import { isInside } from "../datadir/inspect.ts";
 import { marker, newNonce, recordReplacement } from "../datadir/markers.ts";

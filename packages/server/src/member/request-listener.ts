@@ -2,13 +2,10 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
-import { warningsOnly } from "../runtime/logger.ts";
+import { warningsOnly } from "@kv/http";
+import { probeWhenIdle, Connections, mayHaveBody, NodeFront } from "@kv/http/internal";
 import type { EtcdServer } from "./etcd-server.ts";
 import { clientHandler, type ClientHandlerDeps } from "../http/client-handler.ts";
-import { probeWhenIdle } from "../http/engine/bind.ts";
-import { Connections } from "../http/engine/node/connections.ts";
-import { mayHaveBody } from "../http/engine/node/node-request.ts";
-import { NodeFront } from "../http/engine/node/node.ts";
 
 /** The API paths. Process endpoints such as /metrics are left to the host application. */
 const API_PATH = /^\/(?:v2(?:\/|$)|version$|health$)/;

@@ -1,12 +1,12 @@
 // The dependencies that a program can inject into a member.
 
+import type { Logger } from "@kv/http";
 import type { HttpHandler } from "@kv/rafthttp";
 import type { FileSystem } from "@kv/wal";
 import type { MemberState } from "../diagnostics/checks.ts";
 import type { Check } from "../diagnostics/runner.ts";
 import type { AuditLogOptions } from "../http/call/audit-log.ts";
 import type { Clock } from "../runtime/clock.ts";
-import type { Logger } from "../runtime/logger.ts";
 
 /** The server's injectable dependencies. */
 export interface ServerDeps {

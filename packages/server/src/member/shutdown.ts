@@ -1,10 +1,10 @@
 // Stops a member: gracefully, after its removal from the cluster, or after a fatal error.
 
+import { withResolvers } from "@kv/http/internal/runtime";
 import type { LifecycleLog } from "./lifecycle-log.ts";
 import type { Clock } from "../runtime/clock.ts";
 import { REMOVED_STOP_DELAY_MS } from "../config/config.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
-import { withResolvers } from "../runtime/with-resolvers.ts";
 
 /** Why a member stopped: it was closed, or it was removed from the cluster. */
 export type StopReason = "closed" | "removed";

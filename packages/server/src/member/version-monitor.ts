@@ -1,12 +1,12 @@
 // The leader sets the cluster version to the lowest version among the members, or to the version of
 // the configured feature level once all members support it.
 
+import type { Logger } from "@kv/http";
 import type { NodeId } from "@kv/raft";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
 import { RELEASE, type Release } from "../config/config.ts";
 import { clusterVersionAt, V3_LEVEL } from "../config/feature-level.ts";
 import type { Cluster } from "../cluster/cluster.ts";
-import type { Logger } from "../runtime/logger.ts";
 import type { Proposals } from "../propose/proposals.ts";
 import { newRequest, VERSION_PATH } from "../entries/v2/request.ts";
 import type { Member } from "../api/server-api.ts";

@@ -13,14 +13,13 @@
 //
 // Hot path: `isNegligible`, `admit`, `reserve` and `release`, at most one call each per write.
 
+import { assert, ChurnMap } from "@kv/http/internal/runtime";
 import type { EtcdError, Store, TxnCheck } from "@kv/store";
 import { LEASE_BYTES } from "@kv/store/internal";
 import type { Branch } from "../entries/changes.ts";
 import { isV2Request, kindOf, type Proposal } from "../entries/kinds.ts";
 import { solePutOf } from "../entries/v3/v3-request.ts";
-import { assert } from "../errors/assert.ts";
 import { rejection } from "../errors/rejection.ts";
-import { ChurnMap } from "../runtime/churn-map.ts";
 import type { Limit, MemoryBudget } from "./budget.ts";
 import { GrowthGuards } from "./growth-guards.ts";
 import { ClaimAllowance, isQueueClaim } from "./queue-claim.ts";

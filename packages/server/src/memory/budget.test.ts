@@ -1,3 +1,4 @@
+import { budgetBytes, retainedLimitBytes, type ProcessLimits } from "@kv/http/internal/memory";
 import { EtcdError } from "@kv/store";
 import { expect, test } from "vitest";
 import { newRequest, type Request } from "../entries/v2/request.ts";
@@ -6,8 +7,6 @@ import { PUT_REQUEST } from "../entries/v3/key-messages.ts";
 import { newV3Request } from "../entries/v3/v3-request.ts";
 import type { Proposal } from "../entries/kinds.ts";
 import { gateOf } from "../../test/support/admission-gate.ts";
-import { budgetBytes, retainedLimitBytes } from "./allocation.ts";
-import type { ProcessLimits } from "./process-limits.ts";
 import { quotaWrites } from "./quota-table.ts";
 
 const MIB = 1024 * 1024;

@@ -3,13 +3,18 @@
 // Each member enforces the smallest budget among itself and the voters, which protects followers with less memory and
 // gives all voters the same history limit. A learner that cannot hold the keys stops instead (member-memory.ts).
 
+import type { Logger } from "@kv/http";
+import {
+  allocate,
+  budgetBytes,
+  MIN_LIMITS,
+  retainedLimitBytes,
+  type ProcessLimits,
+} from "@kv/http/internal/memory";
 import type { Store } from "@kv/store";
 import { FILE_BYTES } from "@kv/store/internal";
 import type { Member } from "../api/server-api.ts";
-import type { Logger } from "../runtime/logger.ts";
-import { allocate, budgetBytes, MIN_LIMITS, retainedLimitBytes, type MemoryAreas } from "./allocation.ts";
 import { leaseLimit } from "./lease-limit.ts";
-import type { ProcessLimits } from "./process-limits.ts";
 import type { Quota } from "./quota-table.ts";
 
 /** The budget counts as full if a write of this size does not fit. */
@@ -25,6 +30,16 @@ const EVENTS_RATIO = 0.8;
 const RECENT_REJECTION_MS = 60_000;
 
 const REJECTION_LOG_INTERVAL_MS = 60_000;
+
+/** Bytes for each consumer of the budget. */
+export interface MemoryAreas {
+  /** Keys, values and directories. Writes are rejected at this limit. */
+  readonly keysBytes: number;
+  /** The event history of watches. The oldest events are evicted at this limit. */
+  readonly historyBytes: number;
+  /** Raft log entries in memory. Snapshots keep them below this limit. */
+  readonly raftLogBytes: number;
+}
 
 /** The budget for keys and leases, as a quota whose path is above all keys. */
 type StoreQuota = { readonly kind: "memory" } & Pick<Quota, "path" | "limit" | "reserved" | "worstCase">;

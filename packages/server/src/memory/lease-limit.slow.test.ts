@@ -1,12 +1,11 @@
+import { allocate, budgetBytes, limitsFor, processLimits } from "@kv/http/internal/memory";
 import type { Store } from "@kv/store";
 import { LEASE_LIMITS } from "@kv/store/internal";
 import { expect, test, vi } from "vitest";
 import { startedServer } from "../../test/support/http/started-server.ts";
-import { allocate, budgetBytes, limitsFor } from "./allocation.ts";
 import { keysBytesFor, leaseLimit } from "./lease-limit.ts";
-import { processLimits } from "./process-limits.ts";
 
-vi.mock(import("./process-limits.ts"), async (original) => ({
+vi.mock(import("../../../http/src/memory/process-limits.ts"), async (original) => ({
   ...(await original()),
   processLimits: () => ({ heapBytes: 300 * 2 ** 20, residentBytes: 600 * 2 ** 20 }),
 }));

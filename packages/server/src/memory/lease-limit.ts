@@ -1,8 +1,8 @@
 // Converts between the budget for keys and the number of leases. Only proposers check this limit, because members
 // with different memory must apply a committed grant alike.
 
+import { LEASES_RATIO } from "@kv/http/internal/memory";
 import { LEASE_BYTES, LEASE_LIMITS, MANY_LEASES_LEVEL } from "@kv/store/internal";
-import { LEASES_RATIO } from "./allocation.ts";
 
 /** Returns the most leases that a member grants, given the budget for keys. */
 export function leaseLimit(keysBytes: number, featureLevel: number): number {

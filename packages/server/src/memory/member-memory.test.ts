@@ -1,10 +1,10 @@
+import { allocate, budgetBytes, MIN_LIMITS } from "@kv/http/internal/memory";
 import { parseNodeId } from "@kv/raft/codec";
 import { Store } from "@kv/store";
 import { expect, test } from "vitest";
 import { rememberingLogger } from "../../test/support/server.ts";
 import { newMember } from "../cluster/member.ts";
 import { newRequest } from "../entries/v2/request.ts";
-import { allocate, budgetBytes, MIN_LIMITS } from "./allocation.ts";
 import { MemberMemory } from "./member-memory.ts";
 import { QuotaTable } from "./quota-table.ts";
 

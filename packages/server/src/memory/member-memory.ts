@@ -2,14 +2,13 @@
 //
 // Only voters limit the cluster. A learner whose budget is too small for the keys stops, and cannot be promoted.
 
+import { allocate, limitsFor, GcPacer } from "@kv/http/internal/memory";
 import type { NodeId } from "@kv/raft";
 import type { Member } from "../api/server-api.ts";
 import type { MemberStatus } from "../api/status-api.ts";
 import { ClusterDataError } from "../errors/fatal-errors.ts";
 import { AdmissionGate } from "./admission-gate.ts";
-import { allocate, limitsFor } from "./allocation.ts";
 import { MemoryBudget, type MemoryBudgetDeps } from "./budget.ts";
-import { GcPacer } from "./gc-pacer.ts";
 import { PeerBudgets, type PeerBudgetsDeps } from "./peer-budgets.ts";
 import type { QuotaTable } from "./quota-table.ts";
 

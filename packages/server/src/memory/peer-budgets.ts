@@ -4,9 +4,9 @@
 // per stream, unless the caller invalidates its budget. The budget of a voter that is down stays in force, because that
 // voter has to catch up later.
 
+import type { Logger } from "@kv/http";
 import type { NodeId } from "@kv/raft";
 import { parseMemberStatus } from "../cluster/member-status.ts";
-import type { Logger } from "../runtime/logger.ts";
 import type { Member } from "../api/server-api.ts";
 import type { MemberStatus } from "../api/status-api.ts";
 

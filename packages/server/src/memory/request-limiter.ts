@@ -1,9 +1,9 @@
 // Derives the limits of v3 requests from the configuration and the memory budget. Every member decodes and applies a
 // committed request, whatever its own settings are, so the ceilings follow the smallest budget in the cluster.
 
+import type { Logger } from "@kv/http";
 import type { ServerConfig } from "../config/config.ts";
 import { DEFAULT_LIMITS, v3Limits, type V3Limits } from "../entries/v3/v3-limits.ts";
-import type { Logger } from "../runtime/logger.ts";
 import type { MemoryBudget } from "./budget.ts";
 
 /**

@@ -5,6 +5,7 @@
 // the lease operations of TXN entries and membership changes cannot have guards. Their handlers await `writeBarrier`,
 // and an assertion fails the request of a handler that does not.
 
+import { assert } from "@kv/http/internal/runtime";
 import { EtcdError, type TxnCheck } from "@kv/store";
 import type { RequestContext } from "../api/server-api.ts";
 import type { Applied, Proposal } from "../entries/kinds.ts";
@@ -13,7 +14,6 @@ import { setAsTxn } from "../entries/v2/guarded-put.ts";
 import { putKindOf, type Request } from "../entries/v2/request.ts";
 import { validateRequest } from "../entries/v2/validate-request.ts";
 import { newV3Request, type V3Guard } from "../entries/v3/v3-request.ts";
-import { assert } from "../errors/assert.ts";
 import { SLICE_UNITS } from "../scheduling/time-slicing.ts";
 
 const GUARDS = Symbol("access guards");

@@ -3,7 +3,7 @@ import { parseNodeId } from "@kv/raft/codec";
 import type { SubmitOutcome } from "@kv/raft/node";
 import { beforeEach, expect, test } from "vitest";
 import { IdGenerator } from "./id-generator.ts";
-import { ManualClock } from "../../test/support/manual-clock.ts";
+import { ManualClock } from "../../../http/test/support/manual-clock.ts";
 import { ConfChangeProposer } from "./conf-change-proposer.ts";
 
 let clock: ManualClock;

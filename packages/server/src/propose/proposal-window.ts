@@ -6,7 +6,7 @@
 //
 // Waiting proposals leave in the order of fair queueing, which gives each client the same bytes per second.
 
-import { ChurnMap } from "../runtime/churn-map.ts";
+import { ChurnMap } from "@kv/http/internal/runtime";
 
 /** Smaller proposals, such as renewals, never wait. The connection limit bounds their total. */
 export const WINDOWED_BYTES = 512;

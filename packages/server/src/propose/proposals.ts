@@ -16,6 +16,7 @@
 //
 // Hot path: `propose`, one call per write.
 
+import { clientIdentity } from "@kv/http/internal/runtime";
 import { ErrorCode, EtcdError, type Store } from "@kv/store";
 import type { SubmitOutcome } from "@kv/raft/node";
 import { accessGuardsOf, proposeGuarded, type NO_CALLER } from "./access-guards.ts";
@@ -23,7 +24,6 @@ import { cancelledError, isCancelled } from "./cancellation.ts";
 import { FAILOVER_AFTER_MS, failoverError, mayFailOver, setMayFailOver } from "./failover.ts";
 import type { IdGenerator } from "./id-generator.ts";
 import { ProposalWindow, WINDOWED_BYTES, type Held } from "./proposal-window.ts";
-import { clientIdentity } from "../runtime/client-identity.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 import { encodeRequest, peekRequestId } from "../entries/v2/request-codec.ts";
 import { newRequest } from "../entries/v2/request.ts";

@@ -3,6 +3,7 @@
 // Renewals are the bulk of lease traffic, and an entry costs far more than the renewal in it, so they are batched.
 // Hot path: `renew`.
 
+import { withResolvers } from "@kv/http/internal/runtime";
 import type { Lease, Store, Transaction, TxnResult } from "@kv/store";
 import { findOverlap } from "@kv/store/internal";
 import type { Clock } from "../runtime/clock.ts";
@@ -11,7 +12,6 @@ import { requireFeatureLevel } from "../config/feature-level.ts";
 import type { Proposals } from "./proposals.ts";
 import type { RequestContext, Server } from "../api/server-api.ts";
 import { waitUntilReady } from "../api/wait-ready.ts";
-import { withResolvers } from "../runtime/with-resolvers.ts";
 import { leaseError, tooManyLeases } from "./lease-errors.ts";
 import { fenceCheck, fenceChecks, fenceWrite, translateFenceFailure } from "./lease-fence.ts";
 import type { LeaseService, TxnService } from "../api/txn-api.ts";

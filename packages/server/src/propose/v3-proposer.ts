@@ -1,6 +1,8 @@
 // Validates the transactions and lease grants of the v3 API, and reads them locally or proposes them as V3 entries.
 // Hot path.
 
+import { retainedLimitBytes, processLimits } from "@kv/http/internal/memory";
+import { assert } from "@kv/http/internal/runtime";
 import {
   forEachTxn,
   heldKeys,
@@ -24,10 +26,7 @@ import {
   type V3Outcome,
   type V3Request,
 } from "../entries/v3/v3-request.ts";
-import { assert } from "../errors/assert.ts";
 import { etcdV3Error, GrpcStatus, V3Error } from "../errors/v3-error.ts";
-import { retainedLimitBytes } from "../memory/allocation.ts";
-import { processLimits } from "../memory/process-limits.ts";
 import { nextIteration } from "../scheduling/time-slicing.ts";
 import { cancelledError, isCancelled } from "./cancellation.ts";
 import { tooManyLeases } from "./lease-errors.ts";

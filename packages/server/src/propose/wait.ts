@@ -5,7 +5,7 @@
 // All waits have the same timeout, and joined waiters share the first waiter's deadline. Registration order
 // is therefore deadline order, and one sweep replaces per-request timers.
 
-import { ChurnMap } from "../runtime/churn-map.ts";
+import { ChurnMap } from "@kv/http/internal/runtime";
 import type { RequestContext } from "../api/server-api.ts";
 
 /**

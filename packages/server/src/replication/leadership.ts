@@ -1,7 +1,7 @@
 // Tracks the current leader and derives the likely cause of a request timeout.
 
+import { withResolvers } from "@kv/http/internal/runtime";
 import { NONE, type NodeId } from "@kv/raft";
-import { withResolvers } from "../runtime/with-resolvers.ts";
 
 export interface LeadershipDeps {
   readonly id: NodeId;

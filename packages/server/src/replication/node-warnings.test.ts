@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { NodeEvents } from "@kv/raft/node";
-import { silentLogger } from "../../test/support/http/silent-logger.ts";
-import { ManualClock } from "../../test/support/manual-clock.ts";
+import { silentLogger } from "../../../http/test/support/silent-logger.ts";
+import { ManualClock } from "../../../http/test/support/manual-clock.ts";
 import { logNodeWarnings } from "./node-warnings.ts";
 
 test("warns about slow applies once a minute, and not during WAL replay", () => {

@@ -1,10 +1,10 @@
 // Logs warnings for events of the raft node.
 
+import type { Logger } from "@kv/http";
 import type { RaftNode } from "@kv/raft/node";
 import { WarningLimiter } from "@kv/rafthttp/internal";
 import { reasonOf } from "../errors/fatal-errors.ts";
 import type { Clock } from "../runtime/clock.ts";
-import type { Logger } from "../runtime/logger.ts";
 
 /** One default heartbeat interval. Applying blocks the event loop. */
 const SLOW_APPLY_MS = 100;

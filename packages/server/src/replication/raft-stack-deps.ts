@@ -1,5 +1,6 @@
 // What a raft stack needs from the server, and the events that it reports back.
 
+import type { Logger } from "@kv/http";
 import type { NodeId } from "@kv/raft";
 import type { RaftNode } from "@kv/raft/node";
 import type { HttpTransport } from "@kv/rafthttp";
@@ -7,7 +8,6 @@ import type { ServerConfig } from "../config/config.ts";
 import type { FirstContact } from "../guards/first-contact.ts";
 import type { MemberMemory } from "../memory/member-memory.ts";
 import type { Clock } from "../runtime/clock.ts";
-import type { Logger } from "../runtime/logger.ts";
 import type { Stats } from "../stats/stats.ts";
 import type { DivergenceCheck } from "../guards/log-divergence.ts";
 import type { Bootstrapped } from "./bootstrapped.ts";

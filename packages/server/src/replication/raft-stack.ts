@@ -10,6 +10,7 @@
 // acknowledgements wait for the disk. From feature level 1 on, a committed entry can be applied before it is on the
 // local disk.
 
+import { assert, withResolvers } from "@kv/http/internal/runtime";
 import { NONE, type NodeId } from "@kv/raft";
 import type { RaftNode } from "@kv/raft/node";
 import type { HttpHandler, HttpTransport } from "@kv/rafthttp";
@@ -21,13 +22,11 @@ import { checkTakeoverMtls } from "../auth/takeover/takeover-mtls.ts";
 import { Cluster } from "../cluster/cluster.ts";
 import { hasUnappliedConfChange, loggedMembers } from "../cluster/logged-members.ts";
 import { limitChangeLog, releaseOf, requestTimeoutMs, type ServerConfig } from "../config/config.ts";
-import { assert } from "../errors/assert.ts";
 import { FirstContact } from "../guards/first-contact.ts";
 import type { MemberMemory } from "../memory/member-memory.ts";
 import { QuotaTable } from "../memory/quota-table.ts";
 import type { ConfChangeProposer } from "../propose/conf-change-proposer.ts";
 import type { Proposals } from "../propose/proposals.ts";
-import { withResolvers } from "../runtime/with-resolvers.ts";
 import type { DurationHistogram } from "../stats/metrics.ts";
 import type { Bootstrapped } from "./bootstrapped.ts";
 import type { TimedSaves } from "./disk/disk-stall.ts";

@@ -1,11 +1,11 @@
 // Takes periodic snapshots, so that the raft log can be compacted and restarts are fast. The store is frozen
 // instantly and encoded incrementally while entries continue to be applied.
 
+import type { Logger } from "@kv/http";
 import { RaftError, type ConfState, type Entry } from "@kv/raft";
 import { isSnapshotDue } from "@kv/raft/internal";
 import type { FrozenStore } from "@kv/store";
 import { CATCH_UP } from "../config/config.ts";
-import type { Logger } from "../runtime/logger.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";
 
 /** The longest snapshot interval of a small state, as a multiple of `snapshotCount`. */

@@ -1,5 +1,6 @@
 // Creates the parts of a raft stack whose settings are long. raft-stack.ts calls these functions in order.
 
+import { processLimits } from "@kv/http/internal/memory";
 import type { NodeId, Snapshot } from "@kv/raft";
 import type { HttpTransport } from "@kv/rafthttp";
 import { fetchStatus } from "@kv/rafthttp/internal";
@@ -8,7 +9,6 @@ import type { Cluster } from "../cluster/cluster.ts";
 import { dialOptions, requestTimeoutMs } from "../config/config.ts";
 import { levelOfWalFormat } from "../config/feature-level.ts";
 import { MemberMemory } from "../memory/member-memory.ts";
-import { processLimits } from "../memory/process-limits.ts";
 import type { QuotaTable } from "../memory/quota-table.ts";
 import { ConfChangeProposer } from "../propose/conf-change-proposer.ts";
 import { IdGenerator } from "../propose/id-generator.ts";

@@ -1,5 +1,6 @@
 // Checks each rule that a member passes to the raft driver. @kv/raft tests what the driver does with them.
 
+import { unsavedLimitBytes, processLimits } from "@kv/http/internal/memory";
 import { EMPTY_CONF_STATE, EntryType, MemoryStorage, parseNodeId, type Entry, type NodeId } from "@kv/raft";
 import { RaftNode } from "@kv/raft/node";
 import { describe, expect, test, vi } from "vitest";
@@ -7,8 +8,6 @@ import { attributesPath } from "../cluster/cluster.ts";
 import { MAX_INFLIGHT_APPENDS, type ServerConfig } from "../config/config.ts";
 import { encodeRequest } from "../entries/v2/request-codec.ts";
 import { newRequest, VERSION_PATH } from "../entries/v2/request.ts";
-import { unsavedLimitBytes } from "../memory/allocation.ts";
-import { processLimits } from "../memory/process-limits.ts";
 import { startNode } from "./start-node.ts";
 
 vi.mock(import("@kv/raft/node"), async (original) => ({ ...(await original()), RaftNode: vi.fn() as never }));

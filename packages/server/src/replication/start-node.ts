@@ -1,13 +1,12 @@
 // Configures and starts the raft driver.
 
+import { unsavedLimitBytes, processLimits } from "@kv/http/internal/memory";
 import type { ConfState } from "@kv/raft";
 import { RaftNode, type AsyncStateMachine, type StableStorage } from "@kv/raft/node";
 import type { HttpTransport } from "@kv/rafthttp";
 import type { Cluster } from "../cluster/cluster.ts";
 import { MAX_INFLIGHT_APPENDS } from "../config/config.ts";
 import { needsSave } from "../entries/summary.ts";
-import { unsavedLimitBytes } from "../memory/allocation.ts";
-import { processLimits } from "../memory/process-limits.ts";
 import type { CompatMode } from "./peers/compat-mode.ts";
 import type { StackContext } from "./raft-stack-deps.ts";
 import { withoutRemoved } from "./recovery/repair-conf-state.ts";

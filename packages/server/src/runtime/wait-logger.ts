@@ -1,7 +1,7 @@
 // Logs why a member waits, without repeating the reason in every round.
 
+import type { LogFields, Logger } from "@kv/http";
 import type { Clock } from "./clock.ts";
-import type { LogFields, Logger } from "./logger.ts";
 
 const REPEAT_WARNING_MS = 30_000;
 

@@ -1,7 +1,7 @@
 // Splits long work into slices and yields to the event loop between them, because heartbeats are due every
 // 100 ms.
 
-import { scheduler } from "./scheduler.ts";
+import { scheduler } from "@kv/http/internal/runtime";
 
 /** UTF-16 code units per slice. Takes about a millisecond if every character needs escaping. */
 export const SLICE_UNITS = 131_072;

@@ -1,10 +1,10 @@
 // The inputs of a member's start.
 
+import type { Logger } from "@kv/http";
 import type { HttpHandler } from "@kv/rafthttp";
 import type { DataDirPaths, FileSystem } from "@kv/wal";
 import type { ServerConfig } from "../config/config.ts";
 import type { Clock } from "../runtime/clock.ts";
-import type { Logger } from "../runtime/logger.ts";
 
 export interface BootstrapDeps {
   readonly logger: Logger;

@@ -9,7 +9,7 @@ import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import type { ServerConfig } from "../config/config.ts";
 import { encodeRequest } from "../entries/v2/request-codec.ts";
 import { newRequest, VERSION_PATH } from "../entries/v2/request.ts";
-import { silentLogger } from "../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../http/test/support/silent-logger.ts";
 import { restoreBackup } from "../datadir/restore.ts";
 import { createServer } from "../server.ts";
 import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../../test/support/server.ts";

@@ -6,6 +6,7 @@
 //   WAL exists                 -> restart (or force-new-cluster.ts): IDs, membership and keys come from disk
 
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
+import { allocate, budgetBytes, walSegmentBytes, processLimits } from "@kv/http/internal/memory";
 import { MemoryStorage } from "@kv/raft";
 import type { Store } from "@kv/store";
 import { reopenStorage } from "@kv/wal";
@@ -21,8 +22,6 @@ import { marker, openLogId, recordReplacement, updateForceMarker } from "../data
 import { clusterVersionIn } from "../entries/summary.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { StartError } from "../errors/fatal-errors.ts";
-import { allocate, budgetBytes, walSegmentBytes } from "../memory/allocation.ts";
-import { processLimits } from "../memory/process-limits.ts";
 import type { Bootstrapped, StartPlan } from "../replication/bootstrapped.ts";
 import { diskStorage } from "../replication/disk/storage.ts";
 import { slowHistogram, type DurationHistogram } from "../stats/metrics.ts";

@@ -12,7 +12,7 @@ import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import type { ServerConfig } from "../config/config.ts";
 import { clientHandler } from "../http/client-handler.ts";
 import { bodyOf, fakeRequest, headerOf } from "../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../http/test/support/silent-logger.ts";
 import { createServer } from "../server.ts";
 import {
   memberConfig,

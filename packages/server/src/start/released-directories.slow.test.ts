@@ -11,7 +11,7 @@ import { unpackArchive } from "../../../../testing/support/unpack-archive.mjs";
 import { takeoverOf } from "../auth/accounts/takeover-record.ts";
 import { clientHandler } from "../http/client-handler.ts";
 import { bodyOf, fakeRequest } from "../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../http/test/support/silent-logger.ts";
 import { readEtcdSnapshot } from "../maintenance/etcd-snapshot.ts";
 import { restoreBackup, restoreState } from "../datadir/restore.ts";
 import { memberConfig, startSingle, temporaryDirectory } from "../../test/support/server.ts";

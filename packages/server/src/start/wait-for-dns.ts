@@ -4,8 +4,8 @@
 
 import { isIP } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
+import type { Logger } from "@kv/http";
 import { systemHosts } from "@kv/rafthttp/internal";
-import type { Logger } from "../runtime/logger.ts";
 
 /** The containers of a new cluster may get their names only as they start, one after another. */
 const DNS_TIMEOUT_MS = 30_000;

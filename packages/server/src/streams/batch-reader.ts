@@ -1,13 +1,13 @@
 // Reads a feed's events from the change log and serializes them. Streams at the same position share the bytes of a
 // batch, and all streams share the JSON of an event.
 
+import { CACHE_SIZES } from "@kv/http/internal/memory";
 import type { ChangeLog, StoreEvent } from "@kv/store";
 import { namesOfPath, UNINDEXED_EVENTS, valueLengthOf } from "@kv/store/internal";
 import { CHUNK_UNITS } from "./chunks.ts";
 import type { Feed } from "./feed.ts";
 import { eventJson, type Frames } from "./frames.ts";
 import { SEARCH_ITEM_WORK } from "./shared-search.ts";
-import { CACHE_SIZES } from "../memory/allocation.ts";
 
 /** Comparisons of an event with a watched key per batch, which take about 0.2 ms. */
 const COMPARISONS_MAX = 8_192;

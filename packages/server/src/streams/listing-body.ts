@@ -1,12 +1,12 @@
 // The body of a large listing or value. It shows one index, and is produced at the reader's pace.
 
+import { withResolvers } from "@kv/http/internal/runtime";
 import { Listing, type StoreEvent } from "@kv/store";
 import { overwrittenFiles, type MemoryHolder } from "../memory/memory-holder.ts";
 import { nextIteration } from "../scheduling/time-slicing.ts";
 import type { ListingSlots, SlotHolder } from "./listing-slots.ts";
 import type { LocalState } from "../api/local-state.ts";
 import { closeRead } from "./node-walk.ts";
-import { withResolvers } from "../runtime/with-resolvers.ts";
 
 type Chunk = string | Uint8Array;
 

@@ -1,9 +1,9 @@
 // Keeps the bodies of large listings until the store changes. The first reader's stream fills an entry, and later
 // readers share its buffers.
 
+import { CACHE_SIZES } from "@kv/http/internal/memory";
 import { Listing, type StoreEvent } from "@kv/store";
 import type { ListOptions } from "./listing-lines.ts";
-import { CACHE_SIZES } from "../memory/allocation.ts";
 
 /** The limit for all entries, including those that are still being filled. */
 const CAPACITY_BYTES = CACHE_SIZES.listingBodies;

@@ -1,11 +1,10 @@
 // Limits the large listings that are open at a time. Each holds a copy-on-write view, which slows every write and
 // retains overwritten values until the reader has finished.
 
+import { FairShare, SPARE_HEAP_RATIOS } from "@kv/http/internal/memory";
 import type { LocalState } from "../api/local-state.ts";
 import type { V3Service } from "../api/v3-api.ts";
 import type { StreamMetrics } from "./metrics.ts";
-import { FairShare } from "../memory/fair-share.ts";
-import { SPARE_HEAP_RATIOS } from "../memory/allocation.ts";
 
 /** If 16 slots are taken, each further caller still gets 4, so stalled readers delay only their own listings. */
 const SLOTS = { limit: 16, share: 4, reserve: 48 };

@@ -3,7 +3,7 @@
 import { Store } from "@kv/store";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { ManualClock } from "../../test/support/manual-clock.ts";
+import { ManualClock } from "../../../http/test/support/manual-clock.ts";
 import { ListingBody } from "./listing-body.ts";
 import { ListingSlots, type SlotHolder } from "./listing-slots.ts";
 import { StreamMetrics } from "./metrics.ts";

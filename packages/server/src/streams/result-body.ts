@@ -1,9 +1,8 @@
 // The body of a large result that is collected in one step. It holds a listing slot from before that step to its end.
 
+import { clientIdentity, withResolvers } from "@kv/http/internal/runtime";
 import type { HttpRequest } from "@kv/rafthttp/http";
 import type { MemoryHolder } from "../memory/memory-holder.ts";
-import { clientIdentity } from "../runtime/client-identity.ts";
-import { withResolvers } from "../runtime/with-resolvers.ts";
 import type { SlotHolder } from "./listing-slots.ts";
 import type { LocalReads } from "./read-body.ts";
 

@@ -1,7 +1,7 @@
+import { allocate } from "@kv/http/internal/memory";
 import { Store } from "@kv/store";
 import { LEASE_LIMITS } from "@kv/store/internal";
 import { expect, test } from "vitest";
-import { allocate } from "../memory/allocation.ts";
 import { QuotaTable } from "../memory/quota-table.ts";
 import { capacityChecks } from "./capacity-checks.ts";
 

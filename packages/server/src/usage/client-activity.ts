@@ -10,10 +10,10 @@
 // Hot path: `counterOf`, `count`.
 
 import { Socket } from "node:net";
+import { ChurnMap } from "@kv/http/internal/runtime";
 import type { HttpRequest } from "@kv/rafthttp/http";
 import type { ClientCounter, ClientRow, ClientTracker } from "../api/usage-api.ts";
 import type { MemoryHolder } from "../memory/memory-holder.ts";
-import { ChurnMap } from "../runtime/churn-map.ts";
 import type { Clock } from "../runtime/clock.ts";
 import { runSliced } from "../scheduling/time-slicing.ts";
 import { ClientRows } from "./client-rows.ts";

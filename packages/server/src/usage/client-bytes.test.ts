@@ -1,10 +1,10 @@
 import { Agent, request, type IncomingMessage } from "node:http";
 import { text } from "node:stream/consumers";
 import { describe, expect, test } from "vitest";
-import { listenKv } from "../http/engine/kv/kv.ts";
-import { listenNode } from "../http/engine/node/node.ts";
+import { listenKv } from "../../../http/src/engine/kv/kv.ts";
+import { listenNode } from "../../../http/src/engine/node/node.ts";
 import { set, TestApi } from "../../test/support/http/api.ts";
-import { silentLogger } from "../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../http/test/support/silent-logger.ts";
 
 const VALUE = "x".repeat(200_000);
 /** Rates cover five seconds at the start of a window, which the manual clock does not leave. */

@@ -1,5 +1,6 @@
 // A member's usage reports and quota changes.
 
+import { assert } from "@kv/http/internal/runtime";
 import { fetchPeerRoute } from "@kv/rafthttp/internal";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { LEASE_LIMITS, storedValueOf } from "@kv/store/internal";
@@ -11,7 +12,6 @@ import { dialOptions, type ServerConfig } from "../config/config.ts";
 import { requireFeatureLevel } from "../config/feature-level.ts";
 import { newTxnRequest, type LeaseOp } from "../entries/txn/txn-request.ts";
 import { storePath } from "../entries/v2/request.ts";
-import { assert } from "../errors/assert.ts";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
 import { quotaWrites, type QuotaTable } from "../memory/quota-table.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";

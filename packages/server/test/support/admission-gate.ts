@@ -1,11 +1,10 @@
 // An admission gate with its own store and budget.
 
+import type { LogFields, Logger } from "@kv/http";
+import { MIN_LIMITS, type ProcessLimits } from "@kv/http/internal/memory";
 import { Store } from "@kv/store";
-import type { LogFields, Logger } from "../../src/runtime/logger.ts";
 import { AdmissionGate } from "../../src/memory/admission-gate.ts";
-import { MIN_LIMITS } from "../../src/memory/allocation.ts";
 import { MemoryBudget } from "../../src/memory/budget.ts";
-import type { ProcessLimits } from "../../src/memory/process-limits.ts";
 import { QuotaTable } from "../../src/memory/quota-table.ts";
 
 /** `codes` collects the code, or else the message, of each log line. */

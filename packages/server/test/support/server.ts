@@ -6,12 +6,12 @@ import { join } from "node:path";
 import { nodeFileSystem, pathsOf, type FileHandle, type FileSystem } from "@kv/wal";
 import { systemClock } from "../../src/runtime/clock.ts";
 import type { ServerConfig } from "../../src/config/config.ts";
-import type { LogFields, Logger } from "../../src/runtime/logger.ts";
 import { createServer, type EtcdServer } from "../../src/server.ts";
 import type { StartContext } from "../../src/start/context.ts";
-import { ManualClock } from "./manual-clock.ts";
+import { ManualClock } from "../../../http/test/support/manual-clock.ts";
+import { rememberingLogger } from "../../../http/test/support/remembering-logger.ts";
 
-export { ManualClock };
+export { ManualClock, rememberingLogger };
 
 /** A real file system whose fsyncs block after `hold` and fail after `break`. */
 export class StoppableDisk {
@@ -79,22 +79,6 @@ export class StoppableDisk {
       },
     };
   }
-}
-
-/** Records lines as `pkg: message`. A message that has a code is followed by `[code=… field=…]`. */
-export function rememberingLogger(lines: string[], pkg = ""): Logger {
-  const log = (message: string, fields: LogFields = {}): void => {
-    const pairs = Object.entries(fields).map(([name, value]) => `${name}=${value}`);
-    lines.push(`${pkg}: ${message}${"code" in fields ? ` [${pairs.join(" ")}]` : ""}`);
-  };
-  return {
-    debug: log,
-    info: log,
-    notice: log,
-    warn: log,
-    error: log,
-    child: (fields) => rememberingLogger(lines, String(fields["pkg"] ?? pkg)),
-  };
 }
 
 /** A member with its test controls. */

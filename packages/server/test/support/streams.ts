@@ -1,7 +1,7 @@
 // A store with a watch hub on a manual clock, and a reader for its streams.
 
 import { Store } from "@kv/store";
-import { ManualClock } from "./manual-clock.ts";
+import { ManualClock } from "../../../http/test/support/manual-clock.ts";
 import { SseParser, type SseEvent } from "./sse.ts";
 import { ListingSlots } from "../../src/streams/listing-slots.ts";
 import type { LocalState, Outage } from "../../src/api/local-state.ts";

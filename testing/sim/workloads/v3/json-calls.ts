@@ -1,10 +1,10 @@
 // Calls a member's v3 methods as JSON, through its real client handler.
 
+import { REJECTION_HEADER } from "@kv/http/internal/runtime";
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import type { EtcdServer } from "../../../../packages/server/src/server.ts";
 import { jsonOf, parseMessages } from "../../../../packages/server/src/entries/v3/json-codec.ts";
 import type { Schema } from "../../../../packages/server/src/entries/v3/schema.ts";
-import { REJECTION_HEADER } from "../../../../packages/server/src/errors/rejection-header.ts";
 import { setMayFailOver } from "../../../../packages/server/src/propose/failover.ts";
 import { bodyOf, fakeRequest } from "../../../../packages/server/test/support/http/fake-request.ts";
 import { simulatedClientHandler } from "../../client-port.ts";

@@ -8,7 +8,7 @@ import {
   WATCH_RESPONSE,
   type WatchResponse,
 } from "../../../../packages/server/src/entries/v3/watch-messages.ts";
-import { isStream, stopSource } from "../../../../packages/server/src/http/engine/response-body.ts";
+import { isStream, stopSource } from "../../../../packages/http/src/engine/response-body.ts";
 import type { Incarnation } from "../../machine.ts";
 import type { RandomStream } from "../../shared.ts";
 import type { WorkloadContext } from "../context.ts";

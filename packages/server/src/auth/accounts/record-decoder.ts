@@ -1,8 +1,8 @@
 // Caches decoded users and roles, which every request needs when auth is enabled.
 
+import { CACHE_SIZES } from "@kv/http/internal/memory";
 import type { z } from "zod";
 import { decodeJson } from "./go-json.ts";
-import { CACHE_SIZES } from "../../memory/allocation.ts";
 
 /** The cache is cleared when it reaches this size. */
 const KEPT_LIMIT = 1_024;

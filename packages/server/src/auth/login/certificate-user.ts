@@ -1,8 +1,8 @@
 // Decides whether a client certificate identifies the sender of a request. A certificate authenticates a connection,
 // and a proxy or a browser sends other parties' requests over its own.
 
+import type { Remote } from "@kv/http/internal/runtime";
 import type { HttpRequest } from "@kv/rafthttp/http";
-import type { Remote } from "../../runtime/client-identity.ts";
 import type { TakeoverRecord } from "../accounts/takeover-record.ts";
 
 /** The API of a request. `http` is every API except v3. */

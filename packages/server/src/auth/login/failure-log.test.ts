@@ -1,6 +1,6 @@
+import type { LogFields, Logger } from "@kv/http";
 import { expect, test } from "vitest";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
-import type { LogFields, Logger } from "../../runtime/logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { rememberingLogger } from "../../../test/support/server.ts";
 import { AuthFailureLog } from "./failure-log.ts";
 

@@ -2,8 +2,8 @@
 // A program with a stale password retries many times a second and an attacker tries many names, so each pair of
 // user and address gets one line a minute, and the number of pairs is capped.
 
+import type { LogFields, Logger } from "@kv/http";
 import { WarningLimiter } from "@kv/rafthttp/internal";
-import type { LogFields, Logger } from "../../runtime/logger.ts";
 import type { KeyAccess } from "../accounts/role.ts";
 
 const LINES_PER_MINUTE = 20;

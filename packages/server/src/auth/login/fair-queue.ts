@@ -2,8 +2,8 @@
 // names. The task whose groups have asked for the least runs first, and the one whose groups have asked for the most is
 // rejected first. So a flood delays only its own tasks, whichever of the groups they have in common.
 
+import { withResolvers } from "@kv/http/internal/runtime";
 import type { EtcdError } from "@kv/store";
-import { withResolvers } from "../../runtime/with-resolvers.ts";
 import { rejection } from "../../errors/rejection.ts";
 
 /** Two of the thread pool's four threads, so that WAL fsyncs always find a free one. */

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { clientHandler } from "../../http/client-handler.ts";
 import { fakeRequest } from "../../../test/support/http/fake-request.ts";
-import { silentLogger as logger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger as logger } from "../../../../http/test/support/silent-logger.ts";
 import { createServer } from "../../server.ts";
 import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../../../test/support/server.ts";
 

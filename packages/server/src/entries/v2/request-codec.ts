@@ -4,9 +4,9 @@
 // scalars are written even if zero and optional fields only if set.
 
 import { Buffer, isUtf8 } from "node:buffer";
+import { decodeInvalidUtf8 } from "@kv/http/internal/runtime";
 import { Reader, Slab, Writer } from "@kv/raft/internal";
 import { bytesToText, textToBytes } from "@kv/store";
-import { decodeInvalidUtf8 } from "../../runtime/invalid-utf8.ts";
 import { REQUEST_METHODS, newRequest, type Request, type RequestMethod, type Uint64 } from "./request.ts";
 
 // Upper bound for everything but the four strings: tags, ten varints of up to ten bytes, flags and four

@@ -1,9 +1,9 @@
 // Encodes and decodes the messages that schema.ts describes. Hot path.
 
 import { isUtf8 } from "node:buffer";
+import { decodeInvalidUtf8 } from "@kv/http/internal/runtime";
 import { binaryOf, BinaryValue, type StoredValue } from "@kv/store/internal";
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
-import { decodeInvalidUtf8 } from "../../runtime/invalid-utf8.ts";
 import {
   isLarge,
   isObject,

@@ -3,7 +3,7 @@ import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { bodyOf, fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
 import { fakeProcess } from "../../../test/support/http/fake-process.ts";
 import { MemoryServer } from "../../../test/support/http/memory-server.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 
 const now = () => 0n;
 

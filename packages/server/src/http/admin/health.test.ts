@@ -2,11 +2,11 @@ import { expect, test } from "vitest";
 import { NONE } from "@kv/raft";
 import type { Server } from "../../api/server-api.ts";
 import { StartReadiness } from "../../member/readiness.ts";
-import { ManualClock } from "../../../test/support/manual-clock.ts";
+import { ManualClock } from "../../../../http/test/support/manual-clock.ts";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
 import { MemoryServer } from "../../../test/support/http/memory-server.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 
 const member = (): MemoryServer => new MemoryServer(() => 0n);
 

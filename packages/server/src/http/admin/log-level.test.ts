@@ -1,9 +1,9 @@
+import type { Logger } from "@kv/http";
 import { expect, test } from "vitest";
-import type { Logger } from "../../runtime/logger.ts";
 import { logLevelHandler } from "./log-level.ts";
 import { fakeProcess } from "../../../test/support/http/fake-process.ts";
 import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 
 async function put(body: string) {
   const levels: string[] = [];

@@ -1,11 +1,12 @@
 // PUT /config/local/log: changes the log level at runtime.
 
+import type { Logger } from "@kv/http";
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError } from "@kv/store";
 import { z } from "zod";
+import { fromBodyError } from "../../errors/rejection.ts";
 import { audit } from "../../auth/access/audit-record.ts";
 import type { Authorizer } from "../../auth/authorizer.ts";
-import type { Logger } from "../../runtime/logger.ts";
 import { NotRootError, requireRoot } from "../call/require-root.ts";
 import { internalError, messageResponse, methodNotAllowed, noRootResponse } from "../encoding/responses.ts";
 import type { AdminHooks } from "./admin-hooks.ts";
@@ -56,6 +57,6 @@ async function readLevel(request: HttpRequest): Promise<string | null> {
   } catch (error) {
     const isTooLarge = error instanceof HttpBodyError && error.code === "too_large";
     if (isTooLarge || error instanceof SyntaxError) return null;
-    throw error; // the client has disconnected
+    throw fromBodyError(error); // the member is overloaded, or the client has disconnected
   }
 }

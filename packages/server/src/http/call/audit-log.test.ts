@@ -1,9 +1,9 @@
+import type { LogFields, Logger } from "@kv/http";
 import { expect, test } from "vitest";
-import type { LogFields, Logger } from "../../runtime/logger.ts";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { fakeRequest } from "../../../test/support/http/fake-request.ts";
 import { MemoryServer } from "../../../test/support/http/memory-server.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 
 test("logs changes to users, roles and members, and failed logins", async () => {
   const lines: [string, LogFields | undefined][] = [];

@@ -4,12 +4,11 @@
 // default. Handlers only add keys or exempt heartbeats (../../auth/access/audit-record.ts). It reads no body, query or
 // Authorization header, so it cannot record a value or a password.
 
+import type { Logger } from "@kv/http";
+import { verifiedUser, REJECTION_HEADER } from "@kv/http/internal/runtime";
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { AuditRecord, auditOf } from "../../auth/access/audit-record.ts";
-import { verifiedUser } from "../../runtime/client-identity.ts";
 import { PROBE_KEY } from "../../auth/login/failure-log.ts";
-import type { Logger } from "../../runtime/logger.ts";
-import { REJECTION_HEADER } from "../../errors/rejection-header.ts";
 import { systemClock } from "../../runtime/clock.ts";
 import { auditLine, AuditRepeats } from "./audit-repeats.ts";
 import { flatCopy } from "../encoding/flat-string.ts";

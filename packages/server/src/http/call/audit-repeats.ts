@@ -3,8 +3,8 @@
 // The first few of an interval are written immediately. The others are counted, and written as one record when the
 // interval ends. `WarningLimiter` does not fit: it forgets the source of what it suppresses, and it cannot flush.
 
+import { CACHE_SIZES } from "@kv/http/internal/memory";
 import type { Clock } from "../../runtime/clock.ts";
-import { CACHE_SIZES } from "../../memory/allocation.ts";
 
 /** The identical records per interval that keep their own lines, so that a few retries stay in order. */
 const BURST = 10;

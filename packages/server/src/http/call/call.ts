@@ -4,17 +4,17 @@
 // call repeats that check after each wait. This member may also lag, so a write has guards (propose/access-guards.ts) or
 // follows `confirmAccess`.
 
+import type { Logger } from "@kv/http";
+import { assert } from "@kv/http/internal/runtime";
 import type { HttpRequest } from "@kv/rafthttp/http";
 import type { LocalState } from "../../api/local-state.ts";
 import type { Server } from "../../api/server-api.ts";
 import { auditOf } from "../../auth/access/audit-record.ts";
 import { OPEN, type Authorizer } from "../../auth/authorizer.ts";
 import type { Identity } from "../../auth/access/identity.ts";
-import { assert } from "../../errors/assert.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { rejection } from "../../errors/rejection.ts";
 import { AccessChangedError, allowUnguarded, setAccessGuards } from "../../propose/access-guards.ts";
-import type { Logger } from "../../runtime/logger.ts";
 import type { StreamMetrics } from "../../streams/metrics.ts";
 import { Caller } from "./caller.ts";
 import { writeBarrier } from "./write-barrier.ts";

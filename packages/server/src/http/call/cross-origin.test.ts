@@ -1,9 +1,9 @@
 // Sends requests with a user's client certificate to every API, over HTTP/2.
 
 import { expect, test } from "vitest";
-import { call, listen } from "../../../test/support/http/grpc-listener.ts";
+import { call, listen } from "../../../../http/test/support/grpc-listener.ts";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { V3Client } from "../../../test/support/http/v3-client.ts";
 
 const KEY = "/alice/a";

@@ -1,15 +1,15 @@
 // Checks that a truncated request changes nothing, for every kind of write and every point of truncation.
 
+import type { Listener } from "@kv/http";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
-import type { Listener } from "../engine/engine.ts";
-import { listenKv } from "../engine/kv/kv.ts";
-import { listenNode } from "../engine/node/node.ts";
+import { listenKv } from "../../../../http/src/engine/kv/kv.ts";
+import { listenNode } from "../../../../http/src/engine/node/node.ts";
 import { fakeProcess } from "../../../test/support/http/fake-process.ts";
 import { MemoryServer } from "../../../test/support/http/memory-server.ts";
-import { RawConnection } from "../../../test/support/http/raw-connection.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
-import { TEST_CERTIFICATE, TEST_KEY } from "../../../test/support/http/test-certificate.ts";
+import { RawConnection } from "../../../../http/test/support/raw-connection.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
+import { TEST_CERTIFICATE, TEST_KEY } from "../../../../http/test/support/test-certificate.ts";
 
 const FORM = "Content-Type: application/x-www-form-urlencoded\r\n";
 const JSON_BODY = "Content-Type: application/json\r\n";

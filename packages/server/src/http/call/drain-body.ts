@@ -2,6 +2,7 @@
 // first, because a client that disconnects mid-request did not intend the partial request to take effect.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
+import { fromBodyError } from "../../errors/rejection.ts";
 
 /** Reports whether the request headers declare a body. */
 export function hasBody(request: HttpRequest): boolean {
@@ -17,5 +18,9 @@ export function hasBody(request: HttpRequest): boolean {
 export async function drainBody(request: HttpRequest): Promise<void> {
   if (!hasBody(request)) return;
   const chunks = request.chunks[Symbol.asyncIterator]();
-  while ((await chunks.next()).done !== true);
+  try {
+    while ((await chunks.next()).done !== true);
+  } catch (error) {
+    throw fromBodyError(error);
+  }
 }

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { set } from "../../../test/support/http/api.ts";
-import { call, listen } from "../../../test/support/http/grpc-listener.ts";
+import { call, listen } from "../../../../http/test/support/grpc-listener.ts";
 import { put, V3Client } from "../../../test/support/http/v3-client.ts";
 
 const ID = "0000000000000001";

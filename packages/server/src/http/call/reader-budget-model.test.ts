@@ -5,8 +5,8 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { sampled } from "../../../../../testing/support/sampled.mjs";
 import { fakeRequest } from "../../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
-import { ManualClock } from "../../../test/support/manual-clock.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
+import { ManualClock } from "../../../../http/test/support/manual-clock.ts";
 import { StreamMetrics } from "../../streams/metrics.ts";
 import { ReaderBudget } from "./reader-budget.ts";
 

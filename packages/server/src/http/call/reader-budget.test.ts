@@ -3,10 +3,10 @@ import type { HttpResponse } from "@kv/rafthttp/http";
 import { Store } from "@kv/store";
 import { beforeEach, expect, test } from "vitest";
 import { fakeRequest } from "../../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import { StreamMetrics } from "../../streams/metrics.ts";
-import { ManualClock } from "../../../test/support/manual-clock.ts";
+import { ManualClock } from "../../../../http/test/support/manual-clock.ts";
 import { ReaderBudget } from "./reader-budget.ts";
 
 const MB = 1_000_000;

@@ -7,20 +7,17 @@
 // Hot path: `track`, one call per response.
 
 import { Socket } from "node:net";
+import type { Logger } from "@kv/http";
+import { FREE_RESPONSE_BYTES, isStream, type ReaderOutput, type WholeBody } from "@kv/http/internal";
+import { FairShare, READERS_OVERLOAD } from "@kv/http/internal/memory";
+import { assert, clientIdentity } from "@kv/http/internal/runtime";
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import type { NodeExtern } from "@kv/store";
 import { storedBytes, storedValueOf } from "@kv/store/internal";
-import { assert } from "../../errors/assert.ts";
 import type { Clock } from "../../runtime/clock.ts";
-import { FREE_RESPONSE_BYTES } from "../engine/http2/limits.ts";
-import { isStream, type ReaderOutput, type WholeBody } from "../engine/response-body.ts";
-import type { Logger } from "../../runtime/logger.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import type { StreamMetrics } from "../../streams/metrics.ts";
-import { FairShare } from "../../memory/fair-share.ts";
-import { clientIdentity } from "../../runtime/client-identity.ts";
 import { isMarkedRead } from "./request-meter.ts";
-import { READERS_OVERLOAD } from "../../memory/allocation.ts";
 
 const SAMPLE_INTERVAL_MS = 100;
 

@@ -1,9 +1,9 @@
 // Counts every response of the client handler, by route for the metrics and by client for `GET /kv/top`. A route of
 // the route table is named after its declaration and is also timed; /v2/keys has etcd's own histogram. Hot path.
 
+import { verifiedUser } from "@kv/http/internal/runtime";
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import type { ClientCounter, ClientTracker } from "../../api/usage-api.ts";
-import { verifiedUser } from "../../runtime/client-identity.ts";
 import type { RouteCounts, RouteMetrics } from "../../stats/route-metrics.ts";
 
 const ROUTED: unique symbol = Symbol("routed");

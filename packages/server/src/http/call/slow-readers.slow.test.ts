@@ -6,13 +6,13 @@ import process from "node:process";
 import { Store } from "@kv/store";
 import { assert, describe, expect, onTestFinished, test, vi } from "vitest";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
-import { listenKv } from "../engine/kv/kv.ts";
-import { listenNode } from "../engine/node/node.ts";
-import { silentLogger as logger } from "../../../test/support/http/silent-logger.ts";
+import { listenKv } from "../../../../http/src/engine/kv/kv.ts";
+import { listenNode } from "../../../../http/src/engine/node/node.ts";
+import { silentLogger as logger } from "../../../../http/test/support/silent-logger.ts";
 import { startedServer } from "../../../test/support/http/started-server.ts";
 import { KeyMetrics } from "../v2/keys/key-metrics.ts";
 
-vi.mock(import("../../memory/allocation.ts"), async (original) => ({
+vi.mock(import("../../../../http/src/memory/allocation.ts"), async (original) => ({
   ...(await original()),
   readerLimitBytes: () => 2_000_000,
 }));

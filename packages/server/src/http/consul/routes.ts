@@ -2,12 +2,13 @@
 //
 // These clients take 404 to mean "no keys" and drop their configuration, so no failure may have that status.
 
+import { discard } from "@kv/http/internal";
+import { clientIdentity } from "@kv/http/internal/runtime";
 import type { HttpHeaders, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { checkReadable } from "../../api/local-state.ts";
 import { WATCHER_BYTES } from "../../memory/memory-holder.ts";
 import { textBody, valueBody, type LocalReads } from "../../streams/read-body.ts";
-import { discard } from "../engine/response-body.ts";
 import type { RouteCall } from "../routing/route-call.ts";
 import type { Caller } from "../call/caller.ts";
 import { cleanKey, storePath } from "../routing/coding.ts";
@@ -18,7 +19,6 @@ import { JSON_TYPE, textResponse } from "../encoding/responses.ts";
 import { BlockingQueries, type Tracker } from "./blocking-queries.ts";
 import { consulQuery, type ConsulQuery } from "./query.ts";
 import { Selection } from "./selection.ts";
-import { clientIdentity } from "../../runtime/client-identity.ts";
 
 const BEARER = /^bearer +(.*)/i;
 const KV_PATH = /^\/v1\/kv(?:\/|$)/;

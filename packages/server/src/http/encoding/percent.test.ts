@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { decodeFormText } from "./percent.ts";
-import { decodePath } from "../engine/url-escapes.ts";
+import { decodePath } from "../../../../http/src/engine/url-escapes.ts";
 
 /** Returns the wire form of a string, with one character per byte. */
 const raw = (text: string): string => Buffer.from(text).toString("latin1");

@@ -2,10 +2,10 @@
 // output, bytes that are not valid UTF-8 become lone surrogates.
 
 import { isUtf8 } from "node:buffer";
+import { decodeInto, findBadEscape, isPlain, PERCENT } from "@kv/http/internal";
+import { writeUtf16 } from "@kv/http/internal/runtime";
 import { bytesToText } from "@kv/store";
-import { writeUtf16 } from "../../runtime/invalid-utf8.ts";
 import { SLICE_UNITS } from "../../scheduling/time-slicing.ts";
-import { decodeInto, findBadEscape, isPlain, PERCENT } from "../engine/url-escapes.ts";
 
 /** Like `findBadEscape`, but yields after each slice. */
 export function* findBadEscapeInSlices(raw: string): Generator<void, number, void> {

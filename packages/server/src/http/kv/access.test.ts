@@ -7,13 +7,17 @@ import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { sampled } from "../../../../../testing/support/sampled.mjs";
 import { z } from "zod";
-import { clientIdentity, hasUnverifiedLogin, setVerifiedUser } from "../../runtime/client-identity.ts";
+import {
+  clientIdentity,
+  hasUnverifiedLogin,
+  setVerifiedUser,
+} from "../../../../http/src/runtime/client-identity.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { localReads } from "../../streams/read-body.ts";
-import { ManualClock } from "../../../test/support/manual-clock.ts";
+import { ManualClock } from "../../../../http/test/support/manual-clock.ts";
 import { ReaderBudget } from "../call/reader-budget.ts";
 import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { startedServer } from "../../../test/support/http/started-server.ts";
 import { consoleRoutes } from "../ui/api.ts";
 import type { Route } from "../routing/route.ts";

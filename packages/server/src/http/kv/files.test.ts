@@ -9,7 +9,7 @@ import { createServer } from "../../server.ts";
 import { memberConfig, temporaryDirectory } from "../../../test/support/server.ts";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { startedServer } from "../../../test/support/http/started-server.ts";
 
 /** Starts a member whose only segment takes several chunks. */

@@ -1,11 +1,11 @@
 // GET /kv/history. It authorizes the request; the body comes from ../../streams.
 
+import { clientIdentity } from "@kv/http/internal/runtime";
 import { z } from "zod";
 import { checkReadable } from "../../api/local-state.ts";
 import { isPermitted, type Identity } from "../../auth/access/identity.ts";
 import { covers } from "../../auth/accounts/key-patterns.ts";
 import { KEYS_NAMESPACE } from "../../entries/v2/request.ts";
-import { clientIdentity } from "../../runtime/client-identity.ts";
 import { HistoryBody } from "../../streams/history-body.ts";
 import type { KeyFilter } from "../../streams/history-records.ts";
 import { clientKey } from "../../streams/node-json.ts";

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { startedServer } from "../../../test/support/http/started-server.ts";
 
 test("PUT /kv/level only raises the level, and only the peer port's /version shows it", async () => {

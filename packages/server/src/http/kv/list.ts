@@ -1,6 +1,7 @@
 // GET /kv/list. Small results and cached listings are sent whole. Others are streamed, and need a listing slot.
 // Hot path.
 
+import { clientIdentity } from "@kv/http/internal/runtime";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError, Listing } from "@kv/store";
 import { z } from "zod";
@@ -18,7 +19,6 @@ import { streamHeaders, type RouteCall } from "../routing/route-call.ts";
 import { base64, cleanKey, storePath } from "../routing/coding.ts";
 import { enabledFlag, integer, invalidField, recursiveFlag, staleFlag } from "../routing/params.ts";
 import { route, type RouteDeps, type Route } from "../routing/route.ts";
-import { clientIdentity } from "../../runtime/client-identity.ts";
 
 /** A page with a higher limit is always streamed. */
 const WHOLE_PAGE_LIMIT = 1_000;

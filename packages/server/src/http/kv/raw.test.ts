@@ -5,9 +5,9 @@ import { newRequest } from "../../entries/v2/request.ts";
 import { withAuditLog } from "../call/audit-log.ts";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { withCors } from "../middleware/cors.ts";
-import { listenKv } from "../engine/kv/kv.ts";
+import { listenKv } from "../../../../http/src/engine/kv/kv.ts";
 import { fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
-import { silentLogger as logger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger as logger } from "../../../../http/test/support/silent-logger.ts";
 import { Fixture } from "../../../test/support/http/local-reads.ts";
 import { TestApi } from "../../../test/support/http/api.ts";
 

@@ -2,11 +2,11 @@
 // name a lease. Hot path.
 
 import { isUtf8 } from "node:buffer";
+import { assert } from "@kv/http/internal/runtime";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { bytesToText } from "@kv/store";
 import { MAX_PATH_DEPTH } from "@kv/store/internal";
 import { z } from "zod";
-import { assert } from "../../errors/assert.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { LEASE_ID } from "../../entries/txn/txn-limits.ts";
 import { KEY_TTL_MAX } from "../../entries/txn/txn-request.ts";

@@ -4,10 +4,10 @@ import { newRequest } from "../../entries/v2/request.ts";
 import { brief, StreamReader } from "../../../test/support/streams.ts";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { withCors } from "../middleware/cors.ts";
-import { listenKv } from "../engine/kv/kv.ts";
-import { listenNode } from "../engine/node/node.ts";
+import { listenKv } from "../../../../http/src/engine/kv/kv.ts";
+import { listenNode } from "../../../../http/src/engine/node/node.ts";
 import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { startedServer } from "../../../test/support/http/started-server.ts";
 import { Fixture } from "../../../test/support/http/local-reads.ts";
 

@@ -1,5 +1,6 @@
 // GET /kv/watch. It authorizes the request; the body comes from ../../streams.
 
+import { clientIdentity } from "@kv/http/internal/runtime";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
@@ -14,7 +15,6 @@ import { base64, cleanKey, storePath } from "../routing/coding.ts";
 import { listRoute } from "./list.ts";
 import { flag, integer, invalidField, recursiveFlag, repeated } from "../routing/params.ts";
 import { route, type RouteDeps, type Route } from "../routing/route.ts";
-import { clientIdentity } from "../../runtime/client-identity.ts";
 
 const WATCH_KEYS_MAX = 64;
 

@@ -1,6 +1,7 @@
 // Serves GET /kv/targets/DIR: the `host:port` values below a directory, in the format of Prometheus's HTTP service
 // discovery.
 
+import { clientIdentity } from "@kv/http/internal/runtime";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import { EtcdError, type Listing, type StoreEvent } from "@kv/store";
 import { z } from "zod";
@@ -15,7 +16,6 @@ import { streamHeaders, type RouteCall } from "../routing/route-call.ts";
 import { cleanKey, storePath } from "../routing/coding.ts";
 import { staleFlag } from "../routing/params.ts";
 import { route, type RouteDeps, type Route } from "../routing/route.ts";
-import { clientIdentity } from "../../runtime/client-identity.ts";
 
 const HEADERS: HttpHeaders = streamHeaders("application/json");
 

@@ -1,10 +1,10 @@
 // Serves POST /kv/txn. A transaction with writes goes through raft. One without is a local read after a read barrier.
 
+import { assert } from "@kv/http/internal/runtime";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import type { NodeExtern, Transaction, TxnResult } from "@kv/store";
 import { valueLengthOf } from "@kv/store/internal";
 import { z } from "zod";
-import { assert } from "../../errors/assert.ts";
 import { auditOf } from "../../auth/access/audit-record.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { overwrittenFiles, type MemoryHolder } from "../../memory/memory-holder.ts";

@@ -2,7 +2,7 @@ import { Socket } from "node:net";
 import { expect, test } from "vitest";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { fakeRequest } from "../../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { KeyMetrics } from "../v2/keys/key-metrics.ts";
 import { routesOf, set, TestApi } from "../../../test/support/http/api.ts";
 

@@ -1,8 +1,8 @@
+import { discard } from "@kv/http/internal";
 import { expect, test } from "vitest";
-import { discard } from "../engine/response-body.ts";
 import { fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { startedServer } from "../../../test/support/http/started-server.ts";
 
 test.each([

@@ -9,7 +9,7 @@ import {
   type FakeRequestOptions,
 } from "../../../test/support/http/fake-request.ts";
 import { MemoryServer } from "../../../test/support/http/memory-server.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 
 /** Returns a member that is not ready until `becomeReady` is called. */
 function starting() {

@@ -1,10 +1,10 @@
 // Parses and validates the query parameters and JSON bodies of declared routes. Invalid input is error 209.
 
 import { isUtf8 } from "node:buffer";
+import { findBadEscape } from "@kv/http/internal";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
 import { decodeFormText, describeBadEscape } from "../encoding/percent.ts";
-import { findBadEscape } from "../engine/url-escapes.ts";
 
 /** Causes quote the client's input, so they are truncated. */
 const CAUSE_MAX_UNITS = 200;

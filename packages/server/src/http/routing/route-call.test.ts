@@ -4,7 +4,7 @@ import { rejection } from "../../errors/rejection.ts";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
 import { MemoryServer } from "../../../test/support/http/memory-server.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 
 const TIMEOUT = new EtcdError(ErrorCode.RaftInternal, "timed out", 0);
 const WRITE = { writes: [{ op: "set", key: "/a", value: "1" }] };

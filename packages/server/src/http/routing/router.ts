@@ -1,17 +1,17 @@
 // Routes requests by a table and enforces its declarations: it authenticates, validates the input, calls the
 // handler, writes the audit line and turns errors into responses. Hot path.
 
+import { BUDGETED_BODY_BYTES, mayBeLarge, Upload } from "@kv/http/internal";
 import { HttpBodyError, type HttpHandler, type HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { cleanPath } from "@kv/store/internal";
+import { fromBodyError } from "../../errors/rejection.ts";
 import { auditOf } from "../../auth/access/audit-record.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { logAction } from "../call/audit-log.ts";
 import { hasBody } from "../call/drain-body.ts";
-import { BUDGETED_BODY_BYTES } from "../engine/limits.ts";
 import { markRoute } from "../call/request-meter.ts";
 import { clusterIdHeader, internalError, methodNotAllowed } from "../encoding/responses.ts";
-import { mayBeLarge, Upload } from "../engine/upload.ts";
 import { RouteCall } from "./route-call.ts";
 import { jsonBody, NO_PARAMETERS, queryParser, type BodyFormat } from "./params.ts";
 import type { RouteDeps, Route } from "./route.ts";
@@ -111,6 +111,6 @@ async function checkAccess({ access, authorize }: Route, call: RouteCall): Promi
 }
 
 function rejectBody(error: unknown, { limitBytes }: BodyFormat<unknown>): never {
-  if (!(error instanceof HttpBodyError) || error.code !== "too_large") throw error;
+  if (!(error instanceof HttpBodyError) || error.code !== "too_large") throw fromBodyError(error);
   throw new KvError(KvErrorCode.LimitExceeded, `the body is longer than ${limitBytes} bytes`);
 }

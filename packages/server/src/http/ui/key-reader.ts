@@ -1,11 +1,11 @@
 // Visits the keys below a directory for the console's routes, with the caller's permissions and within the memory
 // budget for readers.
 
+import { clientIdentity } from "@kv/http/internal/runtime";
 import { ErrorCode, EtcdError, type NodeExtern } from "@kv/store";
 import type { Server } from "../../api/server-api.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { closeRead, walkNodes } from "../../streams/node-walk.ts";
-import { clientIdentity } from "../../runtime/client-identity.ts";
 import { Pacer } from "../../streams/pacer.ts";
 import type { RouteCall } from "../routing/route-call.ts";
 import { cleanKey, storePath } from "../routing/coding.ts";

@@ -1,11 +1,10 @@
 // Lists the names in a directory for the console. A long list is streamed, because its JSON can exceed the heap.
 
+import { clientIdentity, assert } from "@kv/http/internal/runtime";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import type { Listing, StoreEvent } from "@kv/store";
 import type { Server } from "../../api/server-api.ts";
-import { clientIdentity } from "../../runtime/client-identity.ts";
 import { newRequest } from "../../entries/v2/request.ts";
-import { assert } from "../../errors/assert.ts";
 import { escapedParts } from "../../streams/chunks.ts";
 import { valueStart } from "../../streams/node-json.ts";
 import { closeRead, walkNodes } from "../../streams/node-walk.ts";

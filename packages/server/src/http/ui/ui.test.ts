@@ -6,7 +6,7 @@ import { beforeEach, expect, test, vi } from "vitest";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { bodyOf, fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
 import { MemoryServer } from "../../../test/support/http/memory-server.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { startedServer } from "../../../test/support/http/started-server.ts";
 
 const PAGE = "<!doctype html>";

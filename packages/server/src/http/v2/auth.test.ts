@@ -6,7 +6,7 @@ import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { fakeProcess } from "../../../test/support/http/fake-process.ts";
 import { bodyOf, fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
 import { MemoryServer } from "../../../test/support/http/memory-server.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 
 const DENIED = '{"message":"Insufficient credentials"}';
 const KEY_DENIED =

@@ -1,6 +1,7 @@
 // HTTP handler for /v2/auth: enabling auth, users and roles. The rules live in ../auth/. This file checks the
 // method, permissions and body in the same order as etcd, and builds the responses.
 
+import type { Logger } from "@kv/http";
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { bytesToText, EtcdError } from "@kv/store";
 import { quoteJson } from "@kv/store/internal";
@@ -14,7 +15,6 @@ import { isEmpty } from "../../auth/accounts/permissions.ts";
 import { roleSchema, userChangeSchema } from "../../auth/accounts/record-schemas.ts";
 import { roleJson } from "../../auth/accounts/role.ts";
 import { userJson, type User } from "../../auth/accounts/user.ts";
-import type { Logger } from "../../runtime/logger.ts";
 import type { Server } from "../../api/server-api.ts";
 import { isLowerRelease } from "../../cluster/versions.ts";
 import { logChange } from "../call/audit-log.ts";
@@ -30,7 +30,7 @@ import {
 import { KeyForm } from "./keys/key-form.ts";
 import { drainBody } from "../call/drain-body.ts";
 import { confirmRoot, NotRootError, requireRoot } from "../call/require-root.ts";
-import { withRejection } from "../../errors/rejection.ts";
+import { fromBodyError, withRejection } from "../../errors/rejection.ts";
 
 /** The first cluster version in which all members support auth. */
 const FIRST_VERSION = "2.1.0";
@@ -244,7 +244,7 @@ async function readBody<T>(request: HttpRequest, schema: z.ZodType<T>): Promise<
     body = await request.body(BODY_SIZE_MAX_BYTES);
   } catch (error) {
     if (error instanceof HttpBodyError && error.code === "too_large") return null;
-    throw error;
+    throw fromBodyError(error);
   }
   return decodeJson(bytesToText(body).toWellFormed(), schema);
 }

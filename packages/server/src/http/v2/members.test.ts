@@ -5,7 +5,7 @@ import { MemberError, type MemberErrorCode } from "../../api/server-api.ts";
 import { MembersHandler } from "./members.ts";
 import { bodyOf, fakeRequest, headerOf } from "../../../test/support/http/fake-request.ts";
 import { MemoryServer } from "../../../test/support/http/memory-server.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 
 const SELF_JSON =
   '{"id":"8e9e05c52164694d","name":"memory","peerURLs":["http://localhost:2380"],"clientURLs":["http://localhost:2379"]}';

@@ -1,14 +1,15 @@
 // HTTP handler for /v2/members: lists and changes cluster membership.
 
+import type { Logger } from "@kv/http";
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
 import { EtcdError } from "@kv/store";
 import { quoteJson } from "@kv/store/internal";
+import { fromBodyError } from "../../errors/rejection.ts";
 import { audit } from "../../auth/access/audit-record.ts";
 import type { Authorizer } from "../../auth/authorizer.ts";
 import { QuorumLossError } from "../../cluster/reconfig-check.ts";
-import type { Logger } from "../../runtime/logger.ts";
 import {
   MemberError,
   type Member,
@@ -165,7 +166,7 @@ export class MembersHandler {
         reason: error.code,
         error: error.message,
       });
-    } else if (!(error instanceof EtcdError)) {
+    } else if (!(fromBodyError(error) instanceof EtcdError)) {
       this.#logger.error("membership change failed unexpectedly", {
         code: "request-failed",
         error: String(error),

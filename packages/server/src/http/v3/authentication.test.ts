@@ -1,15 +1,15 @@
+import { clientIdentity } from "@kv/http/internal/runtime";
 import { expect, test, vi } from "vitest";
 import { Authorizer } from "../../auth/authorizer.ts";
 import { rejection } from "../../errors/rejection.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { encodeFrame } from "../../entries/v3/protobuf.ts";
 import { RANGE_REQUEST } from "../../entries/v3/key-messages.ts";
-import { clientIdentity } from "../../runtime/client-identity.ts";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
-import { listen, unary } from "../../../test/support/http/grpc-listener.ts";
+import { listen, unary } from "../../../../http/test/support/grpc-listener.ts";
 import { withBrowserChecks } from "../middleware/origin-checks.ts";
 import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { V3Client } from "../../../test/support/http/v3-client.ts";
 
 // The codes and texts are those of etcd 3.5.16.

@@ -1,11 +1,11 @@
 // Interrupts each method in the table at each of its steps: with a revocation, a failure and a disconnect.
 
+import { isStream } from "@kv/http/internal";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { newRequest } from "../../entries/v2/request.ts";
 import { PUT_REQUEST } from "../../entries/v3/key-messages.ts";
 import { etcdV3Error } from "../../errors/v3-error.ts";
 import { ListingSlots } from "../../streams/listing-slots.ts";
-import { isStream } from "../engine/response-body.ts";
 import { bodyOf } from "../../../test/support/http/fake-request.ts";
 import { expectNoLeaks, resourcesInUse } from "../../../test/support/http/leak-check.ts";
 import { declaredMethods, V3Client } from "../../../test/support/http/v3-client.ts";

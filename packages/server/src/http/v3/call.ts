@@ -1,17 +1,15 @@
 // One call of the v3 API. It owns the listing slot, the reservations and the watchers that its handler takes, and the
 // router closes it when the response has ended.
 
+import { assert, clientIdentity, withResolvers } from "@kv/http/internal/runtime";
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { RESULT_KEY_BYTES } from "@kv/store/internal";
 import { auditOf } from "../../auth/access/audit-record.ts";
 import type { Identity } from "../../auth/access/identity.ts";
 import { parseToken, type Token } from "../../auth/login/tokens.ts";
 import type { ResponseHeader } from "../../entries/v3/key-messages.ts";
-import { assert } from "../../errors/assert.ts";
 import { etcdV3Error, GrpcStatus } from "../../errors/v3-error.ts";
 import { cancelledError, isCancelled } from "../../propose/cancellation.ts";
-import { clientIdentity } from "../../runtime/client-identity.ts";
-import { withResolvers } from "../../runtime/with-resolvers.ts";
 import type { SlotHolder } from "../../streams/listing-slots.ts";
 import { Call, type Access } from "../call/call.ts";
 import { v3ErrorOf } from "./errors.ts";

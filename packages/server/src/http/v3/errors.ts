@@ -2,7 +2,7 @@
 
 import { ErrorCode, EtcdError } from "@kv/store";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
-import { rejectionReasonOf } from "../../errors/rejection.ts";
+import { fromBodyError, rejectionReasonOf } from "../../errors/rejection.ts";
 import { etcdV3Error, GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 
 /** The HTTP status of each gRPC status, as etcd's gateway maps them. */
@@ -26,7 +26,8 @@ export function httpStatusOf({ status }: V3Error): number {
 }
 
 /** Returns null for an unexpected error. */
-export function v3ErrorOf(error: unknown): V3Error | null {
+export function v3ErrorOf(cause: unknown): V3Error | null {
+  const error = fromBodyError(cause);
   if (error instanceof V3Error) return error;
   if (!(error instanceof EtcdError || error instanceof KvError)) return null;
   const { errorCode, etcdCause } = error;

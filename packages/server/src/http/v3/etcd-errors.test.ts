@@ -2,9 +2,9 @@
 
 import { expect, onTestFinished, test } from "vitest";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
-import { listen, message, unary } from "../../../test/support/http/grpc-listener.ts";
+import { listen, message, unary } from "../../../../http/test/support/grpc-listener.ts";
 import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { startedServer } from "../../../test/support/http/started-server.ts";
 import { GRPC_FORMAT } from "./formats/grpc-format.ts";
 

@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
 import { clientHandler } from "../client-handler.ts";
 import { bodyOf } from "../../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { put, V3Client } from "../../../test/support/http/v3-client.ts";
 
 const ID = "0000000000000001";

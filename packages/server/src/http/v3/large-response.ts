@@ -1,11 +1,11 @@
 // Streams a response that is too large to encode in one step, and reports what it keeps alive meanwhile.
 
+import { SPARE_HEAP_RATIOS } from "@kv/http/internal/memory";
 import { RESULT_KEY_BYTES, storedBytes, type KeyValue } from "@kv/store/internal";
 import { GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import { OWN_KEY_UNITS, type V3Call } from "./call.ts";
 import type { V3Deps } from "./method.ts";
-import { SPARE_HEAP_RATIOS } from "../../memory/allocation.ts";
 
 /** One key is sampled for each such part of the values, and for each 1/64 of them at most. */
 const SAMPLE_MIN_BYTES = 65_536;

@@ -1,12 +1,12 @@
 import { once } from "node:events";
+import { grpcTransport } from "@kv/http/internal";
 import { expect, test } from "vitest";
 import { PUT_REQUEST } from "../../entries/v3/key-messages.ts";
 import { encodeFrame } from "../../entries/v3/protobuf.ts";
 import { GRPC_CODE_NAMES } from "../../stats/grpc-metrics.ts";
 import { clientHandler } from "../client-handler.ts";
-import { call, listen, unary, until } from "../../../test/support/http/grpc-listener.ts";
-import { grpcTransport } from "../engine/http2/http2-connection.ts";
-import { METADATA_MAX_BYTES } from "../engine/http2/protocol/limits.ts";
+import { call, listen, unary, until } from "../../../../http/test/support/grpc-listener.ts";
+import { METADATA_MAX_BYTES } from "../../../../http/src/engine/http2/protocol/limits.ts";
 import { KeyMetrics } from "../v2/keys/key-metrics.ts";
 import { V3Client } from "../../../test/support/http/v3-client.ts";
 

@@ -1,7 +1,7 @@
 // Fails the waiting calls of a member that is stopping or has no leader, so that their clients fail over.
 
+import { withResolvers } from "@kv/http/internal/runtime";
 import { etcdV3Error } from "../../errors/v3-error.ts";
-import { withResolvers } from "../../runtime/with-resolvers.ts";
 import type { V3Call } from "./call.ts";
 import type { V3Deps } from "./method.ts";
 

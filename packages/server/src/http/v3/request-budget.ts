@@ -1,9 +1,8 @@
 // Bounds the heap of decoded requests, which calls hold while they wait. A few kilobytes of operations can decode to
 // megabytes, so the limit on uploads does not cover them.
 
+import { FairShare, DECODED_REQUESTS, SPARE_HEAP_RATIOS } from "@kv/http/internal/memory";
 import { etcdV3Error } from "../../errors/v3-error.ts";
-import { FairShare } from "../../memory/fair-share.ts";
-import { DECODED_REQUESTS, SPARE_HEAP_RATIOS } from "../../memory/allocation.ts";
 
 /** The requests of one member. */
 export class RequestBudget {

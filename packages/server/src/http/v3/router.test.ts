@@ -1,15 +1,15 @@
+import { discard, isStream } from "@kv/http/internal";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { rejection } from "../../errors/rejection.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import { ReaderBudget } from "../call/reader-budget.ts";
-import { listen, unary } from "../../../test/support/http/grpc-listener.ts";
-import { CallQueues, QueuedCall } from "../engine/http2/call-queues.ts";
-import { BUFFERED_RESPONSES_BYTES } from "../engine/http2/limits.ts";
-import { discard, isStream } from "../engine/response-body.ts";
+import { listen, unary } from "../../../../http/test/support/grpc-listener.ts";
+import { CallQueues, QueuedCall } from "../../../../http/src/engine/http2/call-queues.ts";
+import { BUFFERED_RESPONSES_BYTES } from "../../../../http/src/engine/http2/limits.ts";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { startedServer } from "../../../test/support/http/started-server.ts";
 import { V3Client } from "../../../test/support/http/v3-client.ts";
 

@@ -1,6 +1,8 @@
 // Routes the calls of etcd's v3 API and enforces the method declarations: it authenticates, decodes the request, calls
 // the handler, and encodes the response or the error. Hot path.
 
+import { responseShareBytes, GrpcCode, isGrpcCall, mayBeLarge } from "@kv/http/internal";
+import { REJECTION_HEADER, verifiedUser } from "@kv/http/internal/runtime";
 import { NONE } from "@kv/raft";
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { audit, auditOf } from "../../auth/access/audit-record.ts";
@@ -8,18 +10,12 @@ import { hasAny } from "../../auth/access/identity.ts";
 import { heapBytesOf, isLarge } from "../../entries/v3/schema.ts";
 import { DEFAULT_LIMITS, type V3Limits } from "../../entries/v3/v3-limits.ts";
 import { WireError } from "../../entries/v3/wire.ts";
-import { REJECTION_HEADER } from "../../errors/rejection-header.ts";
 import { withRejection, type RejectionReason } from "../../errors/rejection.ts";
 import { etcdV3Error, GrpcStatus, V3Error } from "../../errors/v3-error.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
 import { FAILOVER_ATTEMPTS_MS, setMayFailOver } from "../../propose/failover.ts";
-import { verifiedUser } from "../../runtime/client-identity.ts";
 import type { GrpcMetrics, MethodCounts } from "../../stats/grpc-metrics.ts";
-import { responseShareBytes } from "../engine/http2/call-queues.ts";
-import { GrpcCode } from "../engine/http2/grpc-status.ts";
-import { isGrpcCall } from "../engine/http2/stream-request.ts";
 import { markRead, markRoute } from "../call/request-meter.ts";
-import { mayBeLarge } from "../engine/upload.ts";
 import { V3Call } from "./call.ts";
 import { httpStatusOf, isOutcomeUnknown, v3ErrorOf } from "./errors.ts";
 import type { Format } from "./formats/format.ts";

@@ -12,11 +12,9 @@ export {
   connectionHeapBytes,
   connectionLimitBytes,
   limitsFor,
-} from "../../memory/allocation.ts";
-export { collectGarbage } from "../../memory/gc-pacer.ts";
-export {
+  collectGarbage,
   heapLimitBytes,
   heapUsageRatio,
   processLimits,
   semiSpacesLimitBytes,
-} from "../../memory/process-limits.ts";
+} from "@kv/http/internal/memory";

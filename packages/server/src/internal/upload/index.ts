@@ -6,4 +6,4 @@
  */
 
 export { withRejection } from "../../errors/rejection.ts";
-export { isBudgeted, Upload } from "../../http/engine/upload.ts";
+export { isBudgeted, Upload } from "@kv/http/internal";

@@ -4,7 +4,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { expect, test } from "vitest";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { ServerConfig } from "../../config/config.ts";
-import { listenKv } from "../../http/engine/kv/kv.ts";
+import { listenKv } from "../../../../http/src/engine/kv/kv.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { createServer, type EtcdServer } from "../../server.ts";
 import {

@@ -4,6 +4,7 @@
 // version with --take-over-v3-data, the snapshot is written later, and a corrupt snapshot is skipped. Such a
 // reader would skip transactions and serve different keys. It cannot read past the WAL's format record.
 
+import { assert } from "@kv/http/internal/runtime";
 import { EntryType, type Entry, type Snapshot } from "@kv/raft";
 import type { SaveBatch, StableStorage } from "@kv/raft/node";
 import { VERSION_PATH } from "../../entries/v2/request.ts";
@@ -11,7 +12,6 @@ import { featureLevelOf, levelInfo, MAX_FEATURE_LEVEL } from "../../config/featu
 import type { MemberStorage } from "./storage.ts";
 import { clusterVersionIn } from "../../entries/summary.ts";
 import { kindOfEntry } from "../../entries/kinds.ts";
-import { assert } from "../../errors/assert.ts";
 
 /** The encoded method and path that follow the request ID in an entry that sets the cluster version. */
 const VERSION_START = Buffer.from(`\x12\x03PUT\x1a\x0a${VERSION_PATH}`, "latin1");

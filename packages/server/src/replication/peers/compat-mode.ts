@@ -5,9 +5,9 @@
 // its first request or response reveals its protocol. The mode affects liveness only, because the transport never
 // sends etcd 2.x a message that it would misread.
 
+import type { Logger } from "@kv/http";
 import type { Compat, NodeId } from "@kv/raft";
 import type { PeerProtocol } from "@kv/rafthttp";
-import type { Logger } from "../../runtime/logger.ts";
 
 export interface CompatModeDeps {
   readonly logger: Logger;

@@ -1,7 +1,7 @@
 // Logs applied membership changes and updates the peer connections.
 
+import type { Logger } from "@kv/http";
 import type { NodeId } from "@kv/raft";
-import type { Logger } from "../../runtime/logger.ts";
 import type { Member } from "../../api/server-api.ts";
 import type { MembershipObserver } from "../../apply/applier.ts";
 import type { Peers } from "./peers.ts";

@@ -1,11 +1,11 @@
 // Creates the peer transport from the server configuration.
 
+import type { Logger } from "@kv/http";
 import type { NodeId } from "@kv/raft";
 import { HttpTransport, type RaftReceiver } from "@kv/rafthttp";
 import type { Clock } from "../../runtime/clock.ts";
 import type { Cluster } from "../../cluster/cluster.ts";
 import { releaseOf, type ServerConfig } from "../../config/config.ts";
-import type { Logger } from "../../runtime/logger.ts";
 import type { Stats } from "../../stats/stats.ts";
 import { withNames } from "./peer-logger.ts";
 

@@ -1,10 +1,10 @@
 // Keeps the transport's peers in step with the membership. A committed peer URL may have been validated by
 // different rules, such as etcd's, so an unusable URL makes its member unreachable and is not a fatal error.
 
+import type { Logger } from "@kv/http";
 import type { NodeId } from "@kv/raft";
 import type { HttpTransport } from "@kv/rafthttp";
 import { isPeerUrl } from "../../cluster/urls.ts";
-import type { Logger } from "../../runtime/logger.ts";
 import type { Member } from "../../api/server-api.ts";
 
 export interface PeersDeps {

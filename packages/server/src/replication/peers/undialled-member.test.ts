@@ -6,7 +6,7 @@ import type { AddressInfo } from "node:net";
 import { expect, test } from "vitest";
 import { Message, MessageType, NONE } from "@kv/raft";
 import { decodeMessage, encodeMessage } from "@kv/raft/codec";
-import { isStream, type StreamBody } from "../../http/engine/response-body.ts";
+import { isStream, type StreamBody } from "../../../../http/src/engine/response-body.ts";
 import { fakeRequest } from "../../../test/support/http/fake-request.ts";
 import { createServer } from "../../server.ts";
 import {

@@ -6,9 +6,9 @@ import { Store } from "@kv/store";
 import { expect, test } from "vitest";
 import { encodeRequest } from "../../entries/v2/request-codec.ts";
 import { newRequest } from "../../entries/v2/request.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { StoredState } from "../../stored/stored-state.ts";
-import { ManualClock } from "../../../test/support/manual-clock.ts";
+import { ManualClock } from "../../../../http/test/support/manual-clock.ts";
 import { AGREEMENT_PATH, FloorAgreement } from "./floor-agreement.ts";
 
 const RESTORED_INDEX = 7;

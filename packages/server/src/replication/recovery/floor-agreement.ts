@@ -15,6 +15,7 @@
 // An older kvd does not hold its proposals. Its first write cancels the agreement.
 
 import { buffer } from "node:stream/consumers";
+import type { Logger } from "@kv/http";
 import {
   EntryType,
   Message,
@@ -30,7 +31,6 @@ import type { RaftNode } from "@kv/raft/node";
 import type { Store } from "@kv/store";
 import { WalError } from "@kv/wal";
 import type { Clock } from "../../runtime/clock.ts";
-import type { Logger } from "../../runtime/logger.ts";
 import { decodeRequest, encodeRequest } from "../../entries/v2/request-codec.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { indexFloorAt, recoveredIndex } from "./index-floor.ts";

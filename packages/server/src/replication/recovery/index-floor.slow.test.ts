@@ -11,7 +11,7 @@ import type { ServerConfig } from "../../config/config.ts";
 import { encodeBackup } from "../../maintenance/backup-format.ts";
 import { restoreBackup, restoreWith } from "../../datadir/restore.ts";
 import { newRequest } from "../../entries/v2/request.ts";
-import { silentLogger } from "../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { createServer } from "../../server.ts";
 import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../../../test/support/server.ts";
 import { INDEX_BUMP, indexFloorAt, markShortScale } from "./index-floor.ts";

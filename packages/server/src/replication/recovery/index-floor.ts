@@ -12,10 +12,10 @@
 //   a member runs an older release for a while.
 // - A recovery drops the members' attributes, and stores the marker as a key.
 
+import type { Logger } from "@kv/http";
 import type { Store } from "@kv/store";
 import { MEMBERS } from "../../cluster/cluster.ts";
 import { parseJsonObject } from "../../cluster/member.ts";
-import type { Logger } from "../../runtime/logger.ts";
 
 /** Added to the index if the clock gives no floor above it. */
 export const INDEX_BUMP = 1_000_000_000;

@@ -1,12 +1,11 @@
 // Turns a member's etcd data into kv's first snapshot, and logs the progress.
 
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
+import { allocate, budgetBytes, processLimits } from "@kv/http/internal/memory";
 import type { Store } from "@kv/store";
 import { LEASE_LIMITS } from "@kv/store/internal";
 import { V3_LEVEL } from "../../config/feature-level.ts";
 import { AUTH_ENABLED_PATH } from "../../entries/auth-paths.ts";
-import { allocate, budgetBytes } from "../../memory/allocation.ts";
-import { processLimits } from "../../memory/process-limits.ts";
 import type { StartContext } from "../context.ts";
 import { readEtcdMember, type EtcdMember } from "./etcd-member.ts";
 import { buildFirstSnapshot } from "../../datadir/first-snapshot.ts";

@@ -1,6 +1,7 @@
 // Reads the changes of a key range from the change log, and encodes them. All watches share the recently read
 // revisions and the bytes of their events.
 
+import { CACHE_SIZES } from "@kv/http/internal/memory";
 import type { ChangeLog } from "@kv/store";
 import {
   includes,
@@ -17,7 +18,6 @@ import { SEARCH_ITEM_WORK } from "../shared-search.ts";
 import type { RangeFeed } from "./range-feeds.ts";
 import { STEP_BYTES, type UnsentOutput } from "./unsent-output.ts";
 import type { WatchCodec } from "./watch-codec.ts";
-import { CACHE_SIZES } from "../../memory/allocation.ts";
 
 const ALL_KEYS: Bounds = { from: "", to: null };
 

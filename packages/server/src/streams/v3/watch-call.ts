@@ -1,10 +1,10 @@
 // The response body of one Watch call. It runs its session in scheduled steps, and only while the transport waits for a
 // chunk, so a client that does not read causes no work and no queue.
 
+import { chunkBytesOf, startChunk } from "@kv/http/internal/runtime";
 import type { Outage } from "../../api/local-state.ts";
 import { etcdV3Error } from "../../errors/v3-error.ts";
 import type { MemoryHolder } from "../../memory/memory-holder.ts";
-import { chunkBytesOf, startChunk } from "../../runtime/split-chunk.ts";
 import type { ScheduledStream, StreamScheduler } from "../stream-scheduler.ts";
 import { WatchSession, type SessionContext, type WatchOptions } from "./watch-session.ts";
 

@@ -1,5 +1,6 @@
 // Encodes a watch response in parts, so that all watches share the bytes of an event.
 
+import { startChunk } from "@kv/http/internal/runtime";
 import { jsonOf } from "../../entries/v3/json-codec.ts";
 import { encodeFrame } from "../../entries/v3/protobuf.ts";
 import {
@@ -9,7 +10,6 @@ import {
   type WatchResponse,
 } from "../../entries/v3/watch-messages.ts";
 import { FRAME_HEADER_BYTES } from "../../entries/v3/wire.ts";
-import { startChunk } from "../../runtime/split-chunk.ts";
 
 /** A response is a head, the events and a tail. Each event starts with a separator, which the first one omits. */
 export interface WatchCodec {

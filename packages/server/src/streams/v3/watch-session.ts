@@ -1,13 +1,13 @@
 // The protocol of one Watch call: it handles the client's requests in order, and sends the events of its watches.
 // Responses follow etcd 3.5.16.
 
+import { assert } from "@kv/http/internal/runtime";
 import { compareText } from "@kv/store/internal";
 import type { KeyChange, KeyRange } from "@kv/store/internal";
 import type { LocalState } from "../../api/local-state.ts";
 import type { ResponseHeader } from "../../entries/v3/key-messages.ts";
 import { DEFAULT_LIMITS } from "../../entries/v3/v3-limits.ts";
 import type { WatchCreateRequest, WatchRequest, WatchResponse } from "../../entries/v3/watch-messages.ts";
-import { assert } from "../../errors/assert.ts";
 import type { StreamMetrics } from "../metrics.ts";
 import { PROGRESS_INTERVAL_MS } from "../watch-stream.ts";
 import type { RangeFeeds } from "./range-feeds.ts";

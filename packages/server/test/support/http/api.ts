@@ -13,7 +13,7 @@ import { checkedHandler, expectNoLeaks } from "./leak-check.ts";
 import { consulRoutes } from "../../../src/http/consul/routes.ts";
 import { routeTable } from "../../../src/http/kv/routes.ts";
 import { bodyOf, fakeRequest } from "./fake-request.ts";
-import { silentLogger } from "./silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import type { Route, RouteDeps } from "../../../src/http/routing/route.ts";
 
 /** A status code and a parsed body. */

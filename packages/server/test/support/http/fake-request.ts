@@ -1,7 +1,7 @@
 // Socketless requests for handler tests.
 
 import type { HttpRequest, HttpResponse } from "@kv/rafthttp/http";
-import { parseTarget } from "../../../src/http/engine/target.ts";
+import { parseTarget } from "../../../../http/src/engine/target.ts";
 
 /** Optional parts of a fake request. */
 export interface FakeRequestOptions {

@@ -4,10 +4,10 @@
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import { connect, constants, type ClientHttp2Session } from "node:http2";
-import type { Engine } from "../../../src/http/engine/engine.ts";
-import { grpcTransport } from "../../../src/http/engine/http2/http2-connection.ts";
-import { HEAD_SIZE_MAX_BYTES } from "../../../src/http/engine/limits.ts";
-import { listenKv } from "../../../src/http/engine/kv/kv.ts";
+import type { Engine } from "@kv/http";
+import { grpcTransport } from "@kv/http/internal";
+import { HEAD_SIZE_MAX_BYTES } from "../../../../http/src/engine/limits.ts";
+import { listenKv } from "../../../../http/src/engine/kv/kv.ts";
 
 /** The kv engine behind a bridge. The listener's `url` is the bridge's. */
 export const listenThroughHttp2: Engine = async (handler, options) => {

@@ -1,15 +1,15 @@
 // A client handler for the routes that read the local store.
 
+import { isStream } from "@kv/http/internal";
 import type { HttpHandler, HttpResponse } from "@kv/rafthttp/http";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { onTestFinished } from "vitest";
 import type { Outage } from "../../../src/api/local-state.ts";
-import { ManualClock } from "../manual-clock.ts";
+import { ManualClock } from "../../../../http/test/support/manual-clock.ts";
 import { checkedHandler } from "./leak-check.ts";
-import { isStream } from "../../../src/http/engine/response-body.ts";
 import { bodyOf, fakeRequest, type FakeRequestOptions } from "./fake-request.ts";
 import { MemoryServer } from "./memory-server.ts";
-import { silentLogger } from "./silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 import { KeyMetrics } from "../../../src/http/v2/keys/key-metrics.ts";
 
 /** A line of a listing. */

@@ -1,7 +1,7 @@
 // A real in-memory member for HTTP tests.
 
 import { createMemoryServer, type EtcdServer } from "../../../src/server.ts";
-import { silentLogger } from "./silent-logger.ts";
+import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 
 /**
  * Starts a single-member cluster and waits until it has published its attributes, so that only the test

@@ -5,7 +5,7 @@ import type { EtcdServer } from "../../../server.ts";
 import { checkedHandler } from "../../../../test/support/http/leak-check.ts";
 import { routesOf } from "../../../../test/support/http/api.ts";
 import { bodyOf, fakeRequest } from "../../../../test/support/http/fake-request.ts";
-import { silentLogger as logger } from "../../../../test/support/http/silent-logger.ts";
+import { silentLogger as logger } from "../../../../../http/test/support/silent-logger.ts";
 import { startedServer } from "../../../../test/support/http/started-server.ts";
 import { operations } from "./document.ts";
 import { namedSchemas } from "../../routing/schemas.ts";

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { checkedHandler } from "../../../../test/support/http/leak-check.ts";
 import { bodyOf, fakeRequest } from "../../../../test/support/http/fake-request.ts";
 import { MemoryServer } from "../../../../test/support/http/memory-server.ts";
-import { silentLogger } from "../../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../../http/test/support/silent-logger.ts";
 
 /** Long enough for both the value and its directory listing to be cached. */
 const LENGTH = 270_000;

@@ -2,9 +2,9 @@
 // early: the history retains a thousand events, and keeping a line for each would triple the memory of large
 // values.
 
+import { CACHE_SIZES } from "@kv/http/internal/memory";
 import type { StoreEvent } from "@kv/store";
 import { keyEventJson } from "./write-key-event.ts";
-import { CACHE_SIZES } from "../../../memory/allocation.ts";
 
 /** Lines up to this length stay cached for the lifetime of their event. */
 const SHORT_LINE_UNITS = 1_024;

@@ -1,7 +1,7 @@
 // Wakes watch responses after an event. Waking is deferred to the next event-loop iteration, so that the
 // writer gets its response first, and is done in batches to bound the latency of other work.
 
-import { scheduler } from "../../../scheduling/scheduler.ts";
+import { scheduler } from "@kv/http/internal/runtime";
 
 /** Watches woken per iteration. Each costs one system call. */
 const WAKE_SLICE = 256;

@@ -1,17 +1,17 @@
 // Compares the GET fast path with the normal path. The same requests are sent on one connection, which uses
 // the fast path, and on separate connections, which never do. The responses must be identical.
 
+import type { Listener } from "@kv/http";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { HttpHandler, HttpRequest } from "@kv/rafthttp/http";
 import { newRequest } from "../../../entries/v2/request.ts";
 import type { EtcdServer } from "../../../server.ts";
 import { checkedHandler } from "../../../../test/support/http/leak-check.ts";
 import { withCors } from "../../middleware/cors.ts";
-import type { Listener } from "../../engine/engine.ts";
-import { listenKv } from "../../engine/kv/kv.ts";
-import { randomFrom } from "../../../../test/support/http/http-stream.ts";
-import { RawConnection } from "../../../../test/support/http/raw-connection.ts";
-import { silentLogger } from "../../../../test/support/http/silent-logger.ts";
+import { listenKv } from "../../../../../http/src/engine/kv/kv.ts";
+import { randomFrom } from "../../../../../http/test/support/http-stream.ts";
+import { RawConnection } from "../../../../../http/test/support/raw-connection.ts";
+import { silentLogger } from "../../../../../http/test/support/silent-logger.ts";
 import { startedServer } from "../../../../test/support/http/started-server.ts";
 import { KeyMetrics } from "./key-metrics.ts";
 

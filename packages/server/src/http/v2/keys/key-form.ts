@@ -1,6 +1,7 @@
 // Parses the parameters of a key request from its form body and query, in one pass without regular
 // expressions or maps. Hot path.
 
+import { findBadEscape } from "@kv/http/internal";
 import { ErrorCode, EtcdError } from "@kv/store";
 import {
   decodeFormText,
@@ -10,7 +11,6 @@ import {
 } from "../../encoding/percent.ts";
 import { flatCopy } from "../../encoding/flat-string.ts";
 import { SLICE_UNITS } from "../../../scheduling/time-slicing.ts";
-import { findBadEscape } from "../../engine/url-escapes.ts";
 
 /** Maximum parameters in query and body combined. Clients send at most a dozen; etcd has no limit. */
 const PARAMETERS_MAX = 10_000;

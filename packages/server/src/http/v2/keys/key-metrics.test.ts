@@ -1,10 +1,10 @@
+import { discard } from "@kv/http/internal";
 import { expect, test } from "vitest";
-import { discard } from "../../engine/response-body.ts";
 import { checkedHandler } from "../../../../test/support/http/leak-check.ts";
 import { KeyMetrics } from "./key-metrics.ts";
 import { fakeRequest } from "../../../../test/support/http/fake-request.ts";
 import { MemoryServer } from "../../../../test/support/http/memory-server.ts";
-import { silentLogger } from "../../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../../http/test/support/silent-logger.ts";
 
 async function countsOf(requests: readonly (readonly [method: string, url: string])[]) {
   const metrics = new KeyMetrics();

@@ -1,8 +1,9 @@
 // HTTP handler for /v2/keys: parses the request, passes it to the server and serializes the result. Local
 // reads respond synchronously, and requests that go through raft return a promise. Hot path.
 
+import { isBudgeted, Upload } from "@kv/http/internal";
 import { ErrorCode, EtcdError, type Listing, type StoreEvent } from "@kv/store";
-import { errorStatus } from "../../../errors/rejection.ts";
+import { errorStatus, fromBodyError } from "../../../errors/rejection.ts";
 import { HttpBodyError, type HttpHeaders, type HttpRequest, type HttpResponse } from "@kv/rafthttp/http";
 import { audit } from "../../../auth/access/audit-record.ts";
 import type { Authorizer } from "../../../auth/authorizer.ts";
@@ -21,7 +22,6 @@ import {
 } from "../../encoding/responses.ts";
 import { hasBody, drainBody } from "../../call/drain-body.ts";
 import { needsBarrier, writeBarrier } from "../../call/write-barrier.ts";
-import { isBudgeted, Upload } from "../../engine/upload.ts";
 import { auditKey, auditWrite } from "./key-audit.ts";
 import { invalidForm } from "./key-form.ts";
 import { KeyMetrics, type KeyMethodMetrics } from "./key-metrics.ts";
@@ -177,7 +177,8 @@ export class KeysHandler {
     return this.#runLater(request, method, key, () => upload.latin1()).finally(() => upload.release());
   }
 
-  #rejectForm(error: unknown): HttpResponse | Promise<HttpResponse> {
+  #rejectForm(cause: unknown): HttpResponse | Promise<HttpResponse> {
+    const error = fromBodyError(cause);
     if (error instanceof HttpBodyError && error.code === "too_large") {
       return this.#reject(invalidForm("http: POST too large"));
     }

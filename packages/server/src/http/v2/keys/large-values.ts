@@ -2,9 +2,9 @@
 // records which versions need no escaping, and keeps the bytes of the others on their second use. It does not
 // keep them on first use, because allocation costs more than quoting.
 
+import { sizeOf } from "@kv/http/internal";
 import type { NodeExtern, StoreEvent } from "@kv/store";
 import { quoteJson, textOrRawOf, valueLengthOf } from "@kv/store/internal";
-import { sizeOf } from "../../engine/response-body.ts";
 import { EventLines } from "./event-lines.ts";
 import { ResponseCache } from "./response-cache.ts";
 import { quotedSlices, quotedText } from "../../encoding/quoted-text.ts";

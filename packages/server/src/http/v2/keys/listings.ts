@@ -2,11 +2,10 @@
 // block other requests. Readers of the same directory at the same index share one body. The body is cached
 // until the next write, unless it exceeds 16 MiB or contains a TTL.
 
+import { scheduler, withResolvers } from "@kv/http/internal/runtime";
 import type { Listing } from "@kv/store";
-import { scheduler } from "../../../scheduling/scheduler.ts";
 import { ResponseCache } from "./response-cache.ts";
 import { ListingPrinter } from "./listing-printer.ts";
-import { withResolvers } from "../../../runtime/with-resolvers.ts";
 
 /** Maximum listings in progress. Others wait, which bounds the memory of partial output. */
 const ACTIVE_JOBS_MAX = 4;

@@ -1,6 +1,6 @@
 // A size-bounded LRU cache for response bodies and their large parts.
 
-import { CACHE_SIZES } from "../../../memory/allocation.ts";
+import { CACHE_SIZES } from "@kv/http/internal/memory";
 
 /** Capacity of one cache, including keys. */
 const CAPACITY_BYTES = CACHE_SIZES.v2Responses;

@@ -1,9 +1,9 @@
 // Identifies the sender of a small form that stalls, so that `GET /kv/top` and the connection limit count it for its
 // user. Such a request is otherwise authenticated only after parsing, because etcd reports an invalid form first.
 
+import { resetConnectionUser } from "@kv/http/internal/runtime";
 import type { HttpRequest } from "@kv/rafthttp/http";
 import type { Authorizer } from "../../../auth/authorizer.ts";
-import { resetConnectionUser } from "../../../runtime/client-identity.ts";
 
 /** Many clients send the body just after the head. This delay saves them a second password check. */
 const STALLED_MS = 250;

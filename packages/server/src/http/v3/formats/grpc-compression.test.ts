@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { PUT_REQUEST } from "../../../entries/v3/key-messages.ts";
 import { encodeFrame } from "../../../entries/v3/protobuf.ts";
 import { DEFAULT_LIMITS } from "../../../entries/v3/v3-limits.ts";
-import { call, listen, ok, roundTrip, unary } from "../../../../test/support/http/grpc-listener.ts";
+import { call, listen, ok, roundTrip, unary } from "../../../../../http/test/support/grpc-listener.ts";
 import { GRPC_FORMAT } from "./grpc-format.ts";
 
 const MESSAGE_MAX_BYTES = 2 * 1024 * 1024;

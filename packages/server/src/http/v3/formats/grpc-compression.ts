@@ -1,9 +1,9 @@
 // Decompresses the gRPC messages of a request. Responses are never compressed, which every client accepts.
 
 import { gunzipSync } from "node:zlib";
+import { isGrpcCall } from "@kv/http/internal";
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { GrpcStatus, V3Error } from "../../../errors/v3-error.ts";
-import { isGrpcCall } from "../../engine/http2/stream-request.ts";
 
 /**
  * Returns the content of a message whose flag is not 0. The errors are those of etcd 3.5. A few kilobytes can expand to

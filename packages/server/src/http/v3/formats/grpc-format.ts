@@ -1,16 +1,14 @@
 // Messages as length-prefixed protobuf, with the status in the trailers. Hot path.
 
+import { GRPC_TYPE, grpcFailure, statusFields, isGrpcCall, joinTemporarily } from "@kv/http/internal";
+import { assert } from "@kv/http/internal/runtime";
 import { HttpBodyError, type HttpHeaders, type HttpRequest } from "@kv/rafthttp/http";
 import { decodeMessage, encodeFrame, frameChunks } from "../../../entries/v3/protobuf.ts";
 import type { Schema } from "../../../entries/v3/schema.ts";
 import { DEFAULT_LIMITS, type V3Limits } from "../../../entries/v3/v3-limits.ts";
 import { declaredLength, FRAME_HEADER_BYTES, FrameReader, WireError } from "../../../entries/v3/wire.ts";
-import { assert } from "../../../errors/assert.ts";
 import { GrpcStatus, V3Error } from "../../../errors/v3-error.ts";
 import { nextIteration } from "../../../scheduling/time-slicing.ts";
-import { GRPC_TYPE, grpcFailure, statusFields } from "../../engine/http2/grpc-status.ts";
-import { isGrpcCall } from "../../engine/http2/stream-request.ts";
-import { joinTemporarily } from "../../engine/kv/body-text.ts";
 import type { Format } from "./format.ts";
 import { decompress } from "./grpc-compression.ts";
 

@@ -1,11 +1,11 @@
 import { once } from "node:events";
 import { connect } from "node:net";
+import { startChunk } from "@kv/http/internal/runtime";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { startChunk } from "../../../runtime/split-chunk.ts";
-import { until } from "../../../../test/support/http/grpc-listener.ts";
-import { listenKv } from "../../engine/kv/kv.ts";
-import { listenNode } from "../../engine/node/node.ts";
-import { silentLogger } from "../../../../test/support/http/silent-logger.ts";
+import { until } from "../../../../../http/test/support/grpc-listener.ts";
+import { listenKv } from "../../../../../http/src/engine/kv/kv.ts";
+import { listenNode } from "../../../../../http/src/engine/node/node.ts";
+import { silentLogger } from "../../../../../http/test/support/silent-logger.ts";
 import { put, V3Client } from "../../../../test/support/http/v3-client.ts";
 
 /** Sends a request. `chunks` returns the complete HTTP chunks of the response so far. */

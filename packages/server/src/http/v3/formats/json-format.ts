@@ -1,13 +1,13 @@
 // Messages as JSON, as etcd's gRPC gateway serves them under /v3/. Each response of a stream is one line.
 
 import { STATUS_CODES } from "node:http";
+import { isBudgeted, Upload } from "@kv/http/internal";
 import { HttpBodyError, type HttpRequest } from "@kv/rafthttp/http";
 import { jsonChunks, jsonOf, parseMessages } from "../../../entries/v3/json-codec.ts";
 import type { Schema } from "../../../entries/v3/schema.ts";
 import { DEFAULT_LIMITS, type V3Limits } from "../../../entries/v3/v3-limits.ts";
 import { etcdV3Error, type V3Error } from "../../../errors/v3-error.ts";
 import { JSON_TYPE } from "../../encoding/responses.ts";
-import { isBudgeted, Upload } from "../../engine/upload.ts";
 import { httpStatusOf } from "../errors.ts";
 import type { Format } from "./format.ts";
 

@@ -1,8 +1,8 @@
 // Commits a call's change to users and roles.
 
+import { assert } from "@kv/http/internal/runtime";
 import { AccountEdit } from "../../../auth/management/account-edit.ts";
 import type { WithHeader } from "../../../entries/v3/key-messages.ts";
-import { assert } from "../../../errors/assert.ts";
 import { logChange } from "../../call/audit-log.ts";
 import type { V3Call } from "../call.ts";
 import type { V3Deps } from "../method.ts";

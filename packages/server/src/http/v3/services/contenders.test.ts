@@ -2,7 +2,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { newRequest } from "../../../entries/v2/request.ts";
 import { checkedHandler } from "../../../../test/support/http/leak-check.ts";
 import { bodyOf, fakeRequest } from "../../../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../../http/test/support/silent-logger.ts";
 import { startedServer } from "../../../../test/support/http/started-server.ts";
 
 const base64 = (text: string): string => Buffer.from(text).toString("base64");

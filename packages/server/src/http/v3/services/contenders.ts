@@ -4,6 +4,7 @@
 // A client that retries on another member has two calls for one key. The key belongs to the call that wrote it last, and
 // only that call removes it on failure. Otherwise the abandoned call would release the lock that the retry holds.
 
+import { assert } from "@kv/http/internal/runtime";
 import type { NodeView } from "@kv/store";
 import {
   CompareResult,
@@ -22,7 +23,6 @@ import {
 import { storePath } from "../../../entries/v2/request.ts";
 import { COMPARE, PUT_REQUEST, RANGE_REQUEST } from "../../../entries/v3/key-messages.ts";
 import { leaseNumberOf } from "../../../entries/v3/schema.ts";
-import { assert } from "../../../errors/assert.ts";
 import { etcdV3Error, GrpcStatus, V3Error } from "../../../errors/v3-error.ts";
 import { reasonOf } from "../../../errors/fatal-errors.ts";
 import type { V3Call } from "../call.ts";

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { NONE } from "@kv/raft";
 import { expect, test, vi } from "vitest";
-import { call, listen, until } from "../../../../test/support/http/grpc-listener.ts";
+import { call, listen, until } from "../../../../../http/test/support/grpc-listener.ts";
 import { V3Client } from "../../../../test/support/http/v3-client.ts";
 
 /** A LeaseKeepAliveRequest for the ID 1. */

@@ -1,10 +1,10 @@
 // Maintenance/Snapshot, which streams a backup in etcd's format.
 
+import { assert } from "@kv/http/internal/runtime";
 import { NONE } from "@kv/raft";
 import { ErrorCode, EtcdError } from "@kv/store";
 import type { SnapshotBlob, SnapshotStream } from "../../../api/maintenance-api.ts";
 import { message } from "../../../entries/v3/schema.ts";
-import { assert } from "../../../errors/assert.ts";
 import { KvError } from "../../../errors/kv-error.ts";
 import { GrpcStatus, V3Error } from "../../../errors/v3-error.ts";
 import { BackupAbortedError } from "../../../maintenance/backups.ts";

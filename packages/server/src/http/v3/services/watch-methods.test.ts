@@ -6,13 +6,13 @@ import { encodeFrame } from "../../../entries/v3/protobuf.ts";
 import { WATCH_REQUEST, type WatchRequest, type WatchResponse } from "../../../entries/v3/watch-messages.ts";
 import { brief, create, prefix, PROGRESS, responseDecoder } from "../../../../test/support/v3-watch.ts";
 import { checkedHandler } from "../../../../test/support/http/leak-check.ts";
-import { call, listen, unary, until } from "../../../../test/support/http/grpc-listener.ts";
+import { call, listen, unary, until } from "../../../../../http/test/support/grpc-listener.ts";
 import { bodyOf } from "../../../../test/support/http/fake-request.ts";
-import { silentLogger } from "../../../../test/support/http/silent-logger.ts";
+import { silentLogger } from "../../../../../http/test/support/silent-logger.ts";
 import { KeyMetrics } from "../../v2/keys/key-metrics.ts";
 import { V3Client } from "../../../../test/support/http/v3-client.ts";
 
-vi.mock(import("../../../memory/allocation.ts"), async (original) => ({
+vi.mock(import("../../../../../http/src/memory/allocation.ts"), async (original) => ({
   ...(await original()),
   readerLimitBytes: () => 2_000_000,
 }));

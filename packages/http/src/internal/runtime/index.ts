@@ -1,0 +1,25 @@
+/**
+ * `@kv/http/internal/runtime`: the scheduler and the helpers that the engines share with the server.
+ * It is outside the compatibility policy.
+ *
+ * @internal
+ * @module
+ */
+
+export { assert } from "../../runtime/assert.ts";
+export { ChurnMap } from "../../runtime/churn-map.ts";
+export {
+  clientIdentity,
+  noteUncheckedPassword,
+  resetConnectionUser,
+  setVerifiedUser,
+  verifiedUser,
+  type Remote,
+} from "../../runtime/client-identity.ts";
+export { GrpcStatus } from "../../runtime/grpc-codes.ts";
+export { decodeInvalidUtf8, writeUtf16 } from "../../runtime/invalid-utf8.ts";
+export { OverloadedError, REJECTION_HEADER } from "../../runtime/rejection.ts";
+export { residentMemoryBytes } from "../../runtime/resident-memory.ts";
+export { scheduler } from "../../runtime/scheduler.ts";
+export { chunkBytesOf, startChunk } from "../../runtime/split-chunk.ts";
+export { withResolvers } from "../../runtime/with-resolvers.ts";

@@ -1,0 +1,2 @@
+// The README example is self-contained.
+// @kv/http 1
