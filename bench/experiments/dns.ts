@@ -89,7 +89,7 @@ async function consulTarget(): Promise<Target> {
 }
 
 async function kvctlTarget(count: number): Promise<Target> {
-  const { clientUrl, dir } = stack.use(await startSingle(["--feature-level=1"]));
+  const { clientUrl, dir } = stack.use(await startSingle(["--feature-level=3"]));
   const services = Array.from({ length: count }, (_, n) => `s${n}`);
   const lines = services.flatMap((name) =>
     IPS.map((ip) => JSON.stringify({ key: `/${name}/${ip}`, value: `${ip}:80` })),

@@ -32,7 +32,7 @@ const [build] = await startBuilds(stack, {
   other: undefined,
   members: 1,
   measuresStalls: true,
-  featureLevel: 2,
+  featureLevel: 3,
 });
 const member = await build!.server.leader();
 

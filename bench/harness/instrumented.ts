@@ -28,8 +28,8 @@ export async function startBuilds(
     other,
     members,
     measuresStalls,
-    featureLevel = 1,
-  }: { other: string | undefined; members: number; measuresStalls: boolean; featureLevel?: 1 | 2 },
+    featureLevel = 3,
+  }: { other: string | undefined; members: number; measuresStalls: boolean; featureLevel?: 3 },
 ): Promise<Build[]> {
   const instrument = new URL(measuresStalls ? "instrument.ts?stalls" : "instrument.ts", import.meta.url);
   const start = async (name: Build["name"], main: string): Promise<Build> => {

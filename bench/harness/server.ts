@@ -38,7 +38,7 @@ export interface ServerOptions {
   /** The command line of each peer. */
   readonly commands: Readonly<Record<Peer, string>>;
   /** kvd's feature level. Default: 0. */
-  readonly featureLevel?: 1 | 2 | 3 | undefined;
+  readonly featureLevel?: 3 | undefined;
   /** Adds a TLS client listener. Default: false. */
   readonly hasTls?: boolean;
   /** Leaves each program its own snapshot interval. Default: false. */

@@ -21,7 +21,7 @@ interface OperationPlan {
   readonly others?: readonly Program[];
   /** The request in load.lua. Default: the operation's name. */
   readonly request?: "get" | "put";
-  readonly featureLevel?: 1;
+  readonly featureLevel?: 3;
   /** Additional flags for kvd. */
   readonly flags?: readonly string[];
   readonly hasTls?: true;
@@ -101,7 +101,7 @@ const PLANS = {
     isReplicated: true,
     connections: 64,
     others: [],
-    featureLevel: 1,
+    featureLevel: 3,
   },
   "raw-qget": {
     title: "Linearizable /kv/raw GET",

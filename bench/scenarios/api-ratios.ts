@@ -31,7 +31,7 @@ export interface Ratio {
 
 /** Returns the throughput and the CPU time of each pair of requests. */
 export async function measureApiRatios(members: number, settings: Settings): Promise<readonly Ratio[]> {
-  await using server = await startServer("kvd", { ...settings, members, featureLevel: 1 });
+  await using server = await startServer("kvd", { ...settings, members, featureLevel: 3 });
   const url = await server.url();
   const ratios: Ratio[] = [];
   for (const pair of PAIRS) {

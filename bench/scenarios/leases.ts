@@ -29,7 +29,7 @@ export interface LeaseCost {
 export async function measureLeases(
   options: ServerOptions & { readonly rounds: number },
 ): Promise<LeaseCost> {
-  await using server = await startServer("kvd", { ...options, featureLevel: 1 });
+  await using server = await startServer("kvd", { ...options, featureLevel: 3 });
   await using client = new LightClient(await server.url(), CONNECTIONS);
   const ids = await Promise.all(Array.from({ length: LEASE_COUNT }, (_, number) => register(client, number)));
   const periods = [];

@@ -19,7 +19,7 @@ const CONNECTING = 200;
 /** Measures the time until every stream is current, while other keys change. @throws {Error} on a gap. */
 export async function measureResume(count: number, settings: Settings): Promise<readonly Ratio[]> {
   const pairs = await alternate([true, false], settings.rounds, async (resumes) => {
-    await using server = await startServer("kvd", { ...settings, members: 1, featureLevel: 1 });
+    await using server = await startServer("kvd", { ...settings, members: 1, featureLevel: 3 });
     const url = new URL(await server.url());
     await using client = new LightClient(url.origin, 1);
     const write = (keys: number) =>

@@ -27,7 +27,7 @@ const UNBATCHED_KEYS_MAX = 100_000;
 
 /** Times pages of 10 keys in a large and a small directory. A key is added before each page. */
 export async function measurePages(count: number, settings: Settings): Promise<readonly Ratio[]> {
-  await using server = await startServer("kvd", { ...settings, members: 1, featureLevel: 1 });
+  await using server = await startServer("kvd", { ...settings, members: 1, featureLevel: 3 });
   await using client = new LightClient(await server.url(), 1);
   const sizes = [count, SMALL_DIRECTORY] as const;
   for (const size of sizes) await client.setMany(size, (n) => ({ key: `/${size}/${n}`, value: VALUE }));
@@ -48,7 +48,7 @@ export async function measurePages(count: number, settings: Settings): Promise<r
 
 /** Times a short lease that is due one second after `count` full leases, and one that expires alone. */
 export async function measureExpiry(count: number, settings: Settings): Promise<readonly Ratio[]> {
-  await using server = await startServer("kvd", { ...settings, members: 1, featureLevel: 1 });
+  await using server = await startServer("kvd", { ...settings, members: 1, featureLevel: 3 });
   const url = await server.url();
   await using client = new LightClient(url, count);
   const grant = async (ttl: number) =>
@@ -70,14 +70,14 @@ export async function measureExpiry(count: number, settings: Settings): Promise<
   return [{ title, reference: "No other leases", unit: "ms", pairs }];
 }
 
-/** Times a whole `kvctl import` process at feature levels 1 and 0. */
+/** Times a whole `kvctl import` process at feature levels 3 and 0. */
 export async function measureImport(count: number, settings: Settings): Promise<readonly Ratio[]> {
   const unbatched = Math.min(count, UNBATCHED_KEYS_MAX);
   const pairs = await alternate([true, false], 1, async (isBatched) => {
     await using server = await startServer("kvd", {
       ...settings,
       members: 1,
-      featureLevel: isBatched ? 1 : undefined,
+      featureLevel: isBatched ? 3 : undefined,
     });
     const length = isBatched ? count : unbatched;
     const input = Array.from({ length }, (_, n) => `{"key":"/${n}","value":"${VALUE}"}\n`).join("");

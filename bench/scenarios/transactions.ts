@@ -24,11 +24,11 @@ export interface TxnThroughput {
   readonly txnCpuPerKey: number;
 }
 
-/** Takes alternating samples on one cluster at feature level 1. */
+/** Takes alternating samples on one cluster at feature level 3. */
 export async function measureTransactions(
   options: ServerOptions & { readonly rounds: number; readonly seconds: number },
 ): Promise<TxnThroughput> {
-  await using server = await startServer("kvd", { ...options, featureLevel: 1 });
+  await using server = await startServer("kvd", { ...options, featureLevel: 3 });
   const url = await server.url();
   await fill(url, "put");
   const sample = async (operation: "put" | "txn", seconds: number) => {

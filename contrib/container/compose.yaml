@@ -16,9 +16,8 @@ x-settings: &settings
   ETCD_INITIAL_CLUSTER: a=http://kvd-a:2380,b=http://kvd-b:2380,c=http://kvd-c:2380
   ETCD_INITIAL_CLUSTER_STATE: auto
   ETCD_INITIAL_CLUSTER_TOKEN: compose-1
-  ETCD_FEATURE_LEVEL: "1"
-  # A new cluster starts at level 3, which includes etcd's v3 API. Existing data is not raised to it.
-  ETCD_INITIAL_FEATURE_LEVEL: "3"
+  # Enables transactions, leases and etcd's v3 API. It cannot be undone: etcd can no longer open the data.
+  ETCD_FEATURE_LEVEL: "3"
 
 services:
   kvd-a:

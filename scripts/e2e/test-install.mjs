@@ -133,7 +133,7 @@ async function tryLibraries() {
     return runsReadme(alone, bin, "@kv/client");
   });
   await check("the client's tarball alone: its examples run", () =>
-    serves(bin, { ...libraryEnv, ETCD_FEATURE_LEVEL: "1" }, async (kvctl, endpoint) => {
+    serves(bin, { ...libraryEnv, ETCD_FEATURE_LEVEL: "3" }, async (kvctl, endpoint) => {
       for (const file of EXAMPLES)
         await runExample(file, { project: alone, env: libraryEnv, endpoint, kvctl });
       return true;

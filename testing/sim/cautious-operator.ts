@@ -9,6 +9,7 @@ import { EtcdError } from "@kv/store";
 import { MemberError } from "../../packages/server/src/api/server-api.ts";
 import { quorumFaultIn } from "../../packages/server/src/cluster/quorum-fault.ts";
 import { QuorumLossError, quorumOf } from "../../packages/server/src/cluster/reconfig-check.ts";
+import { call } from "./call.ts";
 import { SimCluster } from "./cluster.ts";
 import type { World } from "./environment/world.ts";
 import type { Incarnation, Machine } from "./machine.ts";
@@ -156,17 +157,6 @@ export class CautiousOperator {
 
 function isReady({ running }: Machine): boolean {
   return running?.server.isHealthy() === true && running.server.featureLevel === 3;
-}
-
-/** Runs `request` in a member's process. Resolves with null if that process exits first. */
-function call<T>(
-  { process, server }: Incarnation,
-  request: (server: Incarnation["server"]) => Promise<T>,
-): Promise<T | null> {
-  return new Promise((resolve, reject) => {
-    process.onExit(() => resolve(null));
-    process.run(() => void request(server).then(resolve, reject));
-  });
 }
 
 /** Requests a membership change. Returns false if the guard has rejected it. */

@@ -95,12 +95,8 @@ export const COVERED = [
   "streamGap",
   "statesCompared",
   "tokenAfterRecovery",
-  // Feature levels 2 and 3
-  "upgradedFrom0",
-  "upgradedFrom1",
-  "upgradedFrom2",
-  "endedAtLevel2",
-  "endedAtLevel3",
+  // The v3 API
+  "v3KeysCompared",
   "v3CompareSucceeded",
   "v3CompareFailed",
   "v3Transferred",
@@ -163,6 +159,15 @@ export const OPERATOR_COVERED = [
   "additionDenied",
 ] as const;
 
+/** The counters of a rolling upgrade. */
+export const UPGRADE_COVERED = [
+  "raisedUnderOldLeader",
+  "raisedWithMemberDown",
+  "rolledBack",
+  "snapshotRestored",
+  "statesCompared",
+] as const;
+
 /** The additional counters of a simulation with applications. */
 export const CLIENT_COVERED = [
   "badGateway",
@@ -195,6 +200,7 @@ export type Covered = (
   | typeof TAKEOVER_COVERED
   | typeof SICK_COVERED
   | typeof OPERATOR_COVERED
+  | typeof UPGRADE_COVERED
   | typeof CLIENT_COVERED
 )[number];
 

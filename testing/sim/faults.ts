@@ -95,7 +95,7 @@ export class Faults {
           if (fault.crashAt > 0 && !this.#isHealed) this.#crashAt(added, fault.crashAt);
         });
       case "raiseLevel":
-        return cluster.operator.raiseFeatureLevel(machine, fault.level ?? 1);
+        return cluster.operator.raiseFeatureLevel(machine);
       case "removeMember":
         return cluster.operator.remove(fault.target);
       case "updateMember":

@@ -46,7 +46,7 @@ export function drawLifecycle(
     state,
     planEndMs: delayMs + PLAN_END_MS,
     startSpreadMs: random.pick([100, 100, 1_000, 4_000]),
-    options: state === "auto" ? { ...usual.options, featureLevel: 1 } : usual.options,
+    options: state === "auto" ? { ...usual.options, featureLevel: 3 } : usual.options,
   };
   const scenario = random.pick<Scenario>([churn, churn, outage, outage, restores, restores, quorumLoss]);
   const added = [...scenario(random, shape)].map(([atMs, fault]) => ({ atMs: delayMs + atMs, fault }));
@@ -66,9 +66,9 @@ export function drawLifecycle(
   return { shape, plan: steps.map((step, number) => ({ ...step, number })) };
 }
 
-/** Draws a restore on all members at level 1, whose only faults are aimed at the floor agreement. */
+/** Draws a restore on all members at level 3, whose only faults are aimed at the floor agreement. */
 function drawAgreement(random: RandomStream, usual: Shape): { shape: Shape; plan: Action[] } {
-  const shape: Shape = { ...usual, planEndMs: 13_000, options: { ...usual.options, featureLevel: 1 } };
+  const shape: Shape = { ...usual, planEndMs: 13_000, options: { ...usual.options, featureLevel: 3 } };
   const atMs = 3_000;
   const aim = (step: AgreementStep): Fault => ({
     kind: "duringAgreement",

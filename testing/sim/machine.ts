@@ -77,6 +77,8 @@ export class Machine implements Host {
   /** When the member last sent a proposal by POST, and last restored a snapshot from the leader. */
   postedProposalAtMs = -1;
   restoredAtMs = -1;
+  /** The code that the next start runs. */
+  release: typeof createServer = createServer;
   /** Called before each start. */
   beforeStart: () => void = () => {};
   /** Called when the member has saved a snapshot of its own. */
@@ -186,7 +188,7 @@ export class Machine implements Host {
       this.#world.count("proposalPosted");
       this.postedProposalAtMs = this.#world.nowMs;
     };
-    return createServer(
+    return this.release(
       {
         name: this.name,
         dataDir: DATA_DIR,

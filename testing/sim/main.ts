@@ -6,16 +6,20 @@
 //   --minutes N    queue no further seed after this time
 //   --seed N       run one seed and print its trace
 //   --keep N,N     run only these actions of the plan
-//   --client       add applications that use @kv/client, and run at feature level 1
+//   --client       add applications that use @kv/client, and run at feature level 3
 //   --lifecycle    skip the seeds without lost disks, growth or recoveries
-//   --v3           skip the seeds that stay below feature level 2
+//   --v3           skip the seeds without v3 clients
 //   --takeover     replace an etcd 3 cluster instead of running a plan
 //   --sick         make one member sick instead of injecting the usual faults, and check progress
 //   --operator     stop, remove and add members among sick disks, whenever the cluster allows it
+//   --upgrade      upgrade a cluster of the previous release, which is built first, from feature level 1 or 2
 //   --failures N   stop after this many failures (default 5)
 //   --no-shrink    do not shrink failing plans
 
 import { createHash } from "node:crypto";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { z } from "zod";
@@ -25,12 +29,14 @@ import {
   OPERATOR_COVERED,
   SICK_COVERED,
   TAKEOVER_COVERED,
+  UPGRADE_COVERED,
   type Covered,
 } from "./coverage.ts";
 import { isLifecycleSeed } from "./lifecycle-plan.ts";
 import { shrink, simulate, type SimulationOptions, type SimulationResult } from "./simulation.ts";
 import type { SeedResult } from "./seed-worker.ts";
 import { isV3Seed } from "./v3-plan.ts";
+import { buildPreviousRelease } from "../harness/previous-release.ts";
 import { runSeeds } from "../support/seed-pool.mjs";
 import { remainingMs, reportCoverage } from "../support/time-budget.mjs";
 
@@ -55,6 +61,7 @@ const argumentsSchema = z.object({
   takeover: z.boolean().default(false),
   sick: z.boolean().default(false),
   operator: z.boolean().default(false),
+  upgrade: z.boolean().default(false),
   shrink: z.boolean().default(true),
 });
 
@@ -76,12 +83,13 @@ const { values } = parseArgs({
     takeover: flag,
     sick: flag,
     operator: flag,
+    upgrade: flag,
     shrink: flag,
   },
   allowNegative: true,
 });
 const parsed = argumentsSchema
-  .refine(({ client, v3 }) => !(client && v3), "--client runs at feature level 1, so it excludes --v3")
+  .refine(({ client, v3 }) => !(client && v3), "--client has its own workload, so it excludes --v3")
   .refine(
     ({ takeover, client, v3, lifecycle, keep }) => !(takeover && (client || v3 || lifecycle || keep)),
     "--takeover has no plan, so it excludes --client, --v3, --lifecycle and --keep",
@@ -95,6 +103,11 @@ const parsed = argumentsSchema
       !(operator && (sick || takeover || client || v3 || lifecycle || keep)),
     "--operator has no plan, so it excludes the other scenarios and --keep",
   )
+  .refine(
+    ({ upgrade, operator, sick, takeover, client, v3, lifecycle, keep }) =>
+      !(upgrade && (operator || sick || takeover || client || v3 || lifecycle || keep)),
+    "--upgrade has no plan, so it excludes the other scenarios and --keep",
+  )
   .safeParse(values);
 if (!parsed.success) {
   process.stderr.write(`${z.prettifyError(parsed.error)}\n`);
@@ -102,8 +115,17 @@ if (!parsed.success) {
 }
 const options = parsed.data;
 const { client, takeover, sick, operator } = options;
+const upgrade = options.upgrade ? await installPreviousRelease() : undefined;
 const isGood = options.seed === undefined ? await runMany() : await runOne(options.seed);
 if (!isGood) process.exitCode = 1;
+
+/** Builds the previous release in a directory that lasts as long as this process. */
+async function installPreviousRelease(): Promise<string> {
+  const directory = mkdtempSync(join(tmpdir(), "kv-release-"));
+  process.on("exit", () => rmSync(directory, { recursive: true, force: true }));
+  await buildPreviousRelease(directory);
+  return directory;
+}
 
 async function runOne(seed: number): Promise<boolean> {
   const { violation, digest } = await simulate({
@@ -112,6 +134,7 @@ async function runOne(seed: number): Promise<boolean> {
     takeover,
     sick,
     operator,
+    upgrade,
     keep: options.keep,
     print,
   });
@@ -142,7 +165,7 @@ async function runMany(): Promise<boolean> {
     if (remainingMs() === 0) break;
   }
   reportCoverage(passed + failed, "seeds", options.seeds);
-  const usual = client ? [...COVERED, ...CLIENT_COVERED] : COVERED;
+  const usual = client ? [...COVERED, ...CLIENT_COVERED] : options.upgrade ? UPGRADE_COVERED : COVERED;
   const counters = takeover ? TAKEOVER_COVERED : sick ? SICK_COVERED : operator ? OPERATOR_COVERED : usual;
   print(counters.map((kind) => `${kind} ${coverage.get(kind) ?? 0}`).join(", "));
   print(
@@ -163,12 +186,12 @@ function* tasks(): Generator<SimulationOptions> {
   const end = options.from + options.seeds;
   for (let seed = options.from; seed < end && process.uptime() < options.minutes * 60; seed++)
     if ((!options.lifecycle || isLifecycleSeed(seed)) && (!options.v3 || isV3Seed(seed)))
-      yield { seed, client, takeover, sick, operator };
+      yield { seed, client, takeover, sick, operator, upgrade };
 }
 
 async function report(seed: number, result: SimulationResult): Promise<void> {
   print(`FAILED seed ${seed}: ${result.violation?.invariant}: ${result.violation?.text}`);
-  if (takeover || operator || !options.shrink) return;
+  if (takeover || operator || upgrade !== undefined || !options.shrink) return;
   const keep = await shrink({ seed, client, sick }, result);
   for (const action of result.actions) if (keep.includes(action.number)) print(`  ${JSON.stringify(action)}`);
   print(

@@ -25,7 +25,7 @@ export class Operator {
   #changes = Promise.resolve();
   #queuedCount = 0;
   #replacementCount = 0;
-  #raisedLevel = 0;
+  #hasRaisedLevel = false;
   /** Member lists from before this raft index are outdated. */
   #changedAtIndex: number;
 
@@ -124,15 +124,11 @@ export class Operator {
   }
 
   /** Asks a member once to raise the feature level. */
-  raiseFeatureLevel({ running }: Machine, level: 1 | 2 | 3): void {
+  raiseFeatureLevel({ running }: Machine): void {
     const raise = async ({ server, machine }: Incarnation): Promise<void> => {
       try {
-        const previous = server.featureLevel;
-        await server.raiseFeatureLevel(level);
-        this.#raisedLevel = Math.max(this.#raisedLevel, level);
-        if (level === 2 && previous < 2)
-          this.#world.count(previous === 0 ? "upgradedFrom0" : "upgradedFrom1");
-        if (level === 3 && previous === 2) this.#world.count("upgradedFrom2");
+        await server.raiseFeatureLevel(3);
+        this.#hasRaisedLevel = true;
       } catch (error) {
         if (!(error instanceof KvError || error instanceof EtcdError)) throw error;
         this.#world.count("levelNotRaised");
@@ -144,10 +140,9 @@ export class Operator {
 
   /** Checks that no member has lost an acknowledged feature level. All members must have converged. */
   checkFeatureLevel(): void {
-    const level = this.#raisedLevel;
-    const stale = this.#cluster.members.find(({ running }) => (running?.server.featureLevel ?? 0) < level);
-    if (stale !== undefined)
-      this.#world.violate("lost-write", `${stale.name} is not at feature level ${level}`);
+    if (!this.#hasRaisedLevel) return;
+    const stale = this.#cluster.members.find(({ running }) => running?.server.featureLevel !== 3);
+    if (stale !== undefined) this.#world.violate("lost-write", `${stale.name} is not at feature level 3`);
   }
 
   async #addAgain(machine: Machine): Promise<void> {

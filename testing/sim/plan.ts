@@ -21,9 +21,9 @@ export interface Shape {
   readonly startSpreadMs: number;
   /** The founders' --initial-cluster-state. With `existing`, each has `new` until it has run. */
   readonly state: "new" | "existing" | "auto";
-  /** Whether v3 clients also write binary values, which level 3 stores differently. */
+  /** Whether v3 clients also write binary values. */
   readonly hasBinaryValues?: boolean;
-  /** Whether the plan takes the cluster to feature level 2 and has v3 clients. */
+  /** Whether the plan takes the cluster to feature level 3 and has v3 clients. */
   readonly hasV3?: boolean;
   /** Whether the change log, and the history in a snapshot, hold only about 25 events. */
   readonly hasTinyLog?: boolean;
@@ -106,7 +106,7 @@ type SimpleFault =
     }
   /** All disks are lost except that of the target. */
   | { readonly kind: "forceNewCluster"; readonly target: Target; readonly crashAt: number }
-  | { readonly kind: "raiseLevel"; readonly target: Target; readonly level?: 2 | 3 }
+  | { readonly kind: "raiseLevel"; readonly target: Target }
   | { readonly kind: "backup"; readonly target: Target }
   | { readonly kind: "removeMember" | "updateMember"; readonly target: Target };
 
@@ -136,7 +136,7 @@ const OPERATION_KINDS = [
   "delete",
 ] as const;
 
-/** At feature level 1, these take the place of about half of the v2 operations. */
+/** At feature level 3, these take the place of about half of the v2 operations. */
 export const TXN_KINDS = [
   "transfer",
   "transfer",
@@ -186,14 +186,14 @@ export function drawShape(random: RandomStream, seed: number): Shape {
       maxWals: random.pick([1, 5]),
       initialClusterToken: `token-${random.below(1_000)}`,
       // Two seeds in five. A rule instead of a draw shows which regression seeds run at which level.
-      featureLevel: seed % 5 === 2 || seed % 5 === 4 ? 1 : 0,
+      featureLevel: seed % 5 === 2 || seed % 5 === 4 ? 3 : 0,
     },
   };
 }
 
 export function drawPlan(random: RandomStream, { options, planEndMs }: Shape): Action[] {
   const kinds: readonly [Operation["kind"], ...Operation["kind"][]] =
-    (options.featureLevel ?? 0) >= 1 ? [...OPERATION_KINDS, ...TXN_KINDS] : OPERATION_KINDS;
+    options.featureLevel === 3 ? [...OPERATION_KINDS, ...TXN_KINDS] : OPERATION_KINDS;
   const steps: (Step & { atMs: number })[] = [];
   const at = (): number => random.below(planEndMs);
   const operate = (atMs: number, kind: Operation["kind"] = random.pick(kinds)): void => {

@@ -27,10 +27,10 @@ export function drawSickness(
   seed: number,
 ): { shape: Shape; plan: Action[] } {
   const kind = SICKNESSES[seed % SICKNESSES.length]!;
-  const featureLevel = ([0, 1, 2, 3] as const)[seed % 4]!;
+  const featureLevel: 0 | 3 = seed % 4 === 0 ? 0 : 3;
   // The follower needs a snapshot, and the next periodic one comes too late for it.
   const snapshots = kind === "corruptSnapshot" ? { snapshotCount: 150, snapshotCatchUpEntries: 0 } : {};
-  const shape = {
+  const shape: Shape = {
     ...usual,
     planEndMs: PLAN_END_MS,
     options: { ...usual.options, ...snapshots, featureLevel },
@@ -42,10 +42,10 @@ export function drawSickness(
   if (kind === "corruptSnapshot") drawCatchUp(random, inject);
   else drawStall(random, kind, inject);
   const plan = steps.toSorted((a, b) => a.atMs - b.atMs).map((step, number) => ({ ...step, number }));
-  if (featureLevel < 2 && random.chance(0.75)) return { shape, plan };
-  // A cluster below level 2 is upgraded, often during the stall.
+  if (seed % 4 < 2 && random.chance(0.75)) return { shape, plan };
+  // A cluster at level 0 is upgraded, often during the stall.
   const v3 = withV3(random, shape, plan);
-  return featureLevel < 2 ? v3 : { ...v3, shape: { ...v3.shape, options: shape.options } };
+  return featureLevel === 0 ? v3 : { ...v3, shape: { ...v3.shape, options: shape.options } };
 }
 
 /** A follower returns just after the leader's snapshot has become unreadable. */

@@ -15,10 +15,11 @@ import { drawLifecycle, isLifecycleSeed } from "./lifecycle-plan.ts";
 import type { Machine } from "./machine.ts";
 import { drawPlan, drawShape, withLevelActions, type Shape } from "./plan.ts";
 import { Recoveries } from "./recoveries.ts";
+import { loadRelease, RollingUpgrade } from "./rolling-upgrade.ts";
 import { minimize } from "./shared.ts";
 import { drawSickness } from "./sick-plan.ts";
 import { Takeover } from "./takeover/takeover.ts";
-import { isLevel3Seed, isV3Seed, withLevel3, withV3 } from "./v3-plan.ts";
+import { isV3Seed, withUpgradeCrashes, withV3 } from "./v3-plan.ts";
 import { Generations } from "./workloads/generations.ts";
 import { isRevocationSeed, Revocations } from "./workloads/revocations.ts";
 import { SickMember } from "./workloads/sick-member.ts";
@@ -36,7 +37,7 @@ const SHRINK_RUN_LIMIT = 300;
 
 export interface SimulationOptions {
   readonly seed: number;
-  /** Adds applications that use @kv/client, and runs at feature level 1. Default: false. */
+  /** Adds applications that use @kv/client, and runs at feature level 3. Default: false. */
   readonly client?: boolean | undefined;
   /** Replaces an etcd 3 cluster instead of running a plan. Default: false. */
   readonly takeover?: boolean | undefined;
@@ -44,6 +45,8 @@ export interface SimulationOptions {
   readonly sick?: boolean | undefined;
   /** Stops, removes and adds members among sick disks instead of running a plan. Default: false. */
   readonly operator?: boolean | undefined;
+  /** Upgrades a cluster of the release that is installed in this directory, instead of running a plan. */
+  readonly upgrade?: string | undefined;
   /** The numbers of the plan's actions to execute. Default: all. */
   readonly keep?: readonly number[] | undefined;
   /** Receives the trace: faults, events, responses and the members' log output. */
@@ -70,6 +73,11 @@ export async function simulate(options: SimulationOptions): Promise<SimulationRe
     await world.run(() => new Scenario(world, options.seed).run());
     return resultOf(world, [], null);
   }
+  if (options.upgrade !== undefined) {
+    const previous = await loadRelease(options.upgrade);
+    await world.run(() => new RollingUpgrade(world, options.seed, previous).run());
+    return resultOf(world, [], null);
+  }
   const hasHandlers =
     options.client === true ||
     options.sick === true ||
@@ -85,18 +93,18 @@ function draw(
 ): { shape: Shape; plan: ClientAction[] } {
   const drawn = drawShape(world.random("shape"), seed);
   if (sick) return drawSickness(world.random("sickness"), drawn, seed);
-  const usual: Shape = client ? { ...drawn, options: { ...drawn.options, featureLevel: 1 } } : drawn;
+  const usual: Shape = client ? { ...drawn, options: { ...drawn.options, featureLevel: 3 } } : drawn;
   const { shape, plan: base } = isLifecycleSeed(seed)
     ? drawLifecycle(world.random("lifecycle"), usual, seed)
     : { shape: usual, plan: drawPlan(world.random("plan"), usual) };
   const plan = [0, 2, 5].includes(seed % 7) ? withLevelActions(base, world.random("level")) : base;
   if (client) return withClientFaults(world.random("client"), shape, plan);
   if (isRevocationSeed(seed) && seed % 3 > 0)
-    return { shape: { ...shape, options: { ...shape.options, featureLevel: 2 } }, plan };
+    return { shape: { ...shape, options: { ...shape.options, featureLevel: 3 } }, plan };
   if (!isV3Seed(seed)) return { shape, plan };
   const v3 = withV3(world.random("v3 plan"), shape, plan);
   // A lifecycle plan has chosen the faults that its recoveries can tolerate.
-  return isLevel3Seed(seed) ? withLevel3(world.random("level 3"), v3, !isLifecycleSeed(seed)) : v3;
+  return isLifecycleSeed(seed) ? v3 : withUpgradeCrashes(world.random("upgrade crashes"), v3);
 }
 
 async function run(world: World, options: SimulationOptions): Promise<SimulationResult> {

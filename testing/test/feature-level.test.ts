@@ -1,12 +1,13 @@
 // Tests the feature level and ReadIndex on three simulated members.
 
 import { readLog } from "@kv/wal";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { SimCluster } from "../sim/cluster.ts";
 import { World } from "../sim/environment/world.ts";
 import type { Machine } from "../sim/machine.ts";
 import type { ServerOptions } from "../../packages/server/src/config/config.ts";
-import { newRequest } from "../../packages/server/src/entries/v2/request.ts";
+import { newRequest, VERSION_PATH } from "../../packages/server/src/entries/v2/request.ts";
+import { VersionMonitor } from "../../packages/server/src/member/version-monitor.ts";
 import type { EtcdServer } from "../../packages/server/src/server.ts";
 
 async function withCluster(
@@ -45,35 +46,56 @@ test("the level is not raised while a member is down, and any member raises it a
     down.crash(false, 2_000);
     await world.sleep(1_000);
     await expect(
-      on(cluster.machine("leader"), (server) => server.raiseFeatureLevel(1)),
+      on(cluster.machine("leader"), (server) => server.raiseFeatureLevel(3)),
     ).rejects.toMatchObject({
       errorCode: 600,
       etcdCause: expect.stringContaining(`${down.name} (${down.id}) is not connected`),
     });
     await world.sleep(3_000);
-    await on(down, (server) => server.raiseFeatureLevel(1));
+    await on(down, (server) => server.raiseFeatureLevel(3));
     await world.sleep(500);
-    expect(levels(cluster)).toEqual([1, 1, 1]);
+    expect(levels(cluster)).toEqual([3, 3, 3]);
   }));
 
-test("one error names all members that prevent the upgrade from level 0 to 2", () =>
+test("one error names all members that prevent the upgrade", () =>
   withCluster({}, async (cluster, world) => {
     const leader = cluster.machine("leader");
     const others = cluster.machines.filter((one) => one !== leader);
     for (const one of others) one.crash(false, 1_000);
     await world.sleep(100);
     const names = others.map(({ name, id }) => `(?=.*member ${name} \\(${id}\\))`).join("");
-    await expect(on(leader, (server) => server.raiseFeatureLevel(2))).rejects.toMatchObject({
+    await expect(on(leader, (server) => server.raiseFeatureLevel(3))).rejects.toMatchObject({
       etcdCause: expect.stringMatching(names),
     });
     await world.sleep(5_000);
-    await on(leader, (server) => server.raiseFeatureLevel(2));
+    await on(leader, (server) => server.raiseFeatureLevel(3));
     await world.sleep(500);
-    expect(levels(cluster)).toEqual([2, 2, 2]);
+    expect(levels(cluster)).toEqual([3, 3, 3]);
   }));
 
+test.each([1, 2])(
+  "a follower raises level %i to 3 with one member down and a leader that does not",
+  (level) =>
+    withCluster({}, async (cluster, world) => {
+      const [leader, down] = [cluster.machine("leader"), follower(cluster)];
+      down.crash(false, 5_000);
+      await world.sleep(1_000);
+      // The leader stands for one of an earlier release, which sets such a level and stays there.
+      using raise = vi.spyOn(VersionMonitor.prototype, "raiseFeatureLevel").mockResolvedValue();
+      await on(leader, (server) => server.raiseFeatureLevel(3));
+      vi.spyOn(raise.mock.contexts[0], "finishUpgrade").mockResolvedValue();
+      await on(leader, (server) => server.do({ ...newRequest("PUT", VERSION_PATH), val: `100.${level}.0` }));
+      expect(leader.running?.server.featureLevel).toBe(level);
+
+      await world.sleep(500);
+      expect(levels(cluster)).toEqual([3, 3]);
+      await world.sleep(8_000);
+      expect(levels(cluster)).toEqual([3, 3, 3]);
+    }),
+);
+
 test("a new cluster reaches its initial level", () =>
-  withCluster({ featureLevel: 1, initialFeatureLevel: 3 }, async (cluster) => {
+  withCluster({ initialFeatureLevel: 3 }, async (cluster) => {
     expect(levels(cluster)).toEqual([3, 3, 3]);
   }));
 

@@ -127,7 +127,7 @@ export interface LatencyOptions {
   readonly released: Library;
   readonly clientCount: number;
   readonly rounds: number;
-  readonly featureLevel: 0 | 1;
+  readonly featureLevel: 0 | 3;
 }
 
 /** Returns the table cells for p50 and p90. In each round, both builds get the same arrivals. */

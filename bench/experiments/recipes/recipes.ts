@@ -28,7 +28,7 @@ if (!scales.every((scale) => Number.isInteger(scale) && scale > 0))
   throw new Error("--scales needs positive integers");
 const released: Library | null =
   values.released === undefined ? null : await import(pathToFileURL(resolve(values.released)).href);
-const featureLevel = values["level-0"] ? 0 : 1;
+const featureLevel = values["level-0"] ? 0 : 3;
 await (values.latency ? printLatencies() : printCosts());
 
 async function measure({ prepare, usualSize }: Workload, scale: number): Promise<string> {

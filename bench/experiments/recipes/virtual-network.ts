@@ -27,7 +27,7 @@ export class VirtualNetwork {
   readonly #random: () => number;
   readonly #handler: ReturnType<typeof clientHandler>;
 
-  constructor(featureLevel: 0 | 1, random: () => number) {
+  constructor(featureLevel: 0 | 3, random: () => number) {
     this.#random = random;
     const epochMs = Date.now();
     const unixMs = (): number => epochMs + Math.floor(this.nowMs);

@@ -1,5 +1,5 @@
 // Leader election: one candidate at a time runs a job. A leader that loses its leadership campaigns again.
-// The job's writes are fenced by a transaction, which needs `kvd --feature-level=1`.
+// The job's writes are fenced by a transaction, which needs `kvd --feature-level=3`.
 //
 //   node leader-election.mjs NAME    (in several terminals)
 

@@ -1,12 +1,9 @@
 // The part of the event history that a member's snapshot keeps.
 
+import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { SNAPSHOT_HISTORY_BYTES } from "./event-history.ts";
-import { apply, bytesOf, del, FILE, newStore, put, read } from "../test/support/flat.ts";
-import type { FrozenStore } from "./snapshot-writer.ts";
+import { apply, bytesOf, changesSince, del, FILE, newStore, put, read } from "../test/support/flat.ts";
 import type { Store } from "./store.ts";
-
-const MB = 1_000_000;
 
 function rewritten(level: number, count: number, valueBytes: number): Store {
   const store = newStore(level);
@@ -16,46 +13,35 @@ function rewritten(level: number, count: number, valueBytes: number): Store {
   return store;
 }
 
-function loaded(frozen: FrozenStore): Store {
+function loaded(snapshot: Uint8Array): Store {
   const store = newStore(2);
   store.changes.favorSmallEvents();
-  store.recover(bytesOf(frozen));
+  store.recover(snapshot);
   return store;
 }
 
 const eventCountOf = ({ changes }: Store): number => [...changes.from(1)].length;
 
-test("a snapshot of large values has the newest events that fit, and the store keeps all", () => {
-  const store = rewritten(2, 24, MB);
-
-  const copy = loaded(store.freezeWithLog());
-
-  expect(eventCountOf(copy)).toBe(Math.floor(SNAPSHOT_HISTORY_BYTES / (2 * MB)));
-  expect([copy.index, copy.changes.startIndex]).toEqual([24, 25 - eventCountOf(copy)]);
-  expect(eventCountOf(store)).toBe(24);
+test.each([0, 1, 2])("a snapshot at level %i has all events", (level) => {
+  expect(eventCountOf(loaded(bytesOf(rewritten(level, 10, 10_000).freezeWithLog(1))))).toBe(10);
 });
 
-test("values of 4,000 bytes keep their 1,000 events", () => {
-  expect(eventCountOf(loaded(rewritten(2, 1_100, 4_000).freezeWithLog()))).toBe(1_000);
+// Release 1.5.0 wrote this snapshot. Its history starts after /gone was deleted, and ends with the removal of /d.
+test("a snapshot of level 2 restores its tombstones and its removed directories", () => {
+  const store = loaded(readFileSync(new URL("../test/support/level-2.snapshot", import.meta.url)));
+
+  expect(read(store, { key: "/quiet", rangeEnd: "", revision: 2 }).kvs).toHaveLength(1);
+  expect(() => read(store, { key: "/gone", rangeEnd: "", revision: 2 })).toThrow("compacted");
+  expect(changesSince(store, 7).map(({ kv }) => kv.key)).toEqual(["/d/a", "/d/e/b"]);
 });
 
-test.each([0, 1])("a snapshot at level %i has all events", (level) => {
-  expect(eventCountOf(loaded(rewritten(level, 10, 10_000).freezeWithLog(1)))).toBe(10);
-});
-
-test("after the load of a shortened history, only the keys that have lost a change are compacted", () => {
+test("a snapshot of level 2 without tombstones reports the revisions before its history as compacted", () => {
   const store = rewritten(2, 0, 0);
-  const { revision } = apply(store, put("/quiet"), put("/gone/a"), put("/gone/b")).header;
-  apply(store, del("/gone/", "/gone0"));
-  for (const value of "xyz") apply(store, put("/busy", value.repeat(10_000)));
+  const { revision } = apply(store, put("/gone")).header;
+  apply(store, del("/gone"));
+  for (let at = 0; at < 1_100; at++) apply(store, put("/busy"));
 
-  const frozen = store.freezeWithLog(25_000);
-  const text = Buffer.from(bytesOf(store.freezeWithLog(25_000))).toString();
-  const copy = loaded(frozen);
+  const copy = loaded(bytesOf(store.freezeWithLog()));
 
-  expect(text).not.toContain("RemovedDirectories");
-  expect(read(copy, { key: "/quiet", rangeEnd: "", revision })).toEqual(
-    read(store, { key: "/quiet", rangeEnd: "", revision }),
-  );
-  expect(() => read(copy, { key: "/gone/a", rangeEnd: "", revision })).toThrow("compacted");
+  expect(() => read(copy, { key: "/gone", rangeEnd: "", revision })).toThrow("compacted");
 });

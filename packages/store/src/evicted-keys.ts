@@ -1,21 +1,17 @@
-// Counts the keys and removed directories that a frozen store keeps alive after the live history has evicted their events.
+// Counts the keys that a frozen store keeps alive after the live history has evicted their events.
 //
 // Each event has its own copy of its key. Values are left out, because events share them with each other and the tree.
 
 import type { HistoryState } from "./event-history.ts";
-import type { SavedLog } from "./history/log-snapshots.ts";
 import { stringBytes } from "./memory-cost.ts";
-import { subtreeBytes } from "./usage.ts";
 
 /** A running total over a frozen history, oldest event first. */
 export class EvictedKeys {
   readonly #history: HistoryState;
-  readonly #directories: SavedLog["directories"] | undefined;
   #count = 0;
   #sizeBytes = 0;
 
-  constructor(history: HistoryState, directories?: SavedLog["directories"]) {
-    this.#directories = directories;
+  constructor(history: HistoryState) {
     this.#history = history;
   }
 
@@ -26,8 +22,7 @@ export class EvictedKeys {
       const node = events[(front + this.#count) % events.length]?.node;
       if (node === undefined) continue;
       if (node.modifiedIndex >= index) break;
-      const removed = this.#directories?.get(node.modifiedIndex);
-      this.#sizeBytes += stringBytes(node.key) + (removed ? subtreeBytes(removed.directory) : 0);
+      this.#sizeBytes += stringBytes(node.key);
     }
     return this.#sizeBytes;
   }

@@ -28,7 +28,7 @@ export function statsToJson(stats: StoreStats): string {
 }
 
 /** Returns a node in the form that it has in an event. */
-export function nodeToJsonParts(node: NodeExtern): readonly JsonPart[] {
+function nodeToJsonParts(node: NodeExtern): readonly JsonPart[] {
   let out = node.dir ? ',"dir":true' : "";
   if (node.expiration !== null) out += `,"expiration":"${formatTimestamp(node.expiration)}"`;
   if (node.ttl !== 0) out += `,"ttl":${node.ttl}`;

@@ -15,10 +15,8 @@ import { eventToJsonParts, statsToJson, type JsonPart } from "./json.ts";
 import { StoreEvent } from "./event.ts";
 import type { HistoryState } from "./event-history.ts";
 import { EvictedKeys } from "./evicted-keys.ts";
-import type { SavedLog } from "./history/log-snapshots.ts";
 import type { FrozenLog } from "./history/frozen-log.ts";
 import { LogWriter } from "./history/log-writer.ts";
-import { savedLogToJson } from "./history/saved-log-json.ts";
 import { ascii, JsonWriter } from "./json-writer.ts";
 import type { StoreNode } from "./node.ts";
 import { CowView } from "./cow-view.ts";
@@ -69,9 +67,7 @@ export interface FrozenParts {
   /** Replaces `version` if it is above 0. */
   readonly featureLevel?: number;
   readonly history: HistoryState;
-  /** @internal */
-  readonly log?: SavedLog | undefined;
-  /** Is written in place of `history` and `log`. @internal */
+  /** Is written in place of `history`. @internal */
   readonly wholeLog?: FrozenLog;
   /** @internal */
   readonly secretPath?: string | undefined;
@@ -138,7 +134,7 @@ export class FrozenStore {
     this.#view = new CowView(tree, parts.index);
     this.#parts = parts;
     this.#isRaw = parts.allowsRawValues === true && (parts.featureLevel ?? 0) >= RAW_VALUES_LEVEL;
-    this.#evicted = new EvictedKeys(parts.history, parts.log?.directories);
+    this.#evicted = new EvictedKeys(parts.history);
     this.#leases = [...tree.leases.leases.values()];
     this.#leaseClockMs = tree.leases.clockMs;
   }
@@ -187,8 +183,6 @@ export class FrozenStore {
         return;
       }
       yield* this.#parts.wholeLog ? this.#encodeLog(this.#parts.wholeLog) : this.#encodeHistory();
-      if (this.#parts.log)
-        for (const parts of savedLogToJson(this.#parts.log)) yield* this.#encodeItem(parts);
       const version = featureLevel > 0 ? `"kv${featureLevel}"` : this.#parts.version;
       this.#out.text(`,"CurrentIndex":${index},"Stats":${statsToJson(stats)}`);
       this.#out.text(this.#isRaw ? "}" : `,"CurrentVersion":${version}}`);

@@ -2,7 +2,6 @@
 
 import { RAW_VALUES_LEVEL } from "./binary-value.ts";
 import { EventHistory } from "./event-history.ts";
-import { REVISIONS_LEVEL } from "./key-space/revisions.ts";
 import { DURABLE_LOG_LEVEL } from "./history/frozen-log.ts";
 import type { Journal } from "./journal.ts";
 import type { Rules } from "./preconditions.ts";
@@ -29,13 +28,10 @@ export class Snapshotter {
   }
 
   freezeWithLog(historyBytes: number): FrozenStore {
-    const { featureLevel } = this;
-    const log = this.#journal.changes;
-    const history = this.#journal.history.newest(
-      featureLevel >= REVISIONS_LEVEL ? log.savedHistoryBytes(historyBytes) : Infinity,
-    );
-    if (log.isDurable) return this.freeze(history, { wholeLog: log.freeze(history.startIndex) });
-    return this.freeze(history, { log: featureLevel > 0 ? log.save(history) : undefined });
+    const { changes, history } = this.#journal;
+    if (!changes.isDurable) return this.freeze(history, {});
+    const newest = history.newest(changes.savedHistoryBytes(historyBytes));
+    return this.freeze(newest, { wholeLog: changes.freeze(newest.startIndex) });
   }
 
   freeze(history: EventHistory, parts: Partial<FrozenParts>): FrozenStore {

@@ -306,9 +306,9 @@ export class Store {
   }
 
   /**
-   * Like `freezeRaw`, for a snapshot from which a member continues. At feature level 0, a snapshot stays equal to etcd's. From
-   * level 2 on, it has only the newest events that fit into `historyBytes` of memory. From level 3 on, it has the
-   * whole change log, and that limit or the log's own applies only to the large values of the v2 history.
+   * Like `freezeRaw`, for a snapshot from which a member continues. At feature level 0, a snapshot stays equal to etcd's.
+   * At level 3, it has the whole change log, and keeps the large values of the v2 history only within `historyBytes` of
+   * memory or the log's own limit.
    *
    * @internal
    */

@@ -39,22 +39,13 @@ export const MEMBER_ROWS: readonly Row[] = [
   },
   {
     name: "upgrade-level",
-    title: "a rolling upgrade at level 2, a member's rollback, and the next level",
+    title: "a rolling upgrade from level 2, and a member's rollback",
     isLong: true,
     tolerates: [],
     async perform(run) {
       await upgrade(run, 2);
-      await raiseLevel(run);
-    },
-  },
-  {
-    name: "level",
-    title: "the upgrade from feature level 2 to 3",
-    tolerates: [],
-    async perform(run) {
-      const cluster = await run.startKv({ level: 2 });
-      await run.kvctl("backup", "--to", join(cluster.dir, "backups"));
-      await raiseLevel(run);
+      assert.match(await run.kvctl("cluster", "upgrade"), /already at feature level 3/);
+      assert.match(await run.kvctl("cluster", "verify"), /All members have the same state/);
     },
   },
   {
@@ -154,14 +145,6 @@ export async function restartMembers(run: Run): Promise<void> {
     await cluster.startMembers([member]);
     await cluster.healthy();
   }
-}
-
-/** Raises the cluster to level 3, and restarts its members so that they load files of both levels. */
-async function raiseLevel(run: Run): Promise<void> {
-  assert.match(await run.kvctl("cluster", "upgrade", "--level=3", "--yes"), /^Raised the feature level to 3/);
-  await run.progress();
-  await restartMembers(run);
-  assert.match(await run.kvctl("cluster", "verify"), /All members have the same state/);
 }
 
 /** Returns a member that is not the leader. */

@@ -23,7 +23,7 @@ export interface Application extends Caller {
 
 /** Handles the errors that an application must expect during faults. Any other error fails the simulation. */
 export function tolerateOutage(error: unknown): void {
-  // A new cluster reaches level 1 only after all of its members have started.
+  // A new cluster reaches level 3 only after all of its members have started.
   if (isCode(error, EtcdErrorCode.FeatureLevelTooLow)) return;
   if (!isRetryable(error) && !isLost(error)) throw error;
 }

@@ -17,7 +17,7 @@ export interface Baseline {
   readonly valueCount: number;
 }
 
-/** The events by index. Watches skip refreshes, so below level 2 the log has only those whose response a client saw. */
+/** The events by index. Watches skip refreshes, so at level 0 the log has only those whose response a client saw. */
 export class EventLog {
   /** False if some events may have left every member's history before a watch saw them. */
   isComplete = true;
@@ -113,7 +113,7 @@ export class EventLog {
       .filter((event) => event !== undefined);
   }
 
-  /** Returns the index after which every member knows all changes exactly: the last one before feature level 2. */
+  /** Returns the index after which every member knows all changes exactly: the last one before feature level 3. */
   lastUnversioned(): number {
     const first = this.all(1, this.lastIndex).find(
       ({ node, prevNode }) => (prevNode ?? node).version !== undefined,

@@ -22,16 +22,16 @@ const TIMEOUT_MS = 10_000;
 type Write = (name: string) => { level: number; line: string; body?: object };
 
 const KEY_WRITES: readonly [Write, ...Write[]] = [
-  (name) => ({ level: 1, line: `PUT /v2/keys/access/${name}?value=${name}` }),
-  (name) => ({ level: 1, line: `PUT /v2/keys/access/${name}?value=${name}&prevExist=false` }),
-  (name) => ({ level: 1, line: `PUT /kv/raw/access/${name}`, body: { name } }),
+  (name) => ({ level: 3, line: `PUT /v2/keys/access/${name}?value=${name}` }),
+  (name) => ({ level: 3, line: `PUT /v2/keys/access/${name}?value=${name}&prevExist=false` }),
+  (name) => ({ level: 3, line: `PUT /kv/raw/access/${name}`, body: { name } }),
   (name) => ({
-    level: 1,
+    level: 3,
     line: "POST /kv/txn",
     body: { writes: [{ op: "set", key: `/access/${name}`, value: name }] },
   }),
   (name) => ({
-    level: 2,
+    level: 3,
     line: "POST /v3/kv/put",
     body: { key: btoa(`/access/${name}`), value: btoa(name) },
   }),

@@ -3,7 +3,7 @@
 // - `progress`: a call through a healthy member succeeds within a bound.
 // - `renewed-lease-expired`: a lease that is renewed through a healthy member does not expire.
 //
-// From feature level 1 on, a member whose disk is slow or hung counts as healthy until it restarts or the level rises. The
+// At feature level 3, a member whose disk is slow or hung counts as healthy until it restarts or the level rises. The
 // load is far too small to reach its limit of unsaved entries.
 //
 // It also inspects the disks:
@@ -67,7 +67,7 @@ export class SickMember {
       // The clients start before the sickness, and not in step.
       world.at(SICK_FROM_MS - 500 + 37 * i, () => {
         void this.#callSteadily(machine);
-        if (this.#level >= 1) void this.#holdLease(machine);
+        if (this.#level > 0) void this.#holdLease(machine);
       });
     }
     this.#sample();
@@ -82,7 +82,7 @@ export class SickMember {
       const member = this.#sick.running;
       const level = member?.server.featureLevel ?? 0;
       const isStall = fault.kind === "slowDisk" || fault.kind === "hungDisk";
-      if (fault.kind === "corruptSnapshot" || (isStall && level >= 1)) this.#tolerated = { member, level };
+      if (fault.kind === "corruptSnapshot" || (isStall && level > 0)) this.#tolerated = { member, level };
     }
     const isAimed = this.#sick !== null && "target" in fault && fault.kind !== "raiseLevel";
     this.#faults.inject(isAimed ? { ...fault, target: cluster.members.indexOf(this.#sick!) } : fault);
@@ -150,14 +150,14 @@ export class SickMember {
     return outcome;
   }
 
-  /** Writes a new key, so that a snapshot keeps the value too. From level 2 on, it is a put of a gRPC client. */
+  /** Writes a new key, so that a snapshot keeps the value too. At level 3, it is a put of a gRPC client. */
   async #write(machine: Machine): Promise<Outcome<unknown>> {
     const { world, cluster, clients, log } = this.#context;
     const number = log.nextValue();
     const [key, value] = [`/s/${number}`, `steady-${number}-`];
     const attempt = { machine, timeoutMs: CALL_TIMEOUT_MS, isWrite: true };
     const outcome =
-      (machine.running?.server.featureLevel ?? 0) < 2
+      (machine.running?.server.featureLevel ?? 0) === 0
         ? await this.#keys.send(attempt, requestOf("PUT", `/1${key}`, { val: value }))
         : await clients.call(machine, attempt, (server, { signal }) =>
             post(server, signal, "/kv/put", PUT_REQUEST, [{ key, value }], true),

@@ -1,5 +1,5 @@
 // A client that outlives disasters and uses the index of each write as a fencing token. It checks that no
-// acknowledged token is lost, and that a recovery at feature level 1 reuses no index.
+// acknowledged token is lost, and that a recovery at feature level 3 reuses no index.
 
 import type { SimCluster } from "../cluster.ts";
 import type { Incarnation, Machine } from "../machine.ts";

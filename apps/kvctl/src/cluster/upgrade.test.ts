@@ -1,31 +1,11 @@
 import { expect, test } from "vitest";
 import { TestMember } from "../../test/support/member.ts";
-import { Printer } from "../io/print.ts";
-import { runProgram } from "../program.ts";
 
-test.each([
-  [0, [], true],
-  [1, [], true],
-  [3, [], false],
-  [0, ["--level=1"], false],
-  [0, ["--level=3"], false],
-] as const)(
-  "at level %i with %j, advises level 3 on a terminal: %s",
-  async (featureLevel, flags, advises) => {
-    await using member = await new TestMember().start({ featureLevel });
-    let stderr = "";
-    const printer = new Printer({
-      stdout: { write: () => undefined },
-      stderr: { write: (text) => void (stderr += text), isTerminal: () => true },
-    });
-    const globals = [...member.targetFlags.split(" "), "--timeout=1m", "--total-timeout=0"];
+test.for([[], ["--level=1"], ["--level=2"], ["--level=3"]])("%j raises the level to 3", async (flags) => {
+  await using member = await new TestMember().start({ featureLevel: 0 });
+  const upgrade = async () => (await member.run("cluster", "upgrade", "--yes", ...flags)).stdout;
 
-    const exitCode = await runProgram([...globals, "cluster", "upgrade", "--yes", ...flags], {
-      printer,
-      confirm: () => null,
-      environment: {},
-    });
-
-    expect([exitCode, stderr.includes("kvctl cluster upgrade --level 3")]).toEqual([0, advises]);
-  },
-);
+  expect(await upgrade()).toBe("Raised the feature level to 3\n");
+  expect((await member.client.features()).level).toBe(3);
+  expect(await upgrade()).toBe("The cluster is already at feature level 3\n");
+});

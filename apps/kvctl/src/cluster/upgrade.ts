@@ -2,19 +2,19 @@
 
 import { EtcdErrorCode } from "@kv/client";
 import { isCode } from "@kv/client/internal";
-import { ADVISED_LEVEL, UPGRADE_COMMAND } from "@kv/server/internal";
+import { MAX_FEATURE_LEVEL } from "@kv/server/internal";
 import { argumentError, KvctlError } from "../errors/kvctl-error.ts";
 import type { Call } from "../cli/command.ts";
 
-const CONSEQUENCE =
-  "This cannot be undone: etcd and older versions of kvd can no longer join or open the data.";
+const CONSEQUENCE = "This cannot be undone: etcd can no longer join or open the data.";
 
 /** Runs `kvctl cluster upgrade`. */
 export async function upgradeCluster(call: Call): Promise<void> {
-  const wanted = call.flags.integer("level") ?? 1;
-  if (wanted < 1 || wanted > 3) throw argumentError("--level must be 1, 2 or 3");
+  const wanted = MAX_FEATURE_LEVEL;
+  const setting = call.flags.integer("level") ?? wanted;
+  if (setting < 1 || setting > wanted) throw argumentError("--level must be 1, 2 or 3");
   const { level, endpoint } = await currentLevel(call);
-  if (level >= wanted) return report(call, "The cluster is already at feature level", level);
+  if (level >= wanted) return call.printer.line(`The cluster is already at feature level ${level}`);
   if (!call.flags.has("yes")) await confirmUpgrade(call, endpoint, wanted);
   // A new session, because the prompt may have outlasted --total-timeout.
   await using session = await call.connect({ writes: true });
@@ -25,14 +25,7 @@ export async function upgradeCluster(call: Call): Promise<void> {
     if (!isCode(cause, EtcdErrorCode.FeatureLevelTooLow)) throw cause;
     throw new KvctlError("E_ARGUMENT", `The feature level was not raised: ${cause.etcdCause}`, { cause });
   }
-  report(call, "Raised the feature level to", wanted);
-}
-
-/** Prints the outcome. A user who has relied on the default level learns that it leaves features off. */
-function report({ printer, flags }: Call, outcome: string, level: number): void {
-  printer.line(`${outcome} ${level}`);
-  if (level < ADVISED_LEVEL && !flags.has("level"))
-    printer.hint(`To enable all features, run: ${UPGRADE_COMMAND}`);
+  call.printer.line(`Raised the feature level to ${wanted}`);
 }
 
 async function currentLevel(call: Call): Promise<{ level: number; endpoint: string }> {

@@ -29,11 +29,10 @@ const verify: Command = {
 const upgrade: Command = {
   name: "upgrade",
   usage: "",
-  summary:
-    "permanently raise the feature level: 1 adds transactions and leases, 2 etcd's v3 API, 3 large data",
+  summary: "permanently raise the feature level, which enables transactions, leases and etcd's v3 API",
   example: "kvctl cluster upgrade --level 3",
   flags: [
-    { name: "level", kind: "integer", help: "1, 2 or 3 (default: 1)" },
+    { name: "level", kind: "integer", help: "feature level; 1 and 2 mean 3 (default: 3)" },
     { name: "yes", kind: "boolean", help: "do not ask for confirmation" },
   ],
   style: "members",

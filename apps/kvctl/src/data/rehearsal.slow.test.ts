@@ -52,7 +52,7 @@ test("names the memory with which many leases fit", () => {
   );
 });
 
-test("restores a snapshot of etcd at level 3 or 2, and members agree only at the same level", async () => {
+test("restores a snapshot of etcd at level 3, which the setting 2 also means", async () => {
   using directory = temporaryDirectory("v3423-mixed-v3");
   const file = join(directory.path, "snapshot.db");
   const database = readFileSync(join(directory.path, "data/member/snap/db"));
@@ -71,12 +71,12 @@ test("restores a snapshot of etcd at level 3 or 2, and members agree only at the
       ...flags,
     );
 
-  expect((await restore("a", "--level=1")).stderr).toContain("requires level 2 or higher");
+  expect((await restore("a", "--level=0")).stderr).toContain("requires level 3");
   const results = [await restore("a"), await restore("b"), await restore("c", "--level=2")];
 
   const [a, b, c] = results.map(({ stdout }) => JSON.parse(stdout));
-  expect([a.level, b.level, c.level]).toEqual([3, 3, 2]);
-  expect([b.clusterId === a.clusterId, c.clusterId === a.clusterId]).toEqual([true, false]);
+  expect([a.level, b.level, c.level]).toEqual([3, 3, 3]);
+  expect([b.clusterId === a.clusterId, c.clusterId === a.clusterId]).toEqual([true, true]);
 });
 
 test("does not decide for members of different clusters, and reports kvd's error as an obstacle", async () => {

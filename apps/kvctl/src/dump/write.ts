@@ -25,7 +25,7 @@ export interface WriteEntriesOptions {
   readonly root: string;
   /** The number of concurrent writes, at least 1. */
   readonly concurrency: number;
-  /** Whether to write many keys per request, which needs feature level 1. Default: false. */
+  /** Whether to write many keys per request, which needs feature level 3. Default: false. */
   readonly isBatched?: boolean;
   /** How long to retry after the last successful write. Default: 0. */
   readonly retryTimeoutMs?: number;

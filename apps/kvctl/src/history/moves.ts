@@ -1,4 +1,4 @@
-// Follows keys across moves. At feature level 2, a v3 key whose path is a directory is stored in that directory's
+// Follows keys across moves. At feature level 3, a v3 key whose path is a directory is stored in that directory's
 // `~value` file, and it is the same key at either path.
 
 import type { Node } from "@kv/client";

@@ -183,7 +183,7 @@ test("errors name the path of a v3 key, but not at level 0", async () => {
   for (const key of ["foo", "/a"]) expect((await older.run("get", key)).stderr).not.toContain("v3");
 });
 
-test("quota set names the path of the v3 keys that it misses, but not at level 1", async () => {
+test("quota set names the path of the v3 keys that it misses, but not at level 0", async () => {
   await using member = await new V3Member().start();
   const stderrOf = async (directory: string) => (await member.run("quota", "set", directory, "1MiB")).stderr;
   const warning = "does not cover the v3 keys under rel/, whose path is '/~relative/rel'\n";
@@ -194,6 +194,6 @@ test("quota set names the path of the v3 keys that it misses, but not at level 1
   expect(await stderrOf("rel")).toContain(warning);
   for (const directory of ["/rel/", "/~relative/rel", "/"]) expect(await stderrOf(directory)).toBe("");
 
-  await using older = await new TestMember().start({ featureLevel: 1 });
-  expect((await older.run("quota", "set", "rel/", "1MiB")).stderr).toBe("");
+  await using older = await new TestMember().start({ featureLevel: 0 });
+  expect((await older.run("quota", "set", "rel/", "1MiB")).stderr).not.toContain(warning);
 });

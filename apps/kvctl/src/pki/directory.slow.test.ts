@@ -41,21 +41,23 @@ function changedSince(before: ReturnType<typeof contents>): string[] {
 }
 
 describe("cluster init", () => {
-  test.each([
-    ["a=10.0.0.1", ["initial-feature-level: 3"]],
-    ["--level 2 a=10.0.0.1", ["feature-level: 1", "initial-feature-level: 2"]],
-    ["--level=1 a=10.0.0.1", ["feature-level: 1"]],
-  ])("%s gives initial and later members the settings %j", async (line, expected) => {
-    await init(line);
-    expect(await issue("b=10.0.0.2")).toMatchObject({ exitCode: 0, stderr: "" });
-    expect([levels("a"), levels("b")]).toEqual([expected, expected]);
-  });
+  test.each(["a=10.0.0.1", "--level 2 a=10.0.0.1", "--level=1 a=10.0.0.1"])(
+    "%s gives initial and later members level 3",
+    async (line) => {
+      await init(line);
+      expect(await issue("b=10.0.0.2")).toMatchObject({ exitCode: 0, stderr: "" });
+      expect([levels("a"), levels("b")].flat()).toEqual(Array(2).fill("initial-feature-level: 3"));
+    },
+  );
 
-  test("a directory from an earlier release stays at level 1", async () => {
-    await init("--level=1 a=10.0.0.1");
-    fs.writeFileSync(join(dir, "cluster.json"), read("cluster.json").replace(/,\s*"level": 1/, ""));
+  test("ignores the level that an earlier release has stored", async () => {
+    await init("a=10.0.0.1");
+    fs.writeFileSync(
+      join(dir, "cluster.json"),
+      JSON.stringify({ ...JSON.parse(read("cluster.json")), level: 1 }),
+    );
     await issue("b=10.0.0.2");
-    expect([read("cluster.json").includes("level"), levels("b")]).toEqual([false, ["feature-level: 1"]]);
+    expect(levels("b")).toEqual(["initial-feature-level: 3"]);
   });
 
   test("signs members and clients with separate CAs, whose keys stay out of the members' folders", async () => {

@@ -16,14 +16,7 @@ import { argumentError, KvctlError, messageOf } from "../errors/kvctl-error.ts";
 import { readUserFile } from "../io/text-file.ts";
 import { CA_DAYS, createCa, issue, loadCa, subjectOf } from "kv-pki";
 import type { KeyPair } from "kv-pki";
-import {
-  adminEnvironment,
-  AUTO_LEVEL_SETTING,
-  memberConfig,
-  parseMembers,
-  parseSettings,
-  urlOf,
-} from "./settings.ts";
+import { adminEnvironment, memberConfig, parseMembers, parseSettings, urlOf } from "./settings.ts";
 import type { Member } from "./settings.ts";
 import { writeFiles } from "./write-files.ts";
 import type { OutputFile } from "./write-files.ts";
@@ -41,9 +34,9 @@ export async function initCluster(call: Call): Promise<void> {
   if (clientPort === peerPort) throw argumentError("--client-port and --peer-port must differ");
   const dataDir = call.flags.text("data-dir") ?? "data";
   if (dataDir === "") throw argumentError("--data-dir must not be empty");
-  const level = positiveFlag(call, "level", MAX_FEATURE_LEVEL) ?? MAX_FEATURE_LEVEL;
+  positiveFlag(call, "level", MAX_FEATURE_LEVEL); // each valid value means 3
   const initialCluster = members.map((member) => `${member.name}=${urlOf(member, peerPort)}`);
-  const settings = { token: randomUUID(), initialCluster, clientPort, peerPort, dataDir, level };
+  const settings = { token: randomUUID(), initialCluster, clientPort, peerPort, dataDir };
   const endpoints = members.map((member) => urlOf(member, clientPort));
 
   const [ca, clientCa] = [await createCa("member"), await createCa("client")];
@@ -137,9 +130,9 @@ async function newMemberFiles({ printer }: Call, directory: string, member: Memb
   }));
 }
 
-/** Returns the top-level keys of a kvd.yaml, except for a setting that a new member does not need. */
+/** Returns the top-level keys of a kvd.yaml, except for the level, which a new member gets from the cluster. */
 function settingNames(config: string): string[] {
-  return config.replace(`\n${AUTO_LEVEL_SETTING}\n`, "\n").match(/^[\w-]+(?=:)/gm) ?? [];
+  return config.match(/^(?!feature-level:)[\w-]+(?=:)/gm) ?? [];
 }
 
 function commonArguments(call: Call): { directory: string; members: readonly Member[]; days: number } {

@@ -19,8 +19,6 @@ export interface ClusterSettings {
   readonly clientPort: number;
   readonly peerPort: number;
   readonly dataDir: string;
-  /** The feature level that the cluster is created with. Files from kvctl 1.0 and 1.1 lack it, and mean 1. */
-  readonly level: number;
 }
 
 /** A name is also a file name and a CN, which is limited to 64 characters. */
@@ -72,21 +70,13 @@ function firstDuplicate(items: readonly string[]): string | undefined {
  * for every other command to load.
  */
 export function parseSettings(text: string): ClusterSettings {
-  const {
-    token,
-    initialCluster,
-    clientPort,
-    peerPort,
-    dataDir,
-    level = 1,
-  }: Record<string, unknown> = JSON.parse(text);
+  const { token, initialCluster, clientPort, peerPort, dataDir }: Record<string, unknown> = JSON.parse(text);
   if (typeof token !== "string" || typeof dataDir !== "string")
     throw new Error("token and dataDir must be strings");
   if (typeof clientPort !== "number" || typeof peerPort !== "number")
     throw new Error("clientPort and peerPort must be numbers");
-  if (level !== 1 && level !== 2 && level !== 3) throw new Error("level must be 1, 2 or 3");
   if (!Array.isArray(initialCluster)) throw new Error("initialCluster must be a list");
-  return { token, initialCluster: initialCluster.map(String), clientPort, peerPort, dataDir, level };
+  return { token, initialCluster: initialCluster.map(String), clientPort, peerPort, dataDir };
 }
 
 /** Returns the URL that a member advertises for a port. */
@@ -94,12 +84,9 @@ export function urlOf({ hosts: [host = ""] }: Pick<Member, "hosts">, port: numbe
   return `https://${isIP(host) === 6 ? `[${host}]` : host}:${port}`;
 }
 
-/** The line that kvd 1.2 and earlier need for `auto`. Up to 1.4, kvctl wrote it into every kvd.yaml. */
-export const AUTO_LEVEL_SETTING = "feature-level: 1";
-
 /** Renders kvd.yaml. A JSON string is also a valid YAML string. */
 export function memberConfig(member: Member, settings: ClusterSettings): string {
-  const { token, initialCluster, clientPort, peerPort, dataDir, level } = settings;
+  const { token, initialCluster, clientPort, peerPort, dataDir } = settings;
   const [host = "", ...others] = member.hosts;
   // A DNS name may resolve to a loopback address on its own machine, as it does on Debian.
   const isBindable = others.length === 0 && (isIP(host) !== 0 || host === "localhost");
@@ -109,7 +96,9 @@ export function memberConfig(member: Member, settings: ClusterSettings): string 
 base-dir: .
 name: ${JSON.stringify(member.name)}
 data-dir: ${JSON.stringify(dataDir)}
-${levelSettings(level)}
+# A new cluster starts at this level. Existing data is not raised to it.
+initial-feature-level: 3
+
 listen-client-urls: ${urlOf(listener, clientPort)}
 advertise-client-urls: ${urlOf(member, clientPort)}
 listen-peer-urls: ${urlOf(listener, peerPort)}
@@ -131,15 +120,6 @@ peer-transport-security:
   trusted-ca-file: ca.crt
   client-cert-auth: true
 `;
-}
-
-/** Renders the feature level. Levels 1 and 2 are for clusters with older releases. */
-function levelSettings(level: number): string {
-  if (level === 1) return `${AUTO_LEVEL_SETTING}\n`;
-  const initial = `# A new cluster starts at this level. Existing data is not raised to it.\ninitial-feature-level: ${level}\n`;
-  return level === 2
-    ? `# kvd 1.2 accepts auto only with this setting.\n${AUTO_LEVEL_SETTING}\n${initial}`
-    : initial;
 }
 
 /** Renders admin.env. Its paths are absolute, because a POSIX shell cannot locate a file that it sources. */

@@ -14,5 +14,14 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       reason: "The field `unenforcedBy` is gone, because every member enforces quotas.",
       cases: ["quota/lifecycle"],
     },
+    {
+      reason: "The feature levels 1 and 2 mean 3, which is the default of `cluster upgrade`.",
+      cases: [
+        "cluster/upgrade",
+        "cluster/upgrade to level 2",
+        "cluster/upgrade to level 3",
+        "cluster/init at each level",
+      ],
+    },
   ],
 };

@@ -3,7 +3,7 @@
 
 import { UrlError } from "@kv/server";
 import { parseInitialCluster } from "@kv/server/internal/member";
-import { ADVISED_LEVEL, FEATURE_LEVELS } from "@kv/server/internal";
+import { ADVISED_LEVEL, selectedLevel } from "@kv/server/internal";
 import type { Logger, ServerConfig } from "@kv/server";
 import { KvdError, verifyError } from "../errors.ts";
 import { autoTlsWarnings } from "./auto-tls-config.ts";
@@ -148,9 +148,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
   const initialCluster = initialClusterOf(flags, initialAdvertisePeerUrls);
   if (!replaceEtcd3) assertSupported(flags);
   const featureLevel = levelOf(flags, "feature-level");
-  // The default of --replace-etcd3 must not override an explicit level that serves the v3 API.
-  const isPinned = replaceEtcd3 && featureLevel === 2 && !flags.isSet("initial-feature-level");
-  const initialFeatureLevel = isPinned ? featureLevel : levelOf(flags, "initial-feature-level");
+  const initialFeatureLevel = levelOf(flags, "initial-feature-level");
   if (flags.get("initial-cluster-state") === "auto") checkAuto(flags);
 
   const name = flags.get("name");
@@ -320,10 +318,10 @@ function mayBecomeProxy(flags: FlagSet): boolean {
   return flags.isSet("discovery") && flags.get("discovery-fallback") === "proxy";
 }
 
-function levelOf(flags: FlagSet, name: "feature-level" | "initial-feature-level"): 0 | 1 | 2 | 3 {
-  const level = FEATURE_LEVELS[Number(flags.get(name))] ?? 0;
+function levelOf(flags: FlagSet, name: "feature-level" | "initial-feature-level"): 0 | 3 {
+  const level = selectedLevel(Number(flags.get(name)));
   if (level > 0 && flags.get("etcd3-peers"))
-    throw verifyError(`--${name}=${level} cannot be combined with --etcd3-peers`);
+    throw verifyError(`--${name}=${flags.get(name)} cannot be combined with --etcd3-peers`);
   return level;
 }
 
@@ -335,7 +333,7 @@ function checkAuto(flags: FlagSet): void {
       : "proxy";
   if (conflicting !== undefined)
     throw verifyError(`--initial-cluster-state=auto cannot be combined with --${conflicting}${where}`);
-  // Level 1 cannot be undone, so it is never implied.
+  // The upgrade cannot be undone, so it is never implied.
   if (flags.get("feature-level") === "0" && flags.get("initial-feature-level") === "0") {
     throw verifyError(
       `--initial-cluster-state=auto requires --initial-feature-level=${ADVISED_LEVEL} for a new cluster, or --feature-level=${ADVISED_LEVEL} to raise existing data${where}`,

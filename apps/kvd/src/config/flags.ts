@@ -80,12 +80,12 @@ const TABLE = {
   "max-snapshots": member(
     unsigned,
     "5",
-    "number of snapshot files to retain; 0 retains all; if unset, feature level 1 also retains one per WAL file, up to 256 MB",
+    "number of snapshot files to retain; 0 retains all; if unset, feature level 3 also retains one per WAL file, up to 256 MB",
   ),
   "max-wals": member(
     unsigned,
     "5",
-    "number of WAL files to retain; 0 retains all; if unset, feature level 1 retains at least 320 MB",
+    "number of WAL files to retain; 0 retains all; if unset, feature level 3 retains at least 320 MB",
   ),
   "watch-history-bytes": member(
     unsigned,
@@ -152,7 +152,7 @@ const TABLE = {
   "feature-level": clustering(
     word(FEATURE_LEVELS.map(String)),
     "0",
-    "permanently raise the cluster to this feature level: 1 adds transactions and leases, 2 etcd's v3 API, 3 large data",
+    "3 permanently enables transactions, leases and etcd's v3 API in the cluster; 1 and 2 mean 3",
   ),
   "initial-feature-level": clustering(
     word(FEATURE_LEVELS.map(String)),

@@ -22,13 +22,12 @@ test("selects etcd 3's defaults", () => {
   });
 });
 
-test.each([
-  ["--initial-feature-level=2", 2],
-  ["--feature-level=2", 2],
-  ["--feature-level=1", 3],
-])("with %s, new data gets level %i", (flag, level) => {
-  expect(config(flag).server.initialFeatureLevel).toBe(level);
-});
+test.each(["--initial-feature-level=1", "--initial-feature-level=2", "--feature-level=2"])(
+  "with %s, new data gets level 3",
+  (flag) => {
+    expect(config(flag).server.initialFeatureLevel).toBe(3);
+  },
+);
 
 test.each([
   ["--experimental-watch-progress-notify-interval=200ms", 200],
@@ -103,7 +102,7 @@ test.each([
   ["--take-over-v3-data", "cannot be combined with --replace-etcd3"],
   ["--etcd3-peers", "cannot be combined with --replace-etcd3"],
   ["--gateway=http://a:1", "cannot be combined with --replace-etcd3"],
-  ["--initial-feature-level=1", "cannot be combined with --replace-etcd3"],
+  ["--initial-feature-level=0", "cannot be combined with --replace-etcd3"],
   ["--cipher-suites=ALL", "unknown cipher suite"],
   ["--tls-min-version=1.3", "allowed: TLS1.2, TLS1.3"],
   ["--tls-min-version=TLS1.3 --tls-max-version=TLS1.2", "requires TLS1.3"],

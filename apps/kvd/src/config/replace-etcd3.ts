@@ -80,7 +80,7 @@ export function checkSwitch(flags: FlagSet): void {
     "take-over-v3-data": flags.get("take-over-v3-data"),
     "etcd3-peers": flags.get("etcd3-peers"),
     gateway: flags.get("gateway").length > 0,
-    [`initial-feature-level=${level}`]: Number(level) < 2,
+    [`initial-feature-level=${level}`]: level === "0",
   };
   for (const [name, isSet] of Object.entries(conflicts))
     if (isSet) throw verifyError(`--${name} cannot be combined with --${SWITCH}${flags.locate([SWITCH])}`);

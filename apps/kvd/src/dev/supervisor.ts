@@ -12,7 +12,7 @@ import { etcdVariables } from "../config/environment.ts";
 import type { FlagSet } from "../config/flag-set.ts";
 import { addressOf } from "../config/listen-url.ts";
 import { KvdError } from "../errors.ts";
-import { isHangupIgnored, MAX_FEATURE_LEVEL } from "@kv/server/internal";
+import { isHangupIgnored, MAX_FEATURE_LEVEL, selectedLevel } from "@kv/server/internal";
 import { ignoreSignals } from "../process/signals.ts";
 import { DEV_DIR_VARIABLE, memberReport, removeDevDir } from "./channel.ts";
 import type { MemberReport } from "./channel.ts";
@@ -136,7 +136,7 @@ class DevCluster {
   #maybePrintBanner(): void {
     const members = this.#members;
     const level = this.#flags.isSet("feature-level")
-      ? Number(this.#flags.get("feature-level"))
+      ? selectedLevel(Number(this.#flags.get("feature-level")))
       : MAX_FEATURE_LEVEL;
     if (!members.every(({ report }) => isServingAt(report, level))) return;
     const leader = members.find(({ report }) => report?.leader === report?.member);

@@ -30,18 +30,18 @@ test(
     const upgrade = ["--endpoints", first.clientUrl, "cluster", "upgrade"];
     await expect(kvctl(...upgrade)).rejects.toThrow("Confirm with --yes");
     expect(await levelOf(first)).toBe(0);
-    expect(await kvctl(...upgrade, "--yes")).toBe("Raised the feature level to 1\n");
+    expect(await kvctl(...upgrade, "--yes")).toBe("Raised the feature level to 3\n");
     await postJson(`${first.clientUrl}/kv/txn`, TXN);
 
     await using second = await newMember("m2");
     await join([first], second);
-    expect([await levelOf(second), (await get(second.clientUrl, "/t")).value]).toEqual([1, "1"]);
+    expect([await levelOf(second), (await get(second.clientUrl, "/t")).value]).toEqual([3, "1"]);
     await Promise.all([first.crash(), second.crash()]);
 
     await using restored = await newMember("restored");
     await kvctl("backup", "--data-dir", second.dataDir, "--backup-dir", restored.dataDir);
     await restored.start(["--force-new-cluster"]);
-    expect([await levelOf(restored), (await get(restored.clientUrl, "/t")).value]).toEqual([1, "1"]);
+    expect([await levelOf(restored), (await get(restored.clientUrl, "/t")).value]).toEqual([3, "1"]);
   },
 );
 
@@ -67,7 +67,7 @@ test.runIf(isInstalled("etcd", ["--version"]))(
 );
 
 test(
-  "level 2 shows clients etcd 3.5, and has every mark that stops release 1.1.0",
+  "the setting 1 shows clients etcd 3.5, and has every mark that stops an older program",
   { timeout: 120_000 },
   async () => {
     await using member = await startSingle(["--feature-level=1"]);
@@ -76,9 +76,7 @@ test(
     await expect(run("cluster", "upgrade", "--level=4", "--yes")).rejects.toThrow(
       "--level must be 1, 2 or 3",
     );
-    expect(await run("cluster", "upgrade", "--yes")).toBe("The cluster is already at feature level 1\n");
-    expect(await run("cluster", "upgrade", "--level=2", "--yes")).toBe("Raised the feature level to 2\n");
-    expect(await run("cluster", "upgrade")).toBe("The cluster is already at feature level 2\n");
+    expect(await run("cluster", "upgrade", "--yes")).toBe("The cluster is already at feature level 3\n");
     expect(await getJson(`${member.clientUrl}/version`)).toEqual({
       etcdserver: "3.5.16",
       etcdcluster: "3.5.0",
@@ -87,7 +85,7 @@ test(
     // A joining 1.1.0 member exits at this cluster version. One that has data announces this capability.
     expect(await getJson(`${member.peerUrl}/version`)).toEqual({
       etcdserver: "2.3.8",
-      etcdcluster: "100.2.0",
+      etcdcluster: "100.3.0",
     });
     const headers = { "x-kv-raft": "2", "x-server-version": "2.3.8", "x-min-cluster-version": "100.1.0" };
     const response = await fetch(`${member.peerUrl}/raft`, { method: "POST", headers });
@@ -100,12 +98,12 @@ test(
     const backups = joinPath(member.dir, "backups");
     await run("backup", "--to", backups);
     const file = joinPath(backups, (await readdir(backups))[0]!);
-    expect(await readFile(file, "utf8")).toMatch(/^\{"format":"kv-backup",.*"level":2,/);
+    expect(await readFile(file, "latin1")).toMatch(/^\{"format":"kv-backup",.*"level":3,/);
     await member.crash();
-    expect(await formatOf(member.dataDir)).toBe(3);
+    expect(await formatOf(member.dataDir)).toBe(4);
     for (const [level, format] of [
-      [2, 3],
-      [1, undefined],
+      [3, 4],
+      [0, undefined],
     ]) {
       await using restored = await newMember("restored");
       await kvctl("restore", file, "--data-dir", restored.dataDir, `--level=${level}`);

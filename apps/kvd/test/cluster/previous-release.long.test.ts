@@ -5,8 +5,10 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
+import { setTimeout as delay } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { startCluster } from "../../../../testing/harness/cluster.ts";
+import { getJson } from "../../../../testing/harness/keys.ts";
 import { IS_PUBLISHED, type Member } from "../../../../testing/harness/member.ts";
 import { buildPreviousRelease } from "../../../../testing/harness/previous-release.ts";
 import { until } from "../../../../testing/harness/until.ts";
@@ -47,6 +49,12 @@ async function expectEqualHashes({ clientUrl }: Member): Promise<void> {
   expect(equal).toBe(true);
 }
 
+function reaches(level: number, ...members: Member[]): Promise<void> {
+  return expect
+    .poll(() => Promise.all(members.map(({ clientUrl }) => getJson(`${clientUrl}/kv/features`))))
+    .toMatchObject(members.map(() => ({ level })));
+}
+
 test.for(["SIGTERM", "SIGKILL"] as const)(
   "each member is rolled back and upgraded again after %s",
   { timeout: 600_000 },
@@ -73,3 +81,74 @@ test.for(["SIGTERM", "SIGKILL"] as const)(
     for (const url of urls) await load.verify(url);
   },
 );
+
+test.for([false, true])(
+  "a cluster at level 1 rises to 3 with its first upgraded member, under load (one member down: %s)",
+  { timeout: 600_000 },
+  async (hasMemberDown) => {
+    const flags = ["--feature-level=1"];
+    const command = [process.execPath, released] as const;
+    await using cluster = await startCluster(3, { flagsOf: () => flags, command });
+    const [first, second, third] = cluster.members as [Member, Member, Member];
+    await reaches(1, ...cluster.members);
+    await using load = new TransactionLoad(cluster.members);
+
+    await load.more(300);
+    if (hasMemberDown) await third.crash();
+    await first.process.kill("SIGTERM");
+    await first.start(flags);
+    await reaches(3, first, second);
+    await load.more(300);
+    if (hasMemberDown) await third.spawn(flags, command).logged(IS_PUBLISHED);
+    await expectEqualHashes(first);
+
+    for (const member of [second, third]) {
+      await member.process.kill("SIGTERM");
+      await member.start(flags);
+      await load.more(300);
+    }
+    await expectEqualHashes(first);
+    const acknowledged = [...load.acknowledged];
+    for (const { clientUrl } of cluster.members) {
+      const { node } = await getJson<{ node: { nodes: { key: string }[] } }>(
+        `${clientUrl}/v2/keys/load?quorum=true`,
+      );
+      const stored = new Set(node.nodes.map(({ key }) => key));
+      expect(acknowledged.filter((key) => !stored.has(key))).toEqual([]);
+    }
+  },
+);
+
+/** Sends transactions that each write a new key, from one client per member. */
+class TransactionLoad {
+  readonly acknowledged: string[] = [];
+  readonly #loops: Promise<void>[];
+  #isStopped = false;
+
+  constructor(members: readonly Member[]) {
+    this.#loops = members.map((member) => this.#write(member));
+  }
+
+  async more(count: number): Promise<void> {
+    const wanted = this.acknowledged.length + count;
+    await until("more writes", async () => this.acknowledged.length >= wanted || null);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#isStopped = true;
+    await Promise.all(this.#loops);
+  }
+
+  async #write({ name, clientUrl }: Member): Promise<void> {
+    for (let count = 0; !this.#isStopped; count++) {
+      const key = `/load/${name}-${count}`;
+      const body = JSON.stringify({ writes: [{ op: "set", key, value: key }] });
+      // A request to a stopped member fails, and is not acknowledged.
+      const isAcknowledged = await fetch(`${clientUrl}/kv/txn`, { method: "POST", body })
+        .then(async (response) => "writes" in ((await response.json()) as object))
+        .catch(() => false);
+      if (isAcknowledged) this.acknowledged.push(key);
+      else await delay(20);
+    }
+  }
+}

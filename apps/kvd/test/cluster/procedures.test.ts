@@ -62,7 +62,7 @@ test("a single member on localhost grows to three, one of which was a proxy", SL
   await expectThreeVoters(cluster.members);
 });
 
-test("a backup of level 3 is restored at level 2", SLOW, async () => {
+test("a backup that is restored with --level=2 runs at level 3", SLOW, async () => {
   await using cluster = await startWithKey([AUTO, LEVEL_3]);
   const { members } = cluster;
   const backups = join(members[0]!.dir, "backups");
@@ -75,7 +75,7 @@ test("a backup of level 3 is restored at level 2", SLOW, async () => {
 
   await expectThreeVoters(members);
   for (const { clientUrl } of members)
-    expect(await getJson(`${clientUrl}/kv/features`)).toMatchObject({ level: 2 });
+    expect(await getJson(`${clientUrl}/kv/features`)).toMatchObject({ level: 3 });
 });
 
 test("authentication is enabled on a live cluster, and guests lose their access last", SLOW, async () => {

@@ -199,7 +199,7 @@ test(
           expect(result).toMatch(/exceeds the quota of (\/|user )batch/);
         }),
       );
-    await expect.poll(() => send("root", leader, "PUT", "/kv/level", '{"level":1}'), WAIT).toMatch(/^200/);
+    await expect.poll(() => send("root", leader, "PUT", "/kv/level", '{"level":3}'), WAIT).toMatch(/^200/);
     await admin("auth init");
     for (const user of ["web", "batch"]) await admin(`user add ${user}:secret --readwrite /${user}`);
     await admin("quota set /batch 10MiB");
@@ -272,9 +272,6 @@ test(
     expect((await root.txn().check(held.check).commit()).ok).toBe(true);
 
     // A v3 client leaks keys, leases and watches that it does not read.
-    await admin("cluster upgrade --level 2 --yes");
-    for (const member of members)
-      await expect.poll(() => send("web", member, "GET", "/kv/features"), WAIT).toContain('"level":2');
     await admin("rm --recursive /batch/_tmp");
     const putV3 = (user: "web" | "batch", key: string, value: string) =>
       send(user, leader, "POST", "/v3/kv/put", JSON.stringify({ key: base64(key), value: base64(value) }));

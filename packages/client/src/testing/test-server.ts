@@ -58,7 +58,7 @@ export interface TestServer extends AsyncDisposable {
  */
 export async function startTestServer(
   options: {
-    /** Level 0 rejects leases and transactions that write. Default: 1. */
+    /** Level 0 rejects leases and transactions that write. The values 1 and 2 mean 3. Default: 3. */
     readonly featureLevel?: 0 | 1 | 2 | 3;
   } = {},
 ): Promise<TestServer> {
@@ -74,7 +74,7 @@ export async function startTestServer(
   const config = {
     name: "test",
     advertiseClientUrls: [listener.url],
-    featureLevel: options.featureLevel ?? 1,
+    featureLevel: options.featureLevel ?? 3,
   };
   const server = createMemoryServer(config, { logger: SILENT, clock });
   started.resolve(clientHandler(server, { logger: SILENT, now: () => clock.unixNanos() }));

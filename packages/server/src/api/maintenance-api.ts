@@ -12,7 +12,7 @@ export interface Maintenance {
    * @throws {KvError} 602 if another backup is in progress on this member.
    */
   openBackup(options: { readonly record: boolean }): BackupStream;
-  /** Like `openBackup`, in the format of an etcd 3 snapshot. It requires feature level 2. @internal */
+  /** Like `openBackup`, in the format of an etcd 3 snapshot. It requires feature level 3. @internal */
   openSnapshot?(options: { readonly record: boolean }): SnapshotStream;
   /** Replicates the current time as that of the last successful backup. It uses one store index. */
   recordBackup(): Promise<void>;

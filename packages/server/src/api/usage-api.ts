@@ -61,7 +61,7 @@ export interface ClientTracker {
   openByAddress: () => Iterable<readonly [address: string, count: number]>;
 }
 
-/** Usage reports and quotas. Reads are local, and writes need feature level 1. */
+/** Usage reports and quotas. Reads are local, and writes need feature level 3. */
 export interface UsageService {
   readonly clients: ClientTracker;
   /** Returns the heaviest clients of all members, and the names of the members that did not report. */

@@ -10,7 +10,7 @@ import type { RequestContext } from "./server-api.ts";
  * Executes requests that the caller has authorized. A single Range, Put or DeleteRange is a transaction with one
  * operation.
  *
- * Promises reject with a `V3Error`, with error 600 below feature level 2, or with error 300 as for any write.
+ * Promises reject with a `V3Error`, with error 600 at feature level 0, or with error 300 as for any write.
  */
 export interface V3Service {
   /** The local store's keys. */

@@ -79,7 +79,7 @@ export class Cluster {
     this.#options = options;
   }
 
-  /** `2.3.0`, `100.1.0` at feature level 1, or null while undecided. */
+  /** `2.3.0`, `100.3.0` at feature level 3, or null while undecided. */
   get version(): string | null {
     return this.#version;
   }
@@ -136,7 +136,7 @@ export class Cluster {
     this.#checkNotRemoved(member.id);
     if (this.#isStored(member.id)) throw new MemberError("E_ID_EXISTS", "etcdserver: ID exists");
     this.#checkUrlsFree(member);
-    // etcd allows one learner. From level 1 on, the limit applies only to those that await promotion.
+    // etcd allows one learner. At level 3, the limit applies only to those that await promotion.
     const isLimited = (one: LearnerOptions | null): boolean =>
       one !== null && (this.featureLevel === 0 || one.autoPromote);
     if (isLimited(learner) && storedMembers(this.#store).some(({ id }) => isLimited(this.learner(id))))

@@ -4,7 +4,7 @@
 import type { Store } from "@kv/store";
 import type { PeerNetwork, PeerTlsSource } from "@kv/rafthttp";
 import type { FetchOptions } from "@kv/rafthttp/internal";
-import { FEATURE_LEVELS, type FeatureLevel } from "./feature-level.ts";
+import { FEATURE_LEVELS, selectedLevel, type FeatureLevel } from "./feature-level.ts";
 
 /** The default peer URLs. A single member needs no peer listener. */
 export const NO_PEER_URLS: readonly string[] = ["http://127.0.0.1:0"];
@@ -38,23 +38,23 @@ export interface ServerConfig {
   readonly heartbeatMs: number;
   readonly electionMs: number;
   /**
-   * The number of snapshot files to retain; 0 retains all. Default: 5, and at feature level 1 also one per WAL
+   * The number of snapshot files to retain; 0 retains all. Default: 5, and at feature level 3 also one per WAL
    * segment, within 256 MB.
    */
   readonly maxSnapshots: number;
   /**
-   * Whether level 1 retains a snapshot per WAL segment. Default: true unless `maxSnapshots` is set.
+   * Whether level 3 retains a snapshot per WAL segment. Default: true unless `maxSnapshots` is set.
    *
    * @internal
    */
   readonly keepsHistory?: boolean;
   /**
    * The number of WAL segments to retain; 0 retains all. A segment that is still needed is kept. Default: 5, and
-   * at feature level 1 at least 320 MB.
+   * at feature level 3 at least 320 MB.
    */
   readonly maxWals: number;
   /**
-   * Whether level 1 retains WAL segments by size. Default: true unless `maxWals` is set.
+   * Whether level 3 retains WAL segments by size. Default: true unless `maxWals` is set.
    *
    * @internal
    */
@@ -66,7 +66,7 @@ export interface ServerConfig {
   readonly initialCluster: string;
   /**
    * What a member without data does: `new` bootstraps, `existing` joins after it has been added, and `auto`
-   * bootstraps, joins or replaces itself, depending on its peers. `auto` requires `featureLevel: 1` and
+   * bootstraps, joins or replaces itself, depending on its peers. `auto` requires `featureLevel: 3` and
    * `ServerDeps.onWaiting`. Default: `new`.
    */
   readonly initialClusterState: "new" | "existing" | "auto";
@@ -81,7 +81,7 @@ export interface ServerConfig {
   /** Rejects additions and removals that would cause quorum loss, at every feature level. Default: false. */
   readonly strictReconfigCheck: boolean;
   /**
-   * From feature level 1 on, rejects changes that would cause quorum loss even without `strictReconfigCheck`.
+   * At feature level 3, rejects changes that would cause quorum loss even without `strictReconfigCheck`.
    * Default: true, unless `strictReconfigCheck` is explicitly false.
    */
   readonly strictRemovalCheck?: boolean;
@@ -104,12 +104,11 @@ export interface ServerConfig {
   /**
    * The feature level that this member raises the cluster to while it is the leader, once every member is
    * connected and supports it. Raising the level cannot be undone, and etcd reads only level 0's data.
-   * Default: 0, which leaves the level unchanged.
+   * The values 1 and 2 mean 3. Default: 0, which leaves the level unchanged.
    */
   readonly featureLevel?: 0 | 1 | 2 | 3;
   /**
-   * Like `featureLevel`, but only for a cluster that this member creates or takes over. Level 3 falls back to 2 if
-   * another initial member supports no more. Default: 0.
+   * Like `featureLevel`, but only for a cluster that this member creates or takes over. Default: 0.
    *
    * @internal
    */
@@ -207,7 +206,7 @@ export function withDefaults({
   check(FEATURE_LEVELS.includes(featureLevel), `featureLevel must be ${FEATURE_LEVELS.join(" or ")}`);
   check(
     Math.max(featureLevel, initialFeatureLevel ?? 0) >= 1 || initialClusterState !== "auto",
-    'featureLevel must be 1 or higher with initialClusterState "auto"',
+    'featureLevel must be 3 with initialClusterState "auto"',
   );
   check(featureLevel === 0 || !etcd3Peers, "featureLevel must be 0 with etcd3Peers");
   return {
@@ -238,11 +237,11 @@ export function withDefaults({
     forceNewCluster,
     takeOverV3Data,
     etcd3Peers,
-    featureLevel,
+    featureLevel: selectedLevel(featureLevel),
     ...(replaceEtcd3 && { replaceEtcd3 }),
     ...(enableV2 !== undefined && { enableV2 }),
     ...(missingCertAuth !== undefined && { missingCertAuth }),
-    ...(initialFeatureLevel ? { initialFeatureLevel } : {}),
+    ...(initialFeatureLevel ? { initialFeatureLevel: selectedLevel(initialFeatureLevel) } : {}),
     ...(maxTxnOps !== undefined && { maxTxnOps }),
     ...(maxRequestBytes !== undefined && { maxRequestBytes }),
   };
@@ -301,7 +300,7 @@ export const MAX_INFLIGHT_APPENDS = 512;
 export const RELEASE: Release = { version: "2.3.8", minCluster: "2.2.0" };
 
 /**
- * The etcd version that clients see from feature level 2 on: the one that the v3 API is tested against.
+ * The etcd version that clients see at feature level 3: the one that the v3 API is tested against.
  * kube-apiserver relies on watch progress requests only from 3.5.13 on.
  */
 export const V3_VERSION = "3.5.16";

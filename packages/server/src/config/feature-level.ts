@@ -1,7 +1,8 @@
-// Feature levels. Level 0 is compatible with etcd. Level 1 adds transactions and leases, and level 2 adds etcd's
-// v3 API. Level 3 stores binary values raw, keeps the change log in snapshots, and limits leases by memory. Each level
-// has raft entries or files that etcd and older kv releases would misread, so raising the level locks those programs
-// out. Level N is stored as cluster version 100.N.0.
+// Feature levels. Level 0 is compatible with etcd. Level 3 has kv's own raft entries and files, which etcd would
+// misread, so raising the level locks etcd out. Level N is stored as cluster version 100.N.0.
+//
+// Earlier releases also stored level 1, which has transactions and leases, and level 2, which adds etcd's v3 API. A member
+// replays their entries as they first applied, and then proposes level 3.
 
 import { assert } from "@kv/http/internal/runtime";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
@@ -25,6 +26,11 @@ export const MAX_FEATURE_LEVEL: number = FEATURE_LEVELS.length - 1;
 
 /** The lowest feature level that serves the v3 API, and so can hold etcd 3's data. */
 export const V3_LEVEL = 2;
+
+/** Returns the level that a setting selects. The settings 1 and 2 mean 3. */
+export function selectedLevel(setting: number): 0 | 3 {
+  return setting === 0 ? 0 : 3;
+}
 
 /** Returns the feature level that a cluster version stands for. etcd's versions are level 0. */
 export function featureLevelOf(clusterVersion: string | null): number {

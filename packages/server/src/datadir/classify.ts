@@ -56,7 +56,7 @@ export function classify(facts: DataDirFacts, flags: DataDirFlags): Classificati
   if (database !== "v3-data") return classifyWal(facts, flags, []);
 
   const initialLevel = facts.walFiles.length > 0 ? 0 : (flags.initialFeatureLevel ?? 0);
-  if (Math.max(flags.featureLevel ?? 0, initialLevel) >= 2 && facts.hasServedV2 !== true)
+  if (Math.max(flags.featureLevel ?? 0, initialLevel) > 0 && facts.hasServedV2 !== true)
     return rejected(
       "E_V3_DATA",
       "--take-over-v3-data would serve the v3 API without etcd's v3 keys and users",

@@ -67,7 +67,7 @@ export async function inspect(context: InspectContext): Promise<DataDirFacts> {
   const isTakeoverCommitted = await StagedSwitch.isCommitted(paths, fileSystem);
   const database = await databaseOf(context);
   const mayBeRestored = database !== "missing" && !isTakeoverCommitted;
-  const hidesV3Data = config.takeOverV3Data && database === "v3-data" && (config.featureLevel ?? 0) >= 2;
+  const hidesV3Data = config.takeOverV3Data && database === "v3-data" && Boolean(config.featureLevel);
   return {
     paths,
     isOldLayout: layout === "member-2.0.0",

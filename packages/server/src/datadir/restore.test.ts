@@ -67,7 +67,7 @@ test("a restored member starts alone with the keys, a higher index, no history a
     "line\nbreak \udcff",
     "{}",
   ]);
-  expect([server.featureLevel, server.metrics().lastBackupMs]).toStrictEqual([1, Date.parse(TIME)]);
+  expect([server.featureLevel, server.metrics().lastBackupMs]).toStrictEqual([3, Date.parse(TIME)]);
   expect(() => server.do({ ...newRequest("GET", "/1/lock"), wait: true, since: 6 })).toThrow(
     expect.objectContaining({ errorCode: 401 }),
   );
@@ -111,7 +111,7 @@ test("a directory that was restored as a single member does not start with a clu
 
 test.each([
   [3, '{"CurrentVersion":"kv3-raw",', `#400,400:${"\xff\n".repeat(200)}`],
-  [2, '"CurrentVersion":"kv2"}', `"${"\\udcff\\n".repeat(200)}"`],
+  [0, '"CurrentVersion":2}', `"${"\\udcff\\n".repeat(200)}"`],
 ])("a backup with raw values is restored at level %i in that level's format", async (level, mark, stored) => {
   await using directory = await temporaryDirectory();
   const value = "\udcff\n".repeat(200);
@@ -128,6 +128,29 @@ test.each([
   expect(snapshot).toContain(`"Value":${stored},`);
   await using server = (await startSingle(memberConfig(directory.path))).server;
   expect([server.featureLevel, server.peek("/1/binary")]).toStrictEqual([level, value]);
+});
+
+test.each([1, 2, 3])("the setting %i restores a backup of level 1 as the default does", async (level) => {
+  await using directory = await temporaryDirectory();
+  const options = { name: "a", initialCluster: THREE };
+  const file = await backupFile();
+
+  const summary = await restore(file, { ...options, dataDir: join(directory.path, "set"), level });
+
+  expect(summary).toStrictEqual(
+    await restore(file, { ...options, dataDir: join(directory.path, "default") }),
+  );
+});
+
+test("a backup of level 0 is not restored at level 3", async () => {
+  await using directory = await temporaryDirectory();
+  const header = { level: 0, clusterId: "c1", raftIndex: 40, raftTerm: 3, index: 0, time: TIME };
+  const frozen = new Store({ namespaces: NAMESPACES, now: () => 0n }).freeze();
+  const file = await buffer(encodeBackup(header, frozen.encode({ pause: async () => {} })));
+
+  await expect(restore(file, { dataDir: directory.path, level: 3 })).rejects.toMatchObject({
+    code: "E_OPTION",
+  });
 });
 
 test("level 0 resets both version marks", async () => {
@@ -153,7 +176,7 @@ test.each<[string, (file: Buffer) => Buffer, Partial<RestoreOptions>, string]>([
     {},
     "E_CORRUPT",
   ],
-  ["a higher level", (file) => file, { level: 2 }, "E_OPTION"],
+  ["an unknown level", (file) => file, { level: 4 }, "E_OPTION"],
   ["a negative bump", (file) => file, { bumpIndex: -1 }, "E_OPTION"],
   ["an unlisted name", (file) => file, { name: "d", initialCluster: THREE }, "E_OPTION"],
   [

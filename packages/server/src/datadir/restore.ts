@@ -16,7 +16,7 @@ import type { Member } from "../api/server-api.ts";
 import { systemClock, type Clock } from "../runtime/clock.ts";
 import { newStore } from "../cluster/cluster.ts";
 import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
-import { levelInfo, MAX_FEATURE_LEVEL, V3_LEVEL } from "../config/feature-level.ts";
+import { levelInfo, MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
 import { clusterId, memberId, newMember } from "../cluster/member.ts";
 import { NO_PEER_URLS } from "../config/config.ts";
 import { compareBytewise, parseInitialCluster, UrlError } from "../cluster/urls.ts";
@@ -53,10 +53,10 @@ export interface RestoreOptions {
   readonly initialClusterToken?: string | undefined;
   /**
    * Added to the store index, so that no index of a lost write is used again. Default: 1,000,000,000 at level 0.
-   * From level 1 on, the default is a floor from the wall clock, with a warning on stderr if the clock is behind.
+   * At level 3, the default is a floor from the wall clock, with a warning on stderr if the clock is behind.
    */
   readonly bumpIndex?: number | undefined;
-  /** The feature level, at most that of the backup, which is the default. A snapshot that etcd wrote counts as level 3. */
+  /** 0 lowers the feature level to etcd's. By default, and with 1 to 3, a backup above level 0 runs at level 3. */
   readonly level?: number | undefined;
 }
 
@@ -138,13 +138,16 @@ export async function restoreState(
   const { store, header, sha256, keepsLeases } = await load(pause);
   // etcd's own data has no level yet. Every member that is restored from it gets the same default.
   const maxLevel = header.time === NO_TIME ? MAX_FEATURE_LEVEL : header.level;
-  const { level = maxLevel } = options;
+  const { level: setting = maxLevel } = options;
   if (header.level > MAX_FEATURE_LEVEL)
     throw new BackupError("E_FORMAT", "the backup requires a newer kvctl");
-  if (!Number.isInteger(level) || level < 0 || level > maxLevel)
-    throw invalidOption(`the level must be between 0 and that of the backup, which is ${maxLevel}`);
-  if (keepsLeases && level < V3_LEVEL)
-    throw invalidOption(`a snapshot of etcd 3 requires level ${V3_LEVEL} or higher`);
+  if (!Number.isInteger(setting) || setting < 0 || setting > MAX_FEATURE_LEVEL)
+    throw invalidOption("the level must be 0 or 3");
+  if (setting > 0 && maxLevel === 0) throw invalidOption("a backup of level 0 restores only at level 0");
+  // Level 1 or 2 of a backup rises at the first start, so that every release restores the same state with the same IDs.
+  const level = setting === 0 ? 0 : maxLevel;
+  if (keepsLeases && level === 0)
+    throw invalidOption(`a snapshot of etcd 3 requires level ${MAX_FEATURE_LEVEL}`);
 
   const hasFloor = level > 0 && options.bumpIndex === undefined;
   const isSingle = planned.members.length === 1;
@@ -203,8 +206,8 @@ export async function restoreState(
     await removeDurably(fileSystem, join(pathsOf(dataDir).member, "log-id" satisfies keyof Markers));
     yield* store.freezeRaw().encode({ pause, reuseBuffer: true });
   }
-  // Releases that know only level 1 stop at the format record, before they could take a newer snapshot for a corrupt one.
-  const format = level > 1 ? levelInfo(level).walFormat : 1;
+  // A program that lacks the level stops at the format record, before it could take the snapshot for a corrupt one.
+  const format = levelInfo(level).walFormat;
   await seedDataDir({ dataDir, walDir }, { metadata, meta, state: state(), format, mayReplace }, fileSystem);
   const isAuthEnabled = store.peek("/2/enabled") === "true";
   return {

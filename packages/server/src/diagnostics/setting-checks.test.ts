@@ -37,7 +37,6 @@ test("a member warns about its retention limits once the level has a history", a
 
 test.each([
   [0, { initialFeatureLevel: 3 }, 1],
-  [2, { initialFeatureLevel: 3 }, 1],
   [3, { initialFeatureLevel: 3 }, 0],
   [0, { initialFeatureLevel: 3, featureLevel: 3 }, 0],
 ] as const)("data of level %i with %j causes %i warnings", async (level, options, count) => {

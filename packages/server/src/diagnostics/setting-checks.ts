@@ -22,7 +22,7 @@ export const HISTORY_SHORTENED = {
   message: "retention limits shorten the history that kvctl undo can use",
 } as const;
 
-/** Returns the settings that keep less than the default does from feature level 1, as log fields, or null. */
+/** Returns the settings that keep less than the default does at feature level 3, as log fields, or null. */
 export function shortRetention(config: Retention): LogFields | null {
   const { maxSnapshots, maxWals } = config;
   const segmentBytes = config.walSegmentBytes ?? walSegmentBytes(processLimits(), SEGMENT_SIZE_BYTES);
@@ -40,13 +40,9 @@ function isShort(count: number, bytesPerFile: number): boolean {
   return count > 0 && (count - 1) * bytesPerFile < HISTORY_WAL_BYTES;
 }
 
-/** `pendingLevel` returns the level that a new cluster is about to get, or 0. */
-export function settingChecks(
-  config: ServerConfig,
-  pendingLevel: () => number,
-): readonly Check<MemberState>[] {
-  const levelOf = ({ server }: MemberState): number =>
-    Math.max(server.featureLevel ?? 0, config.featureLevel ?? 0, pendingLevel());
+/** `wantsUpgrade` tells whether the settings raise this cluster's level. */
+export function settingChecks(config: ServerConfig, wantsUpgrade: boolean): readonly Check<MemberState>[] {
+  const staysAtLevel0 = ({ server }: MemberState): boolean => server.featureLevel === 0 && !wantsUpgrade;
   const retention = shortRetention(config);
   const hint = `to raise the level permanently, run: ${UPGRADE_COMMAND}`;
   let hasReported = false;
@@ -56,7 +52,7 @@ export function settingChecks(
       ...HISTORY_SHORTENED,
       severity: "warn",
       test(state) {
-        if (retention === null || hasReported || levelOf(state) === 0) return null;
+        if (retention === null || hasReported || staysAtLevel0(state)) return null;
         hasReported = true;
         return retention;
       },
@@ -68,8 +64,8 @@ export function settingChecks(
       phase: "ready",
       test(state) {
         const { initialFeatureLevel = 0 } = config;
-        const level = levelOf(state);
-        return level < initialFeatureLevel ? { featureLevel: level, initialFeatureLevel, hint } : null;
+        const isIgnored = initialFeatureLevel > 0 && staysAtLevel0(state);
+        return isIgnored ? { featureLevel: 0, initialFeatureLevel, hint } : null;
       },
     },
     {
@@ -77,7 +73,7 @@ export function settingChecks(
       severity: "notice",
       message: "feature level 0: transactions, leases, quotas, learners and the v3 API are off",
       phase: "ready",
-      test: (state) => (levelOf(state) === 0 ? { hint } : null),
+      test: (state) => (staysAtLevel0(state) ? { hint } : null),
     },
   ];
 }

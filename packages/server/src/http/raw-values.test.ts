@@ -10,7 +10,7 @@ const PATTERN = '\udcff"é€😀\udc80\n';
 const FILES = { short: PATTERN.repeat(30), long: PATTERN.repeat(3_000), huge: PATTERN.repeat(40_000) };
 
 /** Writes each file twice, so that events have a previous value. */
-async function started(level: 2 | 3): Promise<TestApi> {
+async function started(level: 0 | 3): Promise<TestApi> {
   const api = await TestApi.start(level);
   for (const [name, val] of [...Object.entries(FILES), ...Object.entries(FILES)])
     await api.server.do({ ...newRequest("PUT", `/1/d/${name}`), val });
@@ -32,8 +32,8 @@ test.each([
   "/v2/keys/d/huge?wait=true&waitIndex=1",
   "/kv/list/d?recursive=true",
   "/kv/history/d?recursive=true",
-])("GET %s responds as at level 2, and never holds the whole text of a huge value", async (url) => {
-  await using before = await started(2);
+])("GET %s responds as at level 0, and never holds the whole text of a huge value", async (url) => {
+  await using before = await started(0);
   await using api = await started(3);
   using toText = vi.spyOn(RawValue.prototype, "toString");
   const [expected, actual] = [await bytesAt(before, url), await bytesAt(api, url)].map((bytes) =>
@@ -49,7 +49,7 @@ test.each([
 });
 
 test.each([
-  [2, "application/x-ndjson"],
+  [0, "application/x-ndjson"],
   [3, "application/octet-stream"],
 ] as const)("a backup of level %i is served as %s", async (level, type) => {
   await using api = await TestApi.start(level);

@@ -5,7 +5,7 @@
  * @module
  */
 
-export { FEATURE_LEVELS, MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
+export { FEATURE_LEVELS, MAX_FEATURE_LEVEL, selectedLevel } from "../config/feature-level.ts";
 export { ADVISED_LEVEL, UPGRADE_COMMAND } from "../errors/upgrade-advice.ts";
 export { addressOf } from "../http/kv/address.ts";
 export { isHangupIgnored } from "../runtime/nohup.ts";

@@ -52,8 +52,8 @@ export interface BackgroundTasksDeps {
   readonly maintenance: Pick<MemberMaintenance, "tick">;
   /** Absent without a data directory. */
   readonly fileReach?: FileReach | undefined;
-  /** See `pendingInitialLevel`. */
-  readonly initialLevel: () => number;
+  /** Whether the settings request feature level 3 for this cluster. */
+  readonly wantsUpgrade: boolean;
   /** See `DivergenceCheck`. */
   readonly learnLogId: () => void;
   /** Called when the first proposal since the start has been applied. */
@@ -86,7 +86,7 @@ export class BackgroundTasks {
       logger,
       isLeader: () => stack.leadership.isOwn,
       fetchServerVersion: (member) => this.#serverVersionOf(member),
-      wantedFeatureLevel: () => Math.max(config.featureLevel ?? 0, deps.initialLevel()),
+      wantsUpgrade: deps.wantsUpgrade,
       maxFeatureLevel: (id) => stack.transport.maxFeatureLevel(id),
     });
     const now = (): number => clock.now();
@@ -124,8 +124,9 @@ export class BackgroundTasks {
     void this.#publish(
       () => stack.cluster.member(stack.id),
       () => {
-        // Clients of a new single member must not see the level that it is about to leave.
-        if (this.#monitor.mayRaiseFeatureLevel) void this.#monitor.check().then(becomeReady);
+        // Clients must not see a level that the cluster is about to leave.
+        if (this.#monitor.isBetweenLevels) void this.#monitor.finishUpgrade().then(becomeReady);
+        else if (this.#monitor.mayRaiseFeatureLevel) void this.#monitor.check().then(becomeReady);
         else becomeReady();
       },
     );
@@ -138,8 +139,8 @@ export class BackgroundTasks {
   }
 
   /** See `VersionMonitor.raiseFeatureLevel`. */
-  raiseFeatureLevel(level: number): Promise<void> {
-    return this.#monitor.raiseFeatureLevel(level, this.#deps.stack.store.index);
+  raiseFeatureLevel(): Promise<void> {
+    return this.#monitor.raiseFeatureLevel(this.#deps.stack.store.index);
   }
 
   stop(): void {
@@ -154,6 +155,8 @@ export class BackgroundTasks {
     stack.proposals.sweep();
     stack.memory.tick();
     this.#directorySweeper.sweep();
+    // Until the member has published, it may still be replaying or catching up to level 3.
+    if (this.#monitor.isBetweenLevels && !this.#isPublishing) void this.#monitor.finishUpgrade();
     if (!stack.leadership.isOwn) return;
     maintenance.tick();
     this.#leaseExpirer.sweep();
@@ -208,7 +211,7 @@ export class BackgroundTasks {
     });
   }
 
-  /** etcd rejects unknown keys of a member, so the record waits for feature level 1. */
+  /** etcd rejects unknown keys of a member, so the record waits for feature level 3. */
   async #maybeRecordToken(): Promise<void> {
     const { config, logger, stack } = this.#deps;
     const { cluster } = stack;
@@ -271,7 +274,8 @@ export class BackgroundTasks {
 
   #maybeResumeUpgrade(): void {
     // Until the member has published, it may still be replaying or catching up to the upgrade.
-    if (!this.#isPublishing) void this.#monitor.resumeUpgrade(this.#deps.stack.formatGuard.formatLevel);
+    if (!this.#isPublishing && this.#deps.stack.formatGuard.formatLevel > 0)
+      void this.#monitor.resumeUpgrade();
   }
 
   async #purge(): Promise<void> {

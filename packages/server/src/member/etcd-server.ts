@@ -56,7 +56,6 @@ import { Reconfigurer } from "./reconfigurer.ts";
 import { setAsideIfReplaced } from "./replaced-data.ts";
 import type { ServerDeps } from "./server-deps.ts";
 import { Shutdown, type StopReason } from "./shutdown.ts";
-import { pendingInitialLevel } from "./version-monitor.ts";
 
 /** A running member. */
 export class EtcdServer implements Server, AsyncDisposable {
@@ -170,10 +169,10 @@ export class EtcdServer implements Server, AsyncDisposable {
     this.files = files?.server;
 
     // 4. The timers, the publish that makes the member ready, and the services for peers.
-    const initialLevel = (): number => pendingInitialLevel(started.initialLevel ?? 0, stack);
+    const wantsUpgrade = Boolean(config.featureLevel || started.initialLevel);
     const builtInChecks = [
       ...capacityChecks(store, memory.budget, quotas),
-      ...settingChecks(config, initialLevel),
+      ...settingChecks(config, wantsUpgrade),
     ];
     const tasks = (this.#tasks = new BackgroundTasks({
       ...context,
@@ -181,7 +180,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       health: new HealthMonitor({ server: local, config }, { ...context, builtInChecks }),
       maintenance,
       fileReach: files?.reach,
-      initialLevel,
+      wantsUpgrade,
       learnLogId: () => divergence.learnLogId(),
       onPublished: () => readiness.becomeReady(),
     }));
@@ -192,7 +191,6 @@ export class EtcdServer implements Server, AsyncDisposable {
       readBarrier,
       reconfigurer: this.#reconfigurer,
       tasks,
-      initialLevel,
     });
     this.peerHandler = createPeerHandler(context, stack, local, { usage, divergence, maintenance, joins });
     void detectSplitBrain(started.previousPeers ?? [], probes, logger);
@@ -334,7 +332,7 @@ export class EtcdServer implements Server, AsyncDisposable {
     if (!Number.isInteger(level) || level < 0 || level > MAX_FEATURE_LEVEL)
       throw new EtcdError(ErrorCode.InvalidField, `level must be from 0 to ${MAX_FEATURE_LEVEL}`, 0);
     if (!this.#local.readiness.mayRead) await waitUntilReady(this.#local.readiness, undefined);
-    await this.#tasks.raiseFeatureLevel(level);
+    if (level > 0) await this.#tasks.raiseFeatureLevel();
   }
 
   selfStats(): SelfStats {

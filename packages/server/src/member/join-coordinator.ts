@@ -30,8 +30,6 @@ export interface JoinCoordinatorDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly stack: RaftStack;
-  /** See `pendingInitialLevel`. */
-  readonly initialLevel: () => number;
 }
 
 const wait = (reason: string): JoinResponse => ({ outcome: "wait", reason });
@@ -125,7 +123,7 @@ export class JoinCoordinator {
       });
     }
     // If an initial member lost its disk before it connected, the level can be raised only now.
-    await tasks.raiseFeatureLevel(Math.max(1, this.#deps.initialLevel()));
+    await tasks.raiseFeatureLevel();
     await this.#maybeUpdateOwnUrls(joiner);
     const isVoter = stack.store.peek(autoPromotePath(id)) !== "false";
     const isSlotTaken = cluster.members().some((member) => cluster.learner(member.id)?.autoPromote);

@@ -8,7 +8,7 @@ import { newMember } from "../cluster/member.ts";
 import { Proposals } from "../propose/proposals.ts";
 import { decodeRequest } from "../entries/v2/request-codec.ts";
 import { rememberingLogger } from "../../test/support/server.ts";
-import { pendingInitialLevel, VersionMonitor } from "./version-monitor.ts";
+import { VersionMonitor } from "./version-monitor.ts";
 import { clusterVersionOf, isLowerRelease, isVersion } from "../cluster/versions.ts";
 
 const OWN = parseNodeId("1");
@@ -54,7 +54,7 @@ async function proposed(
       polled.push(member.id);
       return Promise.resolve(peers[Number(member.id) - 2] ?? null);
     },
-    wantedFeatureLevel: () => 0,
+    wantsUpgrade: false,
     maxFeatureLevel: (id) => (peers[Number(id) - 2] === null ? null : 1),
   });
   await Promise.all([monitor.check(), monitor.check()]);
@@ -97,22 +97,3 @@ test.each([
 
   expect(polled).toEqual(expected);
 });
-
-test.each([
-  { wanted: 3, peers: [3, null], formatLevel: 0, level: 3 },
-  { wanted: 3, peers: [3, 2], formatLevel: 0, level: 2 },
-  { wanted: 3, peers: [3, 2], formatLevel: 2, level: 2 },
-  { wanted: 3, peers: [3, 1], formatLevel: 0, level: 2 },
-  { wanted: 3, peers: [3, 3], formatLevel: 2, level: 0 },
-  { wanted: 1, peers: [3, 3], formatLevel: 0, level: 1 },
-])(
-  "initial level $wanted with peers $peers and a WAL of level $formatLevel gives $level",
-  ({ wanted, peers, formatLevel, level }) => {
-    const stack = {
-      cluster: { featureLevel: 0, members: () => peers.map((_, id) => ({ id })) },
-      transport: { maxFeatureLevel: (id: number) => peers[id] },
-      formatGuard: { formatLevel },
-    };
-    expect(pendingInitialLevel(wanted, stack as never)).toBe(level);
-  },
-);

@@ -1,19 +1,20 @@
-// The leader sets the cluster version to the lowest version among the members, or to the version of
-// the configured feature level once all members support it.
+// The leader sets the cluster version to the lowest version among the members, or to that of feature level 3 if the
+// settings request it and all members support it. Any member completes an upgrade that has begun.
 
 import type { Logger } from "@kv/http";
 import type { NodeId } from "@kv/raft";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
 import { RELEASE, type Release } from "../config/config.ts";
-import { clusterVersionAt, V3_LEVEL } from "../config/feature-level.ts";
+import { clusterVersionAt, MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
 import type { Cluster } from "../cluster/cluster.ts";
 import type { Proposals } from "../propose/proposals.ts";
 import { newRequest, VERSION_PATH } from "../entries/v2/request.ts";
 import type { Member } from "../api/server-api.ts";
 import { clusterVersionOf, isLowerRelease } from "../cluster/versions.ts";
 import { reasonOf } from "../errors/fatal-errors.ts";
-import type { RaftStack } from "../replication/raft-stack.ts";
 import { NO_CALLER } from "../propose/access-guards.ts";
+
+const KV_VERSION = clusterVersionAt(MAX_FEATURE_LEVEL);
 
 export interface VersionMonitorDeps {
   readonly id: NodeId;
@@ -24,8 +25,8 @@ export interface VersionMonitorDeps {
   readonly isLeader: () => boolean;
   /** The server version of a member, or null when it cannot be reached. */
   readonly fetchServerVersion: (member: Member) => Promise<string | null>;
-  /** The feature level that the leader raises the cluster to. */
-  readonly wantedFeatureLevel: () => number;
+  /** Whether the leader raises the feature level. */
+  readonly wantsUpgrade: boolean;
   /** The highest feature level that a member supports, or null if it is not connected. */
   readonly maxFeatureLevel: (id: NodeId) => number | null;
 }
@@ -34,6 +35,7 @@ export interface VersionMonitorDeps {
 export class VersionMonitor {
   readonly #deps: VersionMonitorDeps;
   #running: Promise<void> | null = null;
+  #finishing: Promise<void> | null = null;
 
   constructor(deps: VersionMonitorDeps) {
     this.#deps = deps;
@@ -48,44 +50,63 @@ export class VersionMonitor {
     return this.#running;
   }
 
-  /** Whether the configured feature level is above the cluster's, and nothing prevents raising it. */
+  /** Whether the cluster is at level 0, the settings request an upgrade, and nothing prevents it. */
   get mayRaiseFeatureLevel(): boolean {
-    const wanted = this.#deps.wantedFeatureLevel();
-    return wanted > this.#deps.cluster.featureLevel && this.#obstacleTo(wanted) === null;
+    return this.#deps.wantsUpgrade && this.#deps.cluster.featureLevel === 0 && this.#obstacle() === null;
+  }
+
+  /** Whether the cluster is at level 1 or 2, which only an earlier release sets. */
+  get isBetweenLevels(): boolean {
+    const { featureLevel } = this.#deps.cluster;
+    return featureLevel > 0 && featureLevel < MAX_FEATURE_LEVEL;
   }
 
   /**
-   * Raises the feature level, on any member. Does nothing if the cluster has reached it.
+   * Raises the feature level to 3, on any member. Does nothing if the cluster has reached it.
    *
    * @throws {KvError | EtcdError} Code 600 with the obstacle as its cause, or 300 on timeout.
    */
-  async raiseFeatureLevel(level: number, etcdIndex: number): Promise<void> {
-    if (this.#deps.cluster.featureLevel >= level) return;
-    const obstacle = this.#obstacleTo(level);
+  async raiseFeatureLevel(etcdIndex: number): Promise<void> {
+    const { featureLevel } = this.#deps.cluster;
+    if (featureLevel === MAX_FEATURE_LEVEL) return;
+    const obstacle = featureLevel === 0 ? this.#obstacle() : null;
     if (obstacle !== null) throw new KvError(KvErrorCode.LevelTooLow, obstacle, etcdIndex);
-    await this.#propose(clusterVersionAt(level));
+    await this.#propose(KV_VERSION);
   }
 
   /**
-   * Proposes a level again, on any member, if the cluster is still below it and nothing prevents it. Pass the
-   * level that this member's WAL is marked for, because the mark rules out a rollback. Never rejects.
+   * Proposes level 3 from level 1 or 2, on any member, or joins the proposal in flight. It needs only a quorum, because
+   * those levels exclude etcd, and every kvd that may share the cluster supports level 3. Never rejects.
    */
-  async resumeUpgrade(level: number): Promise<void> {
-    if (this.#deps.cluster.featureLevel >= level || this.#obstacleTo(level) !== null) return;
-    this.#deps.logger.notice(`resuming an interrupted upgrade to feature level ${level}`);
-    await this.#proposeOrWarn(clusterVersionAt(level));
+  finishUpgrade(): Promise<void> {
+    this.#finishing ??= this.#proposeOrWarn(KV_VERSION).finally(() => {
+      this.#finishing = null;
+    });
+    return this.#finishing;
   }
 
-  /** Returns the reason why the cluster cannot move to a feature level, or null. */
-  #obstacleTo(level: number): string | null {
+  /**
+   * Proposes level 3 again, on any member, if the cluster is still at level 0 and nothing prevents it. Call it if this
+   * member's WAL is marked for a higher level, because the mark rules out a rollback. Never rejects.
+   */
+  async resumeUpgrade(): Promise<void> {
+    if (this.#deps.cluster.featureLevel > 0 || this.#obstacle() !== null) return;
+    this.#deps.logger.notice(`resuming an interrupted upgrade to feature level ${MAX_FEATURE_LEVEL}`);
+    await this.#proposeOrWarn(KV_VERSION);
+  }
+
+  /** Returns the reason why the cluster cannot leave level 0, or null. */
+  #obstacle(): string | null {
     const { cluster, id, release, maxFeatureLevel } = this.#deps;
     if (release.version !== RELEASE.version) return "restart all members without --etcd3-peers first";
     if (cluster.member(id) === null) return "this member has not joined the cluster yet";
     const obstacles = cluster.members().flatMap((member) => {
-      const supported = member.id === id ? level : maxFeatureLevel(member.id);
+      const supported = member.id === id ? MAX_FEATURE_LEVEL : maxFeatureLevel(member.id);
       const name = member.name === "" ? member.id : `${member.name} (${member.id})`;
       if (supported === null) return `member ${name} is not connected: start it or remove it first`;
-      return supported < level ? `member ${name} runs etcd or an older kvd: upgrade it first` : [];
+      return supported < MAX_FEATURE_LEVEL
+        ? `member ${name} runs etcd or an older kvd: upgrade it first`
+        : [];
     });
     return obstacles.join("; ") || null;
   }
@@ -100,13 +121,11 @@ export class VersionMonitor {
   }
 
   async #update(): Promise<void> {
-    const { cluster, wantedFeatureLevel } = this.#deps;
+    const { cluster } = this.#deps;
     // Above level 0, the members' etcd versions no longer matter.
     const isPolled = cluster.featureLevel === 0 && !this.mayRaiseFeatureLevel && !this.#isSettled;
     const lowest = isPolled ? await this.#lowestVersion() : null;
-    const wanted = this.mayRaiseFeatureLevel
-      ? clusterVersionAt(wantedFeatureLevel())
-      : this.#versionFor(lowest);
+    const wanted = this.mayRaiseFeatureLevel ? KV_VERSION : this.#versionFor(lowest);
     if (wanted === null || (cluster.version !== null && !isLowerRelease(cluster.version, wanted))) return;
     await this.#proposeOrWarn(wanted);
   }
@@ -153,22 +172,4 @@ export class VersionMonitor {
     }
     return lowest;
   }
-}
-
-/**
- * Returns the level that a new cluster gets, or 0 if it has one already. That is `wanted`, or less if a peer supports
- * only a lower level with the v3 API. The WAL's mark covers another level that the member has stored but not applied yet.
- */
-export function pendingInitialLevel(
-  wanted: number,
-  {
-    cluster,
-    transport,
-    formatGuard: { formatLevel },
-  }: Pick<RaftStack, "cluster" | "transport" | "formatGuard">,
-): number {
-  if (cluster.featureLevel > 0) return 0;
-  const supported = cluster.members().map(({ id }) => transport.maxFeatureLevel(id) ?? wanted);
-  const level = Math.min(wanted, Math.max(V3_LEVEL, Math.min(...supported)));
-  return formatLevel === 0 || formatLevel === level ? level : 0;
 }

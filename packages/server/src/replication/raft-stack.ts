@@ -7,7 +7,7 @@
 //       └──────── Applier ──► Store, Cluster
 //
 // The arrows show calls, not ordering. A leader replicates entries while it writes them; only votes and
-// acknowledgements wait for the disk. From feature level 1 on, a committed entry can be applied before it is on the
+// acknowledgements wait for the disk. At feature level 3, a committed entry can be applied before it is on the
 // local disk.
 
 import { assert, withResolvers } from "@kv/http/internal/runtime";

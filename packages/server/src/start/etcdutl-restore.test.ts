@@ -36,7 +36,7 @@ async function expectSnapshotServed(dataDir: string, options: Partial<ServerConf
   await using server = (await startSingle(memberConfig(dataDir, { ...SMALL_WAL, ...options }))).server;
   const [lease] = server.leases.local.all();
   expect(server.v3.keys.get("/a")).toMatchObject({ value: "1", version: 1, lease: lease!.id });
-  expect([server.peek("/1/_hidden"), server.featureLevel, server.etcdIndex > 1e9]).toEqual(["2", 2, true]);
+  expect([server.peek("/1/_hidden"), server.featureLevel, server.etcdIndex > 1e9]).toEqual(["2", 3, true]);
   // The snapshot was taken ten seconds after the grant.
   expect(server.leases.local.remainingSeconds(lease!)).toBeGreaterThan(595);
 }

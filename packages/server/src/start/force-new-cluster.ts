@@ -4,7 +4,7 @@
 //   before   1 ... commit | writes | add d ...             cut at the first uncommitted conf change
 //   after    1 ... commit | writes | remove b, remove c    all of it is marked committed
 //
-// At feature level 1, the result is saved as a snapshot instead, which also raises the store index.
+// At feature level 3, the result is saved as a snapshot instead, which also raises the store index.
 //
 // Writes after the commit index are kept because they may have been acknowledged: a member learns of a commit
 // after it has written the entry, and a power loss can make it forget.
@@ -109,7 +109,7 @@ async function forkLogId({ metadata, memory }: OpenedStorage, context: StartCont
 }
 
 /**
- * Raises the index of a single member that was restored at level 0 and starts with `auto`, which moves it to level 1.
+ * Raises the index of a single member that was restored at level 0 and starts with `auto`, which moves it to level 3.
  * Returns null in any other case.
  */
 export async function maybeRaiseRestored(

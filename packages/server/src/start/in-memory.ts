@@ -13,7 +13,7 @@ export interface MemoryServerConfig {
   readonly name: string;
   /** The client URLs to publish. */
   readonly advertiseClientUrls: readonly string[];
-  /** The feature level. Default: 0. */
+  /** The feature level. The values 1 and 2 mean 3. Default: 0. */
   readonly featureLevel?: 0 | 1 | 2 | 3;
 }
 

@@ -31,18 +31,22 @@ test("new data gets the initial level, also if the first start ends before an el
   expect(await levelAfterStart(directory.path, { ...INITIAL, featureLevel: 1 })).toBe(3);
 });
 
-test("a cluster keeps its level if its initial level is raised later", async () => {
+test.for([
+  { featureLevel: 1 },
+  { featureLevel: 2 },
+  { initialFeatureLevel: 1 },
+  { initialFeatureLevel: 2 },
+] as const)("%j means level 3", async (options) => {
   await using directory = await temporaryDirectory();
-  expect(await levelAfterStart(directory.path, { initialFeatureLevel: 2 })).toBe(2);
-  expect(await levelAfterStart(directory.path, INITIAL)).toBe(2);
+  expect(await levelAfterStart(directory.path, options)).toBe(3);
 });
 
 test.for([
   ["a016240", 0],
   ["1.0.0", 0],
-  ["1.1.0/level-1", 1],
-  ["1.3.0/level-2", 2],
-] as const)("the data of %s stays at level %i", async ([release, level]) => {
+  ["1.1.0/level-1", 3],
+  ["1.3.0/level-2", 3],
+] as const)("the data of %s is served at level %i", async ([release, level]) => {
   await using directory = await temporaryDirectory();
   unpackArchive(join(FIXTURES, release, "data.tar.gz"), directory.path);
 

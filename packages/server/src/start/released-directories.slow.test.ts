@@ -66,6 +66,7 @@ test.for([...RELEASES, ...LEVEL_1, ...RESTORED, ...WITH_V3])(
       expect(parse(await bodyOf(await get(path, "root:rootpw"))), path).toStrictEqual(body);
     expect((await get("/v2/keys/snapshot/nested", "snapshot:snapshotpw")).status).toBe(200);
     expect((await get("/v2/keys/tail/nested", "tail:tailpw")).status).toBe(200);
+    expect(server.featureLevel).toBe(RELEASES.includes(release) ? 0 : 3);
     expect(takeoverOf(server) !== null, "a takeover record").toBe(FROM_ETCD.includes(release));
     if (WITH_V3.includes(release)) {
       const { tokens, calls } = recordedV3(release);

@@ -12,33 +12,29 @@ function unpack(name: string, directory: string): string {
   return join(directory, "data");
 }
 
-async function takeOver(dataDir: string, featureLevel: 0 | 1 | 3): Promise<object> {
+async function takeOver(dataDir: string, featureLevel: 0 | 3): Promise<object> {
   const started = await startSingle(memberConfig(dataDir, { takeOverV3Data: true, featureLevel }));
   await using server = started.server;
   return { level: server.featureLevel, warns: started.lines.join().includes("are hidden") };
 }
 
-test.for([0, 1] as const)(
-  "v3 keys prevent level 3 until kv has served level %i",
-  LARGE_WAL,
-  async (level) => {
-    await using directory = await temporaryDirectory();
-    const dataDir = unpack("v3423-mixed-v3", directory.path);
-    const files = () =>
-      readdirSync(dataDir, { recursive: true, encoding: "utf8" }).map((name) => [
-        name,
-        statSync(join(dataDir, name)).mtimeMs,
-      ]);
-    const before = files();
+test("v3 keys prevent level 3 until kv has served level 0", LARGE_WAL, async () => {
+  await using directory = await temporaryDirectory();
+  const dataDir = unpack("v3423-mixed-v3", directory.path);
+  const files = () =>
+    readdirSync(dataDir, { recursive: true, encoding: "utf8" }).map((name) => [
+      name,
+      statSync(join(dataDir, name)).mtimeMs,
+    ]);
+  const before = files();
 
-    await expect(takeOver(dataDir, 3)).rejects.toMatchObject({ fields: { code: "v3-data-hidden" } });
-    expect(files()).toEqual(before);
+  await expect(takeOver(dataDir, 3)).rejects.toMatchObject({ fields: { code: "v3-data-hidden" } });
+  expect(files()).toEqual(before);
 
-    expect(await takeOver(dataDir, level)).toEqual({ level, warns: true });
-    rmSync(join(dataDir, "member/log-id"), { force: true }); // kv 1.2 does not write it
-    expect(await takeOver(dataDir, 3)).toEqual({ level: 3, warns: true });
-  },
-);
+  expect(await takeOver(dataDir, 0)).toEqual({ level: 0, warns: true });
+  rmSync(join(dataDir, "member/log-id"), { force: true }); // kv 1.2 does not write it
+  expect(await takeOver(dataDir, 3)).toEqual({ level: 3, warns: true });
+});
 
 test("a database without v3 data allows level 3", LARGE_WAL, async () => {
   await using directory = await temporaryDirectory();

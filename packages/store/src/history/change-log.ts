@@ -252,24 +252,14 @@ export class ChangeLog {
   }
 
   /**
-   * Returns the memory up to which a snapshot keeps the values of the v2 history, counted from the newest event. A
-   * snapshot with the whole log keeps as much as the log's limit, and every snapshot keeps `minBytes`.
+   * Returns the memory up to which a snapshot keeps the values of the v2 history, counted from the newest event.
+   * That is as much as the log's limit, and at least `minBytes`.
    *
    * @internal
    */
   savedHistoryBytes(minBytes: number): number {
-    const { isDurable, limitBytes, level3LimitBytes } = this.retained.policy;
-    return isDurable ? Math.max(minBytes, limitBytes, level3LimitBytes) : minBytes;
-  }
-
-  /**
-   * Returns what a snapshot below feature level 3 needs besides `history`, which has some or all of the newest events of
-   * the v2 history. Later writes do not change the result.
-   *
-   * @internal
-   */
-  save(history: EventHistory): SavedLog {
-    return this.retained.save(history);
+    const { limitBytes, level3LimitBytes } = this.retained.policy;
+    return Math.max(minBytes, limitBytes, level3LimitBytes);
   }
 
   /**

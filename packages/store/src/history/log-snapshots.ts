@@ -1,7 +1,7 @@
 // Selects what a snapshot gets of a change log. These functions only read the log.
 //
-// From feature level 3 on, a member's snapshot has the whole log (`freezeLog`). At lower levels, it has the v2 history,
-// and from level 1 on also a `SavedLog` (`saveLog`).
+// At feature level 3, a member's snapshot has the whole log (`freezeLog`). At lower levels, it has the v2 history, to
+// which earlier releases added a `SavedLog` at levels 1 and 2.
 
 import type { StoreEvent } from "../event.ts";
 import type { EventHistory } from "../event-history.ts";
@@ -24,14 +24,6 @@ export interface SavedLog {
 export interface LoadedLog {
   readonly history: EventHistory;
   readonly contents: LogContents;
-}
-
-/** Implements `ChangeLog.save`. */
-export function saveLog(contents: LogContents, history: EventHistory): SavedLog {
-  return {
-    tombstones: contents.tombstones.summaryBefore(startOf(history)),
-    directories: directoriesIn(contents, history),
-  };
 }
 
 /** Returns a view of the whole log. `isLost` selects the events of the v2 history that it has without their values. */

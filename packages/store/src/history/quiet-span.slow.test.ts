@@ -260,8 +260,8 @@ test("rebuilds no revision from before level 2", () => {
   expect(rebuilt).toMatchObject([null, [{ kv: { key: "/b" } }]]);
 });
 
-test("a snapshot has a removed directory of any depth, in fields that older releases can skip", () => {
-  const store = member(2 ** 28, 2);
+test("a snapshot has a removed directory of any depth", () => {
+  const store = member(2 ** 28);
   store.leases.grantFlat("0000000000000001", 10, null, 0);
   apply(store, put("/d"), put(`${"/d".repeat(900)}/x`, "\udcff", { lease: "0000000000000001" }));
   apply(store, put("/d", "again"));
@@ -272,8 +272,6 @@ test("a snapshot has a removed directory of any depth, in fields that older rele
   const copy = restarted(store, 2 ** 28);
   expect(changesSince(copy, 0)).toEqual(changesSince(store, 0));
   expect(textOf(copy.freezeWithLog())).toBe(text);
-  copy.recover(Buffer.from(text.replace('"RemovedDirectories"', '"Unknown"')));
-  expect(() => changesSince(copy, 0)).toThrow("compacted");
 });
 
 test("a snapshot at level 0 has no field of its own", () => {

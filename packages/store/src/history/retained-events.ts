@@ -17,14 +17,7 @@ import { ChangeIndex, type LogQuery, type LogRange } from "./change-index.ts";
 import type { FrozenLog, LogStart, SavedEvent } from "./frozen-log.ts";
 import { LogContents } from "./log-contents.ts";
 import { DEFAULT_POLICY, hasLargeValues, sharedBytesOf, valueBytesOf, type LogPolicy } from "./log-policy.ts";
-import {
-  directoriesIn,
-  freezeLog,
-  saveLog,
-  startOf,
-  type LoadedLog,
-  type SavedLog,
-} from "./log-snapshots.ts";
+import { directoriesIn, freezeLog, startOf, type LoadedLog, type SavedLog } from "./log-snapshots.ts";
 import type { Content, Payload } from "./payloads.ts";
 import { Tombstones } from "./tombstones.ts";
 
@@ -155,11 +148,6 @@ export class RetainedEvents {
       else if (contents.timestamps.length > TIMESTAMPS_MIN) contents.evictTimestamp();
       else return;
     }
-  }
-
-  /** Implements `ChangeLog.save`. */
-  save(history: EventHistory): SavedLog {
-    return saveLog(this.#contents, history);
   }
 
   /** Implements `ChangeLog.freeze`. */
@@ -372,8 +360,8 @@ function limitBytesOf(
   return Math.min(Math.max(limitBytes, countsOneValue ? level3LimitBytes : 0), recent.limitBytes);
 }
 
-function tombstoneLimitBytes(policy: LogPolicy, recent: EventHistory): number | null {
-  return policy.isDurable ? limitBytesOf(policy, recent) * TOMBSTONE_RATIO : null;
+function tombstoneLimitBytes(policy: LogPolicy, recent: EventHistory): number {
+  return policy.isDurable ? limitBytesOf(policy, recent) * TOMBSTONE_RATIO : 0;
 }
 
 /** Returns the contents of a log that has nothing before a v2 history, except the tombstones of `saved`. */

@@ -1,52 +1,15 @@
-// The fields of a snapshot that hold a `SavedLog`. Older releases skip them, but only to a limited depth, so a removed
+// Reads the fields in which snapshots of feature levels 1 and 2 hold a `SavedLog`. There and in a whole log, a removed
 // directory is a flat list of nodes, with parents before their children.
 
 import { storedValueOf } from "../binary-extern.ts";
 import { hasDefaultRevisions, keepRevisions } from "../key-space/revisions.ts";
-import { nodeToJsonParts, type JsonPart } from "../json.ts";
 import type { JsonReader } from "../json-reader.ts";
 import type { StoreNode } from "../node.ts";
 import { externOf, versionedExternOf, type NodeExtern } from "../node-extern.ts";
 import { isBelow } from "../path.ts";
 import { Tree, type Place } from "../tree.ts";
-import type { SavedLog } from "./log-snapshots.ts";
 import type { ChangedRange } from "./range-summary.ts";
 import type { TombstoneSummary } from "./tombstones.ts";
-
-/** The tombstones that take about as long to encode as one event. */
-const ITEM_RANGES = 16;
-
-/** Yields the fields, one item at a time. Each field starts with a comma. */
-export function* savedLogToJson({
-  tombstones,
-  directories,
-}: SavedLog): Generator<readonly JsonPart[], void, void> {
-  if (tombstones !== null) {
-    const { unknownThrough, unversionedThrough = 0, ranges } = tombstones;
-    yield [
-      `,"Tombstones":{"UnknownThrough":${unknownThrough},"UnversionedThrough":${unversionedThrough},"Ranges":[`,
-    ];
-    for (let at = 0; at < ranges.length; at += ITEM_RANGES) {
-      const objects = ranges.slice(at, at + ITEM_RANGES).map(({ first, last, revision }) => ({
-        Revision: revision,
-        First: first,
-        Last: first === last ? undefined : last,
-      }));
-      yield [at === 0 ? "" : ",", JSON.stringify(objects).slice(1, -1)];
-    }
-    yield ["]}"];
-  }
-  let opening = ',"RemovedDirectories":{';
-  for (const [index, { path, directory }] of directories) {
-    let separator = `${opening}"${index}":[`;
-    for (const node of removedNodes(directory, path)) {
-      yield [separator, ...nodeToJsonParts(node)];
-      separator = ",";
-    }
-    opening = "],";
-  }
-  if (directories.size > 0) yield ["]}"];
-}
 
 /** Yields a directory that was at `path` and its descendants, parents first. */
 export function* removedNodes(directory: StoreNode, path: string): Generator<NodeExtern, void, void> {

@@ -1,12 +1,8 @@
 // Remembers the changes that leave no revision in the tree, after the change log has evicted them. Nearly all are
 // deletes. A tombstone has one of the names in names.ts.
 //
-// Tombstones are collected in batches. A summary (range-summary.ts) covers many batches with a bounded list of ranges.
-//
-// - Below feature level 3, a snapshot needs the summary as of the start of its v2 history, which can be anywhere in the
-//   log. So each batch has a summary of everything up to its end, and a snapshot adds a part of the next batch to that.
-// - From level 3 on, a snapshot needs only the summary as of the log's start. So there is one summary, which absorbs each
-//   evicted batch. Its size grows with the log's limit.
+// Tombstones are collected in batches. One summary (range-summary.ts) absorbs each evicted batch into a bounded list of
+// ranges. At feature level 3, that list grows with the log's limit.
 
 import { assert } from "../assert.ts";
 import { storedValueOf } from "../binary-extern.ts";
@@ -50,8 +46,6 @@ export interface TombstoneSummary {
 
 interface Batch {
   readonly tombstones: readonly ChangedRange[];
-  /** Null if the summary is computed when the batch is evicted. */
-  readonly summary: readonly ChangedRange[] | null;
   readonly through: number;
   readonly sizeBytes: number;
 }
@@ -60,7 +54,7 @@ interface Batch {
 export class Tombstones {
   #unknownThrough: number;
   #unversionedThrough: number;
-  #limitBytes: number | null;
+  #limitBytes: number;
   #summaryBytes = 0;
   /** Invariant: it is the size of all `#batches` except the first, which is the memory that evicting events releases. */
   #batchBytes = 0;
@@ -72,14 +66,11 @@ export class Tombstones {
   #open: ChangedRange[] = [];
   #openBytes = 0;
 
-  constructor(
-    { unknownThrough, unversionedThrough = 0, ranges }: TombstoneSummary,
-    limitBytes: number | null = null,
-  ) {
+  constructor({ unknownThrough, unversionedThrough = 0, ranges }: TombstoneSummary, limitBytes = 0) {
     this.#limitBytes = limitBytes;
     this.#unversionedThrough = unversionedThrough;
     this.#unknownThrough = unknownThrough;
-    this.#setSummary(limitBytes === null ? ranges : this.#summarize(ranges, []));
+    this.#setSummary(this.#summarize(ranges, []));
   }
 
   /** See `TombstoneSummary`. */
@@ -107,10 +98,8 @@ export class Tombstones {
     return Math.max(1, Math.ceil(this.#summary.length / RANGES_MAX));
   }
 
-  /**
-   * Sets the memory that the one summary may use. With null, each batch has a summary of `RANGES_MAX` ranges instead.
-   */
-  limit(limitBytes: number | null): void {
+  /** Sets the memory that the summary may use beyond `RANGES_MAX` ranges. */
+  limit(limitBytes: number): void {
     this.#limitBytes = limitBytes;
   }
 
@@ -154,8 +143,7 @@ export class Tombstones {
   evictBefore(startIndex: number): void {
     const batches = this.#batches;
     while (batches.length > 0 && batches[0]!.through < startIndex) {
-      const { summary, tombstones } = batches.shift()!;
-      this.#setSummary(summary ?? this.#summarize(this.#summary, tombstones));
+      this.#setSummary(this.#summarize(this.#summary, batches.shift()!.tombstones));
       this.#batchBytes -= batches[0]?.sizeBytes ?? 0;
     }
   }
@@ -179,7 +167,7 @@ export class Tombstones {
       batch !== undefined && batch.through < startIndex;
       batch = this.#batches[++next]
     )
-      summary = batch.summary ?? this.#summarize(summary, batch.tombstones);
+      summary = this.#summarize(summary, batch.tombstones);
     const rest = (this.#batches[next]?.tombstones ?? this.#open).filter(
       ({ revision }) => revision < startIndex,
     );
@@ -199,7 +187,7 @@ export class Tombstones {
 
   #summarize(summary: readonly ChangedRange[], added: readonly ChangedRange[]): ChangedRange[] {
     const averageBytes = (bytesOf(summary) + bytesOf(added)) / (summary.length + added.length) || 1;
-    const rangesMax = RANGES_MAX + Math.floor((this.#limitBytes ?? 0) / averageBytes);
+    const rangesMax = RANGES_MAX + Math.floor(this.#limitBytes / averageBytes);
     return summarize(summary, added, Math.min(rangesMax, SUMMARY_RANGES_MAX));
   }
 
@@ -243,9 +231,7 @@ export class Tombstones {
   #push(first: string, revision: number, last: string = first): void {
     this.#openBytes += TOMBSTONE_BYTES + first.length;
     if (this.#open.push({ first, last, revision }) < BATCH_LENGTH) return;
-    const previous = this.#batches.length === 0 ? this.#summary : this.#batches.at(-1)!.summary;
-    const summary = this.#limitBytes === null && previous !== null ? summarize(previous, this.#open) : null;
-    const batch = { tombstones: this.#open, summary, through: revision, sizeBytes: this.#openBytes };
+    const batch = { tombstones: this.#open, through: revision, sizeBytes: this.#openBytes };
     if (this.#batches.push(batch) > 1) this.#batchBytes += batch.sizeBytes;
     [this.#open, this.#openBytes] = [[], 0];
   }

@@ -7,7 +7,7 @@ import { keyOfStorePath, type KeyRange, type KeyValue } from "@kv/store/internal
 import type { Incarnation } from "../../machine.ts";
 import { isMove, type EventLog } from "../event-log.ts";
 
-/** The ranges that v3 clients use. They omit /t, whose refreshes before level 2 are missing from the event log. */
+/** The ranges that v3 clients use. They omit /t, whose refreshes before level 3 are missing from the event log. */
 export const RANGES: readonly [KeyRange, ...KeyRange[]] = [
   { key: "/a", rangeEnd: "/s" },
   { key: "/m", rangeEnd: "/n" },

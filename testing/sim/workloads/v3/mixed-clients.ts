@@ -1,4 +1,4 @@
-// The operations of a level 2 plan. They use the registers, accounts and leases of the other workloads, and a small tree
+// The operations of a v3 plan. They use the registers, accounts and leases of the other workloads, and a small tree
 // under /m in which keys keep moving to `~value` and back. It checks that every member ends with the model's keys.
 
 import type { RegisterOperation } from "@kv/raft/sim";
@@ -43,7 +43,7 @@ interface Shared {
 /** Stands for 128 bytes that are not UTF-8, which is the shortest value that the store keeps as bytes. */
 const BINARY_SUFFIX = "\udcff".repeat(128);
 
-/** The clients that a cluster has only if its plan takes it to level 2. */
+/** The clients that a cluster has only if its plan has v3 requests. */
 export class MixedClients {
   readonly #context: WorkloadContext;
   readonly #shared: Shared;
@@ -70,8 +70,8 @@ export class MixedClients {
     this.#watches.check(model);
     if (cluster.shape.hasTinyLog === true) world.count("tinyLogChecked");
     const members = cluster.members.flatMap(({ running }) => running ?? []);
-    if (members.some(({ server }) => server.featureLevel < 2)) return;
-    world.count(members.some(({ server }) => server.featureLevel < 3) ? "endedAtLevel2" : "endedAtLevel3");
+    if (members.some(({ server }) => server.featureLevel === 0)) return;
+    world.count("v3KeysCompared");
     for (const member of members) {
       const states = [new Map(keysOf(member).map((kv) => [kv.key, kv])), model.at(member.server.etcdIndex)];
       const [actual, expected] = states.map((state) =>
@@ -190,8 +190,8 @@ export class MixedClients {
       const removal = { ...writeOf("/1/m/a", ""), op: "delete", recursive: true } as const;
       return transfers.commit(attempt, [removal, writeOf("/1/m/a/b", val)]);
     }
-    // Below level 2, a refresh changes the modify revision that the key will start with.
-    if (kind === "refresh" && (machine.running?.server.featureLevel ?? 0) >= 2)
+    // At level 0, a refresh changes the modify revision that the key will start with.
+    if (kind === "refresh" && machine.running?.server.featureLevel === 3)
       return keys.send(attempt, requestOf("PUT", "/1/m/a-b", { expiration, refresh: true, prevExist: true }));
     return keys.send(attempt, requestOf("PUT", path, kind === "ttl" ? { val, expiration } : { val }));
   }

@@ -79,7 +79,7 @@ export class V3Watches {
     for (;;) {
       await world.sleep(RECONNECT_MS);
       const member = cluster.machine(this.#random.below(60)).running;
-      if (member?.server.readiness.isReady !== true || member.server.featureLevel < 2) continue;
+      if (member?.server.readiness.isReady !== true || member.server.featureLevel === 0) continue;
       await this.#connect(runs, member);
       // The client restarts, and replays a part of the history.
       const from = Math.max(log.firstIndex, log.acknowledgedIndex - this.#random.below(200));

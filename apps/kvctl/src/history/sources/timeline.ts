@@ -1,7 +1,7 @@
 // Finds the states from which a member's WAL can be replayed, and reads the committed entries after one of them.
 // It writes nothing and takes no lock, so the member may be running.
 //
-// A snapshot from the leader, or a recovery at level 1, leaves a gap in the raft log. A replay ends there.
+// A snapshot from the leader, or a recovery at level 3, leaves a gap in the raft log. A replay ends there.
 
 import { Readable } from "node:stream";
 import { setImmediate } from "node:timers/promises";

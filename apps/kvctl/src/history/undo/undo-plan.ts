@@ -44,7 +44,7 @@ export interface UndoPlan {
 
 type Live = ReadonlyMap<string, Node>;
 
-/** The present state by key. From feature level 2 on, a key can be both a file and a directory. */
+/** The present state by key. At feature level 3, a key can be both a file and a directory. */
 interface Present {
   readonly files: ReadonlyMap<string, Version>;
   readonly directories: ReadonlyMap<string, Version>;

@@ -65,7 +65,7 @@ export function encodeRequest(request: Request): Uint8Array {
   return bytes;
 }
 
-/** Encodes a SYNC entry. A `leaseTickMs` above 0 also advances the lease clock, and needs feature level 1. */
+/** Encodes a SYNC entry. A `leaseTickMs` above 0 also advances the lease clock, and needs feature level 3. */
 export function encodeSync(time: bigint, leaseTickMs: number): Uint8Array {
   const bytes = encodeRequest({ ...newRequest("SYNC", ""), time });
   if (leaseTickMs === 0) return bytes;

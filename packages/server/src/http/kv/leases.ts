@@ -97,7 +97,7 @@ export function leaseRoutes(deps: RouteDeps, reads: LocalReads | undefined): Rou
       method: "POST",
       path: "/kv/leases",
       id: "grantLease",
-      summary: "Grant a lease; requires feature level 1",
+      summary: "Grant a lease; requires feature level 3",
       feature: "lease",
       access: "caller",
       audit: null,

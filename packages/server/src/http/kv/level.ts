@@ -11,7 +11,7 @@ const levelBody = z.strictObject({ level: z.int().nonnegative() });
 /** Creates the route. It is idempotent. */
 export function levelRoutes({ server }: RouteDeps): Route[] {
   async function raise(call: RouteCall, level: number) {
-    if (level < (server.featureLevel ?? 0))
+    if (level === 0 && server.featureLevel !== 0)
       throw new EtcdError(ErrorCode.InvalidField, "the feature level cannot be lowered", server.etcdIndex);
     await server.raiseFeatureLevel?.(level);
     return call.json({ level: server.featureLevel });

@@ -31,7 +31,7 @@ export function txnRoutes({ server: { txn, leases } }: RouteDeps): Route[] {
       method: "POST",
       path: "/kv/txn",
       id: "transact",
-      summary: "Check, read and write keys atomically; writes require feature level 1",
+      summary: "Check, read and write keys atomically; writes require feature level 3",
       feature: "txn",
       access: "caller",
       audit: null,

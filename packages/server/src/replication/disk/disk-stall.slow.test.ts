@@ -131,7 +131,7 @@ async function startWithHungDisk(
   path: string,
   stack: AsyncDisposableStack,
   isLeader: boolean,
-  featureLevel: 1 | 3 = 3,
+  featureLevel: 0 | 3 = 3,
 ) {
   const members = await startThree(path, stack, { ...STEADY, featureLevel, strictRemovalCheck: true });
   await until(() =>
@@ -171,11 +171,11 @@ test.each([true, false])(
 test("a higher feature level takes effect on a member only once its WAL has it", async () => {
   await using directory = await temporaryDirectory();
   await using stack = new AsyncDisposableStack();
-  const { sick, disk, healthy } = await startWithHungDisk(directory.path, stack, false, 1);
+  const { sick, disk, healthy } = await startWithHungDisk(directory.path, stack, false, 0);
 
   await healthy.raiseFeatureLevel(3);
   await until(() => sick.raftStatus().commit >= healthy.raftStatus().commit);
-  expect(sick.featureLevel).toBe(1);
+  expect(sick.featureLevel).toBe(0);
 
   disk.release();
   await until(() => sick.featureLevel === 3);

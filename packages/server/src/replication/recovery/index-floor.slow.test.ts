@@ -36,7 +36,7 @@ test("restores of a backup that was taken just after a recovery start at differe
   const store = new Store({ now: () => 0n });
   store.skipTo(FLOOR);
   const time = new Date(NOW_MS + 1_000).toISOString();
-  const header = { level: 1, clusterId: "c1", raftIndex: 40, raftTerm: 3, index: FLOOR, time };
+  const header = { level: 3, clusterId: "c1", raftIndex: 40, raftTerm: 3, index: FLOOR, time };
   for (const seconds of [2, 3]) {
     await using directory = await temporaryDirectory();
     const backup = encodeBackup(header, store.freeze().encode({ pause: async () => {} }));
@@ -132,7 +132,7 @@ test.for([
   async ([which, floor]) => {
     await using directory = await temporaryDirectory();
     {
-      await using server = (await startSingle(memberConfig(directory.path, { featureLevel: 1 }))).server;
+      await using server = (await startSingle(memberConfig(directory.path, { featureLevel: 3 }))).server;
       const { id } =
         which === "this member"
           ? server

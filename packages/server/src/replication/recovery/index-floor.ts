@@ -1,4 +1,4 @@
-// Chooses the store index after a recovery at feature level 1, so that no index of a lost write is used again.
+// Chooses the store index after a recovery at feature level 3, so that no index of a lost write is used again.
 //
 // The recovered data cannot show how far the lost cluster got, so the floor comes from the wall clock. It always
 // takes effect through a snapshot, because no raft entry of level 1 can raise the index.

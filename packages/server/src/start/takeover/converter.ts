@@ -3,8 +3,7 @@
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import { allocate, budgetBytes, processLimits } from "@kv/http/internal/memory";
 import type { Store } from "@kv/store";
-import { LEASE_LIMITS } from "@kv/store/internal";
-import { V3_LEVEL } from "../../config/feature-level.ts";
+import { MAX_FEATURE_LEVEL } from "../../config/feature-level.ts";
 import { AUTH_ENABLED_PATH } from "../../entries/auth-paths.ts";
 import type { StartContext } from "../context.ts";
 import { readEtcdMember, type EtcdMember } from "./etcd-member.ts";
@@ -15,14 +14,13 @@ const PROGRESS_INTERVAL_MS = 2_000;
 /** Holds the converted data from the member's report until it is known whether the cluster needs it. */
 export class Converter {
   readonly #context: StartContext;
-  #level: number;
+  /** Level 2 only if a member of 1.5 requests it, or an earlier release has begun the takeover there. */
+  #level = MAX_FEATURE_LEVEL;
   #member: EtcdMember | null = null;
   #encoded: { readonly planId: string; readonly store: Store } | null = null;
 
   constructor(context: StartContext) {
-    const { featureLevel = 0, initialFeatureLevel = 0 } = context.config;
     this.#context = context;
-    this.#level = Math.max(V3_LEVEL, featureLevel, initialFeatureLevel);
   }
 
   /** Every member converts its own data, which also shows whether it has enough memory. @throws {StartError} */
@@ -86,11 +84,6 @@ export class Converter {
     });
     if (report.v2 === "merged" && v2Keys > 0 && store.peek(AUTH_ENABLED_PATH) === "true")
       logger.warn("authentication applies to v2 and v3 clients alike", { code: "takeover-v2-auth", v2Keys });
-    if (this.#level === V3_LEVEL && store.leases.size >= LEASE_LIMITS.count)
-      logger.warn("etcd has more leases than kv grants", {
-        code: "takeover-lease-limit",
-        limit: LEASE_LIMITS.count,
-      });
     return member;
   }
 
