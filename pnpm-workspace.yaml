@@ -15,6 +15,5 @@ allowBuilds:
 catalog:
   "@node-rs/bcrypt": 2.0.0
   leven: 4.1.0
-  # undici 8 does not load on Node.js 20. kvd bundles it with polyfills, which a library must not install.
-  undici: 7.30.5
-  zod: 4.6.7
+  undici: 8.14.1
+  zod: 4.7.3

@@ -22,10 +22,8 @@ import { fileURLToPath } from "node:url";
 const ROOT = join(fileURLToPath(import.meta.url), "..", "..");
 const TOOLCHAIN = join(ROOT, ".toolchain");
 const TOOLCHAIN_PROGRAMS = join(TOOLCHAIN, "node_modules", ".bin");
-const NODE_MAJOR_MIN = process.argv[2] === "executable" ? 26 : 24;
-const NODE_VERSION = "26.10.0";
-/** The fallback version. Linux builds of Node 25 and later need libatomic, which many systems lack. */
-const NODE_WITHOUT_LIBATOMIC = "24.24.0";
+const NODE_MAJOR_MIN = 26;
+const NODE_VERSION = "26.15.1";
 const PNPM_MAJOR_MIN = 12;
 const NEWEST_FEATURE_LEVEL = 3;
 const { packageManager } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8"));
@@ -119,16 +117,10 @@ function ensureToolchain() {
   const isPnpmOld = major(versionOf("pnpm")) < PNPM_MAJOR_MIN;
   if (!isNodeOld && !isPnpmOld) return;
 
-  const fetchWith = (nodeVersion) =>
-    fetchTools([
-      ...(isNodeOld ? [[nodePackage(), nodeVersion]] : []),
-      ...(isPnpmOld ? [["pnpm", PNPM_VERSION]] : []),
-    ]);
-  const isOlderEnough = major(NODE_WITHOUT_LIBATOMIC) >= NODE_MAJOR_MIN;
-  const isOlderThere =
-    isNodeOld && isOlderEnough && versionInToolchain(nodePackage()) === NODE_WITHOUT_LIBATOMIC;
-  fetchWith(isOlderThere ? NODE_WITHOUT_LIBATOMIC : NODE_VERSION);
-  if (isNodeOld && isOlderEnough && lacksLibatomic()) fetchWith(NODE_WITHOUT_LIBATOMIC);
+  fetchTools([
+    ...(isNodeOld ? [[nodePackage(), NODE_VERSION]] : []),
+    ...(isPnpmOld ? [["pnpm", PNPM_VERSION]] : []),
+  ]);
   if (isNodeOld && lacksLibatomic()) {
     fail(
       `the Node in .toolchain/ needs a missing library: install libatomic1 (Debian, Ubuntu) or ` +

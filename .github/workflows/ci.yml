@@ -20,8 +20,8 @@ jobs:
       matrix:
         stage: [static, quick, process 1/3, process 2/3, process 3/3, simulation, install]
     container:
-      # .ci/run needs Debian 12's packages, and Node.js 20 as the oldest supported version.
-      image: node:20-bookworm
+      # .ci/run needs Debian 12's packages and Node.js 26.
+      image: node:26-bookworm
       # Tests create namespaces and mounts, and need an init process that reaps orphans.
       options: --init --privileged
     steps:

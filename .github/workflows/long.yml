@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 150
     container:
       # The same container as in ci.yml.
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --init --privileged
     steps:
       - uses: actions/checkout@v5
@@ -35,7 +35,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       # Gives QEMU the runner's /dev/kvm.
       options: --init --privileged
     steps:

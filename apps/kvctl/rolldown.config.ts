@@ -2,11 +2,11 @@ import { defineConfig } from "rolldown";
 import type { InputOptions, OutputOptions } from "rolldown";
 import { BUILD_METADATA } from "../../scripts/release/build-metadata.mjs";
 import { bundledLicences } from "../../scripts/release/bundled-licences.mjs";
-import { OLDER_NODE } from "../../scripts/release/older-node.mjs";
+import { NODE_CHECK, SYNTAX_TARGET } from "../../scripts/release/node-check.mjs";
 
 const input: InputOptions = {
   platform: "node",
-  transform: { target: "node20", define: { BUILD_METADATA: JSON.stringify(BUILD_METADATA) } },
+  transform: { target: SYNTAX_TARGET, define: { BUILD_METADATA: JSON.stringify(BUILD_METADATA) } },
   // Prefer ESM builds. The X.509 library's CommonJS builds would make run.js load the bundler's runtime chunk.
   // So would an "import" condition, because it also applies to require(), and gives dns-packet an ES module.
   resolve: { conditionNames: ["@kv/source", "node", "default"], mainFields: ["module", "main"] },
@@ -65,6 +65,7 @@ export default defineConfig([
     ],
     output: {
       ...output,
+      intro: NODE_CHECK,
       cleanDir: true, // The builds run in order, and this is the first.
       paths: (id) => (id.endsWith("/run.ts") ? "./run.js" : id),
       dynamicImportInCjs: false, // import() would parse a CommonJS file again to find its exports.
@@ -82,7 +83,6 @@ export default defineConfig([
     plugins: [bundledLicences()],
     output: {
       ...output,
-      intro: OLDER_NODE,
       codeSplitting: { groups: Object.entries(CHUNKS).map(([name, test]) => ({ name, test })) },
     },
   },

@@ -1,11 +1,10 @@
 import { cpSync, rmSync } from "node:fs";
-import { createRequire } from "node:module";
 import { join } from "node:path";
 import { defineConfig } from "rolldown";
 import type { InputOptions, OutputOptions, Plugin } from "rolldown";
 import { BUILD_METADATA } from "../../scripts/release/build-metadata.mjs";
 import { bundledLicences } from "../../scripts/release/bundled-licences.mjs";
-import { OLDER_NODE, OLDER_NODE_FOR_UNDICI } from "../../scripts/release/older-node.mjs";
+import { NODE_CHECK, SYNTAX_TARGET } from "../../scripts/release/node-check.mjs";
 
 const CONSOLE = join(import.meta.dirname, "dist", "console");
 
@@ -48,17 +47,13 @@ const licences = bundledLicences();
 
 const input: InputOptions = {
   platform: "node",
-  transform: { target: "node20", define: { BUILD_METADATA: JSON.stringify(BUILD_METADATA) } },
-  resolve: {
-    conditionNames: ["@kv/source", "import", "node", "default"],
-    // Bundle only kvd's own undici, also for the libraries, which depend on an older major version.
-    alias: { undici: createRequire(import.meta.url).resolve("undici") },
-  },
+  transform: { target: SYNTAX_TARGET, define: { BUILD_METADATA: JSON.stringify(BUILD_METADATA) } },
+  resolve: { conditionNames: ["@kv/source", "import", "node", "default"] },
 };
 
 const output: OutputOptions = {
   format: "esm",
-  intro: OLDER_NODE + OLDER_NODE_FOR_UNDICI,
+  intro: NODE_CHECK,
   sourcemap: true,
   paths: bundleOf,
   codeSplitting: false,

@@ -41,7 +41,7 @@ test("decodes a frame that arrives byte by byte", () => {
 
 async function clientOf(handle: (stream: ServerHttp2Stream, path: unknown) => void): Promise<GrpcClient> {
   const server = createServer().listen(0, "127.0.0.1");
-  server.on("stream", (stream, headers) =>
+  server.on("stream", (stream: ServerHttp2Stream, headers) =>
     handle(
       stream.on("error", () => {}),
       headers[":path"],

@@ -12,8 +12,8 @@ import { omitInternals } from "./internal-members.mjs";
 
 /** The settings of a strict consumer of the packages. */
 export const COMPILER_OPTIONS = {
-  target: "es2024",
-  lib: ["es2024", "esnext.disposable"],
+  target: "es2025",
+  lib: ["es2025", "esnext.disposable"],
   module: "nodenext",
   types: ["node"],
   strict: true,

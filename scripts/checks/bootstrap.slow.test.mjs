@@ -79,19 +79,6 @@ describe.runIf(process.platform === "linux")("bootstrap in a fresh clone", () =>
     expect(stdout).toContain("install from https://npm.example.com/");
   });
 
-  test("falls back to an older Node if the newest needs a missing library", () => {
-    const works = 'case "$*" in *@24.*) printf "#!/bin/sh\\necho v24" > "$3/node_modules/.bin/node";; esac';
-    const { status, stderr } = firstStart(
-      { "pnpm/install.js": "", ".bin/node": `echo "node: ${MISSING_LIBRARY}" >&2; exit 127` },
-      works,
-    );
-
-    expect({ status, stderr }).toStrictEqual({
-      status: 0,
-      stderr: expect.stringMatching(/fetching node-\S+@26\..*\n.*fetching node-\S+@24\./),
-    });
-  });
-
   test("reports the missing library if no downloaded Node can start", () => {
     const { status, stderr } = firstStart({
       "pnpm/install.js": "",

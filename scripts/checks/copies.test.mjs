@@ -23,12 +23,6 @@ test("each package has a copy of the repository's licence", () => {
   ).toStrictEqual([]);
 });
 
-test("the copies of with-resolvers.ts are equal", () => {
-  const copies = globSync("packages/*/src/**/with-resolvers.ts", { cwd: ROOT });
-
-  expect(new Set(copies.map((file) => readFileSync(join(ROOT, file), "utf8"))).size).toBe(1);
-});
-
 test.each([
   {
     name: "checkServerIdentity",

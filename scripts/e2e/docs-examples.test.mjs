@@ -2,7 +2,6 @@
 // programs they call.
 
 import { spawnSync } from "node:child_process";
-import { delimiter, join } from "node:path";
 import process from "node:process";
 import { expect, test } from "vitest";
 import { documentPaths, readDocument } from "../checks/documents.mjs";
@@ -41,9 +40,6 @@ $ for n in 1 2 3; do until curl -s http://10.0.0.$n:2379/kv/features | grep -q '
 const NEEDS_CLUSTER =
   /^docs\/operate\/(membership|rolling-upgrade|backup-restore|undo|disaster-recovery)\.md$/;
 
-/** This page runs entirely on Node.js 20, and has the reader save files. */
-const TUTORIAL = "docs/start/tutorial.md";
-
 const pages = documentPaths()
   .map((path) => ({ path, blocks: examplesOf(path) }))
   .filter(({ blocks }) => blocks.length > 0);
@@ -55,13 +51,6 @@ const isLinux = hasPrerequisite("Linux", process.platform === "linux");
 const isSkipped = ({ blocks }) =>
   !isLinux || missing.some((program) => blocks.some(({ content }) => content.includes(`$ ${program} `)));
 const tried = pages.filter((page) => !isSkipped(page));
-
-/** Runs each page's first program, as plain JavaScript. In CI, it follows the toolchain's Node.js in PATH. */
-const node20 = process.env.PATH.split(delimiter)
-  .map((folder) => join(folder, "node"))
-  .find((node) => spawnSync(node, ["--version"], { encoding: "utf8" }).stdout?.startsWith("v20."));
-if (node20 === undefined)
-  process.stderr.write("No Node.js 20 in PATH: all examples run on the current version\n");
 
 // Limits concurrency. Starting every cluster at the same time causes leader elections and is no faster.
 let freeSlots = 3;
@@ -92,7 +81,7 @@ test.concurrent.each(tried)("$path", { timeout: PAGE_TIMEOUT_MS }, async (page) 
 });
 
 async function tryExamples({ path: page, blocks }) {
-  await using terminal = new Terminal(page === TUTORIAL ? { node: node20 } : {});
+  await using terminal = new Terminal();
   if (NEEDS_CLUSTER.test(page)) await terminal.run(CLUSTER);
   if (!blocks.some(({ content }) => /^\w*\$ (kvd|npm start)( |$)/m.test(content))) {
     await terminal.run(NEEDS_LEVEL_3.test(page) ? `${SERVER} --feature-level=3` : SERVER);
@@ -105,7 +94,8 @@ async function tryExamples({ path: page, blocks }) {
       terminal.save(file, content);
       continue;
     }
-    const runtime = block === firstProgram ? { node: node20, extension: "mjs" } : {};
+    // The first program of a page must also be plain JavaScript.
+    const runtime = block === firstProgram ? { extension: "mjs" } : {};
     const run = language === "console" ? terminal.run(content) : terminal.runProgram(content, runtime);
     await run.catch((error) => {
       throw new Error(`${path}:${line}: ${error.message}`, { cause: error });

@@ -35,11 +35,11 @@ const LANES = [
     // These suites have real timeouts.
     niceness: 0,
     suites: [
-      // CI runs these folders only on Node.js 20 and with etcd 3.5.
+      // CI runs this folder only with etcd 3.5.
       {
         name: "versions",
         weight: 7,
-        command: whole("--project 'ci:*'", "apps/kvd/test/cluster/", "apps/kvd/test/gateway/"),
+        command: whole("--project 'ci:*'", "apps/kvd/test/gateway/"),
         graceMs: 20 * 60_000,
       },
       {

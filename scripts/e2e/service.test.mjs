@@ -67,7 +67,7 @@ function callsOf(names) {
 test.skipIf(!hasSystemd)("the unit allows the system calls that Node uses to protect compiled code", () => {
   const filter = /^SystemCallFilter=(.+)$/m.exec(UNIT)?.[1] ?? "";
 
-  // Node 20 makes these calls on any CPU with memory protection keys. If they are blocked, SIGSYS kills it
+  // V8 can make these calls on a CPU with memory protection keys. If they are blocked, SIGSYS kills it
   // without a message.
   expect(callsOf(filter.split(" "))).toEqual(expect.arrayContaining(["pkey_alloc", "pkey_mprotect"]));
 });

@@ -55,18 +55,13 @@ export class Terminal {
   #servers = new Map();
   /** The process groups of background jobs. */
   #jobs = [];
-  #node;
   #bin;
 
-  /**
-   * `node` is the Node.js binary that runs kvd, kvctl and the page's `node` commands. `bin` is a folder with installed
-   * programs, which replace those of the checkout.
-   */
-  constructor({ node = process.execPath, bin } = {}) {
-    this.#node = node;
+  /** `bin` is a folder with installed programs, which replace those of the checkout. */
+  constructor({ bin } = {}) {
     this.#bin = bin;
     mkdirSync(join(this.#directory, "bin"));
-    symlinkSync(node, join(this.#directory, "bin/node"));
+    symlinkSync(process.execPath, join(this.#directory, "bin/node"));
     this.#install("kvd", "");
     this.#install("kvctl", MORE_TIME);
     writeFileSync(join(this.#directory, "bin/scp"), LOCAL_SCP, { mode: 0o755 });
@@ -91,14 +86,14 @@ export class Terminal {
    * Runs a program that imports `@kv/client`, or `kv/client` as a git install names it.
    * @throws {Error} with the program's output, if it fails.
    */
-  async runProgram(source, { node = "node", extension = "ts" } = {}) {
+  async runProgram(source, { extension = "ts" } = {}) {
     // Inside the package, the import of its own name resolves.
     const folder = join(ROOT, "packages/client/test-results");
     const path = join(folder, `${basename(this.#directory)}.${extension}`);
     mkdirSync(folder, { recursive: true });
     writeFileSync(path, this.#asRun(source.replaceAll('"kv/client', '"@kv/client'), ""));
     try {
-      await this.#execute({ machine: "", command: `${node} ${path}`, output: [] });
+      await this.#execute({ machine: "", command: `node ${path}`, output: [] });
     } finally {
       rmSync(path);
     }
@@ -158,7 +153,7 @@ export class Terminal {
     const path = join(this.#directory, "bin", program);
     const main =
       this.#bin === undefined ? join(ROOT, "apps", program, "dist/main.js") : join(this.#bin, program);
-    writeFileSync(path, `#!/bin/sh\nexec "${this.#node}" "${main}" ${flags} "$@"\n`, { mode: 0o755 });
+    writeFileSync(path, `#!/bin/sh\nexec "${process.execPath}" "${main}" ${flags} "$@"\n`, { mode: 0o755 });
   }
 
   #home(machine) {

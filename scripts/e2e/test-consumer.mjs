@@ -6,7 +6,6 @@
 // - The replica must install without the server and the store.
 // - If KV_BUN names a Bun binary, raft's simulator must produce identical events there.
 // - The client's transport must pass client-runtime.mjs on each runtime.
-// - If KV_OLDEST_NODE names the oldest supported Node, the examples also run on it.
 
 import { spawnSync } from "node:child_process";
 import {
@@ -33,11 +32,11 @@ const RESOLUTIONS = {
 };
 
 const WITH_NODE = {
-  lib: ["es2024", "esnext.disposable"],
+  lib: ["es2025", "esnext.disposable"],
   types: ["node"],
   typeRoots: [join(ROOT, "node_modules/@types")],
 };
-const BROWSER = { lib: ["es2024", "esnext.disposable", "dom"], types: [] };
+const BROWSER = { lib: ["es2025", "esnext.disposable", "dom"], types: [] };
 
 /** The expected output of each file in consumer/. */
 const PRINTS = {
@@ -67,7 +66,6 @@ for (let seed = 1; seed <= 12; seed++) {
 }
 `;
 const BUN = process.env.KV_BUN;
-const OLDEST_NODE = process.env.KV_OLDEST_NODE;
 
 const ALONE = 'import { Client } from "@kv/client"; await new Client({ endpoints: ["a:1"] }).close();';
 
@@ -126,7 +124,7 @@ function typeCheck(what, cwd, files, platform = WITH_NODE) {
   for (const [name, resolution] of Object.entries(RESOLUTIONS)) {
     const compilerOptions = {
       ...resolution,
-      target: "es2024",
+      target: "es2025",
       ...platform,
       strict: true,
       exactOptionalPropertyTypes: true,
@@ -139,27 +137,7 @@ function typeCheck(what, cwd, files, platform = WITH_NODE) {
   }
 }
 
-/** Compiles the examples to JavaScript and runs them on the oldest supported Node. */
-function runOnOldestNode(cwd, files) {
-  const options = [
-    "--target",
-    "es2022",
-    "--module",
-    "nodenext",
-    "--noCheck",
-    "--ignoreConfig",
-    "--outDir",
-    "oldest",
-  ];
-  run("the examples are compiled for the oldest Node", cwd, process.execPath, [TSC, ...options, ...files]);
-  for (const file of files) {
-    const name = `the example ${file} runs on the oldest Node`;
-    const program = ["--test-reporter=spec", file.replace(/ts$/, "js")];
-    run(name, join(cwd, "oldest"), OLDEST_NODE, program, PRINTS[file]); // apart from the first run's data
-  }
-}
-
-/** Checks the client's transport on this Node, the oldest Node and Bun. */
+/** Checks the client's transport on Node and Bun. */
 function tryRuntimes(cwd) {
   const files = ["cert.pem", "key.pem"];
   const key = [
@@ -178,7 +156,6 @@ function tryRuntimes(cwd) {
   cpSync(join(import.meta.dirname, "client-runtime.mjs"), join(cwd, "client-runtime.mjs"));
   for (const [name, runtime] of Object.entries({
     Node: process.execPath,
-    "the oldest Node": OLDEST_NODE,
     Bun: BUN,
   })) {
     if (runtime !== undefined)
@@ -217,7 +194,6 @@ try {
     if (prints === undefined) throw new Error(`nothing says what ${file} prints`);
     run(`the example ${file} runs`, project, process.execPath, ["--test-reporter=spec", file], prints);
   }
-  if (OLDEST_NODE !== undefined) runOnOldestNode(project, templates);
 
   const alone = join(directory, "alone");
   createProject(alone, ["@kv/client"], tarballs);

@@ -1,9 +1,5 @@
 // Packs the programs and libraries, installs them outside the checkout in each documented way, and uses them.
-//
-//   node scripts/e2e/test-install.mjs [PATH...]
-//
-// Each argument is a PATH value that selects a Node; the default is the current PATH. The libraries run on the
-// first one. Prints `N passed, N failed`.
+// Prints `N passed, N failed`.
 
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import {
@@ -42,8 +38,6 @@ const entries = globSync("packages/*/package.json", { cwd: ROOT }).flatMap((path
   const own = Object.keys(exports).filter((entry) => !entry.endsWith(".json"));
   return own.map((entry) => `${name.replace("@", "")}${entry.slice(1)}`);
 });
-const paths = process.argv.length > 2 ? process.argv.slice(2) : [process.env.PATH];
-const libraryEnv = { ...process.env, PATH: paths[0] };
 const directory = mkdtempSync(join(tmpdir(), "kv-install-"));
 const count = { passed: 0, failed: 0 };
 
@@ -54,7 +48,7 @@ try {
     await check(`${program} is packed without tests and source maps`, () =>
       filesOf(tarball).every((file) => !TESTS_AND_MAPS.test(file)),
     );
-  for (const path of new Set(paths)) await tryOn(path, tarballs.kvd, tarballs.kvctl);
+  await tryPrograms(tarballs.kvd, tarballs.kvctl);
   await tryLibraries();
   await tryExecutable();
   await tryGit(releaseTree());
@@ -64,47 +58,42 @@ try {
 console.log(`${count.passed} passed, ${count.failed} failed`);
 process.exitCode = count.failed === 0 ? 0 : 1;
 
-/** Tests a global npm install, a pnpm project and npx on one Node version. */
-async function tryOn(path, kvd, kvctl) {
-  const env = { ...process.env, PATH: path };
-  const version = execFileSync("node", ["--version"], { env, encoding: "utf8" }).trim();
-
+/** Tests a global npm install, a pnpm project and npx. */
+async function tryPrograms(kvd, kvctl) {
   const prefix = mkdtempSync(join(directory, "global-"));
-  await check(`${version}: npm install --global`, () => {
-    install("npm", ["install", "--global", "--prefix", prefix, kvd, kvctl], { env, cwd: prefix });
+  await check("npm install --global", () => {
+    install("npm", ["install", "--global", "--prefix", prefix, kvd, kvctl], { cwd: prefix });
     if (!existsSync(join(prefix, "share/man/man1/kvd.1")))
       throw new Error("man does not find the page of kvd");
-    return serves(join(prefix, "bin"), env);
+    return serves(join(prefix, "bin"), process.env);
   });
   for (const page of ["README.md", "apps/kvd/README.md"])
-    await check(`${version}: the commands of ${page} work on the installed server`, () =>
-      runsCommands(page, join(prefix, "bin"), env),
+    await check(`the commands of ${page} work on the installed server`, () =>
+      runsCommands(page, join(prefix, "bin")),
     );
-  await check(`${version}: a second member joins`, () => isJoined(join(prefix, "bin"), env));
-  await check(`${version}: cluster init`, () => initsCluster(join(prefix, "bin"), env));
+  await check("a second member joins", () => isJoined(join(prefix, "bin"), process.env));
+  await check("cluster init", () => initsCluster(join(prefix, "bin"), process.env));
 
   const project = mkdtempSync(join(directory, "project-"));
-  await check(`${version}: pnpm add`, () => {
-    // pnpm needs a newer Node than kvd does.
+  await check("pnpm add", () => {
     install("pnpm", ["add", "--ignore-workspace", kvd, kvctl], { cwd: project });
-    return serves(join(project, "node_modules", ".bin"), env);
+    return serves(join(project, "node_modules", ".bin"), process.env);
   });
 
   const nowhere = mkdtempSync(join(directory, "npx-"));
-  await check(`${version}: npx --package`, () => {
+  await check("npx --package", () => {
     const args = ["--yes", "--package", kvctl, "kvctl", "--version"];
-    return execFileSync("npx", args, { env, cwd: nowhere, encoding: "utf8" }).startsWith("kvctl version");
+    return execFileSync("npx", args, { cwd: nowhere, encoding: "utf8" }).startsWith("kvctl version");
   });
 }
 
 /** Starts kvd as a page says, and runs each `console` block on a new server, because a reader may start with any. */
-async function runsCommands(page, bin, env) {
+async function runsCommands(page, bin) {
   const { blocks } = readDocument(page);
   const [start] = blocks.flatMap(({ content }) => /^kvd --data-dir .*/m.exec(content) ?? []);
-  const node = execFileSync("node", ["--print", "process.execPath"], { env, encoding: "utf8" }).trim();
   const examples = blocks.filter(({ language }) => language === "console");
   for (const { content } of examples) {
-    await using terminal = new Terminal({ node, bin });
+    await using terminal = new Terminal({ bin });
     await terminal.run(`s$ ${start} ${DEFAULT_URLS}`);
     await terminal.run(content);
   }
@@ -122,20 +111,19 @@ async function tryLibraries() {
   await check("tarballs: everything installs without a registry", () => {
     const offline = ["--offline", "--cache", join(directory, "empty-cache")];
     const files = [...packed("kv*.tgz"), ...packed("third-party/*.tgz")];
-    execFileSync("npm", ["install", ...offline, ...files], { env: libraryEnv, cwd: all, stdio: "pipe" });
+    execFileSync("npm", ["install", ...offline, ...files], { cwd: all, stdio: "pipe" });
     return importsAll(all, "@kv/");
   });
   await check("the README's installation leads to its three uses", () => followsReadme());
 
   const alone = newProject();
   await check("the client's tarball alone: the README's client example runs", () => {
-    install("npm", ["install", ...packed("kv-client-*.tgz")], { env: libraryEnv, cwd: alone });
+    install("npm", ["install", ...packed("kv-client-*.tgz")], { cwd: alone });
     return runsReadme(alone, bin, "@kv/client");
   });
   await check("the client's tarball alone: its examples run", () =>
-    serves(bin, { ...libraryEnv, ETCD_FEATURE_LEVEL: "3" }, async (kvctl, endpoint) => {
-      for (const file of EXAMPLES)
-        await runExample(file, { project: alone, env: libraryEnv, endpoint, kvctl });
+    serves(bin, { ...process.env, ETCD_FEATURE_LEVEL: "3" }, async (kvctl, endpoint) => {
+      for (const file of EXAMPLES) await runExample(file, { project: alone, endpoint, kvctl });
       return true;
     }),
   );
@@ -150,7 +138,7 @@ function newProject() {
 /** Imports every entry point. `scope` is `@kv/` or `kv/`. */
 function importsAll(project, scope) {
   const imports = entries.map((entry) => `import "${entry.replace("kv/", scope)}";`).join("");
-  execFileSync("node", ["--input-type=module", "--eval", imports], { env: libraryEnv, cwd: project });
+  execFileSync("node", ["--input-type=module", "--eval", imports], { cwd: project });
   return true;
 }
 
@@ -161,7 +149,7 @@ async function followsReadme() {
   const clone = join(directory, "clone");
   mkdirSync(clone);
   for (const file of packed("*.tgz")) symlinkSync(file, join(clone, basename(file)));
-  const env = { ...libraryEnv, npm_config_prefer_offline: "true" };
+  const env = { ...process.env, npm_config_prefer_offline: "true" };
   const options = { env, cwd: clone, encoding: "utf8", timeout: INSTALL_TIMEOUT_MS };
   const kvctl = execFileSync("bash", ["-ec", `${commands}\ncommand -v kvctl`], options)
     .trim()
@@ -174,7 +162,7 @@ async function followsReadme() {
   const countUp = () => execFileSync("node", ["counter.mjs"], { ...options, cwd: project });
   return (
     countUp() + countUp() === "1\n2\n" &&
-    (await runsCommands("README.md", bin, libraryEnv)) &&
+    (await runsCommands("README.md", bin)) &&
     (await runsReadme(project, bin, "@kv/client"))
   );
 }
@@ -185,9 +173,9 @@ function runsReadme(project, bin, specifier) {
   const readme = readFileSync(join(folder, "README.md"), "utf8");
   if (!readme.includes(`\`${specifier}\``)) throw new Error(`the README does not mention ${specifier}`);
   const example = /```ts\n([^]*?)```/.exec(readme)[1];
-  return serves(bin, { ...libraryEnv, ETCD_FEATURE_LEVEL: "3" }, (_, endpoint) => {
+  return serves(bin, { ...process.env, ETCD_FEATURE_LEVEL: "3" }, (_, endpoint) => {
     writeFileSync(join(project, "example.mjs"), example.replace("http://127.0.0.1:2379", endpoint));
-    const options = { env: libraryEnv, cwd: project, encoding: "utf8", timeout: SERVES_WITHIN_MS };
+    const options = { cwd: project, encoding: "utf8", timeout: SERVES_WITHIN_MS };
     return execFileSync("node", ["example.mjs"], options) === "true\n";
   });
 }
@@ -305,7 +293,7 @@ function runsTestExample(project) {
   const { blocks, spans } = readDocument("docs/develop/testing.md");
   const specifier = spans.find((span) => /^kv\/.*testing$/.test(span));
   writeFileSync(join(project, "example.mjs"), blocks[0].content.replace("@kv/client/testing", specifier));
-  execFileSync("node", ["example.mjs"], { env: libraryEnv, cwd: project, timeout: SERVES_WITHIN_MS });
+  execFileSync("node", ["example.mjs"], { cwd: project, timeout: SERVES_WITHIN_MS });
   return true;
 }
 

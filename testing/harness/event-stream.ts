@@ -13,7 +13,7 @@ export class EventStream implements AsyncDisposable {
   readonly ended: Promise<void>;
   readonly #stop: AbortController;
 
-  private constructor(body: ReadableStream<Uint8Array>, stop: AbortController) {
+  private constructor(body: ReadableStream<Uint8Array<ArrayBuffer>>, stop: AbortController) {
     this.#stop = stop;
     this.ended = this.#read(body);
   }
@@ -32,7 +32,7 @@ export class EventStream implements AsyncDisposable {
     await this.ended;
   }
 
-  async #read(body: ReadableStream<Uint8Array>): Promise<void> {
+  async #read(body: ReadableStream<Uint8Array<ArrayBuffer>>): Promise<void> {
     let text = "";
     try {
       for await (const chunk of body.pipeThrough(new TextDecoderStream())) {

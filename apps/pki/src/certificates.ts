@@ -202,6 +202,6 @@ function nameOf(commonName: string): x509.Name {
 function toPem(certificate: x509.X509Certificate, key: webcrypto.CryptoKey): KeyPair {
   return {
     cert: `${certificate.toString("pem")}\n`,
-    key: KeyObject.from(key).export({ type: "pkcs8", format: "pem" }).toString(),
+    key: KeyObject.from(key).export({ type: "pkcs8", format: "pem" }),
   };
 }

@@ -2,7 +2,6 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import type { ControlKeys } from "./cache/control-keys.ts";
-import { withResolvers } from "./with-resolvers.ts";
 
 /**
  * The API that serves a request: "v3" is this gateway's mirror of the v3 keys, and "v2" is etcd's own v2 API.
@@ -26,7 +25,7 @@ export class Gate {
   readonly #deps: GateDeps;
   #heldAt = 0;
   #inflightCount = 0;
-  #opened = withResolvers<void>();
+  #opened = Promise.withResolvers<void>();
   #switched = new AbortController();
 
   constructor(deps: GateDeps) {
@@ -74,7 +73,7 @@ export class Gate {
     this.#heldAt = heldAt;
     if (heldAt !== 0) return this.#maybeReportDrained();
     this.#opened.resolve();
-    this.#opened = withResolvers();
+    this.#opened = Promise.withResolvers();
   }
 
   async #wait(): Promise<Api | null> {

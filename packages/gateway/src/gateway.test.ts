@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { createServer, type Http2Server, type ServerHttp2Session } from "node:http2";
+import { createServer, type Http2Server, type ServerHttp2Session, type ServerHttp2Stream } from "node:http2";
 import { setTimeout as delay } from "node:timers/promises";
 import { newRequest, type Logger } from "@kv/server";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
@@ -41,7 +41,7 @@ beforeEach(async () => {
   sessions = new Set();
   etcd = createServer();
   etcd.on("session", (session) => sessions.add(session));
-  etcd.on("stream", (stream, headers) => {
+  etcd.on("stream", (stream: ServerHttp2Stream, headers) => {
     stream.on("error", () => undefined);
     const method = String(headers[":path"]).split("/").at(-1);
     if (isDisconnected || (method === "LeaseGrant" && ++seen.grants === failingGrant)) {

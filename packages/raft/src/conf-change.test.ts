@@ -176,8 +176,8 @@ const anyChange: fc.Arbitrary<ConfChangeV2> = fc.record({
   context: fc.constant(null),
 });
 
-test("F-36: any sequence of changes keeps the configuration valid and normalized", () => {
-  fc.assert(
+test("F-36: any sequence of changes keeps the configuration valid and normalized", async () => {
+  await fc.assert(
     fc.property(fc.array(anyChange, { maxLength: 12 }), (changes) => {
       let current = normalizeConfState(THREE);
       for (const by of changes) {

@@ -11,8 +11,8 @@ const anyEntry = fc.record({
   data: fc.option(fc.uint8Array({ maxLength: 300 })),
 }) satisfies fc.Arbitrary<Entry>;
 
-test("entriesSizeBytes and payloadSizeBytes match the encoded and payload sizes", () => {
-  fc.assert(
+test("entriesSizeBytes and payloadSizeBytes match the encoded and payload sizes", async () => {
+  await fc.assert(
     fc.property(fc.array(anyEntry), (entries) => {
       const encoded = entries.reduce((sum, entry) => sum + encodeEntry(entry).length, 0);
       const payload = entries.reduce((sum, entry) => sum + (entry.data?.length ?? 0), 0);
@@ -42,8 +42,8 @@ test("B-43: the computed entry size is exact at every varint boundary", () => {
   }
 });
 
-test("B-40: limitSize returns the longest prefix within the limit, but at least one entry", () => {
-  fc.assert(
+test("B-40: limitSize returns the longest prefix within the limit, but at least one entry", async () => {
+  await fc.assert(
     fc.property(fc.array(anyEntry, { minLength: 1 }), fc.nat(2_000), (entries, maxSizeBytes) => {
       const end = limitSize(entries, 0, entries.length, maxSizeBytes);
 

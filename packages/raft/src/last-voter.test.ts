@@ -40,7 +40,7 @@ describe.for(["modern", "etcd2"] as const)("with compat %s", (compat) => {
   });
 });
 
-test("F-43: the same changes produce the same configuration in every mode", () => {
+test("F-43: the same changes produce the same configuration in every mode", async () => {
   const changes = fc.array(
     fc.record({
       id: fc.constantFrom("0", "7"),
@@ -63,5 +63,5 @@ test("F-43: the same changes produce the same configuration in every mode", () =
     });
     for (const other of others) expect(other).toEqual(first);
   });
-  fc.assert(property, { seed: 43, numRuns: 200 });
+  await fc.assert(property, { seed: 43, numRuns: 200 });
 });

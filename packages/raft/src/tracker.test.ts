@@ -35,8 +35,8 @@ const anyVoters = fc.uniqueArray(fc.integer({ min: 1, max: 12 }).map(String), { 
 const anyMatches = fc.dictionary(fc.integer({ min: 1, max: 12 }).map(String), fc.nat(8));
 const anyVotes = fc.dictionary(fc.integer({ min: 1, max: 12 }).map(String), fc.boolean());
 
-test("F-31: the committed index is the minimum over both voter sets", () => {
-  fc.assert(
+test("F-31: the committed index is the minimum over both voter sets", async () => {
+  await fc.assert(
     fc.property(anyVoters, anyVoters, anyMatches, (voters, outgoing, record) => {
       const matches = new Map(Object.entries(record));
       const tracker = trackerOf(voters, outgoing);
@@ -51,8 +51,8 @@ test("F-31: the committed index is the minimum over both voter sets", () => {
   );
 });
 
-test("F-32: an election is won if both voter sets grant it, and lost if either rejects it", () => {
-  fc.assert(
+test("F-32: an election is won if both voter sets grant it, and lost if either rejects it", async () => {
+  await fc.assert(
     fc.property(anyVoters, anyVoters, anyVotes, (voters, outgoing, record) => {
       const votes = new Map(Object.entries(record));
       const tracker = trackerOf(voters, outgoing);

@@ -35,7 +35,7 @@ async function read(body: Uint8Array, hasChecksum: boolean, chunkBytes = 50): Pr
 
 test("decodes snapshots and other messages for any chunking, with and without a checksum", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.uint8Array({ maxLength: 400, size: "max" }),
       fc.integer({ min: 1, max: 200 }),
       async (data, chunkBytes) => {

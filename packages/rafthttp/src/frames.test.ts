@@ -57,8 +57,8 @@ const appends = fc
   });
 
 describe.each(STREAMS)("the $kind stream", ({ decoder: newDecoder, encoder: newEncoder }) => {
-  test("round-trips messages for any chunking", () => {
-    fc.assert(
+  test("round-trips messages for any chunking", async () => {
+    await fc.assert(
       fc.property(appends, fc.array(fc.integer({ min: 1, max: 60 }), { minLength: 1 }), (messages, cuts) => {
         const bytes = encodeAll(newEncoder(), messages);
 
@@ -69,8 +69,8 @@ describe.each(STREAMS)("the $kind stream", ({ decoder: newDecoder, encoder: newE
     );
   });
 
-  test("decodes arbitrary bytes or throws a TransportError", () => {
-    fc.assert(
+  test("decodes arbitrary bytes or throws a TransportError", async () => {
+    await fc.assert(
       fc.property(
         fc.uint8Array({ maxLength: 400 }),
         fc.array(fc.integer({ min: 1, max: 60 }), { minLength: 1 }),
@@ -86,8 +86,8 @@ describe.each(STREAMS)("the $kind stream", ({ decoder: newDecoder, encoder: newE
     );
   });
 
-  test("decodes a stream with one corrupt byte or throws a TransportError", () => {
-    fc.assert(
+  test("decodes a stream with one corrupt byte or throws a TransportError", async () => {
+    await fc.assert(
       fc.property(appends, fc.nat(), fc.integer({ min: 1, max: 255 }), (messages, offset, change) => {
         const bytes = encodeAll(newEncoder(), messages);
         if (bytes.length === 0) return;
@@ -102,8 +102,8 @@ describe.each(STREAMS)("the $kind stream", ({ decoder: newDecoder, encoder: newE
     );
   });
 
-  test("yields only the complete messages of a truncated stream", () => {
-    fc.assert(
+  test("yields only the complete messages of a truncated stream", async () => {
+    await fc.assert(
       fc.property(appends, fc.nat(), (messages, offset) => {
         const bytes = encodeAll(newEncoder(), messages);
         const end = bytes.length === 0 ? 0 : offset % bytes.length;

@@ -11,8 +11,7 @@ import type { SendingType } from "./stats.ts";
 export const MESSAGE_LIMIT_BYTES: number = 512 * 1024 * 1024;
 
 /**
- * The maximum size of a POSTed message that is buffered, as a snapshot is without `spoolSnapshot`. 4 GiB is the
- * largest buffer in Node 20.
+ * The maximum size of a POSTed message that is buffered, as a snapshot is without `spoolSnapshot`.
  */
 export const POST_LIMIT_BYTES: number = 4 * 1024 * 1024 * 1024;
 

@@ -483,7 +483,7 @@ test("either passes a spooled snapshot to raft, or discards it and logs the reje
     fault: fc.constantFrom(null, "receiver", "connection"),
   });
   await fc.assert(
-    fc.asyncProperty(cases, async ({ isMerged, from, to, fault }) => {
+    fc.property(cases, async ({ isMerged, from, to, fault }) => {
       const { transport, events, receiver } = member();
       const spoolSnapshot: SpoolSnapshot = async (state, meta) => {
         const source = await spoolInMemory(state, meta);
@@ -535,7 +535,7 @@ test.each(["/", "/members", "/version", "/raft/", "/raft/stream", "/raftx", "/le
 test("responds to arbitrary request bodies without throwing", async () => {
   const { transport } = member();
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.constantFrom("/raft", "/raft/snapshot"),
       fc.uint8Array({ maxLength: 300 }),
       async (path, body) => {
@@ -568,7 +568,7 @@ test("responds to arbitrary paths, methods and headers without throwing", async 
     fc.constant("/raft"),
   );
   await fc.assert(
-    fc.asyncProperty(fc.constantFrom("GET", "POST"), path, someHeaders, async (method, where, headers) => {
+    fc.property(fc.constantFrom("GET", "POST"), path, someHeaders, async (method, where, headers) => {
       const response = await transport.handler(
         request({ method, path: where, headers: { ...DIALLER, ...headers }, body: new Uint8Array(0) }),
       );

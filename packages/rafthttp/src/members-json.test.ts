@@ -1,6 +1,6 @@
 import { parseNodeId } from "@kv/raft/codec";
 import * as fc from "fast-check";
-import { expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import { TransportError } from "./errors.ts";
 import { decodeMembersJson } from "./members-json.ts";
 
@@ -23,29 +23,11 @@ test("reads IDs above 2^53 exactly", () => {
   ]);
 });
 
-test("reads IDs if JSON.parse gives revivers no source text, as on Node 20", () => {
-  const { parse } = JSON;
-  const older = vi.spyOn(JSON, "parse").mockImplementation((text, reviver) =>
-    parse(
-      text,
-      reviver &&
-        function (this: unknown, key, value) {
-          return reviver.call(this, key, value);
-        },
-    ),
-  );
-  try {
-    expect(decodeMembersJson(RECORDED).map(({ id }) => id)).toEqual(["2cd70cf44861eeb1", "cf24673f32ccb42c"]);
-  } finally {
-    older.mockRestore();
-  }
-});
-
-test("reads arbitrary members", () => {
+test("reads arbitrary members", async () => {
   const id = fc.bigInt({ min: 1n, max: (1n << 64n) - 1n }).map((value) => parseNodeId(value.toString(16)));
   const urls = fc.array(fc.string());
   const member = fc.record({ id, name: fc.string({ unit: "grapheme" }), peerUrls: urls, clientUrls: urls });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uniqueArray(member, { selector: (one) => one.id }), (members) => {
       const items = members.map(({ id: hex, name, peerUrls: peerURLs, clientUrls: clientURLs }) => {
         const rest = JSON.stringify({ name, peerURLs, clientURLs });

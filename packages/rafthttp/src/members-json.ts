@@ -24,18 +24,12 @@ export function decodeMembersJson(json: string): readonly MemberInfo[] {
   return list.map(decodeMember);
 }
 
-/** Matches only `id` keys: only a key precedes a colon, and quotes inside strings are escaped. */
-const ID = /"id"\s*:\s*(?:(\d{1,20})(?=\s*[,}])|)/g;
-
-// Quotes numeric IDs before parsing, because JSON.parse would round them. A reviver could read the source
-// text instead, but not on Node 20.
+/** Returns each `id` as its source text, because a number would be rounded. */
 function parseJson(json: string): unknown {
-  const text = json.replace(ID, (_, digits: string | undefined) => {
-    if (digits === undefined) throw new TransportError("E_FRAME", "member ID is not an integer");
-    return `"id":"${digits}"`;
-  });
   try {
-    return JSON.parse(text);
+    return JSON.parse(json, (key, value: unknown, context?: { readonly source?: string }) =>
+      key === "id" ? context?.source : value,
+    );
   } catch (cause) {
     throw new TransportError("E_FRAME", "failed to parse the member list", { cause });
   }
@@ -45,6 +39,7 @@ function decodeMember(member: unknown): MemberInfo {
   if (!isRecord(member)) throw new TransportError("E_FRAME", "a member is not an object");
   const { id, name, peerURLs, clientURLs } = member;
   if (typeof id !== "string") throw new TransportError("E_FRAME", "a member has no id");
+  if (!/^\d{1,20}$/.test(id)) throw new TransportError("E_FRAME", "member ID is not an integer");
   return {
     id: readId(id),
     name: typeof name === "string" ? name : "",

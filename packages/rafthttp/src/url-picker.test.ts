@@ -66,7 +66,7 @@ test("keeps its URLs if an update is invalid", () => {
   expect(picker.pick()).toBe("http://a:1");
 });
 
-test("parsePeerUrl is idempotent or throws a TransportError for any input", () => {
+test("parsePeerUrl is idempotent or throws a TransportError for any input", async () => {
   const part = fc.constantFrom(
     "http://",
     "https:",
@@ -85,7 +85,7 @@ test("parsePeerUrl is idempotent or throws a TransportError for any input", () =
     "é",
   );
   const texts = fc.array(fc.oneof({ weight: 9, arbitrary: part }, fc.string()), { maxLength: 6 });
-  fc.assert(
+  await fc.assert(
     fc.property(texts, (parts) => {
       try {
         const origin = parsePeerUrl(parts.join(""));

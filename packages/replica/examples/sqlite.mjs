@@ -1,4 +1,4 @@
-// A SQLite database as a replicated state machine. It needs Node.js 22.19 or later, for node:sqlite.
+// A SQLite database as a replicated state machine.
 // ../guide/sqlite.md shows how to run it.
 
 import { createHash } from "node:crypto";

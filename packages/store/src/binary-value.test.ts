@@ -46,7 +46,7 @@ const pack = (bytes: Buffer) => binaryOf(bytes, (all) => all.toString("latin1"))
 
 const loaded = (json: string) => new JsonReader(Buffer.from(json)).value();
 
-test("a binary value has the length, cost and JSON of its text, in chunks of any size", () => {
+test("a binary value has the length, cost and JSON of its text, in chunks of any size", async () => {
   const property = fc.property(binary, fc.integer({ min: 1, max: 500 }), (bytes, step) => {
     const [value, text] = [pack(bytes), bytesToText(bytes)];
     const out = new JsonWriter(1);
@@ -64,10 +64,10 @@ test("a binary value has the length, cost and JSON of its text, in chunks of any
       false,
     ]);
   });
-  fc.assert(property, { numRuns: sampled(3_000) });
+  await fc.assert(property, { numRuns: sampled(3_000) });
 });
 
-test("values compare like their texts, in either form", () => {
+test("values compare like their texts, in either form", async () => {
   const property = fc.property(binary, pieces, pieces, fc.nat(3), (shared, endA, endB, converted) => {
     const [a, b] = [endA, endB].map((end) => pack(Buffer.from([...shared, ...end]))) as [
       BinaryValue,
@@ -78,7 +78,7 @@ test("values compare like their texts, in either form", () => {
 
     expect(Math.sign(compareValues(a, b))).toBe(order);
   });
-  fc.assert(property, { numRuns: sampled(2_000) });
+  await fc.assert(property, { numRuns: sampled(2_000) });
 });
 
 test.each([
@@ -111,7 +111,7 @@ function everythingIn(store: Store) {
   return [JSON.stringify([sorted, changesSince(store, 0)], asText), sizes, textOf(store.freeze())];
 }
 
-test("a store gives the same results with binary values as with their texts, and converts none of them", () => {
+test("a store gives the same results with binary values as with their texts, and converts none of them", async () => {
   const property = fc.property(fc.array(step, { maxLength: 14 }), (steps) => {
     const values: StoredValue[] = [];
     const [withBytes, withText] = [pack, bytesToText].map((convert) => {
@@ -144,7 +144,7 @@ test("a store gives the same results with binary values as with their texts, and
     expect(withBytes).toEqual(withText);
     expect(values.filter((value) => typeof value !== "string" && !value.isBytes)).toHaveLength(0);
   });
-  fc.assert(property, { numRuns: sampled(60) });
+  await fc.assert(property, { numRuns: sampled(60) });
 });
 
 test("the nodes of an event with binary values are plain objects with their texts", () => {
@@ -180,7 +180,7 @@ test.each([2, 3])(
 
 test.each([pack, bytesToText])(
   "writes during a snapshot change nothing in it, wherever it pauses (%#)",
-  (convert) => {
+  async (convert) => {
     const property = fc.property(
       fc.array(fc.integer({ min: 200, max: 150_000 }), { minLength: 1, maxLength: 5 }),
       fc.nat(12),
@@ -201,6 +201,6 @@ test.each([pack, bytesToText])(
         expect(String(Buffer.concat(chunks)) === expected).toBe(true);
       },
     );
-    fc.assert(property, { numRuns: sampled(25) });
+    await fc.assert(property, { numRuns: sampled(25) });
   },
 );

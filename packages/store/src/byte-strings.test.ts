@@ -27,16 +27,16 @@ test.each(CASES)("round-trips %s", (_name, list, text) => {
   expect([...textToBytes(text)]).toEqual([...list]);
 });
 
-test("round-trips arbitrary bytes", () => {
-  fc.assert(
+test("round-trips arbitrary bytes", async () => {
+  await fc.assert(
     fc.property(bytes, (list) => {
       expect(textToBytes(bytesToText(list))).toEqual(list);
     }),
   );
 });
 
-test("compareText matches byte order", () => {
-  fc.assert(
+test("compareText matches byte order", async () => {
+  await fc.assert(
     fc.property(bytes, bytes, (a, b) => {
       const expected = Math.sign(Buffer.compare(a, b));
       expect(Math.sign(compareText(bytesToText(a), bytesToText(b)))).toBe(expected);

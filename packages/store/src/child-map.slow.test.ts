@@ -16,8 +16,8 @@ const names = fc.oneof(
 );
 const operations = fc.array(fc.record({ name: names, isRemoval: fc.boolean() }), { maxLength: 400 });
 
-test("has the same entries and order as a Map", () => {
-  fc.assert(
+test("has the same entries and order as a Map", async () => {
+  await fc.assert(
     fc.property(operations, (steps) => {
       const [children, model] = [new ChildMap(), new Map<string, StoreNode>()];
       for (const { name, isRemoval } of steps) {

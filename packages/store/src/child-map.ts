@@ -194,12 +194,13 @@ export class ChildMap implements ReadonlyMap<string, StoreNode> {
 }
 
 /** Iterates over the children. A generator would be three times slower. */
-class Nodes implements MapIterator<StoreNode> {
+class Nodes extends Iterator<StoreNode, undefined> {
   /** Compaction replaces the map's array and leaves this one unchanged. */
   readonly #nodes: readonly (StoreNode | null)[];
   #next = 0;
 
   constructor(nodes: readonly (StoreNode | null)[]) {
+    super();
     this.#nodes = nodes;
   }
 
@@ -210,14 +211,6 @@ class Nodes implements MapIterator<StoreNode> {
       if (node !== null && node !== undefined) return { done: false, value: node };
     }
     return { done: true, value: undefined };
-  }
-
-  [Symbol.iterator](): this {
-    return this;
-  }
-
-  [Symbol.dispose](): void {
-    // The iterator holds no resources.
   }
 }
 

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { JsonWriter } from "./json-writer.ts";
 import { quoteStored } from "./quote-json.ts";
 
-test("matches quoteStored and String() for any initial buffer size", () => {
+test("matches quoteStored and String() for any initial buffer size", async () => {
   const text = fc.oneof(
     fc.string({ unit: "binary", maxLength: 40 }),
     fc.string({ maxLength: 40 }).map((part) => part.repeat(60)),
@@ -16,7 +16,7 @@ test("matches quoteStored and String() for any initial buffer size", () => {
     fc.maxSafeNat(),
     fc.constantFrom(0, 9, 10, 2 ** 31 - 1, 2 ** 31, 2 ** 53 - 1),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.oneof(text, whole), { maxLength: 20 }), fc.nat(100), (values, sizeBytes) => {
       const out = new JsonWriter(sizeBytes);
       for (const value of values)

@@ -165,8 +165,8 @@ describe("a listing", () => {
     }
   }
 
-  test("is isolated from writes between its slices", () => {
-    fc.assert(
+  test("is isolated from writes between its slices", async () => {
+    await fc.assert(
       fc.property(
         fc.array(operation, { maxLength: 30 }),
         fc.array(operation, { maxLength: 30 }),

@@ -31,7 +31,7 @@ function readPage(tree: Tree, view: CowView, first: string, count: number) {
   }
 }
 
-test("a page has the children as of its view, in byte order", () => {
+test("a page has the children as of its view, in byte order", async () => {
   const position = fc.noBias(fc.nat(1_500));
   const step = fc.tuple(position, position, fc.boolean(), position, fc.integer({ min: 1, max: 600 }));
   const property = fc.property(fc.array(step, { minLength: 20, maxLength: 20 }), (steps) => {
@@ -46,7 +46,7 @@ test("a page has the children as of its view, in byte order", () => {
       expect(readPage(tree, view, nameOf(first), count).names).toEqual(expected.slice(0, count));
     }
   });
-  fc.assert(property, { numRuns: 10, seed: 1 });
+  await fc.assert(property, { numRuns: 10, seed: 1 });
 });
 
 test("pages stop scanning the directory, even if it changes between them", () => {

@@ -17,8 +17,8 @@ const anyPath = fc
   .array(fc.constantFrom("", ".", "..", "a", "b", "_c"), { maxLength: 4 })
   .map((names) => names.join("/"));
 
-test("creates namespaces as directories in stores, images and recovered stores", () => {
-  fc.assert(
+test("creates namespaces as directories in stores, images and recovered stores", async () => {
+  await fc.assert(
     fc.property(fc.array(anyPath, { maxLength: 4 }), (namespaces) => {
       const [store, later] = [new Store({ namespaces, now }), new Store({ namespaces, now })];
       const image = new StoreImage(0, { namespaces });

@@ -5,8 +5,8 @@ import { compareText } from "./byte-strings.ts";
 
 const NAMES = ["a", "b", "aa", "Z", "é", "\u20ac", "\ue000", "\uffff", "\u{10000}", "\u{1f600}x", "\udcff"];
 
-test("a sorted get orders keys by their bytes", () => {
-  fc.assert(
+test("a sorted get orders keys by their bytes", async () => {
+  await fc.assert(
     fc.property(fc.shuffledSubarray(NAMES), (names) => {
       const store = new Store({ namespaces: ["/1"], now: () => 0n });
       for (const name of names) {

@@ -24,9 +24,9 @@ test.each(CASES)("cleans %j to %j", (raw, clean) => {
   expect(cleanPath(raw)).toBe(clean);
 });
 
-test("cleanPath matches posix.normalize and is idempotent", () => {
+test("cleanPath matches posix.normalize and is idempotent", async () => {
   const part = fc.constantFrom("a", "bc", ".", "..", "", "...", ".x", "_h");
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(part), (parts) => {
       const clean = cleanPath(parts.join("/"));
       const expected = posix.normalize(`/${parts.join("/")}`);

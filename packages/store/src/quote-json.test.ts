@@ -31,8 +31,8 @@ test.each(CASES)("quotes %j like etcd inside a long string", (text, printed) => 
 
 const codePoint = fc.integer({ min: 0, max: 0x10ffff }).map((code) => String.fromCodePoint(code));
 
-test("JSON.parse restores any quoted string except lone surrogates", () => {
-  fc.assert(
+test("JSON.parse restores any quoted string except lone surrogates", async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: codePoint }), (text) => {
       expect(JSON.parse(quoteJson(text))).toBe(text.toWellFormed());
     }),

@@ -43,7 +43,7 @@ async function loadedInChunks(snapshot: Uint8Array, chunkBytes: number): Promise
 
 const countsOf = (store: Store) => [store.treeBytes, store.valueChars, store.usage.at("/1/a")?.sizeBytes];
 
-test("the raw form depends only on the text, and yields it in slices of any size", () => {
+test("the raw form depends only on the text, and yields it in slices of any size", async () => {
   const property = fc.property(binary, fc.integer({ min: 1, max: 200 }), (bytes, sliceBytes) => {
     const [text, converted] = [bytesToText(bytes), decoded(bytes)];
     converted.toString();
@@ -53,7 +53,7 @@ test("the raw form depends only on the text, and yields it in slices of any size
     expect(String(raw)).toBe(text);
     if (raw instanceof RawValue) expect([...raw.textSlices(sliceBytes)].join("")).toBe(text);
   });
-  fc.assert(property, { seed: 1, numRuns: sampled(2_000) });
+  await fc.assert(property, { seed: 1, numRuns: sampled(2_000) });
 });
 
 test.each(["\ud800", "\udcc3\udca9"])("a text that no bytes decode to stays text (%#)", (end) => {
@@ -108,7 +108,7 @@ function run(steps: readonly (readonly [string, string, Buffer])[], convert = de
 
 test("an upgraded store has the counts and the content of one that loads its snapshot", async () => {
   const steps = fc.array(step, { maxLength: 16 });
-  const property = fc.asyncProperty(steps, fc.integer({ min: 1, max: 9_000 }), async (all, chunkBytes) => {
+  const property = fc.property(steps, fc.integer({ min: 1, max: 9_000 }), async (all, chunkBytes) => {
     const [store, withText] = [run(all), run(all, bytesToText)];
     const json = textOf(store.freeze());
     const restarted = await loadedInChunks(bytesOf(store.freezeWithLog()), chunkBytes);
@@ -130,7 +130,7 @@ test("below level 3, a member's snapshot is the public JSON", () => {
   expect(textOf(store.freezeRaw())).toBe(textOf(store.freeze()));
 });
 
-test("a large store is converted in slices, while keys and directories change", () => {
+test("a large store is converted in slices, while keys and directories change", async () => {
   const property = fc.property(fc.array(fc.tuple(fc.nat(3), fc.nat(2)), { maxLength: 6 }), (changes) => {
     const store = newStore(2);
     const value = "\udcff".repeat(8_000);
@@ -149,7 +149,7 @@ test("a large store is converted in slices, while keys and directories change", 
     store.checkInvariants();
     expect(store.treeBytes).toBe(loaded(bytesOf(store.freezeRaw())).treeBytes);
   });
-  fc.assert(property, { seed: 1, numRuns: sampled(15) });
+  await fc.assert(property, { seed: 1, numRuns: sampled(15) });
 });
 
 test("writes during a snapshot do not change a long raw value in it", () => {
@@ -231,7 +231,7 @@ test("a corrupt snapshot loads or fails with a StoreDataError, whole or in chunk
     minLength: 1,
     maxLength: 3,
   });
-  const property = fc.asyncProperty(edits, fc.integer({ min: 1, max: 700 }), async (all, chunkBytes) => {
+  const property = fc.property(edits, fc.integer({ min: 1, max: 700 }), async (all, chunkBytes) => {
     let edited = text;
     for (const [at, count, insert] of all) edited = edited.slice(0, at) + insert + edited.slice(at + count);
     const bytes = Buffer.from(edited, "latin1");

@@ -24,8 +24,8 @@ const anyInstant = fc
   .tuple(fc.bigInt({ min: -(2n ** 64n), max: 2n ** 64n }), fc.bigInt({ min: 0n, max: 70n }))
   .map(([n, shift]) => n << shift);
 
-test("round-trips any expiration", () => {
-  fc.assert(
+test("round-trips any expiration", async () => {
+  await fc.assert(
     fc.property(anyInstant, (expiration) => {
       const store = new Store({ now });
       store.set("/a", { ...FILE, expiration });

@@ -28,7 +28,7 @@ test.each(["é", "€", "😀"])("counts %s across the end of a block, and if it
   }
 });
 
-test("returns the length of the text for any bytes", () => {
+test("returns the length of the text for any bytes", async () => {
   const piece = fc.oneof(
     fc.uint8Array({ minLength: 1, maxLength: 40 }),
     fc.string({ unit: "binary", minLength: 1 }).map((text) => Buffer.from(text)),
@@ -39,7 +39,7 @@ test("returns the length of the text for any bytes", () => {
 
     expect(simdTextLength(bytes)).toBe(bytesToText(bytes).length);
   });
-  fc.assert(property, { numRuns: sampled(1_000) });
+  await fc.assert(property, { numRuns: sampled(1_000) });
 });
 
 test.each([

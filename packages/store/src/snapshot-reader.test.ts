@@ -181,9 +181,9 @@ test.each<readonly [name: string, code: string, text: string]>([
   expect(encode(store)).toBe(SNAPSHOT);
 });
 
-test("throws only StoreDataError for a truncated or corrupt snapshot", () => {
+test("throws only StoreDataError for a truncated or corrupt snapshot", async () => {
   const bytes = Buffer.from(SNAPSHOT.replace(/(null,)+null/, "null,null,null"));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(bytes.length - 1), fc.nat(255), fc.boolean(), (at, byte, isCut) => {
       const corrupt = Buffer.from(isCut ? bytes.subarray(0, at) : bytes);
       if (!isCut) corrupt.fill(byte, at, at + 1);
@@ -264,7 +264,7 @@ test("accepts input split at any offset", async () => {
   });
 
   await fc.assert(
-    fc.asyncProperty(sizes, fc.nat(data.length - 1), async (chunkSizes, cut) => {
+    fc.property(sizes, fc.nat(data.length - 1), async (chunkSizes, cut) => {
       const other = new Store({ namespaces: ["/1"], now: () => NOW });
       await expect(
         other.recoverInSlices(inChunks(data.subarray(0, cut), chunkSizes), options),

@@ -82,7 +82,7 @@ describe("a frozen store", () => {
     expect(data.toString()).toMatch(/"refresh":true},.*"Size":1000,"Front":2,"Back":2,"Capacity":1000}/);
   });
 
-  test("preserves any keys and values, including invalid UTF-8", () => {
+  test("preserves any keys and values, including invalid UTF-8", async () => {
     const text = fc.oneof(
       fc.string({ unit: codePoint, maxLength: 12 }),
       fc.string({
@@ -90,7 +90,7 @@ describe("a frozen store", () => {
         maxLength: 6,
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.tuple(text, text), { maxLength: 8 }), (pairs) => {
         const store = newStore();
         const expected = new Map<string, string>();
@@ -112,7 +112,7 @@ describe("a frozen store", () => {
     );
   });
 
-  test("is isolated from writes during encoding", () => {
+  test("is isolated from writes during encoding", async () => {
     type Step = readonly [slot: number, what: number];
     const steps = fc.array(fc.tuple(fc.nat(11), fc.nat(5)), { maxLength: 60 });
     const write = (store: Store, [slot, what]: Step): void => {
@@ -133,7 +133,7 @@ describe("a frozen store", () => {
         if (!(error instanceof EtcdError)) throw error;
       }
     };
-    fc.assert(
+    await fc.assert(
       fc.property(steps, steps, fc.integer({ min: 1, max: 4 }), (before, during, pace) => {
         const store = newStore();
         // Use large values so that slices end after a few nodes.

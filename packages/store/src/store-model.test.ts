@@ -207,8 +207,8 @@ function entryOf(node: NodeExtern): Entry {
   };
 }
 
-test("matches the model's result and index after every command", () => {
-  fc.assert(
+test("matches the model's result and index after every command", async () => {
+  await fc.assert(
     fc.property(commands, (list) => {
       const store = newStore();
       const model = new Model();
@@ -228,8 +228,8 @@ test("matches the model's result and index after every command", () => {
   );
 });
 
-test("the same commands produce identical snapshots, even across a recovery", () => {
-  fc.assert(
+test("the same commands produce identical snapshots, even across a recovery", async () => {
+  await fc.assert(
     fc.property(commands, (list) => {
       const writes = list.filter((it) => it.name !== "restart");
       const plain = newStore();
@@ -245,8 +245,8 @@ test("the same commands produce identical snapshots, even across a recovery", ()
   );
 });
 
-test("a recursive stream gets each visible event once and in order, live or from the history", () => {
-  fc.assert(
+test("a recursive stream gets each visible event once and in order, live or from the history", async () => {
+  await fc.assert(
     fc.property(commands, (list) => {
       const store = newStore();
       const live = store.watch("/1", { recursive: true, stream: true, since: 0 });

@@ -44,16 +44,16 @@ test.each([
   expect(parseTimestamp(text)).toBe(seconds * 1_000_000_000n);
 });
 
-test("round-trips any int64 timestamp", () => {
-  fc.assert(
+test("round-trips any int64 timestamp", async () => {
+  await fc.assert(
     fc.property(fc.bigInt(INT64), (nanos) => {
       expect(parseTimestamp(formatTimestamp(nanos))).toBe(nanos);
     }),
   );
 });
 
-test("matches Date for whole seconds", () => {
-  fc.assert(
+test("matches Date for whole seconds", async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: -9_000_000_000, max: 9_000_000_000 }), (seconds) => {
       const expected = new Date(seconds * 1_000).toISOString().replace(".000Z", "Z");
       expect(formatTimestamp(BigInt(seconds) * 1_000_000_000n)).toBe(expected);

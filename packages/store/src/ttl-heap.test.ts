@@ -20,7 +20,7 @@ function drain(heap: TtlHeap): string[] {
   return names;
 }
 
-test("orders by expiration, modifiedIndex and path, regardless of insertion order", () => {
+test("orders by expiration, modifiedIndex and path, regardless of insertion order", async () => {
   const nodes = [
     expiring("d", 5, 1),
     expiring("b", 2, 7),
@@ -28,7 +28,7 @@ test("orders by expiration, modifiedIndex and path, regardless of insertion orde
     expiring("c2", 3, 4),
     expiring("c1", 3, 4),
   ];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.shuffledSubarray(nodes, { minLength: nodes.length }), (order) => {
       const heap = new TtlHeap();
       for (const node of order) heap.add(node);
@@ -37,8 +37,8 @@ test("orders by expiration, modifiedIndex and path, regardless of insertion orde
   );
 });
 
-test("keeps the heap invariant under random adds and removes", () => {
-  fc.assert(
+test("keeps the heap invariant under random adds and removes", async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.tuple(fc.integer({ min: 1, max: 9 }), fc.nat(30)), { maxLength: 60 }),
       (steps) => {

@@ -25,8 +25,8 @@ describe("crc32c", () => {
     expect(crc32c(Buffer.from(text), 0)).toBe(expected);
   });
 
-  test("matches the reference for any bytes, range and initial value", () => {
-    checkProperty(
+  test("matches the reference for any bytes, range and initial value", async () => {
+    await checkProperty(
       property(bytesOf(200), nat(20), nat(20), nat(0xffff_ffff), (bytes, before, after, previous) => {
         const whole = Buffer.concat([Buffer.alloc(before, 1), bytes, Buffer.alloc(after, 2)]);
         const actual = tableCrc32c(whole, before, before + bytes.length, previous);
@@ -37,8 +37,8 @@ describe("crc32c", () => {
   });
 
   // Without the optional package, this compares the table with itself.
-  test("matches the table when using the native implementation", () => {
-    checkProperty(
+  test("matches the table when using the native implementation", async () => {
+    await checkProperty(
       property(bytesOf(5_000), nat(0xffff_ffff), (bytes, previous) => {
         const native = nativeCrc32c ?? crc32c;
         expect(native(bytes, previous)).toBe(tableCrc32c(bytes, 0, bytes.length, previous));
@@ -47,8 +47,8 @@ describe("crc32c", () => {
     );
   });
 
-  test("combines the CRCs of two parts", () => {
-    checkProperty(
+  test("combines the CRCs of two parts", async () => {
+    await checkProperty(
       property(bytesOf(300), bytesOf(300), (a, b) => {
         const combined = combineCrc32c(crc32c(a, 0), crc32c(b, 0), b.length);
         expect(combined).toBe(crc32c(Buffer.concat([a, b]), 0));

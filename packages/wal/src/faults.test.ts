@@ -1,16 +1,7 @@
 // Tests the WAL under I/O errors, a full disk and power loss.
 
 import type { Entry } from "@kv/raft";
-import {
-  array,
-  assert as checkProperty,
-  asyncProperty,
-  boolean,
-  double,
-  integer,
-  nat,
-  record,
-} from "fast-check";
+import { array, assert as checkProperty, property, boolean, double, integer, nat, record } from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { WalError } from "./errors.ts";
 import {
@@ -190,7 +181,7 @@ describe("power loss", () => {
       areNamesKept: boolean(),
     });
     await checkProperty(
-      asyncProperty(array(batch, { minLength: 1, maxLength: 12 }), crash, async (batches, kept) => {
+      property(array(batch, { minLength: 1, maxLength: 12 }), crash, async (batches, kept) => {
         const disk = new SimulatedDisk();
         const wal = await createLog(disk, { segmentSizeBytes: 1500 });
         let log: Entry[] = [];

@@ -92,7 +92,7 @@ async function lockAcrossNamespaces(directory: string, logger?: WalLogger): Prom
 }
 
 /**
- * The full length of `sun_path`. libuv 1.46 (Node.js 20) pads shorter names with zeros and later versions do
+ * The full length of `sun_path`. libuv 1.46, on which kv 1.5 can run, pads shorter names with zeros and later versions do
  * not, so the kernel would see two different names. libuv 1.47 to 1.50 (Node.js 22.16 and 24.1) rejects names
  * that contain zeros. Bun rejects names of the full length.
  */

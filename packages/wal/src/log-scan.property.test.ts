@@ -1,6 +1,6 @@
 // Checks for random corruption that scanLog agrees with Wal.open and that truncateLog repairs the WAL.
 
-import { assert as checkProperty, asyncProperty, constantFrom, nat, record } from "fast-check";
+import { assert as checkProperty, property, constantFrom, nat, record } from "fast-check";
 import { expect, test } from "vitest";
 import { sampled } from "../../../testing/support/sampled.mjs";
 import { truncateLog } from "./truncate.ts";
@@ -55,7 +55,7 @@ test(
       place: nat(),
       at: constantFrom(BEGINNING, { index: 9, term: 1 }),
     });
-    const property = asyncProperty(harmed, async ({ name, kind, place, at }) => {
+    const claim = property(harmed, async ({ name, kind, place, at }) => {
       const makeDisk = (): SimulatedDisk => {
         const disk = new SimulatedDisk();
         for (const [segment, bytes] of whole) {
@@ -96,7 +96,7 @@ test(
       expect(at.index + entries.length).toBe(cut.lastIndex);
       await wal.close();
     });
-    await checkProperty(property, { numRuns: sampled(1_000) });
+    await checkProperty(claim, { numRuns: sampled(1_000) });
 
     expect(cutCount).toBeGreaterThan(100);
   },

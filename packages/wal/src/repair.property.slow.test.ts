@@ -3,7 +3,7 @@
 import * as fs from "node:fs";
 import * as path from "node:path";
 import type { Entry } from "@kv/raft";
-import { array as arrayOf, assert as checkProperty, asyncProperty, nat, pre, uint8Array } from "fast-check";
+import { array as arrayOf, assert as checkProperty, property, nat, pre, uint8Array } from "fast-check";
 import type { Arbitrary } from "fast-check";
 import { describe, expect, test } from "vitest";
 import { Decoder } from "./decoder.ts";
@@ -70,7 +70,7 @@ const batchesArbitrary: Arbitrary<Entry[][]> = arrayOf(arrayOf(nat(900), { minLe
 describe("a torn WAL", () => {
   test("reopens to a prefix that has every complete save", async () => {
     await checkProperty(
-      asyncProperty(batchesArbitrary, nat(), async (batches, seed) => {
+      property(batchesArbitrary, nat(), async (batches, seed) => {
         const { bytes, ends } = await logOf(batches);
         const opening = ends[0]!.size;
         const cut = opening + (seed % (bytes.length - opening + 1));
@@ -96,7 +96,7 @@ describe("a torn WAL", () => {
 
   test("reopens to a prefix if the unwritten sectors read as zeros", async () => {
     await checkProperty(
-      asyncProperty(batchesArbitrary, nat(), async (batches, seed) => {
+      property(batchesArbitrary, nat(), async (batches, seed) => {
         const { bytes, ends } = await logOf(batches);
         const last = ends.at(-2)!;
         const cut = last.size + (seed % (bytes.length - last.size + 1));
@@ -228,7 +228,7 @@ describe("larger corruption", () => {
 
   test("throws only WalError for arbitrary bytes", async () => {
     await checkProperty(
-      asyncProperty(uint8Array({ maxLength: 200 }), async (bytes) => {
+      property(uint8Array({ maxLength: 200 }), async (bytes) => {
         const outcome = await reopen(diskWith(bytes)).catch((error: unknown) => error);
         expect(outcome).toBeInstanceOf(WalError);
       }),

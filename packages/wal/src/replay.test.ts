@@ -2,7 +2,7 @@
 
 import { EntryType } from "@kv/raft";
 import type { Entry, NodeId } from "@kv/raft";
-import { array, assert as checkProperty, asyncProperty, boolean, integer, nat, record } from "fast-check";
+import { array, assert as checkProperty, property, boolean, integer, nat, record } from "fast-check";
 import { describe, expect, test } from "vitest";
 import { Encoder } from "./encoder.ts";
 import {
@@ -138,7 +138,7 @@ test("returns the final entries after any snapshot, however often they were over
     risen: nat(2),
     committed: nat(2),
   });
-  const property = asyncProperty(
+  const claim = property(
     array(save, { minLength: 1, maxLength: 8 }),
     nat(),
     boolean(),
@@ -177,7 +177,7 @@ test("returns the final entries after any snapshot, however often they were over
       expect(entries).toEqual(log.slice(at.index));
     },
   );
-  await checkProperty(property, { numRuns: 500, seed: 20_261_223 });
+  await checkProperty(claim, { numRuns: 500, seed: 20_261_223 });
 });
 
 function deposed(count: number, put: (encoder: Encoder) => void): SimulatedDisk {

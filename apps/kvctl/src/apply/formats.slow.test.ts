@@ -229,7 +229,7 @@ describe("text that looks like a number", () => {
     .filter((text) => /\d/.test(text));
 
   test("keeps its digits in every position and input format", async () => {
-    const property = fc.asyncProperty(numeric, async (text) => {
+    const property = fc.property(numeric, async (text) => {
       const number = /^-?\./.test(text) ? text.replace(".", "0.") : text;
       const item = isJson(number) ? number : `"${text}"`;
       const keys = { "/a": text, "/b": `[${item},[${item}],{"c":[${item}]}]` };
@@ -263,7 +263,7 @@ describe("text that looks like a number", () => {
       lists: fc.constantFrom("json", "keys"),
       scalars: fc.constantFrom("typed", "text", undefined),
     });
-    const property = fc.asyncProperty(numeric, formats, choices, async (text, format, options) => {
+    const property = fc.property(numeric, formats, choices, async (text, format, options) => {
       const keys = await parse(fileOf(text), "yaml", options);
       expect(await parse(await print(keys, format, options), format, options)).toEqual(keys);
     });
@@ -272,7 +272,7 @@ describe("text that looks like a number", () => {
 
   test("reaches other parsers as the stored string, by default in JSON and on request in YAML", async () => {
     const values = fc.oneof(numeric, fc.constantFrom("false", "true", "null", "", "[]", "[1]"));
-    const property = fc.asyncProperty(values, async (value) => {
+    const property = fc.property(values, async (value) => {
       expect(JSON.parse(await print({ "/a": value }, "json"))).toEqual({ a: value });
       const file = await print({ "/a": value }, "yaml", { scalars: "text" });
       for (const version of ["1.1", "1.2"] as const)
@@ -312,7 +312,7 @@ describe("export", () => {
     ["env", variables],
   ] as const)("as %s is the inverse of apply", async (format, arbitrary) => {
     await fc.assert(
-      fc.asyncProperty(arbitrary, async (keys) => {
+      fc.property(arbitrary, async (keys) => {
         const file = await print(keys, format);
         expect(await parse(file, detectFormat(`file.${format}`, file))).toEqual(keys);
       }),
@@ -327,7 +327,7 @@ describe("export", () => {
   ] as const)("as %s with --lists %s returns the lists that apply stored", async (format, lists) => {
     const scalar = fc.oneof(text, fc.double(), fc.constantFrom(true, null, "80", "null", "[1]", "[1, 2]"));
     const item = fc.oneof(scalar, fc.array(scalar), fc.dictionary(name, scalar, { maxKeys: 2 }));
-    const property = fc.asyncProperty(
+    const property = fc.property(
       fc.array(item, { maxLength: 12, size: "max" }),
       scalar,
       async (list, other) => {
@@ -348,7 +348,7 @@ describe("export", () => {
   });
 
   test("as env gives Node.js the exact values, or warns", async () => {
-    for (const value of fc.sample(text, 500)) {
+    for (const value of await fc.sample(text, { numRuns: 500 })) {
       warnings = [];
       const parsed = parseEnv(await print({ "/A": value, "/B": "it's" }, "env"));
       expect(warnings.length > 0 || (parsed["A"] === value && parsed["B"] === "it's"), value).toBe(true);
@@ -364,7 +364,7 @@ describe("export", () => {
   });
 
   test("as env gives a shell the exact values, whatever the keys", async () => {
-    const samples = fc.sample(fc.tuple(text, text), 100);
+    const samples = await fc.sample(fc.tuple(text, text), { numRuns: 100 });
     const file = await print(
       Object.fromEntries(samples.map(([key, value], i) => [`/${i}/${key}`, value])),
       "env",

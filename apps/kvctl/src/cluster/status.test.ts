@@ -60,7 +60,7 @@ async function startMembers(behaviourOf: (at: number) => Behaviour): Promise<str
 test("a member is healthy exactly if it serves, and neither it nor a healthy member reports a fault", async () => {
   let current: readonly Behaviour[] = [];
   const [url] = await startMembers((at) => current[at]!);
-  const property = fc.asyncProperty(fc.array(behaviour, perMember), async (behaviours) => {
+  const property = fc.property(fc.array(behaviour, perMember), async (behaviours) => {
     current = behaviours;
     const witnesses = behaviours.filter(({ isHealthy, listStatus }) => isHealthy && listStatus === 200);
     const expected = behaviours.map(

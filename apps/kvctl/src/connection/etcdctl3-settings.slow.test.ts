@@ -209,7 +209,7 @@ test("a named user never acts as the certificate's user, whatever the prompt, th
     refusedCount: fc.nat(3),
     hasAuth: fc.boolean(),
   });
-  const property = fc.asyncProperty(
+  const property = fc.property(
     situation,
     async ({ certificates, user, typed, endpoint, refusedCount, hasAuth }) => {
       [actors, local, refusedConnections, isAuthEnabled] = [[], lenient, refusedCount, hasAuth];

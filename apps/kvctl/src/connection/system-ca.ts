@@ -4,13 +4,12 @@ let isLoaded = false;
 
 /**
  * Adds the system CAs to the defaults for connections without a CA file, as etcdctl does. This takes about
- * 100 ms, and does nothing before Node.js 22.19.
+ * 100 ms.
  */
 export function trustSystemCas(): void {
   if (isLoaded) return;
   isLoaded = true;
   const tls = process.getBuiltinModule("node:tls");
-  if (typeof tls.setDefaultCACertificates !== "function") return;
   const all = new Set([...tls.getCACertificates("default"), ...tls.getCACertificates("system")]);
   tls.setDefaultCACertificates([...all]);
 }

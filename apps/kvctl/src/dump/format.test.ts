@@ -13,8 +13,8 @@ const entries: fc.Arbitrary<Entry> = fc.record({
   ttl: fc.option(fc.integer({ min: 1 })),
 });
 
-test("any entry round-trips through a single line", () => {
-  fc.assert(
+test("any entry round-trips through a single line", async () => {
+  await fc.assert(
     fc.property(entries, (entry) => {
       const line = formatEntry(entry);
 

@@ -12,9 +12,9 @@ function parses(text: string): boolean {
   }
 }
 
-test("agrees with JSON.parse on valid and corrupted text", () => {
+test("agrees with JSON.parse on valid and corrupted text", async () => {
   const insertion = fc.constantFrom("", ",", ":", '"', "\\", "{", "}", "[", "]", "0", "-", "\n");
-  fc.assert(
+  await fc.assert(
     fc.property(fc.jsonValue(), fc.nat(), fc.nat(1), insertion, (value, position, removed, inserted) => {
       const valid = JSON.stringify(value, null, 1);
       const at = position % valid.length;

@@ -87,7 +87,7 @@ export function startProgram(
   return startHelper(words, { env, stdio: [...stdio], detached: options.detached ?? false });
 }
 
-/** Returns only if the program cannot replace kvctl. `process.execve` needs Node.js 22.15, and closes descriptors. */
+/** Returns only if the program cannot replace kvctl. Windows lacks `process.execve`, which also closes descriptors. */
 export function maybeReplaceProcess(argv: Argv, variables: NodeJS.ProcessEnv): void {
   if (process.execve === undefined || inheritedDescriptors().length > 0 || !existsSync(ENV_PROGRAM)) return;
   const { argv: words, env } = programOf(argv, { variables, isReplacement: true });
@@ -102,7 +102,7 @@ export function maybeReplaceProcess(argv: Argv, variables: NodeJS.ProcessEnv): v
 /**
  * Returns a function that launches one program without further delay, and reports its exact exit status.
  *
- * Node.js (20 to 26) reports death by a real-time signal as exit code 0. The signal's number is in /proc until the
+ * Node.js reports death by a real-time signal as exit code 0. The signal's number is in /proc until the
  * child is reaped, which the event loop that spawned it does immediately. A worker thread therefore spawns the
  * child, and blocks until the main thread has read the zombie's status.
  */

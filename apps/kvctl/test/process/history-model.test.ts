@@ -93,7 +93,9 @@ test.each([0, 1, 2])("every source gives the exact state or an error (run %i)", 
   };
 
   let backup: string[] = [];
-  for (const [i, step] of fc.sample(steps, { seed: 3 * SEED + run, numRuns: 60, unbiased: true }).entries()) {
+  for (const [i, step] of (
+    await fc.sample(fc.noBias(steps), { seed: 3 * SEED + run, numRuns: 60 })
+  ).entries()) {
     await write(member, model, step).catch((error: unknown) => {
       if (!(error instanceof EtcdError) || error.outcomeUnknown) throw error;
     });

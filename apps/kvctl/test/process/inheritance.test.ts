@@ -14,7 +14,7 @@ import { until } from "../../../../testing/harness/until.ts";
 import { hasTerminal } from "../harness/kvctl-process.ts";
 
 const [NODE, MAIN, ...TIMEOUTS] = KVCTL;
-/** .ci/run names the oldest supported Node.js. A single executable can be checked in the same way. */
+/** The variable can name a single executable. */
 const PROGRAMS = [`${NODE} ${MAIN}`, process.env["KV_SECOND_KVCTL"]].filter(
   (program) => program !== undefined,
 );

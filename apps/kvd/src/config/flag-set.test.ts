@@ -146,7 +146,7 @@ describe("an etcd 3.4 command line", () => {
   });
 });
 
-test("any command line either parses or fails with E_USAGE", () => {
+test("any command line either parses or fails with E_USAGE", async () => {
   const name = fc.constantFrom(...Object.keys(FLAGS), "help", "force", "peers", "");
   const word = fc.oneof(
     fc.string(),
@@ -154,7 +154,7 @@ test("any command line either parses or fails with E_USAGE", () => {
       .tuple(fc.constantFrom("-", "--", "---"), name, fc.constantFrom("", "="), fc.string())
       .map((parts) => parts.join("")),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(word), (args) => {
       const flags = new FlagSet();
       try {

@@ -207,7 +207,6 @@ async function checkHandshake(
 
 /** Connects a client and a server in memory. Returns OpenSSL's error for each side's certificate, or null. */
 async function handshakeWithSelf(tls: PeerTls): Promise<Readonly<Record<Usage, string | null>>> {
-  // stream.duplexPair would do, but it needs Node.js 20.17.
   const clientEnd: Duplex = pipeTo(() => serverEnd);
   const serverEnd: Duplex = pipeTo(() => clientEnd);
   // Both sides must finish the handshake to report a result. No data is sent.

@@ -35,10 +35,9 @@ const STEP = fc.record({
   key: fc.constantFrom(...NAMES),
 });
 
-const walks = fc.sample(fc.array(STEP, { minLength: STEP_COUNT, maxLength: STEP_COUNT }), {
+const walks = await fc.sample(fc.noBias(fc.array(STEP, { minLength: STEP_COUNT, maxLength: STEP_COUNT })), {
   seed: SEED,
   numRuns: WALK_COUNT,
-  unbiased: true,
 });
 
 type Values = Record<string, string | undefined>;

@@ -104,9 +104,8 @@ describe.runIf(isInstalled("etcd", ["--version"]))(
       const memberFrom = (await member.client.keys.mkdir("/random")).etcdIndex + 1;
       const from = (await one.keys.mkdir("/random")).etcdIndex + 1;
 
-      for (const [position, list] of fc
-        .sample(fc.array(operations, { minLength: 1, maxLength: 4 }), 400)
-        .entries()) {
+      const lists = await fc.sample(fc.array(operations, { minLength: 1, maxLength: 4 }), { numRuns: 400 });
+      for (const [position, list] of lists.entries()) {
         const gateway = position % 2 === 0 ? one : other;
         const expected = await outcomeOf(list.reduce(add, member.client.txn()));
         expect([list, await outcomeOf(list.reduce(add, gateway.txn()))]).toEqual([list, expected]);

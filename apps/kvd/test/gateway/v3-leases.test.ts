@@ -101,7 +101,10 @@ describe.runIf(isInstalled("etcd", ["--version"]))("the lease of a v3 client", (
     };
     const leases = await Promise.all(["0000000000000001", "694d7a1b2c3d4e05", "fffffffffffffffe"].map(grant));
     const gateway = { client, leases, attach };
-    const sequence = [...fc.sample(steps, 100), { op: "attach", key: KEYS[0]!, lease: 1 }];
+    const sequence = [
+      ...(await fc.sample(steps, { numRuns: 100 })),
+      { op: "attach", key: KEYS[0]!, lease: 1 },
+    ];
     const froms: number[] = [];
     for (const side of [member, gateway]) {
       froms.push((await side.client.keys.mkdir("/random")).etcdIndex + 1);

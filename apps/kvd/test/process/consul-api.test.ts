@@ -101,7 +101,7 @@ test.skipIf(!isInstalled("consul", ["version"]))("responds to random reads as Co
   const seed = fc.readConfigureGlobal().seed ?? 0;
   const statuses = new Set<unknown>();
 
-  for (const [round, tree] of fc.sample(trees, TREE_COUNT).entries()) {
+  for (const [round, tree] of (await fc.sample(trees, { numRuns: TREE_COUNT })).entries()) {
     const written: string[] = [];
     for (const [key, sizeBytes, pattern] of tree) {
       const put = { method: "PUT", body: Buffer.alloc(sizeBytes, pattern) };
@@ -119,7 +119,7 @@ test.skipIf(!isInstalled("consul", ["version"]))("responds to random reads as Co
       keys,
       keys.map((key) => `${key}/`),
     );
-    for (const [path, query] of fc.sample(fc.tuple(paths, queries), {
+    for (const [path, query] of await fc.sample(fc.tuple(paths, queries), {
       numRuns: REQUESTS_PER_TREE,
       seed: seed + round,
     })) {

@@ -140,8 +140,11 @@ describe("reads that only /kv/ offers", () => {
 
   test("a rewritten lock key with a lease keeps its place", async () => {
     const lease = await client.lease({ ttl: 60 });
+    // A shorter name with a lease would be the key of a v3 contender.
     for (const name of ["200", "100"])
-      await member.cluster.keys.set(`/election/${name}`, `${randomUUID()}/${name}`, { lease });
+      await member.cluster.keys.set(`/election/${name.padStart(20, "0")}`, `${randomUUID()}/${name}`, {
+        lease,
+      });
 
     expect(await leader(client, "/election")).toMatchObject({ value: "100" });
   });

@@ -1,7 +1,6 @@
 // The client's timer abstraction, which lets tests run in virtual time.
 
 import { shared } from "./brand.ts";
-import { withResolvers } from "./with-resolvers.ts";
 
 /** A source of one-shot timers. */
 export interface Clock {
@@ -60,7 +59,7 @@ export async function pause(
   until?: Promise<unknown>,
 ): Promise<void> {
   const signals = [signal].flat();
-  const { promise, resolve } = withResolvers<void>();
+  const { promise, resolve } = Promise.withResolvers<void>();
   const wake = (): void => resolve();
   for (const one of signals) one.addEventListener("abort", wake, { once: true });
   const cancel = clock.after(delayMs, wake);

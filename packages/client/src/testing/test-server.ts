@@ -13,7 +13,6 @@ import {
 import { Client } from "../client.ts";
 import { ClientError } from "../errors.ts";
 import { RunningClock } from "./running-clock.ts";
-import { withResolvers } from "../runtime/with-resolvers.ts";
 
 /** The interval at which the server proposes SYNC entries, which expire keys. */
 const SYNC_INTERVAL_MS = 500;
@@ -63,7 +62,7 @@ export async function startTestServer(
   } = {},
 ): Promise<TestServer> {
   const clock = new RunningClock();
-  const started = withResolvers<ReturnType<typeof clientHandler>>();
+  const started = Promise.withResolvers<ReturnType<typeof clientHandler>>();
   // Listen first, because the member needs its URL in order to publish it.
   const listener = await kvEngine(async (request) => (await started.promise)(request), {
     host: "127.0.0.1",

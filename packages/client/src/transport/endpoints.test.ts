@@ -102,7 +102,7 @@ describe("Endpoints", () => {
   });
 });
 
-test("parses any text to a canonical origin or throws a ClientError", () => {
+test("parses any text to a canonical origin or throws a ClientError", async () => {
   const part = fc.constantFrom(
     "http://",
     "https:",
@@ -121,7 +121,7 @@ test("parses any text to a canonical origin or throws a ClientError", () => {
     "é",
   );
   const texts = fc.array(fc.oneof({ weight: 9, arbitrary: part }, fc.string()), { maxLength: 6 });
-  fc.assert(
+  await fc.assert(
     fc.property(texts, (parts) => {
       try {
         const endpoint = parseEndpoint(parts.join(""));

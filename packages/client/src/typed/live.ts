@@ -4,7 +4,6 @@ import type { Client } from "../client.ts";
 import { systemClock } from "../runtime/clock.ts";
 import { Cache } from "../recipes/cache.ts";
 import type { CacheOptions, CacheUpdate } from "../recipes/cache.ts";
-import { withResolvers } from "../runtime/with-resolvers.ts";
 import { CopyBudget } from "./copy-budget.ts";
 
 /** Options for {@link TypedKey.live} and {@link TypedDirectory.live}. */
@@ -68,7 +67,7 @@ export async function startLive<T>(
     copies.changed(state.snapshotSize?.() ?? 0);
   };
 
-  const loaded = withResolvers<LiveState<T>>();
+  const loaded = Promise.withResolvers<LiveState<T>>();
   // A schema can be asynchronous, so each update waits for the previous one.
   let applied: Promise<LiveState<T> | null> | null = null;
   const onUpdate = (update: CacheUpdate): void => {

@@ -24,11 +24,11 @@ describe("keyPath", () => {
     expect(keyPath(key)).toBe(path);
   });
 
-  test("round-trips any clean key", () => {
+  test("round-trips any clean key", async () => {
     const component = fc
       .string({ unit: "grapheme", minLength: 1 })
       .filter((c) => !c.includes("/") && !/^\.\.?$/.test(c));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(component, { minLength: 1 }), (components) => {
         const key = `/${components.join("/")}`;
         expect(decodeURIComponent(keyPath(key))).toBe(key);
@@ -44,8 +44,8 @@ describe("encodeParameters", () => {
     );
   });
 
-  test("round-trips arbitrary bytes", () => {
-    fc.assert(
+  test("round-trips arbitrary bytes", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array(), (bytes) => {
         const encoded = encodeParameters({ value: bytes });
         expect(encoded).toMatch(/^value=[A-Za-z0-9_.~+%-]*$/);

@@ -27,7 +27,7 @@ function etcdWith(countAt: (revision: number) => number) {
 
 test("the replay starts exactly after a large delete, wherever that is", async () => {
   await fc.assert(
-    fc.asyncProperty(fc.integer({ min: 2, max: WINDOW.through }), async (deletedAt) => {
+    fc.property(fc.integer({ min: 2, max: WINDOW.through }), async (deletedAt) => {
       const etcd = etcdWith((revision) => (revision < deletedAt ? 100_000 : 0) + revision);
 
       expect(await afterBulkChanges(etcd, layout, WINDOW)).toBe(deletedAt);

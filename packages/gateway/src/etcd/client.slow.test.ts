@@ -26,7 +26,7 @@ function onCall(
   handle: (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => void,
 ): void {
   const probed = new WeakSet<object>();
-  etcd.on("stream", (stream, headers) => {
+  etcd.on("stream", (stream: ServerHttp2Stream, headers) => {
     const { session } = stream;
     if (session === undefined || probed.has(session)) return handle(stream, headers);
     probed.add(session);

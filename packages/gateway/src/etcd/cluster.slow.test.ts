@@ -4,6 +4,7 @@ import {
   type Http2Server,
   type IncomingHttpHeaders,
   type ServerHttp2Session,
+  type ServerHttp2Stream,
 } from "node:http2";
 import { afterEach, expect, test, vi } from "vitest";
 import { EtcdClient } from "./client.ts";
@@ -70,7 +71,7 @@ async function member(id: number, revision = 100): Promise<Member> {
   server.on("session", (session) => sessions.add(session));
   servers.push(server);
   const tokens = new Set<unknown>();
-  server.on("stream", (stream, headers) => {
+  server.on("stream", (stream: ServerHttp2Stream, headers) => {
     if (headers["token"] !== undefined) tokens.add(headers["token"]);
     stream.on("error", () => undefined);
     const rejection = rejectionOf(fake, headers);

@@ -19,7 +19,7 @@ test.each([
   ["etcdserver: caf%C3%A9", "etcdserver: caf\u00e9"],
 ])("decodes the error message %j", async (sent, expected) => {
   const server = createServer();
-  server.on("stream", (stream) =>
+  server.on("stream", (stream: ServerHttp2Stream) =>
     stream.respond({ ":status": 200, "grpc-status": "2", "grpc-message": sent }, { endStream: true }),
   );
   const connection = await Connection.open(`http://127.0.0.1:${await listen(server)}`, null);
@@ -33,7 +33,7 @@ test.each([
 /** Returns the error of a call that gets these response headers and body. */
 async function failureOf(head: Readonly<Record<string, string | number>>, body = ""): Promise<unknown> {
   const server = createServer();
-  server.on("stream", (stream) => {
+  server.on("stream", (stream: ServerHttp2Stream) => {
     stream.on("error", () => undefined);
     stream.respond(head);
     stream.end(body);
@@ -150,7 +150,7 @@ test.skipIf(process.platform !== "linux")(
   async () => {
     const server = createServer();
     const opened = Promise.withResolvers<ServerHttp2Stream>();
-    server.on("stream", (stream) => {
+    server.on("stream", (stream: ServerHttp2Stream) => {
       stream.on("error", () => undefined);
       stream.respond({ ":status": 200 });
       opened.resolve(stream);

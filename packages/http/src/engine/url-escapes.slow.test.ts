@@ -3,7 +3,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { decodePath } from "./url-escapes.ts";
 
-test("decodes any bytes in a path as the store does", () => {
+test("decodes any bytes in a path as the store does", async () => {
   const edge = fc.constantFrom(
     0,
     0x2b,
@@ -27,7 +27,7 @@ test("decodes any bytes in a path as the store does", () => {
     fc.array(edge).map((bytes) => Buffer.from(bytes)),
     text.map((one) => Buffer.from(one)),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(part), (parts) => {
       const bytes = Buffer.concat(parts);
       expect(decodePath(bytes.toString("hex").replaceAll(/../g, "%$&"))).toBe(bytesToText(bytes));

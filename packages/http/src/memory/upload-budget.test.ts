@@ -102,7 +102,7 @@ test("the invariants hold after each step, and every upload completes", async ()
     maxLength: 60,
   });
   let waitCount = 0;
-  const property = fc.asyncProperty(steps, async (plan) => {
+  const property = fc.property(steps, async (plan) => {
     const { budget } = setUp();
     const uploads = Array.from({ length: 8 }, (_, at) => ({
       ...newUpload(`caller${at % 3}`),

@@ -5,9 +5,9 @@ import { ChurnMap } from "./churn-map.ts";
 /** Enough insertions for the map to be copied. */
 const MANY = 3_000;
 
-test("keeps the same entries in the same order as a Map", () => {
+test("keeps the same entries in the same order as a Map", async () => {
   const steps = fc.array(fc.tuple(fc.boolean(), fc.nat(200)), { minLength: MANY, maxLength: MANY });
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (operations) => {
       const [map, model] = [new ChurnMap<number, number>(), new Map<number, number>()];
       for (const [position, [isSet, key]] of operations.entries()) {

@@ -78,8 +78,8 @@ interface Codec<T> {
 
 // Defines the round-trip and robustness tests for one record type.
 function testCodec<T>(name: string, arbitrary: fc.Arbitrary<T>, { encode, decode, size }: Codec<T>): void {
-  test(`any ${name} round-trips, and its computed size is exact`, () => {
-    fc.assert(
+  test(`any ${name} round-trips, and its computed size is exact`, async () => {
+    await fc.assert(
       fc.property(arbitrary, (value) => {
         const bytes = encode(value);
 
@@ -89,7 +89,7 @@ function testCodec<T>(name: string, arbitrary: fc.Arbitrary<T>, { encode, decode
     );
   });
 
-  test(`decoding arbitrary bytes as ${name} succeeds or throws a RaftError`, () => {
+  test(`decoding arbitrary bytes as ${name} succeeds or throws a RaftError`, async () => {
     const corrupted = fc
       .tuple(arbitrary, fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 3 }), fc.nat())
       .map(([value, changes, cut]) => {
@@ -97,7 +97,7 @@ function testCodec<T>(name: string, arbitrary: fc.Arbitrary<T>, { encode, decode
         for (const [at, byte] of changes) if (bytes.length > 0) bytes[at % bytes.length] = byte;
         return bytes.subarray(0, cut % 4 === 0 ? cut % (bytes.length + 1) : bytes.length);
       });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(fc.uint8Array({ maxLength: 100 }), corrupted), (bytes) => {
         try {
           decode(bytes);

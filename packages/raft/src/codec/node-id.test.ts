@@ -29,8 +29,8 @@ test.each(["", "g", "0x1", " 1", "-1", "10000000000000000", "1\n"])("rejects %j"
   expect(() => parseNodeId(text)).toThrow(expect.objectContaining({ code: "E_CODEC" }));
 });
 
-test("converts IDs consistently between hex, bigint and halves", () => {
-  fc.assert(
+test("converts IDs consistently between hex, bigint and halves", async () => {
+  await fc.assert(
     fc.property(uint64, (value) => {
       const id = nodeIdFromBigInt(value);
 
@@ -47,8 +47,8 @@ test("rejects a bigint outside the unsigned 64-bit range", () => {
   expect(() => nodeIdFromBigInt(-1n)).toThrow(expect.objectContaining({ code: "E_U64_RANGE" }));
 });
 
-test("orders IDs numerically, not lexically", () => {
-  fc.assert(
+test("orders IDs numerically, not lexically", async () => {
+  await fc.assert(
     fc.property(uint64, uint64, (a, b) => {
       const order = compareNodeIds(nodeIdFromBigInt(a), nodeIdFromBigInt(b));
 
@@ -68,8 +68,8 @@ test("rejects a malformed string cast to NodeId when it is converted", () => {
   }
 });
 
-test("computes the size of the shortest varint encoding", () => {
-  fc.assert(
+test("computes the size of the shortest varint encoding", async () => {
+  await fc.assert(
     fc.property(fc.oneof(uint64, fc.nat(20_000).map(BigInt)), (value) => {
       const bits = Math.max(1, value.toString(2).length);
 

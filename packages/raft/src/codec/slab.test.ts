@@ -2,9 +2,9 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { Slab } from "./slab.ts";
 
-test("returns zeroed, non-overlapping chunks of the requested length", () => {
+test("returns zeroed, non-overlapping chunks of the requested length", async () => {
   const lengths = fc.oneof(fc.nat({ max: 300 }), fc.constantFrom(4_095, 4_096, 4_097, 70_000));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(lengths, { maxLength: 100 }), (sizes) => {
       const slab = new Slab();
       const chunks = sizes.map((length, n) => {

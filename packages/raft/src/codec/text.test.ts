@@ -41,8 +41,8 @@ const wellFormed = fc
   })
   .map((points) => String.fromCodePoint(...points));
 
-test("arbitrary bytes round-trip through a string", () => {
-  fc.assert(
+test("arbitrary bytes round-trip through a string", async () => {
+  await fc.assert(
     fc.property(fc.oneof(fc.uint8Array({ maxLength: 80 }), fragments), (bytes) => {
       expect(encode(decode(bytes))).toEqual(bytes);
     }),
@@ -50,8 +50,8 @@ test("arbitrary bytes round-trip through a string", () => {
   );
 });
 
-test("encodes well-formed strings of any length as UTF-8", () => {
-  fc.assert(
+test("encodes well-formed strings of any length as UTF-8", async () => {
+  await fc.assert(
     fc.property(wellFormed, (text) => {
       const bytes = encode(text);
 

@@ -36,8 +36,8 @@ test.each([-1, 19.99, 2 ** 53, Number.NaN, Number.POSITIVE_INFINITY])("uint64 re
   expect(() => new Writer().uint64(1, value)).toThrow(expect.objectContaining({ code: "E_U64_RANGE" }));
 });
 
-test("64-bit values round-trip as halves, numbers or bigints", () => {
-  fc.assert(
+test("64-bit values round-trip as halves, numbers or bigints", async () => {
+  await fc.assert(
     fc.property(fc.bigInt({ min: 0n, max: UINT64_MAX }), (value) => {
       const writer = new Writer();
       const high = Number(value >> 32n);
@@ -59,8 +59,8 @@ test("64-bit values round-trip as halves, numbers or bigints", () => {
   );
 });
 
-test("signed values round-trip, and negative ones take ten bytes", () => {
-  fc.assert(
+test("signed values round-trip, and negative ones take ten bytes", async () => {
+  await fc.assert(
     fc.property(fc.bigInt({ min: -(1n << 63n), max: (1n << 63n) - 1n }), (value) => {
       const writer = new Writer();
       writer.int64(1, value);

@@ -114,7 +114,7 @@ const anyRequest = fc.record({
   mustSync: fc.boolean(),
 });
 
-test("however long the queue is, a batch loses nothing, and its entries count until they are saved", () => {
+test("however long the queue is, a batch loses nothing, and its entries count until they are saved", async () => {
   const lengths = fc.constantFrom(0, 1_100);
   const property = fc.property(lengths, fc.array(anyRequest, { minLength: 1 }), (length, requests) => {
     const queue = queued(...Array.from({ length }, () => ready({})));
@@ -138,5 +138,5 @@ test("however long the queue is, a batch loses nothing, and its entries count un
     queue.saved();
     expect(queue.unsavedBytes).toBe(0);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

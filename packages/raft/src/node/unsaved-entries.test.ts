@@ -150,7 +150,7 @@ test("a vote that is merged with later requests is still fsynced before it is se
 
 test("a follower with a hung disk catches up after any loss of messages, compaction or change of leader", async () => {
   const fault = fc.constantFrom("reset", "silent loss", "compaction", "new leader", "burst");
-  const property = fc.asyncProperty(fc.array(fault, { minLength: 1, maxLength: 5 }), async (faults) => {
+  const property = fc.property(fc.array(fault, { minLength: 1, maxLength: 5 }), async (faults) => {
     // Five members, so that the others can elect a leader while they have a quorum to spare.
     const group = await started(ROOMY, 5);
     const sick = await stall(group, "follower");
@@ -229,7 +229,7 @@ test.each([
 
 test("whatever a member has saved, its next stall delays no entry", async () => {
   const values = fc.array(fc.constantFrom("plain", "barrier"), { maxLength: 4 });
-  const property = fc.asyncProperty(values, fc.constantFrom(...ROLES), async (earlier, role) => {
+  const property = fc.property(values, fc.constantFrom(...ROLES), async (earlier, role) => {
     const group = await started({ ...ROOMY, unsavedRules: RULES });
     for (const value of earlier) {
       const { disk } = await stall(group, role);
@@ -454,7 +454,7 @@ const step = fc.tuple(
 );
 
 test("whatever a member has applied is on a quorum's disks, and all members end up with it", async () => {
-  const property = fc.asyncProperty(fc.array(step, { minLength: 40, maxLength: 80 }), async (steps) => {
+  const property = fc.property(fc.array(step, { minLength: 40, maxLength: 80 }), async (steps) => {
     const group = new Cluster(3, ROOMY);
     await group.elect();
     let longest: string[] = [];

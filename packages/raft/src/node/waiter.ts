@@ -1,7 +1,6 @@
 // A promise with a timeout and an optional abort signal.
 
 import type { Clock } from "./clock.ts";
-import { withResolvers } from "./with-resolvers.ts";
 
 /** Limits how long a call waits. `timeoutMs` defaults to 5 seconds. */
 export interface WaitOptions {
@@ -22,7 +21,7 @@ export class Waiter<T> {
 
   /** @param timeoutError creates the rejection reason on timeout. */
   constructor(clock: Clock, options: WaitOptions, timeoutError: () => Error) {
-    const { promise, resolve, reject } = withResolvers<T>();
+    const { promise, resolve, reject } = Promise.withResolvers<T>();
     this.promise = promise;
     this.#resolve = resolve;
     this.#reject = reject;

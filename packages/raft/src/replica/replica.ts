@@ -8,7 +8,6 @@ import { fatal } from "../assert.ts";
 import { RaftError } from "../errors.ts";
 import type { InternalSnapshotPolicy } from "../node/auto-snapshots.ts";
 import { RaftNode, type SubmitOutcome, type WaitOptions } from "../node/index.ts";
-import { withResolvers } from "../node/with-resolvers.ts";
 import { DEFAULT_ELECTION_TICKS } from "../options.ts";
 import { NONE, Role, type NodeId } from "../types.ts";
 import { FormatUpgrade } from "./format-upgrade.ts";
@@ -62,7 +61,7 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
   readonly #heartbeatMs: number;
   readonly #electionMs: number;
   readonly #nonce: number;
-  readonly #ended = withResolvers<"stopped" | "removed">();
+  readonly #ended = Promise.withResolvers<"stopped" | "removed">();
   /** The latest request to open a session. */
   #opening = { epoch: 0, dueMs: 0 };
   #cancelTimer: () => void = () => {};

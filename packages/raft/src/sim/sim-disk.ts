@@ -10,7 +10,6 @@ import type { Checks } from "./scenarios/invalid-join.ts";
 import type { RandomStream } from "./random-stream.ts";
 import type { SimClock } from "./sim-clock.ts";
 import type { World } from "./world.ts";
-import { withResolvers } from "../node/with-resolvers.ts";
 
 /** The error message of an injected write failure. */
 export const DISK_FAILURE = "the simulated disk has failed";
@@ -125,7 +124,7 @@ export class SimDisk {
 
   // The disk keeps working while the process is paused. Only the completion callback is delayed.
   #afterwards(delayMs: number, clock: SimClock, finish: () => void): Promise<void> {
-    const { promise, resolve, reject } = withResolvers<void>();
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#world.after(delayMs, () => {
       if (!clock.isAlive) return;
       if (this.#isFailing) {

@@ -171,8 +171,8 @@ function restarted(from: Replica): Replica {
   return replica;
 }
 
-test("applies arbitrary entries without throwing", () => {
-  fc.assert(
+test("applies arbitrary entries without throwing", async () => {
+  await fc.assert(
     fc.property(fc.array(stepOf(request), { minLength: 1, maxLength: 30 }), (steps) => {
       const replica = new Replica();
       for (const apply of steps) apply(replica);
@@ -185,8 +185,8 @@ test("applies arbitrary entries without throwing", () => {
   );
 });
 
-test("reaches the same state from the whole raft log as from a snapshot and the entries after it", () => {
-  fc.assert(
+test("reaches the same state from the whole raft log as from a snapshot and the entries after it", async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.oneof({ weight: 5, arbitrary: stepOf(clientRequest) }, publication), {
         minLength: 1,

@@ -121,7 +121,7 @@ test("watches and reads from etcd's revisions are exact, and succeed if their ke
     budgetBytes: fc.constantFrom(12_000, 1e9),
     v2: fc.constantFrom(null, v2Store()),
   });
-  const property = fc.asyncProperty(histories, fc.nat(), options, async (txns, random, given) => {
+  const property = fc.property(histories, fc.nat(), options, async (txns, random, given) => {
     const events = eventsOf(txns);
     const revision = events.at(-1)?.modRevision ?? 1;
     const compactedAt = random % (revision + 1);

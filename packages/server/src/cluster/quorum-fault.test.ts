@@ -67,7 +67,7 @@ test("a member counts exactly if it responds, saves and catches up, in any role 
     waitMs: fc.constantFrom(0, ELECTION_MS - 1, ELECTION_MS),
     isThrottled: fc.boolean(),
   });
-  const property = fc.asyncProperty(situation, async ({ id, leader, isDown, saveMs, ...disk }) => {
+  const property = fc.property(situation, async ({ id, leader, isDown, saveMs, ...disk }) => {
     const faults = [
       isDown && "unreachable",
       disk.waitMs >= ELECTION_MS && "disk stalled",
@@ -117,7 +117,7 @@ test("a member that the result lacks does not count", () => {
 test("a member must reach the highest commit index that any of the queried members knows", async () => {
   const index = fc.integer({ min: 0, max: 4 });
   const indexes = fc.record({ local: index, own: index, leader: index, saved: index });
-  const property = fc.asyncProperty(indexes, async ({ local, own, leader, saved }) => {
+  const property = fc.property(indexes, async ({ local, own, leader, saved }) => {
     const disk = { savedIndex: saved, savedTerm: 1, waitMs: 0, isThrottled: false };
     const followers = { [FOLLOWER]: { behind: Math.max(0, leader - saved), latencyMs: 1 } };
     const probe: QuorumFaultDeps["probe"] = async (id) => ({

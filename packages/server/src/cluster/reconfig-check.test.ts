@@ -63,7 +63,7 @@ test.each([
   );
 });
 
-test("a change passes exactly if enough voters have no fault of any kind, and its error names every fault", () => {
+test("a change passes exactly if enough voters have no fault of any kind, and its error names every fault", async () => {
   const states = fc.array(fc.constantFrom(null, null, null, ...QUORUM_FAULTS), {
     minLength: 1,
     maxLength: 7,
@@ -83,7 +83,7 @@ test("a change passes exactly if enough voters have no fault of any kind, and it
     expect(outcomeOf(() => checkFaultsAfterRemove(voters, faults))).toEqual(expected);
     expect(outcomeOf(() => checkFaultsBeforeAdd(voters, quorum, faults))).toEqual(expected);
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });
 
 function outcomeOf(check: () => void): unknown {

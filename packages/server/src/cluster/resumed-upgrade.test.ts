@@ -15,5 +15,5 @@ test.for([true, false])("resumes an upgrade only if it has marked the WAL (marke
   await using server = member.server;
   const endMs = member.clock.now() + 2 * VERSION_CHECK_INTERVAL_MS;
   await advanceUntil(member, () => member.clock.now() > endMs);
-  expect(server.featureLevel).toBe(isMarked ? 1 : 0);
+  expect(server.featureLevel).toBe(isMarked ? 3 : 0);
 });

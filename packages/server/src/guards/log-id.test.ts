@@ -10,8 +10,8 @@ const HALF = fc.stringMatching(/^[0-9a-f]{8}$/);
 const logIdOf = (stored: string | null) =>
   new LogId({ id: parseNodeId("a"), memory: new MemoryStorage(), logId: { stored, save: async () => {} } });
 
-test("two log IDs are related only if their first halves are equal", () => {
-  fc.assert(
+test("two log IDs are related only if their first halves are equal", async () => {
+  await fc.assert(
     fc.property(HALF, HALF, HALF, HALF, (head, tail, otherHead, otherTail) => {
       const own = logIdOf(head + tail);
 
@@ -25,7 +25,7 @@ test("two log IDs are related only if their first halves are equal", () => {
 test("a member keeps its own ID, and otherwise stores only that of the snapshot that it installs", async () => {
   const id = fc.stringMatching(/^[0-9a-f]{16}$/);
   const offers = fc.array(id, { minLength: 1, maxLength: 3 });
-  const property = fc.asyncProperty(fc.boolean(), offers, fc.nat(), async (hasRequest, offered, choice) => {
+  const property = fc.property(fc.boolean(), offers, fc.nat(), async (hasRequest, offered, choice) => {
     const memory = new MemoryStorage();
     if (hasRequest) {
       const data = encodeRequest(newRequest("PUT", "/1/a"));

@@ -6,7 +6,7 @@ import { constants, type ClientHttp2Session, type OutgoingHttpHeaders } from "no
 import { buffer } from "node:stream/consumers";
 import { connect as connectTls } from "node:tls";
 import { grpcTransport } from "@kv/http/internal";
-import { startChunk, withResolvers } from "@kv/http/internal/runtime";
+import { startChunk } from "@kv/http/internal/runtime";
 import type { HttpHandler, HttpRequest, HttpResponse } from "@kv/rafthttp/http";
 import { expect, onTestFinished, test } from "vitest";
 import { headBacklog, uploadBacklog } from "../../../http/src/memory/upload-budget.ts";
@@ -476,7 +476,7 @@ test("rejects a watch whose reservation does not fit into the reader budget", as
 });
 
 test("stops the source of a response to HEAD", async () => {
-  const { promise: stopped, resolve } = withResolvers<void>();
+  const { promise: stopped, resolve } = Promise.withResolvers<void>();
   const source = Object.assign(endless(), {
     return: async () => (resolve(), { done: true as const, value: undefined }),
   });

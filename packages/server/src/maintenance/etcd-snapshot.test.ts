@@ -158,7 +158,7 @@ const SAMPLE = await snapshotOf(
 );
 
 test("a snapshot has the whole state at its start, and etcd's buckets alone have every key", async () => {
-  const property = fc.asyncProperty(changes, changes, async (before, during) => {
+  const property = fc.property(changes, changes, async (before, during) => {
     const store = storeAfter(before);
     const [state, { index }] = [await stateOf(store), store];
     const pending = [...during];
@@ -272,14 +272,14 @@ test("a database that kv cannot serve is rejected with the reason", () => {
   expect(() => load(fileOf({ meta: [], key: [], kvMeta }))).toThrow("newer release");
 });
 
-test("every truncation and every changed byte is reported as such", () => {
+test("every truncation and every changed byte is reported as such", async () => {
   const check = (at: number) => {
     expect(() => load(SAMPLE.subarray(0, at))).toThrow(expect.objectContaining({ code: "E_TRUNCATED" }));
     const changed = Buffer.from(SAMPLE);
     changed[at]! ^= 1;
     expect(() => load(changed)).toThrow(expect.objectContaining({ code: "E_CORRUPT" }));
   };
-  fc.assert(fc.property(fc.nat(SAMPLE.length - 1), check), { numRuns: sampled(200) });
+  await fc.assert(fc.property(fc.nat(SAMPLE.length - 1), check), { numRuns: sampled(200) });
 });
 
 test("fuzz: a corrupt database with a valid checksum is rejected, or gives a store that a member can load", async () => {
@@ -305,6 +305,6 @@ test("fuzz: a corrupt database with a valid checksum is rejected, or gives a sto
       outcomes.add("rejected");
     }
   };
-  await fc.assert(fc.asyncProperty(fc.nat(1), edits, check), { numRuns: sampled(1_000) });
+  await fc.assert(fc.property(fc.nat(1), edits, check), { numRuns: sampled(1_000) });
   expect(outcomes.size).toBe(2);
 }, 120_000);

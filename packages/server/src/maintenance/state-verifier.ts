@@ -7,7 +7,6 @@
 // A mismatch is logged and stops nothing, because a false alarm must not cause an outage.
 
 import type { Logger } from "@kv/http";
-import { withResolvers } from "@kv/http/internal/runtime";
 import type { NodeId } from "@kv/raft";
 import type { FrozenStore } from "@kv/store";
 import { z } from "zod";
@@ -56,7 +55,7 @@ export class StateVerifier {
   readonly #hashes = new Map<number, string>();
   /** The raft index that is being hashed. */
   #hashing: number | null = null;
-  #next: PromiseWithResolvers<{ readonly done: Promise<StateComparison> }> = withResolvers();
+  #next: PromiseWithResolvers<{ readonly done: Promise<StateComparison> }> = Promise.withResolvers();
   #verifying: Promise<StateComparison> | null = null;
   /** The members that reported a hash in the last mismatch. Empty once they agree again. */
   #suspects: readonly NodeId[] = [];
@@ -94,7 +93,7 @@ export class StateVerifier {
     const done = this.#compare(this.#deps.appliedIndex());
     this.#lastRunMs = this.#deps.clock.now();
     this.#next.resolve({ done });
-    this.#next = withResolvers();
+    this.#next = Promise.withResolvers();
   }
 
   /** Returns this member's hash at a raft index, for a peer. */

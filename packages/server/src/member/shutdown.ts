@@ -1,6 +1,5 @@
 // Stops a member: gracefully, after its removal from the cluster, or after a fatal error.
 
-import { withResolvers } from "@kv/http/internal/runtime";
 import type { LifecycleLog } from "./lifecycle-log.ts";
 import type { Clock } from "../runtime/clock.ts";
 import { REMOVED_STOP_DELAY_MS } from "../config/config.ts";
@@ -28,7 +27,7 @@ export class Shutdown {
   /** Whether the member has moved its data aside after a removal, so that its next start rejoins. */
   mayRejoin = false;
   readonly #deps: ShutdownDeps;
-  readonly #stop: PromiseWithResolvers<StopReason> = withResolvers();
+  readonly #stop: PromiseWithResolvers<StopReason> = Promise.withResolvers();
   #closing: Promise<void> | null = null;
   #isRemoved = false;
 

@@ -72,7 +72,7 @@ function isValid(txn: FlatTxn): boolean {
   }
 }
 
-test("a transaction grows a directory by at most its prediction, whichever branch it takes and whatever it moves", () => {
+test("a transaction grows a directory by at most its prediction, whichever branch it takes and whatever it moves", async () => {
   const property = fc.property(fc.array(txnsOf(["a", "b", "", "~value"]), { maxLength: 8 }), (list) => {
     const store = new Store({ namespaces: ["/0", "/1"], now: () => 0n });
     store.featureLevel = 3;
@@ -93,7 +93,7 @@ test("a transaction grows a directory by at most its prediction, whichever branc
       expect(used() - before).toBeLessThanOrEqual(Math.max(...predictions));
     }
   });
-  fc.assert(property, { numRuns: sampled(2_000) });
+  await fc.assert(property, { numRuns: sampled(2_000) });
 });
 
 const LARGE = "x".repeat(1_000);

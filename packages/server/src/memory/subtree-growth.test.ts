@@ -19,28 +19,36 @@ const write = fc.record({
   recursive: fc.constant(true),
 });
 
-test.each([0, 3])("predicts the exact growth of every transaction that succeeds (level %i)", (level) => {
-  const transactions = fc.array(fc.array(write, { maxLength: 4 }), { minLength: 20 });
-  const property = fc.property(transactions, (all) => {
-    const store = new Store({ namespaces: ["/1"], now: () => 0n });
-    store.featureLevel = level;
-    const sizeOf = (root: string): number => store.usage.at(root)?.sizeBytes ?? 0;
-    for (const writes of all) {
-      const request = newTxnRequest({ writes });
-      const predicted = ROOTS.map(
-        (root) =>
-          sizeOf(root) +
-          subtreeGrowth(store.usage, root, kindOf(request).branchesOf(request, store)[0]!.changes, Infinity),
-      );
-      for (const [at, root] of ROOTS.entries())
-        expect(predicted[at]).toBeLessThanOrEqual(
-          sizeOf(root) + growthBound(kindOf(request).branchesOf(request, store)[0]!.changes),
+test.each([0, 3])(
+  "predicts the exact growth of every transaction that succeeds (level %i)",
+  async (level) => {
+    const transactions = fc.array(fc.array(write, { maxLength: 4 }), { minLength: 20 });
+    const property = fc.property(transactions, (all) => {
+      const store = new Store({ namespaces: ["/1"], now: () => 0n });
+      store.featureLevel = level;
+      const sizeOf = (root: string): number => store.usage.at(root)?.sizeBytes ?? 0;
+      for (const writes of all) {
+        const request = newTxnRequest({ writes });
+        const predicted = ROOTS.map(
+          (root) =>
+            sizeOf(root) +
+            subtreeGrowth(
+              store.usage,
+              root,
+              kindOf(request).branchesOf(request, store)[0]!.changes,
+              Infinity,
+            ),
         );
-      if (store.transact(request).failure !== null) continue;
-      expect(ROOTS.map(sizeOf)).toEqual(predicted);
-    }
-    store.checkInvariants();
-    expect(sizeOf("/1")).toBe(store.treeBytes);
-  });
-  fc.assert(property, { seed: 1, numRuns: 100 });
-});
+        for (const [at, root] of ROOTS.entries())
+          expect(predicted[at]).toBeLessThanOrEqual(
+            sizeOf(root) + growthBound(kindOf(request).branchesOf(request, store)[0]!.changes),
+          );
+        if (store.transact(request).failure !== null) continue;
+        expect(ROOTS.map(sizeOf)).toEqual(predicted);
+      }
+      store.checkInvariants();
+      expect(sizeOf("/1")).toBe(store.treeBytes);
+    });
+    await fc.assert(property, { seed: 1, numRuns: 100 });
+  },
+);

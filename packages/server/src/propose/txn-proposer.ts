@@ -3,7 +3,6 @@
 // Renewals are the bulk of lease traffic, and an entry costs far more than the renewal in it, so they are batched.
 // Hot path: `renew`.
 
-import { withResolvers } from "@kv/http/internal/runtime";
 import type { Lease, Store, Transaction, TxnResult } from "@kv/store";
 import { findOverlap } from "@kv/store/internal";
 import type { Clock } from "../runtime/clock.ts";
@@ -137,7 +136,7 @@ export class TxnProposer implements TxnService, LeaseService {
   /** Starts a batch. If renewals are rare, it is proposed in the next event-loop iteration. */
   #newBatch(): Batch {
     const { clock } = this.#deps;
-    const batch: Batch = { leaseOps: [], outcome: withResolvers() };
+    const batch: Batch = { leaseOps: [], outcome: Promise.withResolvers() };
     const delayMs = Math.ceil(this.#flushedAtMs + RENEWAL_INTERVAL_MS - clock.now());
     if (delayMs > 0) clock.after(delayMs, () => this.#flush(batch));
     else clock.defer(() => this.#flush(batch));

@@ -220,7 +220,7 @@ describe.each(["quota", "memory"] as const)("with a limit of kind %s", (kind) =>
       operation: fc.constantFrom(...operations),
       key: fc.nat(KEYS.length - 1),
     });
-    const property = fc.asyncProperty(fc.array(step, { minLength: 150, maxLength: 150 }), async (steps) => {
+    const property = fc.property(fc.array(step, { minLength: 150, maxLength: 150 }), async (steps) => {
       const cluster = new Members(kind, headroomBytes);
       const mustPass = [];
       for (const [position, { action, at, operation, key }] of steps.entries()) {
@@ -462,7 +462,7 @@ test("random v2 and v3 writes have the same responses and events with guards as 
           v3(name, size, "a/"),
     ),
   );
-  const property = fc.asyncProperty(fc.array(requests, { minLength: 8 }), async (list) => {
+  const property = fc.property(fc.array(requests, { minLength: 8 }), async (list) => {
     expect(await responsesOf(list, true)).toEqual(await responsesOf(list, false));
   });
   await fc.assert(property, { numRuns: sampled(500) });

@@ -1,6 +1,5 @@
 // Tracks the current leader and derives the likely cause of a request timeout.
 
-import { withResolvers } from "@kv/http/internal/runtime";
 import { NONE, type NodeId } from "@kv/raft";
 
 export interface LeadershipDeps {
@@ -20,7 +19,7 @@ export class Leadership {
   #leader: NodeId = NONE;
   #electedAtMs = Number.NEGATIVE_INFINITY;
   #lostAtMs: number;
-  #known: PromiseWithResolvers<void> = withResolvers();
+  #known: PromiseWithResolvers<void> = Promise.withResolvers();
 
   constructor(deps: LeadershipDeps) {
     this.#deps = deps;
@@ -49,7 +48,7 @@ export class Leadership {
   changed(leader: NodeId): void {
     if (leader === this.#leader) return;
     if (leader === NONE) {
-      this.#known = withResolvers();
+      this.#known = Promise.withResolvers();
       this.#lostAtMs = this.#deps.now();
     } else {
       this.#electedAtMs = this.#deps.now();

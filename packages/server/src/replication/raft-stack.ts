@@ -10,7 +10,7 @@
 // acknowledgements wait for the disk. At feature level 3, a committed entry can be applied before it is on the
 // local disk.
 
-import { assert, withResolvers } from "@kv/http/internal/runtime";
+import { assert } from "@kv/http/internal/runtime";
 import { NONE, type NodeId } from "@kv/raft";
 import type { RaftNode } from "@kv/raft/node";
 import type { HttpHandler, HttpTransport } from "@kv/rafthttp";
@@ -83,7 +83,7 @@ export class RaftStack {
   restoredIndex = 0;
   readonly #context: StackContext;
   readonly #peers: Peers;
-  #nextRestore: PromiseWithResolvers<void> = withResolvers();
+  #nextRestore: PromiseWithResolvers<void> = Promise.withResolvers();
 
   /** Each part gets the finished parts above it. Only callbacks, such as `later`, reach those below. */
   constructor(config: ServerConfig, started: Bootstrapped, deps: RaftStackDeps) {
@@ -367,7 +367,7 @@ export class RaftStack {
     this.#peers.replace(this.#others());
     this.compatMode.changed();
     this.#nextRestore.resolve();
-    this.#nextRestore = withResolvers();
+    this.#nextRestore = Promise.withResolvers();
   }
 
   /** Returns null during WAL replay, when members that later entries add are still missing. */

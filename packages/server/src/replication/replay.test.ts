@@ -8,7 +8,7 @@ import { Replay } from "./replay.ts";
 const ACCOUNT_PATHS = ["/2/users/a", "/2/roles/a", "/2/enabled", "/0/token_key"];
 const OTHER_PATHS = ["/1/a", "/1/2/users/a", "/0/version"];
 
-test("the open account index is that of the last account change after the saved commit index", () => {
+test("the open account index is that of the last account change after the saved commit index", async () => {
   const wal = fc.array(fc.constantFrom(...ACCOUNT_PATHS, ...OTHER_PATHS), { maxLength: 8 });
   const property = fc.property(wal, fc.nat(), (paths, choice) => {
     const commit = choice % (paths.length + 1);
@@ -28,5 +28,5 @@ test("the open account index is that of the last account change after the saved 
 
     expect(openAccountIndex).toBe(lastChange > commit ? lastChange : 0);
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });

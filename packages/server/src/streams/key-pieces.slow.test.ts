@@ -36,7 +36,7 @@ const sameItems = (actual: readonly unknown[], expected: readonly unknown[]): vo
     expected.map((item) => JSON.stringify(item)).toSorted(),
   );
 
-test("serializes a walked node in parts as it does whole", () => {
+test("serializes a walked node in parts as it does whole", async () => {
   const property = fc.property(paths, texts, (keys, value) => {
     const fixture = new Fixture();
     for (const key of keys) fixture.set(`/1${key}`, value);
@@ -46,7 +46,7 @@ test("serializes a walked node in parts as it does whole", () => {
     const files = nodes.filter(({ dir }) => !dir).map(({ key }) => key.slice(2));
     sameItems(files, keys);
   });
-  fc.assert(property, { seed: 1, numRuns: 40 });
+  await fc.assert(property, { seed: 1, numRuns: 40 });
 });
 
 test("does not split a deep key into a part for each name", () => {
@@ -58,7 +58,7 @@ test("does not split a deep key into a part for each name", () => {
 });
 
 test("prints long keys in listings, targets, Consul's keys and the console's results", async () => {
-  const property = fc.asyncProperty(paths, async (keys) => {
+  const property = fc.property(paths, async (keys) => {
     const fixture = new Fixture();
     for (const key of keys) fixture.set(`/1${key}`, "host:80");
     // This value makes the directory too large to be copied in one step.
@@ -114,7 +114,7 @@ test("prints a long prefix that ends at Consul's separator once", async () => {
 });
 
 test("prints the long keys of a lease", async () => {
-  const property = fc.asyncProperty(paths, async (keys) => {
+  const property = fc.property(paths, async (keys) => {
     let text = "";
     for (const chunk of leaseChunks(
       { id: "1" },

@@ -1,6 +1,5 @@
 // The body of a large listing or value. It shows one index, and is produced at the reader's pace.
 
-import { withResolvers } from "@kv/http/internal/runtime";
 import { Listing, type StoreEvent } from "@kv/store";
 import { overwrittenFiles, type MemoryHolder } from "../memory/memory-holder.ts";
 import { nextIteration } from "../scheduling/time-slicing.ts";
@@ -23,7 +22,7 @@ export interface ListingSource {
 export class ListingBody implements AsyncIterableIterator<Chunk, undefined>, SlotHolder {
   readonly #slots: ListingSlots;
   readonly #source: ListingSource;
-  readonly #slot: PromiseWithResolvers<void> = withResolvers();
+  readonly #slot: PromiseWithResolvers<void> = Promise.withResolvers();
   #read: StoreEvent | Listing | null = null;
   #chunks: Iterator<Chunk, void> | null = null;
   /** The first chunk, until it is taken. */

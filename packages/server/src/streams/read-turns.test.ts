@@ -20,7 +20,7 @@ test("callers take turns, however many reads each has", async () => {
   expect(order).toBe("abcabaaa");
 });
 
-test("all results but one fit into the limit, and every read gets its slot", () => {
+test("all results but one fit into the limit, and every read gets its slot", async () => {
   const read = fc.record({
     caller: fc.constantFrom("a", "b", "c"),
     sizeBytes: fc.constantFrom(0, 10, 300, 5_000),
@@ -45,7 +45,7 @@ test("all results but one fit into the limit, and every read gets its slot", () 
     const fresh = [5_000, 500].map((sizeBytes) => ({ caller: "a", sizeBytes, granted() {}, timedOut() {} }));
     expect(fresh.map((holder) => slots.acquire(holder))).toEqual([true, true]);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test("a slow reader delays another user's large read only if the heap cannot hold both", () => {

@@ -1,6 +1,6 @@
 // The body of a large result that is collected in one step. It holds a listing slot from before that step to its end.
 
-import { clientIdentity, withResolvers } from "@kv/http/internal/runtime";
+import { clientIdentity } from "@kv/http/internal/runtime";
 import type { HttpRequest } from "@kv/rafthttp/http";
 import type { MemoryHolder } from "../memory/memory-holder.ts";
 import type { SlotHolder } from "./listing-slots.ts";
@@ -18,7 +18,7 @@ export class ResultBody implements AsyncIterableIterator<string, undefined>, Slo
   readonly sizeBytes: number;
   readonly #reads: LocalReads;
   readonly #signal: AbortSignal;
-  #slot: PromiseWithResolvers<void> = withResolvers();
+  #slot: PromiseWithResolvers<void> = Promise.withResolvers();
   #text: ResultText | null = null;
 
   constructor(reads: LocalReads, request: HttpRequest, sizeBytes: number) {
@@ -45,7 +45,7 @@ export class ResultBody implements AsyncIterableIterator<string, undefined>, Slo
   /** Returns the length of the result's buffer. */
   async #collect(collect: () => Promise<ResultText>, extraBytes: number): Promise<number> {
     await this.return();
-    this.#slot = withResolvers();
+    this.#slot = Promise.withResolvers();
     if (!this.#reads.slots.acquire(this, extraBytes) && !this.#signal.aborted) await this.#slot.promise;
     await this.#reads.pacer.wait(this.caller);
     this.#signal.throwIfAborted();

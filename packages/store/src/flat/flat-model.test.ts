@@ -91,7 +91,7 @@ function advance(before: Model, values: Map<string, string>, revision: number): 
   return after;
 }
 
-test("answers ranges, past reads and watches as a sorted map does", () => {
+test("answers ranges, past reads and watches as a sorted map does", async () => {
   const property = fc.property(
     fc.array(fc.tuple(step, keyRange, fc.nat()), { minLength: 15, maxLength: 30 }),
     (steps) => {
@@ -163,5 +163,5 @@ test("answers ranges, past reads and watches as a sorted map does", () => {
       expect(textOf(copy.freeze()) === textOf(store.freeze())).toBe(true);
     },
   );
-  fc.assert(property, { numRuns: sampled(25) });
+  await fc.assert(property, { numRuns: sampled(25) });
 });

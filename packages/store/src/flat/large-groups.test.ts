@@ -68,7 +68,7 @@ test("a read of a past revision has every key if the change log moves while it p
   expect(kvs.map(({ key, value }) => [key, value])).toEqual(keys.toSorted().map((key) => [key, "old"]));
 });
 
-test("the end of a lease deletes siblings in key order, whatever their names", () => {
+test("the end of a lease deletes siblings in key order, whatever their names", async () => {
   const name = fc.string({
     unit: fc.constantFrom("a", "_", "~", ".", "-", "\udcff", "😀", "\uffff"),
     maxLength: 2,
@@ -81,7 +81,7 @@ test("the end of a lease deletes siblings in key order, whatever their names", (
     expect(changesSince(store, revision).map(({ kv }) => kv.key)).toEqual(kvs.map(({ key }) => key));
     store.checkInvariants();
   });
-  fc.assert(property, { seed: 1, numRuns: 500 });
+  await fc.assert(property, { seed: 1, numRuns: 500 });
 });
 
 test("readers share a large group and its events, until a snapshot replaces the store", () => {

@@ -51,7 +51,7 @@ function eventsReadBy({ changes }: Store, work: () => unknown): number {
   return count;
 }
 
-test("finds every event that a scan finds, while the log grows and evicts", () => {
+test("finds every event that a scan finds, while the log grows and evicts", async () => {
   const property = fc.property(steps, fc.constantFrom(2 ** 21, 2 ** 28), (plan, limitBytes) => {
     const store = newStore();
     store.changes.limit(limitBytes);
@@ -76,10 +76,10 @@ test("finds every event that a scan finds, while the log grows and evicts", () =
       }
     }
   });
-  fc.assert(property, { seed: 1, numRuns: sampled(25) });
+  await fc.assert(property, { seed: 1, numRuns: sampled(25) });
 });
 
-test("a past read returns what the same read returned at that revision", () => {
+test("a past read returns what the same read returned at that revision", async () => {
   const shapes = [{}, { limit: 1 }, { limit: 2 }, { countOnly: true }, { limit: 1, sortOrder: 2 }];
   const requests = RANGES.flatMap((range) => shapes.map((shape) => ({ ...range, ...shape })));
   const property = fc.property(steps, (plan) => {
@@ -102,7 +102,7 @@ test("a past read returns what the same read returned at that revision", () => {
     }
     for (const [revision, responses] of expected) expect(readAll(revision)).toEqual(responses);
   });
-  fc.assert(property, { seed: 1, numRuns: sampled(20) });
+  await fc.assert(property, { seed: 1, numRuns: sampled(20) });
 });
 
 test("a past read within a transaction's indexes returns the state before that transaction", () => {

@@ -58,7 +58,7 @@ function compacted(readings: { index: number; unixMs: number }[]): unknown[] {
   });
 }
 
-test("the log stays within its limit, and what it returns is exact", () => {
+test("the log stays within its limit, and what it returns is exact", async () => {
   const seen = { lost: 0, kept: 0, dropped: 0, evicted: 0 };
   const scenario = fc.tuple(
     fc.constantFrom(60 * KIB, 500 * KIB),
@@ -127,6 +127,6 @@ test("the log stays within its limit, and what it returns is exact", () => {
     for (let n = 0; n <= 1_000; n++) set([store, leader], "/last", "");
     expect(store.historyBytes).toBe(leader.historyBytes);
   });
-  fc.assert(property, { seed: 1, numRuns: sampled(25) });
+  await fc.assert(property, { seed: 1, numRuns: sampled(25) });
   expect(Math.min(...Object.values(seen))).toBeGreaterThan(0);
 });

@@ -125,7 +125,7 @@ function checkKeys(pair: Pair, keyRange: KeyRange, since: number, between?: () =
 describe("with random writes and snapshots", { timeout: 300_000 }, () => {
   const someRanges = fc.shuffledSubarray([...RANGES], { minLength: 4, maxLength: 4 });
 
-  test("a range can continue exactly if no later revision has lost a change, and reads as it was", () => {
+  test("a range can continue exactly if no later revision has lost a change, and reads as it was", async () => {
     const property = fc.property(stepsOf(flatWrites(PLAIN_KEYS)), someRanges, (steps, ranges) => {
       const pair = new Pair(3, steps);
       for (const keyRange of ranges) {
@@ -139,10 +139,10 @@ describe("with random writes and snapshots", { timeout: 300_000 }, () => {
         }
       }
     });
-    fc.assert(property, RUNS);
+    await fc.assert(property, RUNS);
   });
 
-  test("a span of keys hides no change, even if writes evict more during the search", () => {
+  test("a span of keys hides no change, even if writes evict more during the search", async () => {
     const property = fc.property(
       stepsOf(anyWrites),
       stepsOf(anyWrites),
@@ -157,10 +157,10 @@ describe("with random writes and snapshots", { timeout: 300_000 }, () => {
         }
       },
     );
-    fc.assert(property, RUNS);
+    await fc.assert(property, RUNS);
   });
 
-  test.each([1, 2, 3])("a span of paths hides no event at level %i", (level) => {
+  test.each([1, 2, 3])("a span of paths hides no event at level %i", async (level) => {
     const property = fc.property(
       stepsOf(level === 1 ? treeWrites : anyWrites),
       fc.boolean(),
@@ -178,7 +178,7 @@ describe("with random writes and snapshots", { timeout: 300_000 }, () => {
         }
       },
     );
-    fc.assert(property, RUNS);
+    await fc.assert(property, RUNS);
   });
 });
 

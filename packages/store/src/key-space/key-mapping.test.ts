@@ -33,16 +33,16 @@ test.each([
   expect(pathOfKey(key)).toBe(path);
 });
 
-test("maps every key to a clean, visible path and back, also after it has moved", () => {
+test("maps every key to a clean, visible path and back, also after it has moved", async () => {
   const property = fc.property(keys, (key) => {
     const path = pathOfKey(key);
     expect(canonicalPath(path)).toBe(path);
     expect([path, `${path}/~value`, `${path}/~value/~value`].map(keyOfPath)).toEqual([key, key, key]);
   });
-  fc.assert(property, { numRuns: 5_000 });
+  await fc.assert(property, { numRuns: 5_000 });
 });
 
-test("maps every visible file to a key whose file it is", () => {
+test("maps every visible file to a key whose file it is", async () => {
   const names = fc.array(
     component.filter((name) => !/^(?:\.{0,2}$|_)/.test(name)),
     { minLength: 1, maxLength: 4 },
@@ -52,7 +52,7 @@ test("maps every visible file to a key whose file it is", () => {
     expect(keyOfPath(path)).not.toBe("");
     expect(pathOfKey(keyOfPath(path)!)).toBe(homeOf(path));
   });
-  fc.assert(property, { numRuns: 5_000 });
+  await fc.assert(property, { numRuns: 5_000 });
 });
 
 test("gives hidden files no key", () => {

@@ -9,7 +9,7 @@ const leaseOf = (id: number, deadlineMs: number): Lease => ({ id: `${id}`, ttl: 
 const inOrder = (leases: Iterable<Lease>): Lease[] =>
   [...leases].toSorted((a, b) => a.deadlineMs - b.deadlineMs || (a.id < b.id ? -1 : 1));
 
-test("finds the same leases as a scan, after any grants, renewals and removals", () => {
+test("finds the same leases as a scan, after any grants, renewals and removals", async () => {
   const step = fc.record({
     id: fc.nat(12),
     deadlineMs: fc.option(fc.nat(20), { freq: 3 }),
@@ -27,7 +27,7 @@ test("finds the same leases as a scan, after any grants, renewals and removals",
       expect(table.deadlines.firstDue(clockMs)).toBe(due[0] ?? null);
     }
   });
-  fc.assert(property, { numRuns: 50 });
+  await fc.assert(property, { numRuns: 50 });
 });
 
 test("reads only the first lease if none is due", () => {

@@ -182,8 +182,8 @@ const anyCommand: fc.Arbitrary<Command> = fc.oneof(
 const anyCommands = fc.array(anyCommand, { minLength: 30, maxLength: 50 });
 const seed = Number(process.env["KV_SEED"] ?? 47);
 
-test("a transaction applies all of its writes, or changes no node and no index", () => {
-  fc.assert(
+test("a transaction applies all of its writes, or changes no node and no index", async () => {
+  await fc.assert(
     fc.property(anyCommands, (commands) => {
       const [store, model] = [newStore(), new Model()];
       for (const command of commands) {
@@ -200,8 +200,8 @@ test("a transaction applies all of its writes, or changes no node and no index",
   );
 });
 
-test("a store restored from the snapshot at any point behaves like the original", () => {
-  fc.assert(
+test("a store restored from the snapshot at any point behaves like the original", async () => {
+  await fc.assert(
     fc.property(anyCommands, (commands) => {
       const store = newStore();
       // Every view is encoded only after all writes, so it must have saved what they overwrote.

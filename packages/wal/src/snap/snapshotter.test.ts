@@ -2,7 +2,7 @@ import { EMPTY_CONF_STATE } from "@kv/raft";
 import type { NodeId, SnapshotMeta } from "@kv/raft";
 import { encodeSnapshot } from "@kv/raft/codec";
 import { Writer } from "@kv/raft/internal";
-import { array, assert as checkProperty, asyncProperty, uint8Array } from "fast-check";
+import { array, assert as checkProperty, property, uint8Array } from "fast-check";
 import { describe, expect, test } from "vitest";
 import { sampled } from "../../../../testing/support/sampled.mjs";
 import { crc32c } from "../crc32c.ts";
@@ -40,7 +40,7 @@ function names(disk: SimulatedDisk): string[] {
 describe("a saved snapshot", () => {
   test("round-trips for any chunking", async () => {
     await checkProperty(
-      asyncProperty(array(uint8Array({ maxLength: 400 }), { maxLength: 6 }), async (chunks) => {
+      property(array(uint8Array({ maxLength: 400 }), { maxLength: 6 }), async (chunks) => {
         const whole = Buffer.concat(chunks);
         const contents: Buffer[] = [];
         for (const data of [whole, chunks, slowly(chunks)]) {

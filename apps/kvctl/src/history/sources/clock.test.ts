@@ -38,7 +38,7 @@ const scenario = fc.record({
   snapshotInterval: fc.integer({ min: 1, max: 100 }),
 });
 
-test("a search from the newest snapshot backwards finds the true position despite a wrong clock", () => {
+test("a search from the newest snapshot backwards finds the true position despite a wrong clock", async () => {
   let exactCount = 0;
   const property = fc.property(scenario, (input) => {
     const { before, count, after, offsetMs, outages, fraction, snapshotInterval } = input;
@@ -59,6 +59,6 @@ test("a search from the newest snapshot backwards finds the true position despit
     expect(isExact ? unixMs - truth[from!.position]! : 0).toBeLessThanOrEqual(2_000);
     exactCount += Number(isExact);
   });
-  fc.assert(property, { seed: 1, numRuns: 2_000 });
+  await fc.assert(property, { seed: 1, numRuns: 2_000 });
   expect(exactCount).toBeGreaterThan(1_000);
 });

@@ -143,7 +143,7 @@ function plannerOf(tree: Tree, index: number) {
   return () => planUndo({ ...place, ...options, known }, inExportOrder(tree.nodes));
 }
 
-test("an undo reverts each untouched key or names the reason, changes no other key, and can be continued", () => {
+test("an undo reverts each untouched key or names the reason, changes no other key, and can be continued", async () => {
   const property = fc.property(
     txns,
     txn,
@@ -187,11 +187,11 @@ test("an undo reverts each untouched key or names the reason, changes no other k
       expect(plannerOf(tree, index)().writes).toEqual([]);
     },
   );
-  fc.assert(property, { numRuns: 1_500, seed: 1 });
+  await fc.assert(property, { numRuns: 1_500, seed: 1 });
 });
 
 test("the last change is the last one outside the ordinary life of leased keys, and never precedes a gap", async () => {
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.array(txn, { maxLength: 6 }),
     fc.integer({ min: -4, max: 5 }),
     async (history, gap) => {

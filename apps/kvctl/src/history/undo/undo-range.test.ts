@@ -75,7 +75,7 @@ test("a printed command reverts only what its line describes", { timeout: 120_00
   // The loops of one group run concurrently.
   const groups = fc.array(fc.array(write, { minLength: 1, maxLength: 2 }), { minLength: 2, maxLength: 5 });
   let rangeCount = 0;
-  const property = fc.asyncProperty(groups, async (generated) => {
+  const property = fc.property(groups, async (generated) => {
     await member[Symbol.asyncDispose]();
     member = await new V3Member().start();
     await fill(["/a", "/a/x", "/a/y", "/b"].flatMap((directory) => names(`${directory}/k`, 8)));

@@ -48,7 +48,7 @@ async function post({ clientUrl }: Member, path: string, body: object, authoriza
 }
 
 async function write(member: Member, seed: number, token?: string): Promise<void> {
-  for (const [first, ...rest] of fc.sample(operations, { seed, numRuns: 100 })) {
+  for (const [first, ...rest] of await fc.sample(operations, { seed, numRuns: 100 })) {
     const removal = first === undefined ? [] : [{ request_delete_range: { key: first.key } }];
     await post(
       member,

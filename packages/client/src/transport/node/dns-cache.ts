@@ -5,7 +5,6 @@
 import dns from "node:dns";
 import type { LookupFunction } from "node:net";
 import type { Clock } from "../../runtime/clock.ts";
-import { withResolvers } from "../../runtime/with-resolvers.ts";
 
 /** Only results slower than this are cached, so that DNS changes normally take effect immediately. */
 const SLOW_MS = 1_000;
@@ -17,7 +16,7 @@ type LookupResult = Parameters<Parameters<LookupFunction>[2]>;
 export function sharedLookup(system: LookupFunction, clock: Clock): LookupFunction {
   const results = new Map<string, Promise<LookupResult>>();
   const query = (key: string, hostname: string, options: dns.LookupOptions): Promise<LookupResult> => {
-    const { promise, resolve } = withResolvers<LookupResult>();
+    const { promise, resolve } = Promise.withResolvers<LookupResult>();
     system(hostname, options, (...result) => resolve(result));
     let isSlow = false;
     const cancel = clock.after(SLOW_MS, () => (isSlow = true));

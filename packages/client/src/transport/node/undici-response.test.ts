@@ -3,7 +3,7 @@ import { expect, test, vi } from "vitest";
 import { Client } from "../../client.ts";
 import { ScriptedServer, json, setEvent } from "../../../test/support/scripted-server.ts";
 import { Cancellation } from "../sender.ts";
-import { PortableResponseHandler } from "./undici-response.ts";
+import { ResponseHandler } from "./undici-response.ts";
 
 test.each([
   ["the client's own dispatcher", () => undefined],
@@ -26,7 +26,7 @@ test.each([
 test("pauses the connection until the reader has caught up, and aborts it if the reader leaves", async () => {
   const controller = { abort: vi.fn(), pause: vi.fn(), resume: vi.fn() };
   const events = { onSending: undefined, onHead: vi.fn(), onFailure: vi.fn() };
-  const handler = new PortableResponseHandler(events, new Cancellation());
+  const handler = new ResponseHandler(events, new Cancellation());
   handler.onRequestStart(controller);
   handler.onResponseStart(controller, 200, {});
 

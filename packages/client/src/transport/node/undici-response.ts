@@ -15,9 +15,15 @@ export interface ResponseEvents {
   readonly onFailure: (cause: unknown, isConnected: boolean) => void;
 }
 
+interface Controller {
+  abort(reason: Error): void;
+  pause(): void;
+  resume(): void;
+}
+
 /**
- * A handler for undici 6 and 7, which is also the iterator over the response body. This interface passes raw
- * headers, so only those that the client reads are decoded.
+ * A handler for undici, which is also the iterator over the response body. A custom dispatcher can be of undici 6 or 7,
+ * which call the methods from `onConnect` to `onError` directly.
  */
 export class ResponseHandler implements AsyncIterableIterator<Uint8Array> {
   readonly #events: ResponseEvents;
@@ -38,6 +44,34 @@ export class ResponseHandler implements AsyncIterableIterator<Uint8Array> {
     if (cancellation.isCancelled) this.#abort();
   }
 
+  onRequestStart(controller: Controller): void {
+    this.onConnect((reason) => controller.abort(reason));
+  }
+
+  onResponseStart(
+    controller: Controller,
+    status: number,
+    headers: Readonly<Record<string, string | string[] | undefined>>,
+  ): void {
+    const header = (name: string): string | null => {
+      const value = headers[name];
+      return (Array.isArray(value) ? value[0] : value) ?? null;
+    };
+    this.#receiveHead(status, header, () => controller.resume());
+  }
+
+  onResponseData(controller: Controller, chunk: Uint8Array): void {
+    if (!this.onData(chunk)) controller.pause();
+  }
+
+  onResponseEnd(): void {
+    this.onComplete();
+  }
+
+  onResponseError(_controller: unknown, error: Error): void {
+    this.onError(error);
+  }
+
   /** undici calls this once it has a connection, before it writes the request. */
   onConnect(abort: (reason: Error) => void): void {
     // undici cannot cancel a request while it is connecting. The caller already has the error.
@@ -50,7 +84,7 @@ export class ResponseHandler implements AsyncIterableIterator<Uint8Array> {
   }
 
   onHeaders(status: number, raw: readonly Buffer[], resume: () => void): boolean {
-    this.receiveHead(status, (name) => findHeader(raw, name), resume);
+    this.#receiveHead(status, (name) => findHeader(raw, name), resume);
     return true;
   }
 
@@ -74,7 +108,7 @@ export class ResponseHandler implements AsyncIterableIterator<Uint8Array> {
     else this.#wake?.();
   }
 
-  protected receiveHead(status: number, header: TransportResponse["header"], resume: () => void): void {
+  #receiveHead(status: number, header: TransportResponse["header"], resume: () => void): void {
     if (status < 200) return;
     this.#resume = resume;
     this.#events.onHead({ status, header, body: this });
@@ -111,43 +145,6 @@ export class ResponseHandler implements AsyncIterableIterator<Uint8Array> {
     this.#chunks.length = 0;
     this.onError(error);
     this.#abortRequest?.(error);
-  }
-}
-
-interface Controller {
-  abort(reason: Error): void;
-  pause(): void;
-  resume(): void;
-}
-
-/** Adds the interface of undici 8, for a custom dispatcher, whose version is unknown. */
-export class PortableResponseHandler extends ResponseHandler {
-  onRequestStart(controller: Controller): void {
-    this.onConnect((reason) => controller.abort(reason));
-  }
-
-  onResponseStart(
-    controller: Controller,
-    status: number,
-    headers: Readonly<Record<string, string | string[] | undefined>>,
-  ): void {
-    const header = (name: string): string | null => {
-      const value = headers[name];
-      return (Array.isArray(value) ? value[0] : value) ?? null;
-    };
-    this.receiveHead(status, header, () => controller.resume());
-  }
-
-  onResponseData(controller: Controller, chunk: Uint8Array): void {
-    if (!this.onData(chunk)) controller.pause();
-  }
-
-  onResponseEnd(): void {
-    this.onComplete();
-  }
-
-  onResponseError(_controller: unknown, error: Error): void {
-    this.onError(error);
   }
 }
 

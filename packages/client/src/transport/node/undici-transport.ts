@@ -12,7 +12,7 @@ import { systemLookup } from "./dns-cache.ts";
 import { connectionError } from "../transport.ts";
 import type { Cancellation, OutgoingRequest, Sender, SenderOptions } from "../sender.ts";
 import type { Dispatcher, TlsOptions, TransportResponse } from "../transport.ts";
-import { PortableResponseHandler, ResponseHandler } from "./undici-response.ts";
+import { ResponseHandler } from "./undici-response.ts";
 
 /**
  * How long connections may keep breaking, as in a server restart, before an error mentions the client
@@ -74,8 +74,7 @@ export class UndiciTransport implements Sender {
           (cancellation.isCancelled || !isConnected ? null : this.#certificateError(origin, cause)) ?? cause,
         );
       };
-      const Handler = this.#isOwn ? ResponseHandler : PortableResponseHandler;
-      const handler = new Handler({ onSending, onHead, onFailure }, cancellation);
+      const handler = new ResponseHandler({ onSending, onHead, onFailure }, cancellation);
       if (!cancellation.isCancelled)
         this.#dispatcher.dispatch({ origin, path, method, headers, body }, handler);
     });

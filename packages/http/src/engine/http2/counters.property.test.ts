@@ -11,7 +11,6 @@ import { RawConnection } from "../../../test/support/raw-connection.ts";
 import { processPools } from "../../memory/allocation.ts";
 import { processLimits } from "../../memory/process-limits.ts";
 import { uploadBacklog } from "../../memory/upload-budget.ts";
-import { withResolvers } from "../../runtime/with-resolvers.ts";
 import { responseShareBytes } from "./call-queues.ts";
 import { inputBudget } from "./input-budget.ts";
 import { streamBudget } from "./limits.ts";
@@ -119,13 +118,13 @@ function framesOf(one: Exclude<ValueOf<typeof step>, { pauseMs: number }>, ids: 
 }
 
 test("no sequence of frames violates an invariant or leaks from a budget", { timeout: 120_000 }, async () => {
-  const gate = { released: withResolvers<void>() };
+  const gate = { released: Promise.withResolvers<void>() };
   const { listener, clock } = await listen(handlerWith(gate));
   const steps = fc.array(step, { minLength: 10, maxLength: 60, size: "max" });
   const counts = { served: 0, disconnected: 0 };
 
   await fc.assert(
-    fc.asyncProperty(steps, shares, async (conversation, [streams, backlog, input]) => {
+    fc.property(steps, shares, async (conversation, [streams, backlog, input]) => {
       const hold = (sign: number): void => {
         streamBudget.add("other", sign * Math.floor(streams * POOLS.streams.limit));
         uploadBacklog.add("other", sign * Math.floor(backlog * POOLS.backlog.limit));
@@ -141,7 +140,7 @@ test("no sequence of frames violates an invariant or leaks from a budget", { tim
         return (await connection.until(payload)).includes(payload);
       };
       const ids: number[] = [];
-      gate.released = withResolvers();
+      gate.released = Promise.withResolvers();
       hold(1);
       try {
         connection.send(PREFACE);

@@ -8,7 +8,6 @@ import { sampled } from "../../../../../testing/support/sampled.mjs";
 import { processPools } from "../../memory/allocation.ts";
 import { processLimits } from "../../memory/process-limits.ts";
 import { uploadBacklog } from "../../memory/upload-budget.ts";
-import { withResolvers } from "../../runtime/with-resolvers.ts";
 import {
   call,
   echo,
@@ -53,7 +52,7 @@ function takeAll(streamBytes: number, backlogBytes: number, inputBytes: number):
 
 /** A listener whose `/blocked` calls read their message and wait for `release`. It echoes other calls. */
 async function blocking() {
-  const released = withResolvers<void>();
+  const released = Promise.withResolvers<void>();
   const state = { startedCount: 0, readCount: 0 };
   const server = await listen(async (request) => {
     if (request.path !== "/blocked") return echo(request);
@@ -143,7 +142,7 @@ test.each([
 test.each([1, 20_000])(
   "parked calls of %i bytes do not delay a later call of their method",
   async (sizeBytes) => {
-    const released = withResolvers<void>();
+    const released = Promise.withResolvers<void>();
     const { dial } = await listen(async (request) => {
       await request.body(MB);
       if (request.header("token") === "last") released.resolve();
@@ -268,7 +267,7 @@ const clientSettings = fc.record(
 );
 
 test("with any client settings, a burst that exceeds the free memory waits and succeeds", async () => {
-  let released = withResolvers<void>();
+  let released = Promise.withResolvers<void>();
   const { dial } = await listen(async (request) => {
     await request.body(2 * MB);
     await released.promise;
@@ -277,7 +276,7 @@ test("with any client settings, a burst that exceeds the free memory waits and s
   const clients = fc.array(clientSettings, { minLength: 1, maxLength: 2 });
   const sizes = fc.integer({ min: 30_000, max: 1.5 * MB });
 
-  const property = fc.asyncProperty(clients, sizes, async (all, sizeBytes) => {
+  const property = fc.property(clients, sizes, async (all, sizeBytes) => {
     const sessions = all.map((settings) => dial({ settings, maxSessionMemory: 1_000 }));
     await Promise.all(sessions.map(roundTrip));
     // A client can use its connection's window before it learns that its streams are narrow.
@@ -298,7 +297,7 @@ test("with any client settings, a burst that exceeds the free memory waits and s
     released.resolve();
 
     expect(await statusesOf(results)).toEqual(new Set(["0"]));
-    released = withResolvers();
+    released = Promise.withResolvers();
     for (const session of sessions) session.destroy();
   });
   await fc.assert(property, { numRuns: sampled(10) });
@@ -325,7 +324,7 @@ test("any mix of bursts and cancellations arrives whole, stays within the backlo
   const freeStreamBytes = fc.constantFrom(2 * MB, POOLS.streams.limit);
   const backlogBytes = fc.constantFrom(0, BACKLOG.eagerBytes - 200_000, BACKLOG.stepwiseBytes - 200_000);
 
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.array(group, { maxLength: 8 }),
     freeStreamBytes,
     backlogBytes,

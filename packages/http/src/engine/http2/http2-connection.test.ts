@@ -3,7 +3,6 @@ import { constants } from "node:http2";
 import { setImmediate } from "node:timers/promises";
 import { ListenerClosingError, type HttpRequest } from "@kv/rafthttp/http";
 import { expect, onTestFinished, test } from "vitest";
-import { withResolvers } from "../../runtime/with-resolvers.ts";
 import { call, echo, listen, message, ok, roundTrip, unary } from "../../../test/support/grpc-listener.ts";
 import { RawConnection } from "../../../test/support/raw-connection.ts";
 import { GOAWAY_GRACE_MS } from "../limits.ts";
@@ -75,7 +74,7 @@ test("resets the stream if its source fails, so that the response does not look 
 
 /** A response that never has a message. */
 function idleStream() {
-  const stopped = withResolvers<void>();
+  const stopped = Promise.withResolvers<void>();
   const next = async () => (await stopped.promise, { done: true as const, value: undefined });
   const body = { [Symbol.asyncIterator]: () => ({ next, return: () => (stopped.resolve(), next()) }) };
   return { body, stopped: stopped.promise };
@@ -112,7 +111,7 @@ test("pulls a response no faster than the client reads it", async () => {
 });
 
 test("if input is short, reads only the connection's window ahead of the handler", async () => {
-  const started = withResolvers<void>();
+  const started = Promise.withResolvers<void>();
   const { dial } = await listen((request) => started.promise.then(() => echo(request)));
   inputBudget.add("other", WIDE_INPUT_BYTES);
   onTestFinished(() => inputBudget.add("other", -WIDE_INPUT_BYTES));
@@ -213,7 +212,7 @@ test("a gateway can connect only while v3 is served, and other clients always", 
 });
 
 test("completes no handshake until the transport is ready, unless the client sends a request first", async () => {
-  const ready = withResolvers<void>();
+  const ready = Promise.withResolvers<void>();
   const { dial, listener } = await listen(echo, {
     http2: { ...grpcTransport(() => true), ready: ready.promise },
   });

@@ -9,7 +9,6 @@ import type { Socket } from "node:net";
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { assert } from "../../runtime/assert.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";
-import { withResolvers } from "../../runtime/with-resolvers.ts";
 import { TaskQueue, type Task } from "../../runtime/scheduler.ts";
 import type { Activity } from "../connection-evictor.ts";
 import { EXPECTATION_FAILED, OVERLOADED, SERVER_OPTIONS } from "../error-pages.ts";
@@ -133,7 +132,7 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
 
   drain(): Promise<void> {
     this.#session.drain();
-    return (this.#drained ??= withResolvers()).promise;
+    return (this.#drained ??= Promise.withResolvers()).promise;
   }
 
   close(): void {
@@ -222,7 +221,7 @@ class Http2Connection implements Http2Server, SessionListener, StreamOwner, Expi
 
   /** Gives the client time to read the session's last frames, because closing with unread input resets the connection. */
   onEnd(error: ConnectionError | null): void {
-    (this.#drained ??= withResolvers()).resolve();
+    (this.#drained ??= Promise.withResolvers()).resolve();
     if (error !== null)
       this.context.warnings.warn("closed a connection after invalid or excessive HTTP/2 frames", {
         code: "grpc-connection-closed",

@@ -10,7 +10,7 @@ function holdInput(sizeBytes: number): void {
   inputBudget.add(CALLER, sizeBytes - inputBudget.total);
 }
 
-test("a stall widens the connections, and raises the limit only until its burst is over", () => {
+test("a stall widens the connections, and raises the limit only until its burst is over", async () => {
   const step = fc.record({ ratio: fc.constantFrom(0.6, 1, 1.1, 2, 2.5, 5), stalls: fc.boolean() });
   const property = fc.property(fc.array(fc.array(step, { maxLength: 4 }), { maxLength: 4 }), (bursts) => {
     for (const burst of bursts) {
@@ -33,5 +33,5 @@ test("a stall widens the connections, and raises the limit only until its burst 
     holdInput(initialBytes);
     isInputShort(1);
   };
-  fc.assert(property, { plugins: [fc.beforeEach(reset), fc.afterEach(reset)] });
+  await fc.assert(property, { plugins: [fc.beforeEach(reset), fc.afterEach(reset)] });
 });

@@ -6,7 +6,6 @@ import { call, listen, message, ok, unary, until } from "../../../test/support/g
 import { processPools } from "../../memory/allocation.ts";
 import { processLimits } from "../../memory/process-limits.ts";
 import { uploadBacklog, uploadBudget } from "../../memory/upload-budget.ts";
-import { withResolvers } from "../../runtime/with-resolvers.ts";
 import { LARGE_BODY_BYTES } from "../upload.ts";
 import { responseShareBytes } from "./call-queues.ts";
 import { inputBudget } from "./input-budget.ts";
@@ -21,7 +20,7 @@ function callCounter(): () => number {
 
 /** A listener whose calls read their message, add their `park` function to `parks`, and wait for `release`. */
 async function waiting() {
-  const released = withResolvers<void>();
+  const released = Promise.withResolvers<void>();
   const parks: (() => void)[] = [];
   const handler: HttpHandler = async (request) => {
     await request.body(1_000_000);

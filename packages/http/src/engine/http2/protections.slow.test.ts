@@ -7,7 +7,6 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { OverloadedError } from "../../runtime/rejection.ts";
 import { uploadBacklog, uploadBudget } from "../../memory/upload-budget.ts";
 import { setVerifiedUser } from "../../runtime/client-identity.ts";
-import { withResolvers } from "../../runtime/with-resolvers.ts";
 import { scheduler } from "../../runtime/scheduler.ts";
 import {
   CALL,
@@ -128,7 +127,7 @@ test("rejects the streams of a user who has too many, and serves another user on
 });
 
 test("counts a call that was reset until its handler returns", async () => {
-  const finished = withResolvers<void>();
+  const finished = Promise.withResolvers<void>();
   let callCount = 0;
   const { listener } = await listen(() => (callCount++, finished.promise.then(() => ok(null))));
   await using connection = await RawConnection.open(listener.url);
@@ -145,7 +144,7 @@ test("counts a call that was reset until its handler returns", async () => {
 });
 
 test("aborts a call that is reset without an error code, although its request is unread", async () => {
-  const aborted = withResolvers<void>();
+  const aborted = Promise.withResolvers<void>();
   const { listener } = await listen(({ signal }) =>
     once(signal, "abort").then(() => (aborted.resolve(), ok(null))),
   );
@@ -264,7 +263,7 @@ test("counts the overhead of tiny frames that the handler has not read", async (
 });
 
 test("counts the input that arrives together with the headers", async () => {
-  const finished = withResolvers<void>();
+  const finished = Promise.withResolvers<void>();
   const { listener } = await listen(() => finished.promise.then(() => ok(null)));
   await using connection = await RawConnection.open(listener.url);
   const data = frame(DATA, 0, 1, "x".repeat(7_000)); // one is free, but two are not
@@ -280,7 +279,7 @@ test("counts the input that arrives together with the headers", async () => {
 });
 
 test("applies the body limit to a message that arrives together with the headers", async () => {
-  const body = withResolvers<Uint8Array>();
+  const body = Promise.withResolvers<Uint8Array>();
   const { listener } = await listen(async (request) => {
     await setImmediate(); // the stream reports its end first
     await Promise.resolve(request.body(10)).then(body.resolve, body.reject);

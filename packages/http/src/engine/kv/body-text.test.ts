@@ -16,8 +16,8 @@ test.each([
   expect(joinLatin1(chunks) === Buffer.concat(chunks).toString("latin1")).toBe(true);
 });
 
-test("later calls do not modify an earlier result", () => {
-  fc.assert(
+test("later calls do not modify an earlier result", async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.array(fc.uint8Array({ maxLength: 50 }), { maxLength: 4 }), { maxLength: 8 }),
       (bodies) => {

@@ -73,10 +73,10 @@ describe("malformed", () => {
   });
 });
 
-test("the result does not depend on how the input is split", () => {
+test("the result does not depend on how the input is split", async () => {
   const chunk = string({ unit: "binary-ascii", minLength: 1, maxLength: 40 });
   const sizes = array(integer({ min: 1, max: 9 }));
-  assert(
+  await assert(
     property(array(chunk), sizes, (chunks, cuts) => {
       const framed = chunks.map((data) => `${data.length.toString(16)}\r\n${data}\r\n`).join("");
 

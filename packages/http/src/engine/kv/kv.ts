@@ -14,7 +14,6 @@ import { WriteBatcher } from "./write-batcher.ts";
 import type { Engine, Listener, ListenOptions } from "../engine.ts";
 import type { Http2Transport } from "./http2-preface.ts";
 import { KvConnection, type ConnectionContext } from "./kv-connection.ts";
-import { withResolvers } from "../../runtime/with-resolvers.ts";
 
 type Timers = Pick<Clock, "now" | "after">;
 
@@ -150,7 +149,7 @@ class KvConnections implements Shutdown {
 
   /** Resolves with `work`, or after `limitMs`. */
   async #within(limitMs: number, work: Promise<unknown>): Promise<void> {
-    const { promise, resolve } = withResolvers<void>();
+    const { promise, resolve } = Promise.withResolvers<void>();
     const cancel = this.#clock.after(limitMs, resolve);
     await Promise.race([work, promise]);
     cancel();

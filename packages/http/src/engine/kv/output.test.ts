@@ -23,7 +23,7 @@ function batchedOutput() {
 test("sends every write once and in order, however writes are deferred", async () => {
   const step = fc.constantFrom("begin", "short", "long", "bytes", "cork", "flush", "iteration");
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { minLength: 20 }), async (steps) => {
+    fc.property(fc.array(step, { minLength: 20 }), async (steps) => {
       const { output, sent } = batchedOutput();
       let written = "";
       for (const [position, kind] of [...steps, "iteration"].entries()) {

@@ -11,7 +11,6 @@ import { joinLatin1 } from "./body-text.ts";
 import { ChunkedDecoder, MALFORMED } from "./chunked-decoder.ts";
 import { BODY_DROP_MAX_BYTES, BODY_QUEUE_MAX_BYTES, bodyTooLarge, USUAL_PAUSE_MS } from "../limits.ts";
 import { CHUNKED } from "./request-head.ts";
-import { withResolvers } from "../../runtime/with-resolvers.ts";
 
 /** Callbacks from a body to its connection. */
 export interface BodyOwner {
@@ -141,7 +140,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
 
   #collectRest<T>(limit: number, join: (chunks: readonly Buffer[]) => T): Promise<T> {
     this.#limit = limit;
-    const { promise, resolve, reject } = withResolvers<T>();
+    const { promise, resolve, reject } = Promise.withResolvers<T>();
     this.#collector = { complete: (chunks) => resolve(join(chunks)), fail: reject };
     this.#owner.onWanted();
     // resumes a socket that was paused before the read, for example during a password check
@@ -171,7 +170,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array>, BodyReade
     }
     if (this.#failure !== null) return Promise.reject(this.#failure);
     if (this.isComplete || this.#purpose === "dropping") return Promise.resolve(END);
-    this.#reader = withResolvers();
+    this.#reader = Promise.withResolvers();
     return this.#reader.promise;
   }
 

@@ -71,7 +71,7 @@ test("looks up the first field by lower-case name and lists all fields", () => {
   ]);
 });
 
-test("never throws, and an accepted head parses identically after being forwarded", () => {
+test("never throws, and an accepted head parses identically after being forwarded", async () => {
   const byte = integer({ min: 0, max: 255 }).map((code) => String.fromCharCode(code));
   const garbage = string({ unit: byte, maxLength: 8 });
   const name = constantFrom("Host", "content-length", "Transfer-Encoding", "X-A", "Connection", "", "a b");
@@ -81,7 +81,7 @@ test("never throws, and an accepted head parses identically after being forwarde
   const line = oneof(constantFrom("GET /a HTTP/1.1", "PUT /%41?b HTTP/1.0"), garbage);
   let understoodCount = 0;
 
-  assert(
+  await assert(
     property(line, fields, (requestLine, rest) => {
       const head = parse(`${requestLine}\r\n${HOST}${rest}`);
       if (typeof head === "number") return;

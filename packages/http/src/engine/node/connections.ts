@@ -4,7 +4,6 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { HttpBodyError, ListenerClosingError } from "@kv/rafthttp/http";
-import { withResolvers } from "../../runtime/with-resolvers.ts";
 import type { Activity, ConnectionState } from "../connection-evictor.ts";
 
 interface Connection extends ConnectionState {
@@ -150,7 +149,7 @@ export class Connections {
 
   async #untilEmpty(limitMs: number): Promise<void> {
     if (this.#connections.size === 0) return;
-    const { promise, resolve } = withResolvers<void>();
+    const { promise, resolve } = Promise.withResolvers<void>();
     this.#onEmpty = resolve;
     const limit = setTimeout(resolve, limitMs);
     await promise;

@@ -22,4 +22,3 @@ export { OverloadedError, REJECTION_HEADER } from "../../runtime/rejection.ts";
 export { residentMemoryBytes } from "../../runtime/resident-memory.ts";
 export { scheduler } from "../../runtime/scheduler.ts";
 export { chunkBytesOf, startChunk } from "../../runtime/split-chunk.ts";
-export { withResolvers } from "../../runtime/with-resolvers.ts";

@@ -35,7 +35,7 @@ const anyPattern = fc.oneof(
   fc.tuple(paths, fc.nat(12)).map(([path, length]) => `${path.slice(0, length)}*`),
 );
 
-test("a range is permitted only if /v2 permits every key in it, and its kept depth protects their ancestors", () => {
+test("a range is permitted only if /v2 permits every key in it, and its kept depth protects their ancestors", async () => {
   let rangeCount = 0;
   const check = (patterns: string[]): void => {
     const user = userWith(...patterns);
@@ -65,7 +65,7 @@ test("a range is permitted only if /v2 permits every key in it, and its kept dep
       }
     }
   };
-  fc.assert(fc.property(fc.array(anyPattern, { minLength: 1, maxLength: 3 }), check), {
+  await fc.assert(fc.property(fc.array(anyPattern, { minLength: 1, maxLength: 3 }), check), {
     seed: 1,
     numRuns: sampled(25),
   });

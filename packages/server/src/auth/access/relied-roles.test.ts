@@ -50,7 +50,7 @@ const write = fc.oneof(
   }),
 );
 
-const cases = fc.sample(
+const cases = await fc.sample(
   fc.tuple(fc.array(role, { minLength: 2, maxLength: 3 }), fc.array(write, { minLength: 30, maxLength: 30 })),
   {
     seed: 118,

@@ -18,8 +18,8 @@ test.each([
   expect(decodeJson(text, z.unknown())).toEqual(value);
 });
 
-test("ignores input after an object", () => {
-  assert(
+test("ignores input after an object", async () => {
+  await assert(
     property(anything({ maxDepth: 3 }), string(), (value, rest) => {
       const json = JSON.stringify({ value });
       expect(decodeJson(json + rest, z.unknown())).toEqual(JSON.parse(json));

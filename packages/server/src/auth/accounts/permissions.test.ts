@@ -32,8 +32,8 @@ describe("patterns", () => {
 
   const text = string({ unit: constantFrom("/", "a", "b", "*", "\udc80", "ü") });
 
-  test("a trailing star matches exactly the keys with that prefix", () => {
-    assert(
+  test("a trailing star matches exactly the keys with that prefix", async () => {
+    await assert(
       property(text, text, boolean(), (prefix, key, recursive) => {
         expect(covers(`${prefix}*`, prefix + key, { recursive })).toBe(true);
         expect(covers(`${prefix}*`, key, { recursive })).toBe(key.slice(0, prefix.length) === prefix);
@@ -41,8 +41,8 @@ describe("patterns", () => {
     );
   });
 
-  test("a recursive match implies a plain match, and a pattern without a star matches only itself", () => {
-    assert(
+  test("a recursive match implies a plain match, and a pattern without a star matches only itself", async () => {
+    await assert(
       property(text, text, (pattern, key) => {
         const recursive = covers(pattern, key, { recursive: true });
         const plain = covers(pattern, key, { recursive: false });
@@ -76,9 +76,9 @@ describe("grant and revoke", () => {
     expect(revoke(some, { read: ["/b", "/zz"], write: ["/w"] })).toEqual({ read: [], write: [] });
   });
 
-  test("revoke undoes grant", () => {
+  test("revoke undoes grant", async () => {
     const patterns = array(string({ minLength: 1, maxLength: 3 }), { maxLength: 6 });
-    assert(
+    await assert(
       property(patterns, patterns, (old, more) => {
         const before: Permissions = { read: [...new Set(old)].toSorted(), write: [] };
         const added: Permissions = {

@@ -25,8 +25,8 @@ test.each([
   expect(parseCredentials(authorization)).toEqual(credentials);
 });
 
-test("round-trips any password and any name without a colon", () => {
-  assert(
+test("round-trips any password and any name without a colon", async () => {
+  await assert(
     property(string({ unit: "grapheme" }), string({ unit: "grapheme" }), (name, password) => {
       const plain = name.replaceAll(":", "");
       expect(parseCredentials(basic(`${plain}:${password}`))).toEqual({ name: plain, password });

@@ -2,7 +2,6 @@
 // names. The task whose groups have asked for the least runs first, and the one whose groups have asked for the most is
 // rejected first. So a flood delays only its own tasks, whichever of the groups they have in common.
 
-import { withResolvers } from "@kv/http/internal/runtime";
 import type { EtcdError } from "@kv/store";
 import { rejection } from "../../errors/rejection.ts";
 
@@ -45,7 +44,7 @@ export class FairQueue {
   }
 
   #wait(groups: readonly string[]): Promise<void> {
-    const { promise, resolve, reject } = withResolvers<void>();
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#waiting.push({ groups, begin: resolve, reject });
     this.#count(groups, 1);
     if (this.#waiting.length > WAITING_LIMIT) {

@@ -1,4 +1,4 @@
-import { assert, asyncProperty, constantFrom, pre, string } from "fast-check";
+import { assert, property, constantFrom, pre, string } from "fast-check";
 import { describe, expect, test } from "vitest";
 import { installedBcrypt, plainBcrypt } from "./bcrypt-fallback.ts";
 import { nativeBcrypt, Passwords, type Bcrypt } from "./passwords.ts";
@@ -164,7 +164,7 @@ test("different password and hash pairs have different cache keys", async () => 
   const text = string({ unit: constantFrom("a", "\0", "$") });
   const hash = string({ unit: constantFrom("a", "$") });
   await assert(
-    asyncProperty(text, hash, text, hash, async (password, of, other, otherOf) => {
+    property(text, hash, text, hash, async (password, of, other, otherOf) => {
       pre(password !== other || of !== otherOf);
       const fresh = new Passwords({ ...nativeBcrypt, verify: () => Promise.resolve(true) });
       await fresh.verify(password, of);

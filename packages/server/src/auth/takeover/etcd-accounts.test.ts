@@ -36,7 +36,7 @@ function permitted({ roles }: EtcdAccounts, user: EtcdUser, type: number): strin
   return KEYS.filter((key) => grants.some((grant) => includes(boundsOf(grant), key)));
 }
 
-test("imported accounts permit what they did in etcd, also after an export", () => {
+test("imported accounts permit what they did in etcd, also after an export", async () => {
   const [name, key] = [fc.constantFrom(...NAMES), fc.constantFrom("", ...KEYS)];
   const byName = { selector: (item: { name: string }) => item.name, maxLength: 6 };
   const anyRole = fc.record({
@@ -84,10 +84,10 @@ test("imported accounts permit what they did in etcd, also after an export", () 
       }
     },
   );
-  fc.assert(property, { seed: 1 });
+  await fc.assert(property, { seed: 1 });
 });
 
-test("exported patterns permit the same v3 keys", () => {
+test("exported patterns permit the same v3 keys", async () => {
   const patterns = fc.subarray(["*", "/a", "/a*", "/a/*", "/a/.*", "/a/_*", "/a/~*", "/~rel*", "a*"], {
     maxLength: 3,
   });
@@ -104,7 +104,7 @@ test("exported patterns permit the same v3 keys", () => {
         KEYS.filter((key) => coversPath(list, { key: pathOfKey(key), recursive: false })),
       );
   });
-  fc.assert(property, { seed: 1 });
+  await fc.assert(property, { seed: 1 });
 });
 
 test.each([

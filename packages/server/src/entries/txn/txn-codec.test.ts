@@ -38,8 +38,8 @@ const anyRequest = fc.record({
   ),
 });
 
-test("a TXN entry decodes to the request that was encoded", () => {
-  fc.assert(
+test("a TXN entry decodes to the request that was encoded", async () => {
+  await fc.assert(
     fc.property(anyRequest, (fields) => {
       const request = { ...newTxnRequest({}), ...fields };
       expect(decodeTxnRequest(encodeTxnRequest(request))).toEqual(request);

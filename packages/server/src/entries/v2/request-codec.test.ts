@@ -67,8 +67,8 @@ const requests: fc.Arbitrary<Request> = fc.record({
   refresh: fc.constantFrom(true, false, null),
 });
 
-test("every request round-trips, and its ID can be peeked", () => {
-  fc.assert(
+test("every request round-trips, and its ID can be peeked", async () => {
+  await fc.assert(
     fc.property(requests, (request) => {
       const bytes = encodeRequest(request);
       const id = new Uint32Array(2);
@@ -87,8 +87,8 @@ test("a value larger than the scratch buffer is encoded whole", () => {
   expect(decodeRequest(encodeRequest(request))?.val).toBe(request.val);
 });
 
-test("arbitrary input throws only E_CODEC", () => {
-  fc.assert(
+test("arbitrary input throws only E_CODEC", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
       try {
         decodeRequest(bytes);

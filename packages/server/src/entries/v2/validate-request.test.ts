@@ -17,7 +17,7 @@ const index = fc.oneof(
 const choice = fc.constantFrom(true, false, null, undefined, 0, 1);
 const instant = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n });
 
-test("an accepted request round-trips through the codec", () => {
+test("an accepted request round-trips through the codec", async () => {
   const fields = fc.record({
     path: text,
     val: text,
@@ -29,7 +29,7 @@ test("an accepted request round-trips through the codec", () => {
     expiration: instant,
     time: instant,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fields, (given) => {
       const own = validateRequest(Object.assign(newRequest("PUT", ""), given as object));
 

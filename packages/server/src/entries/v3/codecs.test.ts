@@ -40,7 +40,7 @@ const nested = (depth: number): FlatTxn => ({
   failure: [],
 });
 
-test("decodes what it encodes, as protobuf, as JSON and as an entry", () => {
+test("decodes what it encodes, as protobuf, as JSON and as an entry", async () => {
   const property = fc.property(
     txn,
     fc.nat(2 ** 32 - 1),
@@ -53,7 +53,7 @@ test("decodes what it encodes, as protobuf, as JSON and as an entry", () => {
       expect(decodeEntry(V3_KIND.encode(request))).toMatchObject(request);
     },
   );
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test("keeps the bytes of an entry, which needs feature level 2", () => {
@@ -116,7 +116,7 @@ test("encodes a large response in chunks that equal the whole", () => {
 });
 
 describe("bad input", () => {
-  test("causes only a WireError, whichever bytes are changed", () => {
+  test("causes only a WireError, whichever bytes are changed", async () => {
     const property = fc.property(txn, fc.nat(), fc.nat(255), (value, position, byte) => {
       const [frame, json] = [encodeFrame(TXN_REQUEST, value), Buffer.from(jsonOf(TXN_REQUEST, value))];
       for (const input of [frame, json]) input[position % input.length] = byte;
@@ -133,7 +133,7 @@ describe("bad input", () => {
         expect(error).toBeInstanceOf(WireError);
       }
     });
-    fc.assert(property, { numRuns: sampled(500) });
+    await fc.assert(property, { numRuns: sampled(500) });
   });
 
   test.each([

@@ -14,8 +14,8 @@ const WRITE = fc.record({
   isNested: fc.boolean(),
 });
 
-test("finds the same overlaps as a comparison of all pairs", () => {
-  fc.assert(
+test("finds the same overlaps as a comparison of all pairs", async () => {
+  await fc.assert(
     fc.property(fc.array(WRITE, { maxLength: 6 }), (writes) => {
       const branch = writes.map(({ key, end, isNested }): RequestOp => {
         const op =

@@ -48,14 +48,14 @@ function generic({ fields }: Schema): Schema {
 
 test.each([...schemas].map((schema) => [schema.fields.map(({ name }) => name).join(), schema] as const))(
   "the shortcuts of %s agree with the generic code",
-  (_name, schema) => {
+  async (_name, schema) => {
     const scalars = schema.fields.filter(({ type }) => type in SCALARS);
     const value = fc.record(Object.fromEntries(scalars.map(({ name, type }) => [name, SCALARS[type]!])), {
       requiredKeys: [],
     });
 
     expect(schema.empty()).toStrictEqual(generic(schema).empty());
-    fc.assert(
+    await fc.assert(
       fc.property(value, (fields) =>
         encodeFrame(schema, fields).equals(encodeFrame(generic(schema), fields)),
       ),
@@ -66,7 +66,7 @@ test.each([...schemas].map((schema) => [schema.fields.map(({ name }) => name).jo
 const chunked = (response: object) =>
   Buffer.concat([...frameChunks(RANGE_RESPONSE, response)].filter((chunk) => chunk !== null));
 
-test("a response has the same bytes and JSON with binary values as with their texts, whole or in chunks", () => {
+test("a response has the same bytes and JSON with binary values as with their texts, whole or in chunks", async () => {
   const kv = fc.tuple(bytes, fc.constantFrom(1, 1, 400, 3_000), fc.boolean());
   const property = fc.property(fc.array(kv, { maxLength: 5 }), (parts) => {
     const [binary, text] = [valueOfBytes, textOfBytes].map((convert) => ({
@@ -87,7 +87,7 @@ test("a response has the same bytes and JSON with binary values as with their te
       parseMessages(RANGE_RESPONSE, json, DEFAULT_LIMITS)[0]?.kvs.map(({ value }) => typeof value),
     ).toEqual(binary!.kvs.map(({ value }) => typeof value));
   });
-  fc.assert(property, { numRuns: sampled(50) });
+  await fc.assert(property, { numRuns: sampled(50) });
 });
 
 test("the admission gate measures a long binary value like its text, and keeps its bytes", () => {
@@ -98,7 +98,7 @@ test("the admission gate measures a long binary value like its text, and keeps i
   expect(value.isBytes).toBe(true);
 });
 
-test("a request that its proposer applies without decoding equals its decoded entry", () => {
+test("a request that its proposer applies without decoding equals its decoded entry", async () => {
   const anyText = fc
     .array(fc.constantFrom("a", "/", "é", "😀", "\udcc3", "\udca9", "\ud800"), { maxLength: 3 })
     .map((units) => units.join(""));
@@ -132,6 +132,6 @@ test("a request that its proposer applies without decoding equals its decoded en
       expect(decodeEntry(V3_KIND.encode(request))).toEqual(request);
     },
   );
-  fc.assert(property, { numRuns: sampled(5_000) });
+  await fc.assert(property, { numRuns: sampled(5_000) });
   expect(verbatimCount).toBeGreaterThan(10);
 });

@@ -62,7 +62,7 @@ test("reassembles frames from chunks of any size", () => {
   }
 });
 
-test("writes a byte string as its bytes, around each size of the length prefix", () => {
+test("writes a byte string as its bytes, around each size of the length prefix", async () => {
   const units = fc.uint8Array({ minLength: 1, maxLength: 5 });
   const length = fc.tuple(fc.constantFrom(0, 30, 125, 16_380), fc.nat(8)).map(([base, more]) => base + more);
   const property = fc.property(
@@ -75,10 +75,10 @@ test("writes a byte string as its bytes, around each size of the length prefix",
       expect(frame.equals(new Writer().bytes(1, bytes).number(2, 7).frame())).toBe(true);
     },
   );
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });
 
-test("writes and reads every 64-bit integer as a varint", () => {
+test("writes and reads every 64-bit integer as a varint", async () => {
   const property = fc.property(
     fc.bigInt({ min: -(2n ** 63n), max: 2n ** 64n - 1n }),
     fc.nat(63),
@@ -94,5 +94,5 @@ test("writes and reads every 64-bit integer as a varint", () => {
       expect(reader.next() && reader.long()).toBe(BigInt.asUintN(64, value));
     },
   );
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });

@@ -54,7 +54,7 @@ const steps = fc.record({
   delayMs: fc.constantFrom(100, 300, 1_500),
 });
 
-test("the budget's counters equal a recount after each step, and are 0 once all connections have closed", () => {
+test("the budget's counters equal a recount after each step, and are 0 once all connections have closed", async () => {
   const seen = { rejected: 0, dropped: 0 };
   const property = fc.property(fc.array(steps, { minLength: 40, maxLength: 80 }), (plan) => {
     const [clock, metrics] = [new ManualClock(), new StreamMetrics()];
@@ -109,6 +109,6 @@ test("the budget's counters equal a recount after each step, and are 0 once all 
     seen.rejected += metrics.readersRejected;
     seen.dropped += metrics.readersDropped;
   });
-  fc.assert(property, { seed: 1, numRuns: sampled(300) });
+  await fc.assert(property, { seed: 1, numRuns: sampled(300) });
   expect(Math.min(seen.rejected, seen.dropped)).toBeGreaterThan(0);
 });

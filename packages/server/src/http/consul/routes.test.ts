@@ -43,44 +43,38 @@ test("echoes the client's index if, and only if, no write has changed a selected
   const queries = fc
     .tuple(keys, fc.constantFrom("?", "?recurse", "/?recurse"))
     .map((parts) => parts.join(""));
-  const property = fc.asyncProperty(
-    writes,
-    queries,
-    writes,
-    fc.boolean(),
-    async (first, url, later, isParked) => {
-      const fixture = new Fixture(["/start"]);
-      const { store } = fixture.server;
-      const read = async (): Promise<string> => bodyOf(await fixture.get(`/v1/kv/${url}`));
-      /** Returns whether the selected keys have changed, or null if a directory was removed without changing them. */
-      const apply = async (list: typeof first): Promise<boolean | null> => {
-        let isChanged: boolean | null = false;
-        for (const [op, key] of list) {
-          const [before, path] = [await read(), `/1/${key}`];
-          const isDirectory = Boolean(store.peekNode(path)?.children);
-          const method = op === "delete" ? "DELETE" : "PUT";
-          const query = {
-            set: "value=v",
-            mkdir: "dir=true",
-            delete: "recursive=true",
-            refresh: "refresh=true&ttl=99",
-          }[op];
-          await fixture.handler(fakeRequest(method, `/v2/keys/${key}?${query}`));
-          if (op !== "refresh" && before !== (await read())) isChanged = true;
-          else if (op === "delete" && isDirectory) isChanged ||= null;
-        }
-        return isChanged;
-      };
-      await apply(first);
-      const since = indexOf(await fixture.get(`/v1/kv/${url}`));
-      const parked = isParked ? await block(fixture, `${url}&index=${since}`) : null;
-      const isChanged = await apply(later);
-      const { response } = parked ?? (await block(fixture, `${url}&index=${since}`));
-      if (isChanged !== true) fixture.clock.advance(7_000);
-      const index = indexOf(await response);
-      expect([isChanged ?? index > since, index >= since]).toEqual([index > since, true]);
-    },
-  );
+  const property = fc.property(writes, queries, writes, fc.boolean(), async (first, url, later, isParked) => {
+    const fixture = new Fixture(["/start"]);
+    const { store } = fixture.server;
+    const read = async (): Promise<string> => bodyOf(await fixture.get(`/v1/kv/${url}`));
+    /** Returns whether the selected keys have changed, or null if a directory was removed without changing them. */
+    const apply = async (list: typeof first): Promise<boolean | null> => {
+      let isChanged: boolean | null = false;
+      for (const [op, key] of list) {
+        const [before, path] = [await read(), `/1/${key}`];
+        const isDirectory = Boolean(store.peekNode(path)?.children);
+        const method = op === "delete" ? "DELETE" : "PUT";
+        const query = {
+          set: "value=v",
+          mkdir: "dir=true",
+          delete: "recursive=true",
+          refresh: "refresh=true&ttl=99",
+        }[op];
+        await fixture.handler(fakeRequest(method, `/v2/keys/${key}?${query}`));
+        if (op !== "refresh" && before !== (await read())) isChanged = true;
+        else if (op === "delete" && isDirectory) isChanged ||= null;
+      }
+      return isChanged;
+    };
+    await apply(first);
+    const since = indexOf(await fixture.get(`/v1/kv/${url}`));
+    const parked = isParked ? await block(fixture, `${url}&index=${since}`) : null;
+    const isChanged = await apply(later);
+    const { response } = parked ?? (await block(fixture, `${url}&index=${since}`));
+    if (isChanged !== true) fixture.clock.advance(7_000);
+    const index = indexOf(await response);
+    expect([isChanged ?? index > since, index >= since]).toEqual([index > since, true]);
+  });
   await fc.assert(property, { numRuns: sampled(150) });
 });
 

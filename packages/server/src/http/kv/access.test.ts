@@ -208,14 +208,14 @@ test.each(await declaredRoutes())(
         ? (RUNS[route.path.startsWith("/ui/") ? "console" : (route.feature ?? "")] ?? sampled(200))
         : 5;
     const anyGrant = casesOf(route, anyKey, fc.record({ read: patterns, write: patterns }));
-    await fc.assert(fc.asyncProperty(anyGrant, check), { seed: 1, numRuns });
+    await fc.assert(fc.property(anyGrant, check), { seed: 1, numRuns });
     // Random grants rarely match the request. These cover exactly the requested directory, or every key.
     const exactGrant = fc.constantFrom(...DIRECTORIES).chain((directory) => {
       const spellings = [directory, directory.replace(/\/?$/, "/")];
       const grants = fc.constantFrom(spellings, spellings, ["/*"]).map((all) => ({ read: all, write: all }));
       return casesOf(route, fc.constantFrom(...spellings), grants);
     });
-    await fc.assert(fc.asyncProperty(exactGrant, check), {
+    await fc.assert(fc.property(exactGrant, check), {
       seed: 1,
       numRuns: Math.min(numRuns, 30),
     });

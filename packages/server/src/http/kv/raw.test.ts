@@ -38,7 +38,7 @@ async function errorCodeOf(response: Promise<Response>): Promise<unknown> {
 test("stores the exact bytes, whatever their content type", async () => {
   const types = fc.constantFrom("application/json", "application/x-www-form-urlencoded", "text/html", "a;;");
   const texts = fc.string({ unit: fc.constantFrom("a", "é", "😀", "\0") }).map((text) => Buffer.from(text));
-  const property = fc.asyncProperty(fc.oneof(fc.uint8Array(), texts), types, async (bytes, type) => {
+  const property = fc.property(fc.oneof(fc.uint8Array(), texts), types, async (bytes, type) => {
     await send("PUT /bytes", Buffer.from(bytes), { "content-type": type });
     expect(Buffer.from(await (await send("GET /bytes")).arrayBuffer())).toEqual(Buffer.from(bytes));
   });
@@ -118,7 +118,7 @@ test("evaluates conditions as RFC 9110 does", async () => {
     header,
     header,
   ] as const;
-  const property = fc.asyncProperty(...cases, async (line, exists, value, match, noneMatch) => {
+  const property = fc.property(...cases, async (line, exists, value, match, noneMatch) => {
     const { event } = await api.server.do({ ...newRequest("PUT", "/1/c"), val: "old" });
     if (!exists) await api.server.do(newRequest("DELETE", "/1/c"));
     const [id, index] = [api.server.clusterId, event?.etcdIndex ?? 0];

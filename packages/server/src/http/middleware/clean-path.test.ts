@@ -31,9 +31,9 @@ test.each([
   expect(cleanPath(path)).toBe(clean);
 });
 
-test("isCleanPath agrees with cleanPath, and cleanPath always returns a clean path", () => {
+test("isCleanPath agrees with cleanPath, and cleanPath always returns a clean path", async () => {
   const path = fc.array(fc.constantFrom("a", ".", "/", "..", "/", "é")).map((parts) => `/${parts.join("")}`);
-  fc.assert(
+  await fc.assert(
     fc.property(path, (any) => {
       expect(isCleanPath(any)).toBe(cleanPath(any) === any);
       expect(isCleanPath(cleanPath(any))).toBe(true);
@@ -55,8 +55,8 @@ test("encodes Location as Go does and HTML-escapes the body", async () => {
   );
 });
 
-test("no byte in the path or query can inject a header", () => {
-  fc.assert(
+test("no byte in the path or query can inject a header", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 20 }), (bytes) => {
       const escaped = [...bytes].map((byte) => `%${byte.toString(16).padStart(2, "0")}`).join("");
       const raw = Buffer.from(bytes).toString("latin1").replaceAll(/[?%]/g, "");

@@ -158,7 +158,7 @@ test.each(METHODS.filter(([, { paths }]) => paths.length > 0))(
       }),
     );
     const numRuns = method.access !== "caller" ? 5 : sampled(name.endsWith("Txn") ? 250 : 70);
-    await fc.assert(fc.asyncProperty(cases, check), { seed: 1, numRuns });
+    await fc.assert(fc.property(cases, check), { seed: 1, numRuns });
     // Few random grants let a lock or an election succeed, so these cases permit its directory.
     const kv = { read: ["/a/*"], write: ["/a/*"] };
     if (method.request.fields[0]?.name === "name" && method.access === "caller")

@@ -1,7 +1,7 @@
 // One call of the v3 API. It owns the listing slot, the reservations and the watchers that its handler takes, and the
 // router closes it when the response has ended.
 
-import { assert, clientIdentity, withResolvers } from "@kv/http/internal/runtime";
+import { assert, clientIdentity } from "@kv/http/internal/runtime";
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { RESULT_KEY_BYTES } from "@kv/store/internal";
 import { auditOf } from "../../auth/access/audit-record.ts";
@@ -204,7 +204,7 @@ export class V3Call extends Call {
     assert(this.#interrupt === null, "a call waits for one event at a time");
     if (this.#isClosed) throw abortError();
     const { signal } = this.request;
-    const { promise, resolve, reject } = withResolvers<void>();
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
     const unsubscribe = subscribe(resolve, reject);
     const interrupt = (): void => reject(abortError());
     this.#interrupt = interrupt;

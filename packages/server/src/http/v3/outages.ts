@@ -1,6 +1,5 @@
 // Fails the waiting calls of a member that is stopping or has no leader, so that their clients fail over.
 
-import { withResolvers } from "@kv/http/internal/runtime";
 import { etcdV3Error } from "../../errors/v3-error.ts";
 import type { V3Call } from "./call.ts";
 import type { V3Deps } from "./method.ts";
@@ -27,7 +26,7 @@ export function checkOutages(
 
 /** Returns the result of a stream's step, unless an outage comes first. A step may wait for the client or for a quorum. */
 export function unlessOutage<T>(step: Promise<T>, call: V3Call, deps: V3Deps): Promise<T> {
-  const { promise, resolve, reject } = withResolvers<T>();
+  const { promise, resolve, reject } = Promise.withResolvers<T>();
   step.then(resolve, reject);
   return promise.finally(checkOutages(call, deps, reject));
 }

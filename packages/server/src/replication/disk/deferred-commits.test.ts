@@ -23,7 +23,7 @@ test.each([
   expect(timers).toEqual(delaysMs);
 });
 
-test("a commit index is deferred exactly if no pause lies within the last 100 saves", () => {
+test("a commit index is deferred exactly if no pause lies within the last 100 saves", async () => {
   const burst = fc.record({ saveCount: fc.integer({ min: 1, max: 150 }), gapMs: fc.constantFrom(0, 1, 100) });
   const property = fc.property(fc.array(burst, { maxLength: 5 }), (bursts) => {
     let nowMs = 0;
@@ -38,5 +38,5 @@ test("a commit index is deferred exactly if no pause lies within the last 100 sa
       expect(deferred).toEqual(deferred.map((_, at) => at >= 100));
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

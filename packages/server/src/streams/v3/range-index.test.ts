@@ -7,7 +7,7 @@ const bounds = fc
   .record({ from: key, to: fc.option(key) })
   .filter(({ from, to }) => to === null || from < to);
 
-test("finds the same ranges as a scan, while ranges are added and deleted", () => {
+test("finds the same ranges as a scan, while ranges are added and deleted", async () => {
   const property = fc.property(fc.array(fc.tuple(bounds, bounds), { size: "medium" }), (steps) => {
     const index = new RangeIndex<string>();
     const model = new Map<string, { from: string; to: string | null }>();
@@ -20,5 +20,5 @@ test("finds the same ranges as a scan, while ranges are added and deleted", () =
       expect(index.overlapping({ from, to }).toSorted()).toEqual(expected.map(([found]) => found).toSorted());
     }
   });
-  fc.assert(property, { seed: 1, numRuns: 50 });
+  await fc.assert(property, { seed: 1, numRuns: 50 });
 });

@@ -48,7 +48,7 @@ async function receivedByNode(chunks: readonly Buffer[]): Promise<Map<number, Re
 
 test("accepts the same requests as node:http2, with the same fields and bodies", async () => {
   let acceptedCount = 0;
-  const property = fc.asyncProperty(conversation, chunkSizes, async (bytes, sizes) => {
+  const property = fc.property(conversation, chunkSizes, async (bytes, sizes) => {
     const chunks = split(bytes, sizes);
     const { requests, isEnded } = new TestSession().send(...chunks);
     const whole = new Map([...requests].filter(([, request]) => request.isEnded));
@@ -79,13 +79,14 @@ test("serves node:http2's client with any settings and metadata, however its fra
     minLength: 1,
     maxLength: 12,
   });
-  const property = fc.asyncProperty(settings, calls, chunkSizes, async (chosen, requests, sizes) => {
+  const property = fc.property(settings, calls, chunkSizes, async (chosen, requests, sizes) => {
     const socket = connectTcp({ host: "127.0.0.1", port: Number(new URL(listener.url).port), noDelay: true });
     const writable = new PassThrough();
     void (async () => {
       for await (const bytes of writable)
         for (const chunk of split(bytes, [...sizes, 3_000])) await setImmediate(socket.write(chunk));
     })().catch(() => socket.destroy());
+    // @ts-expect-error The types lack the documented form with two Node.js streams.
     const createConnection = () => Duplex.from({ readable: socket, writable }).on("error", () => undefined);
     const session = connect(listener.url, { settings: chosen, createConnection });
 

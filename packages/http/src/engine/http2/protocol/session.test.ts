@@ -114,7 +114,7 @@ const outcomeOf = ({ requests, sent, isEnded }: TestSession) => ({
   isEnded,
 });
 
-test("gives the same results however valid or corrupt input is split", () => {
+test("gives the same results however valid or corrupt input is split", async () => {
   const edits = fc.array(fc.tuple(fc.oneof(fc.nat(200), fc.nat()), fc.nat(255)), { maxLength: 3 });
   const property = fc.property(conversation, edits, chunkSizes, (valid, changes, sizes) => {
     const bytes = Buffer.from(valid);
@@ -124,10 +124,10 @@ test("gives the same results however valid or corrupt input is split", () => {
 
     expect(outcomeOf(parts)).toEqual(outcomeOf(whole));
   });
-  fc.assert(property, { numRuns: sampled(500) });
+  await fc.assert(property, { numRuns: sampled(500) });
 });
 
-test("sends every response whole, within the client's windows, and never withholds what they allow", () => {
+test("sends every response whole, within the client's windows, and never withholds what they allow", async () => {
   const size = fc.oneof(fc.integer({ min: 1, max: 30 }), fc.integer({ min: 1, max: 200_000 }));
   const step = fc.tuple(
     fc.constantFrom("stream", "connection", "initial", "stall", "resume"),
@@ -179,7 +179,7 @@ test("sends every response whole, within the client's windows, and never withhol
       expect(client.session.streams.size).toBe(0);
     },
   );
-  fc.assert(property, { numRuns: sampled(200) });
+  await fc.assert(property, { numRuns: sampled(200) });
 });
 
 test("lets a small response overtake a large one", () => {

@@ -69,7 +69,7 @@ test("matches the output of a get for any names, values and TTLs", async () => {
     expiration: fc.constantFrom(null, NOW + 1_500_000_000n, NOW, NOW - 5_000_000_000n),
   });
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(entry, { maxLength: 20 }),
       fc.constantFrom("/1", "/1/d", '/1/d/"q"'),
       fc.boolean(),

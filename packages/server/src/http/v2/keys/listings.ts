@@ -2,7 +2,7 @@
 // block other requests. Readers of the same directory at the same index share one body. The body is cached
 // until the next write, unless it exceeds 16 MiB or contains a TTL.
 
-import { scheduler, withResolvers } from "@kv/http/internal/runtime";
+import { scheduler } from "@kv/http/internal/runtime";
 import type { Listing } from "@kv/store";
 import { ResponseCache } from "./response-cache.ts";
 import { ListingPrinter } from "./listing-printer.ts";
@@ -83,7 +83,7 @@ export class Listings {
   #begin(key: string, listing: Listing): Job {
     const printer = new ListingPrinter(listing.path);
     const slices = listing.slices(printer);
-    const body = withResolvers<Body>();
+    const body = Promise.withResolvers<Body>();
     const job = { key, listing, printer, slices, body, isWalked: false, readerCount: 0 };
     this.#jobs.push(job);
     this.#resume();

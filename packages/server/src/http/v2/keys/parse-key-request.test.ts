@@ -222,8 +222,8 @@ describe("arbitrary bytes", () => {
       .map((pairs) => pairs.map((pair) => pair.join("")).join("&")),
   );
 
-  test("are parsed or rejected with an EtcdError at index 0", () => {
-    fc.assert(
+  test("are parsed or rejected with an EtcdError at index 0", async () => {
+    await fc.assert(
       fc.property(
         fc.constantFrom<KeyMethod>("GET", "HEAD", "PUT", "POST", "DELETE"),
         raw,
@@ -255,8 +255,8 @@ describe("arbitrary bytes", () => {
     expect(parse("PUT", `value=${before}${encoded}${behind}`).val).toBe(before + decoded + behind);
   });
 
-  test("decodes percent-encoded values", () => {
-    fc.assert(
+  test("decodes percent-encoded values", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
         const encoded = [...bytes].map((byte) => `%${byte.toString(16).padStart(2, "0")}`).join("");
         expect(parse("PUT", `value=${encoded}`).val).toBe(parse("PUT", "", `value=${encoded}`).val);

@@ -90,9 +90,9 @@ const extern = fc.letrec<{ node: NodeExtern }>((tie) => ({
   }),
 })).node;
 
-test("any event parses to the same value as the JSON.stringify reference", () => {
+test("any event parses to the same value as the JSON.stringify reference", async () => {
   const action = fc.constantFrom<Action>("get", "set", "expire", "compareAndSwap");
-  fc.assert(
+  await fc.assert(
     fc.property(action, extern, fc.option(extern), (name, shown, prevNode) => {
       const event = new StoreEvent(name, shown, prevNode, 1, PLAIN);
       const json = keyEventJson(event);
