@@ -4,6 +4,7 @@ import { spawn } from "node:child_process";
 import { on, once } from "node:events";
 import { cpSync } from "node:fs";
 import { join } from "node:path";
+import process from "node:process";
 
 /** Turns a line that never appears into a failure. */
 const TIMEOUT_MS = 90_000;
@@ -56,12 +57,12 @@ const SCENARIOS = {
 /** The file names of the examples. */
 export const EXAMPLES = Object.keys(SCENARIOS);
 
-/** Copies an example from the client that is installed in `project`, and runs it with the Node on `env.PATH`. */
-export async function runExample(file, { project, env, endpoint, kvctl }) {
+/** Copies an example from the client that is installed in `project`, and runs it. */
+export async function runExample(file, { project, endpoint, kvctl }) {
   cpSync(join(project, "node_modules/@kv/client/examples", file), join(project, file));
   const children = [];
   const start = (...args) => {
-    const options = { cwd: project, env: { ...env, KV_ENDPOINTS: endpoint }, timeout: TIMEOUT_MS };
+    const options = { cwd: project, env: { ...process.env, KV_ENDPOINTS: endpoint }, timeout: TIMEOUT_MS };
     const child = spawn("node", [file, ...args], { ...options, killSignal: "SIGKILL" });
     children.push(child);
     return controlsOf(child);
