@@ -66,7 +66,7 @@ export class ContendingGateways implements Side {
   }
 
   write(txn: Txn): Promise<TxnResult> {
-    return this.#rival.txn.commit!(txn);
+    return this.#rival.txn.commit(txn);
   }
 
   async race(interfere: () => Promise<void>, txns: () => readonly Txn[]): Promise<readonly TxnResult[]> {
@@ -85,7 +85,7 @@ export class ContendingGateways implements Side {
   }
 
   async #commit(txn: Txn): Promise<TxnResult> {
-    if (txn.writes.length > 0) return this.#stalled.txn.commit!(txn);
+    if (txn.writes.length > 0) return this.#stalled.txn.commit(txn);
     await this.#stalled.readBarrier();
     return this.#stalled.txn.read(txn);
   }

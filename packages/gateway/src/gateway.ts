@@ -11,6 +11,7 @@ import {
   waitUntilReady,
   type RequestContext,
   type FollowerStats,
+  type GatewayServer,
   type LocalState,
   type Member,
   type RaftStatus,
@@ -18,7 +19,6 @@ import {
   type Request,
   type Result,
   type SelfStats,
-  type Server,
   type TxnService,
 } from "@kv/server";
 import { validateRequest, memberId, RELEASE } from "@kv/server/internal/member";
@@ -69,7 +69,15 @@ const LEADER = 2;
 const NO_LEADER = "0" as Member["id"];
 
 /** Serves the v2 API from the v3 keys of an etcd cluster. */
-export class Gateway implements Server, AsyncDisposable {
+export class Gateway implements GatewayServer, AsyncDisposable {
+  readonly mode = "gateway";
+  readonly featureLevel = 0;
+  /** @internal */
+  readonly hasV3Api = false;
+  /** @internal */
+  readonly recoveryEpoch = 0;
+  /** @internal */
+  readonly logId = null;
   /** Derived from the prefix, so it is the same on all gateways and is known before etcd responds. */
   readonly clusterId: string;
   readonly readiness: Readiness;
@@ -270,7 +278,7 @@ export class Gateway implements Server, AsyncDisposable {
   }
 
   /** Describes a v3 client's lease. Leases without a key here may belong to other applications, and stay hidden. @internal */
-  async externalLease(id: string): ReturnType<NonNullable<Server["externalLease"]>> {
+  async externalLease(id: string): ReturnType<GatewayServer["externalLease"]> {
     const { leases } = this.#servingStore();
     if (leases.keyCountOf(id) === 0) return null;
     const { ttl, grantedTtl = ttl } = await this.#translated(this.#client.leaseTtl(parseLeaseId(id)));

@@ -32,6 +32,9 @@ export type {
   Readiness,
   SelfStats,
   Server,
+  BaseServer,
+  MemberServer,
+  GatewayServer,
 } from "./api/server-api.ts";
 export type { Result } from "./entries/v2/result.ts";
 export type { LeaseService, TxnService } from "./api/txn-api.ts";

@@ -80,7 +80,7 @@ export class Ports {
       requestLogger: logger.child({ pkg: "etcdhttp" }),
       waitsForWrites: false,
       audit,
-      servesV3: () => this.#server?.readiness.isReady === true && this.#server.featureLevel >= 2,
+      servesV3: () => this.#server?.readiness.isReady === true && this.#server.hasV3Api,
       ready,
       // A proxy that offers both protocols needs HTTP/2 for gRPC. Probes must reach a member that is not ready.
       prefersHttp2: config.server.replaceEtcd3 ? isReady : undefined,

@@ -21,7 +21,10 @@ export interface CertificateExpiry {
 }
 
 export interface Observed {
-  readonly server: Pick<EtcdServer, "id" | "version" | "clusterVersion" | "featureLevel" | "metrics">;
+  readonly server: Pick<
+    EtcdServer,
+    "id" | "version" | "clusterVersion" | "featureLevel" | "hasV3Api" | "metrics"
+  >;
   /** If set, the versions are those of `/version` on the client port. */
   readonly replacesEtcd3?: boolean | undefined;
   readonly diskUsage: () => Promise<DiskUsage>;

@@ -93,7 +93,7 @@ function sampleMetrics(): ServerMetrics {
 
 function observed(metrics: () => ServerMetrics = sampleMetrics): Observed {
   return {
-    server: { id: A, version: "2.3.8", clusterVersion: "2.3.0", featureLevel: 3, metrics },
+    server: { id: A, version: "2.3.8", clusterVersion: "2.3.0", featureLevel: 3, hasV3Api: true, metrics },
     diskUsage: async () => ({ logBytes: 30, snapshotBytes: 31, freeBytes: 32 }),
     clients: { open: 33, capacity: 34 },
     certificates: [
@@ -253,7 +253,7 @@ test.each([
   async (replacesEtcd3, featureLevel, version) => {
     const { server, ...rest } = observed();
     const page = new MetricsPage(
-      { ...rest, replacesEtcd3, server: { ...server, featureLevel } },
+      { ...rest, replacesEtcd3, server: { ...server, featureLevel, hasV3Api: featureLevel === 3 } },
       new KeyMetrics(),
     );
 

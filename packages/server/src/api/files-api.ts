@@ -1,4 +1,4 @@
-// The part of the `Server` interface that serves a member's snapshots and WAL segments.
+// The part of the `MemberServer` interface that serves a member's snapshots and WAL segments.
 
 /** @internal */
 export interface FileInfo {

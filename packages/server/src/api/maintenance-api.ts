@@ -1,4 +1,4 @@
-// The part of the `Server` interface that serves backups, state comparison, leader transfer and learners.
+// The part of the `MemberServer` interface that serves backups, state comparison, leader transfer and learners.
 
 import type { NodeId } from "@kv/raft";
 import type { Member } from "./server-api.ts";
@@ -13,7 +13,7 @@ export interface Maintenance {
    */
   openBackup(options: { readonly record: boolean }): BackupStream;
   /** Like `openBackup`, in the format of an etcd 3 snapshot. It requires feature level 3. @internal */
-  openSnapshot?(options: { readonly record: boolean }): SnapshotStream;
+  openSnapshot(options: { readonly record: boolean }): SnapshotStream;
   /** Replicates the current time as that of the last successful backup. It uses one store index. */
   recordBackup(): Promise<void>;
   /** Compares hashes of all members' states at one raft index. @throws {EtcdError} 300 without quorum. */
@@ -27,11 +27,11 @@ export interface Maintenance {
   /** Adds a non-voting member. @throws {KvError | MemberError} 600 at feature level 0. */
   addLearner(peerUrls: readonly string[], options: LearnerOptions): Promise<Member>;
   /**
-   * Makes a learner a voter. `EtcdServer` always provides it.
+   * Makes a learner a voter.
    *
    * @throws {KvError | MemberError} 600 at feature level 0, or `E_NOT_ENOUGH_STARTED` if it has not caught up.
    */
-  promoteLearner?(id: NodeId): Promise<void>;
+  promoteLearner(id: NodeId): Promise<void>;
   /** Returns a learner's settings, or null if the member is not a learner. */
   learner(id: NodeId): LearnerOptions | null;
 }
@@ -40,6 +40,8 @@ export interface Maintenance {
 export interface BackupStream extends AsyncIterableIterator<Uint8Array, void> {
   /** The suggested file name. */
   readonly fileName: string;
+  /** The `Content-Type`, which depends on the format. @internal */
+  readonly mediaType: string;
   /** Estimated memory of the overwritten data that the backup keeps alive. */
   readonly retainedBytes?: number;
 }

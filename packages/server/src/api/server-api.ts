@@ -1,8 +1,8 @@
-// The interface between the HTTP layer and a member.
+// The interface between the HTTP layer and a member or a gateway.
 
 import type { NodeId, Status } from "@kv/raft";
 import { Listing, type NodeFields, type StoreEvent, type StoreStats } from "@kv/store";
-import type { DiskStatus, IndexAges, MemberStatus, QuorumFault } from "./status-api.ts";
+import type { DiskStatus, HistoryStart, IndexAges, MemberStatus, QuorumFault } from "./status-api.ts";
 import type { Maintenance } from "./maintenance-api.ts";
 import type { Request } from "../entries/v2/request.ts";
 import type { LeaseService, LeaseStatus, TxnService } from "./txn-api.ts";
@@ -107,7 +107,7 @@ export interface MemberChangeOptions {
   readonly confirm?: ConfirmAccess | undefined;
 }
 
-/** Options for {@link Server.addMember}. */
+/** Options for {@link BaseServer.addMember}. */
 export interface AddMemberOptions extends MemberChangeOptions {
   /** Adds a learner that is not promoted automatically. Default: false. @internal */
   readonly isLearner?: boolean;
@@ -135,8 +135,11 @@ export interface MemberProbeResult {
   readonly lastSeenAgoMs?: number;
 }
 
-/** A running member, as the HTTP layer sees it. */
-export interface Server {
+/** A running server, as the HTTP layer sees it. Its `mode` determines the interface. */
+export type Server = MemberServer | GatewayServer;
+
+/** What a server has in every mode. */
+export interface BaseServer {
   readonly id: NodeId;
   /** The cluster ID, in lower-case hex without leading zeros. */
   readonly clusterId: string;
@@ -150,59 +153,24 @@ export interface Server {
   readonly raftTerm: number;
   /** The announced server version, such as `2.3.8`. */
   readonly version: string;
-  /** The version of the program that runs this member, such as kvd's own. */
-  readonly programVersion?: string | undefined;
   /** The cluster version, such as `2.3.0`, or null while it is undecided. */
   readonly clusterVersion: string | null;
-  /** The feature level that this member has applied. Absent means 0. */
-  readonly featureLevel?: number;
   /** @internal The store index after the latest recorded recovery, sent as `X-Kv-Recovery-Epoch`. 0 means none. */
-  readonly recoveryEpoch?: number;
-  /** @internal The random ID of the raft log, sent as `X-Kv-Log-Id`. Null while it is unknown. */
-  readonly logId?: string | null;
-  /** @internal The use of the shared limits. */
-  readonly capacity?: MemberStatus["capacity"];
+  readonly recoveryEpoch: number;
+  /** @internal The random ID of the raft log, sent as `X-Kv-Log-Id`. Null if it is unknown or there is no raft log. */
+  readonly logId: string | null;
   /**
    * How often all keys have been reloaded from an external source. A reload may restore an earlier state,
-   * after which indexes can be reused. Absent if the server never reloads.
+   * after which indexes can be reused. A member never reloads.
    */
-  readonly reloadCount?: number;
+  readonly reloadCount: number;
   /**
    * Wait for this before serving requests or calling `peek`, `names`, `file` or `members`, which miss
-   * unapplied entries just after a start. Absent if the server is always ready.
+   * unapplied entries just after a start.
    */
-  readonly readiness?: Readiness;
-  /** Transactions. Without them, `POST /kv/txn` fails with error 605. */
-  readonly txn?: TxnService;
-  /** Leases. Without them, `/kv/leases` fails with error 605. */
-  readonly leases?: LeaseService;
-  /** etcd's v3 API. Absent on a gateway. @internal */
-  readonly v3?: V3Service;
-  /** Enables `/kv/watch` and `/kv/list`. */
-  readonly localState?: LocalState;
-  /**
-   * Usage reports and quotas. Absent on a gateway.
-   *
-   * @internal
-   */
-  readonly usage?: UsageService;
-  /** Backups, state comparison, leader transfer and learners. Absent on a gateway. */
-  readonly maintenance?: Maintenance;
-  /** The snapshots and WAL segments. Absent without a data directory. @internal */
-  readonly files?: FileService | undefined;
-  /** @internal */
-  readonly historyStart?: MemberStatus["historyStart"];
-  /** Absent on a gateway. @internal */
-  readonly diskStatus?: DiskStatus;
-  /** Returns the approximate ages of store indexes at a Unix time. Absent on a gateway. @internal */
-  indexAges?(nowMs: number): IndexAges;
-  /**
-   * Describes a lease that another system manages, on a server without `leases`. Times are in seconds. Resolves with
-   * null if the lease does not exist.
-   *
-   * @internal
-   */
-  externalLease?(id: string): Promise<LeaseStatus | null>;
+  readonly readiness: Readiness;
+  readonly txn: TxnService;
+  readonly localState: LocalState;
   /** Returns the members, sorted by numeric ID. */
   members(): readonly Member[];
 
@@ -221,17 +189,11 @@ export interface Server {
 
   /**
    * Resolves when the local store has every write that completed before the call, so that a local read is
-   * linearizable. Without it, `/kv/` serves only reads with `stale=true`.
+   * linearizable.
    *
    * @throws {EtcdError} 300 on timeout or shutdown.
    */
-  readBarrier?(context?: RequestContext): Promise<void>;
-
-  /**
-   * A fast path for reading a file at a normalized store path from the local store. Returns null, without
-   * counting a read, if the file is missing, has a TTL, or has a value longer than `valueUnitsMax`.
-   */
-  file?(path: string, valueUnitsMax: number): NodeFields | null;
+  readBarrier(context?: RequestContext): Promise<void>;
 
   /**
    * Returns a file's value from the local store by its store path, such as `/2/enabled`. Returns null if the
@@ -268,14 +230,6 @@ export interface Server {
    */
   updateMember(id: NodeId, peerUrls: readonly string[]): Promise<void>;
 
-  /**
-   * Permanently raises the cluster's feature level. Resolves when this member has applied the change, or
-   * immediately if the level has been reached.
-   *
-   * @throws {KvError | EtcdError} Code 600 if a member is disconnected or too old, 209 for an unknown level, or 300.
-   */
-  raiseFeatureLevel?(level: number): Promise<void>;
-
   /** Returns a copy of the data of `/v2/stats/self`. */
   selfStats(): SelfStats;
   /** Returns the follower stats by member ID, or null if this member is not the leader. */
@@ -284,15 +238,76 @@ export interface Server {
   storeStats(): StoreStats;
   /** Returns a copy of the local raft node's state. */
   raftStatus(): RaftStatus;
+}
+
+/**
+ * A member of a cluster. Both of its modes have the same services, because raising the feature level changes the mode of
+ * a running member. In the `etcd` mode, an operation that etcd could not apply fails with error 600.
+ */
+export interface MemberServer extends BaseServer {
+  /**
+   * `etcd` at feature level 0, where the member is compatible with etcd 2.3.8, and `kv` at every higher level. Until the
+   * member is ready, it may not have replayed the entry that raised the level.
+   */
+  readonly mode: "etcd" | "kv";
+  /** The feature level that this member has applied. */
+  readonly featureLevel: number;
+  /** @internal Whether the v3 API is served, and a file moves to `~value` if its key gets children. False at level 1. */
+  readonly hasV3Api: boolean;
+  /** The version of the program that runs this member, such as kvd's own. */
+  readonly programVersion: string | undefined;
+  readonly leases: LeaseService;
+  /** @internal */
+  readonly v3: V3Service;
+  /** Usage reports and quotas. @internal */
+  readonly usage: UsageService;
+  /** Backups, state comparison, leader transfer and learners. */
+  readonly maintenance: Maintenance;
+  /** The snapshots and WAL segments. Null without a data directory. @internal */
+  readonly files: FileService | null;
+  /** @internal The use of the shared limits. */
+  readonly capacity: NonNullable<MemberStatus["capacity"]>;
+  /** @internal */
+  readonly historyStart: HistoryStart;
+  /** @internal */
+  readonly diskStatus: DiskStatus;
+
+  /**
+   * A fast path for reading a file at a normalized store path from the local store. Returns null, without
+   * counting a read, if the file is missing, has a TTL, or has a value longer than `valueUnitsMax`.
+   */
+  file(path: string, valueUnitsMax: number): NodeFields | null;
+
+  /**
+   * Permanently raises the cluster's feature level. Resolves when this member has applied the change, or
+   * immediately if the level has been reached.
+   *
+   * @throws {KvError | EtcdError} Code 600 if a member is disconnected or too old, 209 for an unknown level, or 300.
+   */
+  raiseFeatureLevel(level: number): Promise<void>;
+
+  /** Returns the approximate ages of store indexes at a Unix time. @internal */
+  indexAges(nowMs: number): IndexAges;
   /** Returns the non-voting members. */
-  learners?(): readonly NodeId[];
-  /** Returns each member's status by ID, at most a second old. Without it, the console shows only this member's. */
-  memberStatuses?(): Promise<ReadonlyMap<NodeId, MemberProbeResult>>;
+  learners(): readonly NodeId[];
+  /** Returns each member's status by ID, at most a second old. */
+  memberStatuses(): Promise<ReadonlyMap<NodeId, MemberProbeResult>>;
   /**
    * Returns why each member does not count toward quorum, or null if it does. The result is at most a second old, and a
-   * lagging member delays it by an election timeout. Absent on a gateway.
+   * lagging member delays it by an election timeout.
    *
    * @internal
    */
-  quorumFaults?(): Promise<ReadonlyMap<NodeId, QuorumFault | null>>;
+  quorumFaults(): Promise<ReadonlyMap<NodeId, QuorumFault | null>>;
+}
+
+/** A server that keeps its keys in an etcd 3 cluster. */
+export interface GatewayServer extends BaseServer {
+  readonly mode: "gateway";
+  /** Clients take a higher level to mean leases and a member's limits. */
+  readonly featureLevel: 0;
+  /** @internal */
+  readonly hasV3Api: false;
+  /** Describes a lease that etcd manages. Times are in seconds. Resolves with null if it does not exist. @internal */
+  externalLease(id: string): Promise<LeaseStatus | null>;
 }

@@ -13,7 +13,7 @@ export interface TxnService {
    * @throws An error with an `errorCode`: 209 or 602 for an invalid transaction, 600 at feature level 0, or 300 on
    * timeout, shutdown or a full memory budget. After a timeout the transaction may still be applied, but only once.
    */
-  commit?(txn: Omit<Transaction, "time">, context?: RequestContext): Promise<TxnResult>;
+  commit(txn: Omit<Transaction, "time">, context?: RequestContext): Promise<TxnResult>;
 }
 
 /**
@@ -26,7 +26,7 @@ export interface LeaseService {
   /** The local store's leases. Await `Server.readBarrier` first for a linearizable result. */
   readonly local: Pick<Leases, "get" | "all" | "keysOf" | "keyCountOf" | "remainingSeconds"> & {
     /** @internal */
-    readonly pathsOf?: Leases["pathsOf"];
+    readonly pathsOf: Leases["pathsOf"];
   };
   /** Creates a lease of `ttl` seconds with a random ID. If `owner` is null, every caller may use it. */
   grant(ttl: number, owner: string | null, context?: RequestContext): Promise<Lease>;

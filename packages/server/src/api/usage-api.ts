@@ -1,4 +1,4 @@
-// The part of the `Server` interface that reports who uses what, and manages quotas.
+// The part of the `MemberServer` interface that reports who uses what, and manages quotas.
 
 import type { HttpRequest } from "@kv/rafthttp/http";
 

@@ -1,4 +1,4 @@
-// The part of the `Server` interface that serves etcd's v3 API. Leases are renewed and revoked through `LeaseService`.
+// The part of the `MemberServer` interface that serves etcd's v3 API. Leases are renewed and revoked through `LeaseService`.
 
 import type { Lease } from "@kv/store";
 import type { FlatKeys, FlatTxn, FlatTxnResponse } from "@kv/store/internal";

@@ -111,6 +111,11 @@ export class Authorizer {
     return this.#store.isEnabled;
   }
 
+  /** Gives a request that has not authenticated an empty list of guards, if the server uses guards. @internal */
+  guardPublic(from: Sender): void {
+    this.#store.guardWrites(from, { all: [] });
+  }
+
   /** Checks access to a key. Without credentials, the guest role applies. */
   mayAccess(
     authorization: string | undefined,

@@ -3,7 +3,7 @@
 import { residentMemoryBytes } from "@kv/http/internal/runtime";
 import { NONE, Role } from "@kv/raft";
 import { z } from "zod";
-import type { FollowerStats, Server } from "../api/server-api.ts";
+import type { BaseServer, FollowerStats, MemberServer } from "../api/server-api.ts";
 import { parseJsonObject } from "./member.ts";
 import type { MemberStatus } from "../api/status-api.ts";
 
@@ -55,23 +55,21 @@ export function parseMemberStatus(text: string): MemberStatus | null {
 
 /** The part of a server that its status is built from. */
 export type StatusSource = Pick<
-  Server,
-  | "id"
-  | "leader"
-  | "etcdIndex"
-  | "version"
-  | "programVersion"
-  | "featureLevel"
-  | "capacity"
-  | "historyStart"
-  | "diskStatus"
-  | "raftStatus"
-  | "selfStats"
-  | "leaderStats"
+  BaseServer,
+  "id" | "leader" | "etcdIndex" | "version" | "raftStatus" | "selfStats" | "leaderStats"
 >;
 
-/** Returns this member's current status. */
-export function memberStatus(server: StatusSource, nowMs: number): MemberStatus {
+/** The part that only a member has. */
+type MemberDetails = Pick<
+  MemberServer,
+  "programVersion" | "featureLevel" | "capacity" | "historyStart" | "diskStatus"
+>;
+
+/** Returns the current status of a member or a gateway. */
+export function memberStatus(
+  server: StatusSource | (StatusSource & MemberDetails),
+  nowMs: number,
+): MemberStatus {
   const { term, role, commit } = server.raftStatus();
   const { startTimeMs, leaderStartTimeMs } = server.selfStats();
   const isLeader = role === Role.Leader;
@@ -85,11 +83,13 @@ export function memberStatus(server: StatusSource, nowMs: number): MemberStatus 
     uptimeMs: Math.max(0, nowMs - startTimeMs),
     memoryBytes: residentMemoryBytes(),
     version: server.version,
-    programVersion: server.programVersion,
-    featureLevel: server.featureLevel,
-    capacity: server.capacity,
-    historyStart: server.historyStart,
-    disk: server.diskStatus,
+    ...("diskStatus" in server && {
+      programVersion: server.programVersion,
+      featureLevel: server.featureLevel,
+      capacity: server.capacity,
+      historyStart: server.historyStart,
+      disk: server.diskStatus,
+    }),
     leadingMs: isLeader ? Math.max(0, nowMs - leaderStartTimeMs) : null,
     followers: isLeader ? followersOf(server) : null,
   };

@@ -77,10 +77,10 @@ export function findQuorumFaults(
   });
 }
 
-/** Looks a member up in the result of `Server.quorumFaults`. A member that was added meanwhile has not started yet. */
+/** Looks a member up in the result of `MemberServer.quorumFaults`. A member that was added meanwhile has not started yet. */
 export function quorumFaultIn(
-  faults: ReadonlyMap<NodeId, QuorumFault | null> | undefined,
+  faults: ReadonlyMap<NodeId, QuorumFault | null>,
   id: NodeId,
 ): QuorumFault | null {
-  return faults?.has(id) === false ? "unreachable" : (faults?.get(id) ?? null);
+  return faults.has(id) ? (faults.get(id) ?? null) : "unreachable";
 }

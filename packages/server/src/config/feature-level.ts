@@ -6,6 +6,7 @@
 
 import { assert } from "@kv/http/internal/runtime";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
+import { ADVISED_LEVEL } from "../errors/upgrade-advice.ts";
 
 /** Each level's cluster version and WAL format, in order. Every level needs a WAL format of its own. */
 const LEVELS = [
@@ -23,6 +24,9 @@ export const FEATURE_LEVELS: readonly FeatureLevel[] = Object.freeze(LEVELS.map(
 
 /** The highest feature level that this release supports. */
 export const MAX_FEATURE_LEVEL: number = FEATURE_LEVELS.length - 1;
+
+/** The lowest feature level of the `kv` mode. */
+export const KV_LEVEL = 1;
 
 /** The lowest feature level that serves the v3 API, and so can hold etcd 3's data. */
 export const V3_LEVEL = 2;
@@ -57,13 +61,13 @@ export function levelOfWalFormat(format = 1): number {
 /**
  * Checks that the member has applied a feature level. Call it before proposing an entry of that level.
  *
- * @throws {KvError} Code 600.
+ * @throws {KvError} Code 600. Its cause names the level that an upgrade selects.
  */
 export function requireFeatureLevel(
-  server: { readonly featureLevel?: number; readonly etcdIndex: number },
+  server: { readonly featureLevel: number; readonly etcdIndex: number },
   level: number,
 ): void {
-  if ((server.featureLevel ?? 0) >= level) return;
-  const cause = `requires feature level ${level}`;
+  if (server.featureLevel >= level) return;
+  const cause = `requires feature level ${ADVISED_LEVEL}`;
   throw new KvError(KvErrorCode.LevelTooLow, cause, server.etcdIndex);
 }

@@ -4,7 +4,7 @@
 import type { NodeId } from "@kv/raft";
 import { otherInitialMembers } from "../cluster/urls.ts";
 import type { ServerConfig } from "../config/config.ts";
-import type { Member, Server } from "../api/server-api.ts";
+import type { Member, MemberServer } from "../api/server-api.ts";
 import type { DurationHistogram, ServerMetrics } from "../stats/metrics.ts";
 import type { Check } from "./runner.ts";
 
@@ -15,7 +15,7 @@ const DISK_STALL_MS = 5_000;
 
 /** What a member's checks can inspect. */
 export interface MemberState {
-  readonly server: Pick<Server, "id" | "leader" | "members" | "peek" | "featureLevel"> & {
+  readonly server: Pick<MemberServer, "id" | "leader" | "members" | "peek" | "featureLevel"> & {
     readonly readiness: { readonly isReady: boolean };
     /** Returns the IDs of the non-voting members. */
     learners(): readonly NodeId[];
@@ -96,7 +96,7 @@ export function memberChecks(): readonly Check<MemberState>[] {
       severity: "warn",
       message: "cluster has etcd 3 learners, which do not vote and add no fault tolerance",
       test({ server }) {
-        if ((server.featureLevel ?? 0) > 0) return null; // kv manages learners from level 1
+        if (server.featureLevel > 0) return null; // kv manages learners from level 1
         const learners = server.members().filter(({ id }) => server.learners().includes(id));
         return server.readiness.isReady && learners.length > 0 ? { learners: describe(learners) } : null;
       },

@@ -32,6 +32,7 @@ function monitored(deps: Partial<HealthMonitorDeps> = {}, initialCluster = "a=ht
     learners: () => state.learners,
     metrics: () => state as unknown as ServerMetrics,
     peek: () => null,
+    featureLevel: 0,
     readiness: { isReady: true },
   };
   const config = {

@@ -170,7 +170,8 @@ function createAuth(server: Server, deps: Deps): Pick<ClientPort, "authStore" | 
     deps.clientCertUser === true ? (deps.certificateRules ?? OWN_CERTIFICATE_RULES) : null,
   );
   // Assign the connection to its user before the response, which a stalled upload or a queued listing delays.
-  authorizer.onVerified = (request, user) => void server.usage?.clients.counterOf(request, user);
+  if (server.mode !== "gateway")
+    authorizer.onVerified = (request, user) => void server.usage.clients.counterOf(request, user);
   return { authStore, authorizer };
 }
 
@@ -201,11 +202,12 @@ function createAccounting(
   const streamMetrics = metrics?.streams ?? new StreamMetrics();
   const readers = createReaders({
     limitBytes: readerLimitBytes(processLimits()),
-    clock: server.localState?.clock ?? systemClock,
+    clock: server.localState.clock,
     logger,
     metrics: streamMetrics,
   });
-  const meter = new RequestMeter(metrics?.routes ?? new RouteMetrics(), server.usage?.clients, (path) => {
+  const clients = server.mode === "gateway" ? undefined : server.usage.clients;
+  const meter = new RequestMeter(metrics?.routes ?? new RouteMetrics(), clients, (path) => {
     for (const resource of RESOURCES) if (isAtOrBelow(path, resource)) return resource;
     if (exact.has(path)) return path;
     return isProbePath(path) ? "probe" : "other";
@@ -223,27 +225,25 @@ function createApis({
   meter,
 }: ClientPort): Apis {
   const { logger, now, shutdown, getFastPath, watchProgressMs, readersHoldLeases } = deps;
-  const { localState, v3, leases } = server;
+  const member = server.mode === "gateway" ? null : server;
   const reserve: ReaderBudget["reserve"] = (request, reservedBytes) => {
     meter.blocked(request, reservedBytes);
     return readers.reserve(request, reservedBytes);
   };
   const consul = deps.consulApi === true ? { reserve } : undefined;
   const routeDeps = { server, authorizer, logger, now, shutdown, streamMetrics, getFastPath, consul };
-  const reads = localState && localReads(localState, streamMetrics, streamMetrics.readerLimitBytes, v3);
-  const v3Deps =
-    v3 && leases && reads
-      ? {
-          ...routeDeps,
-          ...reads,
-          v3,
-          leases,
-          readers,
-          requests: new RequestBudget(v3),
-          watchProgressMs,
-          readersHoldLeases,
-        }
-      : null;
+  const reads = localReads(server.localState, streamMetrics, streamMetrics.readerLimitBytes, member?.v3);
+  const v3Deps = member && {
+    ...routeDeps,
+    ...reads,
+    server: member,
+    v3: member.v3,
+    leases: member.leases,
+    readers,
+    requests: new RequestBudget(member.v3),
+    watchProgressMs,
+    readersHoldLeases,
+  };
   return {
     keys: new KeysHandler(server, deps, authorizer, readers),
     members: new MembersHandler(server, { logger, authorizer }),
@@ -305,7 +305,6 @@ function withResponseTracking({ server, readers, meter }: ClientPort, dispatch: 
 /** Holds the requests that need stored data until the member is ready, and rejects them if that takes too long. */
 function withReadinessWait({ server, deps, meter }: ClientPort, handle: HttpHandler): HttpHandler {
   const { readiness } = server;
-  if (readiness === undefined) return handle;
   const handleWhenReady = whenReady(readiness, handle, (request, cause) =>
     count(meter, request, notReady(server, request, cause)),
   );

@@ -58,6 +58,11 @@ export function backupFileName({ time, index }: BackupHeader): string {
   return `kv-${time.replaceAll(/[-:]|\.\d+/g, "")}-${index}.backup`;
 }
 
+/** Returns the media type of a backup. Raw values make it binary. */
+export function backupMediaType({ level }: BackupHeader): string {
+  return level >= RAW_VALUES_LEVEL ? "application/octet-stream" : "application/x-ndjson";
+}
+
 /** Yields a backup file in chunks. */
 export async function* encodeBackup(
   header: BackupHeader,

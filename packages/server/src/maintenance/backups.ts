@@ -10,7 +10,7 @@ import { reasonOf } from "../errors/fatal-errors.ts";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
 import { TOKEN_KEY_PATH } from "../entries/auth-paths.ts";
 import { newRequest, type Request } from "../entries/v2/request.ts";
-import { backupFileName, encodeBackup, type BackupHeader } from "./backup-format.ts";
+import { backupFileName, backupMediaType, encodeBackup, type BackupHeader } from "./backup-format.ts";
 import type { BackupStream, SnapshotStream } from "../api/maintenance-api.ts";
 import { DatabaseWriter } from "../backend/database-writer.ts";
 import { encodeEtcdSnapshot } from "./etcd-snapshot.ts";
@@ -65,6 +65,7 @@ export class Backups {
     return {
       ...this.#stream(header, view, record, (pause) => encodeBackup(header, view.encode({ pause }))),
       fileName: backupFileName(header),
+      mediaType: backupMediaType(header),
       get retainedBytes() {
         return view.retainedBytes;
       },

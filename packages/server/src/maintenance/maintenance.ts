@@ -5,7 +5,7 @@ import type { Logger } from "@kv/http";
 import { ConfChangeType, type NodeId } from "@kv/raft";
 import { fetchStateHash } from "@kv/rafthttp/internal";
 import { every, type Clock } from "../runtime/clock.ts";
-import { requireFeatureLevel } from "../config/feature-level.ts";
+import { KV_LEVEL, requireFeatureLevel } from "../config/feature-level.ts";
 import { encodePromotionContext } from "../cluster/member.ts";
 import type {
   LearnerOptions,
@@ -119,13 +119,13 @@ export class MemberMaintenance implements Maintenance {
 
   async promoteLearner(id: NodeId): Promise<void> {
     const { cluster, store } = this.#deps.stack;
-    requireFeatureLevel({ featureLevel: cluster.featureLevel, etcdIndex: store.index }, 1);
+    requireFeatureLevel({ featureLevel: cluster.featureLevel, etcdIndex: store.index }, KV_LEVEL);
     await this.#deps.promoteMember(id);
   }
 
   async addLearner(peerUrls: readonly string[], options: LearnerOptions): Promise<Member> {
     const { cluster, store } = this.#deps.stack;
-    requireFeatureLevel({ featureLevel: cluster.featureLevel, etcdIndex: store.index }, 1); // etcd 2.3 panics on this conf change
+    requireFeatureLevel({ featureLevel: cluster.featureLevel, etcdIndex: store.index }, KV_LEVEL); // etcd 2.3 panics on this conf change
     return this.#deps.addMember(peerUrls, options);
   }
 

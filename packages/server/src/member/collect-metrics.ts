@@ -1,6 +1,6 @@
 // Collects a member's metrics from its components.
 
-import type { MemberStatus } from "../api/status-api.ts";
+import type { MemberServer } from "../api/server-api.ts";
 import { NONE, type NodeId } from "@kv/raft";
 import { quotaMetrics } from "../memory/quota-metrics.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
@@ -67,7 +67,7 @@ export function capacityOf({
   leaseCount = 0,
   leaseLimit = Infinity,
   quotas,
-}: ServerMetrics): MemberStatus["capacity"] {
+}: ServerMetrics): MemberServer["capacity"] {
   const limitedBy = memory?.limitedBy ?? [];
   return {
     memory:

@@ -16,7 +16,7 @@ import type {
   RaftStatus,
   Readiness,
   SelfStats,
-  Server,
+  MemberServer,
 } from "../api/server-api.ts";
 import type { DiskStatus, HistoryStart, IndexAges, QuorumFault } from "../api/status-api.ts";
 import type { LeaseService, TxnService } from "../api/txn-api.ts";
@@ -26,7 +26,7 @@ import { waitUntilReady } from "../api/wait-ready.ts";
 import { MemberProber } from "../cluster/member-prober.ts";
 import type { ProbeContext } from "../cluster/probe-peers.ts";
 import { releaseOf, type ServerConfig } from "../config/config.ts";
-import { MAX_FEATURE_LEVEL } from "../config/feature-level.ts";
+import { MAX_FEATURE_LEVEL, V3_LEVEL } from "../config/feature-level.ts";
 import { HealthMonitor } from "../diagnostics/health-monitor.ts";
 import { settingChecks } from "../diagnostics/setting-checks.ts";
 import type { Request } from "../entries/v2/request.ts";
@@ -58,7 +58,7 @@ import type { ServerDeps } from "./server-deps.ts";
 import { Shutdown, type StopReason } from "./shutdown.ts";
 
 /** A running member. */
-export class EtcdServer implements Server, AsyncDisposable {
+export class EtcdServer implements MemberServer, AsyncDisposable {
   readonly id: NodeId;
   readonly clusterId: NodeId;
   /** The handler to mount on the peer listeners. */
@@ -66,7 +66,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   /** Resolves when the member has stopped, or rejects with the fatal error that stopped it. */
   readonly stopped: Promise<StopReason>;
   readonly readiness: Readiness;
-  readonly txn: Required<TxnService>;
+  readonly txn: TxnService;
   readonly leases: LeaseService;
   /** @internal */
   readonly v3: V3Service;
@@ -74,8 +74,9 @@ export class EtcdServer implements Server, AsyncDisposable {
   /** @internal */
   readonly usage: UsageService;
   /** @internal */
-  readonly files: FileService | undefined;
+  readonly files: FileService | null;
   readonly programVersion: string | undefined;
+  readonly reloadCount: number = 0;
 
   readonly #context: MemberContext;
   readonly #lifecycle: LifecycleLog;
@@ -166,7 +167,7 @@ export class EtcdServer implements Server, AsyncDisposable {
       stack,
     }));
     this.localState = createLocalState(context, stack, local, shutdown);
-    this.files = files?.server;
+    this.files = files?.server ?? null;
 
     // 4. The timers, the publish that makes the member ready, and the services for peers.
     const wantsUpgrade = Boolean(config.featureLevel || started.initialLevel);
@@ -235,6 +236,15 @@ export class EtcdServer implements Server, AsyncDisposable {
     return this.#stack.cluster.featureLevel;
   }
 
+  get mode(): MemberServer["mode"] {
+    return this.#stack.cluster.featureLevel === 0 ? "etcd" : "kv";
+  }
+
+  /** @internal */
+  get hasV3Api(): boolean {
+    return this.#stack.cluster.featureLevel >= V3_LEVEL;
+  }
+
   /** @internal */
   get logId(): string | null {
     return this.#divergence.logId.value;
@@ -251,7 +261,7 @@ export class EtcdServer implements Server, AsyncDisposable {
   }
 
   /** @internal */
-  get capacity(): Server["capacity"] {
+  get capacity(): MemberServer["capacity"] {
     return this.#local.capacity;
   }
 

@@ -1,7 +1,7 @@
 // What a running member knows about itself and its cluster. The parts of `EtcdServer` read their state here.
 
 import { NONE, type NodeId } from "@kv/raft";
-import type { FollowerStats, Member, RaftStatus, SelfStats, Server } from "../api/server-api.ts";
+import type { FollowerStats, Member, MemberServer, RaftStatus, SelfStats } from "../api/server-api.ts";
 import type { DiskStatus, HistoryStart } from "../api/status-api.ts";
 import { shownToClients } from "../cluster/placeholder-urls.ts";
 import { clusterVersionOf } from "../cluster/versions.ts";
@@ -26,7 +26,7 @@ export interface LocalMemberParts {
   readonly fileReach: FileReach | undefined;
 }
 
-/** Implements the read-only members of `Server`, where they are documented. */
+/** Implements the read-only members of `MemberServer`, where they are documented. */
 export class LocalMember {
   readonly id: NodeId;
   readonly clusterId: NodeId;
@@ -65,7 +65,7 @@ export class LocalMember {
     return this.featureLevel > 0 ? clusterVersionOf(RELEASE.version) : this.#stack.cluster.version;
   }
 
-  get capacity(): Server["capacity"] {
+  get capacity(): MemberServer["capacity"] {
     return capacityOf(this.metrics());
   }
 

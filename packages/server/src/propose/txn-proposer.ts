@@ -7,9 +7,9 @@ import type { Lease, Store, Transaction, TxnResult } from "@kv/store";
 import { findOverlap } from "@kv/store/internal";
 import type { Clock } from "../runtime/clock.ts";
 import type { MemoryBudget } from "../memory/budget.ts";
-import { requireFeatureLevel } from "../config/feature-level.ts";
+import { KV_LEVEL, requireFeatureLevel } from "../config/feature-level.ts";
 import type { Proposals } from "./proposals.ts";
-import type { RequestContext, Server } from "../api/server-api.ts";
+import type { RequestContext, MemberServer } from "../api/server-api.ts";
 import { waitUntilReady } from "../api/wait-ready.ts";
 import { leaseError, tooManyLeases } from "./lease-errors.ts";
 import { fenceCheck, fenceChecks, fenceWrite, translateFenceFailure } from "./lease-fence.ts";
@@ -26,7 +26,7 @@ const RENEWAL_INTERVAL_MS = 10;
 const RENEWAL_BATCH_MAX = 1_024;
 
 export interface TxnProposerDeps {
-  readonly server: Pick<Server, "featureLevel" | "etcdIndex" | "readiness">;
+  readonly server: Pick<MemberServer, "featureLevel" | "etcdIndex" | "readiness">;
   readonly store: Store;
   readonly proposals: Pick<Proposals, "propose">;
   readonly budget: Pick<MemoryBudget, "leaseLimit">;
@@ -152,14 +152,14 @@ export class TxnProposer implements TxnService, LeaseService {
 
   #propose(request: TxnRequest, context?: RequestContext): Promise<TxnOutcome> {
     const { server, proposals } = this.#deps;
-    return server.readiness?.isReady !== false && (server.featureLevel ?? 0) >= 1
+    return server.readiness.isReady && server.featureLevel >= KV_LEVEL
       ? proposals.propose(request, context ?? NO_CALLER)
       : this.#proposeWhenReady(request, context);
   }
 
   async #proposeWhenReady(request: TxnRequest, context?: RequestContext): Promise<TxnOutcome> {
     const { server, proposals } = this.#deps;
-    await awaitFeatureLevel(server, 1, context);
+    await awaitFeatureLevel(server, KV_LEVEL, context);
     return proposals.propose(request, context ?? NO_CALLER);
   }
 }
@@ -170,7 +170,7 @@ export async function awaitFeatureLevel(
   level: number,
   context?: RequestContext,
 ): Promise<void> {
-  if (server.readiness?.isReady === false) await waitUntilReady(server.readiness, context);
+  if (!server.readiness.isReady) await waitUntilReady(server.readiness, context);
   requireFeatureLevel(server, level);
 }
 

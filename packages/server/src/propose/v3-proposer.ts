@@ -30,6 +30,7 @@ import { etcdV3Error, GrpcStatus, V3Error } from "../errors/v3-error.ts";
 import { nextIteration } from "../scheduling/time-slicing.ts";
 import { cancelledError, isCancelled } from "./cancellation.ts";
 import { tooManyLeases } from "./lease-errors.ts";
+import { V3_LEVEL } from "../config/feature-level.ts";
 import { awaitFeatureLevel, randomLeaseId, type TxnProposerDeps } from "./txn-proposer.ts";
 import { NO_CALLER } from "./access-guards.ts";
 
@@ -68,7 +69,7 @@ export class V3Proposer implements V3Service {
 
   async read(txn: FlatTxn, context?: RequestContext, pause?: () => Promise<void>): Promise<FlatTxnResponse> {
     checkTxn(txn, this.limits());
-    if (!this.#isAvailable) await awaitFeatureLevel(this.#deps.server, 2, context);
+    if (!this.#isAvailable) await awaitFeatureLevel(this.#deps.server, V3_LEVEL, context);
     const only = txn.compare.length + txn.success.length === 1 ? txn.success[0]?.requestRange : undefined;
     // A read barrier releases many reads together.
     if (only?.rangeEnd !== "" || only.revision > 0) await pause?.();
@@ -111,14 +112,16 @@ export class V3Proposer implements V3Service {
 
   /** Whether `awaitFeatureLevel` would neither wait nor throw. */
   get #isAvailable(): boolean {
-    const { readiness, featureLevel = 0 } = this.#deps.server;
-    return readiness?.isReady !== false && featureLevel >= 2;
+    const { readiness, featureLevel } = this.#deps.server;
+    return readiness.isReady && featureLevel >= V3_LEVEL;
   }
 
   #propose(request: V3Request, context?: RequestContext): Promise<V3Outcome> {
     const { server, proposals } = this.#deps;
     if (this.#isAvailable) return proposals.propose(request, context ?? NO_CALLER);
-    return awaitFeatureLevel(server, 2, context).then(() => proposals.propose(request, context ?? NO_CALLER));
+    return awaitFeatureLevel(server, V3_LEVEL, context).then(() =>
+      proposals.propose(request, context ?? NO_CALLER),
+    );
   }
 
   /** Counting also sorts the large directories at the ends of each range, which applying would do without a pause. */

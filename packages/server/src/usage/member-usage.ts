@@ -4,12 +4,12 @@ import { assert } from "@kv/http/internal/runtime";
 import { fetchPeerRoute } from "@kv/rafthttp/internal";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { LEASE_LIMITS, storedValueOf } from "@kv/store/internal";
-import type { Member, Server } from "../api/server-api.ts";
+import type { Member, MemberServer } from "../api/server-api.ts";
 import { CLIENT_RATES } from "../api/usage-api.ts";
 import type { ClientRow, DirectoryUsage, QuotaKind, QuotaStatus, UsageService } from "../api/usage-api.ts";
 import { parseJsonObject } from "../cluster/member.ts";
 import { dialOptions, type ServerConfig } from "../config/config.ts";
-import { requireFeatureLevel } from "../config/feature-level.ts";
+import { KV_LEVEL, requireFeatureLevel } from "../config/feature-level.ts";
 import { newTxnRequest, type LeaseOp } from "../entries/txn/txn-request.ts";
 import { storePath } from "../entries/v2/request.ts";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
@@ -29,7 +29,7 @@ const QUOTAS_MAX = 1_000;
 const PEER_TIMEOUT_MS = 2_000;
 
 export interface MemberUsageDeps {
-  readonly server: Pick<Server, "id" | "members" | "featureLevel" | "etcdIndex">;
+  readonly server: Pick<MemberServer, "id" | "members" | "featureLevel" | "etcdIndex">;
   readonly stack: Pick<RaftStack, "store" | "proposals" | "memory" | "quotas">;
   readonly config: ServerConfig;
   readonly clock: Clock;
@@ -37,7 +37,7 @@ export interface MemberUsageDeps {
   readonly random: (n: number) => number;
 }
 
-/** Implements `Server.usage`. */
+/** Implements `MemberServer.usage`. */
 export class MemberUsage implements UsageService {
   readonly clients: ClientActivity;
   readonly #deps: MemberUsageDeps;
@@ -101,7 +101,7 @@ export class MemberUsage implements UsageService {
 
   async revokeLeasesOf(user: string): Promise<number> {
     const { store, proposals } = this.#deps.stack;
-    requireFeatureLevel(this.#deps.server, 1);
+    requireFeatureLevel(this.#deps.server, KV_LEVEL);
     const owned = store.leases.all().filter(({ owner }) => owner === user);
     let leaseOps: LeaseOp[] = [];
     let [revoked, batchSize] = [0, 0];
@@ -123,7 +123,7 @@ export class MemberUsage implements UsageService {
   /** Returns false if there was no quota to remove. */
   async #writeQuota(kind: QuotaKind, name: string, limit: number | null): Promise<boolean> {
     const { server, stack, random } = this.#deps;
-    requireFeatureLevel(server, 1);
+    requireFeatureLevel(server, KV_LEVEL);
     const writes = quotaWrites(kind, name, limit, String(random(2 ** 47)));
     const { txn } = await stack.proposals.propose(newTxnRequest({ writes }), NO_CALLER);
     assert(txn.failure === null, "a quota is written unconditionally");

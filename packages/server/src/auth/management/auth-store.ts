@@ -40,13 +40,6 @@ const ROOT = "/2";
 /** The directories as etcd requests them. The trailing slashes appear in the raft log. */
 const DIRECTORIES = [ROOT, "/2/users/", "/2/roles/"];
 
-/** The part of a server that the auth store needs. */
-export type AuthServer = Pick<
-  Server,
-  "peek" | "names" | "do" | "etcdIndex" | "reloadCount" | "featureLevel"
-> &
-  Partial<Pick<Server, "clusterId" | "localState" | "leases">>;
-
 /** The paths of the records that permit a caller's writes. @internal */
 export interface GuardedPaths {
   readonly all: readonly string[];
@@ -61,17 +54,17 @@ export interface GuardedPaths {
  * the proposal times out.
  */
 export class AuthStore extends AuthRecords {
-  readonly #server: AuthServer;
+  readonly #server: Server;
   readonly #passwords: Passwords;
   /** Whether the directories are known to exist. etcd tries to create them once per start. */
   #hasDirectories = false;
   /** The store index at which the enabled flag was last read. */
   #switchSeenAt = -1;
   /** The reload count at that read. After a reload, the same index may denote another state. */
-  #reloadCount: number | undefined;
+  #reloadCount = 0;
   #isSwitchedOn = false;
 
-  constructor(server: AuthServer, passwords: Passwords) {
+  constructor(server: Server, passwords: Passwords) {
     super(server);
     this.#server = server;
     this.#passwords = passwords;
@@ -90,7 +83,7 @@ export class AuthStore extends AuthRecords {
 
   /** Whether a file moves to `~value` if its key gets children. */
   get hasValueFiles(): boolean {
-    return (this.#server.featureLevel ?? 0) >= 2;
+    return this.#server.hasV3Api;
   }
 
   /** Null unless the cluster took over etcd 3's data. */
@@ -129,13 +122,13 @@ export class AuthStore extends AuthRecords {
 
   /** Makes a request's writes depend on the current versions of some records. Reads pay only for the closure. @internal */
   guardWrites(request: object | null, paths: GuardedPaths, hasToken: boolean = false): void {
-    const { etcdIndex, localState, featureLevel = 0 } = this.#server;
-    if (featureLevel === 0) return;
+    const { etcdIndex, localState, mode } = this.#server;
+    if (mode !== "kv") return;
     setAccessGuards(request, (entry) => {
       const relied = (entry && paths.of?.(entry)) ?? paths.all;
       const guards = [];
       for (const path of hasToken ? [...relied, TOKEN_KEY_PATH] : relied) {
-        const modifiedIndex = localState?.store.peekNode(path)?.modifiedIndex ?? Number.POSITIVE_INFINITY;
+        const modifiedIndex = localState.store.peekNode(path)?.modifiedIndex ?? Number.POSITIVE_INFINITY;
         if (modifiedIndex > etcdIndex) return null;
         guards.push({ path, exists: null, value: null, modifiedIndex, createdIndex: null });
       }
@@ -145,7 +138,8 @@ export class AuthStore extends AuthRecords {
 
   /** Reports whether this member knows a lease as a user's own. @internal */
   ownsLease(user: User, id: string): boolean {
-    return this.#server.leases?.local.get(id, null)?.owner === user.name;
+    const server = this.#server;
+    return server.mode !== "gateway" && server.leases.local.get(id, null)?.owner === user.name;
   }
 
   #tokenKey(): string | null {
@@ -260,8 +254,7 @@ export class AuthStore extends AuthRecords {
   }
 
   #names(directory: string): string[] {
-    const store = this.#server.localState?.store;
-    const all = store === undefined ? [] : recordNames(store, directory);
+    const all = recordNames(this.#server.localState.store, directory);
     const encoded = all.filter((name) => recordPath(directory, name) !== `${directory}/${name}`);
     return [...this.#plainNames(directory), ...encoded].toSorted(compareText);
   }

@@ -22,7 +22,7 @@ export async function setRootPassword(
   password: string,
   { signal, bcrypt = installedBcrypt() }: { readonly signal: AbortSignal; readonly bcrypt?: Bcrypt },
 ): Promise<boolean> {
-  const rejection = (await server.readiness?.wait("log", signal)) ?? null;
+  const rejection = await server.readiness.wait("log", signal);
   signal.throwIfAborted();
   if (rejection !== null) throw new Error(rejection);
   const store = new AuthStore(server, new Passwords(bcrypt));

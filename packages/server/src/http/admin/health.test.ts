@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { NONE } from "@kv/raft";
 import type { Server } from "../../api/server-api.ts";
 import { StartReadiness } from "../../member/readiness.ts";
@@ -6,6 +6,7 @@ import { ManualClock } from "../../../../http/test/support/manual-clock.ts";
 import { checkedHandler } from "../../../test/support/http/leak-check.ts";
 import { bodyOf, fakeRequest } from "../../../test/support/http/fake-request.ts";
 import { MemoryServer } from "../../../test/support/http/memory-server.ts";
+import { startedServer } from "../../../test/support/http/started-server.ts";
 import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
 
 const member = (): MemoryServer => new MemoryServer(() => 0n);
@@ -48,8 +49,8 @@ test("a member without a leader is live, and ready only for local reads", async 
 });
 
 test("a learner is not ready", async () => {
-  const { id } = member();
-  const server = Object.assign(member(), { learners: () => [id] });
+  await using server = await startedServer();
+  vi.spyOn(server, "learners").mockReturnValue([server.id]);
 
   expect(await probe(server, "/readyz")).toStrictEqual([503, expect.stringContaining("[-]non_learner")]);
 });
@@ -61,9 +62,12 @@ test.each([
 ])(
   "after a save has waited for %i ms with %i committed entries unsaved, /readyz is %i",
   async (waitMs, unsaved, status) => {
-    const server = member();
-    const savedIndex = server.raftStatus().commit - unsaved;
-    Object.assign(server, { diskStatus: { savedIndex, savedTerm: 1, waitMs, isThrottled: false } });
+    await using server = await startedServer();
+    vi.spyOn(server, "isHealthy").mockReturnValue(true);
+    vi.spyOn(server, "diskStatus", "get").mockImplementation(() => {
+      const savedIndex = server.raftStatus().commit - unsaved;
+      return { savedIndex, savedTerm: 1, waitMs, isThrottled: false };
+    });
 
     const probes = await Promise.all(
       ["/readyz", "/readyz/disk", "/livez", "/health"].map((url) => probe(server, url)),

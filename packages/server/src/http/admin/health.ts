@@ -89,18 +89,20 @@ export function serverChecks(server: Server): ProbeChecks {
     readyz: {
       async serializable_read() {
         // With an aborted signal, `wait` reports the current state without waiting.
-        const rejection = (await server.readiness?.wait("state", AbortSignal.abort())) ?? null;
+        const rejection = await server.readiness.wait("state", AbortSignal.abort());
         return rejection === null ? null : "keys are not loaded";
       },
       linearizable_read() {
         if (server.isHealthy()) return null;
         return server.leader === "0" ? "etcdserver: no leader" : "raft log is not advancing";
       },
-      non_learner: () => (server.learners?.().includes(server.id) === true ? "member is a learner" : null),
+      non_learner: () =>
+        server.mode !== "gateway" && server.learners().includes(server.id) ? "member is a learner" : null,
       // If all disks stall, no member is a better choice, and nothing is committed.
       disk() {
+        if (server.mode === "gateway") return null;
         const { diskStatus: disk } = server;
-        if (disk === undefined || disk.waitMs < DISK_WAIT_MAX_MS) return null;
+        if (disk.waitMs < DISK_WAIT_MAX_MS) return null;
         return server.raftStatus().commit > disk.savedIndex ? "WAL write has not completed" : null;
       },
     },

@@ -24,11 +24,11 @@ export function versionHandler(server: Versions): HttpHandler {
 }
 
 /** Returns the versions that clients see. Some of them, such as Patroni, use the v3 API only if it reports etcd 3. */
-export function clientVersionsOf(server: Versions & Pick<Server, "featureLevel">): Versions {
-  return (server.featureLevel ?? 0) >= 2 ? V3_VERSIONS : server;
+export function clientVersionsOf(server: Versions & Pick<Server, "hasV3Api">): Versions {
+  return server.hasV3Api ? V3_VERSIONS : server;
 }
 
 /** Serves `/version` to clients. */
-export function clientVersionHandler(server: Versions & Pick<Server, "featureLevel">): HttpHandler {
+export function clientVersionHandler(server: Versions & Pick<Server, "hasV3Api">): HttpHandler {
   return (request) => versionHandler(clientVersionsOf(server))(request);
 }

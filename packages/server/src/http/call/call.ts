@@ -12,7 +12,6 @@ import type { Server } from "../../api/server-api.ts";
 import { auditOf } from "../../auth/access/audit-record.ts";
 import { OPEN, type Authorizer } from "../../auth/authorizer.ts";
 import type { Identity } from "../../auth/access/identity.ts";
-import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { rejection } from "../../errors/rejection.ts";
 import { AccessChangedError, allowUnguarded, setAccessGuards } from "../../propose/access-guards.ts";
 import type { StreamMetrics } from "../../streams/metrics.ts";
@@ -61,13 +60,12 @@ export abstract class Call {
     this.#access = access;
     this.#caller = deps.authorizer.isEnabled ? null : new Caller(OPEN, deps.authorizer, request);
     // A public route has no guards until it authenticates, so a write in its handler fails the assertion.
-    if (access === "public" && this.#caller === null && (deps.server.featureLevel ?? 0) > 0)
-      setAccessGuards(request, () => []);
+    if (access === "public" && this.#caller === null) deps.authorizer.guardPublic(request);
   }
 
-  /** The local store, if the server has one. */
-  get store(): LocalState["store"] | undefined {
-    return this.#deps.server.localState?.store;
+  /** The local store. */
+  get store(): LocalState["store"] {
+    return this.#deps.server.localState.store;
   }
 
   /** The caller, with its permissions as of the last authentication. */
@@ -116,7 +114,7 @@ export abstract class Call {
   /**
    * Waits until a local read is linearizable.
    *
-   * @throws {EtcdError | KvError} 300 on timeout, 605 if the server has no read barrier, or 110 as `wait` does.
+   * @throws {EtcdError} 300 on timeout, or 110 as `wait` does.
    */
   readBarrier(): Promise<void> {
     return this.wait(this.catchUp());
@@ -173,9 +171,7 @@ export abstract class Call {
 
   /** Like `readBarrier`, for use during authentication. */
   protected async catchUp(): Promise<void> {
-    const { server } = this.#deps;
-    if (server.readBarrier === undefined) throw new KvError(KvErrorCode.Unsupported, "linearizable reads");
-    return this.#atBarrier(server.readBarrier(this.request));
+    return this.#atBarrier(this.#deps.server.readBarrier(this.request));
   }
 
   async #atBarrier(barrier: Promise<void>): Promise<void> {

@@ -2,16 +2,17 @@
 
 import { ErrorCode, EtcdError, type Lease } from "@kv/store";
 import { isV3Lease } from "@kv/store/internal";
+import type { MemberServer, Server } from "../../api/server-api.ts";
 import type { LeaseService } from "../../api/txn-api.ts";
 import { auditOf, type AuditRecord } from "../../auth/access/audit-record.ts";
 import { isPermitted, type Identity } from "../../auth/access/identity.ts";
 import { segmentsOf } from "../../auth/access/key-ranges.ts";
-import { requireFeatureLevel } from "../../config/feature-level.ts";
+import { KV_LEVEL, requireFeatureLevel } from "../../config/feature-level.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
 import { nextIteration, runSliced } from "../../scheduling/time-slicing.ts";
 import { leasedKey } from "../../streams/node-json.ts";
 import { auditedText, KEYS_MAX } from "./audit-log.ts";
-import type { Call, CallDeps } from "./call.ts";
+import type { Call } from "./call.ts";
 import type { Caller } from "./caller.ts";
 
 type LocalLeases = LeaseService["local"];
@@ -156,9 +157,10 @@ export async function authorizeGuest(
   { caller: { identity }, request }: Call,
   id: string,
   paths: Iterable<string | null>,
-  server: CallDeps["server"],
+  server: Server,
 ): Promise<void> {
-  if (isPermitted(identity, WHOLE_KEY_SPACE) || server.leases?.local.get(id, null)?.owner === GUEST) return;
+  if (isPermitted(identity, WHOLE_KEY_SPACE)) return;
+  if (server.mode !== "gateway" && server.leases.local.get(id, null)?.owner === GUEST) return;
   let isHolder = false;
   for (const path of paths) {
     if (path === null) await nextIteration();
@@ -170,31 +172,27 @@ export async function authorizeGuest(
   throw leaseError("lease-not-found", id, server.etcdIndex);
 }
 
-/** Returns the store paths of a lease's keys. Null marks the end of a slice of work. */
-export function pathsOf(local: LocalLeases, id: string): Iterable<string | null> {
-  return local.pathsOf?.(id, 0) ?? local.keysOf(id);
-}
-
 /** Revokes a lease if the caller may write its keys. `onPropose` is called before anything can change. */
 export async function revokeLease(
   call: Call,
-  { leases, server }: { readonly leases: LeaseService } & Pick<CallDeps, "server">,
+  server: MemberServer,
   id: string,
   onPropose?: () => void,
 ): ReturnType<LeaseService["revoke"]> {
+  const { leases } = server;
   await call.confirmAccess();
   const user = await actingUser(call, leases.local, id);
-  const held = user === null ? null : usableLease(call, leases.local, id, user, server);
+  const held = user === null ? null : usableLease(call, server, id, user);
   // Check before proposing too, so that a caller without permission cannot fence the lease.
   if (held !== null) await call.wait(runSliced(requireKeys(call, leases.local, held)));
   if (call.caller.identity.kind === "guest")
-    await authorizeGuest(call, id, pathsOf(leases.local, id), server);
+    await authorizeGuest(call, id, leases.local.pathsOf(id, 0), server);
   const authorize = held === null ? undefined : () => void [...requireKeys(call, leases.local, held)];
   const record = auditOf(call.request);
   // If the outcome is unknown, the keys that this member knows of are the best estimate.
   if (record !== undefined) {
     const { local } = leases;
-    const paths = (local.keyCountOf(id) > ESTIMATED_KEYS_MAX && local.pathsOf?.(id, 0)) || local.keysOf(id);
+    const paths = local.keyCountOf(id) > ESTIMATED_KEYS_MAX ? local.pathsOf(id, 0) : local.keysOf(id);
     await runSliced(auditDeletes(record, paths, ESTIMATED_KEYS_MAX));
   }
   onPropose?.();
@@ -235,16 +233,15 @@ function findLease(call: Call, local: LocalLeases, id: string, user: string | nu
   return lease;
 }
 
+/** Returns the local store's leases. @throws {KvError} 600 at feature level 0. */
+export function localLeases(server: MemberServer): LocalLeases {
+  requireFeatureLevel(server, KV_LEVEL);
+  return server.leases.local;
+}
+
 /** @throws {KvError} 600 at feature level 0, or 601 unless the lease exists and `user` may use it. */
-export function usableLease(
-  call: Call,
-  local: LocalLeases,
-  id: string,
-  user: string | null,
-  server: CallDeps["server"],
-): Lease {
-  requireFeatureLevel(server, 1);
-  const lease = findLease(call, local, id, user);
+export function usableLease(call: Call, server: MemberServer, id: string, user: string | null): Lease {
+  const lease = findLease(call, localLeases(server), id, user);
   if (lease === null) throw leaseError("lease-not-found", id.slice(0, 32), server.etcdIndex);
   return lease;
 }
@@ -256,7 +253,7 @@ function* requireKeys(
   lease: Lease,
 ): Generator<void, void, void> {
   if (isPermitted(caller.identity, WHOLE_KEY_SPACE)) return;
-  if (local.keyCountOf(lease.id) <= RECHECKED_KEYS_MAX || !local.pathsOf || !store) {
+  if (local.keyCountOf(lease.id) <= RECHECKED_KEYS_MAX) {
     for (const path of local.keysOf(lease.id)) requireWrite(caller, lease, path);
     return;
   }

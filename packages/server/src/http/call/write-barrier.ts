@@ -10,14 +10,14 @@ import { cancelledError, isCancelled } from "../../propose/cancellation.ts";
 const DELAYED_MS = 500;
 
 /** Reports whether an authorized v2 write of a key needs the barrier. Level 0 keeps etcd 2's behaviour. */
-export function needsBarrier({ featureLevel = 0 }: Server, write: Request, request: RequestContext): boolean {
-  return featureLevel >= 1 && !getsGuards(write, request);
+export function needsBarrier({ mode }: Server, write: Request, request: RequestContext): boolean {
+  return mode === "kv" && !getsGuards(write, request);
 }
 
 /** Waits for a read barrier. @throws {EtcdError} 300 on timeout, or if the client of a delayed write has gone. */
 export async function writeBarrier(server: Server, request: RequestContext): Promise<void> {
   const [startMs, wasLeaderless] = [performance.now(), server.leader === NONE];
-  await server.readBarrier?.(request);
+  await server.readBarrier(request);
   if ((wasLeaderless || performance.now() - startMs > DELAYED_MS) && isCancelled(request))
     throw cancelledError();
   allowUnguarded(request);

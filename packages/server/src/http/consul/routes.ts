@@ -68,9 +68,9 @@ export function rejectConsulRequest({ method, path }: HttpRequest, isEnabled: bo
 }
 
 /** Creates the route, if it is enabled. */
-export function consulRoutes(deps: RouteDeps, reads: LocalReads | undefined): Route[] {
+export function consulRoutes(deps: RouteDeps, reads: LocalReads): Route[] {
   if (deps.consul === undefined) return [];
-  const reader = reads && new ConsulReader(deps, deps.consul, reads);
+  const reader = new ConsulReader(deps, deps.consul, reads);
   return [
     route({
       method: "GET",
@@ -83,7 +83,7 @@ export function consulRoutes(deps: RouteDeps, reads: LocalReads | undefined): Ro
       audit: null,
       query: consulQuery,
       responses: () => ({}),
-      handle: reader ? (call, { query }) => reader.serve(call, query) : null,
+      handle: (call, { query }) => reader.serve(call, query),
     }),
   ];
 }
@@ -117,7 +117,7 @@ class ConsulReader {
     const isPrefix = query.recurse || query.keys;
     if (stale && query.consistent) throw invalidField("stale conflicts with consistent");
     if (param === "/" && !isPrefix) throw invalidField("Missing key name");
-    if (this.#deps.server.readiness?.isReady === false) throw unavailable("the member is catching up");
+    if (!this.#deps.server.readiness.isReady) throw unavailable("the member is catching up");
     const access = { key: cleanKey(param), isWrite: false, recursive: isPrefix };
     const select = (caller: Caller): Selection => {
       caller.require(access);

@@ -31,7 +31,7 @@ export function clusterIdHeader(clusterId: string): readonly [string, string] {
 }
 
 /** Adds the recovery epoch, unless the cluster has none. */
-export function withRecoveryEpoch(headers: HttpHeaders, epoch: number = 0): HttpHeaders {
+export function withRecoveryEpoch(headers: HttpHeaders, epoch: number): HttpHeaders {
   return epoch === 0 ? headers : [...headers, ["X-Kv-Recovery-Epoch", String(epoch)]];
 }
 

@@ -90,7 +90,7 @@ export function writeIf<T>(
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       if (!isTranslated) {
         await call.readBarrier();
-        pinVersion(conditions, request, call.store?.peekNode(request.path)?.modifiedIndex, server.etcdIndex);
+        pinVersion(conditions, request, call.store.peekNode(request.path)?.modifiedIndex, server.etcdIndex);
       }
       try {
         return await write();

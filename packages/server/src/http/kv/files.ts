@@ -16,8 +16,7 @@ const fileQuery = z.strictObject({
 });
 
 /** Creates the file routes. */
-export function fileRoutes(deps: RouteDeps): Route[] {
-  const { files, id } = deps.server;
+export function fileRoutes(deps: RouteDeps): Route<FileService>[] {
   return [
     route({
       method: "GET",
@@ -34,12 +33,10 @@ export function fileRoutes(deps: RouteDeps): Route[] {
           200: z.object({ member: z.string(), commit, snapshots: oldestFirst, segments: oldestFirst }),
         };
       },
-      handle: files
-        ? async (call) => {
-            await call.readBarrier();
-            return call.json({ member: id, ...(await files.list()) });
-          }
-        : null,
+      async handle(call, _, files) {
+        await call.readBarrier();
+        return call.json({ member: deps.server.id, ...(await files.list()) });
+      },
     }),
     route({
       method: "GET",
@@ -51,7 +48,7 @@ export function fileRoutes(deps: RouteDeps): Route[] {
       audit: "exported",
       query: fileQuery,
       responses: () => ({ 200: ["application/octet-stream", "The file, with at least its listed size."] }),
-      handle: files ? (call, { query }) => sendFile(call, query.member, files, deps) : null,
+      handle: (call, { query }, files) => sendFile(call, query.member, files, deps),
     }),
   ];
 }

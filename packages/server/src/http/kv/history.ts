@@ -26,8 +26,8 @@ const historyQuery = z.strictObject({
   from: integer.default(1).describe("The first index to send. Default: the oldest one."),
 });
 
-/** Creates the route. `reads` is undefined if the server has no local store. */
-export function historyRoutes(deps: RouteDeps, reads: LocalReads | undefined): Route[] {
+/** Creates the route. */
+export function historyRoutes(deps: RouteDeps, reads: LocalReads): Route[] {
   return [
     route({
       method: "GET",
@@ -44,7 +44,7 @@ export function historyRoutes(deps: RouteDeps, reads: LocalReads | undefined): R
           'The line {"index","startIndex","hidden"}, then lines with a "type" up to "end".',
         ],
       }),
-      handle: reads ? (call, { query }) => sendHistory(call, query, deps, reads) : null,
+      handle: (call, { query }) => sendHistory(call, query, deps, reads),
     }),
   ];
 }
@@ -68,7 +68,7 @@ async function sendHistory(
       includesHidden: hidden && identity.isRoot,
       ...(readable && !identity.isRoot && { filter: filterOf(identity), writable: writableBy(identity) }),
       from,
-      nowMs: server.featureLevel === undefined ? null : Number(now() / NANOS_PER_MS),
+      nowMs: server.mode === "gateway" ? null : Number(now() / NANOS_PER_MS),
     },
     clientIdentity(call.request),
   );

@@ -5,8 +5,8 @@ import type { Lease } from "@kv/store";
 import { LEASE_LIMITS, RESULT_KEY_BYTES } from "@kv/store/internal";
 import { z } from "zod";
 import { audit } from "../../auth/access/audit-record.ts";
-import { requireFeatureLevel } from "../../config/feature-level.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
+import type { GatewayServer, MemberServer } from "../../api/server-api.ts";
 import type { LeaseService, LeaseStatus } from "../../api/txn-api.ts";
 import type { UsageService } from "../../api/usage-api.ts";
 import { CHUNK_UNITS } from "../../streams/chunks.ts";
@@ -19,13 +19,13 @@ import {
   actingUser,
   grantOwnerOf,
   isShared,
+  localLeases,
   mayReadLeased,
-  pathsOf,
   revokeLease,
   usableLease,
 } from "../call/lease-access.ts";
 import { jsonBody, staleFlag } from "../routing/params.ts";
-import { route, type RouteDeps, type Route } from "../routing/route.ts";
+import { provide, route, type Route } from "../routing/route.ts";
 import { leaseChunks } from "./lease-body.ts";
 import { requireUser } from "./usage.ts";
 
@@ -35,10 +35,21 @@ const SLICE_ITEMS = 2_048;
 const grantBody = z.strictObject({ ttl: z.int().positive().describe("In seconds, at most 24 hours.") });
 const readQuery = z.strictObject({ stale: staleFlag });
 
-/** Returns the routes of leases. */
-export function leaseRoutes(deps: RouteDeps, reads: LocalReads | undefined): Route[] {
-  const { leases, usage } = deps.server;
-  const isExternal = deps.server.externalLease !== undefined;
+const GET_LEASE = {
+  method: "GET",
+  path: "/kv/leases/:id",
+  id: "getLease",
+  summary: "Get a lease and its keys",
+  access: "caller",
+  audit: null,
+  query: readQuery,
+  responses: () => ({
+    200: statusSchema().extend({ keys: z.array(z.string()), keysBase64: z.array(z.string()).optional() }),
+  }),
+} as const;
+
+/** Returns the routes of a member's leases. */
+export function leaseRoutes(reads: LocalReads): Route<MemberServer>[] {
   return [
     route({
       method: "POST",
@@ -49,22 +60,12 @@ export function leaseRoutes(deps: RouteDeps, reads: LocalReads | undefined): Rou
       access: "caller",
       audit: null,
       responses: () => ({ 200: leaseSchema() }),
-      handle: leases ? (call) => renew(call, leases) : null,
+      handle: (call, _, { leases }) => renew(call, leases),
     }),
     route({
-      method: "GET",
-      path: "/kv/leases/:id",
-      id: "getLease",
-      summary: "Get a lease and its keys",
-      // Clients take the feature to mean that they can grant leases.
-      feature: isExternal ? undefined : "lease",
-      access: "caller",
-      audit: null,
-      query: readQuery,
-      responses: () => ({
-        200: statusSchema().extend({ keys: z.array(z.string()), keysBase64: z.array(z.string()).optional() }),
-      }),
-      handle: leases || isExternal ? (call, { query }) => show(call, deps, reads, query.stale) : null,
+      ...GET_LEASE,
+      feature: "lease",
+      handle: (call, { query }, server) => show(call, server, reads, query.stale),
     }),
     route({
       method: "DELETE",
@@ -75,7 +76,7 @@ export function leaseRoutes(deps: RouteDeps, reads: LocalReads | undefined): Rou
       access: "caller",
       audit: "deleted",
       responses: () => ({ 200: z.object({ id: z.string(), index: z.int() }) }),
-      handle: leases ? (call) => revoke(call, leases, deps) : null,
+      handle: (call, _, server) => revoke(call, server),
     }),
     route({
       method: "GET",
@@ -91,7 +92,7 @@ export function leaseRoutes(deps: RouteDeps, reads: LocalReads | undefined): Rou
           leases: z.array(statusSchema().extend({ keyCount: z.int(), owner: z.string().optional() })),
         }),
       }),
-      handle: leases ? (call, { query }) => list(call, leases, deps, reads, query.stale) : null,
+      handle: (call, { query }, server) => list(call, server, reads, query.stale),
     }),
     route({
       method: "POST",
@@ -103,7 +104,7 @@ export function leaseRoutes(deps: RouteDeps, reads: LocalReads | undefined): Rou
       audit: null,
       body: jsonBody(grantBody),
       responses: () => ({ 201: leaseSchema() }),
-      handle: leases ? (call, { body }) => grant(call, leases, body.ttl) : null,
+      handle: (call, { body }, { leases }) => grant(call, leases, body.ttl),
     }),
     route({
       method: "DELETE",
@@ -115,9 +116,19 @@ export function leaseRoutes(deps: RouteDeps, reads: LocalReads | undefined): Rou
       audit: "deleted",
       query: z.strictObject({ user: z.string("expected one user name").min(1) }),
       responses: () => ({ 200: z.object({ revoked: z.int() }) }),
-      handle: usage ? (call, { query }) => revokeAll(call, usage, query.user) : null,
+      handle: (call, { query }, { usage }) => revokeAll(call, usage, query.user),
     }),
   ];
+}
+
+/** Returns the same routes for a gateway, which can only describe a lease of etcd's. */
+export function gatewayLeaseRoutes(server: GatewayServer, reads: LocalReads): Route[] {
+  // The route has no feature, because clients take `lease` to mean that they can grant leases.
+  const getLease = route({
+    ...GET_LEASE,
+    handle: (call, { query }) => showExternal(call, server, reads, query.stale),
+  });
+  return provide(leaseRoutes(reads), null).map((other) => (other.id === getLease.id ? getLease : other));
 }
 
 async function grant(call: RouteCall, leases: LeaseService, ttl: number): Promise<HttpResponse> {
@@ -135,8 +146,8 @@ async function renew(call: RouteCall, leases: LeaseService): Promise<HttpRespons
   return call.jsonText(`{"id":"${id}","ttl":${ttl}}`);
 }
 
-async function revoke(call: RouteCall, leases: LeaseService, { server }: RouteDeps): Promise<HttpResponse> {
-  const { lease, index } = await revokeLease(call, { leases, server }, call.param);
+async function revoke(call: RouteCall, server: MemberServer): Promise<HttpResponse> {
+  const { lease, index } = await revokeLease(call, server, call.param);
   call.isAudited = !isShared(lease) && lease.owner !== call.caller.identity.name;
   return call.json({ id: lease.id, index });
 }
@@ -153,72 +164,70 @@ async function revokeAll(call: RouteCall, usage: UsageService, user: string): Pr
 
 async function show(
   call: RouteCall,
-  deps: RouteDeps,
-  reads: LocalReads | undefined,
+  server: MemberServer,
+  reads: LocalReads,
   stale: boolean,
 ): Promise<HttpResponse> {
   await call.prepareRead(stale);
-  const { leases } = deps.server;
-  const user = leases ? await actingUser(call, leases.local, call.param) : null;
+  const { local } = server.leases;
+  const user = await actingUser(call, local, call.param);
   const collect = async () => {
-    const { ttl, remaining, paths } = leases
-      ? localStatus(call, leases, user, deps)
-      : await externalStatus(call, deps);
+    const lease = usableLease(call, server, call.param, user);
+    const [remaining, paths] = [local.remainingSeconds(lease), local.keysOf(lease.id)];
     if (call.caller.identity.kind === "guest")
-      await authorizeGuest(call, call.param, leases ? pathsOf(leases.local, call.param) : paths, deps.server);
-    const readable = paths.filter((path) => mayReadLeased(call.caller.identity, path));
-    return { chunks: leaseChunks({ id: call.param, ttl, remaining }, readable), buffer: readable };
+      await authorizeGuest(call, call.param, local.pathsOf(call.param, 0), server);
+    return statusText(call, { ttl: lease.ttl, remaining, paths });
   };
-  const keyCount =
-    leases?.local.keyCountOf(usableLease(call, leases.local, call.param, user, deps.server).id) ?? 0;
-  const body = await resultBody(call, reads, keyCount, collect);
-  return { ...call.json({}), body };
+  const keyCount = local.keyCountOf(usableLease(call, server, call.param, user).id);
+  return resultResponse(call, reads, keyCount, collect);
+}
+
+async function showExternal(
+  call: RouteCall,
+  server: GatewayServer,
+  reads: LocalReads,
+  stale: boolean,
+): Promise<HttpResponse> {
+  await call.prepareRead(stale);
+  return resultResponse(call, reads, 0, async () => {
+    const status = await server.externalLease(call.param);
+    if (status === null) throw leaseError("lease-not-found", call.param.slice(0, 32), server.etcdIndex);
+    if (call.caller.identity.kind === "guest") await authorizeGuest(call, call.param, status.paths, server);
+    return statusText(call, status);
+  });
+}
+
+function statusText({ caller, param: id }: RouteCall, { ttl, remaining, paths }: LeaseStatus): ResultText {
+  const readable = paths.filter((path) => mayReadLeased(caller.identity, path));
+  return { chunks: leaseChunks({ id, ttl, remaining }, readable), buffer: readable };
 }
 
 /** Returns a short result whole, and streams any other from a slot. */
-async function resultBody(
+async function resultResponse(
   call: RouteCall,
-  reads: LocalReads | undefined,
+  reads: LocalReads,
   itemCount: number,
   collect: () => ResultText | Promise<ResultText>,
-): Promise<string | ResultBody> {
-  if (reads === undefined || itemCount <= SLICE_ITEMS) {
+): Promise<HttpResponse> {
+  if (itemCount <= SLICE_ITEMS) {
     const { chunks, buffer = [] } = await collect();
     const units = buffer.reduce((sum, text) => sum + text.length, 0);
-    if (reads === undefined || units <= CHUNK_UNITS) return [...chunks].join("");
+    if (units <= CHUNK_UNITS) return { ...call.json({}), body: [...chunks].join("") };
   }
-  return new ResultBody(reads, call.request, itemCount * RESULT_KEY_BYTES).open(() =>
-    call.wait(null).then(collect),
-  );
-}
-
-function localStatus(
-  call: RouteCall,
-  { local }: LeaseService,
-  user: string | null,
-  deps: RouteDeps,
-): LeaseStatus {
-  const lease = usableLease(call, local, call.param, user, deps.server);
-  return { ttl: lease.ttl, remaining: local.remainingSeconds(lease), paths: local.keysOf(lease.id) };
-}
-
-async function externalStatus({ param: id }: RouteCall, { server }: RouteDeps): Promise<LeaseStatus> {
-  const status = (await server.externalLease?.(id)) ?? null;
-  if (status === null) throw leaseError("lease-not-found", id.slice(0, 32), server.etcdIndex);
-  return status;
+  const result = new ResultBody(reads, call.request, itemCount * RESULT_KEY_BYTES);
+  const body = await result.open(() => call.wait(null).then(collect));
+  return { ...call.json({}), body };
 }
 
 async function list(
   call: RouteCall,
-  { local }: LeaseService,
-  deps: RouteDeps,
-  reads: LocalReads | undefined,
+  server: MemberServer,
+  reads: LocalReads,
   stale: boolean,
 ): Promise<HttpResponse> {
   await call.prepareRead(stale);
-  requireFeatureLevel(deps.server, 1);
-  const body = await resultBody(call, reads, local.all().length, () => collectLeases(local));
-  return { ...call.json({}), body };
+  const local = localLeases(server);
+  return resultResponse(call, reads, local.all().length, () => collectLeases(local));
 }
 
 /**

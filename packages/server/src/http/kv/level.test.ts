@@ -22,3 +22,38 @@ test("PUT /kv/level only raises the level, and only the peer port's /version sho
   expect(await get("/version")).toMatchObject({ etcdcluster: "3.5.0" });
   expect(await get("/version", server.peerHandler)).toMatchObject({ etcdcluster: "100.3.0" });
 });
+
+test("a running member changes to the kv mode, and its handler then serves leases", async () => {
+  await using server = await startedServer();
+  const handler = checkedHandler(server, { logger: silentLogger });
+  const grant = async (): Promise<unknown> =>
+    JSON.parse(await bodyOf(await handler(fakeRequest("POST", "/kv/leases", { body: '{"ttl":60}' }))));
+
+  expect([server.mode, await grant()]).toMatchObject([
+    "etcd",
+    { errorCode: 600, cause: "requires feature level 3" },
+  ]);
+  await server.raiseFeatureLevel(3);
+  expect([server.mode, await grant()]).toMatchObject(["kv", { ttl: 60 }]);
+});
+
+test.each([
+  [1, 404, "application/x-ndjson"],
+  [2, 200, "application/x-ndjson"],
+  [3, 200, "application/octet-stream"],
+])(
+  "at level %i, a member has the kv mode, a v3 read has status %i, and a backup is %s",
+  async (level, status, type) => {
+    await using server = await startedServer();
+    const handler = checkedHandler(server, { logger: silentLogger });
+    // A member does not stay at level 1 or 2, so no setting selects them.
+    Object.assign(server.localState.store, { featureLevel: level });
+
+    const read = await handler(fakeRequest("POST", "/v3/kv/range", { body: '{"key":"YQ=="}' }));
+    const backup = await handler(fakeRequest("GET", "/kv/backup?record=false"));
+    await Promise.all([bodyOf(read), bodyOf(backup)]);
+
+    expect([server.mode, read.status]).toEqual(["kv", status]);
+    expect(backup.headers).toContainEqual(["Content-Type", type]);
+  },
+);

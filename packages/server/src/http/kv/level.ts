@@ -2,20 +2,15 @@
 
 import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
+import type { MemberServer } from "../../api/server-api.ts";
 import type { RouteCall } from "../routing/route-call.ts";
 import { jsonBody } from "../routing/params.ts";
-import { route, type RouteDeps, type Route } from "../routing/route.ts";
+import { route, type Route } from "../routing/route.ts";
 
 const levelBody = z.strictObject({ level: z.int().nonnegative() });
 
 /** Creates the route. It is idempotent. */
-export function levelRoutes({ server }: RouteDeps): Route[] {
-  async function raise(call: RouteCall, level: number) {
-    if (level === 0 && server.featureLevel !== 0)
-      throw new EtcdError(ErrorCode.InvalidField, "the feature level cannot be lowered", server.etcdIndex);
-    await server.raiseFeatureLevel?.(level);
-    return call.json({ level: server.featureLevel });
-  }
+export function levelRoutes(): Route<MemberServer>[] {
   return [
     route({
       method: "PUT",
@@ -27,7 +22,14 @@ export function levelRoutes({ server }: RouteDeps): Route[] {
       audit: "changed",
       body: jsonBody(levelBody),
       responses: () => ({ 200: z.object(levelBody.shape) }),
-      handle: server.raiseFeatureLevel ? (call, { body }) => raise(call, body.level) : null,
+      handle: (call, { body }, server) => raise(call, body.level, server),
     }),
   ];
+}
+
+async function raise(call: RouteCall, level: number, server: MemberServer) {
+  if (level === 0 && server.mode === "kv")
+    throw new EtcdError(ErrorCode.InvalidField, "the feature level cannot be lowered", server.etcdIndex);
+  await server.raiseFeatureLevel(level);
+  return call.json({ level: server.featureLevel });
 }

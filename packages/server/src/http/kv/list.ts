@@ -47,9 +47,9 @@ interface ListDeps extends LocalReads {
   readonly cache: ListingCache;
 }
 
-/** Creates the route. `shared` is undefined if the server has no local store. */
-export function listRoute(server: RouteDeps["server"], shared: LocalReads | undefined): Route {
-  const deps = shared && {
+/** Creates the route. */
+export function listRoute(server: RouteDeps["server"], shared: LocalReads): Route {
+  const deps = {
     ...shared,
     cache: new ListingCache(() => `${server.reloadCount} ${shared.local.store.index}`),
   };
@@ -65,7 +65,7 @@ export function listRoute(server: RouteDeps["server"], shared: LocalReads | unde
     responses: () => ({
       200: ["application/x-ndjson", 'The line {"index"}, one Node per line, and {"end","more"}.'],
     }),
-    handle: deps ? (call, { query }) => list(call, query, deps) : null,
+    handle: (call, { query }) => list(call, query, deps),
   });
 }
 

@@ -1,7 +1,6 @@
 // The routes for operators: backups, state comparison, leader transfer and learners. As for membership changes
 // in /v2, the caller must be root while authentication is enabled. Listing the members needs no credentials.
 
-import { RAW_VALUES_LEVEL } from "@kv/store/internal";
 import type { NodeId } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
 import type { HttpResponse } from "@kv/rafthttp/http";
@@ -13,11 +12,11 @@ import { describeMember } from "../../cluster/reconfig-check.ts";
 import { UrlError } from "../../cluster/urls.ts";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import type { Maintenance } from "../../api/maintenance-api.ts";
-import { MemberError, type Member } from "../../api/server-api.ts";
+import { MemberError, type Member, type MemberServer } from "../../api/server-api.ts";
 import { clusterIdHeader } from "../encoding/responses.ts";
 import type { RouteCall } from "../routing/route-call.ts";
 import { enabledFlag, invalidField, jsonBody, staleFlag } from "../routing/params.ts";
-import { route, type RouteDeps, type Route } from "../routing/route.ts";
+import { route, type Route } from "../routing/route.ts";
 
 const backupQuery = z.strictObject({
   stale: staleFlag,
@@ -35,9 +34,7 @@ const learnerBody = z.strictObject({
 });
 
 /** Creates the maintenance routes. */
-export function maintenanceRoutes(deps: RouteDeps): Route[] {
-  const { maintenance } = deps.server;
-  const promote = maintenance?.promoteLearner?.bind(maintenance);
+export function maintenanceRoutes(): Route<MemberServer>[] {
   return [
     route({
       method: "GET",
@@ -54,7 +51,7 @@ export function maintenanceRoutes(deps: RouteDeps): Route[] {
           "A header line, the snapshot, and a line with their SHA-256. At level 3, it is application/octet-stream.",
         ],
       }),
-      handle: maintenance ? (call, { query }) => sendBackup(call, query, maintenance, deps) : null,
+      handle: (call, { query }, server) => sendBackup(call, query, server),
     }),
     route({
       method: "POST",
@@ -65,7 +62,7 @@ export function maintenanceRoutes(deps: RouteDeps): Route[] {
       access: "root",
       audit: "changed",
       responses: () => ({ 200: z.object({}) }),
-      handle: maintenance ? (call) => maintenance.recordBackup().then(() => call.json({})) : null,
+      handle: (call, _, { maintenance }) => maintenance.recordBackup().then(() => call.json({})),
     }),
     route({
       method: "POST",
@@ -84,7 +81,7 @@ export function maintenanceRoutes(deps: RouteDeps): Route[] {
             .describe("Hashes by member ID; null if unknown."),
         }),
       }),
-      handle: maintenance ? async (call) => call.json(await maintenance.verifyState()) : null,
+      handle: async (call, _, { maintenance }) => call.json(await maintenance.verifyState()),
     }),
     route({
       method: "POST",
@@ -96,9 +93,7 @@ export function maintenanceRoutes(deps: RouteDeps): Route[] {
       audit: "changed",
       body: jsonBody(leaderBody),
       responses: () => ({ 200: z.object({ leader: z.string(), term: z.int() }) }),
-      handle: maintenance
-        ? (call, { body }) => transferLeadership(call, body.id ?? null, maintenance, deps)
-        : null,
+      handle: (call, { body }, server) => transferLeadership(call, body.id ?? null, server),
     }),
     route({
       method: "GET",
@@ -111,7 +106,7 @@ export function maintenanceRoutes(deps: RouteDeps): Route[] {
       responses: (schemas) => ({
         200: z.object({ members: z.array(schemas.Member), recoveryEpoch: z.int() }),
       }),
-      handle: maintenance ? (call) => listMembers(call, maintenance, deps) : null,
+      handle: (call, _, server) => listMembers(call, server),
     }),
     route({
       method: "POST",
@@ -123,7 +118,7 @@ export function maintenanceRoutes(deps: RouteDeps): Route[] {
       audit: "changed",
       body: jsonBody(learnerBody),
       responses: (schemas) => ({ 201: schemas.Member }),
-      handle: maintenance ? (call, { body }) => addLearner(call, body, maintenance, deps) : null,
+      handle: (call, { body }, server) => addLearner(call, body, server),
     }),
     route({
       method: "POST",
@@ -135,7 +130,7 @@ export function maintenanceRoutes(deps: RouteDeps): Route[] {
       audit: "changed",
       body: jsonBody(promotionBody),
       responses: () => ({ 200: z.object({}) }),
-      handle: promote ? (call, { body }) => promoteLearner(call, body.id, promote) : null,
+      handle: (call, { body }, { maintenance }) => promoteLearner(call, body.id, maintenance),
     }),
   ];
 }
@@ -143,17 +138,13 @@ export function maintenanceRoutes(deps: RouteDeps): Route[] {
 async function sendBackup(
   call: RouteCall,
   { stale, record }: z.infer<typeof backupQuery>,
-  maintenance: Maintenance,
-  { server }: RouteDeps,
+  server: MemberServer,
 ): Promise<HttpResponse> {
   await call.prepareRead(stale);
   // A stale backup may hold data of any age, so it must not silence the stale-backup alert.
-  const body = maintenance.openBackup({ record: record && !stale });
+  const body = server.maintenance.openBackup({ record: record && !stale });
   const headers = [
-    [
-      "Content-Type",
-      (server.featureLevel ?? 0) < RAW_VALUES_LEVEL ? "application/x-ndjson" : "application/octet-stream",
-    ],
+    ["Content-Type", body.mediaType],
     ["Content-Disposition", `attachment; filename="${body.fileName}"`],
     ["Cache-Control", "no-store"],
     clusterIdHeader(server.clusterId),
@@ -164,34 +155,29 @@ async function sendBackup(
 async function transferLeadership(
   call: RouteCall,
   id: NodeId | null,
-  maintenance: Maintenance,
-  deps: RouteDeps,
+  server: MemberServer,
 ): Promise<HttpResponse> {
-  const leader = await maintenance.transferLeadership(id);
+  const leader = await server.maintenance.transferLeadership(id);
   audit(call.request, { details: { leader } });
-  return call.json({ leader, term: deps.server.raftStatus().term });
+  return call.json({ leader, term: server.raftStatus().term });
 }
 
-async function listMembers(
-  call: RouteCall,
-  maintenance: Maintenance,
-  { server }: RouteDeps,
-): Promise<HttpResponse> {
-  const [statuses, faults] = await Promise.all([server.memberStatuses?.(), server.quorumFaults?.()]);
+async function listMembers(call: RouteCall, server: MemberServer): Promise<HttpResponse> {
+  const [statuses, faults] = await Promise.all([server.memberStatuses(), server.quorumFaults()]);
   // Only the leader knows how far each member has replicated.
-  const leader = statuses?.get(server.leader)?.status ?? null;
+  const leader = statuses.get(server.leader)?.status ?? null;
   const lagOf = (id: NodeId): number | null => {
     if (!leader?.followers) return null;
     const lag = id === server.leader ? 0 : (leader.followers[id]?.behind ?? null);
     // A leader counts its whole log as lag until the member first responds to it.
-    return lag === leader.commit && statuses?.get(id)?.isReachable !== true ? null : lag;
+    return lag === leader.commit && statuses.get(id)?.isReachable !== true ? null : lag;
   };
   const members = server.members().map((member) => {
-    const probe = statuses?.get(member.id);
+    const probe = statuses.get(member.id);
     const status = member.id === server.id ? server : probe?.status;
     const disk = member.id === server.id ? server.diskStatus : probe?.status?.disk;
     return {
-      ...memberFields(member, maintenance),
+      ...memberFields(member, server.maintenance),
       behind: lagOf(member.id),
       reachable: member.id === server.id || probe?.isReachable === true,
       quorumFault: quorumFaultIn(faults, member.id),
@@ -202,15 +188,15 @@ async function listMembers(
       ...(status?.capacity ?? { memory: null, leaseRatio: null, quotaRatio: null }),
     };
   });
-  return call.json({ members, recoveryEpoch: server.recoveryEpoch ?? 0 });
+  return call.json({ members, recoveryEpoch: server.recoveryEpoch });
 }
 
 async function addLearner(
   call: RouteCall,
   { peerURLs, autoPromote }: z.infer<typeof learnerBody>,
-  maintenance: Maintenance,
-  { server }: RouteDeps,
+  server: MemberServer,
 ): Promise<HttpResponse> {
+  const { maintenance } = server;
   try {
     const member = await maintenance.addLearner(peerURLs, { autoPromote });
     audit(call.request, { details: { id: member.id, peerURLs: member.peerUrls } });
@@ -226,14 +212,10 @@ async function addLearner(
   }
 }
 
-async function promoteLearner(
-  call: RouteCall,
-  id: NodeId,
-  promote: (id: NodeId) => Promise<void>,
-): Promise<HttpResponse> {
+async function promoteLearner(call: RouteCall, id: NodeId, maintenance: Maintenance): Promise<HttpResponse> {
   audit(call.request, { details: { id } });
   try {
-    await promote(id);
+    await maintenance.promoteLearner(id);
   } catch (error) {
     throw error instanceof MemberError ? asApiError(error) : error;
   }

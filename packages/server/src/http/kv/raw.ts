@@ -7,12 +7,12 @@ import type { HttpResponse } from "@kv/rafthttp/http";
 import { bytesToText } from "@kv/store";
 import { MAX_PATH_DEPTH } from "@kv/store/internal";
 import { z } from "zod";
-import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { LEASE_ID } from "../../entries/txn/txn-limits.ts";
 import { KEY_TTL_MAX } from "../../entries/txn/txn-request.ts";
 import { newRequest, type Request } from "../../entries/v2/request.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
 import { nextIteration, runSliced, SLICE_UNITS } from "../../scheduling/time-slicing.ts";
+import type { MemberServer, Server } from "../../api/server-api.ts";
 import { checkReadable } from "../../api/local-state.ts";
 import { valueBody, type LocalReads } from "../../streams/read-body.ts";
 import { measureInSlices } from "../../entries/write-cost.ts";
@@ -58,26 +58,23 @@ const FAST_VALUE_UNITS = 4_096;
 type FastPath = NonNullable<HttpResponse["again"]>;
 
 interface GetDeps extends LocalReads {
-  readonly server: RouteDeps["server"];
+  readonly server: Server;
   readonly clusterId: string;
   readonly isMember: boolean;
   readonly again: FastPath | null;
 }
 
-/** Creates the routes of raw values. */
-export function rawRoutes(deps: RouteDeps, reads: LocalReads | undefined): Route[] {
+/** Creates the routes of raw values. `member` is null on a gateway. */
+export function rawRoutes(deps: RouteDeps, reads: LocalReads, member: MemberServer | null): Route[] {
   const { server } = deps;
   const common = { path: "/kv/raw/*", feature: "raw", access: "caller", audit: null } as const;
   const reading = { ...common, headers: CONDITION_HEADERS, query: z.strictObject({ stale: staleFlag }) };
   const writing = { ...common, headers: CONDITION_HEADERS, authorize: requireWrite };
-  const isWritable = server.txn?.commit !== undefined;
   // A gateway has no fast path under /kv/, because that would bypass its cutover gate.
-  const isMember = isWritable && server.featureLevel !== undefined;
-  const again = isMember && deps.getFastPath === true ? staleFastPath(deps) : null;
-  const getDeps = reads && { ...reads, server, clusterId: server.clusterId, isMember, again };
-  const handle = getDeps
-    ? (call: RouteCall, { query }: { query: { stale: boolean } }) => get(call, query.stale, getDeps)
-    : null;
+  const again = member !== null && deps.getFastPath === true ? staleFastPath(member, deps) : null;
+  const getDeps = { ...reads, server, clusterId: server.clusterId, isMember: member !== null, again };
+  const handle = (call: RouteCall, { query }: { query: { stale: boolean } }) =>
+    get(call, query.stale, getDeps);
   return [
     route({
       ...reading,
@@ -103,7 +100,7 @@ export function rawRoutes(deps: RouteDeps, reads: LocalReads | undefined): Route
       query: putQuery,
       body: RAW_BODY,
       responses: () => ({ 201: null, 204: null }),
-      handle: isWritable ? (call, { query, body }) => put(call, query, body, deps) : null,
+      handle: (call, { query, body }) => put(call, query, body, deps),
     }),
     route({
       ...writing,
@@ -111,7 +108,7 @@ export function rawRoutes(deps: RouteDeps, reads: LocalReads | undefined): Route
       id: "deleteValue",
       summary: "Delete a value",
       responses: () => ({ 204: null }),
-      handle: isWritable ? (call) => remove(call, deps) : null,
+      handle: (call) => remove(call, deps),
     }),
   ];
 }
@@ -145,13 +142,13 @@ async function get(call: RouteCall, stale: boolean, reads: GetDeps): Promise<Htt
 }
 
 /** Serves a connection's further stale reads from their request targets alone, as `getFastPath` does for v2. */
-function staleFastPath({ server, authorizer }: RouteDeps): FastPath {
+function staleFastPath(server: MemberServer, { authorizer }: RouteDeps): FastPath {
   const constant = [...VALUE_HEADERS, clusterIdHeader(server.clusterId)];
   let indexHeader: readonly [string, string] = ["X-Etcd-Index", ""];
   return (target) => {
     if (authorizer.isEnabled || target.length > MAX_PATH_DEPTH) return null;
     const key = PLAIN_STALE_READ.exec(target)?.[1];
-    const file = key === undefined ? null : server.file?.(storePath(key), FAST_VALUE_UNITS);
+    const file = key === undefined ? null : server.file(storePath(key), FAST_VALUE_UNITS);
     if (!file?.value.isWellFormed()) return null;
     const index = String(server.etcdIndex);
     if (indexHeader[1] !== index) indexHeader = ["X-Etcd-Index", index];
@@ -206,7 +203,7 @@ async function decodeValue(request: Request, latin1: string): Promise<void> {
   if (bytes.length > SLICE_UNITS) request.encodedTexts = new Map([[request.val, bytes]]);
 }
 
-async function execute(call: RouteCall, request: Request, server: RouteDeps["server"]): Promise<Written> {
+async function execute(call: RouteCall, request: Request, server: Server): Promise<Written> {
   if (call.isAuthenticated && needsBarrier(server, request, call.request)) await call.confirmAccess();
   const { event } = await server.do(request, call.request);
   assert(event !== null, "a write results in an event");
@@ -218,14 +215,14 @@ async function attach(
   call: RouteCall,
   { path, val: value, prevExist: exists, prevIndex }: Request,
   lease: string,
-  { txn, leases }: RouteDeps["server"],
+  server: Server,
 ): Promise<Written> {
-  if (txn?.commit === undefined) throw new KvError(KvErrorCode.Unsupported, "leases; use a ttl");
   let owner = leaseUserOf(call.caller.identity);
-  if (owner !== null && leases !== undefined) owner = await authorizeAttach(call, leases, new Set([lease]));
+  if (owner !== null && server.mode !== "gateway")
+    owner = await authorizeAttach(call, server.leases, new Set([lease]));
   const modifiedIndex = Number(prevIndex) || null;
   const check = { path, exists, value: null, modifiedIndex, createdIndex: null };
-  const { index, reads, failure } = await txn.commit(
+  const { index, reads, failure } = await server.txn.commit(
     {
       checks: (exists ?? modifiedIndex) === null ? [] : [check],
       reads: [path],

@@ -1,4 +1,4 @@
-// The route table of the /kv/ API.
+// The route table of the /kv/ API. It chooses from the server's mode which routes are served.
 
 import { z } from "zod";
 import { takeoverOf } from "../../auth/accounts/takeover-record.ts";
@@ -7,19 +7,16 @@ import { openApiDocument } from "./openapi/document.ts";
 import { fileRoutes } from "./files.ts";
 import { historyRoutes } from "./history.ts";
 import { levelRoutes } from "./level.ts";
-import { leaseRoutes } from "./leases.ts";
+import { gatewayLeaseRoutes, leaseRoutes } from "./leases.ts";
 import { maintenanceRoutes } from "./maintenance.ts";
 import { rawRoutes } from "./raw.ts";
-import { route, type RouteDeps, type Route } from "../routing/route.ts";
+import { provide, route, type RouteDeps, type Route } from "../routing/route.ts";
 import { routeListRoute } from "../routing/route-list.ts";
 import { targetRoutes } from "./targets.ts";
 import { tokenKeyRoutes } from "./token-key.ts";
 import { txnRoutes } from "./txn.ts";
 import { quotaRoutes, usageRoutes } from "./usage.ts";
 import { streamRoutes } from "./stream-routes.ts";
-
-/** Creates the routes of one feature. */
-type Feature = (deps: RouteDeps, reads: LocalReads | undefined) => readonly Route[];
 
 /**
  * Creates the routes of all features, and the routes that describe them.
@@ -28,29 +25,30 @@ type Feature = (deps: RouteDeps, reads: LocalReads | undefined) => readonly Rout
  */
 export function routeTable(
   deps: RouteDeps,
-  reads: LocalReads | undefined,
-  otherRoutes: Feature,
+  reads: LocalReads,
+  otherRoutes: (deps: RouteDeps, reads: LocalReads) => readonly Route[],
 ): readonly Route[] {
+  const { server } = deps;
+  // Both modes of a member get the same routes, because the mode changes while the member runs.
+  const member = server.mode === "gateway" ? null : server;
   // `GET /kv/features` lists the features in this order.
   const routes = [
-    streamRoutes,
-    levelRoutes,
-    txnRoutes,
-    leaseRoutes,
-    maintenanceRoutes,
-    rawRoutes,
-    targetRoutes,
-    usageRoutes,
-    quotaRoutes,
-    historyRoutes,
-    otherRoutes,
-    fileRoutes,
-    tokenKeyRoutes,
-  ].flatMap((routesOf: Feature) => routesOf(deps, reads));
+    ...streamRoutes(deps, reads),
+    ...provide(levelRoutes(), member),
+    ...txnRoutes(server.txn, member && member.leases),
+    ...(server.mode === "gateway" ? gatewayLeaseRoutes(server, reads) : provide(leaseRoutes(reads), server)),
+    ...provide(maintenanceRoutes(), member),
+    ...rawRoutes(deps, reads, member),
+    ...targetRoutes(reads),
+    ...provide([...usageRoutes(), ...quotaRoutes()], member && member.usage),
+    ...historyRoutes(deps, reads),
+    ...otherRoutes(deps, reads),
+    ...provide(fileRoutes(deps), member && member.files),
+    ...provide(tokenKeyRoutes(), member),
+  ];
   const features = [...new Set(routes.flatMap(({ feature, handle }) => (handle && feature) ?? []))];
-  // A gateway reports level 0, because released clients take level 1 to mean leases and a member's limits.
-  if (deps.server.featureLevel === undefined && deps.server.txn?.commit !== undefined)
-    features.push("txn-write");
+  // A gateway commits transactions although it reports level 0.
+  if (member === null) features.push("txn-write");
   let description: string | null = null;
   routes.push(
     route({
@@ -63,8 +61,8 @@ export function routeTable(
       responses: () => ({ 200: z.object({ level: z.int().nonnegative(), features: z.array(z.string()) }) }),
       handle: (call) =>
         call.json({
-          level: deps.server.featureLevel ?? 0,
-          features: takeoverOf(deps.server) === null ? features : [...features, "no-default-guest"],
+          level: server.featureLevel,
+          features: takeoverOf(server) === null ? features : [...features, "no-default-guest"],
         }),
     }),
     route({

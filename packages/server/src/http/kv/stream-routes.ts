@@ -31,11 +31,11 @@ const watchQuery = z.strictObject({
 /** Creates the routes of watch streams and listings. */
 export function streamRoutes(
   { server, shutdown, streamMetrics: metrics }: RouteDeps,
-  reads: LocalReads | undefined,
+  reads: LocalReads,
 ): Route[] {
-  const deps = reads && { ...reads, clusterId: server.clusterId, metrics };
-  const hub = deps && new StreamHub(deps);
-  shutdown?.addEventListener("abort", () => hub?.stop(), { once: true });
+  const deps = { ...reads, clusterId: server.clusterId, metrics };
+  const hub = new StreamHub(deps);
+  shutdown?.addEventListener("abort", () => hub.stop(), { once: true });
   return [
     route({
       method: "GET",
@@ -50,7 +50,7 @@ export function streamRoutes(
       responses: () => ({
         200: ["text/event-stream", "Events named changes, progress, gap, reset, nodes and closed."],
       }),
-      handle: deps && hub ? (call, { query }) => watch(call, query, hub, deps.local) : null,
+      handle: (call, { query }) => watch(call, query, hub, deps.local),
     }),
     listRoute(server, deps),
   ];

@@ -15,14 +15,14 @@ import { addressOf } from "./address.ts";
 import { streamHeaders, type RouteCall } from "../routing/route-call.ts";
 import { cleanKey, storePath } from "../routing/coding.ts";
 import { staleFlag } from "../routing/params.ts";
-import { route, type RouteDeps, type Route } from "../routing/route.ts";
+import { route, type Route } from "../routing/route.ts";
 
 const HEADERS: HttpHeaders = streamHeaders("application/json");
 
 const ALL = { after: null, count: Number.POSITIVE_INFINITY, lazy: true };
 
 /** Creates the route of Prometheus targets. */
-export function targetRoutes(_: RouteDeps, reads: LocalReads | undefined): Route[] {
+export function targetRoutes(reads: LocalReads): Route[] {
   return [
     route({
       method: "GET",
@@ -36,7 +36,7 @@ export function targetRoutes(_: RouteDeps, reads: LocalReads | undefined): Route
       responses: () => ({
         200: z.array(z.object({ targets: z.array(z.string()), labels: z.record(z.string(), z.string()) })),
       }),
-      handle: reads ? (call, { query }) => targets(call, query.stale, reads) : null,
+      handle: (call, { query }) => targets(call, query.stale, reads),
     }),
   ];
 }

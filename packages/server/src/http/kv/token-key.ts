@@ -2,21 +2,14 @@
 
 import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
+import type { MemberServer } from "../../api/server-api.ts";
 import { TOKEN_KEY_PATH } from "../../entries/auth-paths.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import type { RouteCall } from "../routing/route-call.ts";
-import { route, type RouteDeps, type Route } from "../routing/route.ts";
+import { route, type Route } from "../routing/route.ts";
 
 /** Creates the route. It deletes the key, and the next login creates a new one. */
-export function tokenKeyRoutes({ server }: RouteDeps): Route[] {
-  async function rotate(call: RouteCall) {
-    try {
-      await server.do(newRequest("DELETE", TOKEN_KEY_PATH), call.request);
-    } catch (error) {
-      if (!(error instanceof EtcdError && error.errorCode === ErrorCode.KeyNotFound)) throw error;
-    }
-    return call.json({});
-  }
+export function tokenKeyRoutes(): Route<MemberServer>[] {
   return [
     route({
       method: "POST",
@@ -27,7 +20,16 @@ export function tokenKeyRoutes({ server }: RouteDeps): Route[] {
       access: "root",
       audit: "changed",
       responses: () => ({ 200: z.object({}) }),
-      handle: server.v3 ? rotate : null,
+      handle: (call, _, server) => rotate(call, server),
     }),
   ];
+}
+
+async function rotate(call: RouteCall, server: MemberServer) {
+  try {
+    await server.do(newRequest("DELETE", TOKEN_KEY_PATH), call.request);
+  } catch (error) {
+    if (!(error instanceof EtcdError && error.errorCode === ErrorCode.KeyNotFound)) throw error;
+  }
+  return call.json({});
 }

@@ -6,7 +6,6 @@ import type { NodeExtern, Transaction, TxnResult } from "@kv/store";
 import { valueLengthOf } from "@kv/store/internal";
 import { z } from "zod";
 import { auditOf } from "../../auth/access/audit-record.ts";
-import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import { overwrittenFiles, type MemoryHolder } from "../../memory/memory-holder.ts";
 import { chunksOf, nodeParts } from "../../streams/chunks.ts";
 import { leaseError } from "../../propose/lease-errors.ts";
@@ -19,13 +18,13 @@ import type { Caller } from "../call/caller.ts";
 import { clientKey, nodeJson, textJson } from "../../streams/node-json.ts";
 import { authorizeAttach, leaseUserOf } from "../call/lease-access.ts";
 import { invalidField, jsonBody, staleFlag } from "../routing/params.ts";
-import { route, type RouteDeps, type Route } from "../routing/route.ts";
+import { route, type Route } from "../routing/route.ts";
 import { txnBody } from "./txn-body.ts";
 
 type Txn = Omit<Transaction, "time">;
 
-/** Returns the route of transactions. */
-export function txnRoutes({ server: { txn, leases } }: RouteDeps): Route[] {
+/** Returns the route of transactions. `leases` is null if the server manages none. */
+export function txnRoutes(txn: TxnService, leases: LeaseService | null): Route[] {
   return [
     route({
       method: "POST",
@@ -38,7 +37,7 @@ export function txnRoutes({ server: { txn, leases } }: RouteDeps): Route[] {
       query: z.strictObject({ stale: staleFlag }),
       body: jsonBody(txnBody, TXN_MAX_BYTES),
       responses: (schemas) => ({ 200: schemas.TxnResult, default: schemas.TxnError }),
-      handle: txn ? (call, { query, body }) => serve(call, txn, leases, body, query.stale) : null,
+      handle: (call, { query, body }) => serve(call, txn, leases, body, query.stale),
     }),
   ];
 }
@@ -46,7 +45,7 @@ export function txnRoutes({ server: { txn, leases } }: RouteDeps): Route[] {
 async function serve(
   call: RouteCall,
   service: TxnService,
-  leases: LeaseService | undefined,
+  leases: LeaseService | null,
   txn: Txn,
   stale: boolean,
 ): Promise<HttpResponse> {
@@ -63,9 +62,8 @@ async function serve(
   }
   call.authorize((caller) => authorize(caller, txn));
   if (stale) throw invalidField("stale is only for transactions without writes");
-  if (service.commit === undefined) throw new KvError(KvErrorCode.Unsupported, "transactions with writes");
   let owner = leaseUserOf(call.caller.identity);
-  if (owner !== null && leases !== undefined && txn.writes.some(({ lease }) => lease !== null))
+  if (owner !== null && leases !== null && txn.writes.some(({ lease }) => lease !== null))
     owner = await authorizeAttach(call, leases, new Set(txn.writes.flatMap(({ lease }) => lease ?? [])));
   const result = await service.commit(owner === null ? txn : withOwner(txn, owner), call.request);
   if (record !== undefined && result.failure === null) {

@@ -11,7 +11,7 @@ import { clientRowsSchema } from "../../usage/client-rows.ts";
 import type { RouteCall } from "../routing/route-call.ts";
 import { cleanKey } from "../routing/coding.ts";
 import { invalidField, jsonBody, staleFlag } from "../routing/params.ts";
-import { route, type RouteDeps, type Route } from "../routing/route.ts";
+import { route, type Route } from "../routing/route.ts";
 
 /** Bounds the memory of the quota table. */
 const NAME_MAX_UNITS = 512;
@@ -25,7 +25,7 @@ const QUOTA_RESOURCES = [
 ] as const;
 
 /** Creates the routes of usage reports. */
-export function usageRoutes({ server: { usage } }: RouteDeps): Route[] {
+export function usageRoutes(): Route<UsageService>[] {
   const common = { method: "GET", feature: "usage", access: "root", audit: null } as const;
   return [
     route({
@@ -39,7 +39,7 @@ export function usageRoutes({ server: { usage } }: RouteDeps): Route[] {
           missing: z.array(z.string()).describe("The members that did not report."),
         }),
       }),
-      handle: usage ? async (call) => call.json(await usage.top()) : null,
+      handle: async (call, _, usage) => call.json(await usage.top()),
     }),
     route({
       ...common,
@@ -53,13 +53,13 @@ export function usageRoutes({ server: { usage } }: RouteDeps): Route[] {
         const node = z.object({ key: z.string(), dir: z.boolean(), ...counts });
         return { 200: node.extend({ budgetBytes: z.int(), childCount: z.int(), children: z.array(node) }) };
       },
-      handle: usage ? (call, { query }) => showDirectory(call, usage, query.stale) : null,
+      handle: (call, { query }, usage) => showDirectory(call, usage, query.stale),
     }),
   ];
 }
 
 /** Creates the routes of quotas. */
-export function quotaRoutes({ server: { usage } }: RouteDeps): Route[] {
+export function quotaRoutes(): Route<UsageService>[] {
   const common = { feature: "quotas", access: "root" } as const;
   return [
     route({
@@ -72,9 +72,9 @@ export function quotaRoutes({ server: { usage } }: RouteDeps): Route[] {
       audit: null,
       query: readQuery,
       responses: () => ({ 200: enforcementSchema().extend({ quotas: z.array(quotaSchema()) }) }),
-      handle: usage ? (call, { query }) => listQuotas(call, usage, query.stale) : null,
+      handle: (call, { query }, usage) => listQuotas(call, usage, query.stale),
     }),
-    ...QUOTA_RESOURCES.flatMap(({ kind, path, noun, what }) => [
+    ...QUOTA_RESOURCES.flatMap(({ kind, path, noun, what }): Route<UsageService>[] => [
       route({
         ...common,
         method: "PUT",
@@ -84,7 +84,7 @@ export function quotaRoutes({ server: { usage } }: RouteDeps): Route[] {
         audit: "changed",
         body: jsonBody(quotaBody),
         responses: () => ({ 200: enforcementSchema().extend({ quota: quotaSchema() }) }),
-        handle: usage ? (call, { body }) => setQuota(call, usage, kind, body.limit) : null,
+        handle: (call, { body }, usage) => setQuota(call, usage, kind, body.limit),
       }),
       route({
         ...common,
@@ -94,7 +94,7 @@ export function quotaRoutes({ server: { usage } }: RouteDeps): Route[] {
         summary: `Remove the limit on ${what}; requires root and feature level 3`,
         audit: "deleted",
         responses: () => ({ 200: z.object({}) }),
-        handle: usage ? (call) => removeQuota(call, usage, kind) : null,
+        handle: (call, _, usage) => removeQuota(call, usage, kind),
       }),
     ]),
   ];
@@ -117,7 +117,7 @@ async function listQuotas(call: RouteCall, usage: UsageService, stale: boolean) 
 
 /** @throws {EtcdError} 209 if the user does not exist. */
 export function requireUser(call: RouteCall, name: string): void {
-  if (call.store?.peekNode(recordPath(USERS, name)) === null)
+  if (call.store.peekNode(recordPath(USERS, name)) === null)
     throw invalidField(`user ${name} does not exist`);
 }
 

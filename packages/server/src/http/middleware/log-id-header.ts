@@ -10,8 +10,7 @@ const V2_READ = /(?:^|&)(?:quorum|wait)=true/;
 /** Adds `X-Kv-Log-Id` if the request is such a read. At level 0, v2 responses keep etcd's headers. Hot path. */
 export function withLogId(server: Server, request: HttpRequest, response: HttpResponse): HttpResponse {
   if (request.method !== "GET") return response;
-  const isNeeded =
-    KV_READ.test(request.path) || (V2_READ.test(request.query) && (server.featureLevel ?? 0) > 0);
+  const isNeeded = KV_READ.test(request.path) || (V2_READ.test(request.query) && server.mode === "kv");
   const logId = isNeeded ? server.logId : null;
   return logId ? { ...response, headers: [...response.headers, ["X-Kv-Log-Id", logId]] } : response;
 }

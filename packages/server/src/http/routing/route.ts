@@ -25,8 +25,11 @@ interface Input<Query, Body> {
   readonly body: Body;
 }
 
-/** One method at one path. The router enforces the declaration, and the OpenAPI description derives from it. */
-export interface Route<Query = unknown, Body = unknown> {
+/**
+ * One method at one path. The router enforces the declaration, and the OpenAPI description derives from it. If the handler
+ * needs a `Service` that not every server has, `provide` passes it.
+ */
+export interface Route<Service = void, Query = unknown, Body = unknown> {
   readonly method: "GET" | "HEAD" | "PUT" | "POST" | "DELETE";
   /** The full path. It may have one parameter: `:name` for one component, or a trailing `/*` for the rest. */
   readonly path: string;
@@ -50,8 +53,8 @@ export interface Route<Query = unknown, Body = unknown> {
   readonly body?: BodyFormat<Body>;
   /** Describes the responses. This is a function, so that the schemas cost nothing at startup. */
   readonly responses: (schemas: Schemas) => Responses;
-  /** Serves the route, or throws `EtcdError` or `KvError`. Null if the server lacks the capability. */
-  readonly handle: Handler<Query, Body>["handle"] | null;
+  /** Serves the route, or throws `EtcdError` or `KvError`. Null if the server lacks the service. */
+  readonly handle: Handler<Service, Query, Body>["handle"] | null;
 }
 
 /** How the clients of a route send credentials and expect errors. */
@@ -62,13 +65,21 @@ export interface Dialect {
 }
 
 /** Declared as a method, whose parameters are bivariant, so that one table can hold routes with different inputs. */
-interface Handler<Query, Body> {
-  handle(call: RouteCall, input: Input<Query, Body>): HttpResponse | Promise<HttpResponse>;
+interface Handler<Service, Query, Body> {
+  handle(call: RouteCall, input: Input<Query, Body>, service: Service): HttpResponse | Promise<HttpResponse>;
 }
 
 /** Declares a route, and infers the type of its handler's input from `query` and `body`. */
-export function route<Query, Body>(declaration: Route<Query, Body>): Route {
+export function route<Query, Body, Service = void>(declaration: Route<Service, Query, Body>): Route<Service> {
   return declaration;
+}
+
+/** Binds routes to their service. If it is null, the routes stay declared and respond with error 605. */
+export function provide<Service>(routes: readonly Route<Service>[], service: Service | null): Route[] {
+  return routes.map(({ handle, ...declaration }) => ({
+    ...declaration,
+    handle: handle === null || service === null ? null : (call, input) => handle(call, input, service),
+  }));
 }
 
 /** Writes a route's parameter as OpenAPI does, such as `/kv/raw/{key}`. */

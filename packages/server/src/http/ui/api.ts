@@ -3,12 +3,13 @@
 
 import type { HttpResponse } from "@kv/rafthttp/http";
 import { z } from "zod";
-import { requireFeatureLevel } from "../../config/feature-level.ts";
+import type { MemberServer } from "../../api/server-api.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
 import type { RouteCall } from "../routing/route-call.ts";
 import { integer, repeated } from "../routing/params.ts";
 import { isLockKey } from "../../api/recipe-keys.ts";
-import { route, type RouteDeps, type Route } from "../routing/route.ts";
+import { provide, route, type RouteDeps, type Route } from "../routing/route.ts";
+import { localLeases } from "../call/lease-access.ts";
 import type { ReaderBudget } from "../call/reader-budget.ts";
 import { clusterView } from "./cluster-view.ts";
 import { groupAt } from "./event-group.ts";
@@ -26,13 +27,13 @@ const READ = { method: "GET", audit: null, responses: () => ({}) } as const;
 /** Dependencies of the `/ui/api` routes. */
 export interface ConsoleApiDeps extends RouteDeps {
   readonly readers: ReaderBudget;
-  readonly reads: LocalReads | undefined;
+  readonly reads: LocalReads;
 }
 
 /** Creates the routes under `/ui/api`. */
 export function consoleRoutes(deps: ConsoleApiDeps, isReadOnly: boolean): Route[] {
   const { server, authorizer } = deps;
-  const { leases } = server;
+  const member = server.mode === "gateway" ? null : server;
   const reader = new KeyReader(server, deps.readers);
   const text = z.string().max(TEXT_LIMIT_UNITS);
   const pageQuery = z.strictObject({
@@ -40,6 +41,15 @@ export function consoleRoutes(deps: ConsoleApiDeps, isReadOnly: boolean): Route[
     text: text.default(""),
     start: integer.default(0),
     limit: integer.pipe(z.int().max(PAGE_ROWS_MAX)).default(PAGE_ROWS_MAX),
+  });
+  const leasesRoute: Route<MemberServer> = route({
+    ...READ,
+    path: "/ui/api/leases",
+    id: "consoleLeases",
+    summary: "List leases",
+    access: "root",
+    query: pageQuery.omit({ key: true }),
+    handle: async (call, { query }, provider) => call.json(await listLeases(localLeases(provider), query)),
   });
   return [
     route({
@@ -53,7 +63,7 @@ export function consoleRoutes(deps: ConsoleApiDeps, isReadOnly: boolean): Route[
           ...(await authorizer.identify(call.request.header("authorization"), call.request)),
           hasValueFiles: undefined,
           isReadOnly,
-          isGateway: server.maintenance === undefined,
+          isGateway: member === null,
           index: server.etcdIndex,
         }),
     }),
@@ -73,7 +83,7 @@ export function consoleRoutes(deps: ConsoleApiDeps, isReadOnly: boolean): Route[
       access: "caller",
       handle(call) {
         call.caller.requireAny("read");
-        return call.json({ ranges: server.indexAges?.(Number(deps.now() / 1_000_000n)) ?? [] });
+        return call.json({ ranges: member?.indexAges(Number(deps.now() / 1_000_000n)) ?? [] });
       },
     }),
     route({
@@ -85,8 +95,7 @@ export function consoleRoutes(deps: ConsoleApiDeps, isReadOnly: boolean): Route[
       query: z.strictObject({ index: integer }),
       handle(call, { query }) {
         call.caller.requireAny("read");
-        const changes = deps.reads?.local.store.changes;
-        return call.json({ group: changes === undefined ? null : groupAt(changes, query.index) });
+        return call.json({ group: groupAt(deps.reads.local.store.changes, query.index) });
       },
     }),
     route({
@@ -136,20 +145,7 @@ export function consoleRoutes(deps: ConsoleApiDeps, isReadOnly: boolean): Route[
       query: pageQuery,
       handle: async (call, { query }) => call.json(await listLocks(call, query, { server, reader })),
     }),
-    route({
-      ...READ,
-      path: "/ui/api/leases",
-      id: "consoleLeases",
-      summary: "List leases",
-      access: "root",
-      query: pageQuery.omit({ key: true }),
-      handle: leases
-        ? async (call, { query }) => {
-            requireFeatureLevel(server, 1);
-            return call.json(await listLeases(leases, query));
-          }
-        : null,
-    }),
+    ...provide([leasesRoute], member),
   ];
 }
 

@@ -2,13 +2,15 @@
 
 import { parseNodeId } from "@kv/raft/codec";
 import type { NodeId } from "@kv/raft";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { memberStatus, parseMemberStatus } from "../../cluster/member-status.ts";
 import type { MemberStatus } from "../../api/status-api.ts";
 import { ManualClock } from "../../../test/support/server.ts";
 import { Stats } from "../../stats/stats.ts";
-import type { Member, MemberProbeResult } from "../../api/server-api.ts";
+import type { MemberProbeResult } from "../../api/server-api.ts";
 import { MemoryServer } from "../../../test/support/http/memory-server.ts";
+import { startedServer } from "../../../test/support/http/started-server.ts";
+import type { EtcdServer } from "../../server.ts";
 import { clusterView } from "./cluster-view.ts";
 
 const IDS = ["a", "b", "c"].map(parseNodeId);
@@ -16,23 +18,17 @@ const [A, B, C] = IDS as [NodeId, NodeId, NodeId];
 const UNREACHABLE: MemberProbeResult = { isReachable: false, status: null };
 const ETCD: MemberProbeResult = { isReachable: true, status: null };
 
-/** The queried server, which considers `known` the leader. */
-class ProbingServer extends MemoryServer {
-  readonly #answers: readonly MemberProbeResult[];
-
-  constructor(known: NodeId, responses: readonly MemberProbeResult[]) {
-    super(() => 0n);
-    this.leader = known;
-    this.#answers = responses;
-  }
-
-  override members(): readonly Member[] {
-    return IDS.map((id) => ({ id, name: id, peerUrls: [], clientUrls: [] }));
-  }
-
-  async memberStatuses(): Promise<ReadonlyMap<NodeId, MemberProbeResult>> {
-    return new Map(IDS.map((id, at) => [id, this.#answers[at] ?? UNREACHABLE]));
-  }
+/** Starts the queried member, which considers `known` the leader. */
+async function probingServer(known: NodeId, responses: readonly MemberProbeResult[]): Promise<EtcdServer> {
+  const server = await startedServer();
+  vi.spyOn(server, "leader", "get").mockReturnValue(known);
+  vi.spyOn(server, "members").mockReturnValue(
+    IDS.map((id) => ({ id, name: id, peerUrls: [], clientUrls: [] })),
+  );
+  vi.spyOn(server, "memberStatuses").mockResolvedValue(
+    new Map(IDS.map((id, at) => [id, responses[at] ?? UNREACHABLE])),
+  );
+  return server;
 }
 
 const status: MemberStatus = memberStatus(new MemoryServer(() => 0n), 1_800_000_000_000);
@@ -53,7 +49,9 @@ test.each<
   ["a member of etcd leads", B, [follows(B), ETCD, follows(B)], B],
   ["all others are members of etcd", B, [follows(B), ETCD, ETCD], B],
 ])("%s", async (_, known, responses, leader) => {
-  expect((await clusterView(new ProbingServer(known, responses))).leader).toBe(leader);
+  await using server = await probingServer(known, responses);
+
+  expect((await clusterView(server)).leader).toBe(leader);
 });
 
 test("reports the probe round trip as follower latency, not the send time", () => {
@@ -84,7 +82,8 @@ test("rejects a malformed status and ignores unknown fields", () => {
 test.each([0, 1, 2, 3])(
   "at level %i, advises an upgrade only if it enables features",
   async (featureLevel) => {
-    const server = Object.assign(new ProbingServer(A, []), { featureLevel });
+    await using server = await probingServer(A, []);
+    vi.spyOn(server, "featureLevel", "get").mockReturnValue(featureLevel);
 
     expect(await clusterView(server)).toMatchObject({
       featureLevel,

@@ -33,11 +33,13 @@ export interface ClusterView {
   })[];
 }
 
-/** Queries all members, or reports only this member if the server cannot query its peers. */
+/** Queries all members, or reports only this server if it is a gateway. */
 export async function clusterView(server: Server): Promise<ClusterView> {
-  const [statuses, faults] = await Promise.all([server.memberStatuses?.(), server.quorumFaults?.()]);
-  const responses = statuses ?? new Map([[server.id, ownStatus(server)]]);
-  const learners = server.learners?.() ?? [];
+  const isGateway = server.mode === "gateway";
+  const [responses, faults] = isGateway
+    ? [new Map([[server.id, ownStatus(server)]]), new Map([[server.id, null]])]
+    : await Promise.all([server.memberStatuses(), server.quorumFaults()]);
+  const learners = isGateway ? [] : server.learners();
   const members = server.members().map(({ id, name, clientUrls, peerUrls }) => ({
     id,
     name,
@@ -47,13 +49,13 @@ export async function clusterView(server: Server): Promise<ClusterView> {
     quorumFault: responses.get(id)?.isReachable === true ? quorumFaultIn(faults, id) : "unreachable",
     ...(learners.includes(id) ? { isLearner: true as const } : {}),
   }));
-  const { featureLevel = 0 } = server;
+  const { featureLevel } = server;
   return {
     clusterId: server.clusterId,
     answeredBy: server.id,
     leader: leaderOf(server.leader, members),
     watchers: server.storeStats().watchers,
-    canBackUp: server.maintenance !== undefined,
+    canBackUp: !isGateway,
     featureLevel,
     upgradeCommand: featureLevel < ADVISED_LEVEL ? UPGRADE_COMMAND : null,
     members,

@@ -117,10 +117,11 @@ async function readLock(
 }
 
 /** Adds the create revision of a v3 contender, because a Proclaim resets its createdIndex. */
-function withPosition(node: NodeExtern, { v3 }: Server): NodeExtern {
+function withPosition(node: NodeExtern, server: Server): NodeExtern {
   const key = isV3Contender(node) ? keyOfStorePath(node.key) : null;
   if (key === null) return node;
-  const createRevision = v3?.keys.get(key)?.createRevision ?? node.createdIndex;
+  const createRevision =
+    (server.mode === "gateway" ? null : server.v3.keys.get(key))?.createRevision ?? node.createdIndex;
   return Object.assign(copyExtern(node, { createdIndex: createRevision }), { createRevision });
 }
 
@@ -134,18 +135,16 @@ function parentOf({ key }: NodeExtern): string {
 }
 
 /** Does not reveal the remaining time of another user's lease, or of any lease to a guest. */
-function rowOf(node: NodeExtern, { caller }: RouteCall, { leases }: Server): object {
+function rowOf(node: NodeExtern, { caller }: RouteCall, server: Server): object {
   const { key, createdIndex, expiration, ttl, lease: id } = node;
-  const lease =
-    id === undefined || caller.identity.kind === "guest"
-      ? null
-      : leases?.local.get(id, leaseUserOf(caller.identity));
+  const leases = server.mode === "gateway" || caller.identity.kind === "guest" ? null : server.leases.local;
+  const lease = id === undefined ? null : leases?.get(id, leaseUserOf(caller.identity));
   const secondsLeft = expiration === null ? null : Math.max(0, ttl);
   return {
     key: clientKey(key),
     value: valueStart(node, PREVIEW_UNITS) ?? "",
     createdIndex,
     lease: id ?? null,
-    remaining: lease ? leases?.local.remainingSeconds(lease) : secondsLeft,
+    remaining: leases && lease ? leases.remainingSeconds(lease) : secondsLeft,
   };
 }

@@ -12,15 +12,14 @@ import { searchPattern } from "./search.ts";
 const SLICE_ITEMS = 2_048;
 
 /** Returns a page of the leases whose ID, owner or keys contain the query's text. */
-export function listLeases(service: LeaseService, query: Omit<PageQuery, "key">): Promise<object> {
-  return runSliced(collect(service, query));
+export function listLeases(local: LeaseService["local"], query: Omit<PageQuery, "key">): Promise<object> {
+  return runSliced(collect(local, query));
 }
 
 function* collect(
-  service: LeaseService,
+  local: LeaseService["local"],
   { text, start, limit }: Omit<PageQuery, "key">,
 ): Generator<void, object, void> {
-  const { local } = service;
   const pattern = searchPattern(text);
   const leases: object[] = [];
   let total = 0;
@@ -40,7 +39,7 @@ function* collect(
       // Sorting the keys of a large v3 lease would block the member.
       const isSorted = keyCount <= LEASE_LIMITS.keys;
       if (isSorted) work += keyCount;
-      for (const path of (isSorted ? null : local.pathsOf?.(id, 0)) ?? local.keysOf(id)) {
+      for (const path of isSorted ? local.keysOf(id) : local.pathsOf(id, 0)) {
         if (!isSorted && ++work % SLICE_ITEMS === 0) yield;
         if (path === null || path.length > KEY_UNITS_MAX) continue;
         firstKey ??= clientKey(path);

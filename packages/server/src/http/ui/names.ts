@@ -20,15 +20,10 @@ const PREVIEWS_MAX = 200;
  * Lists child names, with a trailing slash for directories, or null for a file. Small directories include
  * value previews in the same order.
  */
-export async function listNames(
-  call: RouteCall,
-  server: Server,
-  reads: LocalReads | undefined,
-): Promise<HttpResponse> {
+export async function listNames(call: RouteCall, server: Server, reads: LocalReads): Promise<HttpResponse> {
   const key = cleanKey(call.param || "/");
   call.caller.require({ key, isWrite: false, recursive: false });
-  if (reads === undefined || reads.local.outage() === "unavailable")
-    return call.jsonText(await wholeText(server, key));
+  if (reads.local.outage() === "unavailable") return call.jsonText(await wholeText(server, key));
   const read = (): StoreEvent | Listing =>
     reads.local.store.read(storePath(key), { recursive: false, sorted: false });
   const source = { caller: clientIdentity(call.request), read, parts: nameParts };
@@ -36,7 +31,7 @@ export async function listNames(
   return { ...call.jsonText(""), body };
 }
 
-/** Reads through the server if it has no usable local store to stream from. */
+/** Reads through the server if its local store must not be read. */
 async function wholeText(server: Server, key: string): Promise<string> {
   const { event, listing } = await server.do(newRequest("GET", storePath(key)));
   const read = event ?? listing;

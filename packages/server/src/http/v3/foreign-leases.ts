@@ -6,7 +6,7 @@ import { isV3Lease } from "@kv/store/internal";
 import { isPermitted } from "../../auth/access/identity.ts";
 import { etcdV3Error } from "../../errors/v3-error.ts";
 import { leasedKey } from "../../streams/node-json.ts";
-import { isShared, leaseUserOf, mayReadLeased, pathsOf } from "../call/lease-access.ts";
+import { isShared, leaseUserOf, mayReadLeased } from "../call/lease-access.ts";
 import type { V3Call } from "./call.ts";
 import { v3ErrorOf } from "./errors.ts";
 import type { V3Deps } from "./method.ts";
@@ -42,7 +42,7 @@ export function* authorizeInspection(
   { leases }: V3Deps,
 ): Generator<void, void, void> {
   caller.requireAny("read", "write");
-  for (const path of pathsOf(leases.local, id)) {
+  for (const path of leases.local.pathsOf(id, 0)) {
     if (path === null) yield;
     if (path === null || mayReadLeased(caller.identity, path)) continue;
     const access = { key: leasedKey(path), isWrite: false, recursive: false };

@@ -1,6 +1,7 @@
 // The types through which a service adds methods to etcd's v3 API. They do not depend on the transport.
 
 import type { KeyValue } from "@kv/store/internal";
+import type { MemberServer } from "../../api/server-api.ts";
 import type { LeaseService } from "../../api/txn-api.ts";
 import type { V3Service } from "../../api/v3-api.ts";
 import type { Schema } from "../../entries/v3/schema.ts";
@@ -13,6 +14,7 @@ import type { RequestBudget } from "./request-budget.ts";
 
 /** Dependencies of the v3 methods. */
 export interface V3Deps extends CallDeps, LocalReads {
+  readonly server: MemberServer;
   readonly v3: V3Service;
   readonly leases: LeaseService;
   readonly requests: RequestBudget;

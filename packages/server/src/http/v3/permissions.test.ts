@@ -109,7 +109,7 @@ test("the renewal of a large lease checks only its new keys, until the permissio
     const success = Array.from({ length: 128 }, (_, at) => put(`/alice/${batch}/${at}`, { lease: 1 }));
     await v3.post("/kv/txn", { success }, alice);
   }
-  const pathsOf = local.pathsOf!.bind(local);
+  const pathsOf = local.pathsOf.bind(local);
   const paths: (string | null)[] = [];
   vi.spyOn(local, "pathsOf").mockImplementation(function* (id, afterIndex) {
     for (const path of pathsOf(id, afterIndex)) yield (paths[paths.length] = path);

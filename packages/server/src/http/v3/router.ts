@@ -72,7 +72,7 @@ export function v3Router(
     const method = isJson ? byPath.get(request.path.replace(JSON_PREFIX, "")) : byName.get(request.path);
     const format = isJson ? UNARY_JSON_FORMAT : GRPC_FORMAT;
     // Without the API, the status stays 404, by which clients detect that.
-    if (deps === null || (deps.server.featureLevel ?? 0) < 2)
+    if (deps === null || !deps.server.hasV3Api)
       return unimplemented(format, deps === null ? NOT_A_MEMBER : NEEDS_UPGRADE, 404);
     if (method === undefined && isJson)
       return format.fail(new V3Error(GrpcStatus.NotFound, "Not Found"), 404);
@@ -110,7 +110,7 @@ function unimplemented(format: Format, message: string, status: number): HttpRes
  * during the member's start. Go's client also repeats a Range that has timed out, so a patient one keeps its attempts.
  */
 function failsOver({ name }: UnaryMethod, { request, format }: V3Call, { server }: V3Deps): boolean {
-  if (format !== GRPC_FORMAT || server.readiness?.isReady === false) return false;
+  if (format !== GRPC_FORMAT || !server.readiness.isReady) return false;
   return (
     name !== "/etcdserverpb.KV/Range" ||
     (isGrpcCall(request) && request.output.timeoutMs <= FAILOVER_ATTEMPTS_MS)
@@ -258,7 +258,7 @@ function streamed(body: Body, call: V3Call, deps: V3Deps, method?: StreamMethod)
           error = new V3Error(GrpcStatus.Unavailable, error.message);
         close(error.status);
         auditOf(call.request)?.reportDenial?.();
-        deps.server.usage?.clients.counterOf(call.request, verifiedUser(call.request)).count(false, true);
+        deps.server.usage.clients.counterOf(call.request, verifiedUser(call.request)).count(false, true);
         const value = call.format.lastChunk(error);
         return value === null ? { done: true, value: undefined } : { done: false, value };
       }

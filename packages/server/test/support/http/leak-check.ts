@@ -32,7 +32,7 @@ export function checkedHandler(server: Server, deps: Partial<ClientHandlerDeps> 
     watchStreams: streams.streams,
     v3Watches: streams.v3Watches,
     storeWatchers: server.storeStats().watchers,
-    changeListeners: server.localState?.store.changes.listeners.size ?? 0,
+    changeListeners: server.localState.store.changes.listeners.size,
     proposalWaiters: server instanceof EtcdServer ? server.metrics().proposalsPending : 0,
   }));
   return clientHandler(server, { ...deps, metrics });

@@ -1,5 +1,5 @@
-// A fake member without raft, WAL or network, for HTTP tests that need unusual states. Other tests use the
-// real member from started-server.ts.
+// A fake server without raft, WAL or network, for HTTP tests that need unusual states. It has the mode of a gateway,
+// which needs no services beyond a store. Other tests use the real member from started-server.ts.
 
 import { parseNodeId } from "@kv/raft/codec";
 import { ProgressState, Role, type NodeId } from "@kv/raft";
@@ -9,18 +9,33 @@ import {
   MemberError,
   resultOf,
   type FollowerStats,
+  type GatewayServer,
   type Member,
   type RaftStatus,
+  type Readiness,
   type SelfStats,
-  type Server,
 } from "../../../src/api/server-api.ts";
+import type { LocalState } from "../../../src/api/local-state.ts";
+import type { TxnService } from "../../../src/api/txn-api.ts";
+import { systemClock } from "../../../src/runtime/clock.ts";
 import type { Result } from "../../../src/entries/v2/result.ts";
 
 const SELF = parseNodeId("8e9e05c52164694d");
 const NAMESPACES = ["/0", "/1"];
 
-/** A single member that applies everything immediately. Its fields may be changed by tests. */
-export class MemoryServer implements Server {
+/** A single server that applies everything immediately. Its fields may be changed by tests. */
+export class MemoryServer implements GatewayServer {
+  readonly mode = "gateway";
+  readonly featureLevel = 0;
+  readonly hasV3Api = false;
+  readonly recoveryEpoch = 0;
+  readonly logId = null;
+  readonly readiness: Readiness = { isReady: true, wait: async () => null };
+  readonly localState: LocalState;
+  readonly txn: TxnService = {
+    read: (txn) => this.store.transact({ ...txn, writes: [], time: 0n }),
+    commit: async (txn) => this.store.transact({ ...txn, time: this.now() }),
+  };
   readonly id: NodeId = SELF;
   readonly clusterId: string = "cdf818194e3a8c32";
   leader: NodeId = SELF;
@@ -46,6 +61,7 @@ export class MemoryServer implements Server {
   constructor(now: () => bigint) {
     this.now = now;
     this.store = new Store({ namespaces: NAMESPACES, now });
+    this.localState = { store: this.store, clock: systemClock, outage: () => null };
   }
 
   get etcdIndex(): number {
@@ -71,6 +87,12 @@ export class MemoryServer implements Server {
     if (request.method === "HEAD") return resultOf(this.store.read(request.path, request));
     this.raftIndex++;
     return this.#apply(request);
+  }
+
+  async readBarrier(): Promise<void> {}
+
+  async externalLease(): Promise<null> {
+    return null;
   }
 
   peek(path: string): string | null {

@@ -89,6 +89,7 @@ export async function declaredMethods(): Promise<[string, UnaryMethod | StreamMe
   const table = methodTable({
     ...deps,
     ...localReads(localState, deps.streamMetrics),
+    server,
     v3,
     leases,
     readers,

@@ -3,7 +3,7 @@
 import { MAX_PATH_DEPTH } from "@kv/store/internal";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
 import type { Authorizer } from "../../../auth/authorizer.ts";
-import type { Server } from "../../../api/server-api.ts";
+import type { MemberServer } from "../../../api/server-api.ts";
 import type { KeyMethodMetrics } from "./key-metrics.ts";
 import { KEYS_NAMESPACE } from "../../../entries/v2/request.ts";
 import { readFileJson } from "./write-key-event.ts";
@@ -21,7 +21,7 @@ const VALUE_UNITS_MAX = 4_096;
 
 /** What the fast path needs from the keys handler. */
 export interface PlainReadsDeps {
-  readonly server: Server;
+  readonly server: MemberServer;
   readonly authorizer: Pick<Authorizer, "isEnabled">;
   readonly metrics: KeyMethodMetrics;
   readonly headers: (etcdIndex: number) => HttpHeaders;
@@ -29,16 +29,15 @@ export interface PlainReadsDeps {
 
 /**
  * Returns a function that serves a GET from its path alone, with the same bytes as the handler, or returns
- * null to fall back. Returns null instead of a function if the server has no direct key lookup.
+ * null to fall back.
  */
-export function getFastPath(deps: PlainReadsDeps): NonNullable<HttpResponse["again"]> | null {
+export function getFastPath(deps: PlainReadsDeps): NonNullable<HttpResponse["again"]> {
   const { server, authorizer, metrics, headers } = deps;
-  if (server.file === undefined) return null;
   return (rawPath) => {
     if (authorizer.isEnabled || rawPath.length > MAX_PATH_DEPTH || !PLAIN_PATH.test(rawPath)) return null;
     const startMs = performance.now();
     const key = rawPath.slice(PREFIX.length);
-    const file = server.file?.(KEYS_NAMESPACE + key, VALUE_UNITS_MAX) ?? null;
+    const file = server.file(KEYS_NAMESPACE + key, VALUE_UNITS_MAX);
     if (file === null) return null;
     metrics.received++;
     const response = { status: 200, headers: headers(server.etcdIndex), body: readFileJson(key, file) };

@@ -67,11 +67,10 @@ export class KeysHandler {
   #largeValues = new LargeValues();
   #listings = new Listings();
   /** The server's `reloadCount` when the two caches above were created. */
-  #reloadCount: number | undefined;
+  #reloadCount: number;
   readonly #metrics: KeyMetrics;
   readonly #clusterId: readonly [string, string];
-  readonly #getFastPath: ReturnType<typeof getFastPath>;
-  readonly #isFastPathEnabled: boolean;
+  readonly #getFastPath: ReturnType<typeof getFastPath> | null;
   readonly #successHeaders: (etcdIndex: number) => HttpHeaders;
 
   constructor(server: Server, deps: KeysDeps, authorizer: Authorizer, readers: ReaderBudget) {
@@ -83,13 +82,9 @@ export class KeysHandler {
     this.#metrics = deps.metrics ?? new KeyMetrics();
     this.#clusterId = clusterIdHeader(server.clusterId);
     this.#successHeaders = successHeaders(server);
-    this.#isFastPathEnabled = deps.getFastPath === true;
-    this.#getFastPath = getFastPath({
-      server,
-      authorizer,
-      metrics: this.#metrics.byMethod.GET,
-      headers: this.#successHeaders,
-    });
+    const shared = { authorizer, metrics: this.#metrics.byMethod.GET, headers: this.#successHeaders };
+    this.#getFastPath =
+      deps.getFastPath === true && server.mode !== "gateway" ? getFastPath({ ...shared, server }) : null;
   }
 
   /** Handles a request. `key` is the decoded, clean path after `/v2/keys`. */
@@ -265,7 +260,7 @@ export class KeysHandler {
     parsed: KeyRequest,
     key: string,
   ): HttpResponse | Promise<HttpResponse> {
-    if (method === "GET" || method === "HEAD" || (this.#server.featureLevel ?? 0) === 0)
+    if (method === "GET" || method === "HEAD" || this.#server.mode !== "kv")
       return this.#execute(http, method, parsed);
     const afterBarrier = async (): Promise<Result> => {
       await writeBarrier(this.#server, http);
@@ -384,7 +379,7 @@ export class KeysHandler {
     if (body instanceof Promise) return responseLater(status, headers, body);
     // With auth disabled and no query, the response depends only on the path.
     const isPlain = http.method === "GET" && http.query === "" && !this.#authorizer.isEnabled;
-    return isPlain && this.#isFastPathEnabled && this.#getFastPath !== null
+    return isPlain && this.#getFastPath !== null
       ? { status, headers, body, again: this.#getFastPath }
       : { status, headers, body };
   }

@@ -13,7 +13,6 @@ export async function changeAccounts(
   { server, local, logger }: V3Deps,
   change: (edit: AccountEdit) => void,
 ): Promise<WithHeader> {
-  assert(server.txn?.commit !== undefined, "a member has transactions");
   for (;;) {
     await call.readBarrier();
     const edit = new AccountEdit(local.store, call.caller.identity.name);

@@ -71,7 +71,7 @@ async function renew(
   user: string | null,
   { leases, server }: V3Deps,
 ): Promise<Renewal> {
-  server.usage?.clients.counterOf(call.request, call.caller.identity.name).count(true, false);
+  server.usage.clients.counterOf(call.request, call.caller.identity.name).count(true, false);
   try {
     return { id, ttl: (await leases.renew(id ?? "", user)).ttl };
   } catch (error) {

@@ -7,13 +7,7 @@ import { HEADER, HEADER_ONLY, type WithHeader } from "../../../entries/v3/key-me
 import { message, REPEATED } from "../../../entries/v3/schema.ts";
 import { runSliced } from "../../../scheduling/time-slicing.ts";
 import { leasedKey } from "../../../streams/node-json.ts";
-import {
-  authorizeGuest,
-  grantOwnerOf,
-  mayReadLeased,
-  pathsOf,
-  revokeLease,
-} from "../../call/lease-access.ts";
+import { authorizeGuest, grantOwnerOf, mayReadLeased, revokeLease } from "../../call/lease-access.ts";
 import type { V3Call } from "../call.ts";
 import {
   authorizeInspection,
@@ -74,7 +68,7 @@ export function leaseMethods(deps: V3Deps): Method[] {
       async handle(call, { id }) {
         call.markWrite();
         audit(call.request, { details: { lease: id } });
-        const { index } = await revokeLease(call, deps, id ?? "", () => call.beginWrite()).catch(
+        const { index } = await revokeLease(call, deps.server, id ?? "", () => call.beginWrite()).catch(
           (error: unknown) => {
             throw leaseFailureOf(error, call, [id ?? ""], deps);
           },
@@ -118,7 +112,7 @@ export function leaseMethods(deps: V3Deps): Method[] {
         const lease = visibleLease(call, id, deps);
         if (lease === null) return { header: call.header(), id, ttl: -1 };
         if (call.isGuest)
-          await authorizeGuest(call, lease.id, pathsOf(leases.local, lease.id), deps.server).catch(
+          await authorizeGuest(call, lease.id, leases.local.pathsOf(lease.id, 0), deps.server).catch(
             (error: unknown) => {
               throw leaseFailureOf(error, call, [lease.id], deps);
             },

@@ -42,7 +42,7 @@ export function memberMethods({ server, logger }: V3Deps): Method[] {
   const messageOf = (member: Member): MemberMessage => ({
     ...member,
     id: nodeIdToBigInt(member.id),
-    isLearner: server.learners?.().includes(member.id) === true,
+    isLearner: server.learners().includes(member.id),
   });
   /** A member can learn of its own removal from its peers, and then still lists itself. */
   const list = (call: V3Call, removed?: NodeId): MembersResponse => ({
@@ -122,7 +122,7 @@ export function memberMethods({ server, logger }: V3Deps): Method[] {
         const id = nodeIdFromBigInt(request.id);
         await change(call, { id }, async (confirm) => {
           await confirm();
-          await (server.maintenance?.promoteLearner?.(id) ?? unsupported());
+          await server.maintenance.promoteLearner(id);
         });
         return list(call);
       },
@@ -166,7 +166,7 @@ export function memberMethods({ server, logger }: V3Deps): Method[] {
         const leader = nodeIdFromBigInt(targetId);
         await change(call, { leader }, () => {
           if (server.leader !== server.id) throw etcdV3Error("not-leader");
-          return (server.maintenance ?? unsupported()).transferLeadership(leader).catch((error: unknown) => {
+          return server.maintenance.transferLeadership(leader).catch((error: unknown) => {
             const isRejected = error instanceof EtcdError && error.errorCode === ErrorCode.InvalidField;
             throw isRejected ? etcdV3Error("bad-transferee") : error;
           });
@@ -175,10 +175,6 @@ export function memberMethods({ server, logger }: V3Deps): Method[] {
       },
     }),
   ];
-}
-
-function unsupported(): never {
-  throw new V3Error(GrpcStatus.Unimplemented, "kv: this server does not support the call");
 }
 
 function errorOf(error: MemberError): Error {

@@ -1,6 +1,5 @@
 // Maintenance/Snapshot, which streams a backup in etcd's format.
 
-import { assert } from "@kv/http/internal/runtime";
 import { NONE } from "@kv/raft";
 import { ErrorCode, EtcdError } from "@kv/store";
 import type { SnapshotBlob, SnapshotStream } from "../../../api/maintenance-api.ts";
@@ -50,11 +49,9 @@ export function snapshotMethod(deps: V3Deps): Method[] {
 
 /** As in etcd, a member without quorum sends its own state, which may be all that is left of the cluster. */
 async function openSnapshot(call: V3Call, { server, logger }: V3Deps): Promise<SnapshotStream> {
-  const { maintenance } = server;
-  assert(maintenance?.openSnapshot !== undefined, "only a member serves the v3 API");
   const isCurrent = await call.wait(server.leader !== NONE && reachesQuorum(call));
   try {
-    const snapshot = maintenance.openSnapshot({ record: isCurrent });
+    const snapshot = server.maintenance.openSnapshot({ record: isCurrent });
     if (!isCurrent)
       logger.warn("sending a snapshot without quorum: it may lack recent writes", { code: "stale-snapshot" });
     return snapshot;

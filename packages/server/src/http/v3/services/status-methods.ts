@@ -46,7 +46,7 @@ export function statusMethods({ server }: V3Deps): Method[] {
       response: STATUS_RESPONSE,
       handle(call) {
         const { commit, term } = server.raftStatus();
-        const sizeBytes = server.capacity?.memory?.usedBytes ?? 0;
+        const sizeBytes = server.capacity.memory?.usedBytes ?? 0;
         return {
           header: call.header(),
           version: V3_VERSION,
@@ -57,7 +57,7 @@ export function statusMethods({ server }: V3Deps): Method[] {
           raftTerm: term,
           raftAppliedIndex: server.raftIndex,
           errors: server.leader === NONE ? ["etcdserver: no leader"] : [],
-          isLearner: server.learners?.().includes(server.id) === true,
+          isLearner: server.learners().includes(server.id),
         };
       },
     }),
