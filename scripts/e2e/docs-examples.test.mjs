@@ -40,6 +40,9 @@ $ for n in 1 2 3; do until curl -s http://10.0.0.$n:2379/kv/features | grep -q '
 const NEEDS_CLUSTER =
   /^docs\/operate\/(membership|rolling-upgrade|backup-restore|undo|disaster-recovery)\.md$/;
 
+/** This page has the reader save files. */
+const TUTORIAL = "docs/start/tutorial.md";
+
 const pages = documentPaths()
   .map((path) => ({ path, blocks: examplesOf(path) }))
   .filter(({ blocks }) => blocks.length > 0);

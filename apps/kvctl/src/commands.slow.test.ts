@@ -231,7 +231,7 @@ describe("watch", () => {
   test("with --resume, reports missed events and continues", async () => {
     // Exceed the stream history with values of a watched key, and then the v2 history.
     const large = "x".repeat(1_000_000);
-    for (let i = 0; i < 35; i++) await server.client.txn().set("/large", large).commit();
+    for (let i = 0; i < 100; i++) await server.client.txn().set("/large", large).commit();
     await clearHistory();
 
     const result = await run(["watch", "--resume", "--recursive", "--count", "2", "--after-index", "1", "/"]);

@@ -223,11 +223,12 @@ describe.skipIf(path === null)("console revert", () => {
     for (const value of ["good", "bad", "worse"]) await keys.put("/versions", value);
     await page.goto(`${server.clientUrl}/ui/#/changes/versions`);
     await page.getByText("There are no earlier changes.").waitFor();
-    await expect.poll(() => page.locator("li.change").count(), { timeout: 30_000 }).toBe(3);
-    for (const [side, lines] of [
-      ["before", ["-worse", "+good"]],
-      ["after", ["-good", "+bad"]],
+    for (const [side, rowCount, lines] of [
+      ["before", 3, ["-worse", "+good"]],
+      ["after", 4, ["-good", "+bad"]],
     ] as const) {
+      // A row that arrives during a click moves the button away.
+      await expect.poll(() => page.locator("li.change").count(), { timeout: 30_000 }).toBe(rowCount);
       await page.locator("li.changed").last().getByRole("button").click();
       await dialog.getByLabel(`${side} this change`).check();
       const diff = dialog.getByRole("region", { name: "Diff from the current version" });

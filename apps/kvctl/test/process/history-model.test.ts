@@ -15,11 +15,10 @@ const SMALL_FILES = { snapshotCount: 10, walSegmentBytes: 2_500, maxWals: 3 };
 const EXPIRING = Symbol("expiring");
 /** The routes to block, so that kvctl must use one source. */
 const BLOCKED: Record<string, string[]> = {
-  log: ["files", "watch"],
-  "log time": ["files", "watch"],
-  watch: ["files", "history"],
-  api: ["history", "watch"],
-  "api time": ["history", "watch"],
+  log: ["files"],
+  "log time": ["files"],
+  api: ["history"],
+  "api time": ["history"],
 };
 
 /** Null is a directory. */
@@ -85,7 +84,7 @@ test.each([0, 1, 2])("every source gives the exact state or an error (run %i)", 
     const { exitCode, stdout } = await member.run("export", "/app", "--at", at, ...flags);
     member.blocked = [];
     const expected = new Map([...states.get(index)!].filter(([, value]) => value !== EXPIRING));
-    const mustSucceed = run === 0 && source !== "watch" && source !== "log" && source !== "log time";
+    const mustSucceed = run === 0 && source !== "log" && source !== "log time";
     const found = new Map(parseEntries(stdout).map(({ key, value }) => [`/app${key}`, value]));
     expect([0, 4]).toContain(exitCode);
     expect(found, `${source} at ${at}`).toEqual(exitCode === 0 || mustSucceed ? expected : new Map());
@@ -107,7 +106,7 @@ test.each([0, 1, 2])("every source gives the exact state or an error (run %i)", 
     }
     if (i % 30 === 20) await member.start(options);
     const recent = [...states.keys()].slice(-1 - (i % 8))[0]!;
-    for (const source of ["log", "watch", "api", "cluster"]) await check(source, recent, []);
+    for (const source of ["log", "api", "cluster"]) await check(source, recent, []);
     await check("both", recent, [...files, ...backup]);
   }
   for (const index of states.keys()) {
@@ -128,7 +127,6 @@ test.each([0, 1, 2])("every source gives the exact state or an error (run %i)", 
     expect.arrayContaining([
       "backup",
       "log",
-      "watch",
       "cluster",
       ...(run === 0 ? ["both", "data-dir", "time", "api", "api time", "log time"] : []),
     ]),

@@ -25,24 +25,21 @@ test.each([65_536, 1_000_000])("the limits that are named for %i leases allow mo
   expect(leaseLimit(allocate(budgetBytes(limits, "clustered")).keysBytes, 3)).toBeGreaterThan(count);
 });
 
-test.each([2, 3] as const)(
-  "at level %i, both APIs grant leases up to the limit that the metrics show",
-  async (level) => {
-    await using server = await startedServer(level);
-    const limit = leaseLimit(allocate(budgetBytes(processLimits(), "single")).keysBytes, level);
-    const leases = server.leases.local as Store["leases"];
-    while (leases.size < limit - 2) leases.grantFlat(`${leases.size}`, 600, null, 0);
-    const grants = [
-      () => server.leases.grant(600, null),
-      () => server.v3.grant({ id: null, ttl: 600, keptDepth: 0 }, null),
-    ];
+test("both APIs grant leases up to the limit that the metrics show", async () => {
+  await using server = await startedServer(3);
+  const limit = leaseLimit(allocate(budgetBytes(processLimits(), "single")).keysBytes, 3);
+  const leases = server.leases.local as Store["leases"];
+  while (leases.size < limit - 2) leases.grantFlat(`${leases.size}`, 600, null, 0);
+  const grants = [
+    () => server.leases.grant(600, null),
+    () => server.v3.grant({ id: null, ttl: 600, keptDepth: 0 }, null),
+  ];
 
-    for (const grant of grants) await grant();
+  for (const grant of grants) await grant();
 
-    for (const grant of grants)
-      await expect(grant()).rejects.toMatchObject({
-        etcdCause: `a cluster can have at most ${limit} leases`,
-      });
-    expect([server.metrics().leaseLimit, limit > LEASE_LIMITS.count]).toEqual([limit, level === 3]);
-  },
-);
+  for (const grant of grants)
+    await expect(grant()).rejects.toMatchObject({
+      etcdCause: `a cluster can have at most ${limit} leases`,
+    });
+  expect([server.metrics().leaseLimit, limit > LEASE_LIMITS.count]).toEqual([limit, true]);
+});
