@@ -42,6 +42,7 @@ export class RollingUpgrade {
   readonly #previous: Release;
   /** The acknowledged keys. Each is written once, with its path as its value. */
   readonly #acknowledged: string[] = [];
+  readonly #writes: Promise<unknown>[] = [];
   #isLoaded = true;
 
   constructor(world: World, seed: number, previous: Release) {
@@ -74,6 +75,8 @@ export class RollingUpgrade {
     for (const machine of others) await this.#install(machine, createServer);
 
     this.#isLoaded = false;
+    // The comparison makes every member apply the writes that have ended before it.
+    await Promise.all(this.#writes);
     await this.#compareStates();
     if (this.#acknowledged.length === 0) world.violate("lost-write", "no write was acknowledged");
     for (const { name, running } of founders) {
@@ -130,7 +133,7 @@ export class RollingUpgrade {
   async #load(): Promise<void> {
     for (let count = 0; ; count++) {
       if (!this.#isLoaded) return;
-      void this.#attempt((server) => this.#write(server, count));
+      this.#writes.push(this.#attempt((server) => this.#write(server, count)));
       await this.#world.sleep(this.#random.below(80));
     }
   }

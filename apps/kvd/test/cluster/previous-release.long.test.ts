@@ -11,6 +11,7 @@ import { startCluster } from "../../../../testing/harness/cluster.ts";
 import { getJson } from "../../../../testing/harness/keys.ts";
 import { IS_PUBLISHED, type Member } from "../../../../testing/harness/member.ts";
 import { buildPreviousRelease } from "../../../../testing/harness/previous-release.ts";
+import { serverCommand } from "../../../../testing/harness/server-process.ts";
 import { until } from "../../../../testing/harness/until.ts";
 import { V3Load } from "../v3-load.ts";
 
@@ -96,7 +97,7 @@ test.for([false, true])(
     await load.more(300);
     if (hasMemberDown) await third.crash();
     await first.process.kill("SIGTERM");
-    await first.start(flags);
+    await first.spawn(flags, serverCommand()).logged(IS_PUBLISHED);
     await reaches(3, first, second);
     await load.more(300);
     if (hasMemberDown) await third.spawn(flags, command).logged(IS_PUBLISHED);
@@ -104,7 +105,7 @@ test.for([false, true])(
 
     for (const member of [second, third]) {
       await member.process.kill("SIGTERM");
-      await member.start(flags);
+      await member.spawn(flags, serverCommand()).logged(IS_PUBLISHED);
       await load.more(300);
     }
     await expectEqualHashes(first);
