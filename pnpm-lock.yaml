@@ -9,9 +9,6 @@ catalogs:
     '@node-rs/bcrypt':
       specifier: 2.0.0
       version: 2.0.0
-    leven:
-      specifier: 4.1.0
-      version: 4.1.0
     undici:
       specifier: 8.14.1
       version: 8.14.1
@@ -94,6 +91,9 @@ importers:
       '@kv/client':
         specifier: workspace:^
         version: link:../../packages/client
+      '@kv/shared':
+        specifier: workspace:^
+        version: link:../../packages/shared
       '@preact/signals':
         specifier: 2.12.0
         version: 2.12.0(preact@11.3.0)
@@ -124,6 +124,9 @@ importers:
       '@kv/server':
         specifier: workspace:^
         version: link:../../packages/server
+      '@kv/shared':
+        specifier: workspace:^
+        version: link:../../packages/shared
       '@kv/store':
         specifier: workspace:^
         version: link:../../packages/store
@@ -139,9 +142,6 @@ importers:
       kv-pki:
         specifier: workspace:^
         version: link:../pki
-      leven:
-        specifier: 'catalog:'
-        version: 4.1.0
       string-width:
         specifier: 9.0.0
         version: 9.0.0
@@ -172,6 +172,9 @@ importers:
       '@kv/server':
         specifier: workspace:^
         version: link:../../packages/server
+      '@kv/shared':
+        specifier: workspace:^
+        version: link:../../packages/shared
       '@kv/store':
         specifier: workspace:^
         version: link:../../packages/store
@@ -187,9 +190,6 @@ importers:
       kv-pki:
         specifier: workspace:^
         version: link:../pki
-      leven:
-        specifier: 'catalog:'
-        version: 4.1.0
       pino:
         specifier: 10.4.0
         version: 10.4.0
@@ -233,6 +233,9 @@ importers:
 
   packages/client:
     dependencies:
+      '@kv/shared':
+        specifier: workspace:*
+        version: link:../shared
       undici:
         specifier: 'catalog:'
         version: 8.14.1
@@ -252,6 +255,9 @@ importers:
       '@kv/server':
         specifier: workspace:*
         version: link:../server
+      '@kv/shared':
+        specifier: workspace:*
+        version: link:../shared
       '@kv/store':
         specifier: workspace:*
         version: link:../store
@@ -261,18 +267,24 @@ importers:
       '@kv/rafthttp':
         specifier: workspace:*
         version: link:../rafthttp
-    devDependencies:
-      '@kv/store':
+      '@kv/shared':
         specifier: workspace:*
-        version: link:../store
+        version: link:../shared
 
-  packages/raft: {}
+  packages/raft:
+    dependencies:
+      '@kv/shared':
+        specifier: workspace:*
+        version: link:../shared
 
   packages/rafthttp:
     dependencies:
       '@kv/raft':
         specifier: workspace:*
         version: link:../raft
+      '@kv/shared':
+        specifier: workspace:*
+        version: link:../shared
       undici:
         specifier: 'catalog:'
         version: 8.14.1
@@ -288,6 +300,9 @@ importers:
       '@kv/rafthttp':
         specifier: workspace:*
         version: link:../rafthttp
+      '@kv/shared':
+        specifier: workspace:*
+        version: link:../shared
       '@kv/wal':
         specifier: workspace:*
         version: link:../wal
@@ -306,6 +321,9 @@ importers:
       '@kv/rafthttp':
         specifier: workspace:*
         version: link:../rafthttp
+      '@kv/shared':
+        specifier: workspace:*
+        version: link:../shared
       '@kv/store':
         specifier: workspace:*
         version: link:../store
@@ -329,13 +347,26 @@ importers:
         specifier: 7.5.0
         version: 7.5.0(@oazapfts/runtime@1.2.0)(openapi-types@12.1.3)
 
-  packages/store: {}
+  packages/shared:
+    devDependencies:
+      leven:
+        specifier: 4.1.0
+        version: 4.1.0
+
+  packages/store:
+    dependencies:
+      '@kv/shared':
+        specifier: workspace:*
+        version: link:../shared
 
   packages/wal:
     dependencies:
       '@kv/raft':
         specifier: workspace:*
         version: link:../raft
+      '@kv/shared':
+        specifier: workspace:*
+        version: link:../shared
     optionalDependencies:
       '@node-rs/crc32':
         specifier: 1.10.8

@@ -14,6 +14,5 @@ allowBuilds:
 # Versions of the dependencies that several packages share.
 catalog:
   "@node-rs/bcrypt": 2.0.0
-  leven: 4.1.0
   undici: 8.14.1
   zod: 4.7.3

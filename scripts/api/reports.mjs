@@ -73,7 +73,7 @@ export function writeReports(folder, reports) {
 
 /** Returns the public entry points of the packages in `root`, with the paths of their build output. */
 function entryPoints(root) {
-  return globSync("packages/*/package.json", { cwd: root })
+  return globSync("packages/!(shared)/package.json", { cwd: root })
     .toSorted()
     .flatMap((file) => {
       const manifest = join(root, file);

@@ -7,8 +7,13 @@ import { describe, expect, test } from "vitest";
 const ROOT = join(import.meta.dirname, "../..");
 const ANY = null;
 
+/** Every package may import this one. It is private, so a library must bundle it. */
+const SHARED = "@kv/shared";
+
 /** Allowed imports of each package: from this repository, from npm, and `node:` builtins (null: any). */
 const TABLE = {
+  // Only the programs import the module that needs leven. The builtins supply types.
+  [SHARED]: { kv: [], npm: ["leven"], node: ["net", "tls"] },
   "@kv/raft": { kv: [], npm: [], node: [] },
   "@kv/store": { kv: [], npm: [], node: [] },
   "@kv/wal": {
@@ -62,7 +67,7 @@ const TABLE = {
     kv: ["@kv/client", "@kv/gateway", "@kv/rafthttp", "@kv/server", "kv-pki"],
     // The native modules belong to @kv/wal and @kv/server. They are listed here because kvd's bundle loads
     // them.
-    npm: ["@node-rs/bcrypt", "@node-rs/crc32", "leven", "pino", "prom-client", "undici", "yaml", "zod"],
+    npm: ["@node-rs/bcrypt", "@node-rs/crc32", "pino", "prom-client", "undici", "yaml", "zod"],
     node: ANY,
   },
   // The console runs in a browser. Its npm packages are bundled, so they are all devDependencies.
@@ -73,7 +78,7 @@ const TABLE = {
     // Online commands use only the client. Offline commands read data directories with the server's code, and
     // migration commands write v3 keys with the gateway's code.
     kv: ["@kv/client", "@kv/gateway", "@kv/raft", "@kv/server", "@kv/store", "@kv/wal", "kv-pki"],
-    npm: ["@node-rs/crc32", "leven", "dns-packet", "string-width", "strip-json-comments", "yaml", "zod"],
+    npm: ["@node-rs/crc32", "dns-packet", "string-width", "strip-json-comments", "yaml", "zod"],
     node: ANY,
   },
 };
@@ -113,13 +118,37 @@ test("installing @kv/replica installs neither @kv/server nor @kv/store", () => {
   expect(installed).not.toContain("@kv/store");
 });
 
+test("each library that depends on the shared package bundles it, and imports only modules that it ships", () => {
+  const libraries = packages.filter(({ manifest }) => SHARED in (manifest.dependencies ?? {}));
+
+  expect(libraries).not.toHaveLength(0);
+  for (const { folder, manifest } of libraries) {
+    expect(manifest.bundleDependencies).toStrictEqual([SHARED]);
+    expect(sourceImports(folder).map(({ specifier }) => specifier)).not.toContain(`${SHARED}/suggest`);
+  }
+});
+
+test.each(["packages/raft", "packages/store"])("%s imports only pure shared modules", (folder) => {
+  const pure = ["assert", "byte-strings", "contender-keys", "error-message"].map(
+    (name) => `${SHARED}/${name}`,
+  );
+  const impure = sourceImports(join(ROOT, folder)).filter(
+    ({ file, specifier }) =>
+      specifier.startsWith(SHARED) && !pure.includes(specifier) && file !== "src/node/clock.ts",
+  );
+
+  expect(impure).toStrictEqual([]);
+});
+
 describe.each(packages)("$manifest.name", ({ folder, manifest }) => {
   const allowed = TABLE[manifest.name] ?? { kv: [], npm: [], node: [] };
 
   test("declares only allowed dependencies", () => {
     const declared = Object.keys({ ...manifest.dependencies, ...manifest.optionalDependencies });
 
-    expect(declared.filter((name) => ![...allowed.kv, ...allowed.npm].includes(name))).toStrictEqual([]);
+    expect(declared.filter((name) => ![SHARED, ...allowed.kv, ...allowed.npm].includes(name))).toStrictEqual(
+      [],
+    );
     expect(Object.keys(manifest.peerDependencies ?? {})).toStrictEqual(allowed.peers ?? []);
   });
 
@@ -248,5 +277,5 @@ function isAllowed(specifier, self, allowed) {
   if (specifier.startsWith("#")) return true; // package.json maps it to one of the package's own files
   if (specifier.startsWith("node:")) return allowed.node === ANY || allowed.node.includes(specifier.slice(5));
   const name = specifier.split("/", specifier.startsWith("@") ? 2 : 1).join("/");
-  return name !== self && [...allowed.kv, ...allowed.npm].includes(name);
+  return name !== self && [SHARED, ...allowed.kv, ...allowed.npm].includes(name);
 }

@@ -23,35 +23,6 @@ test("each package has a copy of the repository's licence", () => {
   ).toStrictEqual([]);
 });
 
-test.each([
-  {
-    name: "checkServerIdentity",
-    pattern: /^ +const \w+ = tls\.checkServerIdentity\([^]*?^\}/gm,
-    places: ["packages/client", "packages/gateway", "packages/rafthttp"],
-  },
-  {
-    name: "the TCP keepalive settings",
-    pattern: /const PROBE_INTERVAL_MS = .*|const PROBES_MAX = .*|setKeepAlive\(true, PROBE_INTERVAL_MS.*/g,
-    places: ["apps/kvctl", "packages/client", "packages/http"],
-  },
-  {
-    name: "isV3Contender",
-    pattern: /^export function isV3Contender[^]*?^\}/gm,
-    places: ["apps/console", "packages/store"],
-  },
-])("the copies of $name are equal", ({ pattern, places }) => {
-  const [first, ...others] = places.map((place) =>
-    globSync("src/**/{tls-identity,connector,http-transport,bind,limits,ownership,contender-keys}.ts", {
-      cwd: join(ROOT, place),
-    })
-      .flatMap((file) => readFileSync(join(ROOT, place, file), "utf8").match(pattern) ?? [])
-      .toSorted(),
-  );
-
-  expect(first).not.toHaveLength(0);
-  for (const other of others) expect(other).toStrictEqual(first);
-});
-
 // The client and the console cannot import the store. Other code uses the functions of key-mapping.ts.
 test("the ~value rule is spelled only in the store, the client and the console, and they agree", () => {
   const suffixTest = `endsWith(${JSON.stringify(valuePathIn(""))})`;

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 
 const ROOT = join(import.meta.dirname, "../..");
-const manifests = globSync(["package.json", "packages/*/package.json"], { cwd: ROOT });
+const manifests = globSync(["package.json", "packages/!(shared)/package.json"], { cwd: ROOT });
 
 test.for(manifests)("%s declares the types of each entry point outside exports", (path) => {
   const { exports, types, typesVersions } = JSON.parse(readFileSync(join(ROOT, path), "utf8"));

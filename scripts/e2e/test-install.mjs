@@ -33,7 +33,7 @@ const TARBALLS = "npm run tarballs\n";
 const TESTS_AND_MAPS = /\.test\.|\.map$|(?:^|\/)(?:test|src)\//;
 
 /** The libraries' entry points as the combined package exports them, such as `kv/raft/node`. */
-const entries = globSync("packages/*/package.json", { cwd: ROOT }).flatMap((path) => {
+const entries = globSync("packages/!(shared)/package.json", { cwd: ROOT }).flatMap((path) => {
   const { name, exports } = JSON.parse(readFileSync(join(ROOT, path), "utf8"));
   const own = Object.keys(exports).filter((entry) => !entry.endsWith(".json"));
   return own.map((entry) => `${name.replace("@", "")}${entry.slice(1)}`);

@@ -8,6 +8,9 @@ import { gunzipSync, gzipSync } from "node:zlib";
 import { createTar, parseTar } from "nanotar";
 import { MANUAL_FOLDER, packedGuides } from "./packed-guides.mjs";
 
+/** Where a library's tarball has its copy of the private package `@kv/shared`. */
+export const SHARED_FOLDER = "node_modules/@kv/shared";
+
 const ALWAYS = ["CHANGELOG.md", "LICENSE", "README.md", "package.json"];
 const COMPILED = [".js", ".js.map", ".d.ts", ".d.ts.map"];
 /** Folders that are not published, in addition to tests and test support. */
@@ -33,7 +36,7 @@ function pack(root, folders, directory, { withManual = true } = {}) {
     packages.flatMap((path) => {
       const folder = join(root, path, "..");
       const { name, bin, private: isPrivate } = JSON.parse(readFileSync(join(root, path), "utf8"));
-      // Skip the console and the certificate code, which ship inside the programs.
+      // Skip the console, the certificate code and the shared helpers, which ship inside other packages.
       if (bin === undefined && isPrivate) return [];
       const args = ["pack", "--json", "--pack-destination", directory];
       const { filename } = JSON.parse(execFileSync("pnpm", args, { cwd: folder, encoding: "utf8" }));
@@ -76,12 +79,21 @@ export function unexpectedFiles(root, name, tarball) {
   const examples = globSync("{examples,guide}/**/*.*", { cwd: folder }).filter(
     (file) => !file.endsWith("tsconfig.json"),
   );
-  const wanted = new Set([...ALWAYS, ...examples, ...sources, ...compiled]);
+  const wanted = new Set([...ALWAYS, ...examples, ...sources, ...compiled, ...sharedFiles(root)]);
   const found = new Set(filesOf(tarball).filter((file) => !file.startsWith(MANUAL_FOLDER)));
   return [
     ...[...found.difference(wanted)].map((file) => `+${file}`),
     ...[...wanted.difference(found)].map((file) => `-${file}`),
   ];
+}
+
+/** Lists the files of the copy of `@kv/shared` in each library. */
+function sharedFiles(root) {
+  const modules = globSync("!(suggest|*.test).ts", { cwd: join(root, "packages/shared/src") });
+  const compiled = modules.flatMap((file) =>
+    [".js", ".d.ts"].map((ending) => `dist/${file.replace(/\.ts$/, ending)}`),
+  );
+  return ["LICENSE", "package.json", ...compiled].map((file) => `${SHARED_FOLDER}/${file}`);
 }
 
 function isPublic(name, source) {

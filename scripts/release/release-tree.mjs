@@ -10,7 +10,7 @@ import { cpSync, globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFi
 import { tmpdir } from "node:os";
 import { basename, dirname, join, resolve } from "node:path";
 import process from "node:process";
-import { packAll, packApps } from "./packed-files.mjs";
+import { packAll, packApps, SHARED_FOLDER } from "./packed-files.mjs";
 import { packedGuides } from "./packed-guides.mjs";
 
 const ROOT = resolve(import.meta.dirname, "../..");
@@ -32,13 +32,15 @@ function makeTree(directory) {
     const options = { withManual: false };
     const libraries = Object.values(packAll(ROOT, scratch, options)).map((file) => unpack(file, scratch));
     const apps = Object.values(packApps(ROOT, scratch, options)).map((file) => unpack(file, scratch));
-    for (const { folder, manifest } of [...libraries, ...apps]) {
+    // The libraries' copies of the shared helpers are equal, and one serves them all.
+    const shared = packageIn(join(libraries[0].folder, SHARED_FOLDER));
+    for (const { folder, manifest } of [shared, ...libraries, ...apps]) {
       const to = join(directory, shortName(manifest));
       rmSync(to, { recursive: true, force: true });
       cpSync(join(folder, "dist"), to, { recursive: true, filter: (file) => !MAPS.test(file) });
     }
     for (const file of globSync("*/**/*.{js,d.ts}", { cwd: directory })) nameOwnParts(join(directory, file));
-    const manifest = manifestOf(libraries, apps);
+    const manifest = manifestOf([shared, ...libraries], apps);
     writeFileSync(join(directory, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
     cpSync(join(ROOT, "LICENSE"), join(directory, "LICENSE"));
     writeGuides(directory, libraries, apps);
@@ -66,7 +68,10 @@ function unpack(tarball, scratch) {
   const to = join(scratch, basename(tarball, ".tgz"));
   mkdirSync(to);
   execFileSync("tar", ["-xzf", tarball, "-C", to]);
-  const folder = join(to, "package");
+  return packageIn(join(to, "package"));
+}
+
+function packageIn(folder) {
   return { folder, manifest: JSON.parse(readFileSync(join(folder, "package.json"), "utf8")) };
 }
 
@@ -77,7 +82,9 @@ function nameOwnParts(file) {
 }
 
 function manifestOf(libraries, apps) {
-  const { version, license, description } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8"));
+  const { version, license, description, engines } = JSON.parse(
+    readFileSync(join(ROOT, "package.json"), "utf8"),
+  );
   const all = [...libraries, ...apps].map(({ manifest }) => manifest);
   return {
     name: "kv",
@@ -94,7 +101,7 @@ function manifestOf(libraries, apps) {
     },
     dependencies: merge(all.map(({ dependencies }) => dependencies)),
     optionalDependencies: merge(all.map(({ optionalDependencies }) => optionalDependencies)),
-    engines: { node: ">=20.16" },
+    engines,
   };
 }
 

@@ -1,5 +1,6 @@
 // Parses the command line, dispatches to a command and reports its errors.
 
+import { nearest } from "@kv/shared/suggest";
 import { COMMANDS, SECTIONS } from "./commands.ts";
 import { backup } from "./commands/backup.ts";
 import { execWatch } from "./commands/exec-watch.ts";
@@ -19,7 +20,6 @@ import { CERTIFICATE_HINT, hintFor, NO_QUORUM_HINT } from "./cli/hints.ts";
 import { warnAboutIgnoredInput } from "./cli/ignored-input.ts";
 import { equivalentOf } from "./cli/equivalents.ts";
 import { productOf } from "./cli/product.ts";
-import { nearest } from "./flags/suggest.ts";
 import type { Printer } from "./io/print.ts";
 import { ownVersion } from "./version.ts";
 

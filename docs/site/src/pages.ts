@@ -102,7 +102,8 @@ function exportIndex(): string {
   const files = globSync("{classes,functions,interfaces,types,variables}/*.html", {
     cwd: join(ROOT, API_PAGES),
   });
-  const sections = readdirSync(join(ROOT, "packages")).map((name) => {
+  const libraries = readdirSync(join(ROOT, "packages")).filter((name) => name !== "shared");
+  const sections = libraries.map((name) => {
     const links = files
       .filter((file) => basename(file).startsWith(`_kv_${name}.`))
       .toSorted((a, b) => exportName(a).localeCompare(exportName(b), "en"))

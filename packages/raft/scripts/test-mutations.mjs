@@ -55,7 +55,9 @@ function copySources(directory) {
   for (const folder of ["conformance", "docs", "node_modules"]) {
     symlinkSync(join(REPOSITORY, folder), join(directory, folder));
   }
+  symlinkSync(join(PACKAGE, "node_modules"), join(copy, "node_modules"));
   const config = {
+    ssr: { resolve: { conditions: ["@kv/source"] } },
     cacheDir: join(directory, "cache"),
     test: { include: ["src/**/*.test.ts"], testTimeout: TEST_TIMEOUT_MS },
   };

@@ -1,5 +1,7 @@
 // The transport's time source. It is injected so that tests can control it.
 
+import { startBackgroundTimer } from "@kv/shared/timer";
+
 /** The time and timers that the transport uses. */
 export interface Clock {
   /** Monotonic time in fractional milliseconds since an arbitrary origin. */
@@ -10,25 +12,12 @@ export interface Clock {
   after(delayMs: number, callback: () => void): () => void;
 }
 
-/** The longest delay that Node's timers support (24.8 days). A longer one fires immediately. */
-export const LONGEST_TIMER_MS: number = 2 ** 31 - 1;
-
 /** The system clock. Its timers accept any delay and do not keep the process alive. */
 export const systemClock: Clock = {
   now: () => performance.now(),
   unixMs: () => Date.now(),
-  after(delayMs, callback) {
-    let timer: NodeJS.Timeout;
-    const wait = (leftMs: number): void => {
-      timer =
-        leftMs > LONGEST_TIMER_MS
-          ? setTimeout(() => wait(leftMs - LONGEST_TIMER_MS), LONGEST_TIMER_MS)
-          : setTimeout(callback, leftMs);
-      timer.unref();
-    };
-    wait(Math.ceil(delayMs)); // Node.js rounds down, so a caller with a deadline would need a second timer
-    return () => clearTimeout(timer);
-  },
+  // Node.js rounds a delay down, so a caller with a deadline would need a second timer.
+  after: (delayMs, callback) => startBackgroundTimer(Math.ceil(delayMs), callback),
 };
 
 /** Calls back after `limitMs` without progress. Recording progress does not touch the timer. */

@@ -2,9 +2,10 @@
 // connection before the peer's 5 s idle timeout does.
 
 import { TLSSocket, type ConnectionOptions } from "node:tls";
+import { enableKeepAlive } from "@kv/shared/tcp-keepalive";
+import { checkServerIdentity } from "@kv/shared/tls-identity";
 import { Agent, buildConnector } from "undici";
 import { systemHosts } from "./dns-cache.ts";
-import { checkServerIdentity } from "./tls-identity.ts";
 
 /**
  * TLS settings for https peers. `cert` and `key` are the client certificate; `ca` replaces Node's default
@@ -32,19 +33,6 @@ const KEEP_ALIVE_MS = 3_000;
  * add to the load. etcd waits 10 s, but a stream times out after 5 s of silence anyway.
  */
 const HANDSHAKE_TIMEOUT_MS = 5_000;
-
-/**
- * The TCP keepalive idle time and probe interval. Keepalive lets a proxied watch detect that the member's
- * machine has rebooted. A connection survives an outage of less than five minutes.
- */
-const PROBE_INTERVAL_MS = 30_000;
-const PROBES_MAX = 9;
-
-/**
- * Older Node versions cannot set the probe interval or count, and drop a connection 10 s after the first
- * probe.
- */
-const FIRST_PROBE_MS = 290_000;
 
 /**
  * Connect timeouts for each of a host's addresses, in the first and second round. TCP retransmits after 1 s.
@@ -172,7 +160,6 @@ function dialerWith(timeout: number): buildConnector.connector {
     allowH2: false,
     timeout,
     lookup: systemHosts.lookup,
-    keepAliveInitialDelay: FIRST_PROBE_MS,
   };
   const dialQuickly = buildConnector({ ...options, autoSelectFamilyAttemptTimeout: ATTEMPT_MS });
   const dial = buildConnector({ ...options, autoSelectFamilyAttemptTimeout: SLOW_ATTEMPT_MS });
@@ -186,16 +173,6 @@ function dialerWith(timeout: number): buildConnector.connector {
       else dialed(...result);
     });
   };
-}
-
-/** The `setKeepAlive` signature of newer Node versions. */
-interface KeepAliveSocket {
-  readonly setKeepAlive: (isOn: boolean, firstMs: number, intervalMs: number, count: number) => unknown;
-}
-
-function enableKeepAlive(socket: KeepAliveSocket): void {
-  if (socket.setKeepAlive.length >= 4)
-    socket.setKeepAlive(true, PROBE_INTERVAL_MS, PROBE_INTERVAL_MS, PROBES_MAX);
 }
 
 /** Whether all addresses failed and at least one timed out. undici 8 wraps this error, and undici 7 does not. */

@@ -30,8 +30,3 @@ export class TransportError extends Error {
     this.code = code;
   }
 }
-
-/** Returns the message of a thrown value. */
-export function reasonOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
-}

@@ -3,6 +3,7 @@
 
 import { MessageType, type Message, type NodeId } from "@kv/raft";
 import { decodeMessage, parseNodeId } from "@kv/raft/codec";
+import { messageOf } from "@kv/shared/error-message";
 import { BodyReader } from "./body-reader.ts";
 import {
   CAPABILITY_LEVEL,
@@ -14,7 +15,6 @@ import {
   RELEASE_TOO_OLD,
 } from "./capabilities.ts";
 import type { TransportContext } from "./context.ts";
-import { reasonOf } from "./errors.ts";
 import { checkLength, POST_LIMIT_BYTES } from "./frames.ts";
 import {
   HttpBodyError,
@@ -122,8 +122,8 @@ async function receiveStreamed(
     message = await body.readMessage(null, context.receiver.spoolSnapshot);
   } catch (error) {
     if (isSnapshot) {
-      warnSnapshotRejected(context, request, reasonOf(error));
-      return errorResponse(400, `failed to receive snapshot (${reasonOf(error)})`, headers);
+      warnSnapshotRejected(context, request, messageOf(error));
+      return errorResponse(400, `failed to receive snapshot (${messageOf(error)})`, headers);
     }
     if (error instanceof HttpBodyError) return errorResponse(400, "error reading raft message", headers);
     return rejectUndecodable(context, request, error, headers);
@@ -149,14 +149,14 @@ async function receiveMergedSnapshot(
     sizeBytes = await body.readLength();
     message = await body.readMessage(sizeBytes, context.receiver.spoolSnapshot);
   } catch (error) {
-    return reject(400, `failed to decode raft message (${reasonOf(error)})`);
+    return reject(400, `failed to decode raft message (${messageOf(error)})`);
   }
   if (message.type !== MessageType.Snap) return reject(400, "wrong raft message type");
   try {
     await body.skipRest(DATABASE_LIMIT_BYTES);
   } catch (error) {
     message.snapshot.source?.spool?.discard();
-    return reject(500, `failed to save database snapshot (${reasonOf(error)})`);
+    return reject(500, `failed to save database snapshot (${messageOf(error)})`);
   }
   return processMessage(context, request, message, sizeBytes, headers);
 }
@@ -170,7 +170,7 @@ function rejectUndecodable(
   warnings.warn("failed to decode raft message", {
     code: "peer-message-invalid",
     address,
-    reason: reasonOf(error),
+    reason: messageOf(error),
   });
   return errorResponse(400, "error unmarshaling raft message", headers);
 }
@@ -196,7 +196,7 @@ function processMessage(
   try {
     rejection = deliver(context, message, sizeBytes);
   } catch (error) {
-    rejection = reasonOf(error);
+    rejection = messageOf(error);
   }
   if (rejection !== null && message.type === MessageType.Snap) {
     message.snapshot.source?.spool?.discard();

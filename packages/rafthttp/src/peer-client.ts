@@ -3,7 +3,7 @@
 
 import type { NodeId } from "@kv/raft";
 import { parseNodeId } from "@kv/raft/codec";
-import { LONGEST_TIMER_MS } from "./clock.ts";
+import { LONGEST_TIMER_MS } from "@kv/shared/timer";
 import type { PeerTlsSource } from "./dispatcher.ts";
 import { TransportError } from "./errors.ts";
 import { decodeMembersJson, type MemberInfo } from "./members-json.ts";

@@ -4,10 +4,11 @@ import { Readable } from "node:stream";
 import { isKnownToEtcd2, MessageType, type Message, type NodeId } from "@kv/raft";
 import { encodeMessage } from "@kv/raft/codec";
 import { messageSize } from "@kv/raft/internal";
+import { messageOf } from "@kv/shared/error-message";
 import { CAPABILITY_HEADER, protocolOf, type Capabilities } from "./capabilities.ts";
 import { IdleTimeout } from "./clock.ts";
 import type { TransportContext } from "./context.ts";
-import { reasonOf, TransportError } from "./errors.ts";
+import { TransportError } from "./errors.ts";
 import type { WarningLimiter } from "./log.ts";
 import { logIdHeader } from "./log-id.ts";
 import type { PeerStatus } from "./peer-status.ts";
@@ -186,7 +187,7 @@ export class Pipeline {
 
   #failed(message: Message, origin: string, failure: unknown): void {
     const { id, picker, status, warnings } = this.#target;
-    const reason = reasonOf(failure);
+    const reason = messageOf(failure);
     picker.reportFailure(origin);
     status.deactivate(reason);
     // Each text has its own rate limit, so other failures do not hide a snapshot's.

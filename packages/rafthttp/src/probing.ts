@@ -1,8 +1,9 @@
 // Probes a peer every 4 s for health, round-trip time and clock skew. The results go to warnings and stats.
 
 import type { NodeId } from "@kv/raft";
+import { messageOf } from "@kv/shared/error-message";
 import type { TransportContext } from "./context.ts";
-import { reasonOf, TransportError } from "./errors.ts";
+import { TransportError } from "./errors.ts";
 import type { WarningLimiter } from "./log.ts";
 import { readText } from "./response-text.ts";
 import type { UrlPicker } from "./url-picker.ts";
@@ -87,7 +88,7 @@ export class Prober {
     } catch (error) {
       if (this.#isStopped) return;
       picker.reportFailure(origin);
-      const reason = reasonOf(error);
+      const reason = messageOf(error);
       warnings.warn("peer is unhealthy", { code: "peer-probe-failed", peer: id, url: origin, reason });
     } finally {
       logger.debug("probed peer", { peer: id, url: origin, elapsedMs: clock.unixMs() - sentAt });

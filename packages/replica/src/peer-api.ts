@@ -10,7 +10,7 @@ import { NONE, RaftError, type MemoryStorage, type NodeId } from "@kv/raft";
 import type { MemberRecord, ReplicaDriver } from "@kv/raft/replica";
 import { readMembership } from "@kv/raft/internal";
 import { HttpBodyError, type HttpHandler, type HttpRequest, type HttpResponse } from "@kv/rafthttp";
-import { checkServerIdentity } from "@kv/rafthttp/internal";
+import { checkServerIdentity } from "@kv/shared/tls-identity";
 import { z } from "zod";
 import { MEMBER, NODE_ID, type Identity } from "./identity.ts";
 import { PEER_URL, type ReplicaTls } from "./options.ts";

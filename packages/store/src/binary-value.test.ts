@@ -1,9 +1,9 @@
+import { bytesToText, compareText } from "@kv/shared/byte-strings";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { sampled } from "../../../testing/support/sampled.mjs";
 import { storedValueOf } from "./binary-extern.ts";
 import { binaryOf, BinaryValue, compareValues, peekText, type StoredValue } from "./binary-value.ts";
-import { bytesToText, compareText } from "./byte-strings.ts";
 import {
   ALL,
   apply,

@@ -1,12 +1,12 @@
 // Keeps a value that is not UTF-8 as its bytes, so that the v3 API need not convert it to text and back. Hot path.
 //
-// Everything that the store shows is defined by a value's text (byte-strings.ts), and all forms give the same results.
+// Everything that the store shows is defined by a value's text (@kv/shared/byte-strings), and all forms give the same results.
 // Members may therefore hold one value in different forms. Only a `RawValue` counts less memory than its text.
 //
 // The v3 path reads values with `storedValueOf`. A response that can wait for its client must use `textOrRawOf`, and
 // convert in slices, because no budget counts the text.
 
-import { compareText, decodeWithStrayBytes, sequenceLength, textToBytes } from "./byte-strings.ts";
+import { compareText, decodeWithStrayBytes, sequenceLength, textToBytes } from "@kv/shared/byte-strings";
 import { latin1Of, writeLatin1 } from "./latin1.ts";
 import { simdTextLength } from "./simd-text-length.ts";
 

@@ -1,10 +1,10 @@
 // Collects a directory's children as of a copy-on-write view, in steps of a few milliseconds each.
 
+import { compareText, sortByText } from "@kv/shared/byte-strings";
 import type { StoreNode } from "./node.ts";
 import { isHiddenName } from "./path.ts";
 import type { CowView } from "./cow-view.ts";
 import { SortedRuns } from "./sorted-runs.ts";
-import { compareText, sortByText } from "./byte-strings.ts";
 
 /** The number of children collected and sorted per step, which takes 1 to 2 ms. */
 const RUN_LENGTH = 4_096;

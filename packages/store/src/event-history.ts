@@ -4,7 +4,7 @@
 //   slots:   [ … newest | oldest … ]      front: the oldest event
 //                       ^ back = front    back:  the next slot to write
 
-import { assert } from "./assert.ts";
+import { assert } from "@kv/shared/assert";
 import { EtcdError, ErrorCode } from "./errors.ts";
 import type { StoreEvent } from "./event.ts";
 import { eventBytes } from "./memory-cost.ts";

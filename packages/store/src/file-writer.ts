@@ -1,6 +1,6 @@
 // Replaces or adds a file, attaches its lease and sets its revisions. Every API writes a key this way.
 
-import { assert } from "./assert.ts";
+import { assert } from "@kv/shared/assert";
 import type { StoredValue } from "./binary-value.ts";
 import { keepRevisions, stampWrite, type Revisions } from "./key-space/revisions.ts";
 import type { StoreNode } from "./node.ts";

@@ -42,5 +42,5 @@ export { ErrorCode, EtcdError, statusOf, StoreDataError } from "./errors.ts";
 export type { StoreDataErrorCode } from "./errors.ts";
 
 // etcd's encodings of strings and timestamps.
-export { bytesToText, textToBytes } from "./byte-strings.ts";
+export { bytesToText, textToBytes } from "@kv/shared/byte-strings";
 export type { UnixNanos } from "./timestamp.ts";

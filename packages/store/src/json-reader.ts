@@ -26,7 +26,7 @@ const MAX_NESTING = 1_000;
 /** Strings up to this length are built by concatenation. V8 would represent longer ones as ropes. */
 const SHORT_STRING_LENGTH = 12;
 
-/** Matches lone surrogates that are not stray bytes (see byte-strings.ts). */
+/** Matches lone surrogates that are not stray bytes (see @kv/shared/byte-strings). */
 const NO_CHARACTERS = /[\ud800-\udc7f\udd00-\udfff]/gu;
 
 /** A pull parser for one JSON document. Every method throws {@link StoreDataError} on unexpected input. */

@@ -1,7 +1,7 @@
 // Streams a consistent listing of a large directory in slices while writes continue. Listing a million keys
 // in one call would block the event loop for a second.
 
-import { assert } from "./assert.ts";
+import { assert } from "@kv/shared/assert";
 import type { ChildMap } from "./child-map.ts";
 import { childrenAt, collectedBytes, FlatRange, NameRange, type Children } from "./cow-children.ts";
 import { DIRECTORY_BYTES } from "./memory-cost.ts";

@@ -1,7 +1,7 @@
 import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
+import { bytesToText, textToBytes } from "@kv/shared/byte-strings";
 import { describe, expect, test } from "vitest";
-import { bytesToText, textToBytes } from "./byte-strings.ts";
 import { Listing } from "./listing.ts";
 import { Store } from "./store.ts";
 

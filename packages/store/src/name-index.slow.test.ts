@@ -1,8 +1,8 @@
 // Tests pages of a directory while its sorted index is built and maintained.
 
+import { compareText } from "@kv/shared/byte-strings";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { compareText } from "./byte-strings.ts";
 import { childrenAt, NameRange } from "./cow-children.ts";
 import { CowView } from "./cow-view.ts";
 import { Tree } from "./tree.ts";

@@ -1,7 +1,7 @@
 // Keeps the children of a large directory in byte order, so that a page starts with a binary search. The
 // nodes are held in short sorted blocks, like the leaves of a B-tree.
 
-import { compareText } from "./byte-strings.ts";
+import { compareText } from "@kv/shared/byte-strings";
 
 /** A longer block is split, because an insertion moves the rest of its block. */
 const BLOCK_LENGTH_MAX = 256;

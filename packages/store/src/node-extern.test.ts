@@ -1,7 +1,7 @@
+import { compareText } from "@kv/shared/byte-strings";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { Store } from "./store.ts";
-import { compareText } from "./byte-strings.ts";
 
 const NAMES = ["a", "b", "aa", "Z", "é", "\u20ac", "\ue000", "\uffff", "\u{10000}", "\u{1f600}x", "\udcff"];
 

@@ -1,10 +1,10 @@
 // The external representation of a node: an immutable copy for events and responses. Hot path.
 
+import { sortByText } from "@kv/shared/byte-strings";
 import { asExtern } from "./binary-extern.ts";
 import { createRevisionOf, modRevisionOf, versionOf } from "./key-space/revisions.ts";
 import type { StoreNode } from "./node.ts";
 import { isHiddenName } from "./path.ts";
-import { sortByText } from "./byte-strings.ts";
 import { NANOS_PER_SECOND, type UnixNanos } from "./timestamp.ts";
 
 /** A node as of an event or a read. `key` is the full path, including the namespace (`/1/foo`). */

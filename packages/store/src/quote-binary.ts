@@ -1,6 +1,6 @@
 // Writes the JSON of a binary value's text directly from its bytes.
 
-import { sequenceLength } from "./byte-strings.ts";
+import { sequenceLength } from "@kv/shared/byte-strings";
 import { quoteStored } from "./quote-json.ts";
 
 /** `quoteBinaryInto` may write this many bytes beyond six per input byte. */

@@ -1,7 +1,7 @@
+import { bytesToText } from "@kv/shared/byte-strings";
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { quoteJson } from "./quote-json.ts";
-import { bytesToText } from "./byte-strings.ts";
 
 // Pairs of a string and etcd's JSON encoding of it.
 const CASES: readonly [text: string, printed: string][] = [

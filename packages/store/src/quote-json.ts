@@ -1,7 +1,7 @@
 // Quotes JSON strings exactly as etcd does. JSON.stringify escapes fewer characters, so responses and
 // snapshots would differ from etcd's. Hot path.
 
-import { isStrayByte } from "./byte-strings.ts";
+import { isStrayByte } from "@kv/shared/byte-strings";
 
 // Matches any character that may need escaping. That includes surrogates, which are escaped unless paired.
 const NEEDS_ESCAPE = /[^ !#-%'-;=?-[\]-\u2027\u202a-\ud7ff\ue000-\uffff]/;

@@ -1,8 +1,8 @@
+import { bytesToText, textToBytes } from "@kv/shared/byte-strings";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { sampled } from "../../../testing/support/sampled.mjs";
 import { binaryOf, rawFormOf, RawValue, type StoredValue } from "./binary-value.ts";
-import { bytesToText, textToBytes } from "./byte-strings.ts";
 import { StoreDataError } from "./errors.ts";
 import { apply, del, FILE, newStore, put, textOf } from "../test/support/flat.ts";
 import { latin1Of } from "./latin1.ts";

@@ -1,7 +1,7 @@
+import { bytesToText, decodeWithStrayBytes } from "@kv/shared/byte-strings";
 import * as fc from "fast-check";
 import { afterEach, expect, test, vi } from "vitest";
 import { sampled } from "../../../testing/support/sampled.mjs";
-import { bytesToText, decodeWithStrayBytes } from "./byte-strings.ts";
 import { simdTextLength } from "./simd-text-length.ts";
 
 const BLOCK_BYTES = 16_384;

@@ -4,11 +4,11 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
+import { textToBytes } from "@kv/shared/byte-strings";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { EtcdError } from "./errors.ts";
 import { Store } from "./store.ts";
-import { textToBytes } from "./byte-strings.ts";
 
 const FIXTURES = join(import.meta.dirname, "../../../conformance/fixtures/disk");
 const NOW = 1_700_000_000_000_000_000n;

@@ -1,6 +1,6 @@
 // Encodes a copy-on-write view of the store (see cow-view.ts) in slices while writes continue.
 
-import { assert } from "./assert.ts";
+import { assert } from "@kv/shared/assert";
 import { RAW_VALUES_LEVEL, rawFormOf, RawValue, type StoredValue } from "./binary-value.ts";
 import { childrenAt, type Children } from "./cow-children.ts";
 import {

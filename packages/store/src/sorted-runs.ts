@@ -1,6 +1,6 @@
 // A k-way merge for sorting very large directories incrementally. Each call does a small amount of work.
 
-import { compareText, sortByText } from "./byte-strings.ts";
+import { compareText, sortByText } from "@kv/shared/byte-strings";
 import { MinHeap } from "./min-heap.ts";
 
 /** Merges sorted runs and returns their items in `compare` order. */

@@ -5,7 +5,7 @@
 //
 // It behaves like etcd 2.3.8, except where a comment notes a deliberate difference. Hot path.
 
-import { assert } from "./assert.ts";
+import { assert } from "@kv/shared/assert";
 import { StoreEvent } from "./event.ts";
 import { EventHistory, SNAPSHOT_HISTORY_BYTES } from "./event-history.ts";
 import { FlatKeys } from "./flat/flat-keys.ts";

@@ -1,7 +1,7 @@
 // Executes writes: checks the preconditions, changes the tree, counts the operation and records its event.
 // Hot path.
 
-import { assert } from "./assert.ts";
+import { assert } from "@kv/shared/assert";
 import { hasText } from "./binary-value.ts";
 import type { Action, StoreEvent } from "./event.ts";
 import { advanceRevisions, writeFile } from "./file-writer.ts";

@@ -1,7 +1,7 @@
 // The node tree and its mutations. It handles paths, TTL order, leases and copy-on-write listeners. Index assignment,
 // events and watchers are in store.ts. Hot path.
 
-import { assert } from "./assert.ts";
+import { assert } from "@kv/shared/assert";
 import { rawFormOf, type StoredValue } from "./binary-value.ts";
 import { EtcdError, ErrorCode } from "./errors.ts";
 import { newDirectory, pathOf, StoreNode } from "./node.ts";

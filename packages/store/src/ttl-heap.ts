@@ -1,9 +1,9 @@
 // A priority queue of nodes with a TTL. Each node stores its position, so any node can be removed.
 
-import { assert } from "./assert.ts";
+import { assert } from "@kv/shared/assert";
+import { compareText } from "@kv/shared/byte-strings";
 import { MinHeap } from "./min-heap.ts";
 import { pathOf, type StoreNode } from "./node.ts";
-import { compareText } from "./byte-strings.ts";
 import type { UnixNanos } from "./timestamp.ts";
 
 /**

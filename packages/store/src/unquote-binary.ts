@@ -1,7 +1,7 @@
 // Reads a binary value directly from its JSON, which is faster than building its text.
 
+import { isStrayByte } from "@kv/shared/byte-strings";
 import { binaryOf, type BinaryValue } from "./binary-value.ts";
-import { isStrayByte } from "./byte-strings.ts";
 import { latin1Of } from "./latin1.ts";
 
 const BACKSLASH = 0x5c;

@@ -1,6 +1,6 @@
 // Iterates over a subtree for offline tools. The store must not change during the iteration.
 
-import { compareText } from "./byte-strings.ts";
+import { compareText } from "@kv/shared/byte-strings";
 import type { StoreNode } from "./node.ts";
 import { isHiddenName } from "./path.ts";
 import type { UnixNanos } from "./timestamp.ts";

@@ -76,8 +76,3 @@ export class WalError extends Error {
     this.systemCode = systemErrorIn(cause)?.code ?? null;
   }
 }
-
-/** Returns the message of a thrown value. */
-export function reasonOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
-}

@@ -5,8 +5,9 @@
 import { EntryType } from "@kv/raft";
 import { EMPTY_HARD_STATE } from "@kv/raft/internal";
 import type { Entry, HardState } from "@kv/raft";
+import { messageOf } from "@kv/shared/error-message";
 import type { Decoder } from "./decoder.ts";
-import { reasonOf, WalError } from "./errors.ts";
+import { WalError } from "./errors.ts";
 import {
   decodeEntryRecord,
   decodeFormat,
@@ -124,7 +125,7 @@ export class Replay {
       } else this.#takeData(type, decoder.data());
     } catch (cause) {
       const code = cause instanceof WalError ? cause.code : "E_DAMAGED";
-      throw new WalError(code, reasonOf(cause), { at, cause });
+      throw new WalError(code, messageOf(cause), { at, cause });
     }
   }
 

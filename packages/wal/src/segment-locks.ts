@@ -6,7 +6,8 @@
 // files are therefore locked in batches, which costs one fork per 256 MB of WAL.
 
 import * as path from "node:path";
-import { reasonOf, WalError } from "./errors.ts";
+import { messageOf } from "@kv/shared/error-message";
+import { WalError } from "./errors.ts";
 import { MANDATORY_LOCKS, lockOpenFiles } from "./file-locks.ts";
 import { SEGMENT_MODE } from "./file-system.ts";
 import type { FileHandle } from "./file-system.ts";
@@ -112,7 +113,7 @@ export class SegmentLocks {
       await this.#makeBlanks([]);
     } catch (error) {
       await this.#removeBlanks();
-      const reason = reasonOf(error);
+      const reason = messageOf(error);
       this.#options.logger?.warn("cannot lock new WAL segments", { code: "wal-lock-unavailable", reason });
     }
   }

@@ -1,5 +1,6 @@
 // The Locks page: each lock or election below a directory, with its holder and then its waiters in order.
 
+import { isV3Contender } from "@kv/shared/contender-keys";
 import { useSignal } from "@preact/signals";
 import { nameOf } from "../keys/path.ts";
 import { readValue } from "../keys/shown.ts";
@@ -13,7 +14,7 @@ import { linkTo } from "../route.ts";
 import { ApiError, Code } from "../session/api.ts";
 import { mayWrite } from "../session/me.ts";
 import { ListingHeader, Remaining, useListing, type HeldKey } from "./listing.tsx";
-import { DELETION_EFFECTS, isV3Contender, labelOf } from "./ownership.ts";
+import { DELETION_EFFECTS, labelOf } from "./ownership.ts";
 import { PREVIEW_UNITS } from "../keys/directories.ts";
 import { visible, visibleKey } from "../parts/whitespace.ts";
 

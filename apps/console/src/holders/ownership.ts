@@ -1,6 +1,7 @@
 // Recognizes the keys through which a client holds a lock, a leadership or a queue item. The console never
 // creates such a key: a client up to 1.0.0 would take the copy for its own, and continue alongside its successor.
 
+import { isV3Contender } from "@kv/shared/contender-keys";
 import type { Expiry } from "../keys/value.ts";
 import type { EventNode } from "../live/messages.ts";
 
@@ -25,11 +26,6 @@ export function ownershipOf(
   if (id.endsWith("/")) return /\/\d{20}$/.test(key) ? "lock" : null;
   // A claim is named after its item, which need not be an in-order key.
   return /\/claims\/[^/]+$/.test(key) ? "claim" : null;
-}
-
-/** Reports whether a key is named after its lease in signed hexadecimal, as in a v3 lock or election. */
-export function isV3Contender({ key, lease = "" }: { key: string; lease?: string | undefined }): boolean {
-  return /^[\da-f]+$/.test(lease) && key.endsWith(`/${BigInt.asIntN(64, BigInt(`0x${lease}`)).toString(16)}`);
 }
 
 /** Reports whether an exported key held a lock or a claim. A leased lock has no TTL in older exports. */

@@ -1,15 +1,15 @@
 // Key path helpers. The root is "". As in the server's listings, invalid UTF-8 bytes map to the unpaired
 // surrogates U+DC80 to U+DCFF, so that every key can be opened.
 
-const STRAY_BYTE_BASE = 0xdc00;
+import { bytesToText, isStrayByte, STRAY_BYTE_BASE } from "@kv/shared/byte-strings";
+
 const ESCAPED = /\p{Surrogate}|[^\S ]/gu;
 
 /** Percent-encodes each part of a key, for URLs and fragments. */
 export function encodeKey(key: string): string {
   return key.replace(/\p{Surrogate}|[^/\p{Surrogate}]+/gu, (part) => {
     const unit = part.charCodeAt(0);
-    const isStray = part.length === 1 && unit >= STRAY_BYTE_BASE + 0x80 && unit <= STRAY_BYTE_BASE + 0xff;
-    return isStray
+    return part.length === 1 && isStrayByte(unit)
       ? `%${(unit - STRAY_BYTE_BASE).toString(16).toUpperCase()}`
       : encodeURIComponent(part.toWellFormed());
   });
@@ -17,31 +17,9 @@ export function encodeKey(key: string): string {
 
 /** The inverse of {@link encodeKey}. */
 export function decodeKey(text: string): string {
-  return text.replace(/(?:%[0-9a-f]{2})+/gi, (escapes) => decoded(escapes) ?? decodeBytes(escapes));
-}
-
-function decoded(escapes: string): string | null {
-  try {
-    return decodeURIComponent(escapes);
-  } catch {
-    return null; // invalid UTF-8
-  }
-}
-
-/** Decodes one character at a time, mapping each invalid byte to a surrogate. */
-function decodeBytes(escapes: string): string {
-  let text = "";
-  for (let at = 0; at < escapes.length;) {
-    const length = [3, 6, 9, 12].find(
-      (size) => at + size <= escapes.length && decoded(escapes.slice(at, at + size)) !== null,
-    );
-    text +=
-      length === undefined
-        ? String.fromCharCode(STRAY_BYTE_BASE + Number.parseInt(escapes.slice(at + 1, at + 3), 16))
-        : (decoded(escapes.slice(at, at + length)) ?? "");
-    at += length ?? 3;
-  }
-  return text;
+  return text.replace(/(?:%[0-9a-f]{2})+/gi, (escapes) =>
+    bytesToText(Uint8Array.from(escapes.slice(1).split("%"), (hex) => Number.parseInt(hex, 16))),
+  );
 }
 
 /** Quotes a key as one shell word. Invalid bytes and whitespace other than spaces use the `$'\xNN'` syntax of bash and zsh. */

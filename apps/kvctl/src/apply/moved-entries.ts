@@ -1,7 +1,8 @@
 // Matches the keys of a file with live keys that have moved to `KEY/~value`, for `apply` and `diff`.
 
 import type { Node } from "@kv/client";
-import { canMove, isV3LockKey, isValuePath, valuePathIn } from "@kv/store/internal";
+import { isV3LockKey } from "@kv/shared/contender-keys";
+import { canMove, isValuePath, valuePathIn } from "@kv/store/internal";
 import type { Entry } from "../dump/format.ts";
 import { parentOf } from "../tree/key-path.ts";
 import type { Change } from "./plan.ts";

@@ -1,6 +1,7 @@
 // `cluster-health` probes each member on its own client URLs.
 
 import type { Client, Member } from "@kv/client";
+import { messageOf } from "@kv/shared/error-message";
 import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import { ExitCode } from "../errors/exit-codes.ts";
 import { bareMessage, describeFailure } from "../errors/format-error.ts";
@@ -182,5 +183,5 @@ async function isHealthy(
 function reasonOf(error: unknown): string {
   // Rethrows unexpected errors.
   bareMessage(error);
-  return error instanceof Error ? error.message : String(error);
+  return messageOf(error);
 }

@@ -3,6 +3,7 @@
 import { EtcdErrorCode } from "@kv/client";
 import type { Client, ReadOptions } from "@kv/client";
 import { isCode } from "@kv/client/internal";
+import { textToBytes } from "@kv/shared/byte-strings";
 import { canMove, isValuePath } from "@kv/store/internal";
 import { KvctlError, argumentError, failure } from "../errors/kvctl-error.ts";
 import { rootOf } from "../tree/key-path.ts";
@@ -46,7 +47,7 @@ export const get: Command = {
       const isMoved = hasValue && canMove(home) && (await hasMoves(session));
       const file = isMoved ? (await locate(session, rootOf(key), options.stale))?.file : null;
       if (!file) throw new KvctlError("E_ARGUMENT", `${home}: is a directory`);
-      if (isRaw) return call.printer.bytes(bytesOf(file.value ?? ""));
+      if (isRaw) return call.printer.bytes(textToBytes(file.value ?? ""));
       result = { ...result, node: { ...file, key: home, value: file.value?.toWellFormed() ?? "" } };
     }
     const value = result.node.value ?? "";
@@ -65,7 +66,7 @@ export const get: Command = {
 };
 
 /** Reads a value's exact bytes with a read-only transaction, which works at every feature level. */
-async function readBytes(client: Client, key: string, options: ReadOptions): Promise<Buffer> {
+async function readBytes(client: Client, key: string, options: ReadOptions): Promise<Uint8Array> {
   const txn = client.txn().get(key);
   const { reads } = await txn.commit(options).catch((error: unknown) => {
     if (!isCode(error, EtcdErrorCode.NotImplemented)) throw error;
@@ -73,11 +74,5 @@ async function readBytes(client: Client, key: string, options: ReadOptions): Pro
   });
   const value = reads[0]?.value ?? null;
   if (value === null) throw failure(`${key} was deleted while it was read`);
-  return bytesOf(value);
-}
-
-function bytesOf(value: string): Buffer {
-  // The client represents each such byte as a lone surrogate, whose low byte is all that latin1 keeps.
-  const parts = value.split(/([\udc80-\udcff]+)/u);
-  return Buffer.concat(parts.map((part, at) => Buffer.from(part, at % 2 === 0 ? "utf8" : "latin1")));
+  return textToBytes(value);
 }

@@ -2,6 +2,7 @@
 
 import { EtcdErrorCode } from "@kv/client";
 import type { Client, KeyResult, RequestOptions, Value } from "@kv/client";
+import { LONGEST_TIMER_MS } from "@kv/shared/timer";
 import { parseSeconds } from "../flags/flags.ts";
 import { argumentError, failure } from "../errors/kvctl-error.ts";
 import type { Conditions } from "../tree/moved-key.ts";
@@ -57,7 +58,7 @@ const renew: Command = {
     if (!isForever) return;
     const { setTimeout: delay } = await import("node:timers/promises");
     // A v3 lease can last longer than the longest timer.
-    const ttlMs = Math.min(Number(cell(lease, "ttl")) * 1_000, 2 ** 31 - 1);
+    const ttlMs = Math.min(Number(cell(lease, "ttl")) * 1_000, LONGEST_TIMER_MS);
     const msUntil = (fraction: number): number =>
       Math.max(0, sentAtMs + ttlMs * fraction - performance.now());
     for (;;) {

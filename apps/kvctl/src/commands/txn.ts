@@ -1,6 +1,7 @@
 // `txn` sends a transaction in the JSON format of POST /kv/txn and prints the response.
 
-import { argumentError, failure, messageOf } from "../errors/kvctl-error.ts";
+import { messageOf } from "@kv/shared/error-message";
+import { argumentError, failure } from "../errors/kvctl-error.ts";
 import type { Command } from "../cli/command.ts";
 import { readInput } from "../cli/arguments.ts";
 

@@ -20,7 +20,7 @@ import { withConnections } from "../migration/connections.ts";
 import { moveToV3 } from "../migration/to-v3.ts";
 import { HttpTransport } from "./http-transport.ts";
 
-vi.mock("./system-ca.ts");
+vi.mock("@kv/shared/system-ca");
 // The handlers would outlive their command.
 vi.mock(import("../process/signals.ts"), async (original) => ({
   ...(await original()),

@@ -4,24 +4,14 @@
 import type { Agent } from "node:http";
 import type { Socket } from "node:net";
 import type { SecureContextOptions } from "node:tls";
-import { checkServerIdentity, normalizePem } from "@kv/client/internal";
+import { normalizePem } from "@kv/client/internal";
 import type { TlsOptions, Transport, TransportRequest, TransportResponse } from "@kv/client";
+import { trustSystemCas } from "@kv/shared/system-ca";
+import { PROBE_INTERVAL_MS, enableKeepAlive } from "@kv/shared/tcp-keepalive";
+import { LONGEST_TIMER_MS } from "@kv/shared/timer";
+import { checkServerIdentity } from "@kv/shared/tls-identity";
 import type { ProxySettings } from "../flags/global-flags.ts";
 import { proxyFor } from "./http-proxy.ts";
-import { trustSystemCas } from "./system-ca.ts";
-
-/**
- * The TCP keep-alive idle time and probe interval. Probes let a watch detect that the server's host has
- * rebooted. With PROBES_MAX, a connection survives an outage of up to five minutes.
- */
-const PROBE_INTERVAL_MS = 30_000;
-const PROBES_MAX = 9;
-
-/**
- * The keep-alive idle time on older Node.js versions, which drop a connection ten seconds after the first
- * probe.
- */
-const FIRST_PROBE_MS = 290_000;
 
 /**
  * Per-address connect timeouts for the first and second attempts. A lost SYN is retransmitted after one
@@ -146,7 +136,7 @@ export class HttpTransport implements Transport {
           for (const event of ["connect", "close"]) socket.once(event, () => clearTimeout(late));
         }
         const sending = (): void => {
-          probeWhenIdle(socket);
+          enableKeepAlive(socket);
           onSending?.();
         };
         // Until the socket is connected, the request is only buffered in this process.
@@ -171,7 +161,7 @@ export class HttpTransport implements Transport {
     if (agent === undefined) {
       const options = {
         keepAlive: true,
-        keepAliveMsecs: FIRST_PROBE_MS,
+        keepAliveMsecs: PROBE_INTERVAL_MS,
         autoSelectFamilyAttemptTimeout: isRetry ? RETRY_ATTEMPT_MS : ATTEMPT_MS,
         ...(proxy === null ? {} : { proxyEnv: { HTTP_PROXY: proxy, HTTPS_PROXY: proxy } }),
       };
@@ -194,9 +184,6 @@ export class HttpTransport implements Transport {
 
 function ignoreLateAbort(): void {}
 
-/** Node.js treats a longer delay as 1 ms. */
-const LONGEST_TIMER_MS = 2 ** 31 - 1;
-
 function isDialError(error: unknown): boolean {
   return (
     error instanceof AggregateError ||
@@ -216,16 +203,6 @@ function hasAttemptTimedOut(error: unknown): boolean {
 function dialTimeout(endpoint: string): Error {
   const message = `connect ETIMEDOUT ${endpoint.replace(/^.*:\/\//, "")}`;
   return Object.assign(new Error(message), { code: "ETIMEDOUT", syscall: "connect" });
-}
-
-/** The socket API of newer Node.js versions, which accept a probe interval and count. */
-interface Probing {
-  readonly setKeepAlive: (isOn: boolean, firstMs: number, intervalMs: number, count: number) => unknown;
-}
-
-function probeWhenIdle(socket: Probing): void {
-  if (socket.setKeepAlive.length >= 4)
-    socket.setKeepAlive(true, PROBE_INTERVAL_MS, PROBE_INTERVAL_MS, PROBES_MAX);
 }
 
 /** Reports whether the TLS handshake is complete, as it is on a reused connection. */

@@ -1,6 +1,7 @@
 // Lets a long-running command start before the cluster, and keep running through outages.
 
 import { setTimeout as delay } from "node:timers/promises";
+import { LONGEST_TIMER_MS } from "@kv/shared/timer";
 import { bareMessage, isTemporary } from "../errors/format-error.ts";
 import type { GlobalOptions } from "../flags/global-flags.ts";
 
@@ -51,7 +52,7 @@ export function waitUnlessSyncing<T>(
 /** Resolves after `ms`, or as soon as `signal` aborts. */
 export function pause(ms: number, signal: AbortSignal): Promise<void> {
   // The delay rejects only after an abort. A longer timer would fire immediately.
-  return delay(Math.min(ms, 2 ** 31 - 1), undefined, { signal }).catch(() => undefined);
+  return delay(Math.min(ms, LONGEST_TIMER_MS), undefined, { signal }).catch(() => undefined);
 }
 
 /** Settles like `promise`, or rejects with the reason of `signal` as soon as it aborts. */

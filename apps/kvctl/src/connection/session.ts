@@ -6,6 +6,7 @@ import { Readable } from "node:stream";
 import { Client, ClientError, EtcdError } from "@kv/client";
 import { parseEndpoint } from "@kv/client/internal";
 import type { Transport } from "@kv/client";
+import { trustSystemCas } from "@kv/shared/system-ca";
 import { usableFromHere } from "./usable-urls.ts";
 import type { Credentials } from "./credentials.ts";
 import { KvctlError } from "../errors/kvctl-error.ts";
@@ -22,7 +23,6 @@ import type { GlobalOptions } from "../flags/global-flags.ts";
 import { HttpTransport, secureContextOptions } from "./http-transport.ts";
 import type { Printer } from "../io/print.ts";
 import { startAutoSync } from "./auto-sync.ts";
-import { trustSystemCas } from "./system-ca.ts";
 import { readTlsFiles } from "./tls-files.ts";
 
 /** Leaves part of the default 5 s total timeout for the write itself. */

@@ -1,7 +1,8 @@
 // Reads and validates the CA, certificate and key files.
 
 import type { TlsOptions } from "@kv/client";
-import { KvctlError, messageOf } from "../errors/kvctl-error.ts";
+import { messageOf } from "@kv/shared/error-message";
+import { KvctlError } from "../errors/kvctl-error.ts";
 import type { GlobalOptions } from "../flags/global-flags.ts";
 import { isRereadable, readUserFile } from "../io/text-file.ts";
 import { secureContextOptions } from "./http-transport.ts";

@@ -5,6 +5,7 @@
 //   {"action":"get","node":{"key":"/a",…}}   a server's response to a recursive GET
 //   [{"key":"a","flags":0,"value":"MQ=="}]   the output of `consul kv export`
 
+import { parseJson } from "@kv/shared/parse-json";
 import { KvctlError } from "../errors/kvctl-error.ts";
 import type { Call } from "../cli/command.ts";
 import { PASSWORD_PROMPT } from "../io/stdin.ts";
@@ -131,12 +132,4 @@ function entriesOf(item: unknown, source: NodeSource, path: JsonPath): Iterable<
   }
   if ("Root" in item) throw fail("this is an etcd 0.4 snapshot; import it with --snap FILE");
   return "node" in item ? parseNode(item.node, source, [...path, "node"]) : parseNode(item, source, path);
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined; // the caller scans for the end of the value or the error
-  }
 }

@@ -32,10 +32,6 @@ export function failure(message: string, cause?: unknown): KvctlError {
   return new KvctlError("E_COMMAND", `Error:  ${message}`, { exitCode: ExitCode.ServerError, cause });
 }
 
-export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
-}
-
 /** Returns the code of a system error, such as `ENOENT`, or null. */
 export function codeOf(error: unknown): unknown {
   return error instanceof Error && "code" in error ? error.code : null;

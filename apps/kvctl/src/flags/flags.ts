@@ -7,8 +7,8 @@
 // No library parses this syntax. Using commander for help and suggestions alone would add 19 to 27 ms to
 // startup.
 
+import { nearest } from "@kv/shared/suggest";
 import { KvctlError } from "../errors/kvctl-error.ts";
-import { nearest } from "./suggest.ts";
 
 export interface Flag {
   /** The long name, without dashes. */

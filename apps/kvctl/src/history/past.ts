@@ -2,7 +2,7 @@
 
 import type { Node } from "@kv/client";
 import { claimedItem, isLockKey } from "@kv/server/internal/history";
-import { compareText } from "@kv/store/internal";
+import { compareText } from "@kv/shared/byte-strings";
 import type { NodeExtern } from "@kv/store";
 import { parentsOf } from "../tree/key-path.ts";
 import type { Entry } from "../dump/format.ts";

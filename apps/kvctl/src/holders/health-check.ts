@@ -4,9 +4,10 @@ import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import { connect } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
+import { messageOf } from "@kv/shared/error-message";
+import { trustSystemCas } from "@kv/shared/system-ca";
 import type { FlagValues } from "../flags/flags.ts";
-import { trustSystemCas } from "../connection/system-ca.ts";
-import { argumentError, codeOf, messageOf } from "../errors/kvctl-error.ts";
+import { argumentError, codeOf } from "../errors/kvctl-error.ts";
 import { runShell } from "../process/shell.ts";
 
 /** Probes a service once. Rejects if the service is unhealthy, or as soon as `signal` aborts. */

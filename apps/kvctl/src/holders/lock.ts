@@ -8,10 +8,11 @@
 
 import { hostname } from "node:os";
 import type { Lock } from "@kv/client";
+import { messageOf } from "@kv/shared/error-message";
 import { ExitCode, programStatus } from "../errors/exit-codes.ts";
 import { bareMessage } from "../errors/format-error.ts";
 import type { Call } from "../cli/command.ts";
-import { KvctlError, argumentError, messageOf } from "../errors/kvctl-error.ts";
+import { KvctlError, argumentError } from "../errors/kvctl-error.ts";
 import { inheritance } from "../process/inheritance.ts";
 import { isTermination, maybeRaiseInterrupt, monotonicMs, trapSignals } from "../process/signals.ts";
 import { programOf } from "../process/launcher.ts";

@@ -99,7 +99,7 @@ export class Printer {
   }
 
   /** Writes exact bytes to stdout. A terminal gets them as text, with control characters escaped. */
-  bytes(bytes: Buffer): void {
+  bytes(bytes: Uint8Array): void {
     const { writeBytes, isTerminal } = this.#stdout;
     if (writeBytes !== undefined && isTerminal?.() !== true) writeBytes(bytes);
     else this.text(visible(bytes.toString(), this.#stdout));

@@ -3,7 +3,8 @@
 
 import { constants, fstatSync, openSync, write, writeSync } from "node:fs";
 import type { Writable } from "node:stream";
-import { KvctlError, codeOf, messageOf } from "../errors/kvctl-error.ts";
+import { messageOf } from "@kv/shared/error-message";
+import { KvctlError, codeOf } from "../errors/kvctl-error.ts";
 import { isTerminal } from "./terminal.ts";
 
 /** The errors for a closed pipe, and for a socket whose reader left unread data. */

@@ -5,6 +5,7 @@
 import type { Client } from "@kv/client";
 import { differenceOf } from "@kv/gateway/internal";
 import type { Difference, MigrationNode, NodeMap, V3Snapshot } from "@kv/gateway/internal";
+import { messageOf } from "@kv/shared/error-message";
 import type { Call } from "../cli/command.ts";
 import type { Printer } from "../io/print.ts";
 import { Progress } from "../io/progress.ts";
@@ -24,7 +25,7 @@ import {
   servesMigrated,
 } from "./safety-checks.ts";
 import { checkControlKeysUntouched, checkPrefixKnown, checkPrefixGiven } from "./check-prefix.ts";
-import { failure, messageOf } from "../errors/kvctl-error.ts";
+import { failure } from "../errors/kvctl-error.ts";
 import { isEmpty, listKeys, namesOf, sizeOf, unixNanos, warnIfAny, withConnections } from "./connections.ts";
 import type { Connections } from "./connections.ts";
 import { IncrementalCopy } from "./incremental-copy.ts";

@@ -4,6 +4,7 @@
 import { EtcdErrorCode, systemClock } from "@kv/client";
 import type { Client } from "@kv/client";
 import { isCode } from "@kv/client/internal";
+import { messageOf } from "@kv/shared/error-message";
 import { textToBytes } from "@kv/store";
 import { ExitCode, programStatus } from "../errors/exit-codes.ts";
 import type { Call } from "../cli/command.ts";
@@ -16,7 +17,7 @@ import {
   relativeKey,
 } from "../tree/read-directories.ts";
 import type { DirectoryState } from "../tree/read-directories.ts";
-import { KvctlError, argumentError, codeOf, failure, messageOf } from "../errors/kvctl-error.ts";
+import { KvctlError, argumentError, codeOf, failure } from "../errors/kvctl-error.ts";
 import { systemReason } from "../io/text-file.ts";
 import { inheritance } from "../process/inheritance.ts";
 import { runShell } from "../process/shell.ts";

@@ -3,7 +3,8 @@
 import { EtcdErrorCode } from "@kv/client";
 import type { KeyResult, Node } from "@kv/client";
 import { isCode } from "@kv/client/internal";
-import { canMove, isV3LockKey, valuePathIn } from "@kv/store/internal";
+import { isV3LockKey } from "@kv/shared/contender-keys";
+import { canMove, valuePathIn } from "@kv/store/internal";
 import type { Session } from "../connection/session.ts";
 import { nullOnFailure } from "../errors/format-error.ts";
 import { KvctlError } from "../errors/kvctl-error.ts";

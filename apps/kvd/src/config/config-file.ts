@@ -2,6 +2,7 @@
 // variables. Unlike etcd, kvd rejects unknown and repeated keys: a mistyped `data-dir` would start an empty
 // member, and a misplaced `client-cert-auth` would leave the cluster open.
 
+import { nearest } from "@kv/shared/suggest";
 import { z } from "zod";
 import type { KvdError } from "../errors.ts";
 import { applyBaseDir } from "./base-dir.ts";
@@ -9,7 +10,6 @@ import { CLIENT_ALLOWED_CN, isEtcd3Boolean, isEtcd3Flag, substituteFor } from ".
 import { FlagSet, quote } from "./flag-set.ts";
 import { isListSchema, isNumberSchema } from "./flag-values.ts";
 import { FLAGS, isFlag, SETTING_NAMES } from "./flags.ts";
-import { nearest } from "./suggest.ts";
 import { invalidConfigFile, readYamlFile } from "./yaml-file.ts";
 import type { YamlEntry } from "./yaml-file.ts";
 

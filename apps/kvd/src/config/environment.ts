@@ -1,13 +1,13 @@
 // Reads flags from ETCD_* environment variables. The command line takes precedence, and an empty variable
 // counts as unset.
 
+import { nearest } from "@kv/shared/suggest";
 import { KvdError } from "../errors.ts";
 import { quote, warnIgnoredFlag } from "./flag-set.ts";
 import type { FlagSet } from "./flag-set.ts";
 import { isEtcd3Flag, needsSwitch, substituteFor, SWITCH_HINT } from "./etcd3-flags.ts";
 import { COMMAND_FLAGS, FLAGS, IGNORED_FLAGS, isFlag, REMOVED_FLAGS } from "./flags.ts";
 import type { Logger } from "../log/logger.ts";
-import { nearest } from "./suggest.ts";
 
 const PREFIX = "ETCD_";
 /** A likely mistake by users who know only the program's name. */

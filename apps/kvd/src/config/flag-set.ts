@@ -1,9 +1,9 @@
 // Parses the command line as Go's flag package does. A parser library would not reproduce etcd's order of
 // checks, messages and exit statuses.
 
+import { nearest } from "@kv/shared/suggest";
 import { KvdError } from "../errors.ts";
 import type { Logger } from "../log/logger.ts";
-import { nearest } from "./suggest.ts";
 import {
   APPLIED_WITH_SWITCH,
   hasEffect,

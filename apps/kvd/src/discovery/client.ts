@@ -2,13 +2,14 @@
 // path, and orders query parameters as etcd does.
 
 import { connectionError } from "@kv/client/internal";
-import { checkServerIdentity, systemHosts } from "@kv/rafthttp/internal";
+import { systemHosts } from "@kv/rafthttp/internal";
+import { parseJson } from "@kv/shared/parse-json";
+import { checkServerIdentity } from "@kv/shared/tls-identity";
 import { Agent, interceptors, ProxyAgent, request } from "undici";
 import type { Dispatcher } from "undici";
 import { z } from "zod";
 import { KvdError } from "../errors.ts";
 import { dialErrorText } from "../log/system-error.ts";
-import { parseJson } from "../parse-json.ts";
 
 export interface DiscoveryNode {
   readonly key: string;

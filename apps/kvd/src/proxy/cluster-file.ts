@@ -3,11 +3,11 @@
 import { open, readFile, rename } from "node:fs/promises";
 import { join } from "node:path";
 import { nodeFileSystem } from "@kv/server";
+import { parseJson } from "@kv/shared/parse-json";
 import { z } from "zod";
 import { KvdError } from "../errors.ts";
 import { isSystemError } from "../log/system-error.ts";
 import { inaccessibleDataDir } from "../member/data-dir.ts";
-import { parseJson } from "../parse-json.ts";
 
 const FILE_MODE = 0o600;
 

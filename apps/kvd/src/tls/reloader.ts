@@ -5,9 +5,9 @@
 // certificate managers publish a renewal.
 
 import type { TlsOptions } from "node:tls";
-import { checkServerIdentity } from "@kv/rafthttp/internal";
 import type { PeerTls } from "@kv/rafthttp";
 import type { Clock, ListenOptions } from "@kv/server";
+import { checkServerIdentity } from "@kv/shared/tls-identity";
 import type { TlsFiles } from "../config/types.ts";
 import { fieldsOf, reasonOf } from "../log/format-error.ts";
 import type { Logger } from "../log/logger.ts";

@@ -1,13 +1,11 @@
 // Adds the system trust store to Node.js's bundled CAs. etcd uses the system store if no flag names a CA, and
 // it may contain a company's own CA.
 
-import tls from "node:tls"; // on an old Node.js, a named import would fail before the version check
+import { trustSystemCas } from "@kv/shared/system-ca";
 import type { TlsFiles } from "../config/types.ts";
 import { reasonOf } from "../log/format-error.ts";
 import type { Logger } from "../log/logger.ts";
 import { hasCaFile, usesSystemCa } from "./load.ts";
-
-let isDone = false;
 
 /** Calls {@link trustSystem} if either set of files lacks a CA that it needs. `outbound` is null without TLS. */
 export function maybeTrustSystem(client: TlsFiles, outbound: TlsFiles | null, logger: Logger): void {
@@ -17,11 +15,8 @@ export function maybeTrustSystem(client: TlsFiles, outbound: TlsFiles | null, lo
 
 /** Makes the process trust the system CAs. This takes about 100 ms. */
 export function trustSystem(logger: Logger): void {
-  if (isDone) return;
-  isDone = true;
   try {
-    const all = new Set([...tls.getCACertificates("default"), ...tls.getCACertificates("system")]);
-    tls.setDefaultCACertificates([...all]);
+    trustSystemCas();
   } catch (error) {
     logger.warn("cannot load the system trust store", { code: "system-ca-failed", reason: reasonOf(error) });
   }

@@ -1,5 +1,6 @@
 // The client's timer abstraction, which lets tests run in virtual time.
 
+import { startTimer } from "@kv/shared/timer";
 import { shared } from "./brand.ts";
 
 /** A source of one-shot timers. */
@@ -10,23 +11,10 @@ export interface Clock {
   monotonicMs?(): number;
 }
 
-/** The maximum setTimeout delay (24.8 days). Node.js fires longer timers immediately. */
-const LONGEST_TIMER_MS = 2 ** 31 - 1;
-
 /** The real clock. It accepts any delay, and a delay of Infinity never fires. */
 export const systemClock: Clock = shared<Clock>("systemClock", {
   monotonicMs: () => performance.now(),
-  after(delayMs, callback) {
-    let timer: ReturnType<typeof setTimeout>;
-    const wait = (leftMs: number): void => {
-      timer =
-        leftMs > LONGEST_TIMER_MS
-          ? setTimeout(() => wait(leftMs - LONGEST_TIMER_MS), LONGEST_TIMER_MS)
-          : setTimeout(callback, leftMs);
-    };
-    wait(delayMs);
-    return () => clearTimeout(timer);
-  },
+  after: startTimer,
 });
 
 const unreferencedClock: Clock = {

@@ -2,6 +2,7 @@
 // A string is sent as UTF-8, except that lone surrogates U+DC80 to U+DCFF represent the raw bytes 0x80 to
 // 0xff.
 
+import { textToBytes } from "@kv/shared/byte-strings";
 import { ClientError } from "../errors.ts";
 
 /** A value to write. A string is sent as UTF-8, and a Uint8Array is sent unchanged. */
@@ -16,11 +17,7 @@ type ByteSet = Readonly<Uint8Array>;
 const HEX = "0123456789ABCDEF";
 const PERCENT = 0x25;
 const BLANK = 0x20;
-/** Stays far below the limit on the number of function arguments. */
-const BASE64_CHUNK_BYTES = 4_096;
 const ESCAPE_LENGTH = "%00".length;
-/** A raw byte is represented by the code unit at this offset. */
-export const RAW_BYTE_SURROGATE_BASE = 0xdc00;
 
 const ENCODER = new TextEncoder();
 const DECODER = new TextDecoder();
@@ -88,7 +85,7 @@ export function encodeParameters(parameters: Parameters): string {
  */
 function encode(value: Value, safe: ByteSet, blank: string): string {
   if (typeof value === "string" && isSafe(value, safe)) return value;
-  const bytes = typeof value === "string" ? textBytes(value) : value;
+  const bytes = typeof value === "string" ? textToBytes(value) : value;
   let length = 0;
   for (let i = 0; i < bytes.length; i++) {
     const byte = bytes[i]!; // i < length
@@ -114,27 +111,10 @@ function isSafe(text: string, safe: ByteSet): boolean {
   return true;
 }
 
-/** Returns the bytes that a string represents. */
-export function textBytes(text: string): Uint8Array {
-  if (text.isWellFormed()) return ENCODER.encode(text);
-  const bytes = new Uint8Array(3 * text.length); // UTF-8 needs at most three bytes per UTF-16 code unit.
-  let length = 0;
-  for (const character of text) {
-    const rawByte = (character.codePointAt(0) ?? 0) - RAW_BYTE_SURROGATE_BASE;
-    if (rawByte >= 0x80 && rawByte <= 0xff) bytes[length++] = rawByte;
-    else length += ENCODER.encodeInto(character, bytes.subarray(length)).written;
-  }
-  return bytes.slice(0, length);
-}
-
 /** Encodes a value as standard base64. */
 export function base64(value: Value): string {
-  const bytes = typeof value === "string" ? textBytes(value) : value;
-  let binary = "";
-  for (let start = 0; start < bytes.length; start += BASE64_CHUNK_BYTES) {
-    binary += String.fromCharCode(...bytes.subarray(start, start + BASE64_CHUNK_BYTES));
-  }
-  return btoa(binary);
+  const bytes = typeof value === "string" ? textToBytes(value) : value;
+  return bytes.toBase64();
 }
 
 function asciiSet(characters: string): ByteSet {

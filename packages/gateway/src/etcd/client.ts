@@ -2,6 +2,7 @@
 // Reads are retried; a write is retried only if it certainly had no effect.
 
 import { setTimeout as delay } from "node:timers/promises";
+import { messageOf } from "@kv/shared/error-message";
 import { Cluster } from "./cluster.ts";
 import { Connection, type EtcdHosts, type EtcdTls } from "./connection.ts";
 import { RpcError, RpcStatus } from "./errors.ts";
@@ -403,7 +404,7 @@ export class EtcdClient {
       return await use();
     } catch (error) {
       if (error instanceof RpcError || !this.#hasConnected) throw error;
-      const message = `cannot connect to etcd: ${error instanceof Error ? error.message : String(error)}`;
+      const message = `cannot connect to etcd: ${messageOf(error)}`;
       throw new RpcError(RpcStatus.Unavailable, message, { isWithoutEffect: true, cause: error });
     }
   }

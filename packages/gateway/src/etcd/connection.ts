@@ -11,8 +11,8 @@ import type {
 } from "node:http2";
 import type { LookupFunction } from "node:net";
 import type { SecureContextOptions } from "node:tls";
+import { checkServerIdentity } from "@kv/shared/tls-identity";
 import { RpcError, rpcErrorOf, RpcStatus } from "./errors.ts";
-import { checkServerIdentity } from "./tls-identity.ts";
 import { FrameReader } from "@kv/server/internal/v3";
 
 /** The CA and client certificate for https endpoints. */

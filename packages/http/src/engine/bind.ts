@@ -5,8 +5,9 @@ import { Server, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { Server as TlsServer } from "node:tls";
 import type { TlsOptions } from "node:tls";
+import { enableKeepAlive } from "@kv/shared/tcp-keepalive";
 import type { Listener, ListenOptions } from "./engine.ts";
-import { BACKLOG, CLOSE_GRACE_MS, FALLBACK_KEEPALIVE_MS, PROBE_INTERVAL_MS, PROBES_MAX } from "./limits.ts";
+import { BACKLOG, CLOSE_GRACE_MS } from "./limits.ts";
 import { changedTls, checkTls, tlsWarnings } from "./tls-options.ts";
 import { logHandshakeFailures } from "./tls-errors.ts";
 
@@ -92,14 +93,10 @@ export function socketsRead(): Promise<void> {
   });
 }
 
-/** Whether `setKeepAlive` accepts a probe interval and count. Older Node versions do not. */
-const isIntervalKnown = Socket.prototype.setKeepAlive.length >= 4;
-
 /** Enables TCP keepalive, so that watches are closed if the client's host disappears. */
 export function probeWhenIdle(socket: Duplex): void {
   if (!(socket instanceof Socket)) return; // a server accepts any duplex stream as a connection
-  if (isIntervalKnown) socket.setKeepAlive(true, PROBE_INTERVAL_MS, PROBE_INTERVAL_MS, PROBES_MAX);
-  else socket.setKeepAlive(true, FALLBACK_KEEPALIVE_MS);
+  enableKeepAlive(socket);
 }
 
 /** Enables TCP keepalive after a delay, so that short-lived connections skip its four system calls. */

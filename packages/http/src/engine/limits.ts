@@ -59,23 +59,6 @@ export const CHUNK_SIZE_BYTES = 262_144;
 /** Listen backlog. Node's default of 511 overflows during connection bursts. */
 export const BACKLOG = 4_096;
 
-/**
- * TCP keepalive idle time and probe interval. Same as etcd. It keeps watches alive through load balancers and
- * firewalls that silently drop idle connections, some after four minutes.
- */
-export const PROBE_INTERVAL_MS = 30_000;
-
-/**
- * Unanswered probes after which the connection is closed. A watch survives an outage of under five minutes.
- */
-export const PROBES_MAX = 9;
-
-/**
- * Keepalive idle time on Node versions that cannot set the interval and count. They probe every second and
- * close after ten failures, so probing starts as late as a four-minute idle timeout allows.
- */
-export const FALLBACK_KEEPALIVE_MS = 210_000;
-
 /** Time for the client to read the last response and close before the socket is destroyed. */
 export const LINGER_MS = 500;
 

@@ -1,4 +1,4 @@
-import { bytesToText } from "@kv/store";
+import { bytesToText } from "@kv/shared/byte-strings";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { decodePath } from "./url-escapes.ts";

@@ -1,7 +1,7 @@
 // A shared limit that one caller cannot exhaust. Once the limit is reached, a reserve still admits callers
 // whose own usage is within `share`.
 
-import { assert } from "../runtime/assert.ts";
+import { assert } from "@kv/shared/assert";
 import { ChurnMap } from "../runtime/churn-map.ts";
 
 /** The amounts may have any unit, such as bytes or slots. */

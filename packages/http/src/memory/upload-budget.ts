@@ -2,7 +2,7 @@
 // only after its body has been read, so without this limit concurrent uploads alone could cause an OOM.
 
 import { systemClock, type Clock } from "@kv/rafthttp";
-import { assert } from "../runtime/assert.ts";
+import { assert } from "@kv/shared/assert";
 import { ChurnMap } from "../runtime/churn-map.ts";
 import { processPools, UPLOAD_FAIR_RATIOS } from "./allocation.ts";
 import { GcPacer } from "./gc-pacer.ts";

@@ -1,5 +1,7 @@
 // The driver's clock. This is the only file in the package that uses platform timers.
 
+import { startTimer } from "@kv/shared/timer";
+
 /** A monotonic clock with timers. */
 export interface Clock {
   /** Returns monotonic milliseconds since an arbitrary origin. */
@@ -13,23 +15,10 @@ export interface Clock {
   defer(callback: () => void): void;
 }
 
-/** The largest delay that `setTimeout` supports (24.8 days). A larger one fires immediately. */
-const LONGEST_TIMER_MS = 2 ** 31 - 1;
-
 /** A `Clock` backed by the platform's timers. */
 export const systemClock: Clock = {
   now: () => performance.now(),
-  after: (delayMs, callback) => {
-    let timer: ReturnType<typeof setTimeout>;
-    const wait = (leftMs: number): void => {
-      timer =
-        leftMs > LONGEST_TIMER_MS
-          ? setTimeout(() => wait(leftMs - LONGEST_TIMER_MS), LONGEST_TIMER_MS)
-          : setTimeout(callback, leftMs);
-    };
-    wait(delayMs);
-    return () => clearTimeout(timer);
-  },
+  after: startTimer,
   // Node.js runs `setImmediate` right after polling for I/O. Browsers only have timers.
   defer: (callback) => {
     if (typeof setImmediate === "function") setImmediate(callback);

@@ -1,6 +1,7 @@
 // Holds this member's commands until they are applied, and resends those that may have been lost. Sessions
 // discard the duplicates, so resending is always safe.
 
+import { messageOf } from "@kv/shared/error-message";
 import { RaftError } from "../errors.ts";
 import type { Clock, SubmitOutcome } from "../node/index.ts";
 import { unknownOutcome } from "../node/proposal.ts";
@@ -9,7 +10,7 @@ import type { NodeId } from "../types.ts";
 import { encodeCommand } from "./format.ts";
 import type { ProposeOptions } from "./interfaces.ts";
 import { isBytes, toJson, utf8 } from "./json.ts";
-import { messageOf, settle, type Outcome } from "./outcome.ts";
+import { settle, type Outcome } from "./outcome.ts";
 import type { CommandId, Session } from "./sessions.ts";
 
 /** Limits the commands from the oldest pending one on, and with them the outcomes that a session stores. */

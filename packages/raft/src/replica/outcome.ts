@@ -1,5 +1,6 @@
 // The outcome of a command, kept as JSON text so that it can be stored in snapshots and returned to a retry.
 
+import { messageOf } from "@kv/shared/error-message";
 import { RaftError } from "../errors.ts";
 import type { Waiter } from "../node/waiter.ts";
 import { parseJson, toJson } from "./json.ts";
@@ -80,11 +81,6 @@ export function settle<Result>(caller: Waiter<Result>, outcome: Outcome): void {
     caller.reject(new RaftError("E_BUSY", "too many request IDs are within the retry window"));
   else if (error === undefined) caller.resolve(result);
   else caller.reject(Object.assign(new CommandError(error), isApplied && { isApplied }));
-}
-
-/** Returns the message of anything that was thrown. */
-export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }
 
 function failure(message: string, isApplied?: true): Outcome {

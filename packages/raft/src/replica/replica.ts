@@ -4,6 +4,7 @@
 //                ▲ resends until applied                            │ skips duplicates
 //                └────────────────────── outcome ───────────────────┘
 
+import { messageOf } from "@kv/shared/error-message";
 import { fatal } from "../assert.ts";
 import { RaftError } from "../errors.ts";
 import type { InternalSnapshotPolicy } from "../node/auto-snapshots.ts";
@@ -23,7 +24,7 @@ import type {
 import { MemberChanges } from "./member-changes.ts";
 import { memberContext } from "./membership.ts";
 import { Outbox } from "./outbox.ts";
-import { messageOf, type Outcome } from "./outcome.ts";
+import { type Outcome } from "./outcome.ts";
 import { ReplicatedState } from "./replicated-state.ts";
 import { RetryWindow } from "./retry-window.ts";
 

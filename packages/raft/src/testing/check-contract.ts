@@ -1,10 +1,11 @@
 // Checks a state machine without a cluster. This finds the bugs that all members share, and therefore agree on.
 
+import { messageOf } from "@kv/shared/error-message";
 import { RaftError } from "../errors.ts";
 import { isPromise } from "../node/promises.ts";
 import { chunksOf } from "../replica/chunk-reader.ts";
 import type { AnyMachine } from "../replica/index.ts";
-import { isFailure, messageOf, outcomeOf, type Outcome } from "../replica/outcome.ts";
+import { isFailure, outcomeOf, type Outcome } from "../replica/outcome.ts";
 import { BYTES_HINT, collect, fingerprint } from "./machine-state.ts";
 import type { TestClusterOptions } from "./test-cluster.ts";
 

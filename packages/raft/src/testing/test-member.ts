@@ -1,9 +1,10 @@
 // A member of a `TestCluster` across restarts. It runs a replica on the simulator's disk, network and clock.
 
+import { messageOf } from "@kv/shared/error-message";
 import type { Message } from "../message.ts";
 import { unknownOutcome } from "../node/proposal.ts";
 import type { MemberRecord, ProposeOptions, AnyMachine } from "../replica/index.ts";
-import { messageOf, type Outcome } from "../replica/outcome.ts";
+import { type Outcome } from "../replica/outcome.ts";
 import { ReplicaNode } from "../replica/replica.ts";
 import { RandomStream } from "../sim/random-stream.ts";
 import { NO_CHECKS } from "../sim/scenarios/invalid-join.ts";

@@ -22,5 +22,4 @@ export {
   type RemoteCluster,
   type RemoteVersions,
 } from "../peer-client.ts";
-export { checkServerIdentity } from "../tls-identity.ts";
 export { compareMinorVersions, parseVersion, type Version } from "../versions.ts";

@@ -1,8 +1,8 @@
 // Recognizes the keys of @kv/client's locks and queues, and of v3 locks. The layouts are a protocol between clients and
 // the server, which docs/reference/recipe-keys.md specifies.
 
+import { isV3Contender } from "@kv/shared/contender-keys";
 import type { NodeExtern } from "@kv/store";
-import { isV3Contender } from "@kv/store/internal";
 
 /** The value of a key of a lock or an election: `UUID/LABEL`. */
 const LOCK_VALUE = /^[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}\//;

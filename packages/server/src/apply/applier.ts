@@ -3,8 +3,8 @@
 //
 // Hot path: one call per committed entry.
 
-import { assert } from "@kv/http/internal/runtime";
 import { ConfChangeType, EntryType, NONE, type ConfChange, type Entry, type NodeId } from "@kv/raft";
+import { assert } from "@kv/shared/assert";
 import { EtcdError } from "@kv/store";
 import { isVerbatim } from "../entries/v3/v3-request.ts";
 import type { ConfChangeProposer, ConfChangeOutcome } from "../propose/conf-change-proposer.ts";

@@ -1,6 +1,6 @@
 // Applies V3 entries to the store.
 
-import { assert } from "@kv/http/internal/runtime";
+import { assert } from "@kv/shared/assert";
 import type { Store } from "@kv/store";
 import { LEASE_FENCE_PREFIX } from "../entries/auth-paths.ts";
 import { holdsGuards, type V3Outcome, type V3Request } from "../entries/v3/v3-request.ts";

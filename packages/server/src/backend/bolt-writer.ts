@@ -3,7 +3,7 @@
 // Each page follows the pages that it refers to, so the root comes last. The meta pages come first and name the root,
 // so a first pass only measures the records.
 
-import { assert } from "@kv/http/internal/runtime";
+import { assert } from "@kv/shared/assert";
 import {
   BUCKET,
   BUCKET_HEAD_BYTES,

@@ -4,7 +4,7 @@
 // Earlier releases also stored level 1, which has transactions and leases, and level 2, which adds etcd's v3 API. A member
 // replays their entries as they first applied, and then proposes level 3.
 
-import { assert } from "@kv/http/internal/runtime";
+import { assert } from "@kv/shared/assert";
 import { KvError, KvErrorCode } from "../errors/kv-error.ts";
 import { ADVISED_LEVEL } from "../errors/upgrade-advice.ts";
 

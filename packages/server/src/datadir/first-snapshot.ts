@@ -4,8 +4,8 @@
 // Each write takes a store index. Members that different releases have restored separately must end up with equal states,
 // so the order of the writes must not change.
 
-import { assert } from "@kv/http/internal/runtime";
 import { EMPTY_CONF_STATE, type ConfState, type NodeId } from "@kv/raft";
+import { assert } from "@kv/shared/assert";
 import type { Store } from "@kv/store";
 import type { Member } from "../api/server-api.ts";
 import { attributesPath, MEMBERS, REMOVED, storedMembers } from "../cluster/cluster.ts";

@@ -1,6 +1,7 @@
 // Errors that stop a member. Client errors are `EtcdError`; rejected membership changes are `MemberError`.
 
 import type { LogFields } from "@kv/http";
+import { messageOf } from "@kv/shared/error-message";
 
 /** The category of a {@link StartError}. Its `fields.code` names the exact cause. */
 export type StartErrorCode =
@@ -52,7 +53,7 @@ export function reasonOf(error: unknown): string {
   const chain = new Set<unknown>([error]);
   let reason = "";
   for (const link of chain) {
-    const text = link instanceof Error ? link.message : String(link);
+    const text = messageOf(link);
     if (!reason.includes(text)) reason += reason === "" ? text : `: ${text}`;
     if (link instanceof Error && link.cause !== undefined) chain.add(link.cause);
   }

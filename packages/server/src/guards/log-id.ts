@@ -16,9 +16,9 @@
 // - A forced recovery (--force-new-cluster) draws the second half. The first half stays, so that the transport recognizes
 //   the members that the recovery has dropped, and can notify them of their removal. A log without an ID gets none.
 
-import { assert } from "@kv/http/internal/runtime";
 import type { MemoryStorage, NodeId, Snapshot } from "@kv/raft";
 import { compareNodeIds } from "@kv/raft/internal";
+import { assert } from "@kv/shared/assert";
 import { hashFirstRequest, hashOf } from "./log-digest.ts";
 
 /** Matches an ID, as opposed to the other values of `LogId.report`. */

@@ -13,7 +13,8 @@
 //
 // Hot path: `isNegligible`, `admit`, `reserve` and `release`, at most one call each per write.
 
-import { assert, ChurnMap } from "@kv/http/internal/runtime";
+import { ChurnMap } from "@kv/http/internal/runtime";
+import { assert } from "@kv/shared/assert";
 import type { EtcdError, Store, TxnCheck } from "@kv/store";
 import { LEASE_BYTES } from "@kv/store/internal";
 import type { Branch } from "../entries/changes.ts";

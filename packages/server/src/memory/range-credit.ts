@@ -1,14 +1,8 @@
 // Finds the files and directories that the range deletes of a v3 transaction would remove from a subtree.
 
+import { compareText } from "@kv/shared/byte-strings";
 import type { Store } from "@kv/store";
-import {
-  boundsBelow,
-  boundsOf,
-  compareText,
-  keyOfStorePath,
-  storedValueOf,
-  type KeyRange,
-} from "@kv/store/internal";
+import { boundsBelow, boundsOf, keyOfStorePath, storedValueOf, type KeyRange } from "@kv/store/internal";
 import type { Branch } from "../entries/changes.ts";
 import { KEYS_NAMESPACE } from "../entries/v2/request.ts";
 import { growthBound, isWithin, newNodeBytes, parentOf, type FreedNode } from "./subtree-growth.ts";

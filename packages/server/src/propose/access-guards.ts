@@ -5,7 +5,7 @@
 // the lease operations of TXN entries and membership changes cannot have guards. Their handlers await `writeBarrier`,
 // and an assertion fails the request of a handler that does not.
 
-import { assert } from "@kv/http/internal/runtime";
+import { assert } from "@kv/shared/assert";
 import { EtcdError, type TxnCheck } from "@kv/store";
 import type { RequestContext } from "../api/server-api.ts";
 import type { Applied, Proposal } from "../entries/kinds.ts";

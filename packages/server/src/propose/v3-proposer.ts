@@ -2,7 +2,7 @@
 // Hot path.
 
 import { retainedLimitBytes, processLimits } from "@kv/http/internal/memory";
-import { assert } from "@kv/http/internal/runtime";
+import { assert } from "@kv/shared/assert";
 import {
   forEachTxn,
   heldKeys,

@@ -10,10 +10,10 @@
 // acknowledgements wait for the disk. At feature level 3, a committed entry can be applied before it is on the
 // local disk.
 
-import { assert } from "@kv/http/internal/runtime";
 import { NONE, type NodeId } from "@kv/raft";
 import type { RaftNode } from "@kv/raft/node";
 import type { HttpHandler, HttpTransport } from "@kv/rafthttp";
+import { assert } from "@kv/shared/assert";
 import type { Store } from "@kv/store";
 import type { Member } from "../api/server-api.ts";
 import type { DiskStatus } from "../api/status-api.ts";

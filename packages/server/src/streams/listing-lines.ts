@@ -1,7 +1,8 @@
 // Serializes a listing as JSON lines: its index, the selected nodes and an end line. Hot path.
 
+import { compareText } from "@kv/shared/byte-strings";
 import type { Listing, StoreEvent } from "@kv/store";
-import { BinaryValue, compareText, storedValueOf } from "@kv/store/internal";
+import { BinaryValue, storedValueOf } from "@kv/store/internal";
 import { nextIteration } from "../scheduling/time-slicing.ts";
 import { nodeParts } from "./chunks.ts";
 import type { LocalState } from "../api/local-state.ts";

@@ -1,7 +1,7 @@
 // A member's usage reports and quota changes.
 
-import { assert } from "@kv/http/internal/runtime";
 import { fetchPeerRoute } from "@kv/rafthttp/internal";
+import { assert } from "@kv/shared/assert";
 import { ErrorCode, EtcdError } from "@kv/store";
 import { LEASE_LIMITS, storedValueOf } from "@kv/store/internal";
 import type { Member, MemberServer } from "../api/server-api.ts";

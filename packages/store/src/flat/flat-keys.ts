@@ -1,6 +1,6 @@
 // The visible files of the keys namespace as etcd 3's flat, ordered key space. It requires feature level 2.
 
-import { assert } from "../assert.ts";
+import { assert } from "@kv/shared/assert";
 import type { Search } from "../history/quiet-span.ts";
 import type { Journal } from "../journal.ts";
 import { pathOf } from "../node.ts";

@@ -1,9 +1,9 @@
 // Compares the flat key space with a sorted map, under v2, /kv/ and v3 writes to the same keys.
 
+import { textToBytes } from "@kv/shared/byte-strings";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { sampled } from "../../../../testing/support/sampled.mjs";
-import { textToBytes } from "../byte-strings.ts";
 import { EtcdError } from "../errors.ts";
 import type { Store } from "../store.ts";
 import {

@@ -3,7 +3,7 @@
 // The revision is the group's last index. Moves and emptied directories take indexes too, so it is known only at the
 // end. Until then, written keys have the group's first index as their revision.
 
-import { assert } from "../assert.ts";
+import { assert } from "@kv/shared/assert";
 import type { Action } from "../event.ts";
 import { writeFile } from "../file-writer.ts";
 import type { Journal } from "../journal.ts";

@@ -3,8 +3,8 @@
 // Directories, hidden files, TTL refreshes and moves to `~value` have no events. A removed directory has one for each of
 // its keys. If a transaction removes a directory and writes one of its keys again, that key has one update.
 
+import { compareText } from "@kv/shared/byte-strings";
 import { storedValueOf } from "../binary-extern.ts";
-import { compareText } from "../byte-strings.ts";
 import type { StoreEvent } from "../event.ts";
 import type { ChangeLog } from "../history/change-log.ts";
 import { StoreNode } from "../node.ts";

@@ -1,7 +1,7 @@
 // Visits and counts the keys of a range in byte order. A walk keeps no state between calls: it stops when its budget is
 // spent and returns the key at which to continue, so the tree may change in between.
 
-import { compareText, sortByText } from "../byte-strings.ts";
+import { compareText, sortByText } from "@kv/shared/byte-strings";
 import type { ChildMap } from "../child-map.ts";
 import type { StoreNode } from "../node.ts";
 import type { Rules } from "../preconditions.ts";

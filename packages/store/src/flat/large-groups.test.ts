@@ -1,8 +1,8 @@
 // Revisions with very many events.
 
+import { compareText } from "@kv/shared/byte-strings";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { compareText } from "../byte-strings.ts";
 import { sortByComputedText } from "../sorted-runs.ts";
 import type { Store } from "../store.ts";
 import {

@@ -1,6 +1,6 @@
 // The quiet span of a range of flat keys. See ../history/quiet-span.ts.
 
-import { compareText } from "../byte-strings.ts";
+import { compareText } from "@kv/shared/byte-strings";
 import type { StoreEvent } from "../event.ts";
 import type { ChangeLog } from "../history/change-log.ts";
 import { namesOfKeys, namesTouching, type Names } from "../history/names.ts";

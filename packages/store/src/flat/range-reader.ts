@@ -3,7 +3,7 @@
 // A key that has not changed since the revision is read from the tree. Before each slice, the reader follows the change
 // log, which gives the earlier state of all other keys. It skips the events of other ranges, and the updates after its page.
 
-import { assert } from "../assert.ts";
+import { assert } from "@kv/shared/assert";
 import type { LogQuery } from "../history/change-index.ts";
 import type { ChangeLog } from "../history/change-log.ts";
 import { namesOfKeys, namesTouching } from "../history/names.ts";

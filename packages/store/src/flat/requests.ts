@@ -1,5 +1,5 @@
 // The requests and results of the flat key space. They have the fields of etcd's v3 messages. Keys and values are byte
-// strings (see byte-strings.ts), and a lease is its 16 hex digits or null.
+// strings (see @kv/shared/byte-strings), and a lease is its 16 hex digits or null.
 
 import type { StoredValue } from "../binary-value.ts";
 import type { Revisions } from "../key-space/revisions.ts";

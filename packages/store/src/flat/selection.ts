@@ -1,7 +1,7 @@
 // Filters, sorts and limits the keys of a range as etcd does. With a limit, it holds few keys beyond it.
 
+import { compareText } from "@kv/shared/byte-strings";
 import { compareValues, type StoredValue } from "../binary-value.ts";
-import { compareText } from "../byte-strings.ts";
 import { SortedRuns } from "../sorted-runs.ts";
 import { SortOrder, SortTarget, type KeyValue, type RangeRequest, type RangeResponse } from "./requests.ts";
 

@@ -1,6 +1,6 @@
 // Executes the chosen branch of a transaction that may write. Hot path.
 
-import { assert } from "../assert.ts";
+import { assert } from "@kv/shared/assert";
 import type { StoreNode } from "../node.ts";
 import type { Rules } from "../preconditions.ts";
 import { depthOf, targetOf, type GroupWriter, type Renumbered } from "./group-writer.ts";

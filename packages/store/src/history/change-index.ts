@@ -4,7 +4,7 @@
 // order, so a range of names takes one binary search per block. The first reader of a block builds it: a write costs
 // nothing, and later readers reuse the block.
 
-import { assert } from "../assert.ts";
+import { assert } from "@kv/shared/assert";
 import type { StoreEvent } from "../event.ts";
 import { namesOfEvent, type Names } from "./names.ts";
 

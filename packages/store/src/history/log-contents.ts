@@ -1,7 +1,7 @@
 // Everything that a change log has besides the v2 history, with the counters that describe it. Each method keeps the
 // counters right. retained-events.ts decides when to call which, and change-log.ts has a diagram. Hot path.
 
-import { assert } from "../assert.ts";
+import { assert } from "@kv/shared/assert";
 import { storedValueOf } from "../binary-extern.ts";
 import type { StoreEvent } from "../event.ts";
 import type { EventHistory } from "../event-history.ts";

@@ -7,7 +7,7 @@
 //   *PATH    a removed directory
 //   _PATH    a change at any hidden path; only the change index has these
 
-import { textToBytes } from "../byte-strings.ts";
+import { textToBytes } from "@kv/shared/byte-strings";
 import type { StoreEvent } from "../event.ts";
 import { boundsBelow, type Bounds } from "../key-space/bounds.ts";
 import { KEYS_ROOT, keyOfStorePath, pathOfKey } from "../key-space/key-mapping.ts";

@@ -4,7 +4,7 @@
 // Events normally die young. Retaining the objects of 50,000 events makes the garbage collector copy and promote
 // every one of them, which measurably slows writes.
 
-import { assert } from "../assert.ts";
+import { assert } from "@kv/shared/assert";
 import { asExtern, storedValueOf, type ExternFields, type Mutable } from "../binary-extern.ts";
 import type { StoredValue } from "../binary-value.ts";
 import { StoreEvent, type Action } from "../event.ts";

@@ -4,7 +4,7 @@
 // level, so twenty busy keys in one directory give way before a single larger payload in another. The values in the v2
 // history count towards these totals although they cannot be dropped, because they displace the other payloads.
 
-import { assert } from "../assert.ts";
+import { assert } from "@kv/shared/assert";
 import type { StoredValue } from "../binary-value.ts";
 import type { StoreEvent } from "../event.ts";
 import type { StoreNode } from "../node.ts";

@@ -1,8 +1,8 @@
 // Compares a store whose log is tiny with one that forgets nothing.
 
+import { compareText } from "@kv/shared/byte-strings";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { compareText } from "../byte-strings.ts";
 import {
   apply,
   bytesOf,

@@ -6,7 +6,7 @@
 // A full log drops a payload if the payloads exceed their share (see `#exceedsShare`), and keeps that payload's event.
 // Otherwise it evicts its oldest event.
 
-import { assert } from "../assert.ts";
+import { assert } from "@kv/shared/assert";
 import type { StoreEvent } from "../event.ts";
 import { EventHistory, HISTORY_CAPACITY } from "../event-history.ts";
 import { stringBytes } from "../memory-cost.ts";

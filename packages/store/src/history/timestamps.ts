@@ -1,7 +1,7 @@
 // Records the leader's clock from each SYNC entry, with the store index. A run of readings at one index is reduced to
 // its first and last unless the clock steps back, so an idle store neither grows nor allocates.
 
-import { assert } from "../assert.ts";
+import { assert } from "@kv/shared/assert";
 
 /** A reading of the leader's clock, and the store index after the SYNC entry that carried it. */
 export interface Timestamp {

@@ -4,9 +4,9 @@
 // Tombstones are collected in batches. One summary (range-summary.ts) absorbs each evicted batch into a bounded list of
 // ranges. At feature level 3, that list grows with the log's limit.
 
-import { assert } from "../assert.ts";
+import { assert } from "@kv/shared/assert";
+import { bytesToText } from "@kv/shared/byte-strings";
 import { storedValueOf } from "../binary-extern.ts";
-import { bytesToText } from "../byte-strings.ts";
 import type { StoreEvent } from "../event.ts";
 import { keyPrefixOf } from "../key-space/bounds.ts";
 import { KEYS_ROOT, keyOfStorePath } from "../key-space/key-mapping.ts";

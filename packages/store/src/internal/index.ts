@@ -18,13 +18,11 @@ export {
   textOf,
   type StoredValue,
 } from "../binary-value.ts";
-export { compareText, writeByteString } from "../byte-strings.ts";
 export type { FlatKeys } from "../flat/flat-keys.ts";
 export { FrozenKeys, type ExtraNode } from "../flat/frozen-keys.ts";
 export { fillImage, mergeV2Tree } from "../flat/key-image.ts";
 export { boundsTouchedBy, isMove, type KeyChange, type RevisionGroup } from "../flat/key-changes.ts";
 export * from "../key-space/key-mapping.ts";
-export { isV3Contender, isV3LockKey } from "../flat/contender-keys.ts";
 export { RESULT_KEY_BYTES } from "../flat/key-values.ts";
 export { boundsOf, includes } from "../flat/key-walk.ts";
 export { boundsBelow, keyPrefixOf, type Bounds } from "../key-space/bounds.ts";

@@ -1,6 +1,6 @@
+import { bytesToText } from "@kv/shared/byte-strings";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { bytesToText } from "../byte-strings.ts";
 import { canonicalPath } from "../path.ts";
 import { homeOf, keyOfPath, pathOfKey } from "./key-mapping.ts";
 

@@ -1,7 +1,7 @@
 // The leases of a tree, the files attached to each, and the lease clock. The tree updates it on every write and
 // removal, as it does the TTL heap. Hot path: `forget`.
 
-import { assert } from "../assert.ts";
+import { assert } from "@kv/shared/assert";
 import { LEASE_BYTES, stringBytes } from "../memory-cost.ts";
 import type { StoreNode } from "../node.ts";
 import { LeaseDeadlines } from "./lease-deadlines.ts";

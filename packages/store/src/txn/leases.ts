@@ -3,7 +3,7 @@
 // Deadlines refer to the lease clock, which is part of the replicated state and moves only in `advanceClock`. It
 // is paused while the cluster has no leader, and wall clocks never affect it.
 
-import { compareText, sortByText } from "../byte-strings.ts";
+import { compareText, sortByText } from "@kv/shared/byte-strings";
 import { keyOfStorePath } from "../key-space/key-mapping.ts";
 import { pathOf, pathsOf, type StoreNode } from "../node.ts";
 import { sortByComputedText } from "../sorted-runs.ts";

@@ -1,4 +1,4 @@
-import { bytesToText } from "../../src/byte-strings.ts";
+import { bytesToText } from "@kv/shared/byte-strings";
 import { Store } from "../../src/store.ts";
 import type { KeyChange } from "../../src/flat/key-changes.ts";
 import { boundsOf } from "../../src/flat/key-walk.ts";

@@ -2,7 +2,7 @@
 
 import * as path from "node:path";
 import type { Snapshot } from "@kv/raft";
-import { reasonOf } from "../errors.ts";
+import { messageOf } from "@kv/shared/error-message";
 import { listOrEmpty, type FileSystem } from "../file-system.ts";
 import { readFile } from "../log-reader.ts";
 import { decodeSnapshotFile, wasSyncedFirst } from "./snapshot-file.ts";
@@ -48,7 +48,7 @@ async function examine(name: string, file: string, fileSystem: FileSystem): Prom
   try {
     return { ...common, snapshot: decodeSnapshotFile(bytes), reason: null };
   } catch (error) {
-    return { ...common, snapshot: null, reason: reasonOf(error) };
+    return { ...common, snapshot: null, reason: messageOf(error) };
   }
 }
 

@@ -4,8 +4,9 @@
 
 import * as path from "node:path";
 import type { SnapshotMeta, SnapshotSource } from "@kv/raft";
+import { messageOf } from "@kv/shared/error-message";
 import { assert } from "../assert.ts";
-import { reasonOf, WalError } from "../errors.ts";
+import { WalError } from "../errors.ts";
 import { listOrEmpty, removeIfPresent, SNAPSHOT_MODE, syncFile } from "../file-system.ts";
 import type { FileSystem } from "../file-system.ts";
 import { readFile } from "../log-reader.ts";
@@ -248,7 +249,7 @@ export class Snapshotter {
       const { meta, data } = decodeSnapshotFile(bytes);
       return { meta, data };
     } catch (error) {
-      const reason = reasonOf(error);
+      const reason = messageOf(error);
       this.#logger?.warn("snapshot file is corrupt", { code: "snapshot-corrupt", name, reason });
       return null;
     }

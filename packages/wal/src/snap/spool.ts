@@ -6,7 +6,8 @@
 
 import * as path from "node:path";
 import type { SnapshotMeta, SnapshotSource } from "@kv/raft";
-import { reasonOf, WalError } from "../errors.ts";
+import { messageOf } from "@kv/shared/error-message";
+import { WalError } from "../errors.ts";
 import { removeIfPresent, SNAPSHOT_MODE, type FileSystem } from "../file-system.ts";
 import type { WalLogger } from "../options.ts";
 import { UNFINISHED_SUFFIX } from "../segment.ts";
@@ -163,7 +164,7 @@ export class Spool {
     } catch (error) {
       this.#logger?.warn("cannot remove an unused snapshot", {
         code: "purge-failed",
-        reason: reasonOf(error),
+        reason: messageOf(error),
       });
     }
   }

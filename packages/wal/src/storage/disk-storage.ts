@@ -3,7 +3,7 @@
 
 import type { Entry, HardState, Snapshot, SnapshotMeta } from "@kv/raft";
 import type { SaveBatch, SnapshotFiles, StableStorage } from "@kv/raft/node";
-import { reasonOf } from "../errors.ts";
+import { messageOf } from "@kv/shared/error-message";
 import type { DirectoryLock } from "../lock.ts";
 import type { WalLogger, SaveOptions } from "../options.ts";
 import type { Snapshotter } from "../snap/snapshotter.ts";
@@ -100,7 +100,7 @@ export class DiskStorage implements StableStorage {
       await this.purge(kept);
     } catch (error) {
       // A failed purge is not fatal. The next snapshot retries it.
-      const reason = reasonOf(error);
+      const reason = messageOf(error);
       logger?.warn("cannot purge old WAL segments or snapshots", { code: "purge-failed", reason });
     }
   }

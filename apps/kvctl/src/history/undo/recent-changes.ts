@@ -2,7 +2,7 @@
 // ordinary life of expiring keys.
 
 import { isQueueItem } from "@kv/server/internal/history";
-import { isV3Contender } from "@kv/store/internal";
+import { isV3Contender } from "@kv/shared/contender-keys";
 import { isWithin, parentOf, parentsOf } from "../../tree/key-path.ts";
 import { CandidateReader, effectsOf, verbOf } from "./candidate.ts";
 import type { Candidate } from "./candidate.ts";

@@ -4,6 +4,7 @@
 //
 //   try each address briefly ──► all failed, at least one by timeout ──► try each with a longer timeout
 
+import { enableKeepAlive } from "@kv/shared/tcp-keepalive";
 import { buildConnector } from "undici";
 import { errorsIn } from "../../runtime/is-error.ts";
 
@@ -15,24 +16,6 @@ const ATTEMPT_MS = 500;
 
 /** The connect timeout per address in the second round. A lost SYN is retransmitted after one second. */
 const RETRY_ATTEMPT_MS = 2_500;
-
-/**
- * The TCP keepalive idle time and probe interval. A watch can idle for hours, and its connection dies
- * silently if this machine sleeps, the address moves to another host, or a firewall drops its state.
- */
-const PROBE_INTERVAL_MS = 30_000;
-
-/**
- * The number of unanswered probes after which the connection is dropped. It tolerates outages of under five
- * minutes.
- */
-const PROBES_MAX = 9;
-
-/**
- * The keepalive idle time on Node.js versions that cannot set the interval and count, and send ten probes a
- * second apart. Firewalls drop idle connections after four minutes or more.
- */
-const FALLBACK_KEEPALIVE_MS = 210_000;
 
 /** A socket that is still connecting. */
 export interface Opening {
@@ -53,7 +36,6 @@ export function retryingConnector(
       opening,
       buildConnector({
         ...options,
-        keepAliveInitialDelay: FALLBACK_KEEPALIVE_MS,
         autoSelectFamilyAttemptTimeout,
       }),
     );
@@ -72,7 +54,7 @@ function tracked(opening: Set<Opening>, connect: buildConnector.connector): buil
     // The connector returns the socket, although its type does not declare that.
     const socket: unknown = connect(target, (...result) => {
       if (isOpening(socket)) opening.delete(socket);
-      if (result[0] === null) probeWhenIdle(result[1]);
+      if (result[0] === null) enableKeepAlive(result[1]);
       callback(...result);
     });
     if (isOpening(socket)) opening.add(socket);
@@ -86,15 +68,4 @@ function isOpening(value: unknown): value is Opening {
 /** Returns whether all addresses failed and at least one timed out. undici 8 wraps this error. */
 function hasTimedOut(error: Error | null): boolean {
   return errorsIn(error?.cause ?? error).some((one) => Reflect.get(Object(one), "code") === "ETIMEDOUT");
-}
-
-/** A TCP or TLS socket. */
-interface Probing {
-  readonly setKeepAlive: (isOn: boolean, firstMs: number, intervalMs: number, count: number) => unknown;
-}
-
-/** Sets the keepalive interval and probe count, which older Node.js versions do not support. */
-function probeWhenIdle(socket: Probing): void {
-  if (socket.setKeepAlive.length >= 4)
-    socket.setKeepAlive(true, PROBE_INTERVAL_MS, PROBE_INTERVAL_MS, PROBES_MAX);
 }

@@ -4,6 +4,7 @@
 
 import dns from "node:dns";
 import type { LookupFunction } from "node:net";
+import { startBackgroundTimer } from "@kv/shared/timer";
 import type { Clock } from "../../runtime/clock.ts";
 
 /** Only results slower than this are cached, so that DNS changes normally take effect immediately. */
@@ -34,19 +35,11 @@ export function sharedLookup(system: LookupFunction, clock: Clock): LookupFuncti
   };
 }
 
-/** A clock whose timers do not keep the process alive. */
-const idleClock: Clock = {
-  after(delayMs, callback) {
-    const timer = setTimeout(callback, delayMs).unref();
-    return () => clearTimeout(timer);
-  },
-};
-
 /**
  * The lookup shared by all clients in the process. Like Node.js, it reads `dns.lookup` on each call, because
  * applications replace it with caches.
  */
 export const systemLookup: LookupFunction = sharedLookup(
   (hostname, options, callback) => dns.lookup(hostname, options, callback),
-  idleClock,
+  { after: startBackgroundTimer },
 );

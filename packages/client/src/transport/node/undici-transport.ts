@@ -2,12 +2,12 @@
 
 import { X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
+import { checkServerIdentity } from "@kv/shared/tls-identity";
 import { Agent } from "undici";
 import { normalizePem } from "./pem.ts";
 import { retryingConnector } from "./connector.ts";
 import type { Opening } from "./connector.ts";
 import { ClientError } from "../../errors.ts";
-import { checkServerIdentity } from "./tls-identity.ts";
 import { systemLookup } from "./dns-cache.ts";
 import { connectionError } from "../transport.ts";
 import type { Cancellation, OutgoingRequest, Sender, SenderOptions } from "../sender.ts";

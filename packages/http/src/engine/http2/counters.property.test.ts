@@ -19,7 +19,7 @@ import { isGrpcCall } from "./stream-request.ts";
 
 // The engine would report an assertion that fails inside a handler as an ordinary error of that call.
 const violations = vi.hoisted((): string[] => []);
-vi.mock(import("../../runtime/assert.ts"), () => ({
+vi.mock(import("@kv/shared/assert"), () => ({
   assert: (condition: boolean, message: string): void => void (condition || violations.push(message)),
 }));
 

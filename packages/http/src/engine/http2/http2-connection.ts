@@ -7,7 +7,7 @@
 import { randomBytes } from "node:crypto";
 import type { Socket } from "node:net";
 import type { HttpResponse } from "@kv/rafthttp/http";
-import { assert } from "../../runtime/assert.ts";
+import { assert } from "@kv/shared/assert";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 import { TaskQueue, type Task } from "../../runtime/scheduler.ts";
 import type { Activity } from "../connection-evictor.ts";

@@ -1,7 +1,7 @@
 // Makes the calls of one connection wait for memory, in order. A queue advances when one of its own calls has finished,
 // so connections need no shared list of waiters, and each gets its turn.
 
-import { assert } from "../../runtime/assert.ts";
+import { assert } from "@kv/shared/assert";
 
 /** A call that needs memory. */
 export interface Waiter {

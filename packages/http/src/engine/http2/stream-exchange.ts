@@ -2,7 +2,7 @@
 
 import type { Socket } from "node:net";
 import { HttpBodyError, ListenerClosingError, type HttpHeaders, type HttpResponse } from "@kv/rafthttp/http";
-import { assert } from "../../runtime/assert.ts";
+import { assert } from "@kv/shared/assert";
 import { clientIdentity } from "../../runtime/client-identity.ts";
 import { chunkBytesOf } from "../../runtime/split-chunk.ts";
 import { INTERNAL_ERROR } from "../error-pages.ts";

@@ -7,7 +7,7 @@
 // it. If the input budget is short, the connection narrows, and the rest of a burst waits in its client.
 
 import { HttpBodyError, type HttpRequest } from "@kv/rafthttp/http";
-import { assert } from "../../runtime/assert.ts";
+import { assert } from "@kv/shared/assert";
 import { OverloadedError } from "../../runtime/rejection.ts";
 import { uploadBacklog } from "../../memory/upload-budget.ts";
 import { clientIdentity } from "../../runtime/client-identity.ts";

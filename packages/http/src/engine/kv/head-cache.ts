@@ -2,7 +2,7 @@
 // the path match those of a GET that was already parsed and served, only the path needs parsing. Hot path.
 
 import type { HttpResponse } from "@kv/rafthttp/http";
-import { assert } from "../../runtime/assert.ts";
+import { assert } from "@kv/shared/assert";
 import { HEAD_SIZE_MAX_BYTES } from "../limits.ts";
 import { areSafe, writeWhole, type ResponseFormat } from "./response-writer.ts";
 import type { Output } from "./output.ts";

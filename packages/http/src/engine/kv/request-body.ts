@@ -6,7 +6,7 @@
 //      └────── drop() ──→ dropping          input is discarded
 
 import { HttpBodyError } from "@kv/rafthttp/http";
-import { assert } from "../../runtime/assert.ts";
+import { assert } from "@kv/shared/assert";
 import { joinLatin1 } from "./body-text.ts";
 import { ChunkedDecoder, MALFORMED } from "./chunked-decoder.ts";
 import { BODY_DROP_MAX_BYTES, BODY_QUEUE_MAX_BYTES, bodyTooLarge, USUAL_PAUSE_MS } from "../limits.ts";

@@ -3,7 +3,7 @@
 
 import { STATUS_CODES } from "node:http";
 import type { HttpHeaders, HttpResponse } from "@kv/rafthttp/http";
-import { assert } from "../../runtime/assert.ts";
+import { assert } from "@kv/shared/assert";
 import { chunkBytesOf } from "../../runtime/split-chunk.ts";
 import { httpDate } from "../http-date.ts";
 import { LENGTH_MAX_BYTES, CHUNK_SIZE_BYTES } from "../limits.ts";

@@ -6,7 +6,6 @@
  * @module
  */
 
-export { assert } from "../../runtime/assert.ts";
 export { ChurnMap } from "../../runtime/churn-map.ts";
 export {
   clientIdentity,
@@ -17,7 +16,7 @@ export {
   type Remote,
 } from "../../runtime/client-identity.ts";
 export { GrpcStatus } from "../../runtime/grpc-codes.ts";
-export { decodeInvalidUtf8, writeUtf16 } from "../../runtime/invalid-utf8.ts";
+export { decodeInvalidUtf8 } from "../../runtime/invalid-utf8.ts";
 export { OverloadedError, REJECTION_HEADER } from "../../runtime/rejection.ts";
 export { residentMemoryBytes } from "../../runtime/resident-memory.ts";
 export { scheduler } from "../../runtime/scheduler.ts";

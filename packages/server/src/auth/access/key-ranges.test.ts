@@ -1,4 +1,5 @@
-import { boundsOf, compareText, includes, pathOfKey } from "@kv/store/internal";
+import { compareText } from "@kv/shared/byte-strings";
+import { boundsOf, includes, pathOfKey } from "@kv/store/internal";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { sampled } from "../../../../../testing/support/sampled.mjs";

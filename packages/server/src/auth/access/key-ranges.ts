@@ -5,16 +5,9 @@
 // patterns therefore cut the key space into segments in which all keys have the same permission, and the first key of a
 // segment is checked for all of them.
 
+import { compareText } from "@kv/shared/byte-strings";
 import { bytesToText, textToBytes } from "@kv/store";
-import {
-  boundsOf,
-  compareText,
-  ESCAPABLE,
-  includes,
-  keyOfPath,
-  pathOfKey,
-  type KeyRange,
-} from "@kv/store/internal";
+import { boundsOf, ESCAPABLE, includes, keyOfPath, pathOfKey, type KeyRange } from "@kv/store/internal";
 import type { Identity } from "./identity.ts";
 import { coversPath } from "../accounts/key-patterns.ts";
 import { RangeSet } from "../accounts/range-set.ts";

@@ -1,6 +1,7 @@
 // A role's permissions as the v3 API presents them: its ranges, and the ranges that its patterns permit.
 
-import { boundsOf, compareText, includes, type KeyRange } from "@kv/store/internal";
+import { compareText } from "@kv/shared/byte-strings";
+import { boundsOf, includes, type KeyRange } from "@kv/store/internal";
 import type { RangeAccess } from "./identity.ts";
 import { rangesOfPattern } from "./key-ranges.ts";
 import { RangeSet } from "../accounts/range-set.ts";

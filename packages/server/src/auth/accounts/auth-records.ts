@@ -1,7 +1,8 @@
 // Reads users and roles from the local store.
 
+import { compareText } from "@kv/shared/byte-strings";
 import { textToBytes, type Store } from "@kv/store";
-import { compareText, keyOfPath } from "@kv/store/internal";
+import { keyOfPath } from "@kv/store/internal";
 import { AUTH_ENABLED_PATH } from "../../entries/auth-paths.ts";
 import { coversPath } from "./key-patterns.ts";
 import { RangeSet } from "./range-set.ts";

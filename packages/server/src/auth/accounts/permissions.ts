@@ -1,6 +1,7 @@
 // Role permissions: key patterns for reading and writing.
 
-import { compareText, quoteJson } from "@kv/store/internal";
+import { compareText } from "@kv/shared/byte-strings";
+import { quoteJson } from "@kv/store/internal";
 import { AuthError } from "./auth-error.ts";
 
 /** A list of patterns, or null if never set. etcd encodes null and an empty list differently. */

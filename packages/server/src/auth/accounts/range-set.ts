@@ -1,6 +1,7 @@
 // A union of key ranges of the v3 API.
 
-import { boundsOf, compareText, includes, type KeyRange } from "@kv/store/internal";
+import { compareText } from "@kv/shared/byte-strings";
+import { boundsOf, includes, type KeyRange } from "@kv/store/internal";
 
 type Bounds = ReturnType<typeof boundsOf>;
 

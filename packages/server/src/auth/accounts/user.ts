@@ -1,6 +1,7 @@
 // Users: a name, a password hash and role names, stored as JSON.
 
-import { compareText, quoteJson } from "@kv/store/internal";
+import { compareText } from "@kv/shared/byte-strings";
+import { quoteJson } from "@kv/store/internal";
 import { AuthError } from "./auth-error.ts";
 import { textsJson } from "./permissions.ts";
 import { ROOT_ROLE_NAME } from "./role.ts";

@@ -1,8 +1,9 @@
 // Changes users and roles by the rules of etcd 3. An edit reads the local records, and builds a transaction that fails if
 // one of them has changed, so a rule that spans several records holds across members.
 
+import { compareText } from "@kv/shared/byte-strings";
 import type { Store, TxnCheck, TxnWrite } from "@kv/store";
-import { compareText, quoteJson } from "@kv/store/internal";
+import { quoteJson } from "@kv/store/internal";
 import type { KeyRange } from "@kv/store/internal";
 import { AUTH_ENABLED_PATH } from "../../entries/auth-paths.ts";
 import { etcdV3Error, GrpcStatus, V3Error } from "../../errors/v3-error.ts";

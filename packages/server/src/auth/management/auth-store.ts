@@ -5,8 +5,8 @@
 // change could restore what was just revoked.
 
 import { randomBytes } from "node:crypto";
+import { compareText } from "@kv/shared/byte-strings";
 import { ErrorCode, EtcdError } from "@kv/store";
-import { compareText } from "@kv/store/internal";
 import type { Proposal } from "../../entries/kinds.ts";
 import { newRequest, type Request } from "../../entries/v2/request.ts";
 import type { Server } from "../../api/server-api.ts";

@@ -1,7 +1,8 @@
 // Converts users and roles to and from the records in etcd 3's database.
 
+import { compareText } from "@kv/shared/byte-strings";
 import type { Store } from "@kv/store";
-import { compareText, quoteJson } from "@kv/store/internal";
+import { quoteJson } from "@kv/store/internal";
 import type { KeyRange } from "@kv/store/internal";
 import { AUTH_ENABLED_PATH } from "../../entries/auth-paths.ts";
 import { message, REPEATED, type Schema } from "../../entries/v3/schema.ts";

@@ -1,5 +1,5 @@
+import { compareText } from "@kv/shared/byte-strings";
 import * as fc from "fast-check";
-import { compareText } from "@kv/store/internal";
 import type { RequestOp } from "@kv/store/internal";
 import { expect, test } from "vitest";
 import { PUT_REQUEST } from "./key-messages.ts";

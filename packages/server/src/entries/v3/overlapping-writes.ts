@@ -4,7 +4,7 @@
 // follows the nested put. So each write has a rank, and a put conflicts only with a delete of a lower rank. The branch's
 // own deletes come first, then each nested transaction, and then the branch's own puts.
 
-import { compareText } from "@kv/store/internal";
+import { compareText } from "@kv/shared/byte-strings";
 import type { KeyRange, RequestOp } from "@kv/store/internal";
 import { etcdV3Error } from "../../errors/v3-error.ts";
 

@@ -1,7 +1,8 @@
 // The subset of protobuf and gRPC framing that etcd's v3 API needs: varints, bytes and nested messages. Hot
 // path.
 
-import { writeByteString, type StoredValue } from "@kv/store/internal";
+import { writeByteString } from "@kv/shared/byte-strings";
+import { type StoredValue } from "@kv/store/internal";
 
 const VARINT = 0;
 const FIXED_64 = 1;

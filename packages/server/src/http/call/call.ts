@@ -5,8 +5,8 @@
 // follows `confirmAccess`.
 
 import type { Logger } from "@kv/http";
-import { assert } from "@kv/http/internal/runtime";
 import type { HttpRequest } from "@kv/rafthttp/http";
+import { assert } from "@kv/shared/assert";
 import type { LocalState } from "../../api/local-state.ts";
 import type { Server } from "../../api/server-api.ts";
 import { auditOf } from "../../auth/access/audit-record.ts";

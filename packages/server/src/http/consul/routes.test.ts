@@ -2,7 +2,7 @@
 
 import { setImmediate } from "node:timers/promises";
 import type { HttpResponse } from "@kv/rafthttp/http";
-import { compareText } from "@kv/store/internal";
+import { compareText } from "@kv/shared/byte-strings";
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { sampled } from "../../../../../testing/support/sampled.mjs";

@@ -3,7 +3,7 @@
 
 import { isUtf8 } from "node:buffer";
 import { decodeInto, findBadEscape, isPlain, PERCENT } from "@kv/http/internal";
-import { writeUtf16 } from "@kv/http/internal/runtime";
+import { writeUtf16 } from "@kv/shared/byte-strings";
 import { bytesToText } from "@kv/store";
 import { SLICE_UNITS } from "../../scheduling/time-slicing.ts";
 

@@ -1,14 +1,8 @@
 // Lets /kv/raw reach a key whose path has become a directory, as it does when a v3 client locks the key.
 
+import { isV3LockKey } from "@kv/shared/contender-keys";
 import { ErrorCode, EtcdError, type NodeView } from "@kv/store";
-import {
-  canMove,
-  CompareTarget,
-  isV3LockKey,
-  keyOfStorePath,
-  VALUE_NAME,
-  valuePathIn,
-} from "@kv/store/internal";
+import { canMove, CompareTarget, keyOfStorePath, VALUE_NAME, valuePathIn } from "@kv/store/internal";
 import type { Request } from "../../entries/v2/request.ts";
 import { COMPARE } from "../../entries/v3/key-messages.ts";
 import { KvError } from "../../errors/kv-error.ts";

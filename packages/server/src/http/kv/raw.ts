@@ -2,8 +2,8 @@
 // name a lease. Hot path.
 
 import { isUtf8 } from "node:buffer";
-import { assert } from "@kv/http/internal/runtime";
 import type { HttpResponse } from "@kv/rafthttp/http";
+import { assert } from "@kv/shared/assert";
 import { bytesToText } from "@kv/store";
 import { MAX_PATH_DEPTH } from "@kv/store/internal";
 import { z } from "zod";

@@ -1,4 +1,4 @@
-import { compareText } from "@kv/store/internal";
+import { compareText } from "@kv/shared/byte-strings";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { newRequest } from "../../entries/v2/request.ts";
 import { brief, StreamReader } from "../../../test/support/streams.ts";

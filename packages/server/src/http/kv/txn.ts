@@ -1,7 +1,7 @@
 // Serves POST /kv/txn. A transaction with writes goes through raft. One without is a local read after a read barrier.
 
-import { assert } from "@kv/http/internal/runtime";
 import type { HttpResponse } from "@kv/rafthttp/http";
+import { assert } from "@kv/shared/assert";
 import type { NodeExtern, Transaction, TxnResult } from "@kv/store";
 import { valueLengthOf } from "@kv/store/internal";
 import { z } from "zod";

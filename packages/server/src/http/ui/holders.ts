@@ -1,8 +1,9 @@
 // Finds the service instances and the locks below some directories, one page at a time. The console polls these
 // pages, because a heartbeat changes a key's remaining time without a watch event.
 
+import { isV3Contender } from "@kv/shared/contender-keys";
 import type { NodeExtern } from "@kv/store";
-import { copyExtern, isV3Contender, isValuePath, keyOfStorePath, valueLengthOf } from "@kv/store/internal";
+import { copyExtern, isValuePath, keyOfStorePath, valueLengthOf } from "@kv/store/internal";
 import { byLockOrder, isLockKey } from "../../api/recipe-keys.ts";
 import type { Server } from "../../api/server-api.ts";
 import { clientKey, valueStart } from "../../streams/node-json.ts";

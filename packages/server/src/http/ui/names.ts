@@ -1,7 +1,8 @@
 // Lists the names in a directory for the console. A long list is streamed, because its JSON can exceed the heap.
 
-import { clientIdentity, assert } from "@kv/http/internal/runtime";
+import { clientIdentity } from "@kv/http/internal/runtime";
 import type { HttpResponse } from "@kv/rafthttp/http";
+import { assert } from "@kv/shared/assert";
 import type { Listing, StoreEvent } from "@kv/store";
 import type { Server } from "../../api/server-api.ts";
 import { newRequest } from "../../entries/v2/request.ts";

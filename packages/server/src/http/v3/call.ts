@@ -1,8 +1,9 @@
 // One call of the v3 API. It owns the listing slot, the reservations and the watchers that its handler takes, and the
 // router closes it when the response has ended.
 
-import { assert, clientIdentity } from "@kv/http/internal/runtime";
+import { clientIdentity } from "@kv/http/internal/runtime";
 import type { HttpRequest } from "@kv/rafthttp/http";
+import { assert } from "@kv/shared/assert";
 import { RESULT_KEY_BYTES } from "@kv/store/internal";
 import { auditOf } from "../../auth/access/audit-record.ts";
 import type { Identity } from "../../auth/access/identity.ts";

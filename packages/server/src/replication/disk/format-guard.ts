@@ -4,9 +4,9 @@
 // version with --take-over-v3-data, the snapshot is written later, and a corrupt snapshot is skipped. Such a
 // reader would skip transactions and serve different keys. It cannot read past the WAL's format record.
 
-import { assert } from "@kv/http/internal/runtime";
 import { EntryType, type Entry, type Snapshot } from "@kv/raft";
 import type { SaveBatch, StableStorage } from "@kv/raft/node";
+import { assert } from "@kv/shared/assert";
 import { VERSION_PATH } from "../../entries/v2/request.ts";
 import { featureLevelOf, levelInfo, MAX_FEATURE_LEVEL } from "../../config/feature-level.ts";
 import type { MemberStorage } from "./storage.ts";

@@ -1,7 +1,7 @@
 // An interval tree of key ranges: a treap that is ordered by the ranges, in which each node knows the greatest end in
 // its subtree. A search takes logarithmic time for each result.
 
-import { compareText } from "@kv/store/internal";
+import { compareText } from "@kv/shared/byte-strings";
 import type { Bounds } from "@kv/store/internal";
 
 interface Node<T> {

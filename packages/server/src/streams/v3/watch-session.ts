@@ -1,8 +1,8 @@
 // The protocol of one Watch call: it handles the client's requests in order, and sends the events of its watches.
 // Responses follow etcd 3.5.16.
 
-import { assert } from "@kv/http/internal/runtime";
-import { compareText } from "@kv/store/internal";
+import { assert } from "@kv/shared/assert";
+import { compareText } from "@kv/shared/byte-strings";
 import type { KeyChange, KeyRange } from "@kv/store/internal";
 import type { LocalState } from "../../api/local-state.ts";
 import type { ResponseHeader } from "../../entries/v3/key-messages.ts";

@@ -1,6 +1,6 @@
 // Splits a connection's input into frames. It copies only a frame that spans two reads.
 
-import { assert } from "../../../runtime/assert.ts";
+import { assert } from "@kv/shared/assert";
 import { check, HEAD_BYTES, Http2Code, INT31_MAX, NO_BYTES, PAYLOAD_MAX_BYTES } from "./frames.ts";
 
 /** A received frame. Its payload is the part of `bytes` from `start` to `end`. */

@@ -4,7 +4,7 @@
 // progress, and later frames collect in one buffer meanwhile.
 
 import type { Writable } from "node:stream";
-import { assert } from "../../../runtime/assert.ts";
+import { assert } from "@kv/shared/assert";
 import type { Batched, WriteBatcher } from "../../kv/write-batcher.ts";
 import { isBandwidthPing } from "../known-clients.ts";
 import { Flag, FrameType, HEAD_BYTES, NO_BYTES, PAYLOAD_MAX_BYTES } from "./frames.ts";

@@ -2,7 +2,7 @@
 // serves every connection. Hot path.
 
 import type { HttpHeaders } from "@kv/rafthttp/http";
-import { assert } from "../../../runtime/assert.ts";
+import { assert } from "@kv/shared/assert";
 import { check, ConnectionError, Http2Code, NO_BYTES } from "./frames.ts";
 import { HeaderField, HeaderList } from "./header-list.ts";
 import { STATIC_TABLE } from "./hpack-tables.ts";

@@ -1,7 +1,7 @@
 // The server side of an HTTP/2 connection (RFC 9113), without push and priorities. It knows neither gRPC nor timers,
 // and parses its input only when it is asked to. Hot path.
 
-import { assert } from "../../../runtime/assert.ts";
+import { assert } from "@kv/shared/assert";
 import { ChurnMap } from "../../../runtime/churn-map.ts";
 import type { WriteBatcher } from "../../kv/write-batcher.ts";
 import { FrameReader, type Frame } from "./frame-reader.ts";

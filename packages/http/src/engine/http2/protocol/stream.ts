@@ -1,6 +1,6 @@
 // One HTTP/2 stream: its state, and flow control in both directions.
 
-import { assert } from "../../../runtime/assert.ts";
+import { assert } from "@kv/shared/assert";
 import type { FrameWriter } from "./frame-writer.ts";
 import {
   DEFAULT_WINDOW_BYTES,

@@ -1,8 +1,8 @@
 // Messages as length-prefixed protobuf, with the status in the trailers. Hot path.
 
 import { GRPC_TYPE, grpcFailure, statusFields, isGrpcCall, joinTemporarily } from "@kv/http/internal";
-import { assert } from "@kv/http/internal/runtime";
 import { HttpBodyError, type HttpHeaders, type HttpRequest } from "@kv/rafthttp/http";
+import { assert } from "@kv/shared/assert";
 import { decodeMessage, encodeFrame, frameChunks } from "../../../entries/v3/protobuf.ts";
 import type { Schema } from "../../../entries/v3/schema.ts";
 import { DEFAULT_LIMITS, type V3Limits } from "../../../entries/v3/v3-limits.ts";

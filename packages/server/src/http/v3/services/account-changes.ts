@@ -1,6 +1,6 @@
 // Commits a call's change to users and roles.
 
-import { assert } from "@kv/http/internal/runtime";
+import { assert } from "@kv/shared/assert";
 import { AccountEdit } from "../../../auth/management/account-edit.ts";
 import type { WithHeader } from "../../../entries/v3/key-messages.ts";
 import { logChange } from "../../call/audit-log.ts";

@@ -1,6 +1,6 @@
 // The methods of the Auth service that manage users and roles. They use the same records as /v2/auth.
 
-import { compareText } from "@kv/store/internal";
+import { compareText } from "@kv/shared/byte-strings";
 import type { KeyRange } from "@kv/store/internal";
 import { AccountEdit, checkUtf8 } from "../../../auth/management/account-edit.ts";
 import { audit } from "../../../auth/access/audit-record.ts";

@@ -4,7 +4,7 @@
 // A client that retries on another member has two calls for one key. The key belongs to the call that wrote it last, and
 // only that call removes it on failure. Otherwise the abandoned call would release the lock that the retry holds.
 
-import { assert } from "@kv/http/internal/runtime";
+import { assert } from "@kv/shared/assert";
 import type { NodeView } from "@kv/store";
 import {
   CompareResult,

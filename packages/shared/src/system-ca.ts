@@ -3,7 +3,7 @@
 let isLoaded = false;
 
 /**
- * Adds the system CAs to the defaults for connections without a CA file, as etcdctl does. This takes about
+ * Adds the system CAs to the defaults for connections without a CA file, as etcd and etcdctl do. This takes about
  * 100 ms.
  */
 export function trustSystemCas(): void {

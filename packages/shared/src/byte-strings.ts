@@ -4,7 +4,8 @@
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-const STRAY_BYTE_BASE = 0xdc00;
+/** The code unit of the stray byte b is this plus b. */
+export const STRAY_BYTE_BASE = 0xdc00;
 
 /** The bits above the lowest seven, which all stray bytes share. */
 const STRAY_BLOCK = (STRAY_BYTE_BASE + 0x80) >> 7;
@@ -83,48 +84,51 @@ export function isStrayByte(code: number): boolean {
   return code >= STRAY_BYTE_BASE + 0x80 && code <= STRAY_BYTE_BASE + 0xff;
 }
 
-/**
- * The number of code units converted per call. They are passed as arguments, so they must fit on the stack.
- */
+/** The number of code units converted per call. They are passed as arguments, so they must fit on the stack. */
 const CHUNK_UNITS = 1_024;
 
-/** Decodes in one pass and builds the string in chunks, which stays fast even if every byte is stray. */
+/** Like `bytesToText`, for input that is known to be invalid UTF-8. It stays fast even if every byte is stray. */
 export function decodeWithStrayBytes(bytes: Uint8Array): string {
+  const utf16 = new Uint8Array(2 * bytes.length);
+  const end = writeUtf16(utf16, 0, bytes);
   // Passing a typed array as arguments costs three times as much as a plain array.
   const units: number[] = [];
   let text = "";
-  let end = 0;
-  for (let i = 0; i < bytes.length;) {
-    if (end > CHUNK_UNITS - 2) {
-      text += fromUnits(units, end);
-      end = 0;
-    }
-    const lead = bytes[i] ?? 0;
-    if (lead < 0x80) {
-      units[end++] = lead;
-      i++;
-      continue;
-    }
-    const length = sequenceLength(bytes, i);
-    if (length === 0) {
-      units[end++] = STRAY_BYTE_BASE + lead;
-      i++;
-      continue;
-    }
-    const code = codePointIn(bytes, i, length);
-    if (code > 0xffff) {
-      units[end++] = 0xd800 + ((code - 0x10000) >> 10);
-      units[end++] = 0xdc00 + (code & 0x3ff);
-    } else {
-      units[end++] = code;
-    }
-    i += length;
+  for (let at = 0; at < end;) {
+    let count = 0;
+    for (; count < CHUNK_UNITS && at < end; at += 2)
+      units[count++] = (utf16[at] ?? 0) | ((utf16[at + 1] ?? 0) << 8);
+    if (count < units.length) units.length = count;
+    text += Reflect.apply(String.fromCharCode, null, units);
   }
-  return text + fromUnits(units, end);
+  return text;
 }
 
-function fromUnits(units: readonly number[], end: number): string {
-  return Reflect.apply(String.fromCharCode, null, end === units.length ? units : units.slice(0, end));
+/** Writes `bytesToText(bytes)` as UTF-16LE, at most two bytes per input byte, and returns the end offset. Hot path. */
+export function writeUtf16(out: Uint8Array, start: number, bytes: Uint8Array): number {
+  let end = start;
+  for (let at = 0; at < bytes.length;) {
+    const lead = bytes[at] ?? 0;
+    // One branch covers ASCII and the bytes that start no sequence, because binary data alternates between them.
+    const length = lead < 0xc2 ? 0 : sequenceLength(bytes, at);
+    if (length === 0) {
+      out[end++] = lead;
+      out[end++] = (lead >> 7) * (STRAY_BYTE_BASE >> 8);
+      at++;
+      continue;
+    }
+    let unit = codePointIn(bytes, at, length);
+    if (unit > 0xffff) {
+      const high = 0xd800 + ((unit - 0x10000) >> 10);
+      out[end++] = high & 0xff;
+      out[end++] = high >> 8;
+      unit = 0xdc00 + (unit & 0x3ff);
+    }
+    out[end++] = unit & 0xff;
+    out[end++] = unit >> 8;
+    at += length;
+  }
+  return end;
 }
 
 /** Decodes a valid UTF-8 sequence of two to four bytes. */

@@ -1,3 +1,4 @@
+import { isUtf8 } from "node:buffer";
 import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { bytesToText, compareText, textToBytes } from "./byte-strings.ts";
@@ -80,4 +81,29 @@ test("round-trips multi-byte characters at chunk boundaries", () => {
 
     expect(Buffer.compare(textToBytes(bytesToText(list)), list)).toBe(0);
   }
+});
+
+/** The bytes on both sides of each boundary in the definition of UTF-8. */
+const EDGES = [...Buffer.from("007f808f909fa0bfc0c1c2dfe0e1edeeeff0f1f4f5f8ff", "hex")];
+
+/** Decodes one character at a time, and leaves the definition of UTF-8 to Node.js. */
+function decodeSlowly(list: Buffer): string {
+  let text = "";
+  for (let at = 0; at < list.length;) {
+    const length = [1, 2, 3, 4].find((size) => isUtf8(list.subarray(at, at + size)));
+    text +=
+      length === undefined ? String.fromCharCode(0xdc00 + list[at]!) : list.toString("utf8", at, at + length);
+    at += length ?? 1;
+  }
+  return text;
+}
+
+test.each(EDGES)("accepts the same sequences that start with byte %i as Node.js", (lead) => {
+  const list = Buffer.from(
+    EDGES.flatMap((second) =>
+      EDGES.flatMap((third) => [0x7f, 0x80, 0xbf, 0xc0].flatMap((last) => [lead, second, third, last])),
+    ),
+  );
+
+  expect(bytesToText(list)).toBe(decodeSlowly(list));
 });

@@ -3,8 +3,8 @@
 import type { PeerCertificate } from "node:tls";
 
 /**
- * Like `tls.checkServerIdentity`, with a fix for IPv6. Some Node.js releases, including 22.23.1 and 24.18.0,
- * treat an IPv6 address as a host name and reject every certificate for it.
+ * Like `tls.checkServerIdentity`, with a fix for IPv6. Some Node.js releases treat an IPv6 address as a host name,
+ * and reject every certificate for it.
  */
 export function checkServerIdentity(host: string, certificate: PeerCertificate): Error | undefined {
   // Load these lazily, so that programs without TLS do not pay for them.

@@ -1,6 +1,6 @@
+import { nearest } from "@kv/shared/suggest";
 import { expect, test } from "vitest";
 import { FLAGS } from "./flags.ts";
-import { nearest } from "./suggest.ts";
 
 test.each([
   ["data-dri", "data-dir"],
