@@ -97,6 +97,7 @@ function extractorConfig(root, { manifest, types }, folder) {
     configObject: {
       projectFolder: dirname(manifest),
       mainEntryPointFilePath: types,
+      bundledPackages: ["@kv/shared"],
       newlineKind: "lf",
       compiler: { overrideTsconfig: { compilerOptions, files: [types] } },
       apiReport: {
