@@ -185,8 +185,8 @@ export async function restoreState(
           store,
           recoveredIndex(store.index, indexFloorAt(store, clock.unixMs()), warningsOnly),
         );
-      // The bump serves an older kvd, which sets no floor. It must not overtake the clock, or each restore of
-      // this backup would start at the same index.
+      // kvctl 1.5 makes this bump too, and both must restore the same state. It must not overtake the clock, or each
+      // restore of this backup would start at the same index.
       const index = bumped < indexFloorAt(store, Date.parse(header.time)) ? bumped : store.index + 1;
       store.set(AGREEMENT_PATH, { dir: false, value: String(index), expiration: null, refresh: false });
       store.skipTo(index);

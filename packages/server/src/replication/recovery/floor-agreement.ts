@@ -12,7 +12,7 @@
 // That leader must receive no write, which it would apply below the floor. It must also learn that step 2 is
 // committed, although it may never commit an entry itself: see `#maybeCommit`.
 //
-// An older kvd does not hold its proposals. Its first write cancels the agreement.
+// If a write is applied before step 3 nevertheless, it cancels the agreement, because the snapshot would discard it.
 
 import { buffer } from "node:stream/consumers";
 import type { Logger } from "@kv/http";
@@ -44,8 +44,8 @@ export const AGREEMENT_PATH: string = "/0/index_floor";
 
 /** Exceeds the entries and elections that members without the snapshot can add. */
 const RAFT_JUMP = 2 ** 20;
-/** Gives an older kvd that follows a new leader the time to cancel the agreement before step 2. */
-const PROPOSAL_DELAY_MS = 500;
+/** The leader repeats step 2 at this interval until it is applied. */
+const PROPOSAL_INTERVAL_MS = 500;
 
 export interface FloorAgreementDeps {
   readonly id: NodeId;
@@ -64,7 +64,7 @@ export class FloorAgreement {
   readonly #deps: FloorAgreementDeps;
   #isPending: boolean;
   #isInstalling = false;
-  #proposeAtMs: number | null = null;
+  #proposeAtMs = 0;
 
   constructor(deps: FloorAgreementDeps) {
     this.#deps = deps;
@@ -123,9 +123,8 @@ export class FloorAgreement {
   #maybePropose(): void {
     const { store, node, clock, logger } = this.#deps;
     const { role, commit, term } = node().status();
-    this.#proposeAtMs = role === Role.Leader ? (this.#proposeAtMs ?? clock.now() + PROPOSAL_DELAY_MS) : null;
-    if (this.#proposeAtMs === null || clock.now() < this.#proposeAtMs) return;
-    this.#proposeAtMs = null;
+    if (role !== Role.Leader || clock.now() < this.#proposeAtMs) return;
+    this.#proposeAtMs = clock.now() + PROPOSAL_INTERVAL_MS;
     const floor = recoveredIndex(store.index + 1, indexFloorAt(store, clock.unixMs()), logger);
     const request = newRequest("PUT", AGREEMENT_PATH);
     request.prevValue = String(store.index);
