@@ -58,8 +58,8 @@ export const REPLICA = [
   },
   {
     row: 509,
-    name: "the format is upgraded while an older member runs",
-    edits: [["replica/format-upgrade.ts", " || this.#hasOlderMember()", ""]],
+    name: "a command is sent in format 1",
+    edits: [["replica/replica.ts", "retention === null ? 0 : ", ""]],
     tests: ["replica/retry-window.slow"],
   },
   {

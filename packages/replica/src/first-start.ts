@@ -12,7 +12,7 @@ import { fetchStatus, requestJoin, STATUS_TIMEOUT_MS, type PeerStatus } from "./
 /** Longer than the peer's own timeout of 5 s, so that its reason for a failure arrives. */
 const JOIN_REQUEST_TIMEOUT_MS = 7_000;
 const JOIN_RETRY_MS = 250;
-/** See "Upgrade to format 2" in guide/data-directory.md. */
+/** See "Formats" in guide/data-directory.md. */
 const SUPPORTED_FORMAT = 2;
 
 /**

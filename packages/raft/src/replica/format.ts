@@ -10,8 +10,8 @@ import { Membership } from "./membership.ts";
 import type { Outcome } from "./outcome.ts";
 import { Sessions, type CommandId, type Retention } from "./sessions.ts";
 
-/** The newest format. A cluster uses format 1 until it upgrades (see format-upgrade.ts). */
-export const FORMAT = 2;
+/** The newest format. A raft log has format 1 until its first release entry. */
+const FORMAT = 2;
 /** The first byte of a binary command's entry. All other entries start with "[". */
 const BINARY = 0;
 /** The third byte of a JSON command's entry, "c". */
@@ -19,17 +19,9 @@ const COMMAND_INITIAL = 0x63;
 /** The size of a snapshot chunk, which takes about a millisecond to encode. */
 const CHUNK_LENGTH = 128 * 1024;
 
-/** The content of a normal entry. */
+/** The content of a normal entry. A stored session can have further fields, which have no effect. */
 export type ReplicaEntry<Command> =
-  | readonly [
-      kind: "session",
-      nodeId: NodeId,
-      epoch: number,
-      nonce: number,
-      address: string,
-      format?: number,
-      requestsUpgrade?: boolean,
-    ]
+  | readonly [kind: "session", nodeId: NodeId, epoch: number, nonce: number, address: string]
   | readonly [kind: "release", count: number]
   | readonly [
       kind: "command",
@@ -50,7 +42,6 @@ interface SnapshotHeader {
     epoch: number,
     nonce: number,
     firstPending: number,
-    format?: number,
   ])[];
   readonly retention?: Retention;
   readonly firstNonce?: number | undefined;
@@ -66,14 +57,9 @@ export interface Tables {
   readonly sessions: Sessions;
 }
 
-/** Encodes the entry that opens a session and announces the supported format. */
-export function encodeSession(
-  { nodeId, address }: MemberRecord,
-  epoch: number,
-  nonce: number,
-  requestsUpgrade = false,
-): Uint8Array {
-  return utf8(JSON.stringify(["session", nodeId, epoch, nonce, address, FORMAT, requestsUpgrade]));
+/** Encodes the entry that opens a session. */
+export function encodeSession({ nodeId, address }: MemberRecord, epoch: number, nonce: number): Uint8Array {
+  return utf8(JSON.stringify(["session", nodeId, epoch, nonce, address]));
 }
 
 /** Recognizes a command's entry without parsing it. */
@@ -114,9 +100,7 @@ export async function* encodeSnapshot(
     ...(sessions.retention === null ? { version: 1 } : { version: FORMAT, retention: sessions.retention }),
     members: membership.members,
     removed: [...membership.removed],
-    sessions: open.map(([nodeId, { epoch, nonce, firstPending, format }]) =>
-      format === 1 ? [nodeId, epoch, nonce, firstPending] : [nodeId, epoch, nonce, firstPending, format],
-    ),
+    sessions: open.map(([nodeId, { epoch, nonce, firstPending }]) => [nodeId, epoch, nonce, firstPending]),
     firstNonce: sessions.firstNonce ?? undefined,
   };
   const outcomes = open.flatMap(([nodeId, session]) =>
@@ -171,8 +155,8 @@ export function decodeHeader(line: Uint8Array): Tables {
   const sessions = new Sessions();
   sessions.retention = header.retention ?? null;
   sessions.firstNonce = header.firstNonce ?? null;
-  for (const [nodeId, epoch, nonce, firstPending, format = 1] of header.sessions) {
-    sessions.byMember.set(nodeId, { epoch, nonce, firstPending, outcomes: new Map(), format });
+  for (const [nodeId, epoch, nonce, firstPending] of header.sessions) {
+    sessions.byMember.set(nodeId, { epoch, nonce, firstPending, outcomes: new Map() });
   }
   return { membership: new Membership(header.members, header.removed), sessions };
 }

@@ -27,8 +27,6 @@ export interface OutboxOptions {
   readonly nodeId: NodeId;
   readonly clock: Clock;
   readonly submit: (data: Uint8Array) => SubmitOutcome;
-  /** See `FormatUpgrade.accepts`. */
-  readonly accepts: (isBinary: boolean) => boolean;
   /** The delay before the first resend. */
   readonly resendMs: number;
 }
@@ -37,8 +35,6 @@ interface PendingCommand<Result> {
   readonly waiter: Waiter<Result>;
   /** JSON text, or the bytes of a binary command. */
   readonly payload: string | Uint8Array;
-  /** Whether the command waits for the upgrade to format 2. */
-  isHeld: boolean;
   readonly requestId: string | null;
   /** The entry that was last submitted, or null if none was. */
   data: Uint8Array | null;
@@ -78,14 +74,11 @@ export class Outbox<Result> {
       throw new RaftError("E_BUSY", "too many commands are waiting");
     }
     const waiter = new Waiter<Result>(this.#options.clock, options, () =>
-      pending.data === null
-        ? notProposed(pending.isHeld ? "all members to support format 2" : "a quorum")
-        : unknownOutcome("timed out"),
+      pending.data === null ? notProposed() : unknownOutcome("timed out"),
     );
     const pending: PendingCommand<Result> = {
       waiter,
       payload,
-      isHeld: false,
       requestId,
       data: null,
       sendCount: 0,
@@ -150,10 +143,7 @@ export class Outbox<Result> {
   // Returns false if no other command can be sent either.
   #send(sequence: number, pending: PendingCommand<Result>): boolean {
     if (!this.isOpen) return false;
-    const { nodeId, clock, submit, accepts, resendMs } = this.#options;
-    const isBinary = typeof pending.payload !== "string";
-    pending.isHeld = pending.data === null && (isBinary || pending.requestId !== null) && !accepts(isBinary);
-    if (pending.isHeld) return true;
+    const { nodeId, clock, submit, resendMs } = this.#options;
     const id = {
       nodeId,
       epoch: this.#epoch,
@@ -170,11 +160,8 @@ export class Outbox<Result> {
   }
 }
 
-function notProposed(awaited: string): RaftError {
-  return new RaftError(
-    "E_PROPOSAL_DROPPED",
-    `timed out waiting for ${awaited}; the command was not proposed`,
-  );
+function notProposed(): RaftError {
+  return new RaftError("E_PROPOSAL_DROPPED", "timed out waiting for a quorum; the command was not proposed");
 }
 
 function copyBytes(command: Uint8Array): Uint8Array {

@@ -11,7 +11,6 @@ import type { InternalSnapshotPolicy } from "../node/auto-snapshots.ts";
 import { RaftNode, type SubmitOutcome, type WaitOptions } from "../node/index.ts";
 import { DEFAULT_ELECTION_TICKS } from "../options.ts";
 import { NONE, Role, type NodeId } from "../types.ts";
-import { FormatUpgrade } from "./format-upgrade.ts";
 import { encodeRelease, encodeSession } from "./format.ts";
 import type {
   AnyMachine,
@@ -24,7 +23,7 @@ import type {
 import { MemberChanges } from "./member-changes.ts";
 import { memberContext } from "./membership.ts";
 import { Outbox } from "./outbox.ts";
-import { type Outcome } from "./outcome.ts";
+import type { Outcome } from "./outcome.ts";
 import { ReplicatedState } from "./replicated-state.ts";
 import { RetryWindow } from "./retry-window.ts";
 
@@ -55,7 +54,6 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
   readonly #state: ReplicatedState<Command, Result>;
   readonly #outbox: Outbox<Result>;
   readonly #changes: MemberChanges;
-  readonly #upgrade: FormatUpgrade;
   readonly #retryWindow: RetryWindow;
   /** The kinds of `apply` errors that have been reported, and until when they are suppressed. */
   #reported = { kinds: new Set<string>(), untilMs: Number.NEGATIVE_INFINITY };
@@ -63,7 +61,7 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
   readonly #electionMs: number;
   readonly #nonce: number;
   readonly #ended = Promise.withResolvers<"stopped" | "removed">();
-  /** The latest request to open a session. */
+  /** The latest request to open a session. Epoch 0 stands for the switch to format 2. */
   #opening = { epoch: 0, dueMs: 0 };
   #cancelTimer: () => void = () => {};
   #isConfirmed = true;
@@ -90,13 +88,7 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
     const resendMs = (this.#electionMs = heartbeatMs * DEFAULT_ELECTION_TICKS);
     this.#nonce = random(NONCE_HALF) * NONCE_HALF + random(NONCE_HALF);
     const submit = (data: Uint8Array): SubmitOutcome => this.node.submit(data);
-    this.#outbox = new Outbox({
-      nodeId: self.nodeId,
-      clock,
-      resendMs,
-      submit,
-      accepts: (isBinary) => this.#upgrade.accepts(isBinary),
-    });
+    this.#outbox = new Outbox({ nodeId: self.nodeId, clock, resendMs, submit });
     this.#state = new ReplicatedState(machine, {
       isStrict: strict,
       onError: (error) => this.#reportApplyError(error),
@@ -106,7 +98,6 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
       },
       onChange: () => this.#onChange(),
     });
-    this.#upgrade = new FormatUpgrade({ self, state: this.#state, clock, submit, resendMs });
     this.node = this.#startNode();
     this.#changes = new MemberChanges({
       node: this.node,
@@ -299,10 +290,8 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
       void this.stop(); // `stopped` reports the result
       return;
     }
-    if (this.#outbox.isOpen) {
-      this.#upgrade.advance();
-      this.#outbox.sendDue();
-    } else this.#maybeOpenSession();
+    if (this.#outbox.isOpen) this.#outbox.sendDue();
+    else this.#maybeOpenSession();
     this.#changes.advance();
   }
 
@@ -311,9 +300,12 @@ export class ReplicaNode<Command, Result> implements ReplicaDriver<Command, Resu
   #maybeOpenSession(): void {
     const { self, clock } = this.#options;
     if (!this.#isConfirmed || this.#state.membership.get(self.nodeId) === undefined) return;
-    const epoch = (this.#state.sessions.byMember.get(self.nodeId)?.epoch ?? 0) + 1;
+    const { byMember, retention } = this.#state.sessions;
+    // Format 1 can forget a request ID within the retry window, so a release entry first switches to format 2.
+    const epoch = retention === null ? 0 : (byMember.get(self.nodeId)?.epoch ?? 0) + 1;
     if (epoch === this.#opening.epoch && clock.now() < this.#opening.dueMs) return;
-    if (this.node.submit(encodeSession(self, epoch, this.#nonce)) !== "ok") return;
+    const entry = epoch === 0 ? encodeRelease(0) : encodeSession(self, epoch, this.#nonce);
+    if (this.node.submit(entry) !== "ok") return;
     this.#opening = { epoch, dueMs: clock.now() + this.#electionMs };
   }
 

@@ -31,8 +31,6 @@ export interface StateObserver extends FailurePolicy {
 export class ReplicatedState<Command, Result> implements AsyncStateMachine {
   membership: Membership = new Membership();
   sessions: Sessions = new Sessions();
-  /** Whether a member has a binary command that waits for format 2. Not part of a snapshot. */
-  isUpgradeRequested = false;
   /** Whether the application's state is being replaced, and must not be read. */
   isRestoring = false;
   readonly #machine: AnyMachine<Command, Result>;
@@ -120,16 +118,12 @@ export class ReplicatedState<Command, Result> implements AsyncStateMachine {
       if (isUpgrade) this.#observer.onChange();
       return;
     }
-    const [kind, nodeId, epoch, nonce, address, format = 1, requestsUpgrade = false] = entry;
+    const [kind, nodeId, epoch, nonce, address] = entry;
     // Skipping an entry that other members understand would make this member diverge.
     if (kind !== "session")
       throw new Error(`entry ${index} has an unknown format and needs a newer @kv/raft`);
-    if (this.membership.get(nodeId) === undefined) return;
-    if (this.sessions.open(nodeId, epoch, nonce)) this.membership.update(nodeId, { address });
-    const session = this.sessions.byMember.get(nodeId);
-    if (session?.nonce !== nonce) return;
-    session.format = format;
-    this.isUpgradeRequested ||= requestsUpgrade;
+    if (this.membership.get(nodeId) === undefined || !this.sessions.open(nodeId, epoch, nonce)) return;
+    this.membership.update(nodeId, { address });
     this.#observer.onChange();
   }
 }

@@ -24,11 +24,11 @@ type Cluster = TestCluster<number | Uint8Array, string | number[], Tally>;
 
 const create = (options: object = {}): Cluster => new TestCluster({ machine: () => new Tally(), ...options });
 
-/** Makes a member's current process announce nothing, as an older program does. */
-function pretendOlder(cluster: Cluster, id: string): void {
+/** Loses the release entries that a member's current process submits. */
+function loseReleases(cluster: Cluster, id: string): void {
   const { node } = cluster.replica(id);
   const submit = node.submit.bind(node);
-  node.submit = (data) => submit(utf8(JSON.stringify(parseJson<unknown[]>(data).slice(0, 5))));
+  node.submit = (data) => (parseJson<unknown[]>(data)[0] === "release" ? "ok" : submit(data));
 }
 
 /** Proposes commands whose results have 1 Mi characters each. */
@@ -65,19 +65,17 @@ test("rejects new request IDs with E_BUSY while the window is full", async () =>
   expect(await cluster.propose("1", 0, { requestId: "new" })).toBe("67");
 });
 
-test("keeps the rules of format 1 until the last older member is upgraded", async () => {
+test("sends no command until the cluster has switched to format 2, which any one member proposes", async () => {
   const cluster = create({ snapshotEntries: 1_000 });
-  pretendOlder(cluster, "3");
-  await cluster.propose("1", 0, { requestId: "payment" });
-  await flood(cluster, 9);
-  await expect(cluster.propose("1", Uint8Array.of(1))).rejects.toThrow("all members to support format 2");
-  expect(await cluster.propose("1", 0, { requestId: "payment" })).toBe("11");
+  for (const id of cluster.ids) loseReleases(cluster, id);
+  const pay = (): Promise<unknown> => cluster.propose("1", 0, { requestId: "payment" });
+  await expect(pay()).rejects.toMatchObject({ code: "E_PROPOSAL_DROPPED" });
 
   cluster.restart("3");
 
-  expect(await cluster.propose("1", Uint8Array.of(1))).toEqual([1]);
-  await flood(cluster, 9, "later");
-  expect(await cluster.propose("1", 0, { requestId: "payment" })).toBe("11");
+  expect(await pay()).toBe("1");
+  await flood(cluster, 9);
+  expect(await pay()).toBe("1");
   await cluster.converge();
 });
 

@@ -33,8 +33,6 @@ export interface Session {
   /** Commands below this sequence number are ignored. */
   firstPending: number;
   readonly outcomes: Map<number, Outcome>;
-  /** The format that the process supports. Members may disagree, because older versions do not record it. */
-  format: number;
 }
 
 /** Identifies a command. */
@@ -68,7 +66,7 @@ export class Sessions {
   open(nodeId: NodeId, epoch: number, nonce: number): boolean {
     if (epoch !== (this.byMember.get(nodeId)?.epoch ?? 0) + 1) return false;
     if (this.firstNonce === undefined) this.firstNonce = nonce;
-    this.byMember.set(nodeId, { epoch, nonce, firstPending: 0, outcomes: new Map(), format: 1 });
+    this.byMember.set(nodeId, { epoch, nonce, firstPending: 0, outcomes: new Map() });
     return true;
   }
 
