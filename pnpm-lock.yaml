@@ -139,6 +139,9 @@ importers:
       dns-packet:
         specifier: 5.6.1
         version: 5.6.1
+      jsonc-parser:
+        specifier: 3.3.1
+        version: 3.3.1
       kv-pki:
         specifier: workspace:^
         version: link:../pki

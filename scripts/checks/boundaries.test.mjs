@@ -78,7 +78,15 @@ const TABLE = {
     // Online commands use only the client. Offline commands read data directories with the server's code, and
     // migration commands write v3 keys with the gateway's code.
     kv: ["@kv/client", "@kv/gateway", "@kv/raft", "@kv/server", "@kv/store", "@kv/wal", "kv-pki"],
-    npm: ["@node-rs/crc32", "dns-packet", "string-width", "strip-json-comments", "yaml", "zod"],
+    npm: [
+      "@node-rs/crc32",
+      "dns-packet",
+      "jsonc-parser",
+      "string-width",
+      "strip-json-comments",
+      "yaml",
+      "zod",
+    ],
     node: ANY,
   },
 };

@@ -204,7 +204,7 @@ test.each([
 });
 
 const isJson = (text: string): boolean =>
-  scanJson(text, 0).isValid && scanJson(text, 0).offset === text.length;
+  scanJson(text, 0).outcome === "valid" && scanJson(text, 0).offset === text.length;
 const fileOf = (text: string): string => `a: ${text}\nb:\n- ${text}\n- - ${text}\n- c:\n  - ${text}\n`;
 
 describe("text that looks like a number", () => {

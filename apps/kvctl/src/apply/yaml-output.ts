@@ -82,12 +82,12 @@ function survivesJsonParsing(content: Content): boolean {
 
 /** Returns the list for which `apply` stores exactly `text`, or null. */
 function parseList(key: string, text: string): Content | null {
-  if (!text.startsWith("[") || !scanJson(text, 0).isValid) return null;
+  if (!text.startsWith("[") || scanJson(text, 0).outcome !== "valid") return null;
   const depthMax = DEPTH_MAX - parentsOf(key).length - 2;
   const open: Content[] = [];
-  scanJson(text, 0, (path, offset) => {
+  scanJson(text, 0, (path, offset, length) => {
     if (path.length > depthMax) return; // the comparison below then fails
-    const content = contentAt(text, offset);
+    const content = contentOf(text.slice(offset, offset + length));
     const parent = open[path.length - 1];
     if (Array.isArray(parent)) parent.push(content);
     else if (parent instanceof Map) parent.set(String(path.at(-1)), content);
@@ -97,12 +97,11 @@ function parseList(key: string, text: string): Content | null {
   return list !== undefined && formatJson(list, "") === text ? list : null;
 }
 
-/** Returns the scalar at an offset of valid JSON, or an empty container. */
-function contentAt(text: string, offset: number): Content {
-  if (text[offset] === "[") return [];
-  if (text[offset] === "{") return new Map();
-  const literal = text.slice(offset, scanJson(text, offset).offset);
-  return literal.startsWith('"') ? String(JSON.parse(literal)) : { literal };
+/** Returns the scalar of a valid JSON token, or the empty container that the token opens. */
+function contentOf(token: string): Content {
+  if (token === "[") return [];
+  if (token === "{") return new Map();
+  return token.startsWith('"') ? String(JSON.parse(token)) : { literal: token };
 }
 
 function isLiteral(value: unknown): value is Literal {

@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { offsetOf, scanJson } from "./json-scanner.ts";
+import { NESTING_MAX, offsetOf, scanJson } from "./json-scanner.ts";
 
 function parses(text: string): boolean {
   try {
@@ -20,12 +20,19 @@ test("agrees with JSON.parse on valid and corrupted text", async () => {
       const at = position % valid.length;
       const text = valid.slice(0, at) + inserted + valid.slice(at + removed);
 
-      const { isValid, offset } = scanJson(text, 0);
+      const { outcome, offset } = scanJson(text, 0);
 
-      expect(scanJson(`${valid}\n{}`, 0)).toEqual({ isValid: true, offset: valid.length });
-      expect(isValid && text.slice(offset).trim() === "").toBe(parses(text));
+      expect(scanJson(`${valid}\n{}`, 0)).toEqual({ outcome: "valid", offset: valid.length });
+      expect(outcome === "valid" && text.slice(offset).trim() === "").toBe(parses(text));
     }),
   );
+});
+
+const nested = (depth: number): string => `${'{"a":'.repeat(depth)}1${"}".repeat(depth)}`;
+
+test("stops at the nesting limit instead of overflowing the stack", () => {
+  expect(scanJson(nested(NESTING_MAX), 0).outcome).toBe("valid");
+  expect(scanJson(nested(100_000), 0)).toEqual({ outcome: "too-deep", offset: 5 * NESTING_MAX });
 });
 
 test("finds a nested value by its path", () => {

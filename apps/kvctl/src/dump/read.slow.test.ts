@@ -82,6 +82,23 @@ test("uses the last occurrence of a duplicate key", () => {
   expect(parseEntries(lines)).toEqual([A, D]);
 });
 
+test("parses consecutive values on several lines, whatever their indentation", () => {
+  const values = [
+    '{\n  "key": "/a",\n  "value": "1"\n}',
+    '{\n"key": "/b",\n"value": "1"\n}',
+    '[\n  {"key": "/c", "value": "1"}]',
+    '{\n  "key": "/d", "value": "1"\n  }',
+  ];
+
+  expect(parseEntries(values.join("\n")).map(({ key }) => key)).toEqual(["/a", "/b", "/c", "/d"]);
+});
+
+test("rejects JSON that is nested too deeply to scan", () => {
+  expect(() => parseEntries("[\n".repeat(5_000))).toThrow(
+    "line 2001: the JSON is nested more than 2000 levels",
+  );
+});
+
 test("parses a response with more nodes than a call can take as arguments", () => {
   const nodes = Array.from({ length: 200_000 }, (_, at) => ({ key: `/${at}`, value: "" }));
 
@@ -93,6 +110,8 @@ test.each([
   ['{"key":"/a",\n"value":\n}', "line 3, column 1: invalid JSON in the value that starts at line 1"],
   ['[\r\n{"key":"/a","value":"1"},\r\n]', "line 3, column 1: invalid JSON"],
   ['{"key":"/a","value":"1"} x', "line 1, column 26: invalid JSON"],
+  ['{\n "key":"/a",\n "value":"1"\n} x', "line 4, column 3: invalid JSON in the value that starts at line 1"],
+  ['{"key":"/a", /* b */ "value":"1"}', 'line 1, column 14: invalid JSON: unexpected "/* b */'],
   ["key,value\n/a,1", "line 1, column 1: invalid JSON"],
   ['[\n{"key":"/a","value":"1"},\n{"key":"b","value":"1"}]', 'line 3: "key"'],
   ['\n{"node":{"dir":true,"nodes":[\n{"key":"/a","value":"1"},\n{"key":"/b"}\n]}}', "line 4: either"],

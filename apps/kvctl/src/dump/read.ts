@@ -12,12 +12,14 @@ import { PASSWORD_PROMPT } from "../io/stdin.ts";
 import { ConsulConverter, isConsulPair } from "./consul.ts";
 import { NODE_FIELDS, lineError, parseNode } from "./format.ts";
 import type { Entry, NodeSource } from "./format.ts";
-import { offsetOf, scanJson } from "./json-scanner.ts";
+import { NESTING_MAX, offsetOf, scanJson } from "./json-scanner.ts";
 import type { JsonPath } from "./json-scanner.ts";
 import { readInput } from "../cli/arguments.ts";
 
 /** Each warning rescans its JSON value to find the line, so only this many field names are reported. */
 const UNKNOWN_FIELDS_MAX = 10;
+
+const UNINDENTED_LINE = /\n\S/g;
 
 /**
  * Reads all entries from a file, or from stdin for `-`. Skips blank lines.
@@ -69,8 +71,9 @@ export function* locatedEntries(
 
 /** @throws {KvctlError} E_ARGUMENT with the position, unless the text is exactly one JSON value */
 export function checkJson(text: string): void {
-  const { isValid, offset } = scanJson(text, 0);
-  const trailing = isValid ? text.slice(offset).search(/\S/) : 0;
+  const { outcome, offset } = scanJson(text, 0);
+  if (outcome === "too-deep") throw nestingError(text, offset);
+  const trailing = outcome === "valid" ? text.slice(offset).search(/\S/) : 0;
   if (trailing >= 0) throw syntaxError(text, offset + trailing, offset + trailing);
 }
 
@@ -88,13 +91,14 @@ function unknownFieldWarner(warn?: (text: string) => void): NonNullable<NodeSour
 /** Yields each top-level JSON value with its offset. A value starts on a new line and may span several. */
 function* valuesIn(text: string): Generator<{ readonly value: unknown; readonly start: number }> {
   for (let start = 0, end = 0; start < text.length; start = end + 1) {
-    end = lineEnd(text, start);
-    const line = text.slice(start, end);
-    if (line.trim() === "") continue;
-    let value = parseJson(line);
+    end = likelyEnd(text, start);
+    const lines = text.slice(start, end);
+    if (lines.trim() === "") continue;
+    let value = parseJson(lines);
     if (value === undefined) {
-      const { isValid, offset } = scanJson(text, start);
-      if (!isValid) throw syntaxError(text, start, offset);
+      const { outcome, offset } = scanJson(text, start);
+      if (outcome === "too-deep") throw nestingError(text, offset);
+      if (outcome === "invalid") throw syntaxError(text, start, offset);
       end = lineEnd(text, offset);
       const trailing = text.slice(offset, end).search(/\S/);
       if (trailing >= 0) throw syntaxError(text, start, offset + trailing);
@@ -102,6 +106,16 @@ function* valuesIn(text: string): Generator<{ readonly value: unknown; readonly 
     }
     yield { value, start };
   }
+}
+
+/**
+ * Guesses where the value at `start` ends, because a scan is slower than `JSON.parse`. A value takes one line, or, if
+ * it is pretty-printed, ends with the next line that is not indented.
+ */
+function likelyEnd(text: string, start: number): number {
+  if (!text.startsWith("{\n", start) && !text.startsWith("[\n", start)) return lineEnd(text, start);
+  UNINDENTED_LINE.lastIndex = start;
+  return lineEnd(text, UNINDENTED_LINE.test(text) ? UNINDENTED_LINE.lastIndex : start);
 }
 
 function lineEnd(text: string, offset: number): number {
@@ -116,6 +130,10 @@ function syntaxError(text: string, valueStart: number, offset: number): KvctlErr
   const found = offset < text.length ? JSON.stringify(text.slice(offset, offset + 10)) : "end of input";
   const message = `Error:  line ${line}, column ${column}: invalid JSON${within}: unexpected ${found}`;
   return new KvctlError("E_ARGUMENT", message);
+}
+
+function nestingError(text: string, offset: number): KvctlError {
+  return lineError(positionOf(text, offset).line, `the JSON is nested more than ${NESTING_MAX} levels deep`);
 }
 
 /** Converts an offset to a line and a column, both counted from 1. */
