@@ -176,8 +176,10 @@ function send(
       return keys.get(call.key);
     case "list":
       return keys.get(call.key, { recursive: call.recursive });
-    case "set":
-      return keys.set(call.key, call.value, call);
+    case "set": {
+      const { kind: _, key, value, ...options } = call;
+      return keys.set(key, value, options);
+    }
     case "post":
       return keys.createInOrder(call.key, call.value);
     case "refresh":

@@ -1,6 +1,6 @@
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 import { z } from "zod";
-import { Client, Counter, Queue, TypedKey, lock, register } from "./index.ts";
+import { Client, Counter, Queue, TypedKey, lock, register, tryLock } from "./index.ts";
 import { startTestServer } from "./testing/index.ts";
 
 /** Options as plain JavaScript passes them. */
@@ -22,6 +22,16 @@ test.for<[string, (client: Client) => unknown]>([
   ["prev_value", (client) => client.keys.delete("/a", untyped({ prev_value: "1" }))],
   ["TTL", (client) => client.keys.create("/a", "1", untyped({ TTL: 5 }))],
   ["Lease", (client) => client.txn().set("/a", "1", untyped({ Lease: "1f" }))],
+  ["prevIndx", (client) => client.keys.set("/a", "1", untyped({ prevIndx: 7 }))],
+  ["prevIndx", (client) => client.keys.delete("/a", untyped({ prevIndx: null }))],
+  ["prevIndx", (client) => client.keys.compareAndDelete("/a", untyped({ prevValue: "1", prevIndx: 7 }))],
+  ["prevIndx", (client) => new TypedKey(client, "/a", z.number()).set(1, untyped({ prevIndx: 7 }))],
+  ["modified", (client) => client.txn().check(untyped({ key: "/a", exists: true, modified: 7 }))],
+  ["ttl", (client) => client.keys.delete("/a", untyped({ ttl: 5 }))],
+  ["ttl", (client) => new Counter(client, "/c").add(1, untyped({ ttl: 5 }))],
+  ["idempotent", (client) => client.keys.createInOrder("/d", "1", untyped({ idempotent: true }))],
+  ["note", (client) => tryLock(client, "/l", untyped({ ttl: 5, note: "mine" }))],
+  ["note", (client) => client.lease(untyped({ ttl: 5, note: "mine" }))],
 ])("rejects %s before sending a request (%#)", async ([name, call]) => {
   const send = vi.fn(() => Promise.reject(new Error("unexpected request")));
   await using client = new Client({ transport: { send, close: () => Promise.resolve() } });
@@ -33,20 +43,12 @@ test.for<[string, (client: Client) => unknown]>([
   expect(send).not.toHaveBeenCalled();
 });
 
-test("accepts shared option objects, and warns once about a ttl that has no effect", async () => {
-  const warn = vi.spyOn(console, "warn").mockReturnValue();
-  onTestFinished(() => warn.mockRestore());
-  await using server = await startTestServer();
-  const { client } = server;
-  const withLease = { lease: await client.lease({ ttl: 600 }), dir: false, signal: undefined, note: "mine" };
-  const withTtl = { ttl: 600, signal: undefined };
-  const counter = new Counter(client, "/c");
+test("lists the options that a write takes", async () => {
+  await using client = new Client();
 
-  await client.txn().set("/a", "1", withLease).set("/b", "1").commit(withLease);
-  await client.txn().get("/a").delete("/b", untyped(withLease)).commit(withLease);
-  expect([await counter.add(1, withTtl), await counter.add(1, withTtl)]).toEqual([1, 2]);
-
-  expect(warn.mock.calls).toEqual([[expect.stringContaining("Counter.add does not support ttl")]]);
+  expect(() => client.txn().set("/a", "1", untyped({ TTL: 5 }))).toThrow(
+    "Txn.set does not support TTL; it takes ttl, lease",
+  );
 });
 
 test("warns once per call about a lease that has no effect", async () => {
@@ -59,29 +61,23 @@ test("warns once per call about a lease that has no effect", async () => {
     const queue = new Queue(client, "/q", { ...shared, ttl: 600 });
     await queue.put("item");
     await (await queue.take(shared)).done();
-    expect(await new Counter(client, "/c").add(1, shared)).toBe(count);
+    expect(await new Counter(client, "/c").add(1)).toBe(count);
     await new TypedKey(client, "/a", z.number(), shared).set(count);
   }
 
-  const calls = ["Queue", "Queue.take", "Counter.add", "a typed key or directory"];
+  const calls = ["Queue", "Queue.take", "a typed key or directory"];
   expect(warn.mock.calls).toEqual(
     calls.map((call) => [expect.stringContaining(`${call} does not support lease`)]),
   );
 });
 
-test("accepts extra fields that take no condition, lease or TTL from a write", async () => {
+test("accepts extra fields in a read, and undefined ones in a write", async () => {
   using warn = vi.spyOn(console, "warn").mockReturnValue();
   await using server = await startTestServer();
   const { client } = server;
-  const lease = await client.lease({ ttl: 600 });
 
-  await client
-    .txn()
-    .set("/a", "1", untyped({ dir: "/srv", refresh: 10 }))
-    .commit(untyped({ TTL: 5 }));
+  await client.keys.set("/a", "1", untyped({ note: undefined }));
   await client.keys.getMany(["/a"], untyped({ TTL: 5, prevIndex: 1, prev_value: "x" }));
-  await client.keys.delete("/a", untyped({ TTL: 5, Lease: "1f" }));
-  await lock(client, "/l", untyped({ lease, TTL: 5 }));
   client.watch("/a", untyped({ waitIndex: 7, TTL: 5 }));
 
   expect(warn.mock.calls).toEqual([["a watch does not support waitIndex; use from"]]);

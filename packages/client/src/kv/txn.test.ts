@@ -39,9 +39,10 @@ describe("Client.txn", () => {
     "rejects the v2 condition %o",
     async (condition) => {
       await using client = new Client({ endpoints: ["http://kv.invalid"] });
-      const options = { ttl: 60, recursive: false, ...condition };
-      expect(() => client.txn().set("/a", "1", options)).toThrow("does not support prev");
-      expect(() => client.txn().delete("/a", options)).toThrow("does not support prev");
+      expect(() => client.txn().set("/a", "1", { ttl: 60, ...condition })).toThrow("does not support prev");
+      expect(() => client.txn().delete("/a", { recursive: false, ...condition })).toThrow(
+        "does not support prev",
+      );
       expect(() => client.txn().check({ key: "/a", exists: true, ...condition })).toThrow(
         "does not support prev",
       );

@@ -1,7 +1,7 @@
 // Converts between stored text and validated values.
 
 import { ClientError } from "../errors.ts";
-import { checkOptions } from "../ignored-options.ts";
+import { warnOfUnusedOptions } from "../ignored-options.ts";
 import { isError } from "../runtime/is-error.ts";
 
 /** A validator that implements Standard Schema version 1, such as a zod, valibot or ArkType schema. */
@@ -46,7 +46,7 @@ export class Codec<Input, Output> {
   /** @throws {ClientError} E_CONFIG */
   constructor(schema: StandardSchema<Input, Output>, options: TypedOptions) {
     const { format = "json" } = options;
-    checkOptions("a typed key or directory", options, [], ["lease", "ttl"]);
+    warnOfUnusedOptions("a typed key or directory", options, ["lease", "ttl"]);
     if (typeof schema?.["~standard"]?.validate !== "function") {
       throw new ClientError("E_CONFIG", "schema must be a Standard Schema, such as a zod or valibot schema");
     }

@@ -1,6 +1,6 @@
 // Tests competing consumers, cancellation, permissions and transactional completion on a real server.
 
-import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { Client, Counter, Queue, type ClientOptions } from "../../index.ts";
 import { collect } from "../../../test/support/scripted-server.ts";
 import { SimulatedTime } from "../../../test/support/simulation.ts";
@@ -114,16 +114,16 @@ test("a consumer needs no permission on the directory itself or on tickets", asy
   await item.done();
 });
 
-test("put ignores a lease and a ttl, with a warning", async () => {
-  const { client, open, files } = await start(0);
-  using warn = vi.spyOn(console, "warn").mockReturnValue();
+test("put rejects a lease and a ttl", async () => {
+  const { client, open, files } = await start(1);
   const lease = await client.lease({ ttl: 60 });
-  for (const options of [{ lease }, { ttl: 600 }])
-    await open().put("job", { ...options, signal: lease.signal });
-  await lease.revoke();
 
-  expect(await files()).toMatchObject([{ ttl: null }, { ttl: null }]);
-  expect(warn).toHaveBeenCalledWith(expect.stringContaining("Queue.put does not support ttl"));
+  for (const options of [{ lease }, { ttl: 600 }])
+    await expect(open().put("job", { ...options, signal: lease.signal })).rejects.toMatchObject({
+      code: "E_CONFIG",
+    });
+
+  expect(await files()).toHaveLength(1);
 });
 
 describe("QueueItem.commit", () => {
