@@ -21,7 +21,6 @@ const BENCHMARKS = new Map([
   ["everyday", [file("experiments/everyday")]],
   ["gateway", [FROM_SOURCE, file("experiments/gateway")]],
   ["large", [file("experiments/large-values")]],
-  ["million", [FROM_SOURCE, file("experiments/million/million")]],
   ["operations", [file("scenarios/operation-table")]],
   ["page", [file("scenarios/main"), ...PAGE_OPTIONS]],
   ["recipes", [FROM_SOURCE, file("experiments/recipes/recipes")]],

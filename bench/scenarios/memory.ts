@@ -57,6 +57,6 @@ export async function measureKeyMemory(count: number, settings: Settings): Promi
 }
 
 /** Spreads a large key set over 1,000 directories. */
-export function keyOf(n: number): string {
+function keyOf(n: number): string {
   return `/many/${n % 1_000}/${n}`;
 }
