@@ -36,7 +36,7 @@ const CHUNKS = {
   run: /kvctl\/src\/run\.ts/, // all that help and --version need
   session: /kvctl\/src\/connection\/session\.ts/,
   // These small modules come early, because otherwise their users would load a large chunk for them.
-  shared: /kvctl\/src\/(?:apply\/variables|connection\/outage|tree\/version-key)\.ts/,
+  shared: /kvctl\/src\/(?:apply\/variables|connection\/outage|tree\/version-key)\.ts|shared\/src\/size\.ts/,
   table: /kvctl\/src\/io\/table\.ts/,
 
   cluster: /kvctl\/src\/cluster\//,

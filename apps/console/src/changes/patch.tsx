@@ -1,10 +1,11 @@
 // Shows the difference between two versions of a key, line by line.
 
+import { formatSize } from "@kv/shared/size";
 import { structuredPatch } from "diff";
 import { useMemo } from "preact/hooks";
 import { valueOf } from "../keys/value.ts";
 import type { EventNode } from "../live/messages.ts";
-import { number, size } from "../parts/format.ts";
+import { number } from "../parts/format.ts";
 import { splitOuter, visibleStart } from "../parts/whitespace.ts";
 
 /** Limits on the diff, whose cost is quadratic in the changed lines, and on what the browser must lay out. */
@@ -56,7 +57,7 @@ function patchLines(before: EventNode | undefined, after: EventNode | undefined)
 function textOf(node: EventNode | undefined): string {
   if (node === undefined) return "";
   if (node.dir === true) return "(directory)\n";
-  if (node.valueBase64 !== undefined) return `(binary, ${size(valueOf(node).sizeBytes)})\n`;
+  if (node.valueBase64 !== undefined) return `(binary, ${formatSize(valueOf(node).sizeBytes)})\n`;
   const [leading, content, trailing] = splitOuter(node.value ?? "");
   return `${leading.replaceAll("\n", OUTER_NEWLINE)}${content}${trailing.replaceAll("\n", OUTER_NEWLINE)}\n`;
 }

@@ -1,6 +1,7 @@
 // The Cluster page: a health summary, two charts and a card per member.
 
-import { age, number, size } from "../parts/format.ts";
+import { formatSize } from "@kv/shared/size";
+import { age, number } from "../parts/format.ts";
 import { Chart } from "./chart.tsx";
 import { describeFaults, healthOf } from "./health.ts";
 import { BackupButton, TransferButton } from "./operations.tsx";
@@ -96,7 +97,7 @@ function MemberCard({ member, view }: { readonly member: MemberView; readonly vi
           {status !== null && (
             <>
               <Metric name="Uptime" value={age(Math.max(1_000, status.uptimeMs))} />
-              <Metric name="Memory" value={size(status.memoryBytes)} />
+              <Metric name="Memory" value={formatSize(status.memoryBytes)} />
               <Metric name="kvd version" value={status.programVersion ?? "–"} />
             </>
           )}

@@ -1,5 +1,6 @@
 // The read-only view of a value.
 
+import { formatSize } from "@kv/shared/size";
 import { signal, useSignal } from "@preact/signals";
 import { useEffect, useMemo } from "preact/hooks";
 import { Button } from "../parts/button.tsx";
@@ -8,7 +9,7 @@ import { download, pickFile } from "../parts/files.ts";
 import { now } from "../parts/now.ts";
 import { notifyProblem } from "../parts/notice.ts";
 import { useShortcut } from "../parts/shortcuts.ts";
-import { clock, size } from "../parts/format.ts";
+import { clock } from "../parts/format.ts";
 import { mayWrite } from "../session/me.ts";
 import { Code, LineNumbers } from "./code.tsx";
 import { DeleteValueDialog } from "./delete-dialog.tsx";
@@ -82,7 +83,7 @@ export function Facts({ value }: { readonly value: StoredValue }) {
   return (
     <ul class="facts">
       <li>{value.bytes !== null ? "binary" : value.isJson ? "JSON" : "text"}</li>
-      <li>{size(value.sizeBytes)}</li>
+      <li>{formatSize(value.sizeBytes)}</li>
       {value.expiresAtMs !== null && <Expiry value={value} />}
       {value.lease !== null && <li>Lease {value.lease}</li>}
       <li>Modified index {value.modifiedIndex}</li>
@@ -119,7 +120,7 @@ function Text({ value }: { readonly value: StoredValue }) {
       </div>
       {isLong && (
         <p class="more">
-          Truncated. The full value is {size(value.sizeBytes)}.{" "}
+          Truncated. The full value is {formatSize(value.sizeBytes)}.{" "}
           <Button onClick={() => (shownInFull.value = value.key)}>Show all</Button>
         </p>
       )}
@@ -152,7 +153,9 @@ async function replaceByFile(value: StoredValue): Promise<void> {
   const file = await pickFile();
   if (file === null) return;
   if (file.size > FILE_LIMIT_BYTES) {
-    notifyProblem(`The file is too large: ${size(file.size)} (limit: ${size(FILE_LIMIT_BYTES)}).`);
+    notifyProblem(
+      `The file is too large: ${formatSize(file.size)} (limit: ${formatSize(FILE_LIMIT_BYTES)}).`,
+    );
     return;
   }
   const bytes = new Uint8Array(await file.arrayBuffer());

@@ -1,4 +1,6 @@
-// Formats numbers, sizes and durations for display.
+// Formats numbers and durations for display.
+
+import { formatAge } from "@kv/shared/age";
 
 const NUMBER = new Intl.NumberFormat("en");
 
@@ -12,26 +14,9 @@ export function number(value: number): string {
   return NUMBER.format(value);
 }
 
-/** `200 B`, `1.5 KiB`. */
-export function size(bytes: number): string {
-  let value = bytes;
-  let unit = "B";
-  for (const next of ["KiB", "MiB", "GiB"]) {
-    if (value < 1_024) break;
-    value /= 1_024;
-    unit = next;
-  }
-  return `${value < 10 && unit !== "B" ? value.toFixed(1) : Math.round(value)} ${unit}`;
-}
-
-/** Formats an approximate age: `3 s`, `4 min`, `2 h`, `5 days`. */
+/** Formats an approximate age: `now`, `3 sec`, `4 min`, `2 hr`, `5 days`. */
 export function age(ms: number): string {
-  const seconds = Math.floor(ms / 1_000);
-  if (seconds < 1) return "now";
-  if (seconds < 60) return `${seconds} s`;
-  if (seconds < 3_600) return `${Math.floor(seconds / 60)} min`;
-  if (seconds < 172_800) return `${Math.floor(seconds / 3_600)} h`;
-  return `${Math.floor(seconds / 86_400)} days`;
+  return ms < 1_000 ? "now" : formatAge(ms, "short");
 }
 
 /** Formats an exact countdown: `4:12`, `1:00:00`. */

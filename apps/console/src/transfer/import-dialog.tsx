@@ -1,5 +1,6 @@
 // Previews an import before applying it.
 
+import { formatSize } from "@kv/shared/size";
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useRef } from "preact/hooks";
@@ -9,7 +10,7 @@ import { isHidden } from "../keys/path.ts";
 import { problemOf } from "../keys/writes.ts";
 import { FormDialog } from "../parts/form-dialog.tsx";
 import { notify, notifyProblem } from "../parts/notice.ts";
-import { count, size } from "../parts/format.ts";
+import { count } from "../parts/format.ts";
 import type { Plan, Step } from "./plan.ts";
 import { executeImport } from "./transfer.ts";
 import { visibleKey, visibleKeys } from "../parts/whitespace.ts";
@@ -106,7 +107,7 @@ function describeSkipped(steps: readonly Step[], reason: string): ComponentChild
 }
 
 function textOf(value: Step["entry"]["value"]): string | null {
-  return value instanceof Uint8Array ? `(binary, ${size(value.length)})` : value;
+  return value instanceof Uint8Array ? `(binary, ${formatSize(value.length)})` : value;
 }
 
 function StepLine({ step }: { readonly step: Step }) {

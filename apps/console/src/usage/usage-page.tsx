@@ -1,7 +1,8 @@
 // The Usage page, for root: what `kvctl top`, `kvctl du` and `kvctl quota list` print.
 
+import { formatSize } from "@kv/shared/size";
 import { encodeKey, nameOf, parentOf } from "../keys/path.ts";
-import { count, number, size } from "../parts/format.ts";
+import { count, number } from "../parts/format.ts";
 import { usePoll } from "../parts/poll.ts";
 import { Problem } from "../parts/problem.tsx";
 import { Table } from "../parts/table.tsx";
@@ -71,7 +72,8 @@ function Storage({ directory }: { readonly directory: string }) {
       <Problem text={error && `Failed to measure this directory: ${error.message}`} />
       {data !== null && (
         <p class="note budget">
-          {count(data.keys, "key")}, {size(data.bytes)} of the {size(data.budgetBytes)} memory budget
+          {count(data.keys, "key")}, {formatSize(data.bytes)} of the {formatSize(data.budgetBytes)} memory
+          budget
           <Meter label="Memory budget" used={data.bytes} total={data.budgetBytes} isLimit />
         </p>
       )}
@@ -86,7 +88,7 @@ function Storage({ directory }: { readonly directory: string }) {
                 </a>
               </td>
               <td class="figure">{number(keys)}</td>
-              <td class="figure">{size(bytes)}</td>
+              <td class="figure">{formatSize(bytes)}</td>
               <td class="figure">
                 <Meter label={`Share of ${key}`} used={bytes} total={data.bytes} />
               </td>
@@ -123,8 +125,8 @@ function Quotas() {
                     ["Leases of ", visible(name)]
                   )}
                 </td>
-                <td class="figure">{kind === "bytes" ? size(used) : number(used)}</td>
-                <td class="figure">{kind === "bytes" ? size(limit) : number(limit)}</td>
+                <td class="figure">{kind === "bytes" ? formatSize(used) : number(used)}</td>
+                <td class="figure">{kind === "bytes" ? formatSize(limit) : number(limit)}</td>
                 <td class="figure">
                   <Meter label={`Quota of ${name}`} used={used} total={limit} isLimit />
                 </td>
@@ -155,7 +157,7 @@ function Clients() {
               {CLIENT_COLUMNS.map(([field]) => (
                 <td key={field} class="figure">
                   {field.endsWith("Bytes")
-                    ? size(Math.round(client[field]))
+                    ? formatSize(Math.round(client[field]))
                     : number(Math.round(client[field] * 10) / 10)}
                 </td>
               ))}

@@ -70,10 +70,10 @@ describe.skipIf(path === null)("console services, locks and leases", () => {
       .poll(() => departures.allTextContents(), WAIT)
       .toEqual([
         expect.stringMatching(/^web\/crashedexpired.*10.1.0.2:8080$/),
-        expect.stringMatching(/^web\/olddeleted.*\d+ (s|min) ago10.1.0.1:8080$/),
+        expect.stringMatching(/^web\/olddeleted.*\d+ (sec|min) ago10.1.0.1:8080$/),
       ]);
     await page.getByText("10,000 instances").waitFor();
-    const times = [expect.stringMatching(/\d+ (s|min)$/), expect.stringMatching(/^(4\d|50):\d\d$/)];
+    const times = [expect.stringMatching(/\d+ (sec|min)$/), expect.stringMatching(/^(4\d|50):\d\d$/)];
     expect(await cells("node-0001")()).toEqual(["api", "node-0001", "10.0.0.1:8080", ...times]);
     expect(await page.getByRole("row").count()).toBe(51);
     await expectAccessible(page);
@@ -174,7 +174,7 @@ describe.skipIf(path === null)("console services, locks and leases", () => {
     await openPage("Usage");
     await page.getByRole("link", { name: "services/", exact: true }).click();
     await row("billing/").getByText("2,500").waitFor();
-    await row("/services/web").getByText("488 KiB").waitFor();
+    await row("/services/web").getByText("488.3 KiB").waitFor();
     await row("127.0.0.1").waitFor();
     await expectAccessible(page);
 

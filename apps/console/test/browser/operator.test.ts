@@ -109,7 +109,7 @@ describe.skipIf(path === null)("console for operators", () => {
 
     await other.crash();
     await card(other)
-      .getByText(/Last seen \d+ s ago/)
+      .getByText(/Last seen \d+ sec ago/)
       .waitFor();
     await page.getByText("Maximum follower lag (entries) –").waitFor();
     expect(browser.complaints).toEqual([]);

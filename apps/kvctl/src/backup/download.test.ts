@@ -5,6 +5,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { formatSize } from "@kv/shared/size";
 import { Store } from "@kv/store";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import { Printer } from "../io/print.ts";
@@ -76,11 +77,14 @@ test.each([
 });
 
 test("backup and restore show progress on a terminal, and restore takes the newest backup only once", async () => {
-  expect((await run(["backup", "--to", directory, "--stale"], true)).stderr).toContain("\rdownloaded 0.0 MB");
+  const size = formatSize(Buffer.byteLength(BACKUP));
+  expect((await run(["backup", "--to", directory, "--stale"], true)).stderr).toContain(
+    `\rdownloaded ${size}`,
+  );
   expect(requests).toEqual(["GET /kv/backup?record=false&stale=true"]);
   const restore = ["restore", directory, "--data-dir", join(directory, "data")];
   const { exitCode, stdout, stderr } = await run(restore, true);
-  expect([exitCode, stdout.includes(NEW), stderr.includes("\rread 0.0 MB of 0.0 MB")]).toEqual([
+  expect([exitCode, stdout.includes(NEW), stderr.includes(`\rread ${size} of ${size}`)]).toEqual([
     0,
     true,
     true,

@@ -5,6 +5,7 @@ import { fstatSync, fsyncSync } from "node:fs";
 import { open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { formatSize } from "@kv/shared/size";
 import type { Client } from "@kv/client";
 import { BackupError } from "@kv/server/stored";
 import { BackupDecoder, backupFileName } from "@kv/server/internal/stored";
@@ -16,7 +17,7 @@ import { readAppliedIndex } from "../cluster/member-metrics.ts";
 import type { Call } from "../cli/command.ts";
 import { codeOf, KvctlError } from "../errors/kvctl-error.ts";
 import type { Printer } from "../io/print.ts";
-import { formatMegabytes, Progress } from "../io/progress.ts";
+import { Progress } from "../io/progress.ts";
 import { openPrivateStream } from "../io/stdout.ts";
 import { isTerminal } from "../io/terminal.ts";
 import { aheadOf, listBackups, partialPath, removeAbandoned, rotate } from "./directory.ts";
@@ -90,12 +91,12 @@ async function* verified(chunks: AsyncIterable<Uint8Array>, printer: Printer): D
       decoder.push(chunk);
       yield chunk;
       sizeBytes += chunk.length;
-      progress.show(`downloaded ${formatMegabytes(sizeBytes)}`);
+      progress.show(`downloaded ${formatSize(sizeBytes)}`);
     }
     return backupFileName(decoder.end());
   } catch (cause) {
     if (sizeBytes === 0 || !isConnectionFailure(cause)) throw cause;
-    const message = `backup failed: the download was interrupted after ${formatMegabytes(sizeBytes)}`;
+    const message = `backup failed: the download was interrupted after ${formatSize(sizeBytes)}`;
     throw new KvctlError("E_COMMAND", message, { cause });
   }
 }

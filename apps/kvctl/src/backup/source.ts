@@ -2,8 +2,9 @@
 
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
+import { formatSize } from "@kv/shared/size";
 import { KvctlError } from "../errors/kvctl-error.ts";
-import { formatMegabytes, type Progress } from "../io/progress.ts";
+import { type Progress } from "../io/progress.ts";
 import { standardInput } from "../io/stdin.ts";
 import { isTerminal } from "../io/terminal.ts";
 
@@ -15,13 +16,13 @@ export async function* readBackup(file: string, progress: Progress): AsyncGenera
   if (file === "-" && isTerminal(STDIN))
     throw new KvctlError("E_ARGUMENT", "reading a backup from - requires a pipe or a redirection");
   const sizeBytes = file === "-" ? 0 : (await stat(file)).size;
-  const total = sizeBytes === 0 ? "" : ` of ${formatMegabytes(sizeBytes)}`; // a pipe has no size
+  const total = sizeBytes === 0 ? "" : ` of ${formatSize(sizeBytes)}`; // a pipe has no size
   const chunks: AsyncIterable<Buffer> =
     file === "-" ? standardInput.rest() : createReadStream(file, { highWaterMark: READ_CHUNK_BYTES });
   let readBytes = 0;
   for await (const chunk of chunks) {
     readBytes += chunk.length;
-    progress.show(`read ${formatMegabytes(readBytes)}${total}`);
+    progress.show(`read ${formatSize(readBytes)}${total}`);
     yield chunk;
   }
   progress.end();

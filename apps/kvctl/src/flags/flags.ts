@@ -7,6 +7,7 @@
 // No library parses this syntax. Using commander for help and suggestions alone would add 19 to 27 ms to
 // startup.
 
+import { parseGoDurationMs } from "@kv/shared/duration";
 import { nearest } from "@kv/shared/suggest";
 import { KvctlError } from "../errors/kvctl-error.ts";
 
@@ -278,18 +279,6 @@ export class FlagValues {
   }
 }
 
-const UNIT_MS: Readonly<Record<string, number>> = {
-  ns: 1e-6,
-  us: 1e-3,
-  µs: 1e-3,
-  μs: 1e-3,
-  ms: 1,
-  s: 1e3,
-  m: 6e4,
-  h: 36e5,
-  d: 864e5,
-};
-
 /** Parses a duration of whole seconds, or returns null. As in etcdctl, a bare integer may be negative. */
 export function parseSeconds(text: string): number | null {
   // Round to microseconds, because 1.1h is not exact in floating point.
@@ -302,11 +291,5 @@ export function parseSeconds(text: string): number | null {
 /** Parses seconds, or a duration such as `1m30s` or `7d`, into milliseconds. Returns null if it is invalid or negative. */
 export function parseDurationMs(text: string): number | null {
   if (/^\+?(?:\d+\.?\d*|\.\d+)$/.test(text)) return Number(text) * 1e3;
-  const parts = /^\+?((?:(?:\d+\.?\d*|\.\d+)(?:ns|us|µs|μs|ms|s|m|h|d))+)$/.exec(text)?.[1];
-  if (parts === undefined) return null;
-  let durationMs = 0;
-  for (const [, amount, unit = ""] of parts.matchAll(/([\d.]+)([a-zµμ]+)/g)) {
-    durationMs += Number(amount) * (UNIT_MS[unit] ?? Number.NaN);
-  }
-  return durationMs;
+  return parseGoDurationMs(text.replace(/^\+/, ""), { allowsDays: true });
 }

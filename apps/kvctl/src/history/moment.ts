@@ -2,16 +2,9 @@
 
 import { parseDurationMs } from "../flags/flags.ts";
 import { argumentError } from "../errors/kvctl-error.ts";
-import { pluralize } from "../io/pluralize.ts";
 
 /** Selects the state after a store index, or at a time. An age has been subtracted from this machine's clock. */
 export type Moment = { readonly index: number } | { readonly unixMs: number; readonly isAge?: true };
-
-const UNITS = [
-  ["day", 86_400],
-  ["hour", 3_600],
-  ["minute", 60],
-] as const;
 
 const RFC_3339 = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)$/i;
 
@@ -30,13 +23,6 @@ function parseTime(text: string): number {
   const day = RFC_3339.exec(text)?.[1];
   // Date.parse turns February 30 into a day of March.
   return day !== undefined && new Date(day).getUTCDate() === Number(day.slice(-2)) ? Date.parse(text) : NaN;
-}
-
-/** Formats a duration in its largest unit, such as `3 hours`. */
-export function formatAge(ageMs: number): string {
-  const seconds = Math.max(0, Math.floor(ageMs / 1_000));
-  const [unit, length] = UNITS.find(([, size]) => seconds >= 2 * size) ?? ["second", 1];
-  return pluralize(Math.floor(seconds / length), unit);
 }
 
 export function formatTime(unixMs: number): string {

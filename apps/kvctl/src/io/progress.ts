@@ -62,8 +62,3 @@ export function periodicNotes(
     printer.note(text());
   };
 }
-
-/** Formats a size for a progress line, such as `12.3 MB`. */
-export function formatMegabytes(sizeBytes: number): string {
-  return `${(sizeBytes / 1e6).toFixed(1)} MB`;
-}

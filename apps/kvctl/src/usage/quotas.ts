@@ -15,7 +15,7 @@ import { shellWord } from "../io/shell-quote.ts";
 import { formatTable } from "../io/table.ts";
 import { isWithin, parentOf, rootOf, trimSlashes } from "../tree/key-path.ts";
 import { directoryPath, slowRequest } from "./requests.ts";
-import { formatShare, formatSize, parseSize } from "./sizes.ts";
+import { formatShare, formatSizeWord, parseSize } from "./sizes.ts";
 
 const quotaSchema = z.object({ kind: z.string(), name: z.string(), limit: z.number(), used: z.number() });
 
@@ -105,7 +105,7 @@ async function warnIfOvercommitted(
   const { budgetBytes } = parse(z.object({ budgetBytes: z.nullable(z.number()) }), root);
   if (budgetBytes !== null && totalBytes > budgetBytes)
     call.printer.warn(
-      `the quotas add up to ${formatSize(totalBytes)}, which exceeds the memory budget of ${formatSize(budgetBytes)}; ` +
+      `the quotas add up to ${formatSizeWord(totalBytes)}, which exceeds the memory budget of ${formatSizeWord(budgetBytes)}; ` +
         "the budget can fill before a quota does",
     );
 }
@@ -129,5 +129,5 @@ function quotaPath(call: Call): string {
 }
 
 function amountOf(kind: string, amount: number): string {
-  return kind === "bytes" ? formatSize(amount) : String(amount);
+  return kind === "bytes" ? formatSizeWord(amount) : String(amount);
 }

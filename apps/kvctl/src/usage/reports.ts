@@ -9,7 +9,7 @@ import type { Call } from "../cli/command.ts";
 import { onOneLine } from "../io/escape.ts";
 import { formatTable } from "../io/table.ts";
 import { directoryPath, slowRequest } from "./requests.ts";
-import { formatShare, formatSize } from "./sizes.ts";
+import { formatShare, formatSizeWord } from "./sizes.ts";
 
 const REFRESH_MS = 2_000;
 
@@ -82,9 +82,9 @@ export async function printDirectory(call: Call): Promise<void> {
   );
   if (globals.output === "json") return printer.json(usage);
   const rows = [...usage.children, usage].map(({ key, dir, keys, bytes, quotaBytes }) => [
-    formatSize(bytes),
+    formatSizeWord(bytes),
     formatShare(bytes, usage.budgetBytes),
-    quotaBytes === undefined ? "-" : formatSize(quotaBytes),
+    quotaBytes === undefined ? "-" : formatSizeWord(quotaBytes),
     String(keys),
     dir && key !== "/" ? `${key}/` : key,
   ]);
@@ -99,7 +99,7 @@ function clientTable({ clients }: Clients): string {
       kind === "user" ? name : name === "" ? `(${kind}s)` : `${kind}@${name}`,
       ...[requests, writes, errors].map((rate) => rate.toFixed(1)),
       ...[connections, watches, leases].map(String),
-      ...[bytes.receivedBytes, bytes.sentBytes].map((rate) => formatSize(Math.round(rate))),
+      ...[bytes.receivedBytes, bytes.sentBytes].map((rate) => formatSizeWord(Math.round(rate))),
     ],
   );
   return formatTable(

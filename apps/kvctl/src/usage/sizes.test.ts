@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { formatSize, parseSize } from "./sizes.ts";
+import { formatSizeWord, parseSize } from "./sizes.ts";
 
 test("parses decimal and binary units", () => {
   const sizes = { "0": 0, "12B": 12, "1.5kB": 1_500, "2 mb": 2e6, "50MiB": 50 * 2 ** 20, "1Gi": 2 ** 30 };
@@ -12,5 +12,5 @@ test.each(["", "-1", "1.5", "MiB", "1e3", "5iB", "1,5MB", "50%", "99999TiB"])("r
 
 test("formats a size as it was written", () => {
   for (const text of ["0B", "1023B", "1KiB", "1.5MiB", "50GiB"])
-    expect(formatSize(parseSize(text))).toBe(text);
+    expect(formatSizeWord(parseSize(text))).toBe(text);
 });

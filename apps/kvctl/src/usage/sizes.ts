@@ -1,5 +1,6 @@
 // Parses and formats sizes such as 50MiB.
 
+import { formatSize } from "@kv/shared/size";
 import { argumentError } from "../errors/kvctl-error.ts";
 
 const PREFIXES = ["", "K", "M", "G", "T"];
@@ -16,11 +17,8 @@ export function parseSize(text: string): number {
 }
 
 /** Formats bytes as one word that `parseSize` accepts. */
-export function formatSize(sizeBytes: number): string {
-  const power = PREFIXES.findLastIndex((_, exponent) => sizeBytes >= 1_024 ** exponent);
-  return power < 1
-    ? `${sizeBytes}B`
-    : `${Number((sizeBytes / 1_024 ** power).toFixed(1))}${PREFIXES[power]}iB`;
+export function formatSizeWord(sizeBytes: number): string {
+  return formatSize(sizeBytes, "");
 }
 
 /** Formats the used part of a limit as a percentage. */

@@ -5,6 +5,7 @@ import { randomUUID } from "node:crypto";
 import { open, unlink, type FileHandle } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
+import { formatSize } from "@kv/shared/size";
 import { ClientError, EtcdError } from "@kv/client";
 import { isTimeout } from "@kv/client/internal";
 import { messageOf } from "@kv/shared/error-message";
@@ -16,7 +17,7 @@ import type { Session } from "../../connection/session.ts";
 import { bareMessage, isConnectionFailure } from "../../errors/format-error.ts";
 import { KvctlError } from "../../errors/kvctl-error.ts";
 import type { Printer } from "../../io/print.ts";
-import { formatMegabytes, Progress } from "../../io/progress.ts";
+import { Progress } from "../../io/progress.ts";
 import { OutOfReach } from "../past.ts";
 import { baseAt, EMPTY_BASE, positionOf, rebuild, replayNotes } from "./timeline.ts";
 import type { Base, Timeline } from "./timeline.ts";
@@ -175,7 +176,7 @@ class Downloads {
       await copy.appendFile(chunk);
       copiedBytes += chunk.length;
       this.#session.extendDeadline();
-      progress.show(`downloading ${name}: ${formatMegabytes(copiedBytes)} of ${formatMegabytes(sizeBytes)}`);
+      progress.show(`downloading ${name}: ${formatSize(copiedBytes)} of ${formatSize(sizeBytes)}`);
     }
     // A proxy that speaks HTTP/1.0 to the member cannot tell an aborted response from a complete one.
     if (copiedBytes < sizeBytes)

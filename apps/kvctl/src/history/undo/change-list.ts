@@ -1,5 +1,6 @@
 // `undo` without a path lists the recent changes that the user may read. On a terminal, the user picks one.
 
+import { formatAge } from "@kv/shared/age";
 import type { Call } from "../../cli/command.ts";
 import { argumentError, KvctlError } from "../../errors/kvctl-error.ts";
 import { parseDurationMs } from "../../flags/flags.ts";
@@ -12,7 +13,7 @@ import { effectsOf, indexOf, nameOf, summaryOf, verbOf } from "./candidate.ts";
 import { formatChangeName } from "./change-name.ts";
 import { collectRecent, commandFor } from "./choose-change.ts";
 import { ClusterSources } from "../sources/from-cluster.ts";
-import { formatAge, formatTime } from "../moment.ts";
+import { formatTime } from "../moment.ts";
 import { commandLine } from "../restore.ts";
 import { isHeartbeat } from "./recent-changes.ts";
 import type { RecentChanges } from "./recent-changes.ts";

@@ -1,6 +1,7 @@
 // `undo` reverts one change: the last one of a key or directory, or the one that the user names, which may be a
 // range. Unlike `rollback`, it writes only the keys of that change. So do the commands that it prints.
 
+import { formatAge } from "@kv/shared/age";
 import { coversPath } from "@kv/server/internal/history";
 import type { Goal } from "../../apply/reconcile.ts";
 import type { Call } from "../../cli/command.ts";
@@ -13,7 +14,7 @@ import { formatChangeName, parseChangeName } from "./change-name.ts";
 import type { ChangeName } from "./change-name.ts";
 import { changeAt, commandFor, lastChange, reachesOutside } from "./choose-change.ts";
 import { ClusterSources } from "../sources/from-cluster.ts";
-import { formatAge, formatTime } from "../moment.ts";
+import { formatTime } from "../moment.ts";
 import { hasFile } from "../net-changes.ts";
 import type { NetChange } from "../net-changes.ts";
 import { commandLine, confirmChanges, restore } from "../restore.ts";

@@ -1,21 +1,11 @@
 // Parses the query parameters of Consul's GET /v1/kv/KEY.
 
+import { parseGoDurationMs } from "@kv/shared/duration";
 import { z } from "zod";
 import { integer } from "../routing/params.ts";
 
 /** As in Consul. */
 const WAIT_MS = { default: 300_000, max: 600_000 };
-
-const UNIT_MS: Readonly<Record<string, number>> = {
-  ns: 1e-6,
-  us: 1e-3,
-  µs: 1e-3,
-  ms: 1,
-  s: 1e3,
-  m: 6e4,
-  h: 36e5,
-};
-const DURATION_TERM = /(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h)/g;
 
 const text = z.string("expected one value");
 
@@ -29,15 +19,10 @@ const present = text
 const wait = text
   .max(64, { abort: true })
   .refine(
-    (value) => /^0?$/.test(value) || value.replace(DURATION_TERM, "") === "",
+    (value) => /^0?$/.test(value) || parseGoDurationMs(value) !== null,
     "expected a duration such as 30s",
   )
-  .transform((value) => {
-    let waitMs = 0;
-    for (const [, count, unit = ""] of value.matchAll(DURATION_TERM))
-      waitMs += Number(count) * (UNIT_MS[unit] ?? 0);
-    return Math.min(Math.ceil(waitMs) || WAIT_MS.default, WAIT_MS.max);
-  })
+  .transform((value) => Math.min(Math.ceil(parseGoDurationMs(value) ?? 0) || WAIT_MS.default, WAIT_MS.max))
   .pipe(z.number());
 
 /** The parameters of a read. */
