@@ -11,7 +11,7 @@ import type { Outcome } from "./outcome.ts";
 import { Sessions, type CommandId, type Retention } from "./sessions.ts";
 
 /** The newest format. A raft log has format 1 until its first release entry. */
-const FORMAT = 2;
+export const FORMAT = 2;
 /** The first byte of a binary command's entry. All other entries start with "[". */
 const BINARY = 0;
 /** The third byte of a JSON command's entry, "c". */
