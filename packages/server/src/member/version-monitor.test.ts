@@ -1,3 +1,4 @@
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseNodeId } from "@kv/raft";
 import { Store } from "@kv/store";
@@ -8,18 +9,17 @@ import { newMember } from "../cluster/member.ts";
 import { Proposals } from "../propose/proposals.ts";
 import { decodeRequest } from "../entries/v2/request-codec.ts";
 import { rememberingLogger } from "../../test/support/server.ts";
-import { VersionMonitor } from "./version-monitor.ts";
+import { VersionMonitor, type VersionMonitorDeps } from "./version-monitor.ts";
 import { clusterVersionOf, isLowerRelease, isVersion } from "../cluster/versions.ts";
 
 const OWN = parseNodeId("1");
 
-/** The versions that a leader proposes, given its peers' versions and the current cluster version. */
-async function proposed(
-  peers: readonly (string | null)[],
+/** Returns a monitor whose peers have the IDs from 2 upward, and the list that records its proposals. */
+function monitorOf(
+  peers: readonly unknown[],
   current: string | null,
-  isLeader = true,
-  polled: string[] = [],
-): Promise<string[]> {
+  deps: Pick<VersionMonitorDeps, "isLeader" | "fetchServerVersion" | "wantsUpgrade" | "maxFeatureLevel">,
+): { monitor: VersionMonitor; values: string[] } {
   const cluster = new Cluster(parseNodeId("c"), new Store({ now: () => 0n }), {
     onVersion: () => {},
     ownVersion: RELEASE.version,
@@ -49,6 +49,19 @@ async function proposed(
     cluster,
     proposals,
     logger: rememberingLogger([]),
+    ...deps,
+  });
+  return { monitor, values };
+}
+
+/** The versions that a leader proposes, given its peers' versions and the current cluster version. */
+async function proposed(
+  peers: readonly (string | null)[],
+  current: string | null,
+  isLeader = true,
+  polled: string[] = [],
+): Promise<string[]> {
+  const { monitor, values } = monitorOf(peers, current, {
     isLeader: () => isLeader,
     fetchServerVersion: (member) => {
       polled.push(member.id);
@@ -77,6 +90,37 @@ test.each<[string, readonly (string | null)[], string | null, readonly string[]]
 test("only the leader proposes a cluster version", async () => {
   expect(await proposed([], null, false)).toEqual([]);
 });
+
+test.for([
+  { level: 0, version: "2.3.0" },
+  { level: 1, version: "100.1.0" },
+  { level: 2, version: "100.2.0" },
+  { level: 3, version: "100.3.0" },
+])(
+  "at level $level, the peers block an upgrade only if it would leave level 0",
+  async ({ level, version }) => {
+    // Each peer's highest feature level, or null if it is not connected.
+    const peerLevels = fc.array(fc.constantFrom(null, 0, 1, 2, 3), { maxLength: 4 });
+    await fc.assert(
+      fc.property(peerLevels, fc.boolean(), async (peers, isLeader) => {
+        const { monitor, values } = monitorOf(peers, version, {
+          isLeader: () => isLeader,
+          fetchServerVersion: () => Promise.resolve(null),
+          wantsUpgrade: true,
+          maxFeatureLevel: (id) => peers[Number(id) - 2] ?? null,
+        });
+        const isBlocked = level === 0 && peers.some((supported) => supported !== 3);
+
+        const error = await monitor.raiseFeatureLevel(0).catch((reason: unknown) => reason);
+
+        expect(values).toEqual(isBlocked || level === 3 ? [] : ["/0/version 100.3.0"]);
+        if (isBlocked) expect(error).toMatchObject({ errorCode: 600 });
+        expect(monitor.mayRaiseFeatureLevel).toBe(level === 0 && !isBlocked);
+        expect(monitor.isBetweenLevels).toBe(level === 1 || level === 2);
+      }),
+    );
+  },
+);
 
 test("compares releases numerically and ignores the patch level", () => {
   expect(isLowerRelease("2.9.0", "2.10.0")).toBe(true);
