@@ -3,7 +3,7 @@ import { buffer } from "node:stream/consumers";
 import { MemoryStorage, MessageType, parseNodeId, Role, type Message, type NodeId } from "@kv/raft";
 import { RaftNode } from "@kv/raft/node";
 import { Store } from "@kv/store";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { encodeRequest } from "../../entries/v2/request-codec.ts";
 import { newRequest } from "../../entries/v2/request.ts";
 import { silentLogger } from "../../../../http/test/support/silent-logger.ts";
@@ -211,6 +211,19 @@ test("a leader without the snapshot finishes if its only follower has it", async
 
   await cluster.expectAgreement([third]);
 });
+
+test.for([1, 2, 3, 4, 5, 6])(
+  "the leader repeats the agreement's proposal if it is lost (seed %i)",
+  async (seed) => {
+    const cluster = await Cluster.restore(seed % 2 === 0 ? 3 : 1, seed);
+    for (const { node } of cluster.members) {
+      const submit = vi.spyOn(node, "submit");
+      for (let lost = cluster.random(3); lost >= 0; lost--) submit.mockReturnValueOnce("ok");
+    }
+
+    await cluster.expectAgreement();
+  },
+);
 
 test("discards its snapshot if an older kvd writes while the snapshot is spooled", async () => {
   const cluster = await Cluster.restore(1, 1);
