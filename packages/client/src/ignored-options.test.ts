@@ -1,6 +1,7 @@
+import * as fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { z } from "zod";
-import { Client, Counter, Queue, TypedKey, lock, register, tryLock } from "./index.ts";
+import { Client, Counter, Queue, TypedKey, campaign, lock, register, tryLock } from "./index.ts";
 import { startTestServer } from "./testing/index.ts";
 
 /** Options as plain JavaScript passes them. */
@@ -41,6 +42,61 @@ test.for<[string, (client: Client) => unknown]>([
     message: expect.stringContaining(`does not support ${name}`),
   });
   expect(send).not.toHaveBeenCalled();
+});
+
+test("every write rejects an unknown option of any value, and changes nothing", async () => {
+  await using server = await startTestServer();
+  const { client } = server;
+  const { keys } = client;
+  const queue = new Queue(client, "/q", { ttl: 600 });
+  await queue.put("item");
+  await using item = await queue.take();
+  await using registration = await register(client, "/r", "1", { ttl: 600 });
+  const writes: Record<string, (options: object) => unknown> = {
+    set: (options) => keys.set("/a", "1", options),
+    create: (options) => keys.create("/a", "1", options),
+    update: (options) => keys.update("/a", "1", options),
+    refresh: (options) => keys.refresh("/a", 5, options),
+    createInOrder: (options) => keys.createInOrder("/d", "1", options),
+    compareAndSwap: (options) => keys.compareAndSwap("/a", "1", { prevIndex: 1, ...options }),
+    delete: (options) => keys.delete("/a", options),
+    compareAndDelete: (options) => keys.compareAndDelete("/a", { prevIndex: 1, ...options }),
+    mkdir: (options) => keys.mkdir("/d", options),
+    setDir: (options) => keys.setDir("/d", options),
+    updateDir: (options) => keys.updateDir("/d", options),
+    "Txn.check": (options) => client.txn().check({ key: "/a", exists: true, ...options }),
+    "Txn.set": (options) => client.txn().set("/a", "1", options),
+    "Txn.append": (options) => client.txn().append("/d", "1", options),
+    "Txn.delete": (options) => client.txn().delete("/a", options),
+    "Txn.commit": (options) => client.txn().set("/a", "1").commit(options),
+    "TypedKey.set": (options) => new TypedKey(client, "/a", z.number()).set(1, options),
+    lease: (options) => client.lease({ ttl: 600, ...options }),
+    lock: (options) => lock(client, "/l", { ttl: 600, ...options }),
+    tryLock: (options) => tryLock(client, "/l", { ttl: 600, ...options }),
+    campaign: (options) => campaign(client, "/e", "1", { ttl: 600, ...options }),
+    register: (options) => register(client, "/a", "1", { ttl: 600, ...options }),
+    "Registration.update": (options) => registration.update("2", options),
+    "Counter.add": (options) => new Counter(client, "/c").add(1, options),
+    "Queue.put": (options) => queue.put("item", options),
+    "QueueItem.commit": (options) => item.commit(client.txn().set("/a", "1"), options),
+  };
+  const before = await keys.get("/", { quorum: true });
+  const names = fc.stringMatching(/^x[A-Za-z_]{0,8}$/);
+  const values = fc.constantFrom<unknown>(null, false, true, 0, 7, "", "1", {});
+
+  await fc.assert(
+    fc.property(names, values, async (name, value) => {
+      for (const [call, write] of Object.entries(writes)) {
+        await expect(async () => write({ [name]: value }), call).rejects.toMatchObject({
+          code: "E_CONFIG",
+          message: expect.stringContaining(`does not support ${name}`),
+        });
+      }
+    }),
+    { numRuns: 20 },
+  );
+
+  expect((await keys.get("/", { quorum: true })).etcdIndex).toBe(before.etcdIndex);
 });
 
 test("lists the options that a write takes", async () => {
