@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 60
     strategy:
       matrix:
-        stage: [static, quick, process 1/3, process 2/3, process 3/3, simulation, install]
+        stage: [static, quick, process 1/3, process 2/3, process 3/3, simulation, install, release]
     container:
       # .ci/run needs Debian 12's packages and Node.js 26.
       image: node:26-bookworm

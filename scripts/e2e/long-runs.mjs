@@ -22,10 +22,11 @@ const SAMPLED = [
   "apps/kvctl/test/process/replay.test.ts",
   "apps/kvd/test/etcd/differential.test.ts",
   "apps/kvd/test/etcd/programs/",
-  "apps/kvd/test/process/conformance.test.ts",
   "apps/kvd/test/process/recipes.test.ts",
-  "apps/kvd/test/process/restarts.test.ts",
   "packages/server/src/http/recorded-cases.slow.test.ts",
+  ...["account-changes", "empty-members", "log-divergence", "simulation"].map(
+    (name) => `testing/test/${name}.test.ts`,
+  ),
 ];
 
 // The two lanes run concurrently, and a weight is a suite's share of its lane. The soak test is mostly idle, so it
@@ -35,18 +36,18 @@ const LANES = [
     // These suites have real timeouts.
     niceness: 0,
     suites: [
-      // CI runs this folder only with etcd 3.5.
+      // CI and `cases` run this folder with Debian's etcd 3.4.
       {
         name: "versions",
         weight: 7,
-        command: whole("--project 'ci:*'", "apps/kvd/test/gateway/"),
+        command: `PATH="$(dirname "\${KV_NEWER_ETCD%%:*}"):$PATH" ${whole("apps/kvd/test/gateway/")}`,
         graceMs: 20 * 60_000,
       },
       {
         name: "cases",
         weight: 16,
         command: `KV_RESTARTS=10 KV_RECIPE_KILLS=10 ${whole(".long.test.", ...SAMPLED)}`,
-        graceMs: 20 * 60_000,
+        graceMs: 60 * 60_000,
       },
       { name: "etcd-e2e", weight: 12, command: members("test:etcd"), graceMs: 20 * 60_000 },
       { name: "soak", weight: 16, command: vitest("process/soak.test.ts") },

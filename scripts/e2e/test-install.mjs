@@ -1,5 +1,5 @@
 // Packs the programs and libraries, installs them outside the checkout in each documented way, and uses them.
-// Prints `N passed, N failed`.
+// Prints `N passed, N failed`. Without --all, it installs only with npm: from the tarballs and from a git URL.
 
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import {
@@ -18,6 +18,7 @@ import { tmpdir } from "node:os";
 import { basename, dirname, join, resolve } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
+import { parseArgs } from "node:util";
 import { freePort } from "../../testing/support/free-port.mjs";
 import { memberFlags } from "../../testing/support/member-flags.mjs";
 import { readDocument } from "../checks/documents.mjs";
@@ -25,6 +26,7 @@ import { filesOf } from "../release/packed-files.mjs";
 import { EXAMPLES, runExample } from "./client-examples.mjs";
 import { DEFAULT_URLS, Terminal } from "./terminal.mjs";
 
+const { values: flags } = parseArgs({ options: { all: { type: "boolean", default: false } } });
 const ROOT = resolve(import.meta.dirname, "../..");
 const SERVES_WITHIN_MS = 30_000;
 /** Turns an unresponsive registry into a failure. */
@@ -50,15 +52,20 @@ try {
     );
   await tryPrograms(tarballs.kvd, tarballs.kvctl);
   await tryLibraries();
-  await tryExecutable();
-  await tryGit(releaseTree());
+  const url = releaseTree();
+  await tryProject(url, "npm", ["install"]);
+  if (flags.all) {
+    await tryOtherManagers(tarballs.kvd, tarballs.kvctl);
+    await tryExecutable();
+    await tryOtherGitInstalls(url);
+  }
 } finally {
   rmSync(directory, { recursive: true, force: true });
 }
 console.log(`${count.passed} passed, ${count.failed} failed`);
 process.exitCode = count.failed === 0 ? 0 : 1;
 
-/** Tests a global npm install, a pnpm project and npx. */
+/** Tests a global npm install. */
 async function tryPrograms(kvd, kvctl) {
   const prefix = mkdtempSync(join(directory, "global-"));
   await check("npm install --global", () => {
@@ -73,7 +80,10 @@ async function tryPrograms(kvd, kvctl) {
     );
   await check("a second member joins", () => isJoined(join(prefix, "bin"), process.env));
   await check("cluster init", () => initsCluster(join(prefix, "bin"), process.env));
+}
 
+/** Tests a pnpm project and npx. */
+async function tryOtherManagers(kvd, kvctl) {
   const project = mkdtempSync(join(directory, "project-"));
   await check("pnpm add", () => {
     install("pnpm", ["add", "--ignore-workspace", kvd, kvctl], { cwd: project });
@@ -251,9 +261,8 @@ function releaseTree() {
   return `git+file://${tree}`;
 }
 
-/** Programs and libraries from a git URL. */
-async function tryGit(url) {
-  await tryProject(url, "npm", ["install"]);
+/** Tests pnpm and a global install with a git URL, and an install of the checkout. */
+async function tryOtherGitInstalls(url) {
   await tryProject(url, "pnpm", ["add", "--ignore-workspace"]);
   const prefix = mkdtempSync(join(directory, "git-global-"));
   await check("npm: global install from a git URL", () => {

@@ -11,8 +11,8 @@ export interface Row {
   readonly title: string;
   /** Set if etcd has the same operation. */
   readonly appliesToEtcd?: true;
-  /** Set if the row is too slow for CI. */
-  readonly isLong?: true;
+  /** Set if CI runs the row. The long tier runs the others. */
+  readonly isInCi?: true;
   /** Returns whether the further programs that the row needs are installed. Default: it needs none. */
   readonly isAvailable?: () => boolean;
   /** What the applications may notice on kv. */

@@ -3,9 +3,10 @@
 import { expect, test } from "vitest";
 import { newRequest } from "../../packages/server/src/entries/v2/request.ts";
 import { listing, scenario } from "./scenario.test.support.ts";
+import { repetitions } from "../support/sampled.mjs";
 
 const USER = "/2/users/deleted";
-const SEEDS = Array.from({ length: 24 }, (_, at) => at + 1);
+const SEEDS = repetitions(Array.from({ length: 24 }, (_, at) => at + 1));
 
 test.each(SEEDS)("seed %i: a member never admits a user whose deletion it has applied", (seed) =>
   scenario(async ({ a, b, c, run, sleep, until }) => {

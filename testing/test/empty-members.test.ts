@@ -3,6 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { fakeRequest } from "../../packages/server/test/support/http/fake-request.ts";
 import { listing, scenario } from "./scenario.test.support.ts";
+import { repetitions } from "../support/sampled.mjs";
 
 describe("new and existing", () => {
   test.each(["new", "existing"] as const)(
@@ -85,7 +86,7 @@ describe("new and existing", () => {
     }));
 });
 
-const DISK_OPERATIONS = Array.from({ length: 30 }, (_, n) => n + 1);
+const DISK_OPERATIONS = repetitions(Array.from({ length: 30 }, (_, n) => n + 1));
 
 describe.each(DISK_OPERATIONS)("at disk operation %i of the first start", (nth) => {
   test.each(["new", "auto"] as const)("all members with state %s can lose power", (state) =>

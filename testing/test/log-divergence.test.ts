@@ -2,8 +2,9 @@
 
 import { expect, test } from "vitest";
 import { listing, scenario, type Scenario } from "./scenario.test.support.ts";
+import { repetitions } from "../support/sampled.mjs";
 
-const SEEDS = [1, 2, 3, 4, 5, 6];
+const SEEDS = repetitions([1, 2, 3, 4, 5, 6]);
 
 /** Leaves `a` stopped, with a longer raft log than that of the new cluster of `b` and `c`. */
 async function replaceCluster({ a, b, c, run, sleep }: Scenario) {

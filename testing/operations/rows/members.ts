@@ -23,6 +23,7 @@ export const MEMBER_ROWS: readonly Row[] = [
   {
     name: "restart",
     title: "a rolling restart",
+    isInCi: true,
     appliesToEtcd: true,
     tolerates: [],
     async perform(run) {
@@ -33,14 +34,12 @@ export const MEMBER_ROWS: readonly Row[] = [
   {
     name: "upgrade",
     title: "a rolling upgrade from the previous release, and a member's rollback",
-    isLong: true,
     tolerates: [],
     perform: (run) => upgrade(run, 3),
   },
   {
     name: "upgrade-level",
     title: "a rolling upgrade from level 2, and a member's rollback",
-    isLong: true,
     tolerates: [],
     async perform(run) {
       await upgrade(run, 2);
@@ -51,6 +50,7 @@ export const MEMBER_ROWS: readonly Row[] = [
   {
     name: "kill",
     title: "a killed leader",
+    isInCi: true,
     appliesToEtcd: true,
     tolerates: ["failed call", "ended watch"],
     async perform(run) {

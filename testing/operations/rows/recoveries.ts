@@ -16,6 +16,7 @@ export const RECOVERY_ROWS: readonly Row[] = [
   {
     name: "restore",
     title: "kvctl restore of a backup",
+    isInCi: true,
     tolerates: DISRUPTIONS,
     async perform(run) {
       const cluster = await run.startKv();

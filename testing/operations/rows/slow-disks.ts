@@ -12,7 +12,6 @@ export const SLOW_DISK_ROWS: readonly Row[] = (["follower", "leader"] as const).
     name: `${disk}-${role}`,
     title: `a ${role} with a ${disk} disk`,
     appliesToEtcd: true,
-    ...(disk === "slow" && { isLong: true }),
     tolerates: [],
     async perform(run) {
       const cluster = await run.start();

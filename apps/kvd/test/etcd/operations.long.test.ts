@@ -1,6 +1,6 @@
-// Runs the rows of the table of operations that are too slow for CI.
+// Runs the rows of the table of operations that CI leaves out.
 
 import { testRows } from "../../../../testing/operations/suite.ts";
 import { ROWS } from "../../../../testing/operations/table.ts";
 
-testRows(ROWS.filter((row) => row.isLong === true));
+testRows(ROWS.filter((row) => row.isInCi !== true));

@@ -1,4 +1,4 @@
-// Tests --auto-tls and --peer-auto-tls on one member. etcd/takeover-tls.test.ts has the clusters.
+// Tests --auto-tls and --peer-auto-tls on one member. etcd/takeover-tls.long.test.ts has the clusters.
 
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";

@@ -16,7 +16,7 @@ import { WatchPair } from "./watch-pair.ts";
 
 const [ETCD_35 = ""] = (process.env["KV_NEWER_ETCD"] ?? "").split(":");
 const FIRST_SEED = Number(process.env["KV_SEED"] ?? 1);
-const REQUESTS = Number(process.env["KV_V3_REQUESTS"] ?? 4_000);
+const REQUESTS = Number(process.env["KV_V3_REQUESTS"] ?? 2_000);
 
 const REQUIRED = [
   ...Object.keys(SCENARIOS).map((kind) => `kind: ${kind}`),

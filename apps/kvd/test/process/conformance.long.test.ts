@@ -2,7 +2,6 @@
 // follower of three, and the two survivors of a leader crash.
 
 import { join } from "node:path";
-import process from "node:process";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { replay } from "../../../../conformance/replay.mjs";
 import { startCluster } from "../../../../testing/harness/cluster.ts";
@@ -13,7 +12,6 @@ import type { Member } from "../../../../testing/harness/member.ts";
 import { until } from "../../../../testing/harness/until.ts";
 
 const CASES = join(import.meta.dirname, "../../../../conformance/cases");
-const IS_LONG = process.env["KV_CASES"] === "long";
 
 /** Themes that involve only keys, and so must pass through any member. */
 const KEY_THEMES = [
@@ -41,11 +39,8 @@ const KEY_THEMES = [
 /** Themes about the member itself: HTTP handling, membership and statistics. */
 const SERVER_THEMES = ["cors", "encoding", "http", "members", "misc", "stats"] as const;
 
-/**
- * Themes in which every case needs a fresh server. They run only in the long tier, because CI already runs them in
- * memory with the tests of @kv/server.
- */
-const FRESH_THEMES = IS_LONG ? ["auth"] : [];
+/** Themes in which every case needs a fresh server. */
+const FRESH_THEMES = ["auth"];
 
 /** Known failures by theme. They are required to fail, so that a fixed case gets removed from this list. */
 const GAPS: Readonly<Record<string, readonly string[]>> = {};
@@ -104,11 +99,7 @@ describe.concurrent("two of three members after a leader crash", () => {
   afterAll(() => cluster[Symbol.asyncDispose]());
 
   test.each(KEY_THEMES)("%s", IN_SEQUENCE, async (theme) => {
-    // In CI, the themes alternate between the survivors.
-    const chosen = survivors.filter(
-      (_, at) => IS_LONG || at === KEY_THEMES.indexOf(theme) % survivors.length,
-    );
-    for (const survivor of chosen) await expectConformance(theme, survivor);
+    for (const survivor of survivors) await expectConformance(theme, survivor);
   });
 });
 

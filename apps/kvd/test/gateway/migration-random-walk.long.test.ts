@@ -16,7 +16,7 @@ import {
 } from "../../../../testing/harness/migration.ts";
 
 const SEED = Number(process.env["KV_SEED"] ?? 1);
-const WALK_COUNT = process.env["KV_CASES"] === "long" ? 4 : 1;
+const WALK_COUNT = 4;
 const STEP_COUNT = 30;
 const NAMES = ["/a", "/dir/b", "/dir/c", "/_hidden"];
 
