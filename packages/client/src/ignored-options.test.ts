@@ -99,6 +99,40 @@ test("every write rejects an unknown option of any value, and changes nothing", 
   expect((await keys.get("/", { quorum: true })).etcdIndex).toBe(before.etcdIndex);
 });
 
+test("no write of the keys API succeeds with a condition that does not hold", async () => {
+  await using server = await startTestServer();
+  const { keys } = server.client;
+  await keys.set("/file", "1");
+  await keys.mkdir("/directory");
+  const before = await keys.get("/", { quorum: true });
+  const writes: Record<string, (key: string, options: object) => Promise<unknown>> = {
+    set: (key, options) => keys.set(key, "2", options),
+    "set if missing": (key, options) => keys.set(key, "2", { prevExist: false, ...options }),
+    create: (key, options) => keys.create(key, "2", options),
+    update: (key, options) => keys.update(key, "2", options),
+    refresh: (key, options) => keys.refresh(key, 600, options),
+    mkdir: (key, options) => keys.mkdir(key, options),
+    setDir: (key, options) => keys.setDir(key, options),
+    updateDir: (key, options) => keys.updateDir(key, options),
+    delete: (key, options) => keys.delete(key, options),
+  };
+
+  for (const [call, write] of Object.entries(writes)) {
+    for (const key of ["/file", "/directory", "/missing"]) {
+      for (const condition of [
+        { prevExist: key === "/missing" },
+        { prevValue: "other" },
+        { prevIndex: 1e6 },
+      ]) {
+        const title = `${call} ${key} ${JSON.stringify(condition)}`;
+        await expect(write(key, condition), title).rejects.toBeInstanceOf(Error);
+      }
+    }
+  }
+
+  expect((await keys.get("/", { quorum: true })).etcdIndex).toBe(before.etcdIndex);
+});
+
 test("lists the options that a write takes", async () => {
   await using client = new Client();
 
