@@ -26,7 +26,7 @@ import { filesOf } from "../release/packed-files.mjs";
 import { EXAMPLES, runExample } from "./client-examples.mjs";
 import { DEFAULT_URLS, Terminal } from "./terminal.mjs";
 
-const { values: flags } = parseArgs({ options: { all: { type: "boolean", default: false } } });
+const IS_ALL = parseArgs({ options: { all: { type: "boolean", default: false } } }).values.all;
 const ROOT = resolve(import.meta.dirname, "../..");
 const SERVES_WITHIN_MS = 30_000;
 /** Turns an unresponsive registry into a failure. */
@@ -54,7 +54,7 @@ try {
   await tryLibraries();
   const url = releaseTree();
   await tryProject(url, "npm", ["install"]);
-  if (flags.all) {
+  if (IS_ALL) {
     await tryOtherManagers(tarballs.kvd, tarballs.kvctl);
     await tryExecutable();
     await tryOtherGitInstalls(url);
