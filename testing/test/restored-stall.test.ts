@@ -27,9 +27,9 @@ test.each([1, 2, 3])("a restored member applies the index floor only once it is 
       );
     }
     for (const host of hosts) host.start(options);
-    await until(() => hosts.some(({ server }) => server !== null && server.leader === server.id));
-    await sleep(200);
-    const sick = hosts.find(({ server }) => server!.leader !== server!.id)!;
+    const leads = ({ server }: typeof a) => server !== null && server.leader === server.id;
+    await until(() => hosts.some(leads) && hosts.every(({ server }) => server !== null));
+    const sick = hosts.find((host) => !leads(host))!;
     const floorOf = ({ server }: typeof sick) => server!.peek(AGREEMENT_PATH)!.split("/")[1];
     expect(floorOf(sick)).toBeUndefined();
 
