@@ -49,6 +49,12 @@ const LANES = [
         command: `KV_RESTARTS=10 KV_RECIPE_KILLS=10 ${whole(".long.test.", ...SAMPLED)}`,
         graceMs: 60 * 60_000,
       },
+      {
+        name: "properties",
+        weight: 4,
+        command: "KV_CASES=all pnpm --silent test:quick",
+        graceMs: 20 * 60_000,
+      },
       { name: "etcd-e2e", weight: 12, command: members("test:etcd"), graceMs: 20 * 60_000 },
       { name: "soak", weight: 16, command: vitest("process/soak.test.ts") },
       { name: "mutations", weight: 7, command: raft("test:mutations") },

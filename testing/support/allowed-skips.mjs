@@ -17,7 +17,7 @@ const ALLOWED_SKIPS = [
       "apps/kvd/test/etcd/operations.test.ts",
       "apps/kvd/test/etcd/programs/etcdctl.test.ts",
       "apps/kvd/test/etcd/programs/replace-etcd3.long.test.ts",
-      "apps/kvd/test/etcd/replace-etcd3.test.ts",
+      "apps/kvd/test/etcd/replace-etcd3.long.test.ts",
       "apps/kvd/test/etcd/takeover-access.long.test.ts",
       "apps/kvd/test/etcd/v3/differential.test.ts",
       "apps/kvd/test/etcd/v3/snapshot.long.test.ts",
