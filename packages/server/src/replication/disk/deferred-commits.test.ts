@@ -1,6 +1,7 @@
 import type { SaveBatch } from "@kv/raft/node";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
+import { ManualClock } from "../../../test/support/server.ts";
 import { DeferredCommits } from "./deferred-commits.ts";
 
 const COMMIT: SaveBatch = { hardState: null, entries: [], snapshot: null, mustSync: false };
@@ -12,26 +13,51 @@ test.each([
   { name: "saves with long gaps do not make a member busy", ...BUSY, gapMs: 101, delaysMs: [] },
   { name: "a save with an fsync does not wait", ...BUSY, mustSync: true, delaysMs: [] },
 ])("$name", ({ saveCount, gapMs, mustSync, delaysMs }) => {
-  let nowMs = 0;
-  const timers: number[] = [];
-  const clock = { now: () => (nowMs += gapMs), after: (delayMs: number) => (timers.push(delayMs), () => {}) };
+  const clock = new ManualClock();
   const commits = new DeferredCommits(clock);
-  for (let n = 0; n < saveCount; n++) commits.prepare(COMMIT);
+  for (let n = 0; n < saveCount; n++) {
+    commits.prepare(COMMIT);
+    clock.advance(gapMs);
+  }
+  const startMs = clock.now();
+  const flushes: number[] = [];
 
-  commits.prepare({ ...COMMIT, mustSync }).flushLater?.(() => {});
+  commits.prepare({ ...COMMIT, mustSync }).flushLater?.(() => flushes.push(clock.now() - startMs));
+  clock.advance(1_000);
 
-  expect(timers).toEqual(delaysMs);
+  expect(flushes).toEqual(delaysMs);
+});
+
+test("a deferred save is flushed after 10 ms, unless a write has included it by then", async () => {
+  const duration = fc.integer({ min: 0, max: 25 });
+  const property = fc.property(fc.array(fc.record({ waitMs: duration, gapMs: duration })), (saves) => {
+    const clock = new ManualClock();
+    const commits = new DeferredCommits(clock);
+    for (let n = 0; n < 100; n++) commits.prepare(COMMIT);
+
+    for (const { waitMs, gapMs } of saves) {
+      const startMs = clock.now();
+      const flushes: number[] = [];
+      const cancel = commits.prepare(COMMIT).flushLater!(() => flushes.push(clock.now() - startMs));
+      clock.advance(waitMs);
+      cancel();
+      clock.advance(gapMs);
+
+      expect(flushes).toEqual(waitMs >= 10 ? [10] : []);
+    }
+  });
+  await fc.assert(property);
 });
 
 test("a commit index is deferred exactly if no pause lies within the last 100 saves", async () => {
   const burst = fc.record({ saveCount: fc.integer({ min: 1, max: 150 }), gapMs: fc.constantFrom(0, 1, 100) });
   const property = fc.property(fc.array(burst, { maxLength: 5 }), (bursts) => {
-    let nowMs = 0;
-    const commits = new DeferredCommits({ now: () => nowMs, after: () => () => {} });
+    const clock = new ManualClock();
+    const commits = new DeferredCommits(clock);
 
     for (const { saveCount, gapMs } of bursts) {
       const deferred = Array.from({ length: saveCount }, (_, at) => {
-        nowMs += at === 0 ? 101 : gapMs;
+        clock.advance(at === 0 ? 101 : gapMs);
         return commits.prepare(COMMIT).flushLater !== undefined;
       });
 

@@ -4,6 +4,7 @@
 // A commit index is never fsynced, and after a crash the member learns it again from a quorum.
 
 import type { SaveBatch } from "@kv/raft/node";
+import { IdleTimeout } from "@kv/rafthttp/internal";
 import type { SaveOptions } from "@kv/wal";
 import type { Clock } from "../../runtime/clock.ts";
 
@@ -18,11 +19,15 @@ const BUSY_AFTER = 100;
 
 /** Decides which saves the WAL may defer. */
 export class DeferredCommits {
-  readonly #clock: Pick<Clock, "now" | "after">;
+  readonly #clock: Clock;
   #lastSaveMs = Number.NEGATIVE_INFINITY;
   #busyCount = 0;
+  /** Writes the deferred save. It is null if a later write has included that save. */
+  #flush: (() => void) | null = null;
+  /** Consecutive saves share it, because a timer for each costs 1% of a write. Invariant: it is set while `#flush` is. */
+  #timeout: IdleTimeout | null = null;
 
-  constructor(clock: Pick<Clock, "now" | "after">) {
+  constructor(clock: Clock) {
     this.#clock = clock;
   }
 
@@ -32,8 +37,24 @@ export class DeferredCommits {
     this.#busyCount = nowMs - this.#lastSaveMs <= PAUSE_MS ? this.#busyCount + 1 : 0;
     this.#lastSaveMs = nowMs;
     if (batch.mustSync || this.#busyCount < BUSY_AFTER) return batch;
-    return { ...batch, flushLater: this.#flushLater };
+    const { hardState, entries, snapshot } = batch;
+    return { hardState, entries, snapshot, mustSync: false, flushLater: this.#flushLater };
   }
 
-  readonly #flushLater = (flush: () => void): (() => void) => this.#clock.after(DEFER_MS, flush);
+  readonly #flushLater = (flush: () => void): (() => void) => {
+    this.#flush = flush;
+    this.#timeout?.touch();
+    this.#timeout ??= new IdleTimeout(this.#clock, DEFER_MS, this.#onTimeout);
+    return this.#cancelFlush;
+  };
+
+  readonly #cancelFlush = (): void => {
+    this.#flush = null;
+  };
+
+  readonly #onTimeout = (): void => {
+    const flush = this.#flush;
+    this.#flush = this.#timeout = null;
+    flush?.();
+  };
 }
