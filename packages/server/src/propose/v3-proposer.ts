@@ -16,6 +16,7 @@ import {
   type RangeRequest,
   type RequestOp,
 } from "@kv/store/internal";
+import { compactionFloor } from "../api/compaction-floor.ts";
 import type { RequestContext } from "../api/server-api.ts";
 import type { V3Service } from "../api/v3-api.ts";
 import { checkTxn, checkWriteSize, LEASE_TTL } from "../entries/v3/v3-limits.ts";
@@ -74,8 +75,10 @@ export class V3Proposer implements V3Service {
     // A read barrier releases many reads together.
     if (only?.rangeEnd !== "" || only.revision > 0) await pause?.();
     if (only === undefined) await inSlices(this.#checkCost(txn), context, pause);
+    const { store } = this.#deps;
+    const floor = only?.revision === 0 ? 0 : compactionFloor(store);
     for (let attempt = 1; attempt <= READ_ATTEMPTS_MAX; attempt++) {
-      const reading = inSlices(this.#deps.store.flat.read(txn), context, pause);
+      const reading = inSlices(store.flat.read(txn, floor), context, pause);
       const result = reading instanceof Promise ? await reading : reading;
       if (
         result !== "compacted" ||

@@ -17,6 +17,8 @@ const TIMESTAMP_BYTES = 48;
 export interface HistoryRequest extends HistoryScope {
   /** The first index to send. */
   readonly from: number;
+  /** The history starts after this index, even if the change log has older events. Default: 0. */
+  readonly hiddenThrough?: number;
   /** The member's clock, for the changes after the leader's last timestamp. A gateway has no times. */
   readonly nowMs: number | null;
   /** With a filter: the patterns of the keys that the reader may both read and write. */
@@ -78,7 +80,7 @@ export class HistoryBody implements AsyncIterableIterator<string, undefined>, Me
   }
 
   *#parts(request: HistoryRequest, through: number): Generator<string | null, void, void> {
-    const startIndex = this.#log.startIndex - 1;
+    const startIndex = Math.max(this.#log.startIndex - 1, request.hiddenThrough ?? 0);
     // A reader must see that an index is inside a transaction.
     const [first] = this.#log.from(request.from);
     const start = Math.min(

@@ -39,6 +39,8 @@ export interface StreamOptions {
   readonly lastEventId: string;
   /** Sends the whole state at the start, unless the stream resumes, and instead of each gap. */
   readonly initial: boolean;
+  /** A stream that starts at or before this index gets a gap through it. Default: 0. */
+  readonly hiddenThrough?: number;
   /** Checks the permissions again. Resolves with the reason to close the stream, or null. Never rejects. */
   readonly authorize: () => Promise<CloseReason | null>;
 }
@@ -197,6 +199,9 @@ export class WatchStream
     if (this.#transfer !== null) return this.#continueTransfer(this.#transfer);
     if (this.#position === "reset") return this.#reset();
     if (this.#position === "unknown") return this.#lose(1, index);
+    const { hiddenThrough = 0 } = this.#options;
+    if (this.#cursor < hiddenThrough)
+      return this.#lose(this.#cursor + 1, Math.max(hiddenThrough, changes.startIndex - 1));
     if (this.#quiet !== null) this.#cursor = Math.max(this.#cursor, Math.min(this.#quiet.through, index));
     this.#maybeRest();
     if (this.#cursor >= this.#progressAt) {

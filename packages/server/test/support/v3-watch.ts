@@ -64,6 +64,7 @@ export class WatchClient {
       codec: GRPC_WATCH_CODEC,
       requiresLeader: false,
       header: (revision) => ({ revision }),
+      floor: () => -1,
       authorize: () => Promise.resolve(() => null),
       mayReserve: () => true,
       ...options,

@@ -70,13 +70,16 @@ export class FlatKeys {
 
   /**
    * Executes a transaction without writes, at the revision at which it starts. A read of that revision too fails with
-   * `compacted` if the change log loses a change to its range between two slices.
+   * `compacted` if the change log loses a change to its range between two slices. So does a read of a revision below `floor`.
    */
-  *read(txn: FlatTxn): Generator<void, FlatTxnResponse | FlatFailure, void> {
+  *read(txn: FlatTxn, floor: number = 0): Generator<void, FlatTxnResponse | FlatFailure, void> {
     const { index: revision } = this.#rules;
     const branch = chooseBranch(this.#rules, txn);
-    if (operationsIn(branch).some(({ requestRange }) => (requestRange?.revision ?? 0) > revision))
-      return "future-revision";
+    for (const { requestRange } of operationsIn(branch)) {
+      const at = requestRange?.revision ?? 0;
+      if (at > revision) return "future-revision";
+      if (at > 0 && at < floor) return "compacted";
+    }
     const responses = yield* this.#readBranch(branch, revision, { left: this.resultKeysMax });
     return typeof responses === "string"
       ? responses

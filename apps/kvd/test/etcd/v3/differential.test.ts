@@ -10,7 +10,7 @@ import { remainingMs, reportCoverage } from "../../../../../testing/support/time
 import { compareAccounts } from "./accounts.ts";
 import { METHODS } from "./messages.ts";
 import { Dice, Requests } from "./requests.ts";
-import { ALL_KEYS, SCENARIOS, type Run } from "./scenarios.ts";
+import { ALL_KEYS, compact, SCENARIOS, type Run } from "./scenarios.ts";
 import { ServerPair } from "./server-pair.ts";
 import { WatchPair } from "./watch-pair.ts";
 
@@ -81,6 +81,8 @@ async function runSeed(seed: number, counts: Map<string, number>): Promise<numbe
       run.stream = await watchAll();
     }
     await run.stream.close();
+    pair.kind = "compaction";
+    await compact(run);
     pair.kind = "users and roles";
     await compareAccounts(pair, dice, scale * 100);
   } catch (error) {

@@ -40,13 +40,13 @@ const TABLES = {
   Result: "response_range:Ranged response_put:Stored response_delete_range:Deleted response_txn:Committed",
   Txn: "compare:Compare* success:Operation* failure:Operation*",
   Committed: "header:Header succeeded:bool responses:Result*",
-  Compact: "revision:asOf physical:bool",
+  Compact: "revision:rev physical:bool",
   Watch: "create_request:Create cancel_request:Cancel progress_request:Empty",
   Create: `key:bytes range_end:bytes start_revision:since progress_notify:bool filters:filter* prev_kv:bool
     watch_id:id fragment:bool`,
   Cancel: "watch_id:id",
   Event: "type:change kv:Kv prev_kv:Kv",
-  Watched: `header:Header watch_id:id created:bool canceled:bool compact_revision:int cancel_reason:text
+  Watched: `header:Header watch_id:id created:bool canceled:bool compact_revision:asOf cancel_reason:text
     fragment:bool events:Event*=11`,
   Grant: "TTL:int ID:id",
   Granted: "header:Header ID:id TTL:int error:text",

@@ -44,7 +44,7 @@ export const SCENARIOS: Record<string, [times: number, (run: Run) => Promise<unk
     ({ pair, dice }) =>
       pair.call("Put", { key: "/big", value: "x".repeat(dice.pick([1_600_000, 2_200_000])) }, "gRPC"),
   ],
-  compact: [30, compact],
+  "future compaction": [30, ({ pair }) => pair.call("Compact", { revision: pair.revision + FAR })],
   "lease grant": [
     110,
     ({ pair, make, dice }) =>
@@ -136,13 +136,27 @@ function invalidRequest({ pair, make, dice }: Run) {
   return pair.call("Txn", { [dice.pick(["success", "failure"])]: [{ [name]: request }] });
 }
 
-/** Only kvd gets a valid Compact, so the later past reads show that it discards nothing. */
-async function compact({ pair, make, dice }: Run) {
-  await pair.call("Compact", { revision: pair.revision + FAR });
-  const request = pair.toKvd("Compact", { revision: make.past(), physical: dice.chance(0.5) });
-  expect(pair.fromKvd("Compact", await pair.kvd.call("Compact", request))).toMatchObject({
-    header: { revision: pair.revision },
-  });
+/** It runs last, because it ends all past reads. */
+export async function compact({ pair }: Run) {
+  const key = "/compacted";
+  for (const value of ["a", "b", "c", "d"]) await pair.call("Put", { key, value });
+  const floor = pair.revision - 1;
+  for (const revision of [0, 0, -1, floor, floor, floor - 1])
+    await pair.call("Compact", { revision, physical: true });
+  for (const revision of [floor - 1, floor, floor + 1]) {
+    const request_range = { key, revision };
+    await pair.call("Range", request_range);
+    await pair.call("Txn", { success: [{ request_range }] });
+    await pair.call("Txn", { failure: [{ request_range }] });
+    const calls = pair.open(
+      "Watch",
+      { create_request: { key, prev_kv: true, start_revision: revision } },
+      "gRPC",
+    );
+    await pair.next("Watch", calls);
+    await pair.next("Watch", calls);
+    for (const call of calls) call.cancel();
+  }
 }
 
 /** kvd chooses the ID, and etcd is then given the same one. */

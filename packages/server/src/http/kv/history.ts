@@ -2,6 +2,7 @@
 
 import { clientIdentity } from "@kv/http/internal/runtime";
 import { z } from "zod";
+import { hiddenThrough } from "../../api/compaction-floor.ts";
 import { checkReadable } from "../../api/local-state.ts";
 import { isPermitted, type Identity } from "../../auth/access/identity.ts";
 import { covers } from "../../auth/accounts/key-patterns.ts";
@@ -68,6 +69,7 @@ async function sendHistory(
       includesHidden: hidden && identity.isRoot,
       ...(readable && !identity.isRoot && { filter: filterOf(identity), writable: writableBy(identity) }),
       from,
+      hiddenThrough: hiddenThrough(server, identity),
       nowMs: server.mode === "gateway" ? null : Number(now() / NANOS_PER_MS),
     },
     clientIdentity(call.request),

@@ -6,7 +6,8 @@ import { ErrorCode, EtcdError } from "@kv/store";
 import { z } from "zod";
 import { KvError, KvErrorCode } from "../../errors/kv-error.ts";
 import type { CloseReason } from "../../streams/frames.ts";
-import type { LocalState } from "../../api/local-state.ts";
+import { hiddenThrough } from "../../api/compaction-floor.ts";
+import type { Server } from "../../api/server-api.ts";
 import type { LocalReads } from "../../streams/read-body.ts";
 import { StreamHub } from "../../streams/stream-hub.ts";
 import { streamHeaders, type RouteCall } from "../routing/route-call.ts";
@@ -50,7 +51,7 @@ export function streamRoutes(
       responses: () => ({
         200: ["text/event-stream", "Events named changes, progress, gap, reset, nodes and closed."],
       }),
-      handle: (call, { query }) => watch(call, query, hub, deps.local),
+      handle: (call, { query }) => watch(call, query, hub, server),
     }),
     listRoute(server, deps),
   ];
@@ -60,7 +61,7 @@ function watch(
   call: RouteCall,
   query: z.infer<typeof watchQuery>,
   hub: StreamHub,
-  local: LocalState,
+  server: Server,
 ): HttpResponse {
   const { key, keyBase64, recursive, initial, from } = query;
   const count = key.length + keyBase64.length;
@@ -73,9 +74,16 @@ function watch(
   const lastEventId = call.request.header("last-event-id") ?? "";
   const body = hub.open(
     { paths: keys.map(storePath), recursive },
-    { from, lastEventId, initial, authorize, caller: clientIdentity(call.request) },
+    {
+      from,
+      lastEventId,
+      initial,
+      hiddenThrough: hiddenThrough(server, call.caller.identity),
+      authorize,
+      caller: clientIdentity(call.request),
+    },
   );
-  return { status: 200, headers: call.headers(EVENT_STREAM, local.store.index), body };
+  return { status: 200, headers: call.headers(EVENT_STREAM, call.store.index), body };
 }
 
 function requireRead(caller: Caller, keys: readonly string[], recursive: boolean): void {

@@ -25,7 +25,7 @@ const SAMPLES: Record<string, [request: object, steps: string]> = {
     { success: [{ request_range: range }, { request_put: { key, lease: 2 } }] },
     "upload count slot barrier write",
   ],
-  Compact: [{}, "upload barrier"],
+  Compact: [{}, "upload barrier write"],
   Watch: [{ create_request: range }, "upload"],
   LeaseGrant: [{ TTL: 60 }, "upload write"],
   LeaseRevoke: [{ ID: 1 }, "upload barrier write"],

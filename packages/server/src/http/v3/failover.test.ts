@@ -42,5 +42,5 @@ test.each([false, true])("only a call without an effect may still fail over (aut
   await call("/cluster/member/update", { ID: member.ID, peerURLs: ["http://127.0.0.1:4"] });
   await call("/cluster/member/remove", { ID: member.ID });
 
-  expect(marked).toEqual(["/kv/range", "/kv/compaction"]); // a compaction proposes no change
+  expect(marked).toEqual(["/kv/range"]);
 });

@@ -51,6 +51,8 @@ export interface WatchOptions {
   /** Shortens the interval of progress notifications. It never grows, so that quiet watches stay in the change log. */
   readonly progressMs?: number | undefined;
   header(revision: number): ResponseHeader;
+  /** Returns the revision of the latest Compact. */
+  floor(): number;
   /** Called at the start, and after users or roles may have changed. The call fails if it rejects. */
   authorize(): Promise<Permissions>;
   /** Whether the call may reserve the memory of another watch. */
@@ -233,7 +235,8 @@ export class WatchSession {
     if (watchId !== 0n && this.#watches.has(watchId)) return reject(DUPLICATE_ID);
     if (!this.#options.mayReserve(costOf(request))) return reject(BUDGET_FULL);
     if (watchId === 0n) while (this.#watches.has(this.#nextId)) this.#nextId++;
-    const watch = new Watch(watchId || this.#nextId++, request, feeds, this.#index, this.#onWake);
+    const position = { index: this.#index, floor: this.#options.floor() };
+    const watch = new Watch(watchId || this.#nextId++, request, feeds, position, this.#onWake);
     this.#watches.set(watch.id, watch);
     this.reservedBytes += costOf(request);
     metrics.v3Watches++;
@@ -310,6 +313,7 @@ export class WatchSession {
     const { startIndex } = this.#context.local.store.changes;
     const { reader } = this.#context;
     reader.work += ITEM_WORK;
+    if (watch.isCompacted) return yield this.#compact(watch, watch.floor);
     // A client that waits only for a delete has no event to resume from, however often its keys are written.
     if (
       watch.skipsPuts &&
@@ -372,13 +376,15 @@ export class WatchSession {
   }
 
   /** Returns the bytes of an event, and holds them until the next event or the end of the response. */
-  #encode({ request, isRewound }: Watch, change: KeyChange, isShared: boolean): Uint8Array {
+  #encode({ request, isRewound, floor }: Watch, change: KeyChange, isShared: boolean): Uint8Array {
     const { reader, unsent } = this.#context;
     const { codec } = this.#options;
+    // The previous value at the floor belongs to a compacted revision.
+    const hasPrevious = request.prevKv && change.kv.modRevision > floor;
     // The revisions of a rewound watch may belong to other events by now.
-    const id = isRewound ? null : sharedIdOf(change, codec, request.prevKv);
+    const id = isRewound ? null : sharedIdOf(change, codec, hasPrevious);
     const bytes =
-      (id === null ? undefined : unsent.find(id)) ?? reader.encode(change, codec, request.prevKv, isShared);
+      (id === null ? undefined : unsent.find(id)) ?? reader.encode(change, codec, hasPrevious, isShared);
     const previous = this.#event;
     this.#event = id === null ? null : unsent.hold(id, bytes);
     unsent.release(previous);

@@ -10,6 +10,10 @@ export class Watch implements Subscriber {
   readonly id: bigint;
   readonly request: WatchCreateRequest;
   readonly feed: RangeFeed;
+  /** The compaction floor when the watch was created. */
+  readonly floor: number;
+  /** Whether the watch starts below that floor. It then sends no event. */
+  readonly isCompacted: boolean;
   /** Every matching event through this revision has been sent. */
   cursor: number;
   /** Whether the watch started in the past and has not caught up yet. */
@@ -28,11 +32,13 @@ export class Watch implements Subscriber {
     id: bigint,
     request: WatchCreateRequest,
     feeds: RangeFeeds,
-    index: number,
+    { index, floor }: { readonly index: number; readonly floor: number },
     onWake: (watch: Watch) => void,
   ) {
     const { startRevision, filters } = request;
     this.id = id;
+    this.floor = floor;
+    this.isCompacted = startRevision !== 0 && startRevision < floor;
     this.request = { ...request, filters: [] }; // the list may be long
     this.feed = feeds.subscribe(boundsOf(request), this, index);
     this.cursor = startRevision === 0 ? index : startRevision - 1;
@@ -48,7 +54,7 @@ export class Watch implements Subscriber {
 
   /** Moves the cursor past revisions without events. Returns true if the watch has caught up, and waits for `wake`. */
   maybeRest(index: number): boolean {
-    if (this.isRewound) return false;
+    if (this.isRewound || this.isCompacted) return false;
     if (this.#quiet !== null) this.cursor = Math.max(this.cursor, Math.min(this.#quiet.through, index));
     this.#quiet = this.cursor >= this.feed.lastMatch ? this.feed.quietPeriod() : null;
     if (this.#quiet !== null) this.isReplaying = false;

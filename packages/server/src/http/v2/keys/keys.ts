@@ -37,6 +37,7 @@ import {
   type KeyRequest,
   type RawKeyRequest,
 } from "./parse-key-request.ts";
+import { compactionFloor } from "../../../api/compaction-floor.ts";
 import { runSliced } from "../../../scheduling/time-slicing.ts";
 import { FanOut } from "./fan-out.ts";
 import { identifyIfStalled } from "./stalled-form.ts";
@@ -260,6 +261,9 @@ export class KeysHandler {
     parsed: KeyRequest,
     key: string,
   ): HttpResponse | Promise<HttpResponse> {
+    const { wait, since } = parsed.request;
+    if (wait && since !== 0 && since <= compactionFloor(this.#server))
+      return this.#watchCompacted(http, method, parsed);
     if (method === "GET" || method === "HEAD" || this.#server.mode !== "kv")
       return this.#execute(http, method, parsed);
     const afterBarrier = async (): Promise<Result> => {
@@ -277,6 +281,18 @@ export class KeysHandler {
         throw error;
       }),
     );
+  }
+
+  /** Only root may watch from an index that a v3 Compact has hidden. */
+  async #watchCompacted(http: HttpRequest, method: KeyMethod, parsed: KeyRequest): Promise<HttpResponse> {
+    try {
+      const { isRoot } = await this.#authorizer.identify(http.header("authorization"), http);
+      if (isRoot) return await this.#execute(http, method, parsed);
+      const cause = `the requested history has been cleared [${compactionFloor(this.#server) + 1}/${parsed.request.since}]`;
+      return await this.#reject(new EtcdError(ErrorCode.EventIndexCleared, cause, this.#server.etcdIndex));
+    } catch (error) {
+      return this.#reject(error);
+    }
   }
 
   /**

@@ -1,6 +1,7 @@
 // Maintenance/HashKV, which hashes this member's v3 keys as of a revision. It reads them as Range does, because the
 // copy-on-write view that `cluster verify` hashes has no past revisions.
 
+import { compactionFloor } from "../../../api/compaction-floor.ts";
 import { HEADER, RANGE_REQUEST, RANGE_RESPONSE, type WithHeader } from "../../../entries/v3/key-messages.ts";
 import { frameChunks } from "../../../entries/v3/protobuf.ts";
 import { message } from "../../../entries/v3/schema.ts";
@@ -17,9 +18,6 @@ interface HashResponse extends WithHeader {
 /** The hash covers the frames of the pages, so members agree only as long as this number never changes. */
 const PAGE_KEYS = 1_024;
 
-/** Programs compare two hashes only if this is equal. The hash does not depend on how much history a member has. */
-const NEVER_COMPACTED = -1;
-
 export function hashMethod(deps: V3Deps): Method[] {
   return [
     unary({
@@ -35,7 +33,7 @@ export function hashMethod(deps: V3Deps): Method[] {
         return {
           header: call.header(Math.max(current, revision)),
           hash: digest.readUInt32BE(),
-          compactRevision: NEVER_COMPACTED,
+          compactRevision: compactionFloor(deps.server),
         };
       },
     }),

@@ -1,6 +1,9 @@
 // The KV service. Range, Put and DeleteRange are transactions with one operation.
 
+import { assert } from "@kv/shared/assert";
 import type { FlatTxnResponse, KeyValue, RequestOp } from "@kv/store/internal";
+import { compactionFloor, raisingFloor } from "../../../api/compaction-floor.ts";
+import { audit } from "../../../auth/access/audit-record.ts";
 import {
   DELETE_RANGE_REQUEST,
   DELETE_RANGE_RESPONSE,
@@ -80,17 +83,25 @@ export function keyMethods(deps: V3Deps): Method[] {
       },
       keysIn,
     }),
-    // The change log limits itself, and undo needs it, so nothing is discarded.
     unary({
       name: "/etcdserverpb.KV/Compact",
       paths: ["/kv/compaction"],
-      access: "caller",
+      access: "root", // as in etcd 3.5.28 and later, because it hides every user's history
       request: message<{ revision: number }>({ revision: [1, "int"] }),
       response: HEADER_ONLY,
       async handle(call, { revision }) {
-        await call.readBarrier();
-        if (revision > deps.server.etcdIndex) throw etcdV3Error("future-revision");
-        return { header: call.header() };
+        const { server } = deps;
+        audit(call.request, { details: { revision } });
+        call.markWrite();
+        for (;;) {
+          await call.readBarrier();
+          if (revision <= compactionFloor(server)) throw etcdV3Error("compacted");
+          if (revision > server.etcdIndex) throw etcdV3Error("future-revision");
+          call.beginWrite();
+          const { failure, index } = await server.txn.commit(raisingFloor(server, revision), call.request);
+          assert(failure === null || failure.part === "check", "only the check of the floor can fail");
+          if (failure === null) return { header: call.header(index) };
+        }
       },
     }),
   ];

@@ -1,5 +1,6 @@
 // The Watch service. It authorizes the watches; the responses come from ../../streams/v3.
 
+import { compactionFloor } from "../../../api/compaction-floor.ts";
 import { auditOf } from "../../../auth/access/audit-record.ts";
 import { mayReadRange } from "../../../auth/access/key-ranges.ts";
 import { WATCH_REQUEST, WATCH_RESPONSE } from "../../../entries/v3/watch-messages.ts";
@@ -34,6 +35,7 @@ export function watchMethods(deps: V3Deps): Method[] {
           requiresLeader: call.requiresLeader,
           progressMs: deps.watchProgressMs,
           header: (revision) => call.header(revision),
+          floor: () => compactionFloor(deps.server),
           authorize: () => permissionsOf(call),
           mayReserve: (sizeBytes) => readers.mayReserve(call.request, sizeBytes),
         });
