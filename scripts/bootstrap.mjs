@@ -25,7 +25,6 @@ const TOOLCHAIN_PROGRAMS = join(TOOLCHAIN, "node_modules", ".bin");
 const NODE_MAJOR_MIN = 26;
 const NODE_VERSION = "26.15.1";
 const PNPM_MAJOR_MIN = 12;
-const NEWEST_FEATURE_LEVEL = 3;
 const { packageManager } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8"));
 const PNPM_VERSION = packageManager.split("@")[1];
 
@@ -58,7 +57,7 @@ process.env.KV_COMMIT ??= currentCommit();
 run("pnpm", ["install", "--frozen-lockfile", "--prefer-offline"]);
 if (command === "serve") {
   run("pnpm", ["exec", "turbo", "run", "build", "--output-logs=errors-only"]);
-  supervise("node", [join(ROOT, "apps", "kvd", "dist", "main.js"), ...serverFlags()]);
+  supervise("node", [join(ROOT, "apps", "kvd", "dist", "main.js"), ...args]);
 } else if (command === "test") {
   run("pnpm", ["exec", "turbo", "run", "build", "--output-logs=errors-only"]);
   run("pnpm", ["--silent", "run", "test:quick", ...args]);
@@ -81,15 +80,6 @@ if (command === "serve") {
   fail(
     `unknown command ${JSON.stringify(command)}; expected "serve", "test", "build", "pack", "docs", "executable" or "prepare"`,
   );
-}
-
-/**
- * Returns kvd's flags. A first start without any settings gets the newest feature level, so that every feature
- * works. Existing data is never raised, because that cannot be undone.
- */
-function serverFlags() {
-  const hasSettings = args.length > 0 || Object.keys(process.env).some((name) => name.startsWith("ETCD_"));
-  return hasSettings || existsSync("default.etcd") ? args : [`--feature-level=${NEWEST_FEATURE_LEVEL}`];
 }
 
 /** Returns the commit that `--version` shows, or "" if the source is not a git checkout of its own. */

@@ -16,8 +16,6 @@ x-settings: &settings
   ETCD_INITIAL_CLUSTER: a=http://kvd-a:2380,b=http://kvd-b:2380,c=http://kvd-c:2380
   ETCD_INITIAL_CLUSTER_STATE: auto
   ETCD_INITIAL_CLUSTER_TOKEN: compose-1
-  # Enables transactions, leases and etcd's v3 API. It cannot be undone: etcd can no longer open the data.
-  ETCD_FEATURE_LEVEL: "3"
 
 services:
   kvd-a:

@@ -7,8 +7,6 @@ data:
   # These members bootstrap the cluster. Further replicas join through them and need not be listed.
   ETCD_INITIAL_CLUSTER: kvd-0=http://kvd-0.kvd-members:2380,kvd-1=http://kvd-1.kvd-members:2380,kvd-2=http://kvd-2.kvd-members:2380
   ETCD_INITIAL_CLUSTER_STATE: auto
-  # Enables transactions, leases and etcd's v3 API. It cannot be undone: etcd can no longer open the data.
-  ETCD_FEATURE_LEVEL: "3"
 ---
 # Gives each member a DNS name that follows its pod's IP address.
 apiVersion: v1

@@ -7,7 +7,6 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import process from "node:process";
 import { describe, expect, test } from "vitest";
-import { FEATURE_LEVELS } from "../../packages/server/src/config/feature-level.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
 const AS_NODE_20 =
@@ -90,15 +89,20 @@ describe.runIf(process.platform === "linux")("bootstrap in a fresh clone", () =>
 });
 
 /** Runs `bootstrap.mjs serve`, and returns the flags and the commit that a fake kvd receives. */
-function serve({ flags = [], settings = {}, prepare = () => {} }) {
+function serve({ flags = [], prepare = () => {} }) {
   const kvd = "console.log(JSON.stringify([process.argv.slice(2), process.env.KV_COMMIT]));";
-  const { stdout } = firstStart({ "pnpm/install.js": "" }, "", settings, {
-    words: ["serve", ...flags],
-    prepare(clone) {
-      writeProgram(join(clone, "apps/kvd/dist/main.js"), kvd);
-      prepare(clone);
+  const { stdout } = firstStart(
+    { "pnpm/install.js": "" },
+    "",
+    {},
+    {
+      words: ["serve", ...flags],
+      prepare(clone) {
+        writeProgram(join(clone, "apps/kvd/dist/main.js"), kvd);
+        prepare(clone);
+      },
     },
-  });
+  );
   const [received, commit] = JSON.parse(stdout.trim().split("\n").at(-1));
   return { flags: received, commit };
 }
@@ -109,16 +113,8 @@ function commitAll(cwd) {
 }
 
 describe.runIf(process.platform === "linux")("npm start", () => {
-  test("creates a first member at the newest feature level", () => {
-    expect(serve({}).flags).toStrictEqual([`--feature-level=${FEATURE_LEVELS.at(-1)}`]);
-  });
-
-  test.each([
-    ["flags", { flags: ["--data-dir=old"] }],
-    ["an ETCD_ variable", { settings: { ETCD_DATA_DIR: "old" } }],
-    ["a data directory", { prepare: (clone) => mkdirSync(join(clone, "default.etcd")) }],
-  ])("does not raise the feature level with %s", (_, options) => {
-    expect(serve(options).flags).toStrictEqual(options.flags ?? []);
+  test.each([[[]], [["--data-dir=old"]]])("passes the flags %j to kvd", (flags) => {
+    expect(serve({ flags }).flags).toStrictEqual(flags);
   });
 
   test("builds with the clone's commit, but not with that of an enclosing repository", () => {

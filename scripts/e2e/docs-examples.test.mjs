@@ -14,10 +14,6 @@ const PAGE_TIMEOUT_MS = 300_000;
 /** The server for pages that do not start their own. */
 const SERVER = `s$ kvd ${DEFAULT_URLS}`;
 
-/** Pages whose server needs feature level 3. The README gets it from a first `npm start`. */
-const NEEDS_LEVEL_3 =
-  /^(README|docs\/\w+\/(configuration-files|transactions|leases|locks|retries|integrations|share-a-cluster|etcd3-programs))\.md$/;
-
 /** Pages that continue from the state that another page's examples leave. */
 const PREREQUISITES = new Map([
   ["docs/secure/tls.md", "docs/deploy/clustering.md"],
@@ -28,7 +24,7 @@ const PREREQUISITES = new Map([
 const CLUSTER = `a$ export ETCD_NAME=a IP=10.0.0.1
 b$ export ETCD_NAME=b IP=10.0.0.2
 c$ export ETCD_NAME=c IP=10.0.0.3
-abc$ export ETCD_DATA_DIR=/var/lib/kvd/default ETCD_INITIAL_FEATURE_LEVEL=3 \\
+abc$ export ETCD_DATA_DIR=/var/lib/kvd/default \\
   ETCD_INITIAL_CLUSTER_STATE=auto ETCD_INITIAL_CLUSTER_TOKEN=production-1 \\
   ETCD_LISTEN_CLIENT_URLS=http://$IP:2379 ETCD_ADVERTISE_CLIENT_URLS=http://$IP:2379 \\
   ETCD_LISTEN_PEER_URLS=http://$IP:2380 ETCD_INITIAL_ADVERTISE_PEER_URLS=http://$IP:2380 \\
@@ -87,7 +83,7 @@ async function tryExamples({ path: page, blocks }) {
   await using terminal = new Terminal();
   if (NEEDS_CLUSTER.test(page)) await terminal.run(CLUSTER);
   if (!blocks.some(({ content }) => /^\w*\$ (kvd|npm start)( |$)/m.test(content))) {
-    await terminal.run(NEEDS_LEVEL_3.test(page) ? `${SERVER} --feature-level=3` : SERVER);
+    await terminal.run(SERVER);
   }
   const firstProgram = blocks.find(({ language }) => language !== "console");
   for (const block of blocks) {

@@ -142,13 +142,12 @@ test("a container restore from a wrong backup path fails and keeps the existing 
   }
 });
 
-test("the documented run command publishes on loopback only, uses a volume and enables the v3 API", () => {
+test("the documented run command publishes on loopback only, and uses a volume", () => {
   // Guests have full access by default, and a port published on all addresses bypasses the host firewall.
   const [run = ""] = /^#\s+podman run .*$/m.exec(CONTAINER) ?? [];
 
   expect(run).toMatch(/ --publish 127\.0\.0\.1:2379:2379 /);
   expect(run).toMatch(/ --volume [\w-]+:\/var\/lib\/kvd /);
-  expect(run).toContain(" --env ETCD_INITIAL_FEATURE_LEVEL=3 ");
 });
 
 test("the Compose file uses the same volume as the run command", () => {

@@ -74,8 +74,7 @@ export class Terminal {
       for (const machine of machines) {
         const step = { machine, isSecondTerminal, command, output };
         if (command === "^C") await this.#interrupt(step);
-        else if (command === "npm start")
-          await this.#serve({ ...step, command: `kvd --feature-level=3 ${DEFAULT_URLS}` });
+        else if (command === "npm start") await this.#serve({ ...step, command: `kvd ${DEFAULT_URLS}` });
         else if (/^(?:kvd|etcd)( |$)/.test(command)) await this.#serve(step);
         else await this.#execute(step);
       }

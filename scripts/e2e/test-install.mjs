@@ -132,7 +132,7 @@ async function tryLibraries() {
     return runsReadme(alone, bin, "@kv/client");
   });
   await check("the client's tarball alone: its examples run", () =>
-    serves(bin, { ...process.env, ETCD_FEATURE_LEVEL: "3" }, async (kvctl, endpoint) => {
+    serves(bin, process.env, async (kvctl, endpoint) => {
       for (const file of EXAMPLES) await runExample(file, { project: alone, endpoint, kvctl });
       return true;
     }),
@@ -183,7 +183,7 @@ function runsReadme(project, bin, specifier) {
   const readme = readFileSync(join(folder, "README.md"), "utf8");
   if (!readme.includes(`\`${specifier}\``)) throw new Error(`the README does not mention ${specifier}`);
   const example = /```ts\n([^]*?)```/.exec(readme)[1];
-  return serves(bin, { ...process.env, ETCD_FEATURE_LEVEL: "3" }, (_, endpoint) => {
+  return serves(bin, process.env, (_, endpoint) => {
     writeFileSync(join(project, "example.mjs"), example.replace("http://127.0.0.1:2379", endpoint));
     const options = { cwd: project, encoding: "utf8", timeout: SERVES_WITHIN_MS };
     return execFileSync("node", ["example.mjs"], options) === "true\n";

@@ -27,6 +27,10 @@ const DEFAULT_TIMEOUTS: Timeouts = process.env["VITEST"] === undefined ? "produc
  */
 const RELAXED_FLAGS = ["--election-timeout=3000"];
 
+/** The flags that select a feature level, or a mode that has none. */
+const SELECTS_LEVEL =
+  /^--?(?:(?:initial-)?feature-level|replace-etcd3|config-file|gateway|proxy)(?:=|$)|\bauto$/;
+
 /** Options for `newMember` and the clusters. */
 export interface TimeoutOptions {
   /** Applies to every start. Default: "relaxed" in tests. */
@@ -54,6 +58,8 @@ export class Member implements AsyncDisposable {
   readonly #timeouts: Timeouts;
   /** Additional environment variables for the process. */
   env: Readonly<Record<string, string>> = {};
+  /** The level of a cluster that kvd creates if no flag selects one. etcd 2's recordings need 0. Null leaves it to kvd. */
+  initialLevel: 0 | null = 0;
   #process: ServerProcess | null = null;
   #moveCount = 0;
 
@@ -91,8 +97,14 @@ export class Member implements AsyncDisposable {
 
   /** Starts the process without waiting for it. `extraFlags` override the member's own flags. */
   spawn(extraFlags: readonly string[] = [], command = this.#command ?? serverCommand()): ServerProcess {
-    const isRelaxed = this.#timeouts === "relaxed" && !basename(command[0]).startsWith("etcd");
-    this.#process = new ServerProcess([...this.flags(), ...(isRelaxed ? RELAXED_FLAGS : []), ...extraFlags], {
+    const isKvd = !basename(command[0]).startsWith("etcd");
+    const needsLevel =
+      isKvd && this.initialLevel !== null && !extraFlags.some((flag) => SELECTS_LEVEL.test(flag));
+    const defaults = [
+      ...(isKvd && this.#timeouts === "relaxed" ? RELAXED_FLAGS : []),
+      ...(needsLevel ? [`--initial-feature-level=${this.initialLevel}`] : []),
+    ];
+    this.#process = new ServerProcess([...this.flags(), ...defaults, ...extraFlags], {
       command,
       cwd: this.dir,
       env: this.env,

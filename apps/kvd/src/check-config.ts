@@ -3,7 +3,7 @@
 
 import { systemClock } from "@kv/server";
 import { validateInitialCluster } from "@kv/server/internal/member";
-import { HISTORY_SHORTENED, shortRetention } from "@kv/server/internal";
+import { HISTORY_SHORTENED, initialLevelOf, shortRetention } from "@kv/server/internal";
 import type { KvdConfig } from "./config/config.ts";
 import { KvdError } from "./errors.ts";
 import { AuditWriter } from "./log/audit-writer.ts";
@@ -26,8 +26,7 @@ export async function checkConfig(config: KvdConfig, logger: Logger): Promise<vo
   // A start creates the file instead.
   if (config.auditLog.path !== "") await AuditWriter.check(config.auditLog.path);
   if (mode !== "member") return;
-  const hasHistory = Math.max(server.featureLevel ?? 0, server.initialFeatureLevel ?? 0) > 0;
-  const retention = hasHistory ? shortRetention(server) : null;
+  const retention = initialLevelOf(server) > 0 ? shortRetention(server) : null;
   if (retention !== null)
     logger.warn(HISTORY_SHORTENED.message, { code: HISTORY_SHORTENED.code, ...retention });
   // A start leaves this check to the server, which first resolves discovery and inspects the WAL.

@@ -42,11 +42,11 @@ function changedSince(before: ReturnType<typeof contents>): string[] {
 
 describe("cluster init", () => {
   test.each(["a=10.0.0.1", "--level 2 a=10.0.0.1", "--level=1 a=10.0.0.1"])(
-    "%s gives initial and later members level 3",
+    "%s leaves the level of initial and later members to kvd",
     async (line) => {
       await init(line);
       expect(await issue("b=10.0.0.2")).toMatchObject({ exitCode: 0, stderr: "" });
-      expect([levels("a"), levels("b")].flat()).toEqual(Array(2).fill("initial-feature-level: 3"));
+      expect([levels("a"), levels("b")]).toEqual([null, null]);
     },
   );
 
@@ -57,7 +57,7 @@ describe("cluster init", () => {
       JSON.stringify({ ...JSON.parse(read("cluster.json")), level: 1 }),
     );
     await issue("b=10.0.0.2");
-    expect(levels("b")).toEqual(["initial-feature-level: 3"]);
+    expect(levels("b")).toBeNull();
   });
 
   test("signs members and clients with separate CAs, whose keys stay out of the members' folders", async () => {
@@ -133,7 +133,7 @@ describe("tls issue", () => {
     expect((await issue("d=10.0.0.4")).stderr).not.toContain("lacks");
     fs.appendFileSync(
       join(dir, "a/kvd.yaml"),
-      "feature-level: 1\naudit-log: audit.log\n# debug: true\nclient-cert-user: true\n",
+      "feature-level: 1\ninitial-feature-level: 3\naudit-log: audit.log\n# debug: true\nclient-cert-user: true\n",
     );
 
     expect(await issue("e=10.0.0.5")).toMatchObject({

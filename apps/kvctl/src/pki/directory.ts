@@ -133,7 +133,7 @@ async function newMemberFiles({ printer }: Call, directory: string, member: Memb
 
 /** Returns the top-level keys of a kvd.yaml, except for the level, which a new member gets from the cluster. */
 function settingNames(config: string): string[] {
-  return config.match(/^(?!feature-level:)[\w-]+(?=:)/gm) ?? [];
+  return config.match(/^(?!(?:initial-)?feature-level:)[\w-]+(?=:)/gm) ?? [];
 }
 
 function commonArguments(call: Call): { directory: string; members: readonly Member[]; days: number } {

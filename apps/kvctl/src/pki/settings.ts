@@ -96,8 +96,6 @@ export function memberConfig(member: Member, settings: ClusterSettings): string 
 base-dir: .
 name: ${JSON.stringify(member.name)}
 data-dir: ${JSON.stringify(dataDir)}
-# A new cluster starts at this level. Existing data is not raised to it.
-initial-feature-level: 3
 
 listen-client-urls: ${urlOf(listener, clientPort)}
 advertise-client-urls: ${urlOf(member, clientPort)}

@@ -1,3 +1,4 @@
+import { initialLevelOf } from "@kv/server/internal";
 import { describe, expect, test } from "vitest";
 import { configFrom } from "./config.ts";
 import { FlagSet } from "./flag-set.ts";
@@ -11,7 +12,7 @@ function config(...args: string[]) {
 const NO_TLS = { certFile: "", keyFile: "", clientCertAuth: false, trustedCaFile: "", caFile: "" };
 
 test.each([
-  ["--feature-level=0", "requires --initial-feature-level=3"],
+  ["--feature-level=0", "cannot be used at feature level 0"],
   ["--proxy=on", "cannot be combined with --proxy"],
   ["--discovery=http://127.0.0.1:1/a", "cannot be combined with --discovery"],
   ["--discovery-srv=example.com", "cannot be combined with --discovery-srv"],
@@ -19,9 +20,17 @@ test.each([
   expect(() => config("--initial-cluster-state=auto", "--feature-level=3", flag)).toThrow(message);
 });
 
-test.each(["--initial-feature-level=3", "--replace-etcd3"])("accepts the state auto with only %s", (flag) => {
-  const { server } = config("--initial-cluster-state=auto", flag);
-  expect(server).toMatchObject({ featureLevel: 0, initialFeatureLevel: 3 });
+test.each([
+  [[], 3],
+  [["--initial-cluster-state=auto"], 3],
+  [["--initial-feature-level=0"], 0],
+  [["--feature-level=0"], 0],
+  [["--etcd3-peers"], 0],
+  [["--feature-level=0", "--initial-feature-level=1"], 3],
+  [["--feature-level=0", "--replace-etcd3"], 3],
+])("with %j, a new cluster has level %i, and existing data keeps its own", (flags, level) => {
+  const { server } = config(...flags);
+  expect([initialLevelOf(server), server.featureLevel ?? 0]).toEqual([level, 0]);
 });
 
 test("uses etcd's defaults without flags", () => {
@@ -42,7 +51,7 @@ test("uses etcd's defaults without flags", () => {
       maxTxnOps: 128,
       maxRequestBytes: 1_572_864,
       initialCluster: "default=http://localhost:2380,default=http://localhost:7001",
-      initialClusterState: "new",
+      initialClusterState: undefined,
       initialClusterToken: "etcd-cluster",
       initialAdvertisePeerUrls: ["http://localhost:2380", "http://localhost:7001"],
       advertiseClientUrls: ["http://localhost:2379", "http://localhost:4001"],
@@ -52,7 +61,8 @@ test("uses etcd's defaults without flags", () => {
       takeOverV3Data: false,
       verifyIntervalMs: 86_400_000,
       etcd3Peers: false,
-      featureLevel: 0,
+      featureLevel: undefined,
+      initialFeatureLevel: undefined,
     },
     listenPeerUrls: ["http://localhost:2380", "http://localhost:7001"],
     listenClientUrls: ["http://localhost:2379", "http://localhost:4001"],

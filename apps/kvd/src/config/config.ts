@@ -3,7 +3,7 @@
 
 import { UrlError } from "@kv/server";
 import { parseInitialCluster } from "@kv/server/internal/member";
-import { ADVISED_LEVEL, selectedLevel } from "@kv/server/internal";
+import { initialLevelOf, selectedLevel } from "@kv/server/internal";
 import type { Logger, ServerConfig } from "@kv/server";
 import { KvdError, verifyError } from "../errors.ts";
 import { autoTlsWarnings } from "./auto-tls-config.ts";
@@ -149,7 +149,9 @@ export function configFrom(flags: FlagSet): KvdConfig {
   if (!replaceEtcd3) assertSupported(flags);
   const featureLevel = levelOf(flags, "feature-level");
   const initialFeatureLevel = levelOf(flags, "initial-feature-level");
-  if (flags.get("initial-cluster-state") === "auto") checkAuto(flags);
+  const etcd3Peers = flags.get("etcd3-peers");
+  if (flags.get("initial-cluster-state") === "auto")
+    checkAuto(flags, initialLevelOf({ featureLevel, initialFeatureLevel, etcd3Peers, replaceEtcd3 }));
 
   const name = flags.get("name");
   const missingCertAuth = missingCertAuthOf(flags, { "": listenClientUrls, "peer-": listenPeerUrls });
@@ -171,7 +173,9 @@ export function configFrom(flags: FlagSet): KvdConfig {
     maxTxnOps: flags.get("max-txn-ops"),
     maxRequestBytes: flags.get("max-request-bytes"),
     initialCluster,
-    initialClusterState: flags.get("initial-cluster-state"),
+    initialClusterState: flags.isSet("initial-cluster-state")
+      ? flags.get("initial-cluster-state")
+      : undefined,
     // With discovery, IDs derive from the discovery URL instead of the cluster token.
     initialClusterToken: flags.get("discovery") || flags.get("initial-cluster-token"),
     initialAdvertisePeerUrls,
@@ -184,9 +188,9 @@ export function configFrom(flags: FlagSet): KvdConfig {
     ...(replaceEtcd3 && { replaceEtcd3 }),
     ...(replaceEtcd3 && flags.isSet("enable-v2") && { enableV2: flags.get("enable-v2") }),
     ...(missingCertAuth !== "" && { missingCertAuth }),
-    etcd3Peers: flags.get("etcd3-peers"),
+    etcd3Peers,
     featureLevel,
-    ...(initialFeatureLevel > 0 && { initialFeatureLevel }),
+    initialFeatureLevel,
   });
   return Object.freeze({
     server,
@@ -318,14 +322,15 @@ function mayBecomeProxy(flags: FlagSet): boolean {
   return flags.isSet("discovery") && flags.get("discovery-fallback") === "proxy";
 }
 
-function levelOf(flags: FlagSet, name: "feature-level" | "initial-feature-level"): 0 | 3 {
+function levelOf(flags: FlagSet, name: "feature-level" | "initial-feature-level"): 0 | 3 | undefined {
+  if (!flags.isSet(name)) return undefined;
   const level = selectedLevel(Number(flags.get(name)));
   if (level > 0 && flags.get("etcd3-peers"))
     throw verifyError(`--${name}=${flags.get(name)} cannot be combined with --etcd3-peers`);
   return level;
 }
 
-function checkAuto(flags: FlagSet): void {
+function checkAuto(flags: FlagSet, initialLevel: number): void {
   const where = flags.locate(["initial-cluster-state"]);
   const conflicting =
     flags.get("proxy") === "off"
@@ -333,12 +338,8 @@ function checkAuto(flags: FlagSet): void {
       : "proxy";
   if (conflicting !== undefined)
     throw verifyError(`--initial-cluster-state=auto cannot be combined with --${conflicting}${where}`);
-  // The upgrade cannot be undone, so it is never implied.
-  if (flags.get("feature-level") === "0" && flags.get("initial-feature-level") === "0") {
-    throw verifyError(
-      `--initial-cluster-state=auto requires --initial-feature-level=${ADVISED_LEVEL} for a new cluster, or --feature-level=${ADVISED_LEVEL} to raise existing data${where}`,
-    );
-  }
+  if (initialLevel === 0)
+    throw verifyError(`--initial-cluster-state=auto cannot be used at feature level 0${where}`);
 }
 
 function checkElection(flags: FlagSet): void {

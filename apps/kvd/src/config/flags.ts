@@ -129,7 +129,7 @@ const TABLE = {
   "initial-cluster-state": clustering(
     word(["new", "existing", "auto"]),
     "new",
-    "new (bootstrap a cluster), existing (join one) or auto (bootstrap, join or replace as needed)",
+    "new (bootstrap), existing (join) or auto (bootstrap, join or replace); if unset, new waits for all members",
   ),
   "initial-cluster-token": clustering(
     text,
@@ -152,12 +152,12 @@ const TABLE = {
   "feature-level": clustering(
     word(FEATURE_LEVELS.map(String)),
     "0",
-    "3 permanently enables transactions, leases and etcd's v3 API in the cluster; 1 and 2 mean 3",
+    "3 permanently raises existing data; 1 and 2 mean 3; 0 creates a cluster at level 0; if unset, only a new cluster gets 3",
   ),
   "initial-feature-level": clustering(
     word(FEATURE_LEVELS.map(String)),
-    "0",
-    "feature level of a cluster that this member creates; never raises existing data",
+    "3",
+    "feature level of a new cluster; 0 is compatible with etcd 2; if unset, it follows --feature-level",
   ),
   "replace-etcd3": clustering(
     boolean,
@@ -351,7 +351,6 @@ export const ETCD3_DEFAULTS: Readonly<Partial<Record<FlagName, string>>> = {
   "listen-peer-urls": "http://localhost:2380",
   "initial-advertise-peer-urls": "http://localhost:2380",
   "initial-cluster": "default=http://localhost:2380",
-  "initial-feature-level": "3",
   "strict-reconfig-check": "true",
 };
 

@@ -2,7 +2,6 @@
 
 import process from "node:process";
 import { RELEASE } from "@kv/server/internal/member";
-import { ADVISED_LEVEL } from "@kv/server/internal";
 import { V3_VERSION } from "@kv/server/internal/grpc";
 import { DOCUMENTED_FLAGS, IGNORED_FLAGS } from "./flags.ts";
 import { ownVersion } from "../version.ts";
@@ -22,8 +21,8 @@ export const USAGE = `usage: kvd [flags]
 `;
 
 /** Printed before the usage by `--help`. The README has the same command. */
-export const FIRST_COMMAND = `kvd --data-dir ~/kv-data --initial-feature-level=${ADVISED_LEVEL}
-  starts a single member with all features on http://localhost:2379
+export const FIRST_COMMAND = `kvd --data-dir ~/kv-data
+  starts a single member on http://localhost:2379
 
 `;
 

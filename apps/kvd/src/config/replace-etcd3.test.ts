@@ -1,3 +1,4 @@
+import { initialLevelOf } from "@kv/server/internal";
 import { expect, test } from "vitest";
 import { configFrom, type KvdConfig } from "./config.ts";
 import { FlagSet } from "./flag-set.ts";
@@ -14,8 +15,7 @@ test("selects etcd 3's defaults", () => {
     listenPeerUrls: ["http://localhost:2380"],
     server: {
       initialCluster: "a=http://a:1",
-      featureLevel: 0,
-      initialFeatureLevel: 3,
+      featureLevel: undefined,
       strictReconfigCheck: true,
     },
     warnings: [],
@@ -25,7 +25,7 @@ test("selects etcd 3's defaults", () => {
 test.each(["--initial-feature-level=1", "--initial-feature-level=2", "--feature-level=2"])(
   "with %s, new data gets level 3",
   (flag) => {
-    expect(config(flag).server.initialFeatureLevel).toBe(3);
+    expect(initialLevelOf(config(flag).server)).toBe(3);
   },
 );
 

@@ -25,7 +25,7 @@ test("passes tuning flags on, and advertises a wildcard listener as localhost", 
   const [member] = await plan("--dev --cors=* --listen-client-urls=http://0.0.0.0:1234");
 
   expect(member).toMatchObject({ name: "a", clientUrl: "http://localhost:1234" });
-  expect(member?.args).toEqual(expect.arrayContaining(["--cors=*", "--feature-level=3"]));
+  expect(member?.args).toEqual(expect.arrayContaining(["--cors=*"]));
 });
 
 test.each([

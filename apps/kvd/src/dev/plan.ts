@@ -1,7 +1,6 @@
 // Chooses the addresses and flags of the members that --dev starts.
 
 import { createServer } from "node:net";
-import { MAX_FEATURE_LEVEL } from "@kv/server/internal";
 import { configFrom } from "../config/config.ts";
 import { FlagSet } from "../config/flag-set.ts";
 import { FLAGS } from "../config/flags.ts";
@@ -66,7 +65,6 @@ export async function planDevCluster(flags: FlagSet): Promise<readonly DevMember
       ? `http://localhost:${addressOf(listenUrl).port}`
       : listenUrl;
     const args = [
-      `--feature-level=${MAX_FEATURE_LEVEL}`,
       ...given,
       `--name=${nameOf(i)}`,
       `--listen-client-urls=${listenUrl}`,

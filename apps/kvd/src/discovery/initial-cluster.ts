@@ -92,7 +92,7 @@ function srvCluster({ server, discoverySrv }: KvdConfig, logger: Logger): Promis
       domain: discoverySrv,
       name: server.name,
       advertisePeerUrls: server.initialAdvertisePeerUrls,
-      isNew: server.initialClusterState === "new",
+      isNew: server.initialClusterState !== "existing",
     },
     new Resolver(DNS_OPTIONS),
     logger,

@@ -4,7 +4,7 @@
 import type { Store } from "@kv/store";
 import type { PeerNetwork, PeerTlsSource } from "@kv/rafthttp";
 import type { FetchOptions } from "@kv/rafthttp/internal";
-import { FEATURE_LEVELS, selectedLevel, type FeatureLevel } from "./feature-level.ts";
+import { FEATURE_LEVELS, MAX_FEATURE_LEVEL, selectedLevel } from "./feature-level.ts";
 
 /** The default peer URLs. A single member needs no peer listener. */
 export const NO_PEER_URLS: readonly string[] = ["http://127.0.0.1:0"];
@@ -66,10 +66,10 @@ export interface ServerConfig {
   readonly initialCluster: string;
   /**
    * What a member without data does: `new` bootstraps, `existing` joins after it has been added, and `auto`
-   * bootstraps, joins or replaces itself, depending on its peers. `auto` requires `featureLevel: 3` and
-   * `ServerDeps.onWaiting`. Default: `new`.
+   * bootstraps, joins or replaces itself, depending on its peers. `auto` requires feature level 3 and
+   * `ServerDeps.onWaiting`. Default: like `new`, but above level 0 the member serves only once all members have started.
    */
-  readonly initialClusterState: "new" | "existing" | "auto";
+  readonly initialClusterState?: "new" | "existing" | "auto" | undefined;
   readonly initialClusterToken: string;
   readonly initialAdvertisePeerUrls: readonly string[];
   /** The client URLs that are published to the cluster at every start. */
@@ -104,15 +104,14 @@ export interface ServerConfig {
   /**
    * The feature level that this member raises the cluster to while it is the leader, once every member is
    * connected and supports it. Raising the level cannot be undone, and etcd reads only level 0's data.
-   * The values 1 and 2 mean 3. Default: 0, which leaves the level unchanged.
+   * The values 1 and 2 mean 3. By default, and with 0, existing data keeps its level.
    */
-  readonly featureLevel?: 0 | 1 | 2 | 3;
+  readonly featureLevel?: 0 | 1 | 2 | 3 | undefined;
   /**
-   * Like `featureLevel`, but only for a cluster that this member creates or takes over. Default: 0.
-   *
-   * @internal
+   * The feature level of a cluster that this member creates. 0 creates a cluster that etcd 2 can join. Default:
+   * `featureLevel` if that is set, 0 with `etcd3Peers`, and otherwise 3.
    */
-  readonly initialFeatureLevel?: FeatureLevel;
+  readonly initialFeatureLevel?: 0 | 1 | 2 | 3 | undefined;
   /** @internal Raises the operations in a v3 transaction, up to a ceiling. Default: 128. */
   readonly maxTxnOps?: number | undefined;
   /** @internal Raises the size of a v3 request, up to a ceiling. Default: 1.5 MiB. */
@@ -147,7 +146,7 @@ export function withDefaults({
   keepsWalHistory = explicitMaxWals === undefined,
   initialAdvertisePeerUrls = NO_PEER_URLS,
   initialCluster = initialAdvertisePeerUrls.map((url) => `${name}=${url}`).join(","),
-  initialClusterState = "new",
+  initialClusterState,
   initialClusterToken = DEFAULT_CLUSTER_TOKEN,
   advertiseClientUrls = [],
   peerTls = null,
@@ -162,7 +161,7 @@ export function withDefaults({
   enableV2,
   missingCertAuth,
   etcd3Peers = false,
-  featureLevel = 0,
+  featureLevel,
   initialFeatureLevel,
   maxTxnOps,
   maxRequestBytes,
@@ -200,15 +199,18 @@ export function withDefaults({
   check(heartbeatMs > 0, "heartbeatMs must be above 0");
   check(electionMs >= 2 * heartbeatMs, "electionMs must be at least twice heartbeatMs");
   check(
-    ["new", "existing", "auto"].includes(initialClusterState),
+    ["new", "existing", "auto"].includes(initialClusterState ?? "new"),
     'initialClusterState must be "new", "existing" or "auto"',
   );
-  check(FEATURE_LEVELS.includes(featureLevel), `featureLevel must be ${FEATURE_LEVELS.join(" or ")}`);
+  for (const [option, level] of Object.entries({ featureLevel, initialFeatureLevel })) {
+    check(FEATURE_LEVELS.includes(level ?? 0), `${option} must be ${FEATURE_LEVELS.join(" or ")}`);
+    check(!level || !etcd3Peers, `${option} must be 0 with etcd3Peers`);
+  }
   check(
-    Math.max(featureLevel, initialFeatureLevel ?? 0) >= 1 || initialClusterState !== "auto",
-    'featureLevel must be 3 with initialClusterState "auto"',
+    initialClusterState !== "auto" ||
+      initialLevelOf({ featureLevel, initialFeatureLevel, etcd3Peers, replaceEtcd3 }) > 0,
+    'initialClusterState "auto" requires feature level 3',
   );
-  check(featureLevel === 0 || !etcd3Peers, "featureLevel must be 0 with etcd3Peers");
   return {
     name,
     dataDir,
@@ -237,14 +239,23 @@ export function withDefaults({
     forceNewCluster,
     takeOverV3Data,
     etcd3Peers,
-    featureLevel: selectedLevel(featureLevel),
+    featureLevel,
+    initialFeatureLevel,
     ...(replaceEtcd3 && { replaceEtcd3 }),
     ...(enableV2 !== undefined && { enableV2 }),
     ...(missingCertAuth !== undefined && { missingCertAuth }),
-    ...(initialFeatureLevel ? { initialFeatureLevel: selectedLevel(initialFeatureLevel) } : {}),
     ...(maxTxnOps !== undefined && { maxTxnOps }),
     ...(maxRequestBytes !== undefined && { maxRequestBytes }),
   };
+}
+
+/** Returns the feature level of a cluster that a member with these settings creates. */
+export function initialLevelOf(
+  config: Pick<ServerConfig, "featureLevel" | "initialFeatureLevel" | "etcd3Peers" | "replaceEtcd3">,
+): 0 | 3 {
+  const { featureLevel, initialFeatureLevel, etcd3Peers, replaceEtcd3 } = config;
+  if (featureLevel || replaceEtcd3) return 3;
+  return selectedLevel(initialFeatureLevel ?? featureLevel ?? (etcd3Peers ? 0 : MAX_FEATURE_LEVEL));
 }
 
 function check(isUsable: boolean, rule: string): void {

@@ -7,6 +7,7 @@ import type { LogFields } from "@kv/http";
 import type { Store } from "@kv/store";
 import type { OpenedStorage, WalError } from "@kv/wal";
 import { storedMembers } from "../cluster/cluster.ts";
+import { initialLevelOf } from "../config/config.ts";
 import { StartError, type ErrorFields, type StartErrorCode } from "../errors/fatal-errors.ts";
 import { hasStarted } from "../guards/decide-start.ts";
 import { LAST_BACKUP_PATH } from "../maintenance/backups.ts";
@@ -55,8 +56,8 @@ export function classify(facts: DataDirFacts, flags: DataDirFlags): Classificati
   // etcd 3 creates its database even if all its clients use v2.
   if (database !== "v3-data") return classifyWal(facts, flags, []);
 
-  const initialLevel = facts.walFiles.length > 0 ? 0 : (flags.initialFeatureLevel ?? 0);
-  if (Math.max(flags.featureLevel ?? 0, initialLevel) > 0 && facts.hasServedV2 !== true)
+  const level = facts.walFiles.length > 0 ? (flags.featureLevel ?? 0) : initialLevelOf(flags);
+  if (level > 0 && facts.hasServedV2 !== true)
     return rejected(
       "E_V3_DATA",
       "--take-over-v3-data would serve the v3 API without etcd's v3 keys and users",

@@ -29,6 +29,7 @@ export type DataDirFlags = Pick<
   | "forceNewCluster"
   | "featureLevel"
   | "initialFeatureLevel"
+  | "etcd3Peers"
 >;
 
 export interface DataDirFacts {

@@ -23,8 +23,8 @@ export interface Markers {
     /** The peer URLs of a cluster that was found. It stops dialling once it has removed this member's old ID. */
     readonly contacts: readonly string[];
   };
-  /** Permanent. It names the cluster that was created with --initial-feature-level. */
-  readonly "initial-level": { readonly clusterId: string };
+  /** Permanent. It names the cluster that this member helped to create for a level above 0. kv 1.5 stored no `mode`. */
+  readonly "initial-level": { readonly clusterId: string; readonly mode?: "new" | "auto" | undefined };
   /** Exists once the member has a snapshot and knows its log ID. A new raft log removes or replaces it. */
   readonly "log-id": { readonly member: string; readonly logId: string };
   /** Permanent. The switch makes a trusted CA require certificates, so a start without the flag must keep that rule. */
@@ -43,7 +43,7 @@ const SCHEMAS: { readonly [Name in keyof Markers]: z.ZodType<Markers[Name]> } = 
     initialMembers: membersSchema,
   }),
   "join-state": z.object({ nonce: z.string(), contacts: z.array(z.string()) }),
-  "initial-level": z.object({ clusterId: z.string() }),
+  "initial-level": z.object({ clusterId: z.string(), mode: z.enum(["new", "auto"]).optional() }),
   "log-id": z.object({ member: z.string(), logId: z.string().regex(LOG_ID) }),
   "replace-etcd3": z.object({}),
   "restored-members": z.object({

@@ -41,8 +41,11 @@ function isShort(count: number, bytesPerFile: number): boolean {
 }
 
 /** `wantsUpgrade` tells whether the settings raise this cluster's level. */
-export function settingChecks(config: ServerConfig, wantsUpgrade: boolean): readonly Check<MemberState>[] {
-  const staysAtLevel0 = ({ server }: MemberState): boolean => server.featureLevel === 0 && !wantsUpgrade;
+export function settingChecks(
+  config: ServerConfig,
+  wantsUpgrade: () => boolean,
+): readonly Check<MemberState>[] {
+  const staysAtLevel0 = ({ server }: MemberState): boolean => server.featureLevel === 0 && !wantsUpgrade();
   const retention = shortRetention(config);
   const hint = `to raise the level permanently, run: ${UPGRADE_COMMAND}`;
   let hasReported = false;

@@ -4,6 +4,9 @@
 // Raft therefore receives a peer's messages only after that peer has reported that the ID has never published.
 // Until then the member cannot vote for the peer, acknowledge its entries or count its vote.
 //
+// The peers that respond may all be new too, while the one with the data is down. If no state is given, a founder of a
+// cluster above level 0 therefore receives no message until every other founder has responded.
+//
 //   marker written ─► WAL created ─► senders are checked ─► leader known ─► marker removed ─► member publishes
 //
 // The marker is a file in the data directory, which makes the check continue after a restart. While it exists, this data
@@ -25,6 +28,10 @@ import { waitLogger } from "../runtime/wait-logger.ts";
 /** Caps the senders, and the URLs of each, that request headers can register. */
 const REPORTED_MAX = 64;
 const POLL_INTERVAL_MS = 1_000;
+/** Shorter, because a new cluster starts only after these queries. */
+const FOUNDER_POLL_MS = 250;
+
+const OTHER_CLUSTER = "another cluster is running";
 
 /** How a member that has not published yet was first started. */
 export interface FirstStart {
@@ -37,6 +44,8 @@ export interface FirstContactDeps {
   readonly id: NodeId;
   readonly clusterId: NodeId;
   readonly mode: FirstStart["mode"];
+  /** The members that must all respond before this member takes part in raft. */
+  readonly awaited: readonly Member[];
   readonly config: ServerConfig;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -59,6 +68,8 @@ export class FirstContact {
   readonly #gate: MessageGate;
   /** The peer URLs in each sender's requests. A sender may have been added or moved since the bootstrap. */
   readonly #reportedUrls = new Map<string, readonly string[]>();
+  /** The IDs of the awaited members that have not responded yet. */
+  readonly #silent = new Set<NodeId>();
   #waitUntilMs = Number.NEGATIVE_INFINITY;
   #finished: Promise<void> | null = null;
 
@@ -74,11 +85,13 @@ export class FirstContact {
     // With `auto`, no two data directories have the same ID.
     if (deps.mode === "auto" || hasPublished) this.#gate.open();
     for (const url of otherInitialUrls(deps.config)) this.#poll(url);
+    for (const member of deps.awaited) if (member.id !== deps.id) void this.#awaitFounder(member);
   }
 
-  /** Whether the member must serve nothing, because a listed peer belongs to another running cluster. */
+  /** Whether the member must serve nothing: a founder has not responded, or a listed peer belongs to another cluster. */
   get isWaiting(): boolean {
-    return this.#gate.state !== "open" && this.#deps.clock.now() < this.#waitUntilMs;
+    if (this.#gate.state === "open") return false;
+    return this.#silent.size > 0 || this.#deps.clock.now() < this.#waitUntilMs;
   }
 
   /** Records where the sender of a transport request can be queried. */
@@ -114,22 +127,36 @@ export class FirstContact {
   }
 
   async #checkSender(from: NodeId): Promise<boolean> {
-    const { members, clusterId } = this.#deps;
-    const known = members().find(({ id }) => id === from)?.peerUrls ?? [];
+    const known = this.#deps.members().find(({ id }) => id === from)?.peerUrls ?? [];
     const peerUrls = [...new Set([...known, ...(this.#reportedUrls.get(from) ?? [])])];
-    const { cluster, error } = await this.#query(peerUrls);
+    const failure = this.#failureOf(await this.#query(peerUrls));
     if (this.#gate.state !== "checking") return false;
-    const isInOtherCluster = (cluster?.clusterId ?? clusterId) !== clusterId;
-    const hasConfirmed = error === undefined && !isInOtherCluster;
-    if (hasConfirmed && !this.isWaiting) return true;
-    const reason =
-      peerUrls.length === 0 ? "its peer URL is unknown" : (error ?? "another cluster is running");
+    if (failure === null && !this.isWaiting) return true;
+    const reason = peerUrls.length === 0 ? "its peer URL is unknown" : (failure ?? OTHER_CLUSTER);
     this.#log("ignoring a peer until it confirms that this member is new", {
       code: "first-contact-failed",
       peer: from,
       reason,
     });
     return false;
+  }
+
+  /** Queries a founder until it responds, or until the running cluster no longer has it. Never rejects. */
+  async #awaitFounder({ id, name, peerUrls }: Member): Promise<void> {
+    this.#silent.add(id);
+    while (this.#gate.state === "checking" && this.#silent.has(id)) {
+      const reason = this.#failureOf(await this.#query(peerUrls));
+      if (reason === null) return void this.#silent.delete(id);
+      const fields = { code: "waiting-for-cluster", member: name, peerUrls: peerUrls.join(), reason };
+      this.#log("waiting for all members of a new cluster to start", fields);
+      await new Promise<void>((resolve) => void this.#deps.clock.after(FOUNDER_POLL_MS, resolve));
+    }
+  }
+
+  /** Returns why a probe does not count as a response from this member's cluster, or null. */
+  #failureOf({ cluster, error }: PeerProbe): string | null {
+    const { clusterId } = this.#deps;
+    return error ?? ((cluster?.clusterId ?? clusterId) === clusterId ? null : OTHER_CLUSTER);
   }
 
   /** Keeps querying a listed peer, because a member of another cluster sends no messages. */
@@ -145,6 +172,10 @@ export class FirstContact {
     const timeoutMs = requestTimeoutMs(config);
     const probe = await probePeer({ peerUrls }, "logged", { ...config, timeoutMs });
     if (this.#gate.state !== "checking") return probe;
+    if (probe.cluster?.clusterId === clusterId && probe.cluster.members.some(hasStarted)) {
+      const current = new Set(probe.cluster.members.map((member) => member.id));
+      for (const removed of this.#silent.difference(current)) this.#silent.delete(removed);
+    }
     const decision = decideStart(mode === "new" ? mode : "contact", { id, clusterId, members: members() }, [
       probe,
     ]);

@@ -6,7 +6,8 @@
  */
 
 export { FEATURE_LEVELS, MAX_FEATURE_LEVEL, selectedLevel } from "../config/feature-level.ts";
-export { ADVISED_LEVEL, UPGRADE_COMMAND } from "../errors/upgrade-advice.ts";
+export { initialLevelOf } from "../config/config.ts";
+export { UPGRADE_COMMAND } from "../errors/upgrade-advice.ts";
 export { addressOf } from "../http/kv/address.ts";
 export { isHangupIgnored } from "../runtime/nohup.ts";
 export { committedEntries, entriesAppliedAtStart } from "../stored/committed.ts";

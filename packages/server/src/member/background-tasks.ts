@@ -23,6 +23,8 @@ import { publishesShortScale } from "../replication/recovery/index-floor.ts";
 import { attributesJson } from "../cluster/member.ts";
 import { publishedUrls } from "../cluster/placeholder-urls.ts";
 import { publish } from "./publish.ts";
+import { waitsForFounders, type Bootstrapped } from "../replication/bootstrapped.ts";
+import type { LevelGoal } from "../cluster/founders.ts";
 import type { RaftStack } from "../replication/raft-stack.ts";
 import { encodeSync } from "../entries/v2/request-codec.ts";
 import { ANNOUNCE_INTERVAL_MS, announceCluster, hashToken } from "../cluster/announce.ts";
@@ -52,8 +54,8 @@ export interface BackgroundTasksDeps {
   readonly maintenance: Pick<MemberMaintenance, "tick">;
   /** Absent without a data directory. */
   readonly fileReach?: FileReach | undefined;
-  /** Whether the settings request feature level 3 for this cluster. */
-  readonly wantsUpgrade: boolean;
+  readonly started: Bootstrapped;
+  readonly levelGoal: () => LevelGoal;
   /** See `DivergenceCheck`. */
   readonly learnLogId: () => void;
   /** Called when the first proposal since the start has been applied. */
@@ -86,7 +88,7 @@ export class BackgroundTasks {
       logger,
       isLeader: () => stack.leadership.isOwn,
       fetchServerVersion: (member) => this.#serverVersionOf(member),
-      wantsUpgrade: deps.wantsUpgrade,
+      wantsUpgrade: () => deps.levelGoal() === "raise",
       maxFeatureLevel: (id) => stack.transport.maxFeatureLevel(id),
     });
     const now = (): number => clock.now();
@@ -126,6 +128,7 @@ export class BackgroundTasks {
       () => {
         // Clients must not see a level that the cluster is about to leave.
         if (this.#monitor.isBetweenLevels) void this.#monitor.finishUpgrade().then(becomeReady);
+        else if (this.#isInitialLevelDue()) void this.#awaitInitialLevel().then(becomeReady);
         else if (this.#monitor.mayRaiseFeatureLevel) void this.#monitor.check().then(becomeReady);
         else becomeReady();
       },
@@ -164,6 +167,25 @@ export class BackgroundTasks {
     if (this.#monitor.mayRaiseFeatureLevel) void this.#monitor.check();
   }
 
+  /** Whether this member has created the cluster for a higher level, and all the other founders have started. */
+  #isInitialLevelDue(): boolean {
+    const { config, started, stack, levelGoal } = this.#deps;
+    if (started.founding === undefined || stack.cluster.featureLevel > 0 || levelGoal() === "keep")
+      return false;
+    return started.founding === "auto" || waitsForFounders(config, started) || this.#monitor.isUnobstructed;
+  }
+
+  /** Waits for the leader to raise the level. The wait is limited, because a quorum must serve if a founder fails. */
+  async #awaitInitialLevel(): Promise<void> {
+    const { config, clock } = this.#deps;
+    const deadlineMs = clock.now() + requestTimeoutMs(config);
+    while (this.#isInitialLevelDue() && clock.now() < deadlineMs && !this.#isStopped) {
+      if (this.#monitor.mayRaiseFeatureLevel) void this.#monitor.check();
+      const timeout = new Promise<void>((resolve) => void clock.after(PERIOD_MS, resolve));
+      await Promise.race([this.#whenApplied(), timeout]);
+    }
+  }
+
   #maybeAnnounce(): void {
     const { config, stack } = this.#deps;
     if (config.initialClusterState !== "auto") return;
@@ -172,14 +194,17 @@ export class BackgroundTasks {
   }
 
   async #publish(known: () => Member | null, onPublished: () => void): Promise<void> {
-    const { config, clock, logger, stack } = this.#deps;
+    const { config, clock, logger, stack, levelGoal } = this.#deps;
     this.#isPublishing = true;
     await publish({
       id: stack.id,
       clusterId: stack.cluster.id,
       name: config.name,
       clientUrls: publishedUrls(config.advertiseClientUrls),
-      isShortScale: () => publishesShortScale(stack.store),
+      marks: () => ({
+        isShortScale: publishesShortScale(stack.store),
+        keepsLevel: stack.cluster.featureLevel === 0 && levelGoal() === "keep",
+      }),
       proposals: stack.proposals,
       logger,
       isStopped: () => this.#isStopped,

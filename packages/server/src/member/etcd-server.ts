@@ -42,6 +42,7 @@ import { RaftStack } from "../replication/raft-stack.ts";
 import { recoveryEpochOf } from "../replication/recovery/recovery-epoch.ts";
 import type { Clock } from "../runtime/clock.ts";
 import type { ServerMetrics } from "../stats/metrics.ts";
+import { foundersGoal, type LevelGoal } from "../cluster/founders.ts";
 import { capacityChecks } from "../usage/capacity-checks.ts";
 import { MemberUsage } from "../usage/member-usage.ts";
 import { BackgroundTasks } from "./background-tasks.ts";
@@ -170,10 +171,13 @@ export class EtcdServer implements MemberServer, AsyncDisposable {
     this.files = files?.server ?? null;
 
     // 4. The timers, the publish that makes the member ready, and the services for peers.
-    const wantsUpgrade = Boolean(config.featureLevel || started.initialLevel);
+    const levelGoal = (): LevelGoal => {
+      if (config.featureLevel || started.founding === "auto") return "raise";
+      return started.founding === "new" ? foundersGoal(store, this.id) : "keep";
+    };
     const builtInChecks = [
       ...capacityChecks(store, memory.budget, quotas),
-      ...settingChecks(config, wantsUpgrade),
+      ...settingChecks(config, () => levelGoal() !== "keep"),
     ];
     const tasks = (this.#tasks = new BackgroundTasks({
       ...context,
@@ -181,7 +185,7 @@ export class EtcdServer implements MemberServer, AsyncDisposable {
       health: new HealthMonitor({ server: local, config }, { ...context, builtInChecks }),
       maintenance,
       fileReach: files?.reach,
-      wantsUpgrade,
+      levelGoal,
       learnLogId: () => divergence.learnLogId(),
       onPublished: () => readiness.becomeReady(),
     }));

@@ -3,7 +3,7 @@
 import type { Logger } from "@kv/http";
 import { newRequest } from "../entries/v2/request.ts";
 import { attributesPath } from "../cluster/cluster.ts";
-import { attributesJson } from "../cluster/member.ts";
+import { attributesJson, type AttributeMarks } from "../cluster/member.ts";
 import type { NodeId } from "@kv/raft";
 import type { Member } from "../api/server-api.ts";
 import type { Proposals } from "../propose/proposals.ts";
@@ -15,8 +15,7 @@ export interface PublishDeps {
   readonly clusterId: NodeId;
   readonly name: string;
   readonly clientUrls: readonly string[];
-  /** See `publishesShortScale`. */
-  readonly isShortScale: () => boolean;
+  readonly marks: () => AttributeMarks;
   readonly proposals: Proposals;
   readonly logger: Logger;
   readonly isStopped: () => boolean;
@@ -52,7 +51,7 @@ export async function publish(deps: PublishDeps): Promise<void> {
       });
     }
     const request = newRequest("PUT", attributesPath(id));
-    request.val = attributesJson(name, clientUrls, deps.isShortScale());
+    request.val = attributesJson(name, clientUrls, deps.marks());
     try {
       const isApplied = await Promise.race([
         deps.proposals.propose(request, NO_CALLER).then(() => true),

@@ -67,7 +67,7 @@ async function proposed(
       polled.push(member.id);
       return Promise.resolve(peers[Number(member.id) - 2] ?? null);
     },
-    wantsUpgrade: false,
+    wantsUpgrade: () => false,
     maxFeatureLevel: (id) => (peers[Number(id) - 2] === null ? null : 1),
   });
   await Promise.all([monitor.check(), monitor.check()]);
@@ -106,7 +106,7 @@ test.for([
         const { monitor, values } = monitorOf(peers, version, {
           isLeader: () => isLeader,
           fetchServerVersion: () => Promise.resolve(null),
-          wantsUpgrade: true,
+          wantsUpgrade: () => true,
           maxFeatureLevel: (id) => peers[Number(id) - 2] ?? null,
         });
         const isBlocked = level === 0 && peers.some((supported) => supported !== 3);

@@ -26,7 +26,7 @@ export interface VersionMonitorDeps {
   /** The server version of a member, or null when it cannot be reached. */
   readonly fetchServerVersion: (member: Member) => Promise<string | null>;
   /** Whether the leader raises the feature level. */
-  readonly wantsUpgrade: boolean;
+  readonly wantsUpgrade: () => boolean;
   /** The highest feature level that a member supports, or null if it is not connected. */
   readonly maxFeatureLevel: (id: NodeId) => number | null;
 }
@@ -52,7 +52,12 @@ export class VersionMonitor {
 
   /** Whether the cluster is at level 0, the settings request an upgrade, and nothing prevents it. */
   get mayRaiseFeatureLevel(): boolean {
-    return this.#deps.wantsUpgrade && this.#deps.cluster.featureLevel === 0 && this.#obstacle() === null;
+    return this.#deps.cluster.featureLevel === 0 && this.#deps.wantsUpgrade() && this.isUnobstructed;
+  }
+
+  /** Whether all members are connected and support level 3. */
+  get isUnobstructed(): boolean {
+    return this.#obstacle() === null;
   }
 
   /** Whether the cluster is at level 1 or 2, which only an earlier release sets. */

@@ -4,6 +4,7 @@ import type { BootstrapPeer, MemoryStorage, NodeId } from "@kv/raft";
 import type { Store } from "@kv/store";
 import type { Member } from "../api/server-api.ts";
 import type { MemberStorage } from "./disk/storage.ts";
+import type { ServerConfig } from "../config/config.ts";
 import type { FirstStart } from "../guards/first-contact.ts";
 import type { LogIdFile } from "../guards/log-id.ts";
 
@@ -17,6 +18,9 @@ export interface StartPlan {
   readonly known: readonly Member[];
 }
 
+/** How a cluster was created. `auto` has verified that all members run kvd, and `new` also works with etcd. @internal */
+export type Founding = "new" | "auto";
+
 /** The state that a member starts from. */
 export interface Bootstrapped extends StartPlan {
   readonly storage: MemberStorage;
@@ -26,11 +30,11 @@ export interface Bootstrapped extends StartPlan {
   /** The data format of the WAL, if it is above 1. */
   readonly format?: number | undefined;
   /**
-   * The configured initial feature level, if it applies to this data.
+   * Set if this member created the cluster for a feature level above 0.
    *
    * @internal
    */
-  readonly initialLevel?: number;
+  readonly founding?: Founding | undefined;
   /**
    * Absent without a data directory.
    *
@@ -40,7 +44,10 @@ export interface Bootstrapped extends StartPlan {
   /** The members that --force-new-cluster has just dropped. */
   readonly previousPeers?: readonly Member[];
   /** Set if the member has not published since it started without data. */
-  readonly firstStart?:
-    | { readonly mode: FirstStart["mode"]; readonly removeMarker: () => Promise<void> }
-    | undefined;
+  readonly firstStart?: (FirstStart & { readonly removeMarker: () => Promise<void> }) | undefined;
+}
+
+/** Whether a member takes part in its new cluster only once all founders have started. */
+export function waitsForFounders(config: ServerConfig, { founding, firstStart }: Bootstrapped): boolean {
+  return config.initialClusterState === undefined && founding === "new" && firstStart !== undefined;
 }

@@ -28,7 +28,7 @@ import { QuotaTable } from "../memory/quota-table.ts";
 import type { ConfChangeProposer } from "../propose/conf-change-proposer.ts";
 import type { Proposals } from "../propose/proposals.ts";
 import type { DurationHistogram } from "../stats/metrics.ts";
-import type { Bootstrapped } from "./bootstrapped.ts";
+import { waitsForFounders, type Bootstrapped } from "./bootstrapped.ts";
 import type { TimedSaves } from "./disk/disk-stall.ts";
 import type { FormatGuard } from "./disk/format-guard.ts";
 import { HISTORY_SNAPSHOT_BYTES, HISTORY_WAL_BYTES } from "./disk/storage.ts";
@@ -297,8 +297,11 @@ export class RaftStack {
   #startFirstContact(): FirstContact | undefined {
     const { config, started, clock, logger, abort } = this.#context;
     if (started.firstStart === undefined) return undefined;
+    const { mode, initialMembers, removeMarker } = started.firstStart;
     return new FirstContact({
-      ...started.firstStart,
+      mode,
+      removeMarker,
+      awaited: waitsForFounders(config, started) ? initialMembers : [],
       id: started.id,
       clusterId: started.clusterId,
       config,

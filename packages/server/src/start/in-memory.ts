@@ -13,7 +13,7 @@ export interface MemoryServerConfig {
   readonly name: string;
   /** The client URLs to publish. */
   readonly advertiseClientUrls: readonly string[];
-  /** The feature level. The values 1 and 2 mean 3. Default: 0. */
+  /** The feature level. The values 1 and 2 mean 3. Default: 3. */
   readonly featureLevel?: 0 | 1 | 2 | 3;
 }
 
@@ -58,7 +58,7 @@ export function bootstrapInMemory(config: MemoryServerConfig, now: () => bigint)
 
 /** Fills in the defaults of a member on disk. */
 export function memoryServerConfig(config: MemoryServerConfig): ServerConfig {
-  const { name, advertiseClientUrls, featureLevel = 0 } = config;
+  const { name, advertiseClientUrls, featureLevel = 3 } = config;
   return withDefaults({
     name,
     advertiseClientUrls,

@@ -1,7 +1,7 @@
 import { EntryType, parseNodeId } from "@kv/raft";
 import { nodeFileSystem, pathsOf } from "@kv/wal";
 import { createStorage } from "@kv/wal/internal";
-import { rm } from "node:fs/promises";
+import { rm, writeFile } from "node:fs/promises";
 import { createReadStream } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
@@ -16,6 +16,7 @@ import { ManualClock, memberConfig, startSingle, temporaryDirectory } from "../.
 
 const FIXTURES = join(import.meta.dirname, "../../fixtures");
 const INITIAL = { initialFeatureLevel: 3 } as const;
+const UNSET = { initialFeatureLevel: undefined, initialClusterState: undefined } as const;
 
 /** A single member becomes ready only after it has raised the level. */
 async function levelAfterStart(dataDir: string, options: Partial<ServerConfig>): Promise<number> {
@@ -23,12 +24,41 @@ async function levelAfterStart(dataDir: string, options: Partial<ServerConfig>):
   return server.featureLevel;
 }
 
-test("new data gets the initial level, also if the first start ends before an election", async () => {
-  await using directory = await temporaryDirectory();
+/** Creates data whose level is still pending, with these fields in its marker. */
+async function createWithoutElection(dataDir: string, fields: object): Promise<void> {
   const deps = { logger: silentLogger, clock: new ManualClock() };
-  await (await createServer(memberConfig(directory.path, INITIAL), deps)).close();
+  await using server = await createServer(memberConfig(dataDir, INITIAL), deps);
+  await writeFile(
+    join(dataDir, "member/initial-level"),
+    JSON.stringify({ clusterId: server.clusterId, ...fields }),
+  );
+}
 
-  expect(await levelAfterStart(directory.path, { ...INITIAL, featureLevel: 1 })).toBe(3);
+test.for([
+  [{ mode: "new" }, UNSET, 3],
+  [{ mode: "new" }, { initialFeatureLevel: 0 }, 0],
+  [{}, UNSET, 0], // the marker of kv 1.5
+] as const)(
+  "after a first start without an election, the marker %j and %j give level %i",
+  async ([fields, options, level]) => {
+    await using directory = await temporaryDirectory();
+    await createWithoutElection(directory.path, fields);
+
+    expect(await levelAfterStart(directory.path, options)).toBe(level);
+  },
+);
+
+test.for([
+  [{}, 3],
+  [{ initialFeatureLevel: 0 }, 0],
+  [{ featureLevel: 0 }, 0],
+  [{ etcd3Peers: true }, 0],
+] as const)("new data with %j has level %i, and keeps it without a setting", async ([options, level]) => {
+  await using directory = await temporaryDirectory();
+  expect(await levelAfterStart(directory.path, { ...UNSET, ...options })).toBe(level);
+
+  const { etcd3Peers = false } = options as Partial<ServerConfig>;
+  expect(await levelAfterStart(directory.path, { ...UNSET, etcd3Peers })).toBe(level);
 });
 
 test.for([
@@ -38,7 +68,7 @@ test.for([
   { initialFeatureLevel: 2 },
 ] as const)("%j means level 3", async (options) => {
   await using directory = await temporaryDirectory();
-  expect(await levelAfterStart(directory.path, options)).toBe(3);
+  expect(await levelAfterStart(directory.path, { ...UNSET, ...options })).toBe(3);
 });
 
 test.for([
@@ -50,7 +80,7 @@ test.for([
   await using directory = await temporaryDirectory();
   unpackArchive(join(FIXTURES, release, "data.tar.gz"), directory.path);
 
-  expect(await levelAfterStart(directory.path, { initialFeatureLevel: 3 })).toBe(level);
+  expect(await levelAfterStart(directory.path, UNSET)).toBe(level);
 });
 
 test("a backup keeps its level if it is restored in place of a cluster with an initial level", async () => {
@@ -91,6 +121,13 @@ describe("auto with only an initial level", () => {
     expect(await levelAfterStart(directory.path, {})).toBe(0);
   });
 
+  test("leaves a pending level alone if etcd may be among the founders", async () => {
+    await using directory = await temporaryDirectory();
+    await createWithoutElection(directory.path, { mode: "new" });
+
+    await expect(open(directory.path)).rejects.toThrow("cannot use data of feature level 0");
+  });
+
   test("opens data of level 0 once featureLevel is 3", async () => {
     await using directory = await temporaryDirectory();
     unpackArchive(join(FIXTURES, "1.0.0/data.tar.gz"), directory.path);
@@ -107,7 +144,7 @@ describe("auto with only an initial level", () => {
       "in a snapshot",
       (dataDir) => restoreBackup(createReadStream(join(FIXTURES, "1.1.0/level-1/kv.backup")), { dataDir }),
     ],
-    ["still pending", async (dataDir) => (await open(dataDir, { initialClusterState: "new" })).close()],
+    ["still pending", (dataDir) => createWithoutElection(dataDir, { mode: "auto" })],
   ])("opens data whose level is %s", async ([, create]) => {
     await using directory = await temporaryDirectory();
     await create(directory.path);

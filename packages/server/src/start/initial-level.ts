@@ -6,24 +6,29 @@
 import type { NodeId } from "@kv/raft";
 import type { Store } from "@kv/store";
 import type { OpenedStorage } from "@kv/wal";
+import { initialLevelOf } from "../config/config.ts";
 import { featureLevelOf } from "../config/feature-level.ts";
 import { clusterVersionIn } from "../entries/summary.ts";
 import { VERSION_PATH } from "../entries/v2/request.ts";
 import { StartError } from "../errors/fatal-errors.ts";
 import { ADVISED_LEVEL } from "../errors/upgrade-advice.ts";
+import type { Founding } from "../replication/bootstrapped.ts";
 import type { StartContext } from "./context.ts";
 import { marker } from "../datadir/markers.ts";
 
-/** Records that this member starts without data and with an initial level. Call it before creating the WAL. */
-export async function recordInitialLevel(context: StartContext, clusterId: NodeId): Promise<void> {
-  if (context.config.initialFeatureLevel) await marker(context, "initial-level").write({ clusterId });
+/** Records that this member creates a cluster for a level above 0, if it does. Call it before creating the WAL. */
+export async function recordFounding(
+  context: StartContext,
+  clusterId: NodeId,
+  mode: Founding,
+): Promise<void> {
+  if (initialLevelOf(context.config) > 0) await marker(context, "initial-level").write({ clusterId, mode });
 }
 
-/** Returns the configured initial level if the member's data was created with one, and otherwise 0. */
-export async function readInitialLevel(context: StartContext, clusterId: NodeId): Promise<number> {
-  const { initialFeatureLevel = 0 } = context.config;
-  if (initialFeatureLevel === 0) return 0;
-  return (await marker(context, "initial-level").read())?.clusterId === clusterId ? initialFeatureLevel : 0;
+/** Returns how this member created its cluster, if both its data and its settings request a level above 0. */
+export async function readFounding(context: StartContext, clusterId: NodeId): Promise<Founding | undefined> {
+  const stored = await marker(context, "initial-level").read();
+  return stored?.clusterId === clusterId && initialLevelOf(context.config) > 0 ? stored.mode : undefined;
 }
 
 /**

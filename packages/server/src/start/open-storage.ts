@@ -1,6 +1,6 @@
 // Creates or reopens the WAL and the snapshots of a directory that needs no conversion.
 //
-//   no WAL, state "new"        -> new-cluster.ts: every member computes the same first entries
+//   no WAL, "new" or unset     -> new-cluster.ts: every member computes the same first entries
 //   no WAL, state "existing"   -> join.ts: IDs come from the running cluster, and the raft log starts empty
 //   no WAL, state "auto"       -> auto.ts: either of the two, depending on what the peers report
 //   WAL exists                 -> restart (or force-new-cluster.ts): IDs, membership and keys come from disk
@@ -29,7 +29,7 @@ import { planAuto } from "./auto.ts";
 import type { StartContext } from "./context.ts";
 import { openAfterEtcd35 } from "./etcd35-replay.ts";
 import { forceNewCluster, maybeRaiseRestored } from "./force-new-cluster.ts";
-import { checkAutoLevel, readInitialLevel, recordInitialLevel } from "./initial-level.ts";
+import { checkAutoLevel, readFounding, recordFounding } from "./initial-level.ts";
 import { joinCluster } from "./join.ts";
 import { bootstrapPlan, planNewCluster } from "./new-cluster.ts";
 import { checkRestored } from "./restored.ts";
@@ -40,7 +40,7 @@ const PLANNERS = { new: planNewCluster, join: joinCluster, auto: planAuto };
 export async function startEmpty(context: StartContext): Promise<Bootstrapped> {
   const { config } = context;
   const fsyncDurations = slowHistogram();
-  const mode = config.initialClusterState === "existing" ? "join" : config.initialClusterState;
+  const mode = config.initialClusterState === "existing" ? "join" : (config.initialClusterState ?? "new");
   const plan = await PLANNERS[mode](context);
   if (plan.peers === null) await checkPeersTakeoverMtls(plan, config);
   if (config.replaceEtcd3) await recordReplacement(context);
@@ -50,8 +50,8 @@ export async function startEmpty(context: StartContext): Promise<Bootstrapped> {
       initialMembers: plan.peers === null ? [] : plan.known,
     });
   // With `auto`, a founding member that is slower than the others joins too.
-  if (mode !== "join") await recordInitialLevel(context, plan.clusterId);
-  const initialLevel = await readInitialLevel(context, plan.clusterId);
+  if (mode !== "join") await recordFounding(context, plan.clusterId, mode);
+  const founding = await readFounding(context, plan.clusterId);
   const logId = await openLogId(context, null);
   const metadata = { nodeId: plan.id, clusterId: plan.clusterId };
   const { stable } = await createStorage(context.paths, {
@@ -64,7 +64,7 @@ export async function startEmpty(context: StartContext): Promise<Bootstrapped> {
   });
   await updateForceMarker(context, config.forceNewCluster);
   const storage = diskStorage(stable, fsyncDurations, await watchWalDir(context));
-  return { ...plan, ...emptyState(context.now), storage, firstStart, initialLevel, logId };
+  return { ...plan, ...emptyState(context.now), storage, firstStart, founding, logId };
 }
 
 /** The state of a member that has no WAL yet. */
@@ -97,8 +97,8 @@ export async function restart(context: StartContext, converted: Store | null): P
       checkTakeoverMtls(store, config);
       logger.info("recovered store from snapshot", { raftIndex: snapshot.meta.index });
     }
-    const initialLevel = await readInitialLevel(context, metadata.clusterId);
-    if (initialLevel === 0) checkAutoLevel(opened, store, context);
+    const founding = await readFounding(context, metadata.clusterId);
+    if (founding !== "auto") checkAutoLevel(opened, store, context);
     const isNew = !config.forceNewCluster && isRestored(opened, store);
     if (isNew) await checkRestored(metadata, store, context);
     const raised = isNew ? await maybeRaiseRestored(opened, store, context) : null;
@@ -114,7 +114,7 @@ export async function restart(context: StartContext, converted: Store | null): P
       firstStart: await continueFirstStart(context),
       format: opened.log.format,
       logId: await openLogId(context, metadata.nodeId),
-      initialLevel,
+      founding,
     };
   } catch (error) {
     await stable.close();
@@ -127,7 +127,7 @@ async function continueFirstStart(context: StartContext): Promise<Bootstrapped["
   await marker(context, "join-state").remove();
   const file = marker(context, "first-start");
   const stored = await file.read();
-  return stored === null ? undefined : { mode: stored.mode, removeMarker: () => file.remove() };
+  return stored === null ? undefined : { ...stored, removeMarker: () => file.remove() };
 }
 
 function checkClusterVersion(clusterVersion: string | null): void {
@@ -148,7 +148,7 @@ async function resumeBootstrap(
   const first = await marker(context, "first-start").read();
   if (first?.mode === "auto")
     return first.initialMembers.length === 0 ? null : bootstrapPlan(metadata.nodeId, first.initialMembers);
-  if (config.initialClusterState !== "new") return null;
+  if ((config.initialClusterState ?? "new") !== "new") return null;
   let reason = "the flags now describe a different cluster";
   try {
     const plan = await planNewCluster(context);

@@ -90,7 +90,7 @@ export interface TestMember {
   readonly config: ServerConfig;
 }
 
-/** Returns the configuration of a single-member cluster. Nothing listens on its peer URL. */
+/** Returns the configuration of a single-member cluster at level 0. Nothing listens on its peer URL. */
 export function memberConfig(dataDir: string, options: Partial<ServerConfig> = {}): ServerConfig {
   return {
     name: "main",
@@ -110,6 +110,7 @@ export function memberConfig(dataDir: string, options: Partial<ServerConfig> = {
     forceNewCluster: false,
     takeOverV3Data: false,
     etcd3Peers: false,
+    initialFeatureLevel: 0,
     ...options,
   };
 }
