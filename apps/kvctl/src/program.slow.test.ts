@@ -519,16 +519,18 @@ test("warns about a misplaced condition flag", async () => {
 });
 
 test.each([
-  ["without the role guest", 404, [], ["/*"]],
-  ["with a guest role that can write all keys", 200, ["/*"], ["/*"]],
-  ["with etcd 2.1's guest role", 200, ["*"], ["*"]],
-  ["with both", 200, ["*", "/*"], ["/*", "*"]],
-  ["with a restricted guest role", 200, [], []],
-])("auth enable warns about guest write access: %s", async (_what, status, write, expected) => {
-  await using server = await serve((response, { url }) => {
-    if (url === "/v2/auth/roles/guest") response.statusCode = status;
+  ["without the role guest", 201, [], []],
+  ["with a guest role that can write all keys", 409, ["/*"], ["/*"]],
+  ["with etcd 2.1's guest role", 409, ["*"], ["*"]],
+  ["with both", 409, ["*", "/*"], ["/*", "*"]],
+  ["with a restricted guest role", 409, [], []],
+])("auth enable reports an existing guest role that is open: %s", async (_what, status, write, expected) => {
+  await using server = await serve((response, { method, url }) => {
+    if (method === "PUT" && url === "/v2/auth/roles/guest") response.statusCode = status;
     const role = { role: "guest", permissions: { kv: { read: write, write } } };
-    response.end(JSON.stringify(status === 404 ? { message: "Role guest does not exist." } : role));
+    response.end(
+      JSON.stringify(response.statusCode === 409 ? { message: "Role guest already exists." } : role),
+    );
   });
   const argv = ["--no-sync", "--endpoints", server.url, "auth", "enable"];
 
@@ -536,7 +538,7 @@ test.each([
   const paths = stderr.matchAll(/role revoke guest --path '(.+)' --readwrite/g);
   expect([...paths].map(([, path]) => path)).toEqual(expected);
   expect(await run(argv)).toEqual({ exitCode: 0, stdout: "Authentication Enabled\n", stderr });
-  expect(server.seen.filter((line) => line.startsWith("PUT"))).toHaveLength(2);
+  expect(server.seen.filter((line) => line.startsWith("PUT /v2/auth/enable"))).toHaveLength(2);
 });
 
 test.each([

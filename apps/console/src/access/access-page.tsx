@@ -81,7 +81,6 @@ function Switch({ known }: { readonly known: Access }) {
   );
 }
 
-/** Returns false if there is no guest role. Enabling auth may then create one with full permissions. */
 function mayGuestsWrite({ roles }: Access): boolean {
   const guest = roles.find(({ name }) => name === GUEST);
   return guest?.write.some((pattern) => pattern === "/*" || pattern === "*") === true;
@@ -89,12 +88,9 @@ function mayGuestsWrite({ roles }: Access): boolean {
 
 /** Describes how enabling auth affects clients without credentials, which is usually every client. */
 function describeGuestAccess(known: Access): string {
-  if (known.hasNoDefaultGuest === true && !mayGuestsWrite(known))
-    return "Clients without credentials are denied immediately, unless a guest role permits their requests.";
-  const isKept = known.roles.some(({ name }) => name === GUEST);
-  return isKept && !mayGuestsWrite(known)
-    ? "A restricted guest role already exists, so clients without credentials are denied immediately. To keep their access, delete that role first: enabling authentication then creates one with full permissions."
-    : "Clients without credentials keep full access until you revoke the guest role's permissions.";
+  return mayGuestsWrite(known)
+    ? "The existing guest role can write every key. If an operator has granted that, clients without credentials keep full access until you revoke it. Otherwise they are denied immediately."
+    : "Clients without credentials are denied immediately, unless the guest role permits their requests.";
 }
 
 /** Toggles auth. Creates the root user first if needed, because only root can disable auth again. */

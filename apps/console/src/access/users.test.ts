@@ -1,5 +1,5 @@
 import { afterEach, expect, test, vi } from "vitest";
-import { createUser, grantPattern, lossWith } from "./users.ts";
+import { createRole, createUser, enableAccess, grantPattern, lossWith } from "./users.ts";
 
 afterEach(() => void vi.unstubAllGlobals());
 
@@ -13,6 +13,40 @@ test("creating a user does not overwrite the password of a concurrently created 
 
   await expect(createUser("web", "pw")).rejects.toThrow("A user with this name already exists.");
   expect(new Set(methods)).toEqual(new Set(["GET"]));
+});
+
+/** Serves a user that has the role ops, and returns the changes that are sent. */
+function recordChanges(): string[] {
+  const changes: string[] = [];
+  vi.stubGlobal("location", { href: "http://127.0.0.1:1/ui/" });
+  vi.stubGlobal("fetch", async (url: string, { method }: { method: string }) => {
+    if (method !== "GET") changes.push(url.replace(/.*\/v2\/auth\//, ""));
+    return Response.json({ enabled: false, users: [{ user: "ann", roles: [{ role: "ops" }] }], roles: null });
+  });
+  return changes;
+}
+
+test.each(["", "a:b"])("rejects the user name %j, which could never log in", async (name) => {
+  const changes = recordChanges();
+
+  await expect(createUser(name, "pw")).rejects.toThrow("must not be empty or contain a colon");
+  expect(changes).toEqual([]);
+});
+
+test("creates an empty guest role before it enables auth", async () => {
+  const changes = recordChanges();
+
+  await enableAccess(true);
+
+  expect(changes).toEqual(["roles/guest", "enable"]);
+});
+
+test("revokes a new role from the users of a removed role with that name", async () => {
+  const changes = recordChanges();
+
+  await createRole("ops");
+
+  expect(changes).toEqual(["roles/ops", "users/ann"]);
 });
 
 test.each([
@@ -35,10 +69,7 @@ test("warns that deleting the guest role denies clients without credentials", ()
   const known = { isEnabled: true, users: [{ name: "bob", roles: ["reader"] }], roles: [] };
 
   expect(lossWith("guest", known)).toContain("denied immediately");
-  expect(lossWith("guest", { ...known, isEnabled: false })).toContain("full permissions");
-  expect(lossWith("guest", { ...known, isEnabled: false, hasNoDefaultGuest: true })).not.toContain("full");
-  expect(lossWith("reader", known)).toBe(
-    "bob will lose its permissions. A new role with this name would apply to them again.",
-  );
+  expect(lossWith("guest", { ...known, isEnabled: false })).toBe("This role is not in use.");
+  expect(lossWith("reader", known)).toBe("bob will lose its permissions.");
   expect(lossWith("writer", known)).toBe("No user has this role.");
 });

@@ -21,8 +21,6 @@ export interface User {
 
 export interface Access {
   readonly isEnabled: boolean;
-  /** Whether enabling auth creates no guest role, as in a cluster that took over etcd 3's data. */
-  readonly hasNoDefaultGuest?: boolean;
   readonly users: readonly User[];
   readonly roles: readonly Role[];
 }
@@ -41,17 +39,14 @@ interface WireUser {
 }
 
 /** Describes the effect of deleting a role. `guest` is special: it applies to clients without credentials. */
-export function lossWith(role: string, { isEnabled, hasNoDefaultGuest, users }: Access): string {
+export function lossWith(role: string, { isEnabled, users }: Access): string {
   if (role === "guest") {
-    if (!isEnabled && hasNoDefaultGuest === true) return "This role is not in use.";
     return isEnabled
       ? "Clients without credentials will be denied immediately, including for reads."
-      : "This role is not in use. Enabling authentication creates a new guest role with full permissions.";
+      : "This role is not in use.";
   }
   const holders = users.filter(({ roles }) => roles.includes(role)).map(({ name }) => name);
-  return holders.length === 0
-    ? "No user has this role."
-    : `${holders.join(", ")} will lose its permissions. A new role with this name would apply to them again.`;
+  return holders.length === 0 ? "No user has this role." : `${holders.join(", ")} will lose its permissions.`;
 }
 
 /** The current users and roles, or null before the first read. */
@@ -59,15 +54,13 @@ export const access = signal<Access | null>(null);
 
 /** @throws {ApiError} */
 export async function readAccess(): Promise<void> {
-  const [{ enabled }, { users }, { roles }, { features }] = await Promise.all([
+  const [{ enabled }, { users }, { roles }] = await Promise.all([
     requestJson<{ enabled: boolean }>("/v2/auth/enable"),
     requestJson<{ users: readonly WireUser[] | null }>("/v2/auth/users"),
     requestJson<{ roles: readonly WireRole[] | null }>("/v2/auth/roles"),
-    requestJson<{ features?: readonly string[] }>("/kv/features"),
   ]);
   access.value = {
     isEnabled: enabled,
-    hasNoDefaultGuest: features?.includes("no-default-guest") === true,
     users: (users ?? []).map((user) => ({
       name: user.user,
       roles: (user.roles ?? []).map(({ role }) => role),
@@ -106,11 +99,20 @@ function componentOf(name: string): string {
 
 /** Enables or disables auth, which may change the current user's permissions. */
 export async function enableAccess(isEnabled: boolean): Promise<void> {
+  // Without a guest role, feature level 0 would create one with full access.
+  if (isEnabled) await putEmptyRole("guest").catch(ignoreConflict);
   await request("/v2/auth/enable", { method: isEnabled ? "PUT" : "DELETE" });
 }
 
-/** @throws {ApiError} if the user exists, because the same request would change that user's password. */
+function ignoreConflict(error: unknown): void {
+  if (!(error instanceof ApiError && error.status === 409)) throw error;
+}
+
+/** @throws {ApiError} if the name could never log in, or if the user exists, because the same request would change that user's password. */
 export async function createUser(name: string, password: string): Promise<void> {
+  // Basic authentication ends the name at its first colon.
+  if (name === "" || name.includes(":"))
+    throw new ApiError(400, 0, "A user name must not be empty or contain a colon.");
   await readAccess();
   if (access.value?.users.some((user) => user.name === name) === true)
     throw new ApiError(409, 0, "A user with this name already exists.");
@@ -139,7 +141,15 @@ export async function revokeRole(user: string, role: string): Promise<void> {
   offerUndo(message, message, () => grantRole(user, role));
 }
 
-export function createRole(name: string): Promise<void> {
+/** Also revokes the new role from the users that still have the name of a role that etcd 2 or kvd 1.5 has removed. */
+export async function createRole(name: string): Promise<void> {
+  await putEmptyRole(name);
+  for (const user of access.value?.users ?? [])
+    if (user.roles.includes(name))
+      await change("PUT", userPath(user.name), { user: user.name, revoke: [name] });
+}
+
+function putEmptyRole(name: string): Promise<void> {
   return change("PUT", rolePath(name), { role: name, permissions: { kv: { read: [], write: [] } } });
 }
 

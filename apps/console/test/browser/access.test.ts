@@ -34,7 +34,7 @@ describe.skipIf(path === null)("console access control", () => {
     await server?.[Symbol.asyncDispose]();
   });
 
-  test("enables auth, revokes guest permissions, and limits a user to permitted keys", async () => {
+  test("enables auth, denies guests, and limits a user to permitted keys", async () => {
     await new Keys(server.clientUrl).put("/config/web", "1");
     await new Keys(server.clientUrl).put("/secret/web", "1");
     const page = await browser.open(server.clientUrl, "#/access");
@@ -73,8 +73,7 @@ describe.skipIf(path === null)("console access control", () => {
     expect(await button("Revoke role root from bob").count()).toBe(0);
     expect(await button("Revoke role root from root").count()).toBe(0);
     await page.getByText("Granted to bob.").waitFor();
-    for (const right of ["read", "write"])
-      await button(`Revoke ${right} permission on /* from guest`).click();
+    expect((await fetch(`${server.clientUrl}/v2/keys/secret`)).status).toBe(401);
     await page.getByText("Clients without credentials have the permissions of the guest role.").waitFor();
 
     const statusForBob = async (route: string) =>
@@ -193,7 +192,7 @@ describe.skipIf(path === null)("console access control", () => {
     await page.close();
   });
 
-  test("warns about an existing restricted guest role before enabling auth", async () => {
+  test("warns that guests will be denied before enabling auth", async () => {
     await using member = await startSingle();
     const empty = { role: "guest", permissions: { kv: { read: [], write: [] } } };
     const made = await fetch(`${member.clientUrl}/v2/auth/roles/guest`, {

@@ -1,7 +1,7 @@
 // Common structure of the user, role and auth commands: validate the arguments, call the server, print the
 // result.
 
-import { EtcdError } from "@kv/client";
+import { EtcdError, type Client, type RequestOptions } from "@kv/client";
 import { KvctlError } from "../errors/kvctl-error.ts";
 import type { Flag } from "../flags/flags.ts";
 import type { Printer } from "../io/print.ts";
@@ -70,6 +70,21 @@ export async function isCreated(creation: Promise<unknown>): Promise<boolean> {
     if (error instanceof EtcdError && error.status === 409) return false;
     throw error;
   }
+}
+
+/**
+ * Creates an empty role, and returns false if it already exists. etcd 2 and kvd 1.5 leave the name of a removed role with
+ * its users, so it revokes the new role from them before that has any permission.
+ */
+export async function addRole(
+  { auth }: Client,
+  name: string,
+  options: RequestOptions = {},
+): Promise<boolean> {
+  if (!(await isCreated(auth.createRole(name, { read: [], write: [] }, options)))) return false;
+  for (const user of await auth.users(options))
+    if (user.roles.includes(name)) await auth.revokeRoles(user.name, [name], options);
+  return true;
 }
 
 /** Rejects an existing name with a slash, which the v3 API can create. In a URL, `web/` would stand for `web`. */

@@ -75,15 +75,36 @@ test("user add names the other users that hold a role of that name", async () =>
   await run("user add web:pw --read /old");
   await run("user add ann:pw");
   await run("user grant ann --roles web");
-  for (const kind of ["user", "role"]) await run(`${kind} remove web`);
+  await run("user remove web");
 
-  expect(await run("user add web:pw --read /new")).toMatchObject({
+  expect(await run("user add web:pw --read /old")).toMatchObject({
     exitCode: 0,
     stderr: expect.stringContaining("also granted to ann"),
   });
 });
 
+test.each(["role add web", "user add web:pw --read /new"])(
+  "%s does not revive the grant of a removed role",
+  async (line) => {
+    await server.client.auth.createUser("ann", { password: "pw", roles: ["web"] });
+
+    expect(await run(line)).toMatchObject({ exitCode: 0, stderr: "" });
+    expect(await server.client.auth.user("ann")).toEqual({ name: "ann", roles: [] });
+  },
+);
+
+test("user add completes an empty role, unless another user has it", async () => {
+  for (const line of ["role add web", "role add db", "user add ann:pw", "user grant ann --roles db"])
+    await run(line);
+
+  expect(await run("user add web:pw --read /web")).toMatchObject({ exitCode: 0 });
+  expect(await run("user add db:pw --read /db")).toMatchObject(failure("with other permissions"));
+});
+
 test.each([
+  [":pw", "user name"],
+  ["..:pw", "user name"],
+  ["web/:pw", "user name"],
   ["web: --read /web", "no password"],
   [":pw --read /web", "user name"],
   ["a/b:pw --read /web", "user name"],

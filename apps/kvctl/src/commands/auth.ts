@@ -1,25 +1,24 @@
 // `auth init|enable|disable|rotate-key`.
 
-import { ClientError, EtcdError } from "@kv/client";
-import type { Session } from "../connection/session.ts";
-import { nullOnFailure } from "../errors/format-error.ts";
 import { init } from "./auth-init.ts";
 import { authCommand, noArguments } from "./auth-command.ts";
 import type { CommandGroup } from "../cli/command.ts";
 
+/** Patterns that match all keys. etcd 2.1 gave the guest role the second form. */
+const ALL_KEYS = ["/*", "*"];
+
 const enable = authCommand({
   name: "enable",
   usage: "",
-  summary: "enable authentication; requires the root user",
+  summary: "enable authentication and deny guests; requires the root user",
   example: "kvctl auth enable",
   read: noArguments,
-  run: async (session, _input, printer) => {
-    const { client, signal } = session;
-    const open = await openToGuests(session);
-    await client.auth.enable({ signal });
+  run: async ({ client, signal }, _input, printer) => {
+    const { read, write } = await client.auth.enable({ signal });
+    const open = ALL_KEYS.filter((pattern) => read.includes(pattern) || write.includes(pattern));
     if (open.length > 0) {
       printer.warn(
-        "unauthenticated clients can still read and write all keys through the guest role. To revoke that:" +
+        "the existing guest role gives unauthenticated clients access to all keys. To revoke that:" +
           open.map((path) => `\n\tkvctl -u root role revoke guest --path '${path}' --readwrite`).join(""),
       );
     }
@@ -56,22 +55,3 @@ export const auth: CommandGroup = {
   summary: "set up, enable or disable authentication",
   commands: [init, enable, disable, rotateKey],
 };
-
-/** Patterns that match all keys. etcd 2.1 gave the guest role the second form. */
-const ALL_KEYS = ["/*", "*"];
-
-/**
- * Returns the patterns that will let guests write all keys once authentication is enabled. If the guest role
- * is missing, the server creates it with full access, unless the cluster took over etcd 3's data.
- */
-async function openToGuests({ client, signal }: Session): Promise<readonly string[]> {
-  try {
-    const { write } = (await client.auth.role("guest", { signal })).permissions;
-    return ALL_KEYS.filter((pattern) => write.includes(pattern));
-  } catch (error) {
-    if (!(error instanceof EtcdError || error instanceof ClientError)) throw error;
-    if (error instanceof ClientError || error.status !== 404) return []; // the enable request will report the error
-  }
-  const report = await client.features({ signal }).catch(nullOnFailure);
-  return report?.features.includes("no-default-guest") === true ? [] : ALL_KEYS.slice(0, 1);
-}

@@ -5,7 +5,7 @@ import type { Permissions } from "@kv/client";
 import { KvctlError } from "../errors/kvctl-error.ts";
 import type { Flag } from "../flags/flags.ts";
 import { shellWord } from "../io/shell-quote.ts";
-import { authCommand, checkRemovable, isCreated, noArguments, onlyArgument } from "./auth-command.ts";
+import { addRole, authCommand, checkRemovable, noArguments, onlyArgument } from "./auth-command.ts";
 import type { Call, CommandGroup } from "../cli/command.ts";
 import { trimSlashes } from "../tree/key-path.ts";
 
@@ -24,7 +24,7 @@ const add = authCommand({
   example: "kvctl role add readers",
   read: roleName,
   run: async ({ client, signal }, name) => {
-    if (!(await isCreated(client.auth.createRole(name, { read: [], write: [] }, { signal }))))
+    if (!(await addRole(client, name, { signal })))
       throw new KvctlError("E_COMMAND", `Role ${name} already exists`);
     return [`Role ${name} created`];
   },
@@ -65,7 +65,7 @@ const list = authCommand({
 const remove = authCommand({
   name: "remove",
   usage: "NAME",
-  summary: "remove a role",
+  summary: "remove a role, and revoke it from its users",
   example: "kvctl role remove readers",
   read: roleName,
   run: async ({ client, signal }, name) => {

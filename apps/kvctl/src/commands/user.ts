@@ -7,9 +7,9 @@ import type { Flag } from "../flags/flags.ts";
 import type { Session } from "../connection/session.ts";
 import { shellWord } from "../io/shell-quote.ts";
 import {
+  addRole,
   authCommand,
   checkRemovable,
-  isCreated,
   noArguments,
   onlyArgument,
   promptNewPassword,
@@ -47,7 +47,7 @@ const add = authCommand({
       // The user comes last, with its role in the same request, so that a failed command can be repeated.
       await ensureRole(client, name, permissions);
       await client.auth.createUser(name, { password, roles: [name] });
-      // As in etcd, a grant outlives its role, and applies again to a new role of the same name.
+      // The role may have existed before.
       const others = (await client.auth.users()).filter((it) => it.name !== name && it.roles.includes(name));
       if (others.length > 0)
         printer.warn(`role ${name} is also granted to ${others.map((it) => it.name).join(", ")}`);
@@ -157,9 +157,9 @@ function newUser(call: Call): { name: string; password: string | undefined; perm
   const [name = "", password] = userName(call).split(/:(.*)/s);
   const write = [...new Set(flags.texts("readwrite").flatMap(directoryPatterns))];
   const read = [...new Set([...write, ...flags.texts("read").flatMap(directoryPatterns)])];
+  if (/^\.{0,2}$|\//.test(name))
+    throw new KvctlError("E_ARGUMENT", "a user name must not be empty or contain /, and must not be . or ..");
   // Reject what the server would reject only after the role was created.
-  if (read.length > 0 && !/^[^/]+$/.test(name))
-    throw new KvctlError("E_ARGUMENT", "a user name must not be empty or contain /");
   if (read.length > 0 && password === "") throw new KvctlError("E_ARGUMENT", "no password was given");
   // A role named guest would open the directory to unauthenticated clients.
   if (read.length > 0 && (name === "guest" || name === "root"))
@@ -173,11 +173,17 @@ function newUser(call: Call): { name: string; password: string | undefined; perm
   };
 }
 
-/** Creates a user's role. Accepts an existing role only if it has exactly these permissions. */
-async function ensureRole({ auth }: Client, name: string, wanted: Permissions): Promise<void> {
-  if (await isCreated(auth.createRole(name, wanted))) return;
+/** Creates a user's role. Accepts an existing role only if it has exactly these permissions, or is empty and unused. */
+async function ensureRole(client: Client, name: string, wanted: Permissions): Promise<void> {
+  const { auth } = client;
+  await addRole(client, name);
   const { permissions, ranges } = await auth.role(name);
   if (ranges === undefined && comparable(permissions) === comparable(wanted)) return;
+  const isEmpty = ranges === undefined && permissions.read.length + permissions.write.length === 0;
+  if (isEmpty && !(await auth.users()).some(({ roles }) => roles.includes(name))) {
+    await auth.grantPermissions(name, wanted);
+    return;
+  }
   const hint = `Choose another name, or run kvctl role remove ${shellWord(name)}`;
   throw new KvctlError("E_COMMAND", `Role ${name} already exists with other permissions. ${hint}`);
 }

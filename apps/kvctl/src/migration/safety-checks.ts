@@ -219,8 +219,8 @@ export function checkV3HasAuth({ changed }: Difference): void {
 }
 
 /**
- * Throws if the copy would change the gateways' users. After `clear-v2`, `auth enable` creates an
- * unrestricted guest role in v2.
+ * Throws if the copy would change the gateways' users. After `clear-v2`, `auth enable` creates
+ * another guest role in v2.
  */
 export function checkUsersUnchanged({ gone, changed }: Difference, found: V3Snapshot): void {
   if (!servesMigrated(found) || !isAuthEnabled(found)) return;

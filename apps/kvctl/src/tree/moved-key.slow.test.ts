@@ -201,11 +201,7 @@ test("a permission to write only the key is sufficient and necessary", async () 
     await member.lock()
   )();
   await member.client.keys.mkdir("/plain");
-  for (const line of [
-    "user add root:secret",
-    "auth enable",
-    "-u root:secret role revoke guest --path /* --readwrite",
-  ])
+  for (const line of ["user add root:secret", "auth enable"])
     expect(await member.succeeds(...line.split(" ")), line).toBe(true);
   for (const name of ["set", "PUT"]) expect(await WRITERS[name]!(member, "x")).toBe(false);
   for (const path of [KEY, "/plain"])

@@ -43,9 +43,7 @@ test("backs up, replaces a member, transfers leadership, verifies, and restores 
   await Promise.all([
     asRoot("role", "grant", "app", "--path", "/app/*", "--readwrite"),
     asRoot("user", "grant", "alice", "--roles", "app"),
-    asRoot("role", "revoke", "guest", "--path", "/*", "--readwrite").then(() =>
-      asRoot("role", "grant", "guest", "--path", "/load*", "--readwrite"),
-    ),
+    asRoot("role", "grant", "guest", "--path", "/load*", "--readwrite"),
   ]);
   const accounts = (): Promise<string[]> =>
     Promise.all(

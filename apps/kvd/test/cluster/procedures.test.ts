@@ -86,6 +86,8 @@ test("authentication is enabled on a live cluster, and guests lose their access 
   const changeGuest = (verb: string) =>
     kvctl(members, ...ROOT, "role", verb, "guest", "--path=/*", "--readwrite");
 
+  await kvctl(members, "role", "add", "guest");
+  await changeGuest("grant");
   await kvctl(members, "user", "add", "root:secret");
   await kvctl(members, "auth", "enable");
   await kvctl(members, ...ROOT, "user", "add", "app:staple", "--readwrite=/kept");

@@ -39,6 +39,8 @@ describe.skipIf(!isInstalled("etcdctl", ["--help"]))("etcdctl", () => {
     expect(await ctl("role", "add", "reader")).toBe("Role reader created\n");
     expect(await ctl("role", "grant", "reader", "--path", "/pub/*", "--read")).toBe("Role reader updated\n");
     expect(await ctl("user", "grant", "alice", "--roles", "reader")).toBe("User alice updated\n");
+    await ctl("role", "add", "guest");
+    await ctl("role", "grant", "guest", "--path", "/*", "--readwrite");
     expect(await ctl("auth", "enable")).toBe("Authentication Enabled\n");
     expect(await asRoot("role", "revoke", "guest", "--path", "/*", "--readwrite")).toBe(
       "Role guest updated\n",

@@ -140,7 +140,9 @@ describe.skipIf(ETCD_35 === "")("access after a takeover", { timeout: 300_000 },
 
     expect(log).toBe("");
     expect((await send(cluster.members[0]!, cluster.root, "GET /v2/keys/")).status).toBe(401);
-    expect(await cluster.etcdctl("role list")).not.toContain("guest");
+    expect((await kvctl(cluster, AS_ROOT, "role", "get", "guest")).output).toBe(
+      "Role: guest\nKV Read:\nKV Write:\n",
+    );
   });
 
   test("a member that would not require certificates neither joins nor starts from a restore", async () => {

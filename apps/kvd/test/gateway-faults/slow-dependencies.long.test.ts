@@ -89,6 +89,7 @@ describe.skipIf(!hasEtcd)("slow dependencies", { timeout: 120_000 }, () => {
     const etcd = await etcdWithV2();
     await kvctl(etcd.clientUrl, "user", "add", "root:pw");
     await kvctl(etcd.clientUrl, "auth", "enable");
+    await asRoot(etcd.clientUrl, "role", "grant", "guest", "--path=/*", "--readwrite");
     await asRoot(etcd.clientUrl, "gateway", "to-v3", "--data-dir", etcd.dataDir, "--open-v3");
     await v3(etcd, "put", "/open", "1");
     const writers: string[] = [];

@@ -53,7 +53,7 @@ describe.skipIf(!hasEtcd)("repeated migration", () => {
       for (const line of lines) await asRoot(old, ...line.split(" "));
     };
     const grants = [
-      "role revoke guest --path '/*' --readwrite",
+      "role grant guest --path /public --read",
       "user add app:a",
       "user grant app --roles guest",
     ];

@@ -2,7 +2,7 @@
 
 import { compareText } from "@kv/shared/byte-strings";
 import { textToBytes, type Store } from "@kv/store";
-import { keyOfPath } from "@kv/store/internal";
+import { keyOfPath, quoteJson } from "@kv/store/internal";
 import { AUTH_ENABLED_PATH } from "../../entries/auth-paths.ts";
 import { coversPath } from "./key-patterns.ts";
 import { RangeSet } from "./range-set.ts";
@@ -40,6 +40,12 @@ export function recordNames(
       if (filter?.(value) ?? true)
         names.push(path === directory ? file : Buffer.from(file.slice(1), "hex").toString());
   return names.toSorted(compareText);
+}
+
+/** Lists the users whose record mentions a role. Searching the text is much faster than decoding every user. */
+export function possibleHolders(store: Pick<Store, "peekNode">, role: string): string[] {
+  const quoted = quoteJson(role);
+  return recordNames(store, USERS, (json) => json.includes(quoted, json.indexOf("[")));
 }
 
 /** One member's view of the users and roles. */

@@ -44,8 +44,8 @@ const EVERYTHING: Permissions = { read: ["/*"], write: ["/*"] };
 /** The role `root`. */
 export const ROOT_ROLE: Role = { name: ROOT_ROLE_NAME, permissions: EVERYTHING, grant: null, revoke: null };
 
-/** The default guest role, created when auth is first enabled. It has full access. */
-export const NEW_GUEST_ROLE: Role = { ...ROOT_ROLE, name: GUEST_ROLE_NAME };
+/** The guest role that etcd 2 creates when auth is enabled. It has full access. */
+export const OPEN_GUEST_ROLE: Role = { ...ROOT_ROLE, name: GUEST_ROLE_NAME };
 
 /** Returns a role that permits nothing. */
 export function emptyRole(name: string): Role {

@@ -7,7 +7,14 @@ import { quoteJson } from "@kv/store/internal";
 import type { KeyRange } from "@kv/store/internal";
 import { AUTH_ENABLED_PATH } from "../../entries/auth-paths.ts";
 import { etcdV3Error, GrpcStatus, V3Error } from "../../errors/v3-error.ts";
-import { AuthRecords, recordNames, recordPath, ROLES, USERS } from "../accounts/auth-records.ts";
+import {
+  AuthRecords,
+  possibleHolders,
+  recordNames,
+  recordPath,
+  ROLES,
+  USERS,
+} from "../accounts/auth-records.ts";
 import { isEmpty } from "../accounts/permissions.ts";
 import { isSameRange, permittedRanges, withRange } from "../access/role-ranges.ts";
 import {
@@ -146,7 +153,7 @@ export class AccountEdit {
     this.#putUser({ ...user, roles: user.roles.filter((other) => other !== role) });
   }
 
-  /** First revokes what remains of a previous role with this name, because /v2/auth deletes only the role's record. */
+  /** First revokes the name from all users, because /v2/auth can grant a missing role, and etcd 2 keeps a removed one. */
   addRole(name: string): void {
     if (name === "") throw etcdV3Error("role-empty");
     checkLength(name);
@@ -174,10 +181,7 @@ export class AccountEdit {
   }
 
   #revokeFromAll(role: string): void {
-    // Searching the text is much faster than decoding every user.
-    const quoted = quoteJson(role);
-    const mayHold = (json: string): boolean => json.includes(quoted, json.indexOf("["));
-    for (const name of recordNames(this.#store, USERS, mayHold)) {
+    for (const name of possibleHolders(this.#store, role)) {
       this.isPartial = this.writes.length === BATCH_USERS;
       if (this.isPartial) return;
       if (this.#records.storedUser(name)?.roles?.includes(role)) this.revokeRole(name, role);

@@ -192,6 +192,28 @@ describe("concurrent changes on two members", () => {
     expect(a.user("ann")).toEqual({ name: "ann", password: "hash(new)", roles: ["db", "web"] });
   });
 
+  test.each([0, 1, 2, 3, 4, 5, 6])(
+    "leave no holder of a removed role if a grant returns first: %i",
+    async (delay) => {
+      const [a, b] = members();
+      await a.createRole(role({ role: "ops" }));
+      for (const name of ["ann", "bob", "cy", "di"])
+        await b.createUser(user({ user: name, password: "p", roles: name === "ann" ? [] : ["ops"] }));
+      const removal = a.deleteRole("ops");
+      for (let i = 0; i < delay; i++) await setImmediate();
+
+      await Promise.all([
+        b.updateUser(user({ user: "ann", grant: ["ops"] })),
+        b.updateUser(user({ user: "bob", grant: ["web"] })),
+      ]);
+      const wasGrantFirst = a.role("ops") !== null;
+      await removal;
+
+      expect(["bob", "cy", "di"].map((name) => a.user(name)?.roles)).toEqual([["web"], [], []]);
+      expect(wasGrantFirst && a.user("ann")?.roles?.includes("ops")).toBe(false);
+    },
+  );
+
   test("to a role all take effect", async () => {
     const [a, b] = members();
     await a.createRole(role({ role: "web", permissions: { kv: { read: ["/secret/*"] } } }));
@@ -278,6 +300,34 @@ test("enables auth even if the auth directories have disappeared", async () => {
   expect(store.isEnabled).toBe(true);
 });
 
+test.each([0, 1, 2])("a role's removal that fails after %i writes can be repeated", async (writeCount) => {
+  const { server, store } = setUp();
+  await store.createRole(role({ role: "ops" }));
+  for (const name of ["_ann", "bob"])
+    await store.createUser(user({ user: name, password: "p", roles: ["ops", "web"] }));
+  const execute = server.do.bind(server);
+  server.log.length = 0;
+  server.do = (request) =>
+    server.log.length === writeCount && request.method !== "GET"
+      ? Promise.reject(new EtcdError(300, "", 0))
+      : execute(request);
+
+  await expect(store.deleteRole("ops")).rejects.toMatchObject({ errorCode: 300 });
+  server.do = execute;
+  await store.deleteRole("ops");
+
+  expect((await store.users()).map(({ roles }) => roles)).toEqual([["web"], ["web"]]);
+});
+
+test("removing a missing role revokes its name", async () => {
+  const { store } = setUp();
+  await store.createUser(user({ user: "ann", password: "p", roles: ["gone"] }));
+
+  await expect(store.deleteRole("gone")).rejects.toMatchObject({ code: "E_AUTH_NOT_FOUND" });
+
+  expect(store.user("ann")?.roles).toEqual([]);
+});
+
 test("removes duplicate roles on the first update", async () => {
   const { store } = setUp();
   await store.createUser(user({ user: "e", password: "p", roles: ["b", "a", "b"] }));
@@ -287,14 +337,16 @@ test("removes duplicate roles on the first update", async () => {
   expect(changed).toEqual({ name: "e", password: "hash(p)", roles: ["a", "b", "c"] });
 });
 
-test("does not list hidden users, and treats unparsable records as missing", async () => {
+test("lists users and roles whose names start with an underscore, and treats unparsable records as missing", async () => {
   const { server, store } = setUp();
   await store.createUser(user({ user: "_h", password: "p" }));
   await store.createUser(user({ user: "bad", password: "p" }));
   server.store.update("/2/users/bad", { value: "{", expiration: null, refresh: false });
 
-  expect(await store.users()).toEqual([]);
-  expect(store.user("_h")).not.toBeNull();
+  await store.createRole(role({ role: "_r" }));
+
+  expect((await store.users()).map(({ name }) => name)).toEqual(["_h"]);
+  expect((await store.roles()).map(({ name }) => name)).toEqual(["_r", "root"]);
   expect(store.user("bad")).toBeNull();
 });
 

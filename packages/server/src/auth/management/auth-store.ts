@@ -13,13 +13,22 @@ import type { Server } from "../../api/server-api.ts";
 import { AUTH_ENABLED_PATH, TOKEN_KEY_PATH } from "../../entries/auth-paths.ts";
 import { setAccessGuards } from "../../propose/access-guards.ts";
 import { AuthError } from "../accounts/auth-error.ts";
-import { AuthRecords, recordNames, recordPath, ROLES, USERS } from "../accounts/auth-records.ts";
+import {
+  AuthRecords,
+  possibleHolders,
+  recordNames,
+  recordPath,
+  ROLES,
+  USERS,
+} from "../accounts/auth-records.ts";
+import { isEmpty } from "../accounts/permissions.ts";
 import type { Passwords } from "../login/passwords.ts";
 import {
   changedRole,
   checkPatterns,
+  emptyRole,
   GUEST_ROLE_NAME,
-  NEW_GUEST_ROLE,
+  OPEN_GUEST_ROLE,
   ROOT_ROLE_NAME,
   roleJson,
   type Role,
@@ -36,6 +45,10 @@ import {
 } from "../accounts/user.ts";
 
 const ROOT = "/2";
+const GUEST_PATH = `${ROLES}/${GUEST_ROLE_NAME}`;
+
+/** The records of the guest role with full access, as etcd 2.3 and etcd 2.1 create it. */
+const OPEN_GUEST_RECORDS = [roleJson(OPEN_GUEST_ROLE), roleJson(OPEN_GUEST_ROLE).replaceAll("/*", "*")];
 
 /** The directories as etcd requests them. The trailing slashes appear in the raft log. */
 const DIRECTORIES = [ROOT, "/2/users/", "/2/roles/"];
@@ -147,32 +160,36 @@ export class AuthStore extends AuthRecords {
     return secret === null ? null : `${this.#server.clusterId}/${secret}`;
   }
 
-  /** Lists the non-hidden users, sorted by name. */
+  /** Lists the users, sorted by name. */
   async users(): Promise<User[]> {
-    const names = this.#names(USERS);
+    const names = recordNames(this.#server.localState.store, USERS);
     return names.map((name) => this.user(name)).filter((user) => user !== null);
   }
 
-  /** Lists the non-hidden roles, sorted by name. */
+  /** Lists the roles, sorted by name. */
   async roles(): Promise<Role[]> {
-    const names = [...new Set([ROOT_ROLE_NAME, ...this.#names(ROLES)])].toSorted(compareText);
+    const stored = recordNames(this.#server.localState.store, ROLES);
+    const names = [...new Set([ROOT_ROLE_NAME, ...stored])].toSorted(compareText);
     return names.map((name) => this.role(name)).filter((role) => role !== null);
   }
 
   /**
-   * Enables auth. If there is no guest role, it creates one with full access, as etcd 2 does, unless the cluster took
-   * over etcd 3's data.
+   * Enables auth. Guests keep only what an operator has granted them. At feature level 0, a missing guest role is
+   * created with full access instead, as in etcd 2.
    *
    * @throws {AuthError}
    */
   async enable(): Promise<void> {
-    const paths = [AUTH_ENABLED_PATH, `${USERS}/${ROOT_USER_NAME}`, `${ROLES}/${GUEST_ROLE_NAME}`];
+    const paths = [AUTH_ENABLED_PATH, `${USERS}/${ROOT_USER_NAME}`, GUEST_PATH];
     await Promise.all(paths.map((path) => this.#catchUp(path)));
     if (this.isEnabled) throw new AuthError("E_AUTH_CONFLICT", "already enabled");
     if (this.user(ROOT_USER_NAME) === null) {
       throw new AuthError("E_AUTH_CONFLICT", "No root user available, please create one");
     }
-    if (this.role(GUEST_ROLE_NAME) === null && this.takeover === null) await this.createRole(NEW_GUEST_ROLE);
+    const isEtcd2 = this.#server.featureLevel === 0;
+    const guest = isEtcd2 ? OPEN_GUEST_ROLE : emptyRole(GUEST_ROLE_NAME);
+    if (!isEtcd2) await this.#maybeReplaceLeftoverGuest(guest);
+    if (this.role(GUEST_ROLE_NAME) === null && this.takeover === null) await this.createRole(guest);
     await this.#setSwitch("true");
   }
 
@@ -225,13 +242,31 @@ export class AuthStore extends AuthRecords {
     if (!wasThere) throw new AuthError("E_AUTH_NOT_FOUND", `User ${name} does not exist`);
   }
 
-  /** @throws {AuthError} */
+  /** An empty guest role also replaces a leftover one, which lets a client deny guests at feature level 0. @throws {AuthError} */
   async createRole(role: Role): Promise<void> {
     checkIsNotRoot(role.name);
     checkPatterns(role);
     if (role.ranges?.length) throw new AuthError("E_AUTH_INVALID", "Only the v3 API can grant key ranges.");
     const isNew = await this.#put(`${ROLES}/${role.name}`, roleJson(role), { exists: false });
-    if (!isNew) throw new AuthError("E_AUTH_CONFLICT", `Role ${role.name} already exists.`);
+    if (isNew) return;
+    const deniesGuests = role.name === GUEST_ROLE_NAME && isEmpty(role.permissions);
+    if (deniesGuests && (await this.#maybeReplaceLeftoverGuest(role))) return;
+    throw new AuthError("E_AUTH_CONFLICT", `Role ${role.name} already exists.`);
+  }
+
+  /**
+   * Replaces the guest role if an earlier `enable` has left it behind: it has had full access since its creation, and auth
+   * has been disabled since. An operator's grant would have modified it. Returns whether it was replaced.
+   */
+  async #maybeReplaceLeftoverGuest(role: Role): Promise<boolean> {
+    const { store } = this.#server.localState;
+    const [guest, flag] = [store.peekNode(GUEST_PATH), store.peekNode(AUTH_ENABLED_PATH)];
+    if (guest === null || flag === null || this.isEnabled) return false;
+    const isUntouched =
+      guest.createdIndex === guest.modifiedIndex && OPEN_GUEST_RECORDS.includes(guest.value);
+    if (!isUntouched || guest.modifiedIndex > flag.modifiedIndex) return false;
+    const swap = { val: roleJson(role), prevExist: true, prevValue: guest.value };
+    return this.#succeeds("PUT", GUEST_PATH, swap, ErrorCode.CompareFailed, ErrorCode.KeyNotFound);
   }
 
   /** @throws {AuthError} */
@@ -246,25 +281,33 @@ export class AuthStore extends AuthRecords {
     });
   }
 
-  /** @throws {AuthError} */
+  /**
+   * Deletes a role and revokes it from its users, even if the role is already missing. The users come first, so that
+   * an interrupted call can be repeated. The second pass finds the grants that were concurrent with the first.
+   *
+   * @throws {AuthError}
+   */
   async deleteRole(name: string): Promise<void> {
     checkIsNotRoot(name);
+    await this.#catchUp(`${ROLES}/${name}`);
+    await this.#revokeFromAll(name, () => true);
     const wasThere = await this.#delete(`${ROLES}/${name}`);
+    await this.#revokeFromAll(name, () => this.role(name) === null);
     if (!wasThere) throw new AuthError("E_AUTH_NOT_FOUND", `Role ${name} doesn't exist.`);
   }
 
-  #names(directory: string): string[] {
-    const all = recordNames(this.#server.localState.store, directory);
-    const encoded = all.filter((name) => recordPath(directory, name) !== `${directory}/${name}`);
-    return [...this.#plainNames(directory), ...encoded].toSorted(compareText);
-  }
-
-  #plainNames(directory: string): readonly string[] {
-    try {
-      return this.#server.names(directory);
-    } catch (error) {
-      if (error instanceof EtcdError && error.errorCode === ErrorCode.KeyNotFound) return [];
-      throw error;
+  /** Revokes a role from one user after another, for as long as `isDue` holds. */
+  async #revokeFromAll(role: string, isDue: () => boolean): Promise<void> {
+    for (const name of possibleHolders(this.#server.localState.store, role)) {
+      const path = recordPath(USERS, name);
+      while (isDue()) {
+        const user = this.storedUser(name);
+        if (!user?.roles?.includes(role)) break;
+        const val = userJson({ ...user, roles: user.roles.filter((other) => other !== role) });
+        const swap = { val, prevExist: true, prevValue: this.#server.peek(path) ?? "" };
+        if (await this.#succeeds("PUT", path, swap, ErrorCode.CompareFailed, ErrorCode.KeyNotFound)) break;
+        await this.#catchUp(path);
+      }
     }
   }
 

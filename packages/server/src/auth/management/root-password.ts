@@ -14,8 +14,7 @@ import { ROOT_USER_NAME } from "../accounts/user.ts";
  * Waits until the member is ready. Rejects if `signal` is aborted or the member stops. Rejects with
  * `EtcdError` 300 on a timeout, in which case the change may still be applied.
  *
- * @returns whether auth is enabled. Even then, all keys stay public until the `guest` role's permissions are
- *   revoked.
+ * @returns whether auth is enabled.
  */
 export async function setRootPassword(
   server: Server,
