@@ -1,7 +1,12 @@
 // Authenticates and authorizes requests. Hot path: with auth disabled it checks one flag, and with auth
 // enabled it is synchronous for cached passwords.
 
-import { clientIdentity, resetConnectionUser, setVerifiedUser } from "@kv/http/internal/runtime";
+import {
+  clientIdentity,
+  resetConnectionUser,
+  setVerifiedUser,
+  verifiedUser,
+} from "@kv/http/internal/runtime";
 import type { HttpRequest } from "@kv/rafthttp/http";
 import { cancelledError, isCancelled } from "../propose/cancellation.ts";
 import type { RequestContext } from "../api/server-api.ts";
@@ -135,6 +140,16 @@ export class Authorizer {
     const isAllowed = (user: User): boolean =>
       this.#mayAccess(user, access, from) || this.deny(user.name, access, from);
     return this.#authenticated(credentials, from, isAllowed);
+  }
+
+  /** Reports whether the caller of a request that `mayAccess` has allowed may now read a key. It logs no denial. */
+  mayRead(from: Sender, key: string): boolean {
+    const name = verifiedUser(from);
+    const roleNames = name === null ? [GUEST_ROLE_NAME] : (this.#store.user(name)?.roles ?? []);
+    return roleNames.some((roleName) => {
+      const role = this.#store.role(roleName);
+      return role !== null && this.#allows(role, { key, isWrite: false, recursive: false });
+    });
   }
 
   /** Checks whether the caller has the role `root`. */

@@ -6,6 +6,7 @@ import { Frames } from "./frames.ts";
 import type { ListingSlots } from "./listing-slots.ts";
 import type { LocalState } from "../api/local-state.ts";
 import type { StreamMetrics } from "./metrics.ts";
+import { Reauthorizer } from "./reauthorizer.ts";
 import { StreamScheduler } from "./stream-scheduler.ts";
 import { WatchStream, type StreamContext, type StreamOptions } from "./watch-stream.ts";
 
@@ -21,11 +22,13 @@ export interface StreamHubDeps {
 export class StreamHub {
   readonly #context: StreamContext;
   readonly #feeds = new Map<string, Feed>();
+  readonly #reauthorizer: Reauthorizer;
 
   constructor({ local, clusterId, slots, metrics }: StreamHubDeps) {
     const frames = new Frames(clusterId);
     const batches = new BatchReader(local.store.changes, frames);
     const scheduler = new StreamScheduler(local, batches);
+    this.#reauthorizer = new Reauthorizer(local);
     const remove = (stream: WatchStream, feed: Feed): void => this.#remove(stream, feed);
     this.#context = { local, slots, metrics, frames, batches, scheduler, remove };
   }
@@ -39,6 +42,7 @@ export class StreamHub {
     this.#feeds.set(idOf(unique), feed);
     feed.subscribers.add(stream);
     metrics.streams++;
+    this.#reauthorizer.add(stream);
     scheduler.add(stream);
     return stream;
   }
@@ -51,6 +55,7 @@ export class StreamHub {
   #remove(stream: WatchStream, feed: Feed): void {
     const { metrics, scheduler, batches } = this.#context;
     scheduler.delete(stream);
+    this.#reauthorizer.delete(stream);
     metrics.streams--;
     feed.subscribers.delete(stream);
     if (feed.subscribers.size > 0) return;

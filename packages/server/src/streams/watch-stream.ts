@@ -79,6 +79,8 @@ export class WatchStream
   #groupBytes = 0;
   #isMidFrame = false;
   #isScheduled = false;
+  /** `stale`: the accounts have changed since the last check began. Only a `current` stream sends events. */
+  #access: "current" | "stale" | "checking" = "current";
   /** The frames left to send after `close`, or null while the stream is open. */
   #last: string[] | null = null;
   #resolve: ((next: Next) => void) | null = null;
@@ -155,6 +157,11 @@ export class WatchStream
     this.#context.scheduler.schedule(this);
   }
 
+  reauthorize(): void {
+    if (this.#access === "current") this.#context.local.clock.defer(() => void this.#check());
+    this.#access = "stale";
+  }
+
   rewind(): void {
     if (this.#position === "known") this.#position = "unknown";
     this.#context.batches.clear();
@@ -176,7 +183,7 @@ export class WatchStream
   /** Does a bounded amount of work for the pending `next`. Returns the size of the chunk that it produced. */
   step(): number {
     this.#isScheduled = false;
-    if (this.#resolve === null) return 0;
+    if (this.#resolve === null || this.#access !== "current") return 0;
     const chunk = this.#produce();
     if (chunk === null) return 0;
     if (chunk.length > 0) this.#settle({ done: false, value: chunk });
@@ -312,6 +319,16 @@ export class WatchStream
     this.#state?.close();
     this.#state = null;
     this.#context.slots.release(this);
+  }
+
+  async #check(): Promise<void> {
+    while (this.#access === "stale" && this.#last === null) {
+      this.#access = "checking";
+      const reason = await this.#options.authorize();
+      if (reason !== null) this.close(reason);
+    }
+    this.#access = "current";
+    this.wake();
   }
 
   async #tick(): Promise<void> {

@@ -43,6 +43,8 @@ const RUNS: Readonly<Record<string, number>> = {
   console: sampled(30),
 };
 
+const WRITE_ONLY = { read: [], write: ["/*"] };
+
 const anyKey = fc.constantFrom("/", "/a/", "//a", "/a/../c", ...KEYS);
 const patterns = fc.array(
   fc
@@ -215,12 +217,56 @@ test.each(await declaredRoutes())(
       const grants = fc.constantFrom(spellings, spellings, ["/*"]).map((all) => ({ read: all, write: all }));
       return casesOf(route, fc.constantFrom(...spellings), grants);
     });
-    await fc.assert(fc.property(exactGrant, check), {
-      seed: 1,
-      numRuns: Math.min(numRuns, 30),
-    });
+    const writeOnly = casesOf(route, fc.constantFrom(...FILES), fc.constant(WRITE_ONLY));
+    for (const cases of route.method === "GET" ? [exactGrant] : [exactGrant, writeOnly])
+      await fc.assert(fc.property(cases, check), { seed: 1, numRuns: Math.min(numRuns, 30) });
     // A route whose generated requests are all invalid would pass without being tested.
     expect(successCount > 0).toBe(route.access !== "root");
+  },
+);
+
+test.each([0, 3] as const)(
+  "at level %i, a v2 write shows a stored value only if a GET does",
+  async (level) => {
+    await using api = await TestApi.start(level);
+    await api.enableAuth();
+    const options = [
+      "value=v",
+      "prevValue=guess",
+      "prevIndex=1",
+      "prevExist=true",
+      "prevExist=false",
+      "refresh=true&ttl=60",
+      "dir=true",
+      "recursive=true",
+    ];
+    const cases = fc.record({
+      role: fc.constantFrom("alice", "guest"),
+      read: fc.oneof(patterns, fc.constant(["/*"])),
+      method: fc.constantFrom("PUT", "PUT", "POST", "DELETE"),
+      key: fc.constantFrom(...KEYS, "/a/x/", "/c/d"),
+      query: fc.subarray(options, { maxLength: 2 }),
+    });
+    let shownCount = 0;
+    const property = fc.property(cases, async ({ role, read, method, key, query }) => {
+      const put = (path: string, val: string) => api.server.do({ ...newRequest("PUT", path), val });
+      await put(`/2/roles/${role}`, JSON.stringify({ role, permissions: { kv: { ...WRITE_ONLY, read } } }));
+      for (const name of api.server.names("/1"))
+        await api.server.do({ ...newRequest("DELETE", `/1/${name}`), recursive: true });
+      for (const file of FILES) await put(`/1${file}`, secretOf(file));
+      const user = role === "guest" ? undefined : role;
+      const readable = JSON.stringify(await api.send(`GET /v2/keys${key}`, undefined, user));
+
+      const text = JSON.stringify(
+        await api.send(`${method} /v2/keys${key}?${query.join("&")}`, undefined, user),
+      );
+
+      const shown = FILES.map(secretOf).filter((secret) => text.includes(secret));
+      expect(shown.filter((secret) => !readable.includes(secret))).toEqual([]);
+      shownCount += shown.length;
+    });
+    await fc.assert(property, { seed: 1, numRuns: 400 });
+    expect(shownCount).toBeGreaterThan(0);
   },
 );
 

@@ -3,8 +3,8 @@
 import type { StoreEvent } from "@kv/store";
 import type { LocalState } from "../../api/local-state.ts";
 import type { V3Service } from "../../api/v3-api.ts";
-import { TOKEN_KEY_PATH } from "../../entries/auth-paths.ts";
 import type { StreamMetrics } from "../metrics.ts";
+import { Reauthorizer } from "../reauthorizer.ts";
 import { StreamScheduler } from "../stream-scheduler.ts";
 import { RangeFeeds } from "./range-feeds.ts";
 import { RevisionReader } from "./revision-reader.ts";
@@ -12,23 +12,21 @@ import { UnsentOutput } from "./unsent-output.ts";
 import { WatchCall, type CallContext } from "./watch-call.ts";
 import type { WatchOptions } from "./watch-session.ts";
 
-/** The store directory of users, roles and the switch that enables auth. */
-const AUTH_PREFIX = "/2/";
-
 /** The v3 watches of one member. It does not depend on HTTP, so that the simulator can use it. */
 export class WatchHub {
   readonly #context: CallContext;
-  readonly #calls = new Set<WatchCall>();
+  readonly #reauthorizer: Reauthorizer;
   #seenIndex = 0;
 
   constructor(local: LocalState, keys: V3Service["keys"], metrics: StreamMetrics) {
     const unsent = new UnsentOutput(metrics);
     const reader = new RevisionReader(local, keys, unsent);
     const scheduler = new StreamScheduler(local, reader);
+    this.#reauthorizer = new Reauthorizer(local);
     const remove = (call: WatchCall): void => {
       scheduler.delete(call);
-      this.#calls.delete(call);
-      if (this.#calls.size > 0) return;
+      this.#reauthorizer.delete(call);
+      if (scheduler.size > 0) return;
       local.store.changes.listeners.delete(this.#onChange);
       reader.reset();
     };
@@ -41,7 +39,7 @@ export class WatchHub {
     const call = new WatchCall(options, this.#context);
     this.#seenIndex = local.store.index;
     local.store.changes.listeners.add(this.#onChange);
-    this.#calls.add(call);
+    this.#reauthorizer.add(call);
     scheduler.add(call);
     return call;
   }
@@ -58,7 +56,5 @@ export class WatchHub {
       feeds.replaced(this.#seenIndex, local.store.index);
     } else feeds.written(event);
     this.#seenIndex = local.store.index;
-    if (event === null || event.node.key.startsWith(AUTH_PREFIX) || event.node.key === TOKEN_KEY_PATH)
-      for (const call of this.#calls) call.reauthorize();
   };
 }

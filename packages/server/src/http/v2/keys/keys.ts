@@ -38,10 +38,12 @@ import {
   type RawKeyRequest,
 } from "./parse-key-request.ts";
 import { runSliced } from "../../../scheduling/time-slicing.ts";
+import { Reauthorizer } from "../../../streams/reauthorizer.ts";
 import { FanOut } from "./fan-out.ts";
 import { identifyIfStalled } from "./stalled-form.ts";
 import { successHeaders } from "./success-headers.ts";
 import { WatchBody } from "./watch.ts";
+import { errorWithoutValues, eventWithoutValues } from "./without-values.ts";
 import { keyEventJsonWithoutNodes } from "./write-key-event.ts";
 
 /** Maximum size of a form body. */
@@ -64,6 +66,7 @@ export class KeysHandler {
   readonly #authorizer: Authorizer;
   readonly #readers: ReaderBudget;
   readonly #fanOut = new FanOut();
+  readonly #reauthorizer: Reauthorizer;
   #largeValues = new LargeValues();
   #listings = new Listings();
   /** The server's `reloadCount` when the two caches above were created. */
@@ -77,6 +80,7 @@ export class KeysHandler {
     this.#readers = readers;
     this.#server = server;
     this.#reloadCount = server.reloadCount;
+    this.#reauthorizer = new Reauthorizer(server.localState);
     this.#deps = deps;
     this.#authorizer = authorizer;
     this.#metrics = deps.metrics ?? new KeyMetrics();
@@ -312,10 +316,30 @@ export class KeysHandler {
       if (!(result instanceof Promise)) return this.#succeed(http, parsed, result, counts, startMs);
       return result.then(
         (done) => this.#succeed(http, parsed, done, counts, startMs),
-        (error: unknown) => this.#fail(error, counts),
+        (error: unknown) => this.#fail(this.#visibleError(http, parsed, error), counts),
       );
     } catch (error) {
       return this.#fail(error, counts);
+    }
+  }
+
+  /** Checks after a write, so that a lagging member has applied every earlier revocation. */
+  #isWriteOnly(http: HttpRequest): boolean {
+    if (http.method === "GET" || http.method === "HEAD") return false;
+    return this.#authorizer.isEnabled && !this.#authorizer.mayRead(http, keyOf(http));
+  }
+
+  #visibleError(http: HttpRequest, { request }: KeyRequest, error: unknown): unknown {
+    return error instanceof EtcdError && this.#isWriteOnly(http) ? errorWithoutValues(error, request) : error;
+  }
+
+  /** If the permissions cannot be checked, the watch ends too, and the client's next request gets the error. */
+  async #mayKeepWatching(http: HttpRequest, parsed: KeyRequest): Promise<boolean> {
+    try {
+      return await this.#mayAccess(http, "GET", parsed, keyOf(http));
+    } catch (error) {
+      if (!(error instanceof EtcdError)) this.#logUnexpected(error);
+      return false;
     }
   }
 
@@ -364,11 +388,15 @@ export class KeysHandler {
       const headers = this.#successHeaders(result.watcher.startIndex);
       const { stream, since } = parsed.request;
       const isPoll = !stream && since !== 0;
-      const body = new WatchBody(result.watcher, this.#fanOut, this.#largeValues, isPoll);
+      const access = {
+        reauthorizer: this.#reauthorizer,
+        isAllowed: () => this.#mayKeepWatching(http, parsed),
+      };
+      const body = new WatchBody(result.watcher, this.#fanOut, this.#largeValues, access, isPoll);
       return { status: 200, headers, body };
     }
     if (result.listing !== null) return this.#list(http, parsed, result.listing);
-    const event = result.event;
+    const event = this.#isWriteOnly(http) ? eventWithoutValues(result.event, parsed.request) : result.event;
     auditWrite(http, event);
     const status = event.isCreated() ? 201 : 200;
     const headers = this.#successHeaders(event.etcdIndex);
@@ -406,12 +434,21 @@ export class KeysHandler {
 
   #reject(error: unknown): HttpResponse | Promise<HttpResponse> {
     if (error instanceof EtcdError) return keyErrorResponse(error, this.#server.clusterId);
+    this.#logUnexpected(error);
+    return internalError([this.#clusterId]);
+  }
+
+  #logUnexpected(error: unknown): void {
     this.#deps.logger.error("key request failed unexpectedly", {
       code: "request-failed",
       error: String(error),
     });
-    return internalError([this.#clusterId]);
   }
+}
+
+/** Returns the key as sent. */
+function keyOf({ path }: HttpRequest): string {
+  return path.slice("/v2/keys".length);
 }
 
 async function responseLater(

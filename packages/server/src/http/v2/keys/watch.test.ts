@@ -2,7 +2,9 @@ import { describe, expect, test } from "vitest";
 import { Store, type Watcher } from "@kv/store";
 import { EVENTS_PER_SLICE, FanOut } from "./fan-out.ts";
 import { LargeValues } from "./large-values.ts";
-import { WatchBody } from "./watch.ts";
+import { WatchBody, type WatchAccess } from "./watch.ts";
+import { systemClock } from "../../../runtime/clock.ts";
+import { Reauthorizer } from "../../../streams/reauthorizer.ts";
 
 /** With its previous value, an event of this value counts as just over 128 KiB. */
 const LARGE_VALUE = "v".repeat(65_536);
@@ -17,6 +19,11 @@ function set(store: Store, key: string, value: string): void {
 
 function watch(store: Store, options: { stream: boolean; since?: number }): Watcher {
   return store.watch("/1/a", { recursive: false, since: 0, ...options });
+}
+
+function allowed(store: Store): WatchAccess {
+  const reauthorizer = new Reauthorizer({ store, clock: systemClock, outage: () => null });
+  return { reauthorizer, isAllowed: async () => true };
 }
 
 function line(value: string, index: number): unknown {
@@ -48,7 +55,9 @@ describe("a watch body", () => {
   test("shares a very long value and its previous value with other watchers", async () => {
     const [store, fanOut, values] = [newStore(), new FanOut(), new LargeValues()];
     set(store, "/a", LARGE_VALUE.repeat(4));
-    const bodies = [1, 2, 3].map(() => new WatchBody(watch(store, { stream: false }), fanOut, values));
+    const bodies = [1, 2, 3].map(
+      () => new WatchBody(watch(store, { stream: false }), fanOut, values, allowed(store)),
+    );
     set(store, "/a", LARGE_VALUE.repeat(4));
 
     for (const body of bodies) await body.next();
@@ -59,7 +68,12 @@ describe("a watch body", () => {
 
   test("of a one-shot watch ends after one event", async () => {
     const store = newStore();
-    const body = new WatchBody(watch(store, { stream: false }), new FanOut(), new LargeValues());
+    const body = new WatchBody(
+      watch(store, { stream: false }),
+      new FanOut(),
+      new LargeValues(),
+      allowed(store),
+    );
 
     const first = nextLine(body);
     set(store, "/a", "x");
@@ -73,7 +87,12 @@ describe("a watch body", () => {
   test("of a stream delivers every event in order", async () => {
     const store = newStore();
     set(store, "/a", "0");
-    const body = new WatchBody(watch(store, { stream: true, since: 1 }), new FanOut(), new LargeValues());
+    const body = new WatchBody(
+      watch(store, { stream: true, since: 1 }),
+      new FanOut(),
+      new LargeValues(),
+      allowed(store),
+    );
 
     expect(await nextLine(body)).toMatchObject({ node: { value: "0" } });
     const second = nextLine(body);
@@ -86,7 +105,12 @@ describe("a watch body", () => {
   test("reports missed events and then aborts", async () => {
     const store = newStore();
     const snapshot = laterSnapshot();
-    const body = new WatchBody(watch(store, { stream: false }), new FanOut(), new LargeValues());
+    const body = new WatchBody(
+      watch(store, { stream: false }),
+      new FanOut(),
+      new LargeValues(),
+      allowed(store),
+    );
     const first = nextLine(body);
 
     store.recover(snapshot);
@@ -106,6 +130,7 @@ describe("a watch body", () => {
       watch(store, { stream: false, since: 1 }),
       new FanOut(),
       new LargeValues(),
+      allowed(store),
       true,
     );
     const first = body.next();
@@ -120,7 +145,12 @@ describe("a watch body", () => {
 
   test("delivers a burst to a client that keeps up, a limited number of events per iteration", async () => {
     const store = newStore();
-    const body = new WatchBody(watch(store, { stream: true }), new FanOut(), new LargeValues());
+    const body = new WatchBody(
+      watch(store, { stream: true }),
+      new FanOut(),
+      new LargeValues(),
+      allowed(store),
+    );
     let count = 0;
     const reading = (async () => {
       while ((await body.next()).done !== true) count++;
@@ -140,7 +170,12 @@ describe("a watch body", () => {
   test("closes after the queued events if 16 MiB arrive while the socket is not draining", async () => {
     const store = newStore();
     set(store, "/a", LARGE_VALUE);
-    const body = new WatchBody(watch(store, { stream: true }), new FanOut(), new LargeValues());
+    const body = new WatchBody(
+      watch(store, { stream: true }),
+      new FanOut(),
+      new LargeValues(),
+      allowed(store),
+    );
     const first = body.next();
     set(store, "/a", LARGE_VALUE);
     await first;
@@ -153,7 +188,12 @@ describe("a watch body", () => {
 
   test("ends and closes its watcher on return", async () => {
     const store = newStore();
-    const body = new WatchBody(watch(store, { stream: true }), new FanOut(), new LargeValues());
+    const body = new WatchBody(
+      watch(store, { stream: true }),
+      new FanOut(),
+      new LargeValues(),
+      allowed(store),
+    );
     const pending = nextLine(body);
     expect(store.stats().watchers).toBe(1);
 

@@ -5,9 +5,12 @@
 // complete. A long poll with a waitIndex is aborted without the error line, because behind a proxy that hides
 // the abort the error looks like an event and crashes some clients. Such a client gets the error on its retry
 // if the next member also lacks the events.
+//
+// If the caller loses its permission, the body ends normally, and the client's next request gets error 110.
 
 import type { StoreEvent, Watcher } from "@kv/store";
 import { WATCHER_BYTES, type MemoryHolder } from "../../../memory/memory-holder.ts";
+import type { OpenWatch, Reauthorizer } from "../../../streams/reauthorizer.ts";
 import type { FanOut, Sleeper } from "./fan-out.ts";
 import { keyErrorJson } from "../../encoding/responses.ts";
 import { isVeryLong, type LargeValues } from "./large-values.ts";
@@ -19,12 +22,19 @@ const FIRST_QUOTA = 64;
 
 const END: Line = { done: true, value: undefined };
 
+/** How a watch learns that its caller has lost the permission to read. */
+export interface WatchAccess {
+  readonly reauthorizer: Reauthorizer;
+  /** Checks the permissions again. Never rejects. */
+  readonly isAllowed: () => Promise<boolean>;
+}
+
 /**
  * Adapts a watcher to a response body. `return` closes the watcher; engines call it on disconnect, even if
  * the body was never read. Thousands can be open at a time, so the state is kept minimal.
  */
 export class WatchBody
-  implements AsyncIterableIterator<string | Uint8Array, undefined>, Sleeper, MemoryHolder
+  implements AsyncIterableIterator<string | Uint8Array, undefined>, Sleeper, MemoryHolder, OpenWatch
 {
   readonly #watcher: Watcher;
   readonly #fanOut: FanOut;
@@ -40,15 +50,27 @@ export class WatchBody
   #resolve: ((line: Line | Promise<Line>) => void) | null = null;
   #hasSentError = false;
   readonly #isPoll: boolean;
+  readonly #access: WatchAccess;
+  /** Whether the accounts have changed since the last check began. */
+  #isCheckDue = false;
+  #isChecking = false;
 
   /** `isPoll` is true for a long poll with a waitIndex, which the client will retry from that index. */
-  constructor(watcher: Watcher, fanOut: FanOut, largeValues: LargeValues, isPoll: boolean = false) {
+  constructor(
+    watcher: Watcher,
+    fanOut: FanOut,
+    largeValues: LargeValues,
+    access: WatchAccess,
+    isPoll: boolean = false,
+  ) {
+    this.#access = access;
     this.#watcher = watcher;
     this.#isPoll = isPoll;
     this.#largeValues = largeValues;
     this.#fanOut = fanOut;
     watcher.onReady = (): void => this.#requestWake();
     watcher.setDraining?.(false);
+    access.reauthorizer.add(this);
   }
 
   /** Whether the last line has been returned. */
@@ -85,15 +107,21 @@ export class WatchBody
   }
 
   return(): Promise<Line> {
-    this.#watcher.close();
+    this.#close();
     this.#settle(END);
     return Promise.resolve(END);
+  }
+
+  reauthorize(): void {
+    this.#isCheckDue = true;
+    this.#requestWake();
   }
 
   /** Called by the fan-out when the watcher has an event or has ended. */
   wake(quota: number): void {
     this.#isWakeDue = false;
     this.#quota = quota;
+    if (this.#isCheckDue && !this.#isChecking) void this.#check();
     if (this.#resolve === null) return;
     const line = this.#take();
     if (line !== null) this.#settle(line);
@@ -105,16 +133,32 @@ export class WatchBody
     this.#fanOut.add(this);
   }
 
+  async #check(): Promise<void> {
+    this.#isCheckDue = false;
+    this.#isChecking = true;
+    if (!(await this.#access.isAllowed())) this.#close();
+    this.#isChecking = false;
+    this.#requestWake();
+  }
+
+  #close(): void {
+    this.#watcher.close();
+    this.#access.reauthorizer.delete(this);
+  }
+
   #take(): Line | Promise<Line> | null {
     const chunk = this.#rest?.pop();
     if (chunk !== undefined) return { done: false, value: chunk };
     this.#rest = this.#shared = null;
+    if (this.#isCheckDue || this.#isChecking) return null;
     if (this.#quota === 0) {
       this.#requestWake();
       return null;
     }
     const event = this.#watcher.take();
     if (event !== null) this.#quota--;
+    const isDrained = event === null ? this.#watcher.ended : this.#watcher.isOver === true;
+    if (isDrained) this.#access.reauthorizer.delete(this);
     if (event !== null && isVeryLong(event)) return this.#begin(event);
     if (event !== null) return { done: false, value: this.#largeValues.lines.lineOf(event) };
     if (!this.#watcher.ended) return null;

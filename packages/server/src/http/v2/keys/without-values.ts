@@ -1,0 +1,21 @@
+// Removes stored values from the outcome of a write, for a caller that may write the key but not read it.
+
+import { ErrorCode, EtcdError, StoreEvent, type NodeExtern } from "@kv/store";
+import type { Request } from "../../../entries/v2/request.ts";
+
+/** Returns the event without the previous value. A refresh also loses its own value, which the caller did not send. */
+export function eventWithoutValues(event: StoreEvent, request: Request): StoreEvent {
+  const node = request.refresh === true ? withoutValue(event.node) : event.node;
+  const prevNode = event.prevNode === null ? null : withoutValue(event.prevNode);
+  return new StoreEvent(event.action, node, prevNode, event.etcdIndex, { refresh: event.refresh });
+}
+
+/** Replaces the cause of a failed comparison of values with the key, as in the errors of /kv/. */
+export function errorWithoutValues(error: EtcdError, request: Request): EtcdError {
+  if (error.errorCode !== ErrorCode.CompareFailed || request.prevValue === "") return error;
+  return new EtcdError(error.errorCode, request.path, error.index);
+}
+
+function withoutValue({ key, dir, expiration, ttl, modifiedIndex, createdIndex }: NodeExtern): NodeExtern {
+  return { key, value: null, dir, expiration, ttl, nodes: null, modifiedIndex, createdIndex };
+}
