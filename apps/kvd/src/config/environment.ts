@@ -8,6 +8,7 @@ import type { FlagSet } from "./flag-set.ts";
 import { isEtcd3Flag, needsSwitch, substituteFor, SWITCH_HINT } from "./etcd3-flags.ts";
 import { COMMAND_FLAGS, FLAGS, IGNORED_FLAGS, isFlag, REMOVED_FLAGS } from "./flags.ts";
 import type { Logger } from "../log/logger.ts";
+import { SECRET_NAME, withoutUserinfo } from "./secrets.ts";
 
 const PREFIX = "ETCD_";
 /** A likely mistake by users who know only the program's name. */
@@ -42,7 +43,7 @@ export function setFlagsFromEnvironment(
       });
     }
     if (IGNORED_FLAGS.has(name)) warnIgnoredFlag(logger, name);
-    logger.info(`recognized and used environment variable ${variable}=${value}`);
+    logger.info(`recognized and used environment variable ${variable}=${withoutUserinfo(value)}`);
   }
   for (const [variable, value = ""] of Object.entries(environment)) {
     if (value === "") continue;
@@ -64,7 +65,7 @@ export function setFlagsFromEnvironment(
       const name = flagOf(variable);
       if (isEtcd3Flag(name) && !flags.etcd3.has(name)) flags.etcd3.set(name, value);
       noteIfUnsupported(flags, variable, value);
-      const shown = SECRET.test(variable) ? variable : `${variable}=${value}`;
+      const shown = SECRET_NAME.test(variable) ? variable : `${variable}=${withoutUserinfo(value)}`;
       const hint = hintFor(variable, value);
       (isEtcd3Flag(name) ? etcd3Logger : logger).warn(`unrecognized environment variable ${shown}`, {
         code: "env-unrecognized",
@@ -80,8 +81,6 @@ export function etcdVariables(environment: NodeJS.ProcessEnv): readonly string[]
   return Object.keys(environment).filter((name) => name.startsWith(PREFIX) && environment[name] !== "");
 }
 
-/** Variables whose values are not logged. etcd container images pass passwords to their scripts this way. */
-const SECRET = /PASS|SECRET|TOKEN|CREDENTIAL/;
 /** Some etcd container images enable authentication when this variable is set. */
 const IMAGE_ROOT_PASSWORD = "ETCD_ROOT_PASSWORD";
 

@@ -16,6 +16,7 @@ import {
 import { ETCD3_DEFAULTS, FLAGS, IGNORED_FLAGS, isFlag, REMOVED_FLAGS } from "./flags.ts";
 import type { FlagName, FlagValue } from "./flags.ts";
 import type { ConfigWarning } from "./types.ts";
+import { withoutSecrets } from "./secrets.ts";
 
 /** Holds flag values and tracks which flags were set. If a flag is repeated, the last value wins. */
 export class FlagSet {
@@ -142,7 +143,7 @@ export class FlagSet {
       message: "flag value looks like another flag; check for an empty shell variable",
       code: "flag-value-is-flag",
       flag: `--${name}`,
-      value,
+      value: withoutSecrets([value]).join(""),
     });
   }
 

@@ -8,6 +8,7 @@ import { checkServerIdentity } from "@kv/shared/tls-identity";
 import { Agent, interceptors, ProxyAgent, request } from "undici";
 import type { Dispatcher } from "undici";
 import { z } from "zod";
+import { withoutUserinfo } from "../config/secrets.ts";
 import { KvdError } from "../errors.ts";
 import { dialErrorText } from "../log/system-error.ts";
 
@@ -195,7 +196,7 @@ function dispatcherFor(proxy: string | null): Dispatcher {
   if (uri === null || !/^https?:$/.test(uri.protocol)) {
     throw new KvdError(
       "E_DISCOVERY",
-      `invalid proxy address ${JSON.stringify(proxy)}: expected an http or https URL`,
+      `invalid proxy address ${JSON.stringify(withoutUserinfo(proxy))}: expected an http or https URL`,
       { fields: { code: "discovery-proxy-invalid" } },
     );
   }

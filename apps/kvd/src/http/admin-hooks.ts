@@ -2,6 +2,7 @@
 
 import process from "node:process";
 import type { AdminHooks } from "@kv/server";
+import { withoutSecrets } from "../config/secrets.ts";
 import { fileDescriptorLimit } from "../process/fd-limit.ts";
 import { levelName, parseLevel } from "../log/logger.ts";
 import type { RootLogger } from "../log/logger.ts";
@@ -10,7 +11,7 @@ import type { RootLogger } from "../log/logger.ts";
 export function adminHooks(logger: RootLogger, page: { readonly text: () => Promise<string> }): AdminHooks {
   return {
     metrics: () => page.text(),
-    commandLine: [process.argv0, ...process.argv.slice(2)],
+    commandLine: [process.argv0, ...withoutSecrets(process.argv.slice(2))],
     fileDescriptorLimit: fileDescriptorLimit(),
     memory: () => ({ ...process.memoryUsage() }),
     setLogLevel(word) {
