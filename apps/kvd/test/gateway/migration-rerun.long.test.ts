@@ -52,19 +52,15 @@ describe.skipIf(!hasEtcd)("repeated migration", () => {
     const runAll = async (...lines: string[]): Promise<void> => {
       for (const line of lines) await asRoot(old, ...line.split(" "));
     };
+    const enable = ["user add root:pw", "auth enable", "role grant guest --path '/*' --readwrite"];
     const grants = [
-      "role grant guest --path /public --read",
+      "role revoke guest --path '/*' --readwrite",
       "user add app:a",
       "user grant app --roles guest",
     ];
     await put(old, "/secret", "x");
-    await runAll(
-      "user add root:pw",
-      "auth enable",
-      ...grants,
-      `gateway to-v3 --open-v3 --data-dir ${etcd.dataDir}`,
-    );
-    await runAll("gateway clear-v2 --no-gateway", "user add root:pw", "auth enable");
+    await runAll(...enable, ...grants, `gateway to-v3 --open-v3 --data-dir ${etcd.dataDir}`);
+    await runAll("gateway clear-v2 --no-gateway", ...enable);
 
     await expect(kvctl(old, "-u", "root:pw", "gateway", "to-v2", "--overwrite")).rejects.toThrow(
       "permissions differ between v2 and the gateways for role guest, user app:",
