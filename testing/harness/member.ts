@@ -1,5 +1,6 @@
 // A test cluster member: fixed addresses, a data directory, and a restartable process.
 
+import { existsSync } from "node:fs";
 import { mkdtemp, rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
@@ -27,9 +28,9 @@ const DEFAULT_TIMEOUTS: Timeouts = process.env["VITEST"] === undefined ? "produc
  */
 const RELAXED_FLAGS = ["--election-timeout=3000"];
 
-/** The flags that select a feature level, or a mode that has none. */
-const SELECTS_LEVEL =
-  /^--?(?:(?:initial-)?feature-level|replace-etcd3|config-file|gateway|proxy)(?:=|$)|\bauto$/;
+/** The flags that select a feature level, take it from elsewhere, or select a mode that has none. */
+const DECIDES_LEVEL =
+  /^--?(?:(?:initial-)?feature-level|replace-etcd3|etcd3-peers|config-file|gateway|proxy)(?:=|$)|\b(?:auto|existing)$/;
 
 /** Options for `newMember` and the clusters. */
 export interface TimeoutOptions {
@@ -97,11 +98,12 @@ export class Member implements AsyncDisposable {
 
   /** Starts the process without waiting for it. `extraFlags` override the member's own flags. */
   spawn(extraFlags: readonly string[] = [], command = this.#command ?? serverCommand()): ServerProcess {
-    const isKvd = !basename(command[0]).startsWith("etcd");
-    const needsLevel =
-      isKvd && this.initialLevel !== null && !extraFlags.some((flag) => SELECTS_LEVEL.test(flag));
+    const isRelaxed = this.#timeouts === "relaxed" && !basename(command[0]).startsWith("etcd");
+    const isKvd = command.some((word) => ["kvd", "main.js"].includes(basename(word)));
+    const createsCluster = !existsSync(this.dataDir) && !extraFlags.some((flag) => DECIDES_LEVEL.test(flag));
+    const needsLevel = isKvd && createsCluster && this.initialLevel !== null;
     const defaults = [
-      ...(isKvd && this.#timeouts === "relaxed" ? RELAXED_FLAGS : []),
+      ...(isRelaxed ? RELAXED_FLAGS : []),
       ...(needsLevel ? [`--initial-feature-level=${this.initialLevel}`] : []),
     ];
     this.#process = new ServerProcess([...this.flags(), ...defaults, ...extraFlags], {

@@ -26,6 +26,11 @@ const ALLOWED_SKIPS = [
     ],
   },
   {
+    // Neither Debian nor conda-forge has etcd 2.
+    applies: !process.env.KV_ETCD_2,
+    files: ["apps/kvd/test/etcd/etcd2-migration.long.test.ts"],
+  },
+  {
     applies: !existsSync("/proc/net/if_inet6"),
     files: ["apps/kvd/test/process/ipv6-certificates.test.ts"],
   },

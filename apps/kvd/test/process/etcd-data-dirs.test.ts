@@ -6,10 +6,12 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
+import { nodeFileSystem, scanLog } from "@kv/wal";
 import { expect, test } from "vitest";
 import { freePorts, nextHost, lockRecordedAddresses } from "../../../../testing/harness/addresses.ts";
+import { join as joinCluster, leave } from "../../../../testing/harness/cluster.ts";
 import { get, getJson, keys, put } from "../../../../testing/harness/keys.ts";
-import { Member } from "../../../../testing/harness/member.ts";
+import { Member, newMember } from "../../../../testing/harness/member.ts";
 import { outputOf } from "../../../../testing/harness/programs.ts";
 import { until } from "../../../../testing/harness/until.ts";
 
@@ -67,6 +69,32 @@ test.each(["v238-snapshots", "v200-basic"])("%s: serves all data of a single mem
   await server.crash();
   await server.start(advertising(self));
   expect((await get(server.clientUrl, "/written-after")).modifiedIndex).toBe(index + 1);
+  await expectEtcdFormat(server);
+});
+
+test("v238-basic: keeps etcd's format when the cluster moves to a new member with default settings", async () => {
+  await using fixture = await unpack("v238-basic");
+  const host = nextHost();
+  const [client, peer] = await freePorts(host, 2);
+  const urls = { clientUrl: `http://${host}:${client}`, peerUrl: `http://${host}:${peer}` };
+  await using old = new Member({
+    name: stateOf(fixture.expected).members[0]!.name,
+    dir: fixture.dir,
+    ...urls,
+    timeouts: "production",
+  });
+  await using added = await newMember("added", undefined, { timeouts: "production" });
+  await old.start();
+  await until("the new peer URL", async () => {
+    const { members } = await getJson<{ members: readonly RecordedMember[] }>(`${old.clientUrl}/v2/members`);
+    return members[0]?.peerURLs[0] === old.peerUrl || null;
+  });
+
+  await joinCluster([old], added);
+  await leave(added, old);
+
+  await until("a write", () => put(added.clientUrl, "/written-after", "x"));
+  await expectEtcdFormat(added);
 });
 
 test("v238-auth: keeps the users, passwords, roles and permissions", async () => {
@@ -126,6 +154,7 @@ test.each(["v238-three-members", "v238-joined-by-snapshot", "v238-members"])(
 
     for (const member of members) await expectState(member, recorded);
     if (fixture.expected.removedMember !== undefined) await expectRemovedStops(fixture.dir);
+    for (const member of members) await expectEtcdFormat(member);
   },
 );
 
@@ -140,6 +169,18 @@ function advertising({ clientURLs, peerURLs }: RecordedMember): readonly string[
     "--initial-advertise-peer-urls",
     peerURLs.join(","),
   ];
+}
+
+/** Checks that a rollback is still possible: the level is 0, and the WAL has no record that etcd would reject. */
+async function expectEtcdFormat({ clientUrl, dataDir }: Member): Promise<void> {
+  expect(await getJson(`${clientUrl}/kv/features`)).toMatchObject({ level: 0 });
+  const at = { index: Number.MAX_SAFE_INTEGER, term: 0 };
+  const scan = await scanLog(join(dataDir, "member/wal"), {
+    at,
+    fileSystem: nodeFileSystem,
+    visitor: { isDone: () => false },
+  });
+  expect(scan.format).toBeUndefined();
 }
 
 /** Checks that m1 of v238-members exits, because its data records its removal. */
