@@ -166,3 +166,18 @@ test("allowed names and the CRL restrict the dialed peers with or without mTLS",
     expect(peerTls.restrictions, line).toEqual({ cns: ["c"], hostnames: [], crlFile: "d" });
   }
 });
+
+test.each(["jwt,pub-key=a,sign-method=RS256", "jwt,sign-method=ES256,priv-key=,pub-key=priv-key=a"])(
+  "rejects --auth-token=%s, whose tokens come from another issuer",
+  (setting) => {
+    expect(() => config(`--auth-token=${setting}`)).toThrow("no token of another issuer");
+    expect(() => config(`--auth-token=${setting} --replace-etcd3=false`)).not.toThrow();
+  },
+);
+
+test.each(["simple", "jwt,pub-key=a,priv-key=b,sign-method=RS256", "jwt,priv-key=b,sign-method=HS256"])(
+  "ignores --auth-token=%s, with which programs log in for their tokens",
+  (setting) => {
+    expect(config(`--auth-token=${setting}`).warnings).toMatchObject([{ flag: "--auth-token" }]);
+  },
+);

@@ -4,12 +4,12 @@
 import { nodeFileSystem } from "@kv/server";
 import { findReplacementMarker, PROGRESS_INTERVAL_MS } from "@kv/server/internal/grpc";
 import { z } from "zod";
-import { verifyError } from "../errors.ts";
+import { KvdError, verifyError } from "../errors.ts";
 import type { LogLevel } from "../log/logger.ts";
 import { isSystemError } from "../log/system-error.ts";
 import { APPLIED_WITH_SWITCH } from "./etcd3-flags.ts";
 import { quote, type FlagSet } from "./flag-set.ts";
-import { duration, word } from "./flag-values.ts";
+import { duration, text as anyText, word } from "./flag-values.ts";
 import { IGNORED_FLAGS } from "./flags.ts";
 import type { ConfigWarning } from "./types.ts";
 
@@ -72,7 +72,7 @@ export function dataDirOf(flags: FlagSet): string {
   return flags.get("data-dir") || `${flags.get("name")}.etcd`;
 }
 
-/** Rejects the flags that contradict the switch. @throws {KvdError} `E_VERIFY` */
+/** Rejects the flags that contradict the switch. @throws {KvdError} `E_VERIFY`, `E_UNSUPPORTED` */
 export function checkSwitch(flags: FlagSet): void {
   if (!flags.get(SWITCH)) return;
   const level = flags.get("initial-feature-level");
@@ -84,6 +84,23 @@ export function checkSwitch(flags: FlagSet): void {
   };
   for (const [name, isSet] of Object.entries(conflicts))
     if (isSet) throw verifyError(`--${name} cannot be combined with --${SWITCH}${flags.locate([SWITCH])}`);
+  checkTokenIssuer(flags);
+}
+
+/** Without a private key, etcd only verifies JWTs that another service issues. kvd would reject them all. */
+function checkTokenIssuer(flags: FlagSet): void {
+  const [type, ...options] = (etcd3Value(flags, "auth-token", anyText) ?? "").split(",");
+  if (type !== "jwt" || options.some((option) => /^priv-key=./.test(option))) return;
+  throw new KvdError(
+    "E_UNSUPPORTED",
+    "--auth-token has no priv-key, and kvd accepts no token of another issuer",
+    {
+      fields: {
+        code: "unsupported-setting",
+        hint: "give the programs passwords or client certificates, then remove --auth-token",
+      },
+    },
+  );
 }
 
 /** Parses a setting of etcd 3. Returns undefined if it is empty or the switch is off. @throws {KvdError} */

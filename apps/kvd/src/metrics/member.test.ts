@@ -247,7 +247,7 @@ test.each([
   [false, 1, "2.3.8"],
   [false, 3, "2.3.8"],
   [true, 1, "2.3.8"],
-  [true, 3, "3.5.16"],
+  [true, 3, "3.5.27"],
 ] as const)(
   "with --replace-etcd3=%s at feature level %i, the version is %s",
   async (replacesEtcd3, featureLevel, version) => {

@@ -50,20 +50,30 @@ async function listen() {
 }
 
 test.for([
-  { name: "nothing", revoked: [], expected: [false, false] },
-  { name: "a leaf", revoked: [direct], expected: [true, false] },
-  { name: "the leaf of a chain", revoked: [chained], expected: [false, true] },
-  { name: "an intermediate CA", revoked: [intermediate], expected: [false, true] },
-])("revoking $name closes exactly the connections that it would reject", async ({ revoked, expected }) => {
-  const { filter, crlFile, connect } = await listen();
-  const open = [await connect(direct), await connect(chained)];
+  { name: "nothing", issuer: ca, revoked: [], expected: [false, false] },
+  { name: "a leaf", issuer: ca, revoked: [direct], expected: [true, false] },
+  { name: "the leaf of a chain", issuer: intermediate, revoked: [chained], expected: [false, true] },
+  { name: "an intermediate CA", issuer: ca, revoked: [intermediate], expected: [false, true] },
+  {
+    name: "the root's serials elsewhere",
+    issuer: intermediate,
+    revoked: [direct, intermediate],
+    expected: [false, false],
+  },
+  { name: "an intermediate's serial at the root", issuer: ca, revoked: [chained], expected: [false, false] },
+])(
+  "revoking $name closes exactly the connections that it would reject",
+  async ({ issuer, revoked, expected }) => {
+    const { filter, crlFile, connect } = await listen();
+    const open = [await connect(direct), await connect(chained)];
 
-  writeCrl(crlFile, ca, revoked);
-  await filter.reload();
+    writeCrl(crlFile, issuer, revoked);
+    await filter.reload();
 
-  expect(open.map(({ socket }) => socket.destroyed)).toEqual(expected);
-  expect([(await connect(direct)).isRejected, (await connect(chained)).isRejected]).toEqual(expected);
-});
+    expect(open.map(({ socket }) => socket.destroyed)).toEqual(expected);
+    expect([(await connect(direct)).isRejected, (await connect(chained)).isRejected]).toEqual(expected);
+  },
+);
 
 test("recovers from a transient read error although the file does not change again", async () => {
   const { filter, crlFile, connect } = await listen();

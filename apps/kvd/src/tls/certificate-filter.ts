@@ -10,7 +10,7 @@ import { hasAllowedName } from "./allowed-names.ts";
 import { loadCrl } from "./crl.ts";
 import { fingerprintOf } from "./fingerprint.ts";
 import type { TlsKind } from "./load.ts";
-import { presentedSerials } from "./presented-chain.ts";
+import { presentedEntries } from "./presented-chain.ts";
 
 /** etcd's words, which it also uses for the certificate of a peer that it dials. */
 const NAME_NOT_ALLOWED = "client certificate authentication failed";
@@ -20,11 +20,11 @@ export class CertificateFilter {
   readonly #kind: TlsKind;
   readonly #restrictions: Restrictions;
   readonly #logger: Logger;
-  /** The revoked serial numbers; null while the CRL is unreadable. */
+  /** The CRL's entries; null while the CRL is unreadable. */
   #revoked: ReadonlySet<string> | null = new Set();
   /** The version of the CRL file that was read last. */
   #fingerprint = "";
-  /** The accepted connections, each with the serial numbers of the certificates that it presented. */
+  /** The accepted connections, each with the entries that would revoke the certificates that it presented. */
   readonly #open = new Map<TLSSocket, readonly string[]>();
 
   private constructor(kind: TlsKind, restrictions: Restrictions, logger: Logger) {
@@ -51,10 +51,11 @@ export class CertificateFilter {
       return NAME_NOT_ALLOWED;
     if (this.#restrictions.crlFile === "") return null;
     if (this.#revoked === null) return "the CRL is unreadable";
-    const serials = presentedSerials(socket);
-    const revoked = this.#firstRevoked(serials);
-    if (revoked !== undefined) return `certificate serial ${revoked} revoked`;
-    this.#open.set(socket, serials);
+    const entries = presentedEntries(socket);
+    if (entries === null) return "malformed certificate";
+    const revoked = this.#firstRevoked(entries);
+    if (revoked !== undefined) return `certificate serial ${revoked.split(" ", 1)[0]} revoked`;
+    this.#open.set(socket, entries);
     socket.once("close", () => this.#open.delete(socket));
     return null;
   };
@@ -80,13 +81,13 @@ export class CertificateFilter {
 
   /** Returns the number of connections that it closed. */
   #closeRevoked(): number {
-    const revoked = [...this.#open].filter(([, serials]) => this.#firstRevoked(serials) !== undefined);
+    const revoked = [...this.#open].filter(([, entries]) => this.#firstRevoked(entries) !== undefined);
     for (const [socket] of revoked) socket.destroy();
     return revoked.length;
   }
 
-  #firstRevoked(serials: readonly string[]): string | undefined {
-    return serials.find((serial) => this.#revoked?.has(serial));
+  #firstRevoked(entries: readonly string[]): string | undefined {
+    return entries.find((entry) => this.#revoked?.has(entry));
   }
 
   #logUnreadable(error: unknown): void {

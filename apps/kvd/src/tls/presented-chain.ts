@@ -1,13 +1,19 @@
-// Reads the serial numbers of the certificates that the other side of a TLS connection has sent.
+// Identifies the certificates that the other side of a TLS connection has sent.
 
 import type { TLSSocket } from "node:tls";
-import { normalizeSerial } from "./crl.ts";
+import { entryOf } from "./crl.ts";
 
-/** Returns the serial numbers, starting with the leaf's. Call it at most once per connection. */
-export function presentedSerials(socket: TLSSocket): readonly string[] {
-  const serials: string[] = [];
+/**
+ * Returns the CRL entries that would revoke them, starting with the leaf's, or null if a certificate is malformed.
+ * Call it at most once per connection.
+ */
+export function presentedEntries(socket: TLSSocket): readonly string[] | null {
+  const entries: string[] = [];
   // `getPeerCertificate` would add issuers from the local trust store.
-  for (let link = socket.getPeerX509Certificate(); link !== undefined; link = link.issuerCertificate)
-    serials.push(normalizeSerial(link.serialNumber));
-  return serials;
+  for (let link = socket.getPeerX509Certificate(); link !== undefined; link = link.issuerCertificate) {
+    const entry = entryOf(link);
+    if (entry === null) return null;
+    entries.push(entry);
+  }
+  return entries;
 }

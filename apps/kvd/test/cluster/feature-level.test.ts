@@ -78,7 +78,7 @@ test(
     );
     expect(await run("cluster", "upgrade", "--yes")).toBe("The cluster is already at feature level 3\n");
     expect(await getJson(`${member.clientUrl}/version`)).toEqual({
-      etcdserver: "3.5.16",
+      etcdserver: "3.5.27",
       etcdcluster: "3.5.0",
     });
 

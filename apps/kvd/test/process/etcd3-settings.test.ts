@@ -149,21 +149,21 @@ describe.runIf(isInstalled("openssl", ["version"]))("--replace-etcd3", { timeout
       await using server = start(source, "replace-etcd3=true", []);
       await server.logged(/ready to serve client requests/);
 
-      expect(await call(`${client}/version`)).toBe('200 {"etcdserver":"3.5.16","etcdcluster":"3.5.0"}');
+      expect(await call(`${client}/version`)).toBe('200 {"etcdserver":"3.5.27","etcdcluster":"3.5.0"}');
       expect(await call(`${client}/v3/kv/put`, {}, { key: "YQ==" })).toMatch(/^200/);
       expect((await call(`${metrics}/metrics`)).match(/^etcd_(server|cluster)_version.*/gm)).toStrictEqual([
-        'etcd_server_version{server_version="3.5.16"} 1',
+        'etcd_server_version{server_version="3.5.27"} 1',
         'etcd_cluster_version{cluster_version="3.5"} 1',
       ]);
-      expect(server.log).toContain("etcd Version: 3.5.16");
+      expect(server.log).toContain("etcd Version: 3.5.27");
       expect(server.log).not.toMatch(/version(:| to) 2\./i);
       await expect.poll(() => printer.output, POLL).toMatch(/^etcd Version: 3\.5\.16\n/);
     },
   );
 
   test.each([
-    ["replace-etcd3=true heartbeat-interval=x", [], "3.5.16"],
-    ["replace-etcd3=true config-file=missing.yml", [], "3.5.16"],
+    ["replace-etcd3=true heartbeat-interval=x", [], "3.5.27"],
+    ["replace-etcd3=true config-file=missing.yml", [], "3.5.27"],
     ["replace-etcd3=true", ["--replace-etcd3=false"], "2.3.8"],
     ["config-file=missing.yml", [], "2.3.8"],
   ])("--version with the variables %s and the flags %j prints %s", async (settings, args, version) => {

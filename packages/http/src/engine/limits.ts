@@ -56,6 +56,9 @@ export const LENGTH_MAX_BYTES = 2_048;
  */
 export const CHUNK_SIZE_BYTES = 262_144;
 
+/** Maximum duration of a TLS handshake. Same as etcd; Node's default is two minutes. */
+export const HANDSHAKE_TIME_MAX_MS = 10_000;
+
 /** Listen backlog. Node's default of 511 overflows during connection bursts. */
 export const BACKLOG = 4_096;
 

@@ -1,5 +1,5 @@
 import { connect as connectTcp } from "node:net";
-import { connect } from "node:tls";
+import { connect, TLSSocket } from "node:tls";
 import { afterEach, expect, test, vi } from "vitest";
 import type { HttpHandler } from "@kv/rafthttp/http";
 import type { LogFields } from "../runtime/logger.ts";
@@ -123,4 +123,18 @@ test.each([
   expect(warnings).toStrictEqual([
     { code: "client-cert-rejected", reason: "CERT_HAS_EXPIRED", from: "127.0.0.1", suppressedCount: 0 },
   ]);
+});
+
+test.each([
+  ["kv", listenKv],
+  ["node", listenNode],
+])("%s: a handshake gets 10 seconds by default", async (_, listen) => {
+  using setTimeout = vi.spyOn(TLSSocket.prototype, "setTimeout");
+  const tls = { key: TEST_KEY, cert: TEST_CERTIFICATE };
+  await using listener = await listen(handler, { host: "127.0.0.1", port: 0, tls, logger: silentLogger });
+  const socket = connectTcp({ host: "127.0.0.1", port: Number(new URL(listener.url).port) });
+
+  await expect.poll(() => setTimeout.mock.calls[0]?.[0]).toBe(10_000);
+
+  socket.destroy();
 });

@@ -2,6 +2,7 @@
 // or none.
 
 import type { TlsOptions } from "node:tls";
+import { HANDSHAKE_TIME_MAX_MS } from "./limits.ts";
 
 const CERT_NOT_REQUESTED =
   "ca is set, but client certificates are not required; set requestCert to true or false";
@@ -35,6 +36,11 @@ export function checkTls(tls: TlsOptions): void {
     check(isSplit, "crl has several CRLs in one string; pass them as an array");
   }
   check(isFilled(tls.cert) === isFilled(tls.key), "cert and tls.key must be set together");
+}
+
+/** Adds the engines' defaults to a listener's options. */
+export function withTlsDefaults(tls: TlsOptions): TlsOptions {
+  return { ...tls, handshakeTimeout: tls.handshakeTimeout ?? HANDSHAKE_TIME_MAX_MS };
 }
 
 /** Returns warnings for options that admit more clients than they appear to. */

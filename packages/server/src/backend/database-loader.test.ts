@@ -61,6 +61,10 @@ function databaseOf(events: readonly KeyValue[], compactedAt = 0): Partial<Bucke
 
 const withKeys = (...keys: string[]) => databaseOf(eventsOf(keys.map((key) => [[key, "v3"]])));
 
+const storedBy = (version: string): Partial<Buckets> => ({
+  meta: [[Buffer.from("storageVersion"), Buffer.from(version)]],
+});
+
 function fileSystemOf(buckets: Partial<Buckets>) {
   const file = fileOf(buckets);
   return {
@@ -243,11 +247,18 @@ test.each([
   ["no root user", { ...ENABLED, authUsers: [] }, null],
   ["too deep", withKeys("/a".repeat(5_000)), null],
   ["CORRUPT alarm", alarm(2), null],
+  ['storage version "3.8.0"', storedBy("3.8.0"), null],
+  ['storage version "3.10.0"', storedBy("3.10.0"), null],
+  ['storage version "4.0.0"', storedBy("4.0.0"), null],
 ])("rejects a database with a remedy: %s", async (text, buckets, v2) => {
   await expect(load({ ...withKeys(), ...buckets }, { v2 })).rejects.toMatchObject({
     message: expect.stringContaining(text),
     hint: expect.stringContaining("start etcd"),
   });
+});
+
+test.each(["", "3.6.0", "3.7.0"])("opens the storage version %j", async (version) => {
+  expect(await load({ ...withKeys("/a"), ...storedBy(version) })).toMatchObject({ keyCount: 1 });
 });
 
 test("a database has data if it has keys or users", async () => {

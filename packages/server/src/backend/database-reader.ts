@@ -1,4 +1,4 @@
-// Loads a database of etcd 3.4 to 3.6, or one from database-writer.ts, into a store. It keeps only the latest revision
+// Loads a database of etcd 3.4 to 3.7, or one from database-writer.ts, into a store. It keeps only the latest revision
 // of each key in memory.
 
 import { StoreImage, type Store } from "@kv/store";
@@ -23,6 +23,9 @@ import {
   type KvMeta,
   type Origin,
 } from "./records.ts";
+
+/** The storage versions that kv can read. etcd records one from 3.6 on, and leaves it empty during an upgrade. */
+const KNOWN_STORAGE_VERSION = /^(?:3\.[4-7]\.\d+)?$/;
 
 /** The content of a database. */
 export interface Database {
@@ -89,6 +92,12 @@ export function checkFormat(open: OpenBucket): KvMeta | null {
     throw new UnsupportedDatabaseError(
       "it is a bbolt database, but not one of etcd",
       "restore a snapshot of etcd",
+    );
+  const version = valueIn(open("meta"), "storageVersion")?.toString() ?? "";
+  if (!KNOWN_STORAGE_VERSION.test(version))
+    throw new UnsupportedDatabaseError(
+      `its storage version ${JSON.stringify(version.slice(0, 20))} is later than etcd 3.7's`,
+      "upgrade kv, or start etcd and downgrade the cluster to 3.7",
     );
   const meta = readKvMeta(open);
   if (meta !== null && meta.format !== KV_FORMAT)

@@ -300,10 +300,10 @@ export const MAX_INFLIGHT_APPENDS = 512;
 export const RELEASE: Release = { version: "2.3.8", minCluster: "2.2.0" };
 
 /**
- * The etcd version that clients see at feature level 3: the one that the v3 API is tested against.
- * kube-apiserver relies on watch progress requests only from 3.5.13 on.
+ * The etcd version that clients see at feature level 3. kubeadm requires 3.5.24 or later, and from 3.5.28 on etcd
+ * requires a login for calls that kvd serves without one.
  */
-export const V3_VERSION = "3.5.16";
+export const V3_VERSION = "3.5.27";
 
 /** The release announced with `etcd3Peers`: the etcd version that this mode was tested against. */
 const ETCD3_RELEASE: Release = { version: "3.4.23", minCluster: "3.0.0" };

@@ -7,6 +7,7 @@ import { systemClock, type Clock } from "@kv/rafthttp";
 import { WarningLimiter } from "@kv/rafthttp/internal";
 import { ChurnMap } from "../../runtime/churn-map.ts";
 import { RequestScheduler } from "../request-scheduler.ts";
+import { withTlsDefaults } from "../tls-options.ts";
 import { bind, type Shutdown } from "../bind.ts";
 import { GOAWAY_GRACE_MS } from "../limits.ts";
 import { Deadlines } from "./deadlines.ts";
@@ -35,7 +36,7 @@ export function kvEngineWith(clock: Timers): Engine<Required<Listener>> {
       options.tls === null
         ? createTcpServer(SOCKET_OPTIONS)
         : createTlsServer({
-            ...options.tls,
+            ...withTlsDefaults(options.tls),
             ...(options.http2 && alpnOptions(options.http2)),
             ...SOCKET_OPTIONS,
             allowHalfOpen: false,
@@ -88,7 +89,7 @@ class KvConnections implements Shutdown {
     server.on("connection", (socket: Socket) => this.#track(socket));
     server.on("secureConnection", (socket: Socket) => {
       // Allow half-open only after the handshake. Otherwise a client that rejects the certificate and
-      // disconnects would hold a file descriptor until the two-minute handshake timeout, and peers dial ten
+      // disconnects would hold a file descriptor until the handshake timeout, and peers dial ten
       // times per second.
       socket.allowHalfOpen = SOCKET_OPTIONS.allowHalfOpen;
       this.#accept(socket);

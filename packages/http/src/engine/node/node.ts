@@ -29,6 +29,7 @@ import { writeStream, writeWhole } from "./node-response.ts";
 import { PendingRequests } from "./pending-requests.ts";
 import { discard, isStream, stopSource } from "../response-body.ts";
 import { parseTarget } from "../target.ts";
+import { withTlsDefaults } from "../tls-options.ts";
 
 const HTTP_OPTIONS: ServerOptions = {
   maxHeaderSize: HEAD_SIZE_MAX_BYTES,
@@ -43,7 +44,7 @@ export const listenNode: Engine<Required<Listener>> = async (handler, options) =
   const server =
     options.tls === null
       ? createHttpServer(HTTP_OPTIONS)
-      : createHttpsServer({ ...options.tls, ...HTTP_OPTIONS });
+      : createHttpsServer({ ...withTlsDefaults(options.tls), ...HTTP_OPTIONS });
   const requestScheduler = new RequestScheduler();
   requestScheduler.attach(server);
   const connections = new Connections();
