@@ -174,6 +174,7 @@ export class ChangingCluster implements AsyncDisposable {
       `--peer-cert-file=${cert}`,
       `--peer-key-file=${key}`,
       `--peer-trusted-ca-file=${ca}`,
+      "--peer-client-cert-auth=false",
       ...more,
     ]);
   }

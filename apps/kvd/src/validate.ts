@@ -46,6 +46,7 @@ export async function validate(config: KvdConfig, logger: Logger): Promise<Valid
 
   const peerUrls = role.mode === "member" ? config.listenPeerUrls : [];
   checkKeyPairsPresent(config, peerUrls);
+  checkCertAuth(config, role);
   const peerTls = await readTlsSetup(gateway ? "gateway" : "peer", gateway?.tls ?? config.peerTls, logger);
   const clientTls = await readTlsSetup("client", config.clientTls, logger);
   await checkListenUrls([...peerUrls, ...config.listenMetricsUrls, ...config.listenClientUrls]);
@@ -74,6 +75,11 @@ function checkKeyPairsPresent(config: KvdConfig, peerUrls: readonly string[]): v
   if (config.listenClientUrls.some(isSecure)) throw certRequired(message);
   if (config.listenMetricsUrls.some(isSecure))
     throw certRequired(config.server.replaceEtcd3 ? METRICS_CERT_REQUIRED : message);
+}
+
+function checkCertAuth({ certAuthErrors: { client, peer } }: KvdConfig, { mode }: Role): void {
+  const message = client ?? (mode === "member" ? peer : null);
+  if (message !== null) throw new KvdError("E_TLS", message, { fields: { code: "tls-cert-auth-unclear" } });
 }
 
 function cannotListen(listener: string): string {

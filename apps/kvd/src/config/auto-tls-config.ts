@@ -51,9 +51,8 @@ function overriddenWarnings(flags: FlagSet, prefix: FlagPrefix): readonly Config
     const message = "flag ignored: a certificate file takes precedence over auto-TLS";
     return [{ message, code: "flag-ignored", flag: `--${prefix}auto-tls` }];
   }
-  const mtlsFlags = [`${prefix}client-cert-auth`, `${prefix}trusted-ca-file`, `${prefix}ca-file`] as const;
   const overridden = [
-    ...mtlsFlags.filter((name) => Boolean(flags.get(name))),
+    ...([`${prefix}trusted-ca-file`, `${prefix}ca-file`] as const).filter((name) => flags.get(name) !== ""),
     ...DIAL_PAIR_FLAGS.filter((name) => prefix === "peer-" && Boolean(flags.etcd3.get(name))),
   ];
   return overridden.map((name) => ({

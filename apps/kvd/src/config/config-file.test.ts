@@ -38,6 +38,7 @@ client-transport-security:
   auto-tls: off
 peer-transport-security:
   trusted-ca-file: ca.crt
+  client-cert-auth: true
   allowed-cn:
 `;
 
@@ -58,11 +59,8 @@ test.each([
 ])("a file with %s gives the same configuration as its flags", async (_, contents) => {
   const flags = new FlagSet();
   flags.parse(EQUIVALENT);
-  const expected = configFrom(flags);
-  // The file only implies this flag, so a proxy would not warn about it.
-  const proxyWarnings = expected.proxyWarnings.filter(({ flag }) => flag !== "--peer-client-cert-auth");
 
-  expect(configFrom(await read(contents))).toStrictEqual({ ...expected, proxyWarnings });
+  expect(configFrom(await read(contents))).toStrictEqual(configFrom(flags));
 });
 
 test("v3 tuning, pprof and cipher suites without TLS are ignored", async () => {
@@ -86,16 +84,18 @@ test("the initial cluster defaults to this member at its advertised URLs", async
 });
 
 test.each([
-  ["{ trusted-ca-file: ca.crt }", true],
-  ["{ trusted-ca-file: ca.crt, client-cert-auth: }", true],
-  ["{ trusted-ca-file: ca.crt, client-cert-auth: false }", false],
-  ["{ cert-file: a.crt }", false],
-])("with the section %s, requiring certificates is %s", async (section, isRequired) => {
-  const { clientTls, peerTls } = configFrom(
+  ["{ trusted-ca-file: ca.crt }", false, true],
+  ["{ trusted-ca-file: ca.crt, client-cert-auth: }", false, true],
+  ["{ trusted-ca-file: ca.crt, client-cert-auth: true }", true, false],
+  ["{ trusted-ca-file: ca.crt, client-cert-auth: false }", false, false],
+  ["{ cert-file: a.crt }", false, false],
+])("the section %s requires certificates: %s, and stops a start: %s", async (section, isRequired, stops) => {
+  const { clientTls, peerTls, certAuthErrors } = configFrom(
     await read(`client-transport-security: ${section}\npeer-transport-security: ${section}`),
   );
 
   expect([clientTls.clientCertAuth, peerTls.clientCertAuth]).toStrictEqual([isRequired, isRequired]);
+  expect([certAuthErrors.client !== null, certAuthErrors.peer !== null]).toStrictEqual([stops, stops]);
 });
 
 test("own keys override merged ones, and the first merged mapping overrides the second", async () => {

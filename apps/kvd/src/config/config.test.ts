@@ -63,6 +63,7 @@ test("uses etcd's defaults without flags", () => {
     consulApi: false,
     cors: [],
     hostWhitelist: ["*"],
+    certAuthErrors: { client: null, peer: null },
     ui: "on",
     watchProgressMs: undefined,
     clientTls: NO_TLS,
@@ -162,23 +163,6 @@ test("keeps client and peer TLS flags separate", () => {
 
   expect(clientTls).toStrictEqual({ ...NO_TLS, certFile: "c", keyFile: "k", clientCertAuth: true });
   expect(peerTls).toStrictEqual({ ...NO_TLS, caFile: "p" });
-});
-
-describe.each(["--take-over-v3-data", "--etcd3-peers"])("with %s", (mode) => {
-  const CA_FILES = ["--trusted-ca-file=c", "--peer-trusted-ca-file=p"];
-
-  test.each([
-    [[mode, ...CA_FILES], true, true],
-    [[mode, "--peer-trusted-ca-file=p"], false, true],
-    [[mode, ...CA_FILES, "--client-cert-auth=false"], false, true],
-    [[mode, ...CA_FILES, "--peer-client-cert-auth=0"], true, false],
-    [[mode], false, false],
-    [[`${mode}=false`, ...CA_FILES], false, false],
-  ])("%j requires certificates from clients: %s, from peers: %s", (args, clients, peers) => {
-    const { clientTls, peerTls } = config(...args);
-
-    expect([clientTls.clientCertAuth, peerTls.clientCertAuth]).toStrictEqual([clients, peers]);
-  });
 });
 
 test("accepts and ignores --experimental-v3demo", () => {

@@ -17,7 +17,7 @@ import type { GatewayConfig } from "./gateway-config.ts";
 import { modeWarnings } from "./mode-flags.ts";
 import { checkSwitch, dataDirOf, etcd3Value, switchWarnings, watchProgressMsOf } from "./replace-etcd3.ts";
 import { restrictionWarnings } from "./restrictions-config.ts";
-import { clientCertUserOf, missingCertAuthOf, tlsFilesOf } from "./tls-config.ts";
+import { certAuthErrorOf, clientCertUserOf, missingCertAuthOf, tlsFilesOf } from "./tls-config.ts";
 import type {
   ConfigWarning,
   ConsoleMode,
@@ -70,6 +70,8 @@ export interface KvdConfig {
   /** The audit log's file, `-` for stdout or "" for none, and the key prefixes that limit it. */
   readonly auditLog: { readonly path: string; readonly prefixes: readonly string[] };
   readonly peerTls: TlsFiles;
+  /** Why a port must not open, or null. Only a member has a peer port, and the data directory selects the role. */
+  readonly certAuthErrors: { readonly client: string | null; readonly peer: string | null };
   readonly httpEngine: EngineName;
   readonly discovery: DiscoveryConfig;
   /** The domain whose SRV records list the members, or "" if SRV discovery is not used. */
@@ -203,6 +205,7 @@ export function configFrom(flags: FlagSet): KvdConfig {
     clientCertUser: clientCertUserOf(flags, listenClientUrls),
     auditLog: auditLogOf(flags),
     peerTls,
+    certAuthErrors: { client: certAuthErrorOf(flags, ""), peer: certAuthErrorOf(flags, "peer-") },
     httpEngine: flags.get("http-engine"),
     discovery: {
       url: flags.get("discovery"),

@@ -227,7 +227,7 @@ const TABLE = {
   "client-cert-auth": security(
     boolean,
     "false",
-    "require client certificates (mTLS); implied by --trusted-ca-file with --config-file, --replace-etcd3, --take-over-v3-data or --etcd3-peers",
+    "require client certificates (mTLS); set it to true or false if --trusted-ca-file is set",
   ),
   "client-cert-user": security(
     boolean,
@@ -245,7 +245,7 @@ const TABLE = {
   "peer-client-cert-auth": security(
     boolean,
     "false",
-    "require peer certificates (mTLS); implied by --peer-trusted-ca-file with --config-file, --replace-etcd3, --take-over-v3-data or --etcd3-peers",
+    "require peer certificates (mTLS); set it to true or false if --peer-trusted-ca-file is set",
   ),
   "peer-trusted-ca-file": security(text, "", "path to the CA bundle that verifies peer certificates"),
   "peer-ca-file": security(

@@ -119,7 +119,7 @@ test.each([
 
 test("auto-TLS overrides mTLS on its own port only, and reports each setting that it overrides", () => {
   const { clientTls, peerTls, clientCertUser, warnings } = config(
-    "--auto-tls --client-cert-auth --trusted-ca-file=a --client-crl-file=b --peer-trusted-ca-file=c",
+    "--auto-tls --client-cert-auth=false --trusted-ca-file=a --client-crl-file=b --peer-trusted-ca-file=c",
   );
 
   expect(clientTls).toMatchObject({ clientCertAuth: false, trustedCaFile: "", auto: { validityDays: 365 } });
@@ -128,7 +128,6 @@ test("auto-TLS overrides mTLS on its own port only, and reports each setting tha
   expect(peerTls.clientCertAuth).toBe(true);
   expect(warnings.map(({ code, flag }) => `${code} ${flag}`)).toEqual([
     "tls-auto-unauthenticated --auto-tls",
-    "flag-ignored --client-cert-auth",
     "flag-ignored --trusted-ca-file",
     "tls-restriction-bypassed --client-crl-file",
   ]);

@@ -59,19 +59,30 @@ function dialPairOf(flags: FlagSet): Pick<TlsFiles, "dialPair"> {
 }
 
 /**
- * Whether listeners require client certificates. etcd 3 requires them whenever a trusted CA file is set, and
- * etcd 2.3 only with `--client-cert-auth`. Unless that flag is set, etcd 3's rule applies to its file format and
- * to the migration flags. With --replace-etcd3 it always applies.
+ * Whether listeners require client certificates. etcd 3 requires them whenever a CA is set, even with the
+ * `client-cert-auth: false` of its sample file, so its own settings keep that meaning.
  */
 function requiresCertificates(flags: FlagSet, prefix: FlagPrefix): boolean {
-  const hasCa = flags.get(`${prefix}trusted-ca-file`) !== "";
-  if (hasCa && flags.get("replace-etcd3")) return true;
-  const isFile = flags.get("config-file") !== "";
-  const replacesEtcd3 = flags.get("take-over-v3-data") || flags.get("etcd3-peers");
-  // etcd's sample file spells out `client-cert-auth: false`, which must not open a cluster that kvd takes over.
-  if (hasCa && isFile && replacesEtcd3) return true;
-  if (flags.isSet(`${prefix}client-cert-auth`)) return flags.get(`${prefix}client-cert-auth`);
-  return hasCa && (isFile || replacesEtcd3);
+  const isMigrating = flags.get("take-over-v3-data") || flags.get("etcd3-peers");
+  const isFromEtcd3 = flags.get("replace-etcd3") || (isMigrating && flags.get("config-file") !== "");
+  return (
+    flags.get(`${prefix}client-cert-auth`) || (isFromEtcd3 && flags.get(`${prefix}trusted-ca-file`) !== "")
+  );
+}
+
+/** Returns the error if a port's settings leave open which callers it admits, or null. */
+export function certAuthErrorOf(flags: FlagSet, prefix: FlagPrefix): string | null {
+  const name = `${prefix}client-cert-auth` as const;
+  const caNames = [`${prefix}trusted-ca-file`, `${prefix}ca-file`] as const;
+  const ca = caNames.find((one) => flags.get(one) !== "");
+  const where = flags.locate([name, ...caNames]);
+  if (ca === undefined)
+    return flags.get(name) ? `--${name} requires --${prefix}trusted-ca-file${where}` : null;
+  if (flags.isSet(name) && !flags.get(name)) return null;
+  if (usesAutoTls(flags, prefix))
+    return `--${prefix}auto-tls verifies no certificate; set --${prefix}cert-file for --${ca}, or --${name}=false${where}`;
+  if (requiresCertificates(flags, prefix) || flags.get(`${prefix}ca-file`) !== "") return null;
+  return `--${ca} requires --${name}=true, or --${name}=false to admit callers without a certificate${where}`;
 }
 
 /** Lists the flags that https listeners lack to require certificates as etcd 3 would, or returns "". */
@@ -86,7 +97,7 @@ export function missingCertAuthOf(flags: FlagSet, urls: Record<FlagPrefix, reado
     .join();
 }
 
-/** Requires an explicit CA, because with the system trust store any public CA could name a user. */
+/** Decides whether a client certificate names a user. @throws {KvdError} `E_VERIFY` */
 export function clientCertUserOf(flags: FlagSet, listenUrls: readonly string[]): boolean | "etcd3" {
   // In etcd 3, a CA alone requires certificates but does not make them name users.
   if (flags.get("replace-etcd3") && !flags.isSet("client-cert-user")) {

@@ -58,7 +58,7 @@ export async function startGateway(
   // If the file is being rewritten, fall back to the initial password, which may still be valid.
   const rereadPassword = async (initial: string): Promise<string> =>
     (await readSecret().catch(() => null)) ?? initial;
-  maybeTrustSystem(config.clientTls, endpoints.some(isSecure) ? tls : null, log);
+  maybeTrustSystem(endpoints.some(isSecure) ? tls : null, log);
   const clientTls = await Certificates.open(validated.clientTls, config.listenClientUrls, deps);
   const etcdTls = await Certificates.open(validated.peerTls, [], deps);
   const auditLog = config.auditLog.path === "" ? null : await AuditWriter.open(config.auditLog.path, log);

@@ -53,7 +53,7 @@ export class Ports {
     this.shutdown = this.#shutdown.signal;
     this.#forClients = lateHandler((request) => respondWhileStarting(request, config));
     const hasPeerTls = config.peerTls.certFile !== "" || config.listenPeerUrls.some(isSecure);
-    maybeTrustSystem(config.clientTls, hasPeerTls ? config.peerTls : null, log);
+    maybeTrustSystem(hasPeerTls ? config.peerTls : null, log);
   }
 
   /** Opens the peer port, and returns its certificates. */

@@ -37,7 +37,7 @@ export async function startProxy(config: KvdConfig, validated: Validated, logger
   const log = logger.child({ pkg: "etcdmain" });
   const proxyLog = logger.child({ pkg: "proxy" });
   const deps = { logger: log, clock: systemClock };
-  maybeTrustSystem(config.clientTls, peerUrls.some(isSecure) ? config.peerTls : null, log);
+  maybeTrustSystem(peerUrls.some(isSecure) ? config.peerTls : null, log);
   const peerTls = await Certificates.open(validated.peerTls, [], deps);
   const clientTls = await Certificates.open(validated.clientTls, config.listenClientUrls, deps);
   const endpoints = new ProxyEndpoints(

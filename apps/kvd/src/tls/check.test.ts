@@ -21,16 +21,6 @@ test.each(["client", "peer"] as const)(
 );
 
 test.each([
-  ["client", "--trusted-ca-file"],
-  ["peer", "--peer-trusted-ca-file"],
-] as const)("reports a %s listener that accepts certificates from public CAs", (kind, missingFlag) => {
-  const url = "https://10.0.0.1:2379";
-
-  expect(findingsOf(kind, MTLS, url)).toEqual([{ code: "tls-system-ca-trusted", url, missingFlag }]);
-  expect(findingsOf(kind, { ...MTLS, trustedCaFile: "ca.crt" }, url)).toEqual([]);
-});
-
-test.each([
   ["https://10.0.0.1:2379", false],
   ["http://127.0.0.1:2379", false],
   ["http://0.0.0.0:2381", true],

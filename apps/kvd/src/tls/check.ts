@@ -10,7 +10,7 @@ import type { ErrorFields } from "@kv/server";
 import { isLoopback } from "../config/listen-url.ts";
 import type { TlsFiles } from "../config/types.ts";
 import { chainOf, expiryOf, firstToExpire, isSignedBy, lastToExpire } from "./chain.ts";
-import { hasKeyPair, isSecure, parseCertificates, requiresClientCert, usesSystemCa } from "./load.ts";
+import { hasKeyPair, isSecure, parseCertificates, requiresClientCert } from "./load.ts";
 import type { Credentials, TlsKind } from "./load.ts";
 
 /** A warning: its message, and its log fields with the code. */
@@ -43,22 +43,7 @@ const AUTHORITY_KEY_ID = Buffer.from("0603551d23", "hex");
 
 /** Finds TLS flags that do not protect the listener at `url` as they appear to. */
 export function* checkListener(kind: TlsKind, files: TlsFiles, url: string): Generator<Finding> {
-  const prefix = kind === "peer" ? "--peer-" : "--";
-  if (isSecure(url)) {
-    // In etcd 3.4 a trusted CA implies mTLS, and operators who migrate from it rely on that.
-    if (files.trustedCaFile !== "" && !requiresClientCert(files)) {
-      const fields = { code: "tls-client-cert-not-required", url, missingFlag: `${prefix}client-cert-auth` };
-      yield [
-        "listener has a trusted CA but does not require client certificates; see --replace-etcd3",
-        fields,
-      ];
-    }
-    if (usesSystemCa(files)) {
-      const fields = { code: "tls-system-ca-trusted", url, missingFlag: `${prefix}trusted-ca-file` };
-      yield ["listener accepts client certificates from any system CA, including public ones", fields];
-    }
-    return;
-  }
+  if (isSecure(url)) return;
   if (hasKeyPair(files)) {
     yield [
       `The scheme of ${kind} url ${url} is http while ${kind} key/cert files are presented. Ignored ${kind} key/cert files.`,

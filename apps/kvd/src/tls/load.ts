@@ -46,11 +46,6 @@ export function hasCaFile({ trustedCaFile, caFile }: TlsFiles): boolean {
   return trustedCaFile !== "" || caFile !== "";
 }
 
-/** Reports whether client certificates are verified against the system trust store. */
-export function usesSystemCa(files: TlsFiles): boolean {
-  return files.clientCertAuth && !hasCaFile(files);
-}
-
 export function isSecure(url: string): boolean {
   return /^https:/i.test(url);
 }

@@ -5,12 +5,11 @@ import { trustSystemCas } from "@kv/shared/system-ca";
 import type { TlsFiles } from "../config/types.ts";
 import { reasonOf } from "../log/format-error.ts";
 import type { Logger } from "../log/logger.ts";
-import { hasCaFile, usesSystemCa } from "./load.ts";
+import { hasCaFile } from "./load.ts";
 
-/** Calls {@link trustSystem} if either set of files lacks a CA that it needs. `outbound` is null without TLS. */
-export function maybeTrustSystem(client: TlsFiles, outbound: TlsFiles | null, logger: Logger): void {
-  const verifiesPeers = outbound !== null && outbound.auto === undefined;
-  if (usesSystemCa(client) || (verifiesPeers && !hasCaFile(outbound))) trustSystem(logger);
+/** Calls {@link trustSystem} if the files for outbound connections lack a CA. `outbound` is null without TLS. */
+export function maybeTrustSystem(outbound: TlsFiles | null, logger: Logger): void {
+  if (outbound !== null && outbound.auto === undefined && !hasCaFile(outbound)) trustSystem(logger);
 }
 
 /** Makes the process trust the system CAs. This takes about 100 ms. */

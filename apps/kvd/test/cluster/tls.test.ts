@@ -191,13 +191,7 @@ describe.runIf(hasOpenssl)("client and peer TLS", () => {
     await Promise.all(
       all.map(({ member, files }) => {
         member.env = trustEnv;
-        const peers = [
-          "--peer-cert-file",
-          files.cert,
-          "--peer-key-file",
-          files.key,
-          "--peer-client-cert-auth",
-        ];
+        const peers = ["--peer-cert-file", files.cert, "--peer-key-file", files.key];
         return member.start([...shared, ...peers, ...clientFlags(files)]);
       }),
     );
@@ -221,7 +215,7 @@ describe.runIf(hasOpenssl)("client and peer TLS", () => {
   });
 
   test.each(["proxy", "gateway"])(
-    "a %s with --client-cert-auth accepts certificates from the system trust store",
+    "a %s with mTLS accepts only certificates from its CA, not from the system trust store",
     async (kind) => {
       const host = nextHost();
       const [port, dead] = await freePorts(host, 2);
@@ -234,9 +228,12 @@ describe.runIf(hasOpenssl)("client and peer TLS", () => {
           ? ["--proxy=on", `--data-dir=${join(dir, kind)}`, `--initial-cluster=single=${backend.peerUrl}`]
           : ["--gateway", `http://${host}:${dead}`]; // serves /health without etcd
       const own = [`--listen-client-urls=${url}`, `--advertise-client-urls=${url}`, "--client-cert-auth"];
-      await using server = new ServerProcess([...role, ...own, ...clientFlags(files)], {
-        env: systemTrustEnv(ca),
-      });
+      await using server = new ServerProcess(
+        [...role, ...own, `--trusted-ca-file=${ca.cert}`, ...clientFlags(files)],
+        {
+          env: systemTrustEnv(otherCa),
+        },
+      );
       await server.logged(/listening for client requests on/);
 
       expect(await fetchText("GET", `${url}/health`, files)).toContain("health");
@@ -424,24 +421,19 @@ describe.runIf(hasOpenssl)("client and peer TLS", () => {
     await member.process.logged(BAD_CLIENT_USAGE);
   });
 
-  test("does not require a client certificate without --client-cert-auth, and rejects TLS below 1.2", async () => {
+  test("does not require a client certificate with --client-cert-auth=false, and rejects TLS below 1.2", async () => {
     const { member: created, files } = await secureMember("open");
     await using member = created;
     await member.start([
       ...initialCluster([member]),
       ...peerFlags(files),
       ...clientFlags(files),
-      "--trusted-ca-file",
-      ca.cert,
+      `--trusted-ca-file=${ca.cert}`,
+      "--client-cert-auth=false",
     ]);
     const url = `${member.clientUrl}/version`;
 
     expect(await fetchText("GET", url)).toContain("etcdserver");
-    // In etcd 3.4 the CA flag alone enables mTLS, so kvd warns that this listener is open.
-    expect(member.process.log).toContain(
-      `[code=tls-client-cert-not-required url=${member.clientUrl} missingFlag=--client-cert-auth]`,
-    );
-    expect(member.process.log).not.toContain(`url=${member.peerUrl}`);
     await expect(
       fetchText("GET", url, null, { maxVersion: "TLSv1.1", minVersion: "TLSv1", ciphers: "ALL:@SECLEVEL=0" }),
     ).rejects.toThrow(/protocol version|alert/);
@@ -739,12 +731,12 @@ describe.runIf(hasOpenssl)("unusable certificates log a critical error and exit 
     ],
     [
       "truncated CA",
-      () => [...clientFlags(ca), "--trusted-ca-file", join(dir, "cut.crt")],
+      () => [...clientFlags(ca), "--client-cert-auth", "--trusted-ca-file", join(dir, "cut.crt")],
       () => `x509: malformed certificate [code=tls-cert-malformed file=${join(dir, "cut.crt")}]`,
     ],
     [
       "missing CA",
-      () => [...clientFlags(ca), "--trusted-ca-file", join(dir, "nope.crt")],
+      () => [...clientFlags(ca), "--client-cert-auth", "--trusted-ca-file", join(dir, "nope.crt")],
       () => `open ${join(dir, "nope.crt")}: no such file or directory [code=tls-file-unreadable]`,
     ],
   ];

@@ -152,7 +152,7 @@ describe.skipIf(ETCD_35 === "")("access after a takeover", { timeout: 300_000 },
     await cluster.etcdctl(`snapshot save ${ofKv}`);
     await kvctl(cluster, "backup", "--to", backup!);
     const expectRejected = async (member: Member, missing: string, ...more: string[]): Promise<void> => {
-      const flags = cluster.flagsOf(member).filter((flag) => flag !== missing);
+      const flags = cluster.flagsOf(member).map((flag) => (flag === missing ? `${flag}=false` : flag));
       expect(await member.spawn([...flags, ...more]).exit()).toMatchObject({ code: 1 });
       expect(member.process.log).toContain(`code=takeover-mtls-required missing=${missing}`);
     };

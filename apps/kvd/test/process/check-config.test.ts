@@ -89,8 +89,12 @@ function randomFlags(seed: number): readonly string[] {
   const tls = (prefix: string, side: string): string[] => [
     ...sometimes(0.7, `--${prefix}cert-file=${file(cert)}`, `--${prefix}key-file=${file(key)}`),
     ...sometimes(0.03, `--${prefix}key-file=`),
-    ...sometimes(0.6, `--${prefix}trusted-ca-file=${file(ca.cert)}`),
-    ...sometimes(0.2, `--${prefix}client-cert-auth`),
+    ...sometimes(
+      0.6,
+      `--${prefix}trusted-ca-file=${file(ca.cert)}`,
+      ...sometimes(0.8, `--${prefix}client-cert-auth=${pick([true, false])}`),
+    ),
+    ...sometimes(0.03, `--${prefix}client-cert-auth`),
     ...etcd3(0.4, `--${prefix}auto-tls`),
     ...etcd3(0.4, `--${side}-crl-file=${file(crl)}`),
     ...etcd3(0.2, `--${side}-cert-allowed-hostname=a.test,b.test`),

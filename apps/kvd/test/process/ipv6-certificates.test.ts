@@ -77,7 +77,9 @@ test.runIf(canRun)(
         "--peer-trusted-ca-file": ca,
       };
       member.env = env;
-      await member.spawn(Object.entries(flags).flat()).logged(IS_PUBLISHED);
+      await member
+        .spawn([...Object.entries(flags).flat(), "--peer-client-cert-auth=false"])
+        .logged(IS_PUBLISHED);
     };
     const ofA = filesOf(a);
     await Promise.all([start(a, [a, b], ofA), start(b, [a, b]), start(other, [other], ofA)]);

@@ -4,9 +4,6 @@
 import type { TlsOptions } from "node:tls";
 import { HANDSHAKE_TIME_MAX_MS } from "./limits.ts";
 
-const CERT_NOT_REQUESTED =
-  "ca is set, but client certificates are not required; set requestCert to true or false";
-const NO_CA = "no ca is set, so client certificates from any CA that Node.js trusts are accepted";
 const CERT_NOT_VERIFIED = "client certificates are not verified, because rejectUnauthorized is false";
 
 const PFX_TRUSTED = "client certificates from any CA in pfx are also accepted; use cert and key instead";
@@ -27,7 +24,11 @@ export function checkTls(tls: TlsOptions): void {
   if (!isFilled(tls.cert) && !isFilled(tls.pfx))
     for (const option of ["cert", "key", "pfx"] as const) check(!isEmpty(tls[option]), `${option} is empty`);
   if (isFilled(tls.cert)) check(!isEmpty(tls.key), "key is empty");
+  check(!isGiven(tls.ca) || isGiven(tls.requestCert), "requestCert must be true or false if tls.ca is set");
   if (tls.requestCert === true) {
+    // Otherwise Node accepts a certificate from any public CA.
+    const hasCa = isGiven(tls.ca) || isFilled(tls.pfx);
+    check(hasCa || tls.rejectUnauthorized === false, "requestCert needs tls.ca");
     check(isWholePem(tls.ca), "ca is empty, or not valid PEM");
     // Node accepts "" for no CRL, and callers rely on that.
     check(tls.crl === "" || isWholePem(tls.crl), "crl is empty, or not valid PEM; pass [] for no CRL");
@@ -45,11 +46,10 @@ export function withTlsDefaults(tls: TlsOptions): TlsOptions {
 
 /** Returns warnings for options that admit more clients than they appear to. */
 export function tlsWarnings(tls: TlsOptions): readonly string[] {
-  const { ca, crl, requestCert, rejectUnauthorized } = tls;
-  if (requestCert !== true) return isGiven(ca) && !isGiven(requestCert) ? [CERT_NOT_REQUESTED] : [];
+  const { crl, requestCert, rejectUnauthorized } = tls;
+  if (requestCert !== true) return [];
   if (rejectUnauthorized === false) return [CERT_NOT_VERIFIED];
   const warnings: string[] = [];
-  if (!isGiven(ca)) warnings.push(NO_CA);
   if (isFilled(tls.pfx)) warnings.push(PFX_TRUSTED);
   if (crl === "") warnings.push(CRL_EMPTY);
   else if (isGiven(crl) && isGiven(tls.SNICallback ?? tls.ticketKeys)) warnings.push(CRL_BYPASSED);

@@ -1,5 +1,5 @@
 // Keeps a member from opening a port that etcd 3 would have closed. In etcd 3 a trusted CA alone requires client
-// certificates, and a member without --replace-etcd3 follows that rule only if it has the cert-auth flags.
+// certificates, and its sample file says `client-cert-auth: false`, which kvd obeys without --replace-etcd3.
 
 import type { Store } from "@kv/store";
 import type { Member } from "../../api/server-api.ts";

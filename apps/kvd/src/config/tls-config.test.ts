@@ -1,0 +1,57 @@
+import { expect, test } from "vitest";
+import { recordingLogger } from "../../test/support/recording-logger.ts";
+import { requiresClientCert } from "../tls/load.ts";
+import { validate } from "../validate.ts";
+import { configFrom, type KvdConfig } from "./config.ts";
+import { FlagSet } from "./flag-set.ts";
+
+function config(...args: string[]): KvdConfig {
+  const flags = new FlagSet();
+  flags.parse(args.filter((arg) => arg !== ""));
+  return configFrom(flags);
+}
+
+/** Returns what the port of `prefix` does. In `line`, `%` stands for the prefix. */
+function outcomeOf(prefix: string, line: string): "error" | "mTLS" | "open" {
+  const { certAuthErrors, clientTls, peerTls } = config(...line.replaceAll("%", prefix).split(" "));
+  const [error, files] = prefix === "" ? [certAuthErrors.client, clientTls] : [certAuthErrors.peer, peerTls];
+  if (error !== null) return "error";
+  return requiresClientCert(files) ? "mTLS" : "open";
+}
+
+const CA = "--%trusted-ca-file=ca";
+const [UNSET, ON, OFF] = ["", "--%client-cert-auth", "--%client-cert-auth=false"];
+
+test.each([
+  ["", ["open", "error", "open"]],
+  [CA, ["error", "mTLS", "open"]],
+  [`${CA} --config-file=a`, ["error", "mTLS", "open"]],
+  [`${CA} --take-over-v3-data`, ["error", "mTLS", "open"]],
+  [`${CA} --etcd3-peers`, ["error", "mTLS", "open"]],
+  ["--%ca-file=ca", ["mTLS", "mTLS", "mTLS"]],
+  [`${CA} --%ca-file=ca`, ["mTLS", "mTLS", "mTLS"]],
+  ["--replace-etcd3", ["open", "error", "open"]],
+  [`${CA} --replace-etcd3`, ["mTLS", "mTLS", "mTLS"]],
+  [`${CA} --config-file=a --take-over-v3-data`, ["mTLS", "mTLS", "mTLS"]],
+  [`${CA} --config-file=a --etcd3-peers`, ["mTLS", "mTLS", "mTLS"]],
+  ["--replace-etcd3 --%auto-tls", ["open", "error", "open"]],
+  [`${CA} --replace-etcd3 --%auto-tls`, ["error", "error", "open"]],
+  ["--%ca-file=ca --replace-etcd3 --%auto-tls", ["error", "error", "open"]],
+  [`${CA} --replace-etcd3 --%auto-tls --%cert-file=a`, ["mTLS", "mTLS", "mTLS"]],
+])("with %j, client-cert-auth unset, true and false give %j on both ports", (line, expected) => {
+  for (const prefix of ["", "peer-"])
+    expect([UNSET, ON, OFF].map((flag) => outcomeOf(prefix, `${line} ${flag}`))).toEqual(expected);
+});
+
+test.each([
+  ["", "--trusted-ca-file", "tls-cert-auth-unclear"],
+  ["", "--peer-trusted-ca-file", "tls-cert-auth-unclear"],
+  ["--proxy=on", "--trusted-ca-file", "tls-cert-auth-unclear"],
+  ["--gateway=http://127.0.0.1:1", "--trusted-ca-file", "tls-cert-auth-unclear"],
+  // A proxy has no peer port, so it goes on to read the CA that verifies the members.
+  ["--proxy=on", "--peer-trusted-ca-file", "tls-file-unreadable"],
+])("the validation of %j with only %s fails with %s", async (mode, flag, code) => {
+  const settings = config(mode, `${flag}=missing.crt`, "--data-dir=missing.etcd");
+
+  await expect(validate(settings, recordingLogger([]))).rejects.toMatchObject({ fields: { code } });
+});
